@@ -3,16 +3,16 @@
 use anyhow::Result;
 use tests::support::tools;
 
-use crate::test_server::{DEBIAN_PYTHON, Script, Security, TestServer};
+use crate::test_server::{DEBIAN_PYTHON, Script, TestServer, TlsMode};
 
 #[test]
-fn by_starttls() -> Result<()> {
-    TestServer::start(Security::StartTls)?.run_script(script("steps.py"))
+fn over_starttls() -> Result<()> {
+    TestServer::start(TlsMode::StartTls)?.run_script(script("steps.py"))
 }
 
 #[test]
-fn asks_somebody_who_is_no_contact_and_reads_forms() -> Result<()> {
-    TestServer::start(Security::DirectTls)?.run_script(script("queries.py"))
+fn queries_non_contact_and_parses_forms() -> Result<()> {
+    TestServer::start(TlsMode::DirectTls)?.run_script(script("queries.py"))
 }
 
 fn script(name: &str) -> Script {

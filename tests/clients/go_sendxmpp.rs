@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tests::support::child::{self, Guarded};
 use tests::support::process::DOMAIN;
 
-use crate::test_server::{JULIET_PASSWORD, ROMEO_PASSWORD, Security, TestServer};
+use crate::test_server::{JULIET_PASSWORD, ROMEO_PASSWORD, TestServer, TlsMode};
 
 /// Timeout for logging in and for one message.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -21,79 +21,79 @@ struct User<'a> {
     name: &'static str,
     password: &'static str,
     /// Serves as `$HOME` and holds the captured output.
-    files: TempDir,
+    home: TempDir,
 }
 
 /// A `go-sendxmpp --listen` process, which prints incoming messages to `output`.
 struct Listener {
-    program: Guarded,
+    process: Guarded,
     output: PathBuf,
 }
 
 #[test]
-fn by_starttls() -> Result<()> {
-    check(Security::StartTls)
+fn over_starttls() -> Result<()> {
+    check(TlsMode::StartTls)
 }
 
 #[test]
-fn by_direct_tls() -> Result<()> {
-    check(Security::DirectTls)
+fn over_direct_tls() -> Result<()> {
+    check(TlsMode::DirectTls)
 }
 
-fn check(security: Security) -> Result<()> {
+fn check(security: TlsMode) -> Result<()> {
     let server = TestServer::start(security)?;
-    story(&server).map_err(|error| server.explain(error))
+    story(&server).map_err(|error| server.attach_log(error))
 }
 
 fn story(server: &TestServer) -> Result<()> {
     let romeo = User::new(server, "romeo", ROMEO_PASSWORD)?;
     let juliet = User::new(server, "juliet", JULIET_PASSWORD)?;
     // The first message is queued offline. Its arrival proves that Juliet is online before the second is sent.
-    romeo.say(&juliet, "Shall I speak at this?")?;
+    romeo.send(&juliet, "Shall I speak at this?")?;
     let listener = juliet.listen()?;
     listener.expect("Shall I speak at this?")?;
-    romeo.say(&juliet, "Call me but love")?;
+    romeo.send(&juliet, "Call me but love")?;
     listener.expect("Call me but love")?;
     drop(listener);
-    juliet.say(&romeo, "Ay me!")?;
+    juliet.send(&romeo, "Ay me!")?;
     romeo.listen()?.expect("Ay me!")
 }
 
 impl<'a> User<'a> {
     fn new(server: &'a TestServer, name: &'static str, password: &'static str) -> Result<Self> {
-        let files = tempfile::tempdir()?;
+        let home = tempfile::tempdir()?;
         Ok(Self {
             server,
             name,
             password,
-            files,
+            home,
         })
     }
 
     /// Adds the credentials and server address to `command`. go-sendxmpp picks the SASL mechanism.
-    fn log_in<'c>(&self, command: &'c mut Command) -> &'c mut Command {
-        let (address, server) = (format!("{}@{DOMAIN}", self.name), self.server);
+    fn add_login_args<'c>(&self, command: &'c mut Command) -> &'c mut Command {
+        let (jid, server) = (format!("{}@{DOMAIN}", self.name), self.server);
         let port = server.address().port();
         command
-            .env("HOME", self.files.path())
-            .args(["-u", &address, "-p", self.password])
+            .env("HOME", self.home.path())
+            .args(["-u", &jid, "-p", self.password])
             .args(["-j", &format!("{DOMAIN}:{port}")])
             // go-sendxmpp has no option to trust a specific certificate.
             .arg("--no-tls-verify")
-            .args((server.security == Security::DirectTls).then_some("--tls"))
+            .args((server.tls_mode == TlsMode::DirectTls).then_some("--tls"))
     }
 
-    fn say(&self, to: &Self, text: &str) -> Result<()> {
+    fn send(&self, to: &Self, text: &str) -> Result<()> {
         let mut command = child::bounded("go-sendxmpp", TIMEOUT);
-        let command = self.log_in(&mut command).arg(format!("{}@{DOMAIN}", to.name));
+        let command = self.add_login_args(&mut command).arg(format!("{}@{DOMAIN}", to.name));
         child::run(command, text).map(drop)
     }
 
     fn listen(&self) -> Result<Listener> {
-        let output = self.files.path().join("output");
+        let output = self.home.path().join("output");
         let mut command = Command::new("go-sendxmpp");
-        let program = Guarded::spawn(self.log_in(&mut command).arg("--listen"), &output)?;
-        Ok(Listener { program, output })
+        let process = Guarded::spawn(self.add_login_args(&mut command).arg("--listen"), &output)?;
+        Ok(Listener { process, output })
     }
 }
 
@@ -108,8 +108,8 @@ impl Listener {
                 return Ok(());
             }
             ensure!(may_print, "go-sendxmpp did not print {text:?}; output:\n{output}");
-            let left = deadline.saturating_duration_since(Instant::now());
-            may_print = self.program.wait_for_output(left) && Instant::now() < deadline;
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            may_print = self.process.wait_for_output(remaining) && Instant::now() < deadline;
         }
     }
 }

@@ -6,11 +6,11 @@ use anyhow::Result;
 use tests::support::process::DOMAIN;
 use tests::support::tools;
 
-use crate::test_server::{Script, Security, TestServer};
+use crate::test_server::{Script, TestServer, TlsMode};
 
 /// The transport a client connects over. All variants use TLS.
 #[derive(Clone, Copy)]
-pub(crate) enum Way {
+pub(crate) enum Transport {
     /// TCP with STARTTLS.
     StartTls,
     /// TCP with direct TLS.
@@ -21,10 +21,10 @@ pub(crate) enum Way {
     Bosh,
 }
 
-impl Way {
+impl Transport {
     /// Returns the service URL, whose scheme selects the transport. The URL uses the domain rather than the IP address
     /// because clients verify the certificate against it.
-    fn service(self, server: &TestServer) -> Result<String> {
+    fn service_url(self, server: &TestServer) -> Result<String> {
         let tcp = server.address().port();
         Ok(match self {
             Self::StartTls => format!("xmpp://{DOMAIN}:{tcp}"),
@@ -36,10 +36,10 @@ impl Way {
 }
 
 /// Runs `script`, a path relative to this directory, against a fresh server started with `settings`.
-pub(crate) fn run(way: Way, settings: &[(&str, &str)], script: &str, arguments: &[&str]) -> Result<()> {
-    let security = match way {
-        Way::StartTls => Security::StartTls,
-        Way::DirectTls | Way::WebSocket | Way::Bosh => Security::DirectTls,
+pub(crate) fn run(transport: Transport, settings: &[(&str, &str)], script: &str, arguments: &[&str]) -> Result<()> {
+    let security = match transport {
+        Transport::StartTls => TlsMode::StartTls,
+        Transport::DirectTls | Transport::WebSocket | Transport::Bosh => TlsMode::DirectTls,
     };
     let server = TestServer::start_with(security, settings)?;
     let script = tools::source("clients").join(script);
@@ -48,7 +48,7 @@ pub(crate) fn run(way: Way, settings: &[(&str, &str)], script: &str, arguments: 
         program: tools::javascript()?.join("node"),
         arguments: [script].into_iter().chain(arguments).collect(),
         environment: vec![
-            ("XMPP_SERVICE", way.service(&server)?.into()),
+            ("XMPP_SERVICE", transport.service_url(&server)?.into()),
             ("XMPP_CLIENT_PACKAGES", tools::javascript()?),
             ("NODE_EXTRA_CA_CERTS", server.certificate()?),
             // The server listens only on 127.0.0.1, and clients use the first IP address that `localhost` resolves to.

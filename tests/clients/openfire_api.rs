@@ -19,12 +19,16 @@ fn start() -> Result<(Server, String)> {
     server
         .home()
         .hearth(&["admin", "grant", "admin@localhost", "--role", "owner"], "")?;
-    let port = server.addresses().admin.context("admin console is not listening")?.port();
+    let port = server
+        .addresses()
+        .admin
+        .context("admin console is not listening")?
+        .port();
     Ok((server, port.to_string()))
 }
 
 #[test]
-fn python_with_json_and_the_secret_key() -> Result<()> {
+fn python_with_json_and_shared_secret() -> Result<()> {
     let (server, port) = start()?;
     let add_token = [
         "token",
@@ -59,7 +63,7 @@ fn python_with_json_and_the_secret_key() -> Result<()> {
 }
 
 #[test]
-fn java_with_xml_and_a_password() -> Result<()> {
+fn java_with_xml_and_basic_auth() -> Result<()> {
     let (server, port) = start()?;
     for setting in [
         ["openfire_api.enabled", "true"],

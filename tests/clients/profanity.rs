@@ -10,21 +10,21 @@ use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 
 use crate::terminal::Terminal;
-use crate::test_server::{JULIET_PASSWORD, ROMEO_PASSWORD, Security, TestServer};
+use crate::test_server::{JULIET_PASSWORD, ROMEO_PASSWORD, TestServer, TlsMode};
 
 #[test]
-fn by_starttls() -> Result<()> {
-    check(Security::StartTls)
+fn over_starttls() -> Result<()> {
+    check(TlsMode::StartTls)
 }
 
 #[test]
-fn by_direct_tls() -> Result<()> {
-    check(Security::DirectTls)
+fn over_direct_tls() -> Result<()> {
+    check(TlsMode::DirectTls)
 }
 
-fn check(security: Security) -> Result<()> {
+fn check(security: TlsMode) -> Result<()> {
     let server = TestServer::start(security)?;
-    story(&server).map_err(|error| server.explain(error))
+    story(&server).map_err(|error| server.attach_log(error))
 }
 
 fn story(server: &TestServer) -> Result<()> {
@@ -32,7 +32,7 @@ fn story(server: &TestServer) -> Result<()> {
     let mut juliet = Profanity::start(server, "juliet")?;
 
     step("reject a wrong password", || {
-        romeo.expect_login_refused("not that one")
+        romeo.expect_login_rejected("not that one")
     })?;
     step("log in with SCRAM", || {
         juliet.log_in(JULIET_PASSWORD)?;
@@ -51,7 +51,7 @@ fn story(server: &TestServer) -> Result<()> {
         juliet.expect_more("is away", away)?;
         juliet.expect("at the balcony")?;
         leave(&mut romeo, &mut juliet)?;
-        come_back(&mut romeo, &mut juliet)
+        reconnect(&mut romeo, &mut juliet)
     })?;
     step("chat both ways", || {
         romeo.type_line("/msg juliet@localhost Shall I speak at this? 🌹 <&>")?;
@@ -62,13 +62,13 @@ fn story(server: &TestServer) -> Result<()> {
         romeo.expect(": Ay me!")
     })?;
     step("receive an offline message with a delay stamp", || {
-        offline(&mut romeo, &mut juliet)
+        deliver_offline_message(&mut romeo, &mut juliet)
     })?;
     step("chat in a room", || room::check(&mut juliet, &mut romeo))?;
     step("change the password", || change_password(&mut juliet))?;
     step("log out", || {
-        juliet.leave()?;
-        romeo.leave()
+        juliet.quit()?;
+        romeo.quit()
     })
 }
 
@@ -101,7 +101,7 @@ fn leave(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
     juliet.expect_more("-- romeo@localhost", departures)
 }
 
-fn come_back(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
+fn reconnect(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
     let arrivals = juliet.count("++ romeo@localhost")?;
     let seen = romeo.count("++ Juliet")?;
     romeo.log_in(ROMEO_PASSWORD)?;
@@ -109,7 +109,7 @@ fn come_back(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
     romeo.expect_more("++ Juliet", seen)
 }
 
-fn offline(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
+fn deliver_offline_message(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
     // On disconnect, profanity closes every window except the first.
     leave(romeo, juliet)?;
     juliet.type_line("/msg romeo@localhost Good night, good night!")?;
@@ -133,12 +133,12 @@ fn change_password(juliet: &mut Profanity) -> Result<()> {
     let new_password = format!("new {JULIET_PASSWORD}");
     juliet.type_line("/win 1")?;
     juliet.type_line("/changepassword")?;
-    juliet.answer("Enter password:", &new_password)?;
-    juliet.answer("Confirm password:", &new_password)?;
+    juliet.fill_prompt("Enter password:", &new_password)?;
+    juliet.fill_prompt("Confirm password:", &new_password)?;
     juliet.expect("Password successfully changed.")?;
     juliet.type_line("/disconnect")?;
     juliet.expect("[offline]")?;
-    juliet.expect_login_refused(JULIET_PASSWORD)?;
+    juliet.expect_login_rejected(JULIET_PASSWORD)?;
     juliet.log_in(&new_password)
 }
 
@@ -147,7 +147,7 @@ struct Profanity {
     terminal: Terminal,
     /// The `/connect` command line for this user.
     connect: String,
-    security: Security,
+    security: TlsMode,
     files: TempDir,
 }
 
@@ -165,10 +165,10 @@ impl Profanity {
             ("SSL_CERT_FILE", certificate.as_path()),
         ];
         let terminal = Terminal::open(files.path(), "profanity --log DEBUG", &environment)?;
-        let tls = match server.security {
-            Security::StartTls => "force",
+        let tls = match server.tls_mode {
+            TlsMode::StartTls => "force",
             // Profanity's name for direct TLS.
-            Security::DirectTls => "legacy",
+            TlsMode::DirectTls => "legacy",
         };
         let address = server.address();
         let target = format!("server {} port {} tls {tls}", address.ip(), address.port());
@@ -176,7 +176,7 @@ impl Profanity {
         let mut profanity = Self {
             terminal,
             connect,
-            security: server.security,
+            security: server.tls_mode,
             files,
         };
         profanity.expect("Debug mode enabled")?;
@@ -188,13 +188,13 @@ impl Profanity {
     fn log_in(&mut self, password: &str) -> Result<()> {
         let before = self.count("logged in successfully")?;
         self.type_line(&self.connect.clone())?;
-        self.answer("Enter password:", password)?;
+        self.fill_prompt("Enter password:", password)?;
         self.expect_more("logged in successfully", before)?;
         self.expect("[TLS]")?;
         let log = self.log();
         let started_tls = log.contains("SENT: <starttls");
         ensure!(
-            started_tls == (self.security == Security::StartTls),
+            started_tls == (self.security == TlsMode::StartTls),
             "connected with the wrong TLS mode"
         );
         let auth = log
@@ -206,23 +206,23 @@ impl Profanity {
     }
 
     /// Tries a wrong password. Asserts that profanity reports a failed login, not a failed connection.
-    fn expect_login_refused(&mut self, password: &str) -> Result<()> {
+    fn expect_login_rejected(&mut self, password: &str) -> Result<()> {
         let before = self.count("Login failed.")?;
         self.type_line(&self.connect.clone())?;
-        self.answer("Enter password:", password)?;
+        self.fill_prompt("Enter password:", password)?;
         self.expect_more("Login failed.", before)?;
         self.expect_received(&["<failure", "<not-authorized"])
     }
 
     /// Quits profanity and waits until it has written its files.
-    fn leave(mut self) -> Result<()> {
+    fn quit(mut self) -> Result<()> {
         self.type_line("/quit")?;
-        self.terminal.wait_for_end()
+        self.terminal.wait_for_exit()
     }
 
-    fn answer(&mut self, prompt: &str, answer: &str) -> Result<()> {
+    fn fill_prompt(&mut self, prompt: &str, response: &str) -> Result<()> {
         self.expect(prompt)?;
-        self.type_line(answer)
+        self.type_line(response)
     }
 
     /// Waits until profanity logs an incoming stanza that contains all of `texts`.
@@ -262,7 +262,7 @@ impl Profanity {
     }
 
     fn expect(&mut self, text: &str) -> Result<()> {
-        self.terminal.expect(text).with_context(|| self.end_of_log())
+        self.terminal.expect(text).with_context(|| self.log_tail())
     }
 
     fn count(&mut self, text: &str) -> Result<usize> {
@@ -270,13 +270,11 @@ impl Profanity {
     }
 
     fn expect_more(&mut self, text: &str, before: usize) -> Result<()> {
-        self.terminal
-            .expect_more(text, before)
-            .with_context(|| self.end_of_log())
+        self.terminal.expect_more(text, before).with_context(|| self.log_tail())
     }
 
     /// Returns the last log lines as error context, since the screen shows only one window and no stanzas.
-    fn end_of_log(&self) -> String {
+    fn log_tail(&self) -> String {
         const LINES: usize = 30;
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();

@@ -3,49 +3,47 @@
 use anyhow::{Context as _, Result};
 use tests::support::tools;
 
-use crate::test_server::{DEBIAN_PYTHON, Script, Security, TestServer};
+use crate::test_server::{DEBIAN_PYTHON, Script, TestServer, TlsMode};
 
 #[test]
-fn by_starttls() -> Result<()> {
-    check(Security::StartTls)
+fn over_starttls() -> Result<()> {
+    check(TlsMode::StartTls)
 }
 
 #[test]
-fn by_direct_tls() -> Result<()> {
-    check(Security::DirectTls)
+fn over_direct_tls() -> Result<()> {
+    check(TlsMode::DirectTls)
 }
 
 #[test]
-fn several_devices_of_one_user() -> Result<()> {
-    TestServer::start(Security::DirectTls)?.run_script(script("devices.py")?)
+fn multiple_devices_per_user() -> Result<()> {
+    TestServer::start(TlsMode::DirectTls)?.run_script(script("devices.py")?)
 }
 
 #[test]
-fn asks_somebody_who_is_no_contact() -> Result<()> {
-    TestServer::start(Security::DirectTls)?.run_script(script("queries.py")?)
+fn queries_non_contact() -> Result<()> {
+    TestServer::start(TlsMode::DirectTls)?.run_script(script("queries.py")?)
 }
 
 #[test]
-fn moderates_a_room() -> Result<()> {
-    TestServer::start(Security::StartTls)?.run_script(script("moderation.py")?)
+fn moderates_room() -> Result<()> {
+    TestServer::start(TlsMode::StartTls)?.run_script(script("moderation.py")?)
 }
 
 /// Debian 12 ships slixmpp 1.8, which supports only the legacy moderation protocol.
 #[test]
-fn moderates_a_room_in_the_version_of_debian() -> Result<()> {
-    TestServer::start(Security::StartTls)?.run_script(Script {
+fn moderates_room_with_debian_package() -> Result<()> {
+    TestServer::start(TlsMode::StartTls)?.run_script(Script {
         program: DEBIAN_PYTHON.into(),
         ..script("moderation.py")?
     })
 }
 
 #[test]
-fn a_component_answers_users() -> Result<()> {
+fn component_replies_to_users() -> Result<()> {
     let secrets = ("HEARTH_PROPERTIES__COMPONENTS__SECRETS", "echo.localhost=swordfish");
-    let server = TestServer::start_with(Security::DirectTls, &[secrets])?;
-    let address = server
-        .components()
-        .context("server is not listening for components")?;
+    let server = TestServer::start_with(TlsMode::DirectTls, &[secrets])?;
+    let address = server.components().context("server is not listening for components")?;
     let mut script = script("component.py")?;
     script.environment.extend([
         ("COMPONENT_DOMAIN", "echo.localhost".into()),
@@ -56,19 +54,17 @@ fn a_component_answers_users() -> Result<()> {
 }
 
 #[test]
-fn slidge_fills_a_roster_copies_a_message_and_uploads_a_file() -> Result<()> {
+fn slidge_fills_roster_copies_message_and_uploads_file() -> Result<()> {
     // Without the IQ privilege, the upload is attributed to the gateway instead of the user.
     for (privileges, uploader) in [
         ("gateway", "juliet@localhost"),
         ("roster,message,upload", "pigeon.localhost@localhost"),
     ] {
         let secrets = ("HEARTH_PROPERTIES__COMPONENTS__SECRETS", "pigeon.localhost=swordfish");
-        let server = TestServer::start_with(Security::DirectTls, &[secrets])?;
+        let server = TestServer::start_with(TlsMode::DirectTls, &[secrets])?;
         server.hearth(&["component", "privileges", "pigeon.localhost", privileges])?;
         server.hearth(&["feed", "set", "files", "--types", "file.uploaded"])?;
-        let address = server
-            .components()
-            .context("server is not listening for components")?;
+        let address = server.components().context("server is not listening for components")?;
         let mut script = script("gateway.py")?;
         script
             .environment
@@ -80,7 +76,7 @@ fn slidge_fills_a_roster_copies_a_message_and_uploads_a_file() -> Result<()> {
     Ok(())
 }
 
-fn check(security: Security) -> Result<()> {
+fn check(security: TlsMode) -> Result<()> {
     TestServer::start(security)?.run_script(script("steps.py")?)
 }
 

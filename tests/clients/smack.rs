@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::Result;
 use tests::support::{child, tools};
 
-use crate::test_server::{Script, Security, TestServer};
+use crate::test_server::{Script, TestServer, TlsMode};
 
 /// Timeout for compiling a story.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -14,13 +14,13 @@ const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
 const QUICK_START: &str = "-XX:TieredStopAtLevel=1";
 
 #[test]
-fn by_direct_tls() -> Result<()> {
-    run(&TestServer::start(Security::DirectTls)?, "Steps")
+fn over_direct_tls() -> Result<()> {
+    run(&TestServer::start(TlsMode::DirectTls)?, "Steps")
 }
 
 #[test]
-fn does_what_spark_does() -> Result<()> {
-    let server = TestServer::start_with(Security::StartTls, &[("HEARTH_PROXY65__LISTEN", "127.0.0.1:0")])?;
+fn spark_features_work() -> Result<()> {
+    let server = TestServer::start_with(TlsMode::StartTls, &[("HEARTH_PROXY65__LISTEN", "127.0.0.1:0")])?;
     server.hearth(&["group", "add", "capulets", "--display-name", "Capulets"])?;
     server.hearth(&["group", "member", "add", "capulets", "juliet"])?;
     server.hearth(&["group", "share", "capulets", "--with", "members"])?;

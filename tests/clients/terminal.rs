@@ -20,7 +20,7 @@ const CONFIGURATION: &str = "set -g destroy-unattached on\nset -g escape-time 0\
 pub(crate) struct Terminal {
     tmux: Child,
     commands: ChildStdin,
-    notices: Receiver<String>,
+    notifications: Receiver<String>,
 }
 
 impl Terminal {
@@ -44,7 +44,7 @@ impl Terminal {
             .context("failed to start tmux; run `cargo xtask test --full` to install it")?;
         let commands = tmux.stdin.take().expect("standard input is piped");
         let output = tmux.stdout.take().expect("standard output is piped");
-        let (sender, notices) = channel();
+        let (sender, notifications) = channel();
         std::thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
             lines.map_while(|line| sender.send(line).ok()).for_each(drop);
@@ -52,10 +52,10 @@ impl Terminal {
         let mut terminal = Self {
             tmux,
             commands,
-            notices,
+            notifications,
         };
         // Consume the reply to `new-session`.
-        terminal.answer()?;
+        terminal.read_reply()?;
         Ok(terminal)
     }
 
@@ -102,9 +102,9 @@ impl Terminal {
     }
 
     /// Waits for the program to exit, which also closes the terminal.
-    pub(crate) fn wait_for_end(&self) -> Result<()> {
+    pub(crate) fn wait_for_exit(&self) -> Result<()> {
         loop {
-            match self.notices.recv_timeout(TIMEOUT) {
+            match self.notifications.recv_timeout(TIMEOUT) {
                 Ok(_) => {}
                 Err(RecvTimeoutError::Timeout) => bail!("the program in the terminal did not exit"),
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
@@ -122,7 +122,7 @@ impl Terminal {
     fn wait_for_output(&self) -> Result<()> {
         const CHECK_INTERVAL: Duration = Duration::from_millis(200);
         loop {
-            match self.notices.recv_timeout(CHECK_INTERVAL) {
+            match self.notifications.recv_timeout(CHECK_INTERVAL) {
                 Ok(notice) if notice.starts_with("%output") => return Ok(()),
                 Ok(_) => {}
                 Err(RecvTimeoutError::Timeout) => return Ok(()),
@@ -133,20 +133,20 @@ impl Terminal {
 
     fn command(&mut self, command: &str) -> Result<String> {
         writeln!(self.commands, "{command}").context("failed to write to tmux")?;
-        self.answer().with_context(|| format!("tmux command {command}"))
+        self.read_reply().with_context(|| format!("tmux command {command}"))
     }
 
     /// Reads the next tmux reply, which is delimited by `%begin` and `%end`.
-    fn answer(&mut self) -> Result<String> {
+    fn read_reply(&mut self) -> Result<String> {
         let mut lines = Vec::new();
-        let mut began = false;
+        let mut in_reply = false;
         loop {
-            let line = self.notices.recv_timeout(TIMEOUT).context("no reply from tmux")?;
+            let line = self.notifications.recv_timeout(TIMEOUT).context("no reply from tmux")?;
             match line.split(' ').next() {
-                Some("%begin") => began = true,
+                Some("%begin") => in_reply = true,
                 Some("%end") => return Ok(lines.join("\n")),
                 Some("%error") => bail!("{}", lines.join("\n")),
-                _ if began => lines.push(line),
+                _ if in_reply => lines.push(line),
                 _ => {}
             }
         }

@@ -21,7 +21,7 @@ pub(crate) const ROMEO_PASSWORD: &str = "with the light wings of love";
 
 /// The TLS mode a client connects with.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Security {
+pub(crate) enum TlsMode {
     /// STARTTLS (RFC 6120 §5), on the default client port.
     StartTls,
     /// Direct TLS (XEP-0368), on its own port.
@@ -31,17 +31,17 @@ pub(crate) enum Security {
 /// A running server with accounts for Juliet and Romeo.
 pub(crate) struct TestServer {
     server: Server,
-    pub(crate) security: Security,
+    pub(crate) tls_mode: TlsMode,
 }
 
 impl TestServer {
     /// Starts a server with default settings.
-    pub(crate) fn start(security: Security) -> Result<Self> {
+    pub(crate) fn start(security: TlsMode) -> Result<Self> {
         Self::start_with(security, &[])
     }
 
     /// Starts a server with `settings` as additional environment variables.
-    pub(crate) fn start_with(security: Security, settings: &[(&str, &str)]) -> Result<Self> {
+    pub(crate) fn start_with(security: TlsMode, settings: &[(&str, &str)]) -> Result<Self> {
         let home = settings
             .iter()
             .fold(Home::new()?, |home, (key, value)| home.with(key, value));
@@ -49,10 +49,10 @@ impl TestServer {
     }
 
     /// Starts a two-node cluster on the database at the given URL.
-    pub(crate) fn start_cluster(security: Security, database: &str) -> Result<[Self; 2]> {
-        let first = Self::start_first(Home::in_cluster(1, database)?, security)?;
+    pub(crate) fn start_cluster(tls_mode: TlsMode, database: &str) -> Result<[Self; 2]> {
+        let first = Self::start_first(Home::in_cluster(1, database)?, tls_mode)?;
         let server = Home::in_cluster(2, database)?.start()?;
-        let servers = [first, Self { server, security }];
+        let servers = [first, Self { server, tls_mode }];
         for member in &servers {
             // Blocks until the node has joined.
             member.server.home().hearth(&["cluster", "enable"], "")?;
@@ -61,17 +61,17 @@ impl TestServer {
     }
 
     /// Starts the first node on a fresh database and creates the accounts.
-    fn start_first(home: Home, security: Security) -> Result<Self> {
+    fn start_first(home: Home, tls_mode: TlsMode) -> Result<Self> {
         let server = home.start()?;
         server.home().add_account("juliet", JULIET_PASSWORD)?;
         server.home().add_account("romeo", ROMEO_PASSWORD)?;
-        Ok(Self { server, security })
+        Ok(Self { server, tls_mode })
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        match self.security {
-            Security::StartTls => self.server.addresses().c2s,
-            Security::DirectTls => self.server.addresses().c2s_tls,
+        match self.tls_mode {
+            TlsMode::StartTls => self.server.addresses().c2s,
+            TlsMode::DirectTls => self.server.addresses().c2s_tls,
         }
     }
 
@@ -101,7 +101,7 @@ impl TestServer {
     }
 
     /// Attaches the tail of the server log to `error`.
-    pub(crate) fn explain(&self, error: anyhow::Error) -> anyhow::Error {
+    pub(crate) fn attach_log(&self, error: anyhow::Error) -> anyhow::Error {
         error.context(format!(
             "a client script failed; end of the server's log:\n{}",
             self.server.home().log()
@@ -115,15 +115,15 @@ impl TestServer {
         let output = self
             .set_environment(&mut command)
             .and_then(|command| child::run(command, ""));
-        print!("{}", output.map_err(|error| self.explain(error))?);
+        print!("{}", output.map_err(|error| self.attach_log(error))?);
         Ok(())
     }
 
     /// Sets the environment variables that every script reads.
     fn set_environment<'command>(&self, command: &'command mut Command) -> Result<&'command mut Command> {
-        let security = match self.security {
-            Security::StartTls => "starttls",
-            Security::DirectTls => "direct",
+        let security = match self.tls_mode {
+            TlsMode::StartTls => "starttls",
+            TlsMode::DirectTls => "direct",
         };
         let address = self.address();
         Ok(command

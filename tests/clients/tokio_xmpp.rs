@@ -3,19 +3,19 @@
 use anyhow::Result;
 use tests::support::tools;
 
-use crate::test_server::{Script, Security, TestServer};
+use crate::test_server::{Script, TestServer, TlsMode};
 
 #[test]
-fn by_starttls() -> Result<()> {
-    check(Security::StartTls)
+fn over_starttls() -> Result<()> {
+    check(TlsMode::StartTls)
 }
 
 #[test]
-fn by_direct_tls() -> Result<()> {
-    check(Security::DirectTls)
+fn over_direct_tls() -> Result<()> {
+    check(TlsMode::DirectTls)
 }
 
-fn check(security: Security) -> Result<()> {
+fn check(security: TlsMode) -> Result<()> {
     let test_server = TestServer::start(security)?;
     let script = Script {
         program: tools::example("tokio_xmpp_client")?,

@@ -2,29 +2,29 @@
 
 use anyhow::Result;
 
-use crate::javascript::{self, Way};
+use crate::javascript::{self, Transport};
 
 #[test]
-fn stanza_by_websocket() -> Result<()> {
-    check("stanza", Way::WebSocket)
+fn stanza_over_websocket() -> Result<()> {
+    check("stanza", Transport::WebSocket)
 }
 
 #[test]
-fn stanza_by_bosh() -> Result<()> {
-    check("stanza", Way::Bosh)
+fn stanza_over_bosh() -> Result<()> {
+    check("stanza", Transport::Bosh)
 }
 
 #[test]
-fn strophe_by_websocket() -> Result<()> {
-    check("strophe", Way::WebSocket)
+fn strophe_over_websocket() -> Result<()> {
+    check("strophe", Transport::WebSocket)
 }
 
 #[test]
-fn strophe_by_bosh() -> Result<()> {
-    check("strophe", Way::Bosh)
+fn strophe_over_bosh() -> Result<()> {
+    check("strophe", Transport::Bosh)
 }
 
 /// Runs the story with `library`, the name of an adapter module in `web/`.
-fn check(library: &str, way: Way) -> Result<()> {
-    javascript::run(way, &[], "web/steps.mjs", &[library])
+fn check(library: &str, transport: Transport) -> Result<()> {
+    javascript::run(transport, &[], "web/steps.mjs", &[library])
 }

@@ -2,33 +2,33 @@
 
 use anyhow::Result;
 
-use crate::javascript::{self, Way};
+use crate::javascript::{self, Transport};
 
 /// COMPAT(@xmpp/client, 0.14): every SCRAM iteration is dispatched to a thread pool, which is slow on a busy machine,
 /// so the login timeout is raised.
 const SETTINGS: &[(&str, &str)] = &[("HEARTH_PROPERTIES__C2S__NEGOTIATION_SECS", "300")];
 
 #[test]
-fn by_starttls() -> Result<()> {
-    javascript::run(Way::StartTls, SETTINGS, "xmppjs/steps.mjs", &[])
+fn over_starttls() -> Result<()> {
+    javascript::run(Transport::StartTls, SETTINGS, "xmppjs/steps.mjs", &[])
 }
 
 #[test]
-fn by_direct_tls() -> Result<()> {
-    javascript::run(Way::DirectTls, SETTINGS, "xmppjs/steps.mjs", &[])
+fn over_direct_tls() -> Result<()> {
+    javascript::run(Transport::DirectTls, SETTINGS, "xmppjs/steps.mjs", &[])
 }
 
 #[test]
-fn by_websocket() -> Result<()> {
-    javascript::run(Way::WebSocket, SETTINGS, "xmppjs/steps.mjs", &[])
+fn over_websocket() -> Result<()> {
+    javascript::run(Transport::WebSocket, SETTINGS, "xmppjs/steps.mjs", &[])
 }
 
 #[test]
-fn a_broken_stream_is_resumed() -> Result<()> {
-    javascript::run(Way::DirectTls, SETTINGS, "xmppjs/resume.mjs", &[])
+fn resumes_broken_stream() -> Result<()> {
+    javascript::run(Transport::DirectTls, SETTINGS, "xmppjs/resume.mjs", &[])
 }
 
 #[test]
-fn a_broken_websocket_stream_is_resumed() -> Result<()> {
-    javascript::run(Way::WebSocket, SETTINGS, "xmppjs/resume.mjs", &[])
+fn resumes_broken_websocket_stream() -> Result<()> {
+    javascript::run(Transport::WebSocket, SETTINGS, "xmppjs/resume.mjs", &[])
 }

@@ -9,11 +9,11 @@ use tests::support::process::DOMAIN;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{Person, chat, groupchat},
+    user::{TestUser, chat, groupchat},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn timestamps_recover_from_an_id_in_the_future() -> Result<()> {
+async fn timestamps_recover_from_future_log_id() -> Result<()> {
     let database = fresh(Kind::Postgres).await?;
     let storage = Storage::open(&Options::new(database.url())).await?;
     let ahead = LogId::first_at(storage::time(SystemClock.now().as_microsecond() + 20 * 3_600_000_000));
@@ -47,9 +47,9 @@ async fn timestamps_recover_from_an_id_in_the_future() -> Result<()> {
 }
 
 /// Waits for a delayed stanza that contains `text`, and checks its timestamp.
-async fn expect_current_stamp(person: &mut Person, text: &str) -> Result<()> {
+async fn expect_current_stamp(user: &mut TestUser, text: &str) -> Result<()> {
     let matches = |stanza: &Element| stanza.to_xml().contains(text) && stanza.to_xml().contains("stamp='");
-    let received = person.expect(text, TIMEOUT, matches).await?;
+    let received = user.expect(text, TIMEOUT, matches).await?;
     let xml = received.element.context("the stream ended")?.to_xml();
     let stamp = xml.split("stamp='").nth(1).and_then(|rest| rest.split('\'').next());
     let stamp = stamp

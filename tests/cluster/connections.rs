@@ -9,13 +9,13 @@ use tokio::task::block_in_place;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{Person, all_exchange_messages, make_contacts},
     tokens,
+    user::{TestUser, all_exchange_messages, make_contacts},
 };
 
-const AT_ONCE: usize = 24;
+const CONCURRENT_LOGINS: usize = 24;
 /// Time to wait for batched writes to be flushed.
-const BATCH_TIME: std::time::Duration = std::time::Duration::from_secs(2);
+const FLUSH_DELAY: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Starts PostgreSQL and returns it with the URL for an unprivileged role, as the manual recommends. `limit` is that
 /// role's connection limit.
@@ -36,22 +36,22 @@ fn names(count: usize) -> Vec<String> {
 /// Logs each user in (including roster fetch and initial presence) and out again. `shift` rotates the assignment of
 /// users to nodes.
 async fn log_in_and_out(fleet: &Fleet, names: &[&str], shift: usize) -> Result<()> {
-    let one = async |(index, name): (usize, &&str)| {
+    let cycle = async |(index, name): (usize, &&str)| {
         fleet
             .go_online((index + shift) % fleet.size() + 1, name)
             .await?
-            .leave()
+            .log_out()
             .await
     };
     stream::iter(names.iter().enumerate())
-        .map(one)
-        .buffer_unordered(AT_ONCE)
+        .map(cycle)
+        .buffer_unordered(CONCURRENT_LOGINS)
         .try_collect()
         .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn twelve_servers_fit_into_a_new_postgresql() -> Result<()> {
+async fn twelve_nodes_fit_default_postgresql_limits() -> Result<()> {
     let (database, url) = start_postgres(-1)?;
     let mut fleet = Fleet::prepare_on(&url, 12)?;
     fleet.start_all()?;
@@ -68,7 +68,7 @@ async fn twelve_servers_fit_into_a_new_postgresql() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_opens_no_more_connections_than_its_maximum() -> Result<()> {
+async fn node_respects_max_connections() -> Result<()> {
     let (database, url) = start_postgres(6)?;
     let mut fleet = Fleet::prepare_on(&url, 1)?;
     fleet.set(1, "HEARTH_DATABASE__MAX_CONNECTIONS", "6")?;
@@ -86,17 +86,20 @@ async fn a_server_opens_no_more_connections_than_its_maximum() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_gets_no_connection_says_what_the_database_has_said() -> Result<()> {
+async fn startup_failure_reports_database_error() -> Result<()> {
     let (_database, url) = start_postgres(0)?;
     let mut fleet = Fleet::prepare_on(&url, 1)?;
     fleet.set(1, "HEARTH_DATABASE__WAIT_SECS", "0")?;
-    let error = format!("{:#}", fleet.start_all().expect_err("the role's connection limit is zero"));
+    let error = format!(
+        "{:#}",
+        fleet.start_all().expect_err("the role's connection limit is zero")
+    );
     ensure!(error.contains("too many connections for role"), "{error}");
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pgbouncer_in_session_mode_keeps_prepared_statements_if_the_url_says_so() -> Result<()> {
+async fn pgbouncer_session_pooling_keeps_prepared_statements() -> Result<()> {
     let port = ports::free()?;
     let database = block_in_place(|| Server::start_on_port(port))?;
     log_statements(&database)?;
@@ -106,8 +109,8 @@ async fn pgbouncer_in_session_mode_keeps_prepared_statements_if_the_url_says_so(
     let names = ["romeo", "juliet"];
     fleet.add_accounts(&names)?;
     fleet.form_cluster(&names).await?;
-    let mut people: Vec<Person> = fleet.log_in_all(&names).await?;
-    all_exchange_messages(&mut people).await?;
+    let mut users: Vec<TestUser> = fleet.log_in_all(&names).await?;
+    all_exchange_messages(&mut users).await?;
     ensure!(database.log().contains("execute sqlx_s_"), "no statement was prepared");
     fleet.finish()
 }
@@ -118,7 +121,7 @@ fn log_statements(database: &Server) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
+async fn repeated_login_runs_at_most_four_statements() -> Result<()> {
     let (database, url) = start_postgres(-1)?;
     let mut fleet = Fleet::prepare_on(&url, 2)?;
     fleet.start_all()?;
@@ -137,21 +140,21 @@ async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
 
     let address = fleet.address(1)?;
     let issued = stream::iter(&names).map(|name| tokens::request(address, name));
-    let issued: Vec<_> = issued.buffered(AT_ONCE).try_collect().await?;
+    let issued: Vec<_> = issued.buffered(CONCURRENT_LOGINS).try_collect().await?;
     let by_token = || {
-        let one = async |index: usize| {
+        let cycle = async |index: usize| {
             tokens::go_online(address, names[index], &issued[index])
                 .await?
-                .leave()
+                .log_out()
                 .await
         };
         stream::iter(0..names.len())
-            .map(one)
-            .buffer_unordered(AT_ONCE)
+            .map(cycle)
+            .buffer_unordered(CONCURRENT_LOGINS)
             .try_collect::<()>()
     };
     by_token().await?;
-    tokio::time::sleep(BATCH_TIME).await;
+    tokio::time::sleep(FLUSH_DELAY).await;
     expect_four_statements(&database, names.len(), by_token()).await?;
     fleet.finish()
 }
@@ -163,18 +166,18 @@ async fn expect_four_statements(
     count: usize,
     logins: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let is_idle =
+    let is_background =
         |line: &str| line.ends_with(": SELECT 1") || line.contains(" cluster") || line.contains(" node_history");
     let before = database.log().len();
     logins.await?;
-    tokio::time::sleep(BATCH_TIME).await;
+    tokio::time::sleep(FLUSH_DELAY).await;
     let log = database.log().split_off(before);
     let statements = log
         .lines()
         .filter(|line| line.contains("LOG:  execute ") || line.contains("LOG:  statement: "));
-    let statements: Vec<_> = statements.filter(|line| !is_idle(line)).collect();
-    let each = statements.len() as f64 / count as f64;
-    println!("{each:.2} statements per login");
+    let statements: Vec<_> = statements.filter(|line| !is_background(line)).collect();
+    let per_login = statements.len() as f64 / count as f64;
+    println!("{per_login:.2} statements per login");
 
     let mut kinds = std::collections::BTreeMap::new();
     for statement in statements {
@@ -188,8 +191,8 @@ async fn expect_four_statements(
         *kinds.entry(text).or_insert(0) += 1;
     }
     ensure!(
-        (1.0..=4.0).contains(&each),
-        "{each:.2} statements per login: {kinds:#?}"
+        (1.0..=4.0).contains(&per_login),
+        "{per_login:.2} statements per login: {kinds:#?}"
     );
     Ok(())
 }

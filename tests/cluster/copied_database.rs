@@ -9,13 +9,13 @@ use tokio::task::block_in_place;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{Mark, body},
+    user::{Mark, body},
 };
 
 const MESSAGE: &str = "for juliet only";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_the_database_is_not_enough_to_join() -> Result<()> {
+async fn database_copy_is_not_enough_to_join() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
     let mut fleet = Fleet::prepare_on(database.url(), 2)?;
     fleet.start_all()?;
@@ -56,7 +56,10 @@ async fn a_copy_of_the_database_is_not_enough_to_join() -> Result<()> {
     juliet.expect("the message", TIMEOUT, is_message).await?;
     let mut accomplice = thief.go_online(1, "romeo").await?;
     accomplice.send_message_to(&mut intruder).await?;
-    ensure!(!intruder.since(Mark::START).any(is_message), "the message leaked to the copy");
+    ensure!(
+        !intruder.since(Mark::START).any(is_message),
+        "the message leaked to the copy"
+    );
 
     let key = thief.server(1)?.home().data().join("secret.key");
     ensure!(!key.exists(), "the encryption key leaked to the copy");

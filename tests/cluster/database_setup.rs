@@ -9,7 +9,7 @@ use crate::fleet::Fleet;
 
 /// A restart empties the cache of `caching_sha2_password`, and so does `FLUSH PRIVILEGES`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mysql_login_without_tls_does_not_depend_on_the_password_cache() -> Result<()> {
+async fn mysql_login_without_tls_does_not_depend_on_password_cache() -> Result<()> {
     let port = ports::free()?;
     let mut database = Server::start_mysql_on_port(port)?;
     database.query("CREATE DATABASE chat; CREATE USER hearth IDENTIFIED BY 'secret'; GRANT ALL ON chat.* TO hearth")?;
@@ -46,7 +46,7 @@ async fn mysql_login_without_tls_does_not_depend_on_the_password_cache() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn postgres_defaults_are_overridden_with_and_without_a_pooler() -> Result<()> {
+async fn postgres_defaults_are_overridden_with_and_without_pooler() -> Result<()> {
     let direct = ports::free()?;
     let pooled = ports::free()?;
     let database = Server::start_on_port(direct)?;

@@ -20,7 +20,7 @@ use crate::{
     TIMEOUT,
     acked_messages::AckClient,
     fleet::Fleet,
-    person::{Mark, body},
+    user::{Mark, body},
 };
 
 const ROOM: &str = "garden@conference.localhost";
@@ -34,7 +34,7 @@ for headers, body in json.load(sys.stdin):
     webhook.verify(body, headers)";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<()> {
+async fn no_event_is_lost_when_nodes_crash_and_receiver_fails() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &["ann", "bob", "cyd", "dan"]).await?;
     let requests = Arc::new(AtomicUsize::new(0));
     let receiver = Receiver::start(move |_| match requests.fetch_add(1, Ordering::SeqCst) % 12 {
@@ -67,11 +67,11 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
     for round in 0..KILLS {
         let (victim, mut writers) = (round % 3 + 1, Vec::new());
         for (number, name) in WRITERS.into_iter().enumerate() {
-            writers.push(enter(&fleet, (number + round) % 3 + 1, name, round).await?);
+            writers.push(join_room(&fleet, (number + round) % 3 + 1, name, round).await?);
         }
         for step in 0..120 {
             for (writer, name) in writers.iter_mut().zip(WRITERS) {
-                if writer.person.has_ended() {
+                if writer.user.has_ended() {
                     continue;
                 }
                 match name {
@@ -94,14 +94,14 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
                 writer.expect_acknowledged(TIMEOUT).await?;
             }
             let error = writer
-                .person
+                .user
                 .since(Mark::START)
                 .find(|it| it.get("type") == Some("error"));
             ensure!(error.is_none(), "{name} got {error:?}");
             acknowledged
                 .entry(name)
                 .or_default()
-                .extend(writer.acknowledged_texts().map(str::to_owned));
+                .extend(writer.acknowledged_bodies().map(str::to_owned));
         }
         fleet.restart(victim)?;
         fleet.wait_members(3, TIMEOUT).await?;
@@ -122,19 +122,17 @@ async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<(
     fleet.finish()
 }
 
-async fn enter(fleet: &Fleet, number: usize, name: &str, round: usize) -> Result<AckClient> {
-    let (mut person, _) = fleet.go_online_with_retries(number, name).await?;
+async fn join_room(fleet: &Fleet, number: usize, name: &str, round: usize) -> Result<AckClient> {
+    let (mut user, _) = fleet.go_online_with_retries(number, name).await?;
     let occupant = format!("{ROOM}/{name}{round}");
-    person
-        .send(format!(
-            "<presence to='{occupant}'><x xmlns='{}'><history maxstanzas='0'/></x></presence>",
-            ns::MUC
-        ))
-        .await;
-    person
-        .expect("self-presence", TIMEOUT, |it| it.get("from") == Some(&occupant))
+    user.send(format!(
+        "<presence to='{occupant}'><x xmlns='{}'><history maxstanzas='0'/></x></presence>",
+        ns::MUC
+    ))
+    .await;
+    user.expect("self-presence", TIMEOUT, |it| it.get("from") == Some(&occupant))
         .await?;
-    AckClient::over(person).await
+    AckClient::enable(user).await
 }
 
 /// Checks that, after deduplication by event ID, each acknowledged message appears exactly once and in its sender's
@@ -176,7 +174,7 @@ fn check(events: &[Value], acknowledged: &BTreeMap<&str, Vec<String>>) -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_is_repeated_at_all_servers_sends_one_message() -> Result<()> {
+async fn idempotency_key_deduplicates_across_nodes() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &["ann", "bob"]).await?;
     let mut bob = fleet.go_online(3, "bob").await?;
     let send = |fleet: &Fleet, number, key: &str| -> Result<Value> {
@@ -196,7 +194,7 @@ async fn a_request_that_is_repeated_at_all_servers_sends_one_message() -> Result
     let keys = ["one", "two", "three", "four"];
     for key in keys {
         let fleet = &fleet;
-        let answers = std::thread::scope(|scope| {
+        let responses = std::thread::scope(|scope| {
             let requests = [1, 2, 3, 1, 2, 3].map(|number| scope.spawn(move || send(fleet, number, key)));
             requests
                 .into_iter()
@@ -204,12 +202,16 @@ async fn a_request_that_is_repeated_at_all_servers_sends_one_message() -> Result
                 .collect::<Result<Vec<_>>>()
         })?;
         ensure!(
-            answers.iter().all(|answer| answer["id"] == answers[0]["id"]),
-            "{answers:?}"
+            responses.iter().all(|response| response["id"] == responses[0]["id"]),
+            "{responses:?}"
         );
         ensure!(
-            answers.iter().filter(|answer| answer["is_repeated"] == false).count() == 1,
-            "{answers:?}"
+            responses
+                .iter()
+                .filter(|response| response["is_repeated"] == false)
+                .count()
+                == 1,
+            "{responses:?}"
         );
     }
     send(&fleet, 1, "five")?;

@@ -21,14 +21,14 @@ use tokio::{
 use crate::{
     TIMEOUT,
     acked_messages::{AckClient, Deliveries},
-    crowd::{Crowd, hear},
+    crowd::{Crowd, wait_for_messages},
     fleet::{Fleet, name},
     from_env,
     room_views::lift_limits,
 };
 
-pub(crate) const SERVERS: usize = 3;
-const WITCHES: [&str; 4] = ["witch0", "witch1", "witch2", "witch3"];
+pub(crate) const NODES: usize = 3;
+const OCCUPANTS: [&str; 4] = ["witch0", "witch1", "witch2", "witch3"];
 /// One sender per node, plus a last user who stays offline so that their messages exist only in the database.
 pub(crate) const WRITERS: [&str; 4] = ["romeo", "juliet", "nurse", "tybalt"];
 /// Interval between two messages from the same writer.
@@ -83,14 +83,14 @@ impl Database for Galera {
 }
 
 /// A TCP proxy that emulates a virtual IP address by forwarding to the current primary.
-pub(crate) struct MovingAddress {
+pub(crate) struct VirtualIp {
     pub(crate) pair: PostgresPair,
     pub(crate) port: u16,
     /// The port that new connections are forwarded to.
     pub(crate) target: Arc<AtomicU16>,
 }
 
-impl MovingAddress {
+impl VirtualIp {
     pub(crate) async fn start(pair: PostgresPair) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let target = Arc::new(AtomicU16::new(pair.primary_port()));
@@ -111,7 +111,7 @@ impl MovingAddress {
     }
 }
 
-impl Database for MovingAddress {
+impl Database for VirtualIp {
     fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
     }
@@ -154,27 +154,27 @@ impl Database for Pooled {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_notices_that_a_standby_of_postgresql_is_promoted() -> Result<()> {
-    survive(block_in_place(|| PostgresPair::start(free_ports()?))?).await
+async fn postgresql_standby_promotion_is_transparent() -> Result<()> {
+    chat_through_failovers(block_in_place(|| PostgresPair::start(free_ports()?))?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_notices_that_the_one_address_moves_to_a_standby() -> Result<()> {
-    survive(MovingAddress::start(block_in_place(|| PostgresPair::start(free_ports()?))?).await?).await
+async fn virtual_ip_failover_is_transparent() -> Result<()> {
+    chat_through_failovers(VirtualIp::start(block_in_place(|| PostgresPair::start(free_ports()?))?).await?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_notices_that_a_member_of_galera_is_killed() -> Result<()> {
+async fn galera_member_crash_is_transparent() -> Result<()> {
     let ports = [free_ports()?, free_ports()?, free_ports()?];
-    survive(block_in_place(|| Galera::start(ports))?).await
+    chat_through_failovers(block_in_place(|| Galera::start(ports))?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_notices_restarts_with_pgbouncer_in_transaction_mode() -> Result<()> {
+async fn restarts_are_transparent_with_pgbouncer_transaction_pooling() -> Result<()> {
     let port = ports::free()?;
     let database = block_in_place(|| Server::start_on_port(port))?;
     let pooler = block_in_place(|| start_pgbouncer(ports::free()?, port, "transaction"))?;
-    survive(Pooled { pooler, database }).await
+    chat_through_failovers(Pooled { pooler, database }).await
 }
 
 pub(crate) fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
@@ -185,44 +185,44 @@ pub(crate) fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
     Ok(free)
 }
 
-async fn survive(mut database: impl Database) -> Result<()> {
-    let mut fleet = Fleet::prepare_on(&database.url(), SERVERS)?;
+async fn chat_through_failovers(mut database: impl Database) -> Result<()> {
+    let mut fleet = Fleet::prepare_on(&database.url(), NODES)?;
     fleet.start_all()?;
-    fleet.add_accounts(&[WITCHES, WRITERS].concat())?;
+    fleet.add_accounts(&[OCCUPANTS, WRITERS].concat())?;
     lift_limits(&fleet)?;
     fleet.run(1, &["property", "set", "offline.quota_messages", "1000000"])?;
     fleet.form_cluster(&WRITERS).await?;
     let nodes = node_ids(&fleet)?;
 
-    let mut crowd = Crowd::gather(&fleet, 3, &WITCHES).await?;
-    let marks: Vec<_> = crowd.people.iter_mut().map(|client| client.person.mark()).collect();
-    let mut talkers = std::mem::take(&mut crowd.people);
+    let mut crowd = Crowd::set_up(&fleet, 3, &OCCUPANTS).await?;
+    let marks: Vec<_> = crowd.users.iter_mut().map(|client| client.user.mark()).collect();
+    let mut talkers = std::mem::take(&mut crowd.users);
     let mut listener = talkers.remove(0);
-    let is_over = Arc::new(AtomicBool::new(false));
-    let talkers = crowd.start_talking(talkers, &is_over);
+    let stop = Arc::new(AtomicBool::new(false));
+    let talkers = crowd.start_talking(talkers, &stop);
     let mut writers = Vec::new();
-    for (index, who) in WRITERS[..SERVERS].iter().enumerate() {
-        let client = AckClient::go_online(fleet.address(index + 1)?, who, &name(index + 1)).await?;
-        let to = [jid(WRITERS[(index + 1) % SERVERS])?, jid(WRITERS[SERVERS])?];
-        writers.push(tokio::spawn(write(client, to, Arc::clone(&is_over))));
+    for (index, username) in WRITERS[..NODES].iter().enumerate() {
+        let client = AckClient::go_online(fleet.address(index + 1)?, username, &name(index + 1)).await?;
+        let to = [jid(WRITERS[(index + 1) % NODES])?, jid(WRITERS[NODES])?];
+        writers.push(tokio::spawn(write(client, to, Arc::clone(&stop))));
     }
 
     for round in 0..from_env("HEARTH_CLUSTER_FAILOVERS", 2)? {
-        hear(&mut listener.person, MESSAGES).await?;
-        let began = Instant::now();
+        wait_for_messages(&mut listener.user, MESSAGES).await?;
+        let start_time = Instant::now();
         block_in_place(|| database.fail(round))?;
-        hear(&mut listener.person, MESSAGES)
+        wait_for_messages(&mut listener.user, MESSAGES)
             .await
             .with_context(|| format!("after fault {round}"))?;
-        println!("fault {round}: room traffic resumed after {:.1?}", began.elapsed());
+        println!("fault {round}: room traffic resumed after {:.1?}", start_time.elapsed());
         block_in_place(|| database.repair(round))?;
     }
-    hear(&mut listener.person, MESSAGES).await?;
-    is_over.store(true, Ordering::Relaxed);
+    wait_for_messages(&mut listener.user, MESSAGES).await?;
+    stop.store(true, Ordering::Relaxed);
 
-    crowd.people.push(listener);
+    crowd.users.push(listener);
     crowd.collect(Vec::new(), talkers).await?;
-    crowd.expect_one_order(&marks).await?;
+    crowd.expect_same_order(&marks).await?;
     crowd.expect_all_archived(&fleet)?;
     let mut deliveries = Deliveries::default();
     let mut clients = Vec::new();
@@ -232,30 +232,30 @@ async fn survive(mut database: impl Database) -> Result<()> {
         clients.push(client);
     }
     for mut client in clients {
-        client.person.expect_connected().await?;
+        client.user.expect_connected().await?;
         deliveries.add_acknowledged(&mut client);
-        deliveries.add_received(&mut client.person);
-        client.person.leave().await?;
+        deliveries.add_received(&mut client.user);
+        client.user.log_out().await?;
     }
     let (acknowledged, duplicates) = deliveries.verify(&fleet, 1).await?;
     println!("{acknowledged} acknowledged chat messages delivered, {duplicates} duplicates");
 
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    fleet.wait_members(NODES, TIMEOUT).await?;
     // A node gets a new ID when it restarts, is declared dead, or bootstraps or joins another Raft group.
     ensure!(node_ids(&fleet)? == nodes, "node IDs changed from {nodes:?}");
     ensure!(
-        !(1..=SERVERS).any(|number| has_logged(&fleet, number, LOSS_WARNING)),
+        !(1..=NODES).any(|number| has_logged(&fleet, number, LOSS_WARNING)),
         "spurious data loss warning"
     );
     ensure!(
-        !(1..=SERVERS).any(|number| has_logged(&fleet, number, "does not report any more")),
+        !(1..=NODES).any(|number| has_logged(&fleet, number, "does not report any more")),
         "spurious node failure warning"
     );
     fleet.finish()
 }
 
-async fn write(mut client: AckClient, recipients: [Jid; 2], is_over: Arc<AtomicBool>) -> AckClient {
-    while !is_over.load(Ordering::Relaxed) {
+async fn write(mut client: AckClient, recipients: [Jid; 2], stop: Arc<AtomicBool>) -> AckClient {
+    while !stop.load(Ordering::Relaxed) {
         for to in &recipients {
             client.send_tracked(to).await;
         }
@@ -272,11 +272,11 @@ pub(crate) fn jid(name: &str) -> Result<Jid> {
 pub(crate) fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
     let ids = |at| -> Result<Vec<_>> {
         let view = fleet.view(at)?;
-        ensure!(view.members().len() == SERVERS, "n{at} sees {view:?}");
-        Ok((1..=SERVERS).map(|number| view.id(&name(number))).collect())
+        ensure!(view.members().len() == NODES, "n{at} sees {view:?}");
+        Ok((1..=NODES).map(|number| view.id(&name(number))).collect())
     };
     let first = ids(1)?;
-    for at in 2..=SERVERS {
+    for at in 2..=NODES {
         ensure!(ids(at)? == first, "n1 and n{at} see different members");
     }
     Ok(first)

@@ -14,8 +14,8 @@ use crate::{
 /// The Raft role of the node that a fault targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
-    Senior,
-    Junior,
+    Leader,
+    Follower,
 }
 
 /// A fault to inject. `Role` selects the target node, and `Duration` is how long the fault lasts.
@@ -24,25 +24,25 @@ pub(crate) enum Fault {
     /// Kills the node with SIGKILL.
     Kill(Role),
     /// Kills the node and one other member simultaneously.
-    TwoKilled(Role),
+    KillTwo(Role),
     /// Kills every node.
-    AllKilled,
+    KillAll,
     /// Pauses the node with SIGSTOP.
-    Silence(Role, Duration),
+    Pause(Role, Duration),
     /// Cuts power to the node's machine and restores it later.
     PowerLoss(Role),
     /// Partitions the node from all its peers, in both directions.
-    Apart(Role),
+    Partition(Role),
     /// Partitions the node and one other member from the rest.
-    TwoApart(Role),
+    PartitionTwo(Role),
     /// Drops all packets from the node to one peer.
     OneWay(Role),
     /// Partitions two followers from each other while the leader still reaches both.
     Triangle,
     /// Stops the database.
-    WithoutDatabase(Duration),
+    DatabaseOutage(Duration),
     /// Partitions the node from the database.
-    CutFromDatabase(Role, Duration),
+    DatabasePartition(Role, Duration),
     /// Toggles the link between the leader and a follower every second.
     Flap(Duration),
 }
@@ -53,59 +53,59 @@ const FLAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Node numbers by role, captured before a fault is injected.
 #[derive(Clone, Copy)]
 pub(crate) struct Members {
-    pub(crate) senior: usize,
-    pub(crate) junior: usize,
+    pub(crate) leader: usize,
+    pub(crate) follower: usize,
     /// A third member, if there is one.
-    another: Option<usize>,
+    third: Option<usize>,
 }
 
 impl Members {
-    pub(crate) fn of(fleet: &Fleet) -> Result<Self> {
-        let (senior, junior) = (fleet.senior()?, fleet.junior()?);
+    pub(crate) fn from_fleet(fleet: &Fleet) -> Result<Self> {
+        let (leader, follower) = (fleet.leader()?, fleet.follower()?);
         Ok(Self {
-            senior,
-            junior,
-            another: fleet.active().find(|it| ![senior, junior].contains(it)),
+            leader,
+            follower,
+            third: fleet.active().find(|it| ![leader, follower].contains(it)),
         })
     }
 
     /// Returns the node with `role`, followed by a node with the opposite role.
     pub(crate) fn victim_and_other(self, role: Role) -> (usize, usize) {
         match role {
-            Role::Senior => (self.senior, self.junior),
-            Role::Junior => (self.junior, self.senior),
+            Role::Leader => (self.leader, self.follower),
+            Role::Follower => (self.follower, self.leader),
         }
     }
 
     /// Returns the node with `role` and the third member.
-    fn two(self, role: Role) -> Result<[usize; 2]> {
+    fn two_victims(self, role: Role) -> Result<[usize; 2]> {
         Ok([
             self.victim_and_other(role).0,
-            self.another.context("this fault needs at least three nodes")?,
+            self.third.context("this fault needs at least three nodes")?,
         ])
     }
 }
 
 impl Fault {
     /// Injects the fault and returns the nodes that drop out of the cluster.
-    pub(crate) async fn begin(self, fleet: &mut Fleet, members: Members) -> Result<Vec<usize>> {
+    pub(crate) async fn inject(self, fleet: &mut Fleet, members: Members) -> Result<Vec<usize>> {
         let lost = match self {
             Self::Kill(role) => {
                 let (victim, _) = members.victim_and_other(role);
                 fleet.kill(victim);
                 return Ok(vec![victim]);
             }
-            Self::TwoKilled(role) => {
-                let two = members.two(role)?;
+            Self::KillTwo(role) => {
+                let two = members.two_victims(role)?;
                 two.iter().for_each(|victim| fleet.kill(*victim));
                 return Ok(two.to_vec());
             }
-            Self::AllKilled => {
+            Self::KillAll => {
                 let all: Vec<_> = fleet.active().collect();
                 all.iter().for_each(|victim| fleet.kill(*victim));
                 return Ok(all);
             }
-            Self::Silence(role, _) => {
+            Self::Pause(role, _) => {
                 let (victim, _) = members.victim_and_other(role);
                 fleet.pause(victim)?;
                 return Ok(vec![victim]);
@@ -115,35 +115,35 @@ impl Fault {
                 fleet.power_off(victim)?;
                 return Ok(vec![victim]);
             }
-            Self::Apart(role) => {
+            Self::Partition(role) => {
                 let (victim, other) = members.victim_and_other(role);
                 fleet.partition(&[victim])?;
                 // In a two-node cluster, either side may survive.
                 match fleet.size() {
-                    2 => vec![fleet.wait_cut_off(&[victim, other], TIMEOUT).await?],
+                    2 => vec![fleet.wait_for_non_member(&[victim, other], TIMEOUT).await?],
                     _ => vec![victim],
                 }
             }
-            Self::TwoApart(role) => {
-                let two = members.two(role)?;
+            Self::PartitionTwo(role) => {
+                let two = members.two_victims(role)?;
                 fleet.partition(&two)?;
                 two.to_vec()
             }
             Self::OneWay(role) => {
                 let (from, to) = members.victim_and_other(role);
                 fleet.net()?.drop_packets(Server(from), Server(to))?;
-                vec![fleet.wait_cut_off(&[from, to], TIMEOUT).await?]
+                vec![fleet.wait_for_non_member(&[from, to], TIMEOUT).await?]
             }
             Self::Triangle => {
-                let [one, other] = members.two(Role::Junior)?;
+                let [one, other] = members.two_victims(Role::Follower)?;
                 fleet.net()?.cut(Server(one), Server(other))?;
-                vec![fleet.wait_cut_off(&[one, other], TIMEOUT).await?]
+                vec![fleet.wait_for_non_member(&[one, other], TIMEOUT).await?]
             }
-            Self::WithoutDatabase(_) => {
+            Self::DatabaseOutage(_) => {
                 block_in_place(|| fleet.database()?.pause())?;
                 return Ok(Vec::new());
             }
-            Self::CutFromDatabase(role, _) => {
+            Self::DatabasePartition(role, _) => {
                 fleet.net()?.cut(Server(members.victim_and_other(role).0), Database)?;
                 return Ok(Vec::new());
             }
@@ -156,7 +156,7 @@ impl Fault {
     /// Sustains the fault until the given instant.
     pub(crate) async fn run_until(self, fleet: &Fleet, members: Members, until: Instant) -> Result<()> {
         if let Self::Flap(_) = self {
-            let (one, other) = (Server(members.senior), Server(members.junior));
+            let (one, other) = (Server(members.leader), Server(members.follower));
             while Instant::now() < until {
                 fleet.net()?.cut(one, other)?;
                 tokio::time::sleep(FLAP_INTERVAL).await;
@@ -169,24 +169,26 @@ impl Fault {
     }
 
     /// Heals the fault, after which `victims` are expected to rejoin.
-    pub(crate) fn end(self, fleet: &mut Fleet, victims: &[usize], members: Members) -> Result<()> {
+    pub(crate) fn heal(self, fleet: &mut Fleet, victims: &[usize], members: Members) -> Result<()> {
         match self {
             Self::Kill(_) => return victims.iter().try_for_each(|victim| fleet.restart(*victim)),
-            Self::TwoKilled(_) | Self::AllKilled => return fleet.start_all(),
-            Self::Silence(..) => return victims.iter().try_for_each(|victim| fleet.resume(*victim)),
+            Self::KillTwo(_) | Self::KillAll => return fleet.start_all(),
+            Self::Pause(..) => return victims.iter().try_for_each(|victim| fleet.resume(*victim)),
             Self::PowerLoss(_) => return victims.iter().try_for_each(|victim| fleet.power_on(*victim)),
-            Self::Apart(role) => fleet.heal_partition(&[members.victim_and_other(role).0])?,
-            Self::TwoApart(role) => fleet.heal_partition(&members.two(role)?)?,
+            Self::Partition(role) => fleet.heal_partition(&[members.victim_and_other(role).0])?,
+            Self::PartitionTwo(role) => fleet.heal_partition(&members.two_victims(role)?)?,
             Self::OneWay(role) => {
                 let (from, to) = members.victim_and_other(role);
                 fleet.net()?.restore_packets(Server(from), Server(to))?;
             }
             Self::Triangle => {
-                let [one, other] = members.two(Role::Junior)?;
+                let [one, other] = members.two_victims(Role::Follower)?;
                 fleet.net()?.heal(Server(one), Server(other))?;
             }
-            Self::WithoutDatabase(_) => block_in_place(|| fleet.database()?.resume())?,
-            Self::CutFromDatabase(role, _) => fleet.net()?.heal(Server(members.victim_and_other(role).0), Database)?,
+            Self::DatabaseOutage(_) => block_in_place(|| fleet.database()?.resume())?,
+            Self::DatabasePartition(role, _) => {
+                fleet.net()?.heal(Server(members.victim_and_other(role).0), Database)?
+            }
             Self::Flap(_) => {}
         }
         victims.iter().for_each(|victim| fleet.include(*victim));

@@ -11,7 +11,7 @@ use crate::{
     from_env,
     net::Peer::Server,
     network_fleet::NAMES,
-    person::{Mark, Person, body, chat},
+    user::{Mark, TestUser, body, chat},
 };
 
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(20);
@@ -25,46 +25,46 @@ struct FlapTimes {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_arrive_once_and_in_order_over_a_flapping_link() -> Result<()> {
+async fn messages_arrive_once_and_in_order_over_flapping_link() -> Result<()> {
     let duration = Duration::from_secs(from_env("HEARTH_CLUSTER_FLAP_SECS", 15)?);
-    let turn = FlapTimes {
+    let cycle = FlapTimes {
         down: Duration::from_secs(1),
         up: Duration::from_secs(1),
     };
-    chat_over_flapping_link(2, &turn, duration).await?;
+    chat_over_flapping_link(2, &cycle, duration).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_arrive_in_order_when_a_server_rejoins_with_its_sessions() -> Result<()> {
+async fn messages_arrive_in_order_when_node_rejoins_with_its_sessions() -> Result<()> {
     // Long enough for one node to be declared dead, but not for its clients to be disconnected.
-    let turn = FlapTimes {
+    let cycle = FlapTimes {
         down: Duration::from_secs(7),
         up: Duration::from_secs(5),
     };
-    let is_whole = chat_over_flapping_link(2, &turn, Duration::from_secs(20)).await?;
-    ensure!(!is_whole, "no node was declared dead");
+    let was_stable = chat_over_flapping_link(2, &cycle, Duration::from_secs(20)).await?;
+    ensure!(!was_stable, "no node was declared dead");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_arrive_in_order_when_two_of_three_servers_lose_each_other() -> Result<()> {
+async fn messages_arrive_in_order_during_partial_partition() -> Result<()> {
     // In each cycle, one of the two disconnected nodes is expelled and then rejoins.
-    let turn = FlapTimes {
+    let cycle = FlapTimes {
         down: Duration::from_secs(5),
         up: Duration::from_secs(5),
     };
-    let is_whole = chat_over_flapping_link(3, &turn, Duration::from_secs(15)).await?;
-    ensure!(!is_whole, "no node was expelled");
+    let was_stable = chat_over_flapping_link(3, &cycle, Duration::from_secs(15)).await?;
+    ensure!(!was_stable, "no node was expelled");
     Ok(())
 }
 
 /// Has one user per node message all the others while the link between n1 and n2 flaps. Returns whether every node
 /// remained a member throughout.
-async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Duration) -> Result<bool> {
-    let names = &NAMES[..servers];
-    let fleet = Fleet::start_cluster_on_network(servers, names).await?;
-    let (people, jids) = fleet.log_in_contacts(names).await?;
+async fn chat_over_flapping_link(node_count: usize, cycle: &FlapTimes, duration: Duration) -> Result<bool> {
+    let names = &NAMES[..node_count];
+    let fleet = Fleet::start_cluster_on_network(node_count, names).await?;
+    let (users, jids) = fleet.log_in_contacts(names).await?;
     // Keep clients connected even if rejoining is slow on a busy machine.
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "60"])?;
     fleet.run(1, &["property", "set", "cluster.disconnect_clients_early", "false"])?;
@@ -73,47 +73,47 @@ async fn chat_over_flapping_link(servers: usize, turn: &FlapTimes, duration: Dur
     let node_ids = node_ids(&fleet)?;
 
     let end = Instant::now() + duration;
-    let talking = people.into_iter().map(|person| {
-        let others = jids.iter().filter(|it| **it != person.jid).cloned().collect();
-        tokio::spawn(send_numbers(person, others, end))
+    let tasks = users.into_iter().map(|user| {
+        let others = jids.iter().filter(|it| **it != user.jid).cloned().collect();
+        tokio::spawn(send_numbers(user, others, end))
     });
-    let talking: Vec<_> = talking.collect();
-    let mut turns = 0;
+    let tasks: Vec<_> = tasks.collect();
+    let mut cycles = 0;
     while Instant::now() < end {
         fleet.net()?.cut(Server(1), Server(2))?;
-        tokio::time::sleep(turn.down).await;
+        tokio::time::sleep(cycle.down).await;
         fleet.net()?.heal(Server(1), Server(2))?;
-        tokio::time::sleep(turn.up).await;
-        turns += 1;
+        tokio::time::sleep(cycle.up).await;
+        cycles += 1;
     }
 
-    let (mut people, mut sent) = (Vec::new(), Vec::new());
-    for talking in talking {
-        let (person, count) = talking.await?;
-        people.push(person);
+    let (mut users, mut sent) = (Vec::new(), Vec::new());
+    for tasks in tasks {
+        let (user, count) = tasks.await?;
+        users.push(user);
         sent.push(count);
     }
     let healed = Instant::now();
-    fleet.wait_members(servers, TIMEOUT).await?;
-    let whole = healed.elapsed();
-    let is_whole = self::node_ids(&fleet)? == node_ids;
+    fleet.wait_members(node_count, TIMEOUT).await?;
+    let recovery_time = healed.elapsed();
+    let was_stable = self::node_ids(&fleet)? == node_ids;
     println!(
-        "link went down {turns} times: {}; membership converged {whole:.1?} after the last cycle",
-        if is_whole {
+        "link went down {cycles} times: {}; membership converged {recovery_time:.1?} after the last cycle",
+        if was_stable {
             "no node was expelled"
         } else {
             "some nodes were expelled"
         }
     );
     for (sender, sent) in sent.into_iter().enumerate() {
-        for receiver in (0..servers).filter(|it| *it != sender) {
+        for receiver in (0..node_count).filter(|it| *it != sender) {
             let last_message = chat(&jids[receiver], LAST_MESSAGE);
-            people[sender].send(last_message).await;
-            expect_all_numbers(&mut people[receiver], &jids[sender], sent).await?;
+            users[sender].send(last_message).await;
+            expect_all_numbers(&mut users[receiver], &jids[sender], sent).await?;
         }
     }
     fleet.finish()?;
-    Ok(is_whole)
+    Ok(was_stable)
 }
 
 /// Returns each node's ID. A node that was declared dead rejoins with a new one.
@@ -123,30 +123,37 @@ fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
 }
 
 /// Sends sequentially numbered messages to `others` until `end`, and returns the count per recipient.
-async fn send_numbers(mut person: Person, others: Vec<Jid>, end: Instant) -> (Person, usize) {
+async fn send_numbers(mut user: TestUser, others: Vec<Jid>, end: Instant) -> (TestUser, usize) {
     let mut sent = 0;
     while Instant::now() < end {
         for other in &others {
-            person.send(chat(other, &format!("number {sent}"))).await;
+            user.send(chat(other, &format!("number {sent}"))).await;
         }
         sent += 1;
         tokio::time::sleep(MESSAGE_INTERVAL).await;
     }
-    (person, sent)
+    (user, sent)
 }
 
 /// Asserts that all numbered messages from `sender` arrived exactly once and in order. `LAST_MESSAGE` must already have
 /// been sent.
-async fn expect_all_numbers(receiver: &mut Person, sender: &Jid, sent: usize) -> Result<()> {
+async fn expect_all_numbers(receiver: &mut TestUser, sender: &Jid, sent: usize) -> Result<()> {
     let from = sender.to_string();
-    let is_theirs = |it: &Element| it.get("from") == Some(&from);
-    let is_last = |it: &Element| is_theirs(it) && body(it).as_deref() == Some(LAST_MESSAGE);
+    let is_from_sender = |it: &Element| it.get("from") == Some(&from);
+    let is_last = |it: &Element| is_from_sender(it) && body(it).as_deref() == Some(LAST_MESSAGE);
     receiver.expect("the last message", TIMEOUT, is_last).await?;
-    let texts = receiver.since(Mark::START).filter(|it| is_theirs(it)).filter_map(body);
+    let texts = receiver
+        .since(Mark::START)
+        .filter(|it| is_from_sender(it))
+        .filter_map(body);
     let numbers: Vec<usize> = texts
         .filter_map(|text| text.strip_prefix("number ")?.parse().ok())
         .collect();
-    println!("{} received {} of {sent} messages from {sender}", receiver.jid, numbers.len());
+    println!(
+        "{} received {} of {sent} messages from {sender}",
+        receiver.jid,
+        numbers.len()
+    );
     let runs = runs(&numbers);
     ensure!(
         runs == [(0, sent)],
@@ -158,6 +165,6 @@ async fn expect_all_numbers(receiver: &mut Person, sender: &Jid, sent: usize) ->
 
 /// Groups consecutive numbers into half-open ranges.
 fn runs(numbers: &[usize]) -> Vec<(usize, usize)> {
-    let breaks = numbers.chunk_by(|one, next| *next == one + 1);
-    breaks.map(|run| (run[0], run[0] + run.len())).collect()
+    let chunks = numbers.chunk_by(|one, next| *next == one + 1);
+    chunks.map(|run| (run[0], run[0] + run.len())).collect()
 }

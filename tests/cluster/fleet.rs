@@ -21,12 +21,12 @@ use tests::support::{
 };
 use tokio::task::block_in_place;
 
-use node::{Node, ServerState, home};
+use node::{Node, ProcessState, home};
 
 use crate::{
     net::Net,
     nodes::{self, View},
-    person::{self, PASSWORD, Person},
+    user::{self, PASSWORD, TestUser},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -67,26 +67,26 @@ impl Fleet {
 
     /// Sets an environment variable for a stopped node.
     pub(crate) fn set(&mut self, number: usize, variable: &str, value: &str) -> Result<()> {
-        self.change(number, |home| home.with(variable, value))
+        self.reconfigure(number, |home| home.with(variable, value))
     }
 
     /// Replaces the binary of a stopped node. `None` selects the binary under test.
-    pub(crate) fn set_program(&mut self, number: usize, program: Option<PathBuf>) -> Result<()> {
-        self.change(number, |home| home.with_program(program))
+    pub(crate) fn set_binary(&mut self, number: usize, binary: Option<PathBuf>) -> Result<()> {
+        self.reconfigure(number, |home| home.with_binary(binary))
     }
 
-    fn change(&mut self, number: usize, change: impl FnOnce(Home) -> Home) -> Result<()> {
+    fn reconfigure(&mut self, number: usize, change: impl FnOnce(Home) -> Home) -> Result<()> {
         let node = &mut self.nodes[number - 1];
-        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-            ServerState::Stopped(home) => ServerState::Stopped(change(home)),
+        node.state = match std::mem::replace(&mut node.state, ProcessState::Transitioning) {
+            ProcessState::Stopped(home) => ProcessState::Stopped(change(home)),
             _ => bail!("{} is running", node.name),
         };
         Ok(())
     }
 
     /// Creates accounts with the given localparts and the shared test password.
-    pub(crate) fn add_accounts(&self, people: &[&str]) -> Result<()> {
-        let accounts: String = people
+    pub(crate) fn add_accounts(&self, users: &[&str]) -> Result<()> {
+        let accounts: String = users
             .iter()
             .map(|name| format!("{{\"jid\":\"{name}@{DOMAIN}\",\"password\":\"{PASSWORD}\"}}\n"))
             .collect();
@@ -95,27 +95,27 @@ impl Fleet {
     }
 
     /// Starts standalone nodes and creates the given accounts.
-    pub(crate) async fn start(kind: Kind, count: usize, people: &[&str]) -> Result<Self> {
+    pub(crate) async fn start(kind: Kind, count: usize, users: &[&str]) -> Result<Self> {
         let mut fleet = Self::prepare(kind, count).await?;
         fleet.start_all()?;
-        fleet.add_accounts(people)?;
+        fleet.add_accounts(users)?;
         Ok(fleet)
     }
 
     /// Starts a cluster and creates the given users as mutual contacts.
-    pub(crate) async fn start_cluster(kind: Kind, count: usize, people: &[&str]) -> Result<Self> {
-        let fleet = Self::start(kind, count, people).await?;
-        fleet.form_cluster(people).await?;
+    pub(crate) async fn start_cluster(kind: Kind, count: usize, users: &[&str]) -> Result<Self> {
+        let fleet = Self::start(kind, count, users).await?;
+        fleet.form_cluster(users).await?;
         Ok(fleet)
     }
 
     /// Makes the given users mutual contacts, then enables clustering and waits for every node to join.
-    pub(crate) async fn form_cluster(&self, people: &[&str]) -> Result<()> {
-        person::make_contacts(self.address(1)?, people).await?;
-        let (count, began) = (self.nodes.len(), Instant::now());
+    pub(crate) async fn form_cluster(&self, users: &[&str]) -> Result<()> {
+        user::make_contacts(self.address(1)?, users).await?;
+        let (count, start_time) = (self.nodes.len(), Instant::now());
         self.enable(1)?;
         self.wait_members(count, crate::TIMEOUT).await?;
-        println!("{count} nodes formed a cluster in {:.1?}", began.elapsed());
+        println!("{count} nodes formed a cluster in {:.1?}", start_time.elapsed());
         Ok(())
     }
 
@@ -132,7 +132,7 @@ impl Fleet {
         let down = self
             .nodes
             .iter_mut()
-            .filter(|node| matches!(node.state, ServerState::Stopped(_)));
+            .filter(|node| matches!(node.state, ProcessState::Stopped(_)));
         let started: Vec<Result<()>> = block_in_place(|| {
             thread::scope(|scope| {
                 let starting: Vec<_> = down.map(|node| scope.spawn(move || node.start())).collect();
@@ -153,8 +153,8 @@ impl Fleet {
     /// Waits for a stopping node to exit, ignoring its exit status.
     pub(crate) fn wait_for_exit(&mut self, number: usize) -> Result<()> {
         let node = &mut self.nodes[number - 1];
-        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-            ServerState::Running(server) => ServerState::Stopped(block_in_place(|| server.wait())?.0),
+        node.state = match std::mem::replace(&mut node.state, ProcessState::Transitioning) {
+            ProcessState::Running(server) => ProcessState::Stopped(block_in_place(|| server.wait())?.0),
             other => other,
         };
         Ok(())
@@ -169,8 +169,8 @@ impl Fleet {
     pub(crate) fn kill(&mut self, number: usize) {
         let node = &mut self.nodes[number - 1];
         node.is_excluded = false;
-        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-            ServerState::Running(server) => ServerState::Stopped(server.kill()),
+        node.state = match std::mem::replace(&mut node.state, ProcessState::Transitioning) {
+            ProcessState::Running(server) => ProcessState::Stopped(server.kill()),
             other => other,
         };
     }
@@ -178,27 +178,27 @@ impl Fleet {
     /// Stops a node with SIGTERM and waits for it to exit, ignoring its exit status.
     pub(crate) fn terminate(&mut self, number: usize) -> Result<()> {
         let node = &mut self.nodes[number - 1];
-        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-            ServerState::Running(server) => ServerState::Stopped(block_in_place(|| server.stop())?.0),
+        node.state = match std::mem::replace(&mut node.state, ProcessState::Transitioning) {
+            ProcessState::Running(server) => ProcessState::Stopped(block_in_place(|| server.stop())?.0),
             other => other,
         };
         Ok(())
     }
 
-    /// Drains node `number` by running the command on node `at`, and waits for it to exit cleanly.
-    pub(crate) fn drain(&mut self, at: usize, number: usize) -> Result<()> {
-        self.run(at, &["cluster", "drain", &name(number)])?;
+    /// Drains node `number` by running the command on node `via`, and waits for it to exit cleanly.
+    pub(crate) fn drain(&mut self, via: usize, number: usize) -> Result<()> {
+        self.run(via, &["cluster", "drain", &name(number)])?;
         let node = &mut self.nodes[number - 1];
-        let mut ended = true;
-        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-            ServerState::Running(server) => {
+        let mut exited_cleanly = true;
+        node.state = match std::mem::replace(&mut node.state, ProcessState::Transitioning) {
+            ProcessState::Running(server) => {
                 let (home, status) = block_in_place(|| server.wait())?;
-                ended = status.success();
-                ServerState::Stopped(home)
+                exited_cleanly = status.success();
+                ProcessState::Stopped(home)
             }
             other => other,
         };
-        ensure!(ended, "{} did not exit with status 0", node.name);
+        ensure!(exited_cleanly, "{} did not exit with status 0", node.name);
         Ok(())
     }
 
@@ -256,8 +256,8 @@ impl Fleet {
     }
 
     /// Sets the `cluster.enabled` property through a node without waiting for it to take effect.
-    pub(crate) fn set_enabled(&self, number: usize, is_on: bool) -> Result<()> {
-        self.run(number, &["property", "set", "cluster.enabled", &is_on.to_string()])?;
+    pub(crate) fn set_enabled(&self, number: usize, enabled: bool) -> Result<()> {
+        self.run(number, &["property", "set", "cluster.enabled", &enabled.to_string()])?;
         Ok(())
     }
 
@@ -273,30 +273,35 @@ impl Fleet {
     }
 
     /// Waits until one of the given nodes reports that it is no longer a member, and returns its number.
-    pub(crate) async fn wait_cut_off(&self, of: &[usize], within: Duration) -> Result<usize> {
-        let began = Instant::now();
+    pub(crate) async fn wait_for_non_member(&self, candidates: &[usize], time_limit: Duration) -> Result<usize> {
+        let start_time = Instant::now();
         loop {
-            for number in of {
+            for number in candidates {
                 if self.state(*number)? != "member" {
                     return Ok(*number);
                 }
             }
-            ensure!(began.elapsed() < within, "nodes {of:?} are all still members after {within:?}");
+            ensure!(
+                start_time.elapsed() < time_limit,
+                "nodes {candidates:?} are all still members after {time_limit:?}"
+            );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Returns the leader's node number.
-    pub(crate) fn senior(&self) -> Result<usize> {
+    pub(crate) fn leader(&self) -> Result<usize> {
         let view = self.view(self.active().next().context("no node is running")?)?;
-        let name = view.senior().context("cluster has no leader")?;
+        let name = view.leader().context("cluster has no leader")?;
         self.number(&name)
     }
 
     /// Returns the node number of an active follower.
-    pub(crate) fn junior(&self) -> Result<usize> {
-        let senior = self.senior()?;
-        self.active().find(|it| *it != senior).context("cluster has no active follower")
+    pub(crate) fn follower(&self) -> Result<usize> {
+        let leader = self.leader()?;
+        self.active()
+            .find(|it| *it != leader)
+            .context("cluster has no active follower")
     }
 
     /// Returns the full JIDs of a node's local sessions.
@@ -313,28 +318,28 @@ impl Fleet {
     }
 
     /// Waits until all active nodes list the same `count` members and exactly one leader.
-    pub(crate) async fn wait_members(&self, count: usize, within: Duration) -> Result<()> {
+    pub(crate) async fn wait_members(&self, count: usize, time_limit: Duration) -> Result<()> {
         let what = format!("{count} members on every node");
-        self.wait(&what, within, |views| View::agree(views, count)).await
+        self.wait(&what, time_limit, |views| View::agree(views, count)).await
     }
 
     /// Waits until all active nodes are standalone.
-    pub(crate) async fn wait_alone(&self, within: Duration) -> Result<()> {
-        self.wait("all nodes to be standalone", within, |views| {
+    pub(crate) async fn wait_standalone(&self, time_limit: Duration) -> Result<()> {
+        self.wait("all nodes to be standalone", time_limit, |views| {
             views.iter().all(View::is_standalone)
         })
         .await
     }
 
-    async fn wait(&self, what: &str, within: Duration, condition: impl Fn(&[View]) -> bool) -> Result<()> {
-        let began = Instant::now();
+    async fn wait(&self, what: &str, time_limit: Duration, condition: impl Fn(&[View]) -> bool) -> Result<()> {
+        let start_time = Instant::now();
         loop {
             let views = self.views();
             if views.as_ref().is_ok_and(|views| condition(views)) {
                 return Ok(());
             }
-            if began.elapsed() > within {
-                bail!("timed out after {within:?} waiting for {what}; views: {views:#?}");
+            if start_time.elapsed() > time_limit {
+                bail!("timed out after {time_limit:?} waiting for {what}; views: {views:#?}");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -347,8 +352,8 @@ impl Fleet {
             .collect::<Result<_>>()?;
         block_in_place(|| {
             thread::scope(|scope| {
-                let asking: Vec<_> = homes.into_iter().map(|home| scope.spawn(|| view(home))).collect();
-                asking.into_iter().map(join).collect()
+                let queries: Vec<_> = homes.into_iter().map(|home| scope.spawn(|| view(home))).collect();
+                queries.into_iter().map(join).collect()
             })
         })
     }
@@ -361,34 +366,34 @@ impl Fleet {
     }
 
     /// Logs in to a node and sends initial presence, using the node's name as the resource.
-    pub(crate) async fn go_online(&self, number: usize, who: &str) -> Result<Person> {
-        Person::go_online(self.address(number)?, who, &name(number)).await
+    pub(crate) async fn go_online(&self, number: usize, username: &str) -> Result<TestUser> {
+        TestUser::go_online(self.address(number)?, username, &name(number)).await
     }
 
     /// Logs the users in sequentially, assigning them to nodes round-robin.
-    pub(crate) async fn log_in_all(&self, names: &[&str]) -> Result<Vec<Person>> {
-        let mut people = Vec::new();
-        for (index, who) in names.iter().enumerate() {
-            people.push(self.go_online(index % self.nodes.len() + 1, who).await?);
+    pub(crate) async fn log_in_all(&self, names: &[&str]) -> Result<Vec<TestUser>> {
+        let mut users = Vec::new();
+        for (index, username) in names.iter().enumerate() {
+            users.push(self.go_online(index % self.nodes.len() + 1, username).await?);
         }
-        Ok(people)
+        Ok(users)
     }
 
     /// Like [`Self::log_in_all`], but also waits until the users, who must be contacts, see each other's presence.
-    pub(crate) async fn log_in_contacts(&self, names: &[&str]) -> Result<(Vec<Person>, Vec<Jid>)> {
-        let mut people = self.log_in_all(names).await?;
-        let everybody: Vec<_> = people.iter().map(|it| it.jid.clone()).collect();
-        person::all_see_available(&mut people, &everybody).await?;
-        Ok((people, everybody))
+    pub(crate) async fn log_in_contacts(&self, names: &[&str]) -> Result<(Vec<TestUser>, Vec<Jid>)> {
+        let mut users = self.log_in_all(names).await?;
+        let all_jids: Vec<_> = users.iter().map(|it| it.jid.clone()).collect();
+        user::all_see_available(&mut users, &all_jids).await?;
+        Ok((users, all_jids))
     }
 
     /// Like [`Self::go_online`], but retries as a real client would. Also returns the elapsed time.
-    pub(crate) async fn go_online_with_retries(&self, number: usize, who: &str) -> Result<(Person, Duration)> {
-        let began = Instant::now();
+    pub(crate) async fn go_online_with_retries(&self, number: usize, username: &str) -> Result<(TestUser, Duration)> {
+        let start_time = Instant::now();
         loop {
-            match self.go_online(number, who).await {
-                Ok(person) => return Ok((person, began.elapsed())),
-                Err(error) if began.elapsed() > crate::TIMEOUT => return Err(error),
+            match self.go_online(number, username).await {
+                Ok(user) => return Ok((user, start_time.elapsed())),
+                Err(error) if start_time.elapsed() > crate::TIMEOUT => return Err(error),
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
@@ -397,7 +402,7 @@ impl Fleet {
     /// Returns a node's process handle, or an error if it is not running.
     pub(crate) fn server(&self, number: usize) -> Result<&Server> {
         match &self.nodes[number - 1].state {
-            ServerState::Running(server) => Ok(server),
+            ProcessState::Running(server) => Ok(server),
             _ => bail!("{} is not running", name(number)),
         }
     }
@@ -411,7 +416,7 @@ impl Fleet {
     pub(crate) fn active(&self) -> impl Iterator<Item = usize> {
         (1..=self.nodes.len()).filter(|number| {
             let node = &self.nodes[number - 1];
-            !node.is_excluded && matches!(node.state, ServerState::Running(_))
+            !node.is_excluded && matches!(node.state, ProcessState::Running(_))
         })
     }
 
@@ -427,16 +432,16 @@ impl Drop for Fleet {
             return;
         }
         // The test harness names each thread after its test.
-        let story = thread::current().name().unwrap_or("story").replace("::", ".");
+        let test_name = thread::current().name().unwrap_or("story").replace("::", ".");
         // A test may run several networked fleets concurrently, so keep their logs apart.
-        let story = match &self.net {
-            Some(net) => format!("{story}.{}", net.number()),
-            None => story,
+        let test_name = match &self.net {
+            Some(net) => format!("{test_name}.{}", net.number()),
+            None => test_name,
         };
-        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(story);
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(test_name);
         let mut logs = String::new();
         for node in &self.nodes {
-            let log = node.home().and_then(|home| node.keep_log(home, &directory));
+            let log = node.home().and_then(|home| node.save_log(home, &directory));
             let log = log.unwrap_or_else(|error| format!("{error:#}"));
             let _ = writeln!(logs, "--- {}: {log}", node.name);
         }
@@ -445,8 +450,8 @@ impl Drop for Fleet {
 }
 
 fn view(home: &Home) -> Result<View> {
-    let ask = |what| home.hearth(&["cluster", what, "--json"], "");
-    View::read(&ask("status")?, &ask("nodes")?)
+    let query = |what| home.hearth(&["cluster", what, "--json"], "");
+    View::parse(&query("status")?, &query("nodes")?)
 }
 
 fn join<T>(thread: thread::ScopedJoinHandle<'_, Result<T>>) -> Result<T> {

@@ -16,7 +16,7 @@ use tokio::task::block_in_place;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{PASSWORD, Person},
+    user::{PASSWORD, TestUser},
 };
 
 /// Source IP address of HAProxy's backend connections. Direct clients use a different one, so they need no PROXY
@@ -27,7 +27,7 @@ pub(crate) const BALANCERS: &str = "HEARTH_PROPERTIES__PROXY_PROTOCOL__BALANCERS
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_connect_through_haproxy_and_reach_another_server() -> Result<()> {
+async fn clients_fail_over_through_haproxy() -> Result<()> {
     let mut fleet = Fleet::prepare(Kind::Postgres, 3).await?;
     for number in 1..=3 {
         fleet.set(number, BALANCERS, SOURCE)?;
@@ -41,38 +41,38 @@ async fn clients_connect_through_haproxy_and_reach_another_server() -> Result<()
 }
 
 async fn connect_and_fail_over(fleet: &mut Fleet, balancer: &Balancer) -> Result<()> {
-    let mut romeo = Person::go_online(balancer.direct_tls, "romeo", "orchard").await?;
+    let mut romeo = TestUser::go_online(balancer.direct_tls, "romeo", "orchard").await?;
     let account = format!("juliet@{DOMAIN}").parse()?;
     let login = Connect::StartTls(balancer.starttls).log_in(&account, PASSWORD).await;
     let bound = match login {
         Ok(unbound) => unbound.bind("balcony").await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
-    let juliet = bound.map_err(|refusal| anyhow::anyhow!("juliet's login was rejected: {}", refusal.to_xml()))?;
-    let server_number = server_of(fleet, juliet.jid.as_str())?;
+    let juliet = bound.map_err(|rejection| anyhow::anyhow!("juliet's login was rejected: {}", rejection.to_xml()))?;
+    let juliet_node = owner_of(fleet, juliet.jid.as_str())?;
     println!(
-        "juliet connected to n{server_number} with STARTTLS, romeo to n{} with direct TLS",
-        server_of(fleet, romeo.jid.as_str())?
+        "juliet connected to n{juliet_node} with STARTTLS, romeo to n{} with direct TLS",
+        owner_of(fleet, romeo.jid.as_str())?
     );
 
     for _ in 0..2 {
-        let victim = server_of(fleet, romeo.jid.as_str())?;
+        let victim = owner_of(fleet, romeo.jid.as_str())?;
         romeo.expect_connected().await?;
         let killed = Instant::now();
         fleet.kill(victim);
         let end = romeo.expect_end(TIMEOUT).await?;
         let lost = killed.elapsed();
         romeo = loop {
-            match Person::go_online(balancer.direct_tls, "romeo", "orchard").await {
-                Ok(person) => break person,
+            match TestUser::go_online(balancer.direct_tls, "romeo", "orchard").await {
+                Ok(user) => break user,
                 Err(error) if killed.elapsed() > TIMEOUT => return Err(error),
                 Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
             }
         };
-        let now = server_of(fleet, romeo.jid.as_str())?;
-        ensure!(now != victim, "n{victim} was killed but still owns the session");
+        let new_node = owner_of(fleet, romeo.jid.as_str())?;
+        ensure!(new_node != victim, "n{victim} was killed but still owns the session");
         println!(
-            "n{victim} killed: romeo's stream closed {end} after {lost:.1?}, reconnected to n{now} after {:.1?}",
+            "n{victim} killed: romeo's stream closed {end} after {lost:.1?}, reconnected to n{new_node} after {:.1?}",
             killed.elapsed()
         );
     }
@@ -80,7 +80,7 @@ async fn connect_and_fail_over(fleet: &mut Fleet, balancer: &Balancer) -> Result
 }
 
 /// Returns the number of the node that owns the session `jid`.
-fn server_of(fleet: &Fleet, jid: &str) -> Result<usize> {
+fn owner_of(fleet: &Fleet, jid: &str) -> Result<usize> {
     for number in fleet.active() {
         if fleet.sessions(number)?.iter().any(|it| it == jid) {
             return Ok(number);
@@ -150,15 +150,19 @@ impl Balancer {
             directory,
             _process: process,
         };
-        balancer.wait_until_it_listens().await?;
+        balancer.wait_until_listening().await?;
         Ok(balancer)
     }
 
-    async fn wait_until_it_listens(&self) -> Result<()> {
-        let began = Instant::now();
+    async fn wait_until_listening(&self) -> Result<()> {
+        let start_time = Instant::now();
         for address in [self.starttls, self.direct_tls, self.web] {
             while Wire::plain(address).await.is_err() {
-                ensure!(began.elapsed() < TIMEOUT, "HAProxy is not listening:\n{}", self.log());
+                ensure!(
+                    start_time.elapsed() < TIMEOUT,
+                    "HAProxy is not listening:\n{}",
+                    self.log()
+                );
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }

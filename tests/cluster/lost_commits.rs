@@ -14,63 +14,63 @@ use tokio::task::block_in_place;
 use crate::{
     TIMEOUT,
     acked_messages::AckClient,
-    failover::{Database as _, LOSS_WARNING, MovingAddress, SERVERS, WRITERS, free_ports, has_logged, jid, node_ids},
+    failover::{Database as _, LOSS_WARNING, NODES, VirtualIp, WRITERS, free_ports, has_logged, jid, node_ids},
     fleet::Fleet,
-    person::{Person, all_exchange_messages, make_contacts},
+    user::{TestUser, all_exchange_messages, make_contacts},
 };
 
 /// Long enough for a node to write more than one heartbeat.
 const LAG: Duration = Duration::from_secs(5);
 
 async fn wait_until_all_have_logged(fleet: &Fleet, text: &str) -> Result<()> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     while !fleet.active().all(|number| has_logged(fleet, number, text)) {
-        ensure!(began.elapsed() < TIMEOUT, "not every node has logged {text:?}");
+        ensure!(start_time.elapsed() < TIMEOUT, "not every node has logged {text:?}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> Result<()> {
+async fn lossy_failover_is_reported_and_keeps_cluster_intact() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
-    let mut fleet = Fleet::prepare_on(&pair.url(), SERVERS)?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), NODES)?;
     fleet.start_all()?;
-    fleet.add_accounts(&WRITERS[..SERVERS])?;
-    fleet.form_cluster(&WRITERS[..SERVERS]).await?;
-    let (mut people, _) = fleet.log_in_contacts(&WRITERS[..SERVERS]).await?;
+    fleet.add_accounts(&WRITERS[..NODES])?;
+    fleet.form_cluster(&WRITERS[..NODES]).await?;
+    let (mut users, _) = fleet.log_in_contacts(&WRITERS[..NODES]).await?;
 
     // The standby misses both this account and n3's new node ID.
     block_in_place(|| pair.stop_replication())?;
     fleet.add_accounts(&["ghost"])?;
     let mut ghost = fleet.go_online(2, "ghost").await?;
-    add_contact(&mut people[0], "lost").await?;
-    people.pop();
+    add_contact(&mut users[0], "lost").await?;
+    users.pop();
     fleet.kill(3);
     fleet.restart(3)?;
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    fleet.wait_members(NODES, TIMEOUT).await?;
     let nodes = node_ids(&fleet)?;
     block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
 
     wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
     ghost.expect_end(TIMEOUT).await?;
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    fleet.wait_members(NODES, TIMEOUT).await?;
     ensure!(node_ids(&fleet)? == nodes, "node IDs changed from {nodes:?}");
-    all_exchange_messages(&mut people).await?;
-    add_contact(&mut people[0], "kept").await?;
+    all_exchange_messages(&mut users).await?;
+    add_contact(&mut users[0], "kept").await?;
 
     // The former primary returns and accepts writes, but a node that starts now must not use it.
     block_in_place(|| pair.standby().resume())?;
     fleet.kill(2);
     fleet.restart(2)?;
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    fleet.wait_members(NODES, TIMEOUT).await?;
     ensure!(!nodes.contains(&fleet.view(1)?.id("n2")), "a node ID was reused");
     ensure!(fleet.go_online(2, "ghost").await.is_err(), "n2 uses the former primary");
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promoted_standby_is_taken_although_the_former_primary_works() -> Result<()> {
+async fn promoted_standby_is_preferred_over_running_former_primary() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
@@ -83,7 +83,7 @@ async fn a_promoted_standby_is_taken_although_the_former_primary_works() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_loss_of_a_last_lock_is_reported() -> Result<()> {
+async fn lost_account_lock_is_reported() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
@@ -96,7 +96,7 @@ async fn the_loss_of_a_last_lock_is_reported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_loss_of_one_last_message_is_reported() -> Result<()> {
+async fn single_lost_message_is_reported() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
@@ -110,38 +110,38 @@ async fn the_loss_of_one_last_message_is_reported() -> Result<()> {
     wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
 
     let (mut juliet, _) = fleet.go_online_with_retries(1, "juliet").await?;
-    romeo.person.send_message_to(&mut juliet).await?;
+    romeo.user.send_message_to(&mut juliet).await?;
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_loss_is_reported_if_the_address_moves_before_the_promotion() -> Result<()> {
+async fn loss_is_reported_when_virtual_ip_moves_before_promotion() -> Result<()> {
     let ports = free_ports()?;
-    let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
-    let mut fleet = Fleet::prepare_on(&address.url(), 1)?;
+    let mut vip = VirtualIp::start(block_in_place(|| PostgresPair::start(ports))?).await?;
+    let mut fleet = Fleet::prepare_on(&vip.url(), 1)?;
     fleet.start_all()?;
-    block_in_place(|| address.pair.stop_replication())?;
+    block_in_place(|| vip.pair.stop_replication())?;
     tokio::time::sleep(LAG).await;
-    address.target.store(ports[0], Ordering::Relaxed);
-    block_in_place(|| address.pair.primary().kill())?;
+    vip.target.store(ports[0], Ordering::Relaxed);
+    block_in_place(|| vip.pair.primary().kill())?;
     block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
     tokio::time::sleep(LAG).await;
-    block_in_place(|| address.pair.promote())?;
+    block_in_place(|| vip.pair.promote())?;
     wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_loss_is_reported_although_pgbouncer_keeps_the_connections() -> Result<()> {
+async fn loss_is_reported_when_pgbouncer_keeps_connections_open() -> Result<()> {
     let ports = free_ports()?;
-    let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, address.port, "transaction"))?;
+    let mut vip = VirtualIp::start(block_in_place(|| PostgresPair::start(ports))?).await?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, vip.port, "transaction"))?;
     let mut fleet = Fleet::prepare_on(&pooler.url(), 1)?;
     fleet.start_all()?;
-    block_in_place(|| address.pair.stop_replication().and_then(|()| address.pair.promote()))?;
+    block_in_place(|| vip.pair.stop_replication().and_then(|()| vip.pair.promote()))?;
     tokio::time::sleep(LAG).await;
-    address.target.store(ports[0], Ordering::Relaxed);
-    block_in_place(|| address.pair.standby().kill())?;
+    vip.target.store(ports[0], Ordering::Relaxed);
+    block_in_place(|| vip.pair.standby().kill())?;
     wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
     fleet.finish()
 }
@@ -155,12 +155,12 @@ enum Route {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_accounts_do_not_get_the_messages_of_lost_ones() -> Result<()> {
+async fn new_accounts_do_not_inherit_messages_of_lost_ones() -> Result<()> {
     lose_accounts(Route::HostList).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_accounts_do_not_get_the_messages_of_lost_ones_behind_pgbouncer() -> Result<()> {
+async fn new_accounts_do_not_inherit_messages_of_lost_ones_behind_pgbouncer() -> Result<()> {
     lose_accounts(Route::Pooler).await
 }
 
@@ -170,12 +170,12 @@ async fn lose_accounts(route: Route) -> Result<()> {
     const LEAKED: &str = "SELECT COUNT(*) FROM message_log m JOIN accounts a ON a.id = m.owner_id \
                           WHERE m.owner_kind = 0 AND a.localpart LIKE 'new%'";
     let ports = free_ports()?;
-    let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
+    let mut vip = VirtualIp::start(block_in_place(|| PostgresPair::start(ports))?).await?;
     let pooler;
     let url = match route {
-        Route::HostList => address.pair.url(),
+        Route::HostList => vip.pair.url(),
         Route::Pooler => {
-            pooler = block_in_place(|| start_pgbouncer(ports::free()?, address.port, "transaction"))?;
+            pooler = block_in_place(|| start_pgbouncer(ports::free()?, vip.port, "transaction"))?;
             pooler.url()
         }
     };
@@ -187,37 +187,43 @@ async fn lose_accounts(route: Route) -> Result<()> {
         fleet.add_accounts(&names.iter().map(String::as_str).collect::<Vec<_>>())
     };
 
-    block_in_place(|| address.pair.stop_replication())?;
+    block_in_place(|| vip.pair.stop_replication())?;
     add_accounts("lost")?;
     let mut romeo = fleet.go_online(1, "romeo").await?;
     let mut lost = fleet.go_online(1, &format!("lost{ACCOUNTS}")).await?;
     romeo.send_message_to(&mut lost).await?;
-    let highest_lost = address.pair.primary().query("SELECT MAX(id) FROM accounts")?;
+    let highest_lost = vip.pair.primary().query("SELECT MAX(id) FROM accounts")?;
 
     // This message is delivered live. Its archive row waits for the new primary.
-    block_in_place(|| address.pair.primary().kill())?;
+    block_in_place(|| vip.pair.primary().kill())?;
     romeo.send_message_to(&mut lost).await?;
-    block_in_place(|| address.pair.promote())?;
-    address.target.store(ports[0], Ordering::Relaxed);
+    block_in_place(|| vip.pair.promote())?;
+    vip.target.store(ports[0], Ordering::Relaxed);
     lost.expect_end(TIMEOUT).await?;
     add_accounts("new")?;
     fleet.terminate(1)?;
 
-    let primary = address.pair.primary();
+    let primary = vip.pair.primary();
     let leaked = primary.query(LEAKED)?;
-    ensure!(leaked == "0", "new accounts inherited {leaked} messages from lost accounts");
+    ensure!(
+        leaked == "0",
+        "new accounts inherited {leaked} messages from lost accounts"
+    );
     let reused = primary.query(&format!(
         "SELECT localpart FROM accounts WHERE localpart LIKE 'new%' AND id <= {highest_lost}"
     ))?;
-    ensure!(reused.is_empty(), "new accounts reused the IDs of lost accounts: {reused}");
+    ensure!(
+        reused.is_empty(),
+        "new accounts reused the IDs of lost accounts: {reused}"
+    );
     fleet.finish()
 }
 
 /// Adds a contact and waits for the roster push.
-async fn add_contact(person: &mut Person, name: &str) -> Result<()> {
+async fn add_contact(user: &mut TestUser, name: &str) -> Result<()> {
     let contact = jid(name)?;
     let query = format!("<query xmlns='{}'><item jid='{contact}'/></query>", ns::ROSTER);
-    person.send(format!("<iq type='set' id='{name}'>{query}</iq>")).await;
+    user.send(format!("<iq type='set' id='{name}'>{query}</iq>")).await;
     let is_push = |it: &Element| it.get("type") == Some("set") && it.to_xml().contains(contact.as_str());
-    person.expect("a roster push", TIMEOUT, is_push).await.map(drop)
+    user.expect("a roster push", TIMEOUT, is_push).await.map(drop)
 }

@@ -15,13 +15,13 @@ use futures_util::stream::{self, StreamExt as _};
 use crate::{
     faults::{Fault, Role},
     from_env,
-    network_fleet::{NetworkFleet, Times},
+    network_fleet::{NetworkFleet, Timings},
 };
 
-use Role::{Junior, Senior};
+use Role::{Follower, Leader};
 
-const SILENCE: Duration = Duration::from_secs(20);
-const LONG_SILENCE: Duration = Duration::from_secs(90);
+const PAUSE: Duration = Duration::from_secs(20);
+const LONG_PAUSE: Duration = Duration::from_secs(90);
 const DATABASE_DOWN: Duration = Duration::from_secs(15);
 const FLAP: Duration = Duration::from_secs(20);
 const DATABASE_DOWN_LONG: Duration = Duration::from_secs(120);
@@ -31,48 +31,48 @@ const MATRIX: &[(usize, &[Fault])] = &[
     (
         2,
         &[
-            Fault::Kill(Junior),
-            Fault::Kill(Senior),
-            Fault::PowerLoss(Junior),
-            Fault::PowerLoss(Senior),
-            Fault::Apart(Junior),
-            Fault::Silence(Junior, SILENCE),
-            Fault::Silence(Senior, SILENCE),
+            Fault::Kill(Follower),
+            Fault::Kill(Leader),
+            Fault::PowerLoss(Follower),
+            Fault::PowerLoss(Leader),
+            Fault::Partition(Follower),
+            Fault::Pause(Follower, PAUSE),
+            Fault::Pause(Leader, PAUSE),
             Fault::Flap(FLAP),
         ],
     ),
     (
         3,
         &[
-            Fault::Kill(Junior),
-            Fault::Kill(Senior),
-            Fault::PowerLoss(Junior),
-            Fault::PowerLoss(Senior),
-            Fault::Apart(Junior),
-            Fault::Apart(Senior),
-            Fault::OneWay(Junior),
-            Fault::OneWay(Senior),
+            Fault::Kill(Follower),
+            Fault::Kill(Leader),
+            Fault::PowerLoss(Follower),
+            Fault::PowerLoss(Leader),
+            Fault::Partition(Follower),
+            Fault::Partition(Leader),
+            Fault::OneWay(Follower),
+            Fault::OneWay(Leader),
             Fault::Triangle,
-            Fault::Silence(Junior, SILENCE),
-            Fault::Silence(Senior, SILENCE),
-            Fault::Silence(Junior, LONG_SILENCE),
-            Fault::Silence(Senior, LONG_SILENCE),
-            Fault::WithoutDatabase(DATABASE_DOWN),
-            Fault::WithoutDatabase(DATABASE_DOWN_LONG),
-            Fault::CutFromDatabase(Junior, DATABASE_DOWN),
-            Fault::CutFromDatabase(Senior, DATABASE_DOWN),
+            Fault::Pause(Follower, PAUSE),
+            Fault::Pause(Leader, PAUSE),
+            Fault::Pause(Follower, LONG_PAUSE),
+            Fault::Pause(Leader, LONG_PAUSE),
+            Fault::DatabaseOutage(DATABASE_DOWN),
+            Fault::DatabaseOutage(DATABASE_DOWN_LONG),
+            Fault::DatabasePartition(Follower, DATABASE_DOWN),
+            Fault::DatabasePartition(Leader, DATABASE_DOWN),
             Fault::Flap(FLAP),
-            Fault::TwoKilled(Senior),
-            Fault::AllKilled,
+            Fault::KillTwo(Leader),
+            Fault::KillAll,
         ],
     ),
     (
         5,
         &[
-            Fault::Kill(Junior),
-            Fault::Kill(Senior),
-            Fault::TwoApart(Junior),
-            Fault::TwoApart(Senior),
+            Fault::Kill(Follower),
+            Fault::Kill(Leader),
+            Fault::PartitionTwo(Follower),
+            Fault::PartitionTwo(Leader),
         ],
     ),
 ];
@@ -81,8 +81,8 @@ const MATRIX: &[(usize, &[Fault])] = &[
 async fn matrix() -> Result<()> {
     let runs: usize = from_env("HEARTH_CLUSTER_MATRIX_RUNS", 0)?;
     let only = from_env("HEARTH_CLUSTER_MATRIX_ONLY", "2,3,5".to_owned())?;
-    let named: String = from_env("HEARTH_CLUSTER_MATRIX_FAULT", String::new())?;
-    let at_once = from_env("HEARTH_CLUSTER_MATRIX_AT_ONCE", 1)?;
+    let fault_filter: String = from_env("HEARTH_CLUSTER_MATRIX_FAULT", String::new())?;
+    let concurrency = from_env("HEARTH_CLUSTER_MATRIX_AT_ONCE", 1)?;
     if runs == 0 {
         return Ok(());
     }
@@ -91,16 +91,16 @@ async fn matrix() -> Result<()> {
         .iter()
         .filter(|(servers, _)| sizes.contains(&servers.to_string().as_str()));
     let cells = rows.flat_map(|(servers, faults)| faults.iter().map(|fault| (*servers, *fault)));
-    let is_named = |fault: &Fault| {
-        named
+    let is_selected = |fault: &Fault| {
+        fault_filter
             .split(',')
-            .any(|partition| format!("{fault:?}").contains(partition))
+            .any(|pattern| format!("{fault:?}").contains(pattern))
     };
-    let cells = cells.filter(|(_, fault)| is_named(fault));
+    let cells = cells.filter(|(_, fault)| is_selected(fault));
 
     let mut results = stream::iter(cells)
         .map(|(servers, fault)| tokio::spawn(repeat(servers, fault, runs)))
-        .buffered(at_once);
+        .buffered(concurrency);
     let (mut table, mut failures_found) = (Vec::new(), Vec::new());
     while let Some(result) = results.next().await {
         let (row, failures) = result?;
@@ -119,11 +119,11 @@ async fn matrix() -> Result<()> {
 }
 
 /// Runs one fault repeatedly against the same fleet, replacing the fleet after a failed run.
-async fn repeat(servers: usize, fault: Fault, runs: usize) -> (Row, Vec<anyhow::Error>) {
+async fn repeat(node_count: usize, fault: Fault, runs: usize) -> (Row, Vec<anyhow::Error>) {
     let (mut times, mut failures) = (Vec::new(), Vec::new());
     let mut network_fleet = None;
     for run in 1..=runs {
-        let result = run_fault(&mut network_fleet, servers, fault).await;
+        let result = run_fault(&mut network_fleet, node_count, fault).await;
         match result.with_context(|| format!("run {run}")) {
             Ok(took) => times.push(took),
             Err(error) => {
@@ -137,32 +137,40 @@ async fn repeat(servers: usize, fault: Fault, runs: usize) -> (Row, Vec<anyhow::
         // Failures were already printed for each run.
         let _ = network_fleet.fleet.finish();
     }
-    let row = Row { servers, fault, times };
+    let row = Row {
+        node_count,
+        fault,
+        times,
+    };
     (row, failures)
 }
 
-async fn run_fault(network_fleet: &mut Option<NetworkFleet>, servers: usize, fault: Fault) -> Result<Times> {
+async fn run_fault(network_fleet: &mut Option<NetworkFleet>, node_count: usize, fault: Fault) -> Result<Timings> {
     if network_fleet.is_none() {
-        *network_fleet = Some(NetworkFleet::start(servers).await?);
+        *network_fleet = Some(NetworkFleet::start(node_count).await?);
     }
-    network_fleet.as_mut().context("fleet was not started")?.run_fault(fault).await
+    network_fleet
+        .as_mut()
+        .context("fleet was not started")?
+        .run_fault(fault)
+        .await
 }
 
 /// One row of the table.
 struct Row {
-    servers: usize,
+    node_count: usize,
     fault: Fault,
-    times: Vec<Times>,
+    times: Vec<Timings>,
 }
 
 impl fmt::Display for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = |pick: fn(&Times) -> Option<Duration>| spread(self.times.iter().filter_map(pick).collect());
-        let fault = format!("{:?}, {} nodes", self.fault, self.servers);
+        let all = |pick: fn(&Timings) -> Option<Duration>| spread(self.times.iter().filter_map(pick).collect());
+        let fault = format!("{:?}, {} nodes", self.fault, self.node_count);
         write!(
             f,
             "{fault:<30} {:<22} {:<22} {:<22} {} runs",
-            all(|it| it.first_notice),
+            all(|it| it.first_unavailable),
             all(|it| Some(it.login)),
             all(|it| Some(it.healed)),
             self.times.len()
@@ -182,7 +190,7 @@ fn spread(mut times: Vec<Duration>) -> String {
 }
 
 #[test]
-fn a_spread_has_three_figures() {
+fn spread_shows_min_median_and_max() {
     let millis = |all: &[u64]| spread(all.iter().copied().map(Duration::from_millis).collect());
     assert_eq!(millis(&[3000, 1000, 2500]), "1.00/2.50/3.00");
     assert_eq!(millis(&[]), "–");

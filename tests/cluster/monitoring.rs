@@ -8,7 +8,7 @@ use tokio::task::block_in_place;
 use crate::{TIMEOUT, fleet::Fleet};
 
 /// Waits until the metric `series` equals `expected` on every active node.
-fn everywhere(fleet: &Fleet, series: &str, expected: u32) -> Result<()> {
+fn expect_metric_on_all(fleet: &Fleet, series: &str, expected: u32) -> Result<()> {
     block_in_place(|| {
         fleet
             .active()
@@ -17,7 +17,7 @@ fn everywhere(fleet: &Fleet, series: &str, expected: u32) -> Result<()> {
 }
 
 /// Waits until every active node lists a warning about `subject` that contains `words`.
-fn warned_everywhere(fleet: &Fleet, subject: &str, words: &str) -> Result<()> {
+fn expect_warning_on_all(fleet: &Fleet, subject: &str, words: &str) -> Result<()> {
     block_in_place(|| {
         fleet
             .active()
@@ -26,7 +26,7 @@ fn warned_everywhere(fleet: &Fleet, subject: &str, words: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_every_member() -> Result<()> {
+async fn backup_certificate_and_node_warnings_appear_on_every_member() -> Result<()> {
     let (mut fleet, directory) = (Fleet::prepare(Kind::Postgres, 3).await?, tempfile::tempdir()?);
     for (variable, value) in FAILING_BACKUP {
         fleet.set(1, variable, value)?;
@@ -36,21 +36,21 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
     }
     // The first member becomes the leader, so it remains responsible for backups.
     fleet.restart(1)?;
-    warned_everywhere(&fleet, "backup", "the last backup failed")?;
-    everywhere(&fleet, "hearth_cluster_enabled ", 0)?;
+    expect_warning_on_all(&fleet, "backup", "the last backup failed")?;
+    expect_metric_on_all(&fleet, "hearth_cluster_enabled ", 0)?;
     fleet.enable(1)?;
     fleet.start_all()?;
     fleet.wait_members(3, TIMEOUT).await?;
 
-    warned_everywhere(&fleet, "backup on n1", "the last backup failed")?;
-    warned_everywhere(&fleet, "certificate on n2", "expires on")?;
-    everywhere(
+    expect_warning_on_all(&fleet, "backup on n1", "the last backup failed")?;
+    expect_warning_on_all(&fleet, "certificate on n2", "expires on")?;
+    expect_metric_on_all(
         &fleet,
         r#"hearth_warnings{server="n1",subject="backup",severity="error"}"#,
         1,
     )?;
-    everywhere(&fleet, "hearth_cluster_members ", 3)?;
-    everywhere(&fleet, "hearth_cluster_link_up{", 2)?;
+    expect_metric_on_all(&fleet, "hearth_cluster_members ", 3)?;
+    expect_metric_on_all(&fleet, "hearth_cluster_link_up{", 2)?;
     for at in 1..=3 {
         until_metric(fleet.server(at)?, "hearth_cluster_senior ", u32::from(at == 1))?;
         until_metric(fleet.server(at)?, "hearth_backup_failed ", u32::from(at == 1))?;
@@ -77,14 +77,14 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
     })?;
 
     fleet.kill(2);
-    warned_everywhere(&fleet, "server n2", "silent since")?;
-    everywhere(
+    expect_warning_on_all(&fleet, "server n2", "silent since")?;
+    expect_metric_on_all(
         &fleet,
         r#"hearth_warnings{server="n2",subject="server",severity="error"}"#,
         1,
     )?;
-    everywhere(&fleet, "hearth_cluster_members ", 2)?;
-    everywhere(&fleet, "hearth_cluster_failed_servers ", 1)?;
+    expect_metric_on_all(&fleet, "hearth_cluster_members ", 2)?;
+    expect_metric_on_all(&fleet, "hearth_cluster_failed_servers ", 1)?;
     // The failure warning must be the only remaining series that mentions the killed node.
     block_in_place(|| {
         until(|| {
@@ -97,7 +97,7 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warning() -> Result<()> {
+async fn metrics_track_activity_and_per_ip_limit_raises_warning() -> Result<()> {
     let mut fleet = Fleet::prepare(Kind::Sqlite, 1).await?;
     fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__MAX_PER_IP", "2")?;
     fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__UNLIMITED", "192.0.2.1")?;
@@ -107,41 +107,41 @@ async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warni
     juliet
         .send("<message to='romeo@localhost' type='chat'><body>offline</body></message>")
         .await;
-    everywhere(&fleet, "hearth_offline_messages_stored_total ", 1)?;
+    expect_metric_on_all(&fleet, "hearth_offline_messages_stored_total ", 1)?;
     let mut romeo = fleet.go_online(1, "romeo").await?;
     juliet.send_message_to(&mut romeo).await?;
-    everywhere(&fleet, "hearth_sessions ", 2)?;
-    everywhere(&fleet, "hearth_auth_successes_total{", 2)?;
-    everywhere(&fleet, "hearth_messages_total ", 2)?;
+    expect_metric_on_all(&fleet, "hearth_sessions ", 2)?;
+    expect_metric_on_all(&fleet, "hearth_auth_successes_total{", 2)?;
+    expect_metric_on_all(&fleet, "hearth_messages_total ", 2)?;
     // The offline message does not count toward delivery latency, because it was waiting for its recipient.
-    everywhere(&fleet, "hearth_message_delivery_seconds_count ", 1)?;
+    expect_metric_on_all(&fleet, "hearth_message_delivery_seconds_count ", 1)?;
 
     romeo
         .send("<presence to='garden@conference.localhost/romeo'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
         .await;
-    everywhere(&fleet, "hearth_muc_rooms ", 1)?;
-    everywhere(&fleet, "hearth_muc_occupants ", 1)?;
+    expect_metric_on_all(&fleet, "hearth_muc_rooms ", 1)?;
+    expect_metric_on_all(&fleet, "hearth_muc_occupants ", 1)?;
 
     // Each of the two sessions raises the limit by three, so the ninth connection exceeds it.
     let mut idle = Vec::new();
     for _ in 3..=9 {
         idle.push(tokio::net::TcpStream::connect(fleet.address(1)?).await?);
     }
-    warned_everywhere(&fleet, "connections", "connections from 127.0.0.1 were refused")?;
-    romeo.leave().await?;
-    everywhere(&fleet, "hearth_sessions ", 1)?;
-    everywhere(&fleet, "hearth_muc_rooms ", 0)?;
+    expect_warning_on_all(&fleet, "connections", "connections from 127.0.0.1 were refused")?;
+    romeo.log_out().await?;
+    expect_metric_on_all(&fleet, "hearth_sessions ", 1)?;
+    expect_metric_on_all(&fleet, "hearth_muc_rooms ", 0)?;
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
+async fn lists_and_warnings_name_affected_node() -> Result<()> {
     let fleet = Fleet::start_cluster(Kind::Postgres, 2, &["juliet"]).await?;
     let juliet = fleet.go_online(2, "juliet").await?;
     ensure!(!fleet.run(1, &["session", "list"])?.contains("juliet"));
     let sessions = fleet.run(1, &["session", "list", "--all"])?;
     ensure!(sessions.trim_end().ends_with(" n2"), "{sessions}");
-    juliet.leave().await?;
+    juliet.log_out().await?;
 
     let jobs = fleet.run(1, &["job", "list"])?;
     ensure!(jobs.contains(" n1 ") || jobs.contains(" n2 "), "{jobs}");
@@ -158,12 +158,12 @@ async fn lists_and_warnings_name_the_node_they_concern() -> Result<()> {
                 .context("the self-test still passes")
         })
     })?;
-    warned_everywhere(&fleet, "self-test on n2", "PUT")?;
+    expect_warning_on_all(&fleet, "self-test on n2", "PUT")?;
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_manual_backup_warns_about_its_node_without_a_schedule() -> Result<()> {
+async fn failed_manual_backup_warns_about_its_node_without_schedule() -> Result<()> {
     let mut fleet = Fleet::prepare(Kind::Postgres, 2).await?;
     for node in 1..=2 {
         fleet.set(node, "HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "0")?;
@@ -173,8 +173,8 @@ async fn a_failed_manual_backup_warns_about_its_node_without_a_schedule() -> Res
     fleet.enable(1)?;
     fleet.wait_members(2, TIMEOUT).await?;
 
-    let follower = if fleet.senior()? == 1 { 2 } else { 1 };
+    let follower = if fleet.leader()? == 1 { 2 } else { 1 };
     ensure!(fleet.run(follower, &["backup", "now"]).is_err());
-    warned_everywhere(&fleet, &format!("backup on n{follower}"), "/proc/none")?;
+    expect_warning_on_all(&fleet, &format!("backup on n{follower}"), "/proc/none")?;
     fleet.finish()
 }

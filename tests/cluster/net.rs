@@ -24,7 +24,7 @@ const FIRST_LOCK_PORT: u16 = 17_700;
 /// Timeout for the kernel to bring up a link, which gets slower as the number of links grows.
 const PLUG_TIMEOUT_SECS: usize = 20;
 /// Added to a node's number to form the last octet of its IP address.
-const FIRST_SERVER: u8 = 10;
+const NODE_OCTET_BASE: u8 = 10;
 
 /// An endpoint on the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,7 @@ pub(crate) struct Net {
     database: Server,
     switch: Namespace,
     database_namespace: Namespace,
-    servers: Vec<Namespace>,
+    nodes: Vec<Namespace>,
     _reservation: TcpListener,
 }
 
@@ -54,15 +54,15 @@ struct Namespace {
 }
 
 impl Net {
-    pub(crate) fn start(servers: usize) -> Result<Self> {
-        let (number, reservation) = free_number()?;
+    pub(crate) fn start(nodes: usize) -> Result<Self> {
+        let (number, reservation) = reserve_number()?;
         let (switch, database_namespace) = (Namespace::create()?, Namespace::create()?);
-        let servers: Vec<_> = (0..servers).map(|_| Namespace::create()).collect::<Result<_>>()?;
+        let nodes: Vec<_> = (0..nodes).map(|_| Namespace::create()).collect::<Result<_>>()?;
         switch
             .ip("link set lo up\nlink add switch type bridge forward_delay 0 mcast_snooping 0\nlink set switch up")?;
         plug_in_clients(number, &switch)?;
         plug_in(number, &switch, Database, &database_namespace)?;
-        for (index, namespace) in servers.iter().enumerate() {
+        for (index, namespace) in nodes.iter().enumerate() {
             plug_in(number, &switch, Peer::Server(index + 1), namespace)?;
         }
         let network = database_network(number, &database_namespace);
@@ -71,7 +71,7 @@ impl Net {
             database: Server::start_in_network(Durability::Relaxed, network)?,
             switch,
             database_namespace,
-            servers,
+            nodes,
             _reservation: reservation,
         })
     }
@@ -94,28 +94,28 @@ impl Net {
     }
 
     /// Returns the command prefix that runs a program in a node's namespace.
-    pub(crate) fn enter_command(&self, server: usize) -> Vec<String> {
-        self.servers[server - 1].enter_command()
+    pub(crate) fn enter_command(&self, node: usize) -> Vec<String> {
+        self.nodes[node - 1].enter_command()
     }
 
     /// Drops all packets in one direction.
     pub(crate) fn drop_packets(&self, from: Peer, to: Peer) -> Result<()> {
-        self.send_to(from, to, UNUSED_ADDRESS, "permanent")
+        self.set_neighbor_entry(from, to, BLACKHOLE_MAC, "permanent")
     }
 
     /// Undoes `drop_packets`.
     pub(crate) fn restore_packets(&self, from: Peer, to: Peer) -> Result<()> {
-        self.send_to(from, to, &hardware(self.number, to), "reachable")
+        self.set_neighbor_entry(from, to, &mac_address(self.number, to), "reachable")
     }
 
-    fn send_to(&self, from: Peer, to: Peer, hardware: &str, state: &str) -> Result<()> {
+    fn set_neighbor_entry(&self, from: Peer, to: Peer, mac: &str, state: &str) -> Result<()> {
         let namespace = match from {
             Database => &self.database_namespace,
-            Peer::Server(number) => &self.servers[number - 1],
+            Peer::Server(number) => &self.nodes[number - 1],
             Clients => unreachable!("the clients are outside of the private network"),
         };
         namespace.ip(&format!(
-            "neigh replace {} lladdr {hardware} dev eth0 nud {state}",
+            "neigh replace {} lladdr {mac} dev eth0 nud {state}",
             self.address(to)
         ))
     }
@@ -133,16 +133,16 @@ impl Net {
     }
 
     /// Takes a node's link down.
-    pub(crate) fn unplug(&self, server: usize) -> Result<()> {
-        self.switch.ip(&format!("link set {} down", port(Peer::Server(server))))
+    pub(crate) fn unplug(&self, node: usize) -> Result<()> {
+        self.switch.ip(&format!("link set {} down", port(Peer::Server(node))))
     }
 
     /// Brings a node's link back up and waits until it can reach the database.
-    pub(crate) fn plug(&self, server: usize) -> Result<()> {
-        self.switch.ip(&format!("link set {} up", port(Peer::Server(server))))?;
+    pub(crate) fn plug(&self, node: usize) -> Result<()> {
+        self.switch.ip(&format!("link set {} up", port(Peer::Server(node))))?;
         let probe = format!("exec 3<>/dev/tcp/{}/5432", self.address(Database));
         for _ in 0..PLUG_TIMEOUT_SECS {
-            let mut probing = self.servers[server - 1].command();
+            let mut probing = self.nodes[node - 1].command();
             probing.args(["timeout", "1", "bash", "-c", &probe]);
             if probing.stderr(Stdio::null()).status()?.success() {
                 return Ok(());
@@ -157,8 +157,8 @@ impl Net {
     }
 
     /// Bind-mounts `configuration` over a node's `/etc/resolv.conf`.
-    pub(crate) fn resolve_by(&self, server: usize, configuration: &Path) -> Result<()> {
-        let mut mount = self.servers[server - 1].command();
+    pub(crate) fn set_resolv_conf(&self, node: usize, configuration: &Path) -> Result<()> {
+        let mut mount = self.nodes[node - 1].command();
         mount.args(["mount", "--bind"]).arg(configuration);
         child::run(mount.arg("/etc/resolv.conf"), "")?;
         Ok(())
@@ -173,55 +173,55 @@ fn database_network(net: u8, namespace: &Namespace) -> Network {
 }
 
 /// An unassigned MAC address. The switch floods frames for it to all ports, where they are ignored.
-const UNUSED_ADDRESS: &str = "02:ff:ff:ff:ff:ff";
+const BLACKHOLE_MAC: &str = "02:ff:ff:ff:ff:ff";
 
 /// Returns the last octet of an endpoint's IP and MAC addresses.
-fn last_byte(peer: Peer) -> u8 {
+fn last_octet(peer: Peer) -> u8 {
     match peer {
         Clients => 1,
         Database => 2,
-        Peer::Server(number) => FIRST_SERVER + u8::try_from(number).expect("node number fits in an octet"),
+        Peer::Server(number) => NODE_OCTET_BASE + u8::try_from(number).expect("node number fits in an octet"),
     }
 }
 
 fn address(net: u8, peer: Peer) -> Ipv4Addr {
-    Ipv4Addr::new(10, 201, net, last_byte(peer))
+    Ipv4Addr::new(10, 201, net, last_octet(peer))
 }
 
-fn hardware(net: u8, peer: Peer) -> String {
-    format!("02:00:00:00:{net:02x}:{:02x}", last_byte(peer))
+fn mac_address(net: u8, peer: Peer) -> String {
+    format!("02:00:00:00:{net:02x}:{:02x}", last_octet(peer))
 }
 
 /// Returns the interface name for the switch side of an endpoint's veth pair.
 fn port(peer: Peer) -> String {
-    format!("port{}", last_byte(peer))
+    format!("port{}", last_octet(peer))
 }
 
 fn plug_in(net: u8, switch: &Namespace, peer: Peer, namespace: &Namespace) -> Result<()> {
-    let (port, hardware, address) = (port(peer), hardware(net, peer), address(net, peer));
+    let (port, mac, address) = (port(peer), mac_address(net, peer), address(net, peer));
     switch.ip(&format!(
         "link add {port} type veth peer name eth0 netns {}\nlink set {port} master switch up",
         namespace.process.id()
     ))?;
     namespace.ip(&format!(
-        "link set lo up\nlink set eth0 address {hardware}\naddress add {address}/24 dev eth0\n\
+        "link set lo up\nlink set eth0 address {mac}\naddress add {address}/24 dev eth0\n\
          link set eth0 up\nroute add default dev eth0"
     ))
 }
 
 /// Returns the interface name for the outer side of the clients' veth pair.
-fn cable(net: u8) -> String {
+fn client_interface(net: u8) -> String {
     format!("hearth{net}")
 }
 
 /// Attaches the clients. The kernel deletes both ends of the veth pair when the switch's namespace is destroyed.
 fn plug_in_clients(net: u8, switch: &Namespace) -> Result<()> {
-    let (port, hardware, address) = (port(Clients), hardware(net, Clients), address(net, Clients));
-    let name = cable(net);
+    let (port, mac, address) = (port(Clients), mac_address(net, Clients), address(net, Clients));
+    let name = client_interface(net);
     run_ip(
         Command::new("ip"),
         &format!(
-            "link add {name} address {hardware} type veth peer name {port} netns {}\n\
+            "link add {name} address {mac} type veth peer name {port} netns {}\n\
              address add {address}/24 dev {name}\nlink set {name} up",
             switch.process.id()
         ),
@@ -231,14 +231,14 @@ fn plug_in_clients(net: u8, switch: &Namespace) -> Result<()> {
 
 /// Reserves a network number among parallel test processes. The lock is a listener on a port derived from the number,
 /// which the kernel releases when the process exits.
-fn free_number() -> Result<(u8, TcpListener)> {
+fn reserve_number() -> Result<(u8, TcpListener)> {
     static STARTED: AtomicU32 = AtomicU32::new(0);
     // Start each search in this process at a different number.
     let begin = std::process::id().wrapping_add(STARTED.fetch_add(1, Ordering::Relaxed)) % u32::from(NETWORKS.end);
     let mut numbers = NETWORKS.cycle().skip(begin.try_into()?).take(NETWORKS.len());
     let reservation = numbers.find_map(|number| {
         // The client interface can briefly outlive its network.
-        if Path::new(&format!("/sys/class/net/{}", cable(number))).exists() {
+        if Path::new(&format!("/sys/class/net/{}", client_interface(number))).exists() {
             return None;
         }
         let lock = TcpListener::bind((Ipv4Addr::LOCALHOST, FIRST_LOCK_PORT + u16::from(number)));

@@ -9,7 +9,7 @@ use crate::{
     TIMEOUT,
     faults::{Fault, Members},
     fleet::{Fleet, name},
-    person::{Person, all_exchange_messages, all_see_available, expect_only_lost, is_unavailable},
+    user::{TestUser, all_exchange_messages, all_see_available, expect_only_lost, is_unavailable},
 };
 
 /// One user per node.
@@ -23,9 +23,9 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Measurements from one run of a fault.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Times {
+pub(crate) struct Timings {
     /// Time from injecting the fault to the first unavailable presence from a lost contact.
-    pub(crate) first_notice: Option<Duration>,
+    pub(crate) first_unavailable: Option<Duration>,
     /// Time until a login succeeds on a surviving node. Measured from injection, or from healing if the fault prevents
     /// logins.
     pub(crate) login: Duration,
@@ -36,19 +36,19 @@ pub(crate) struct Times {
 /// A fleet on a private network with one user per node. All users are mutual contacts.
 pub(crate) struct NetworkFleet {
     pub(crate) fleet: Fleet,
-    people: Vec<Person>,
+    users: Vec<TestUser>,
 }
 
 impl NetworkFleet {
-    pub(crate) async fn start(servers: usize) -> Result<Self> {
-        let mut names = NAMES[..servers].to_vec();
+    pub(crate) async fn start(node_count: usize) -> Result<Self> {
+        let mut names = NAMES[..node_count].to_vec();
         names.push(LATE);
-        let fleet = Fleet::prepare_on_network(servers)?;
+        let fleet = Fleet::prepare_on_network(node_count)?;
         let mut network_fleet = Self {
             fleet,
-            people: Vec::new(),
+            users: Vec::new(),
         };
-        network_fleet.fleet.begin(&names).await?;
+        network_fleet.fleet.bootstrap(&names).await?;
         network_fleet.reconnect_all().await?;
         Ok(network_fleet)
     }
@@ -56,166 +56,169 @@ impl NetworkFleet {
     /// Logs in any disconnected users and checks that all can chat with each other.
     async fn reconnect_all(&mut self) -> Result<()> {
         for (server, name) in NAMES[..self.fleet.size()].iter().enumerate() {
-            let is_online = |it: &Person| it.jid.local() == Some(*name);
-            if !self.people.iter().any(is_online) {
-                self.people
+            let is_online = |it: &TestUser| it.jid.local() == Some(*name);
+            if !self.users.iter().any(is_online) {
+                self.users
                     .push(self.fleet.go_online_with_retries(server + 1, name).await?.0);
             }
         }
         let all = self.jids();
-        all_see_available(&mut self.people, &all).await?;
-        all_exchange_messages(&mut self.people).await?;
+        all_see_available(&mut self.users, &all).await?;
+        all_exchange_messages(&mut self.users).await?;
         Ok(())
     }
 
     /// Injects a fault, heals it and waits for full recovery.
-    pub(crate) async fn run_fault(&mut self, fault: Fault) -> Result<Times> {
+    pub(crate) async fn run_fault(&mut self, fault: Fault) -> Result<Timings> {
         let times = match fault {
-            Fault::WithoutDatabase(duration) | Fault::CutFromDatabase(_, duration) | Fault::Flap(duration) => {
+            Fault::DatabaseOutage(duration) | Fault::DatabasePartition(_, duration) | Fault::Flap(duration) => {
                 self.run_without_losses(fault, duration).await
             }
-            Fault::AllKilled => self.run_with_total_loss(fault).await,
+            Fault::KillAll => self.run_with_total_loss(fault).await,
             _ => self.run_with_losses(fault).await,
         };
         let times = times.with_context(|| format!("{fault:?}, {} nodes", self.fleet.size()))?;
-        let first_notice = times
-            .first_notice
-            .map(|first_notice| format!("first unavailable presence after {first_notice:.2?}, "));
+        let first_unavailable = times
+            .first_unavailable
+            .map(|first_unavailable| format!("first unavailable presence after {first_unavailable:.2?}, "));
         println!(
             "{fault:?}, {} nodes: {}login succeeded after {:.1?}, all nodes rejoined {:.1?} after healing",
             self.fleet.size(),
-            first_notice.unwrap_or_default(),
+            first_unavailable.unwrap_or_default(),
             times.login,
             times.healed
         );
         Ok(times)
     }
 
-    async fn run_with_losses(&mut self, fault: Fault) -> Result<Times> {
+    async fn run_with_losses(&mut self, fault: Fault) -> Result<Timings> {
         let size = self.fleet.size();
-        let everybody = self.jids();
-        self.people.iter_mut().for_each(Person::mark_all_read);
-        let mut marked: Vec<_> = self.people.drain(..).map(|mut it| (it.mark(), it)).collect();
-        let members = Members::of(&self.fleet)?;
-        let began = Instant::now();
-        let victims = fault.begin(&mut self.fleet, members).await?;
+        let all_jids = self.jids();
+        self.users.iter_mut().for_each(TestUser::mark_all_read);
+        let mut marked: Vec<_> = self.users.drain(..).map(|mut it| (it.mark(), it)).collect();
+        let members = Members::from_fleet(&self.fleet)?;
+        let start_time = Instant::now();
+        let victims = fault.inject(&mut self.fleet, members).await?;
 
         // Keep the lost clients' connections open, since closing them would itself make the users unavailable.
-        let lost: Vec<_> = marked.extract_if(.., |(_, it)| is_at(&it.jid, &victims)).collect();
+        let lost: Vec<_> = marked
+            .extract_if(.., |(_, it)| is_on_nodes(&it.jid, &victims))
+            .collect();
         let lost_jids: Vec<_> = lost.iter().map(|(_, it)| it.jid.clone()).collect();
-        let (marks, mut living): (Vec<_>, Vec<_>) = marked.into_iter().unzip();
+        let (marks, mut survivors): (Vec<_>, Vec<_>) = marked.into_iter().unzip();
         let survivor = self.fleet.active().next().context("no surviving node")?;
-        let (late, _) = self.fleet.go_online_with_retries(survivor, LATE).await?;
-        let login = began.elapsed();
-        let first_notice = measure_first_notice(&mut living, &lost_jids, began).await?;
+        let (late_user, _) = self.fleet.go_online_with_retries(survivor, LATE).await?;
+        let login = start_time.elapsed();
+        let first_unavailable = time_to_first_unavailable(&mut survivors, &lost_jids, start_time).await?;
         self.fleet.wait_members(size - victims.len(), TIMEOUT).await?;
-        all_exchange_messages(&mut living).await?;
-        if let Fault::Silence(_, duration) = fault {
-            talk_until(&mut living, began + duration).await?;
+        all_exchange_messages(&mut survivors).await?;
+        if let Fault::Pause(_, duration) = fault {
+            talk_until(&mut survivors, start_time + duration).await?;
         }
-        expect_only_lost(&mut living, &marks, &lost_jids, &everybody).await?;
+        expect_only_lost(&mut survivors, &marks, &lost_jids, &all_jids).await?;
 
         let ended = Instant::now();
-        fault.end(&mut self.fleet, &victims, members)?;
+        fault.heal(&mut self.fleet, &victims, members)?;
         self.fleet.wait_members(size, HEAL_TIMEOUT).await?;
         let healed = ended.elapsed();
-        late.leave().await?;
-        self.people = living;
+        late_user.log_out().await?;
+        self.users = survivors;
         drop(lost);
         self.reconnect_all().await?;
-        Ok(Times {
-            first_notice: Some(first_notice),
+        Ok(Timings {
+            first_unavailable: Some(first_unavailable),
             login,
             healed,
         })
     }
 
     /// Runs a fault that all sessions must survive. If the fault prevents logins, the test login happens after healing.
-    async fn run_without_losses(&mut self, fault: Fault, duration: Duration) -> Result<Times> {
-        let everybody = self.jids();
-        let marks: Vec<_> = self.people.iter_mut().map(Person::mark).collect();
-        let members = Members::of(&self.fleet)?;
+    async fn run_without_losses(&mut self, fault: Fault, duration: Duration) -> Result<Timings> {
+        let all_jids = self.jids();
+        let marks: Vec<_> = self.users.iter_mut().map(TestUser::mark).collect();
+        let members = Members::from_fleet(&self.fleet)?;
         let (server, login_after_fault) = match fault {
-            Fault::CutFromDatabase(role, _) => (members.victim_and_other(role).0, true),
-            Fault::WithoutDatabase(_) => (members.senior, true),
-            _ => (members.junior, false),
+            Fault::DatabasePartition(role, _) => (members.victim_and_other(role).0, true),
+            Fault::DatabaseOutage(_) => (members.leader, true),
+            _ => (members.follower, false),
         };
         let end = Instant::now() + duration;
-        fault.begin(&mut self.fleet, members).await?;
-        let meanwhile = async {
+        fault.inject(&mut self.fleet, members).await?;
+        let login_during_fault = async {
             match login_after_fault {
                 true => Ok(None),
                 false => self.fleet.go_online_with_retries(server, LATE).await.map(Some),
             }
         };
         let fault_running = fault.run_until(&self.fleet, members, end);
-        let (arrived, (), ()) = tokio::try_join!(meanwhile, fault_running, talk_until(&mut self.people, end))?;
+        let (logged_in, (), ()) =
+            tokio::try_join!(login_during_fault, fault_running, talk_until(&mut self.users, end))?;
 
-        fault.end(&mut self.fleet, &[], members)?;
+        fault.heal(&mut self.fleet, &[], members)?;
         let ended = Instant::now();
-        let (late, login) = match arrived {
-            Some(arrived) => arrived,
+        let (late_user, login) = match logged_in {
+            Some(logged_in) => logged_in,
             None => self.fleet.go_online_with_retries(server, LATE).await?,
         };
         self.fleet.wait_members(self.fleet.size(), HEAL_TIMEOUT).await?;
         let healed = ended.elapsed();
-        late.leave().await?;
+        late_user.log_out().await?;
         // A flapping link may get a node expelled, after which it rejoins with its sessions.
         if !matches!(fault, Fault::Flap(_)) {
-            expect_only_lost(&mut self.people, &marks, &[], &everybody).await?;
+            expect_only_lost(&mut self.users, &marks, &[], &all_jids).await?;
         }
-        Ok(Times {
-            first_notice: None,
+        Ok(Timings {
+            first_unavailable: None,
             login,
             healed,
         })
     }
 
     /// Runs a fault that terminates all sessions.
-    async fn run_with_total_loss(&mut self, fault: Fault) -> Result<Times> {
-        let members = Members::of(&self.fleet)?;
-        let victims = fault.begin(&mut self.fleet, members).await?;
-        self.people.clear();
+    async fn run_with_total_loss(&mut self, fault: Fault) -> Result<Timings> {
+        let members = Members::from_fleet(&self.fleet)?;
+        let victims = fault.inject(&mut self.fleet, members).await?;
+        self.users.clear();
         let ended = Instant::now();
-        fault.end(&mut self.fleet, &victims, members)?;
-        let (late, _) = self.fleet.go_online_with_retries(members.junior, LATE).await?;
+        fault.heal(&mut self.fleet, &victims, members)?;
+        let (late_user, _) = self.fleet.go_online_with_retries(members.follower, LATE).await?;
         let login = ended.elapsed();
         self.fleet.wait_members(victims.len(), HEAL_TIMEOUT).await?;
         let healed = ended.elapsed();
-        late.leave().await?;
+        late_user.log_out().await?;
         self.reconnect_all().await?;
-        Ok(Times {
-            first_notice: None,
+        Ok(Timings {
+            first_unavailable: None,
             login,
             healed,
         })
     }
 
     fn jids(&self) -> Vec<Jid> {
-        self.people.iter().map(|it| it.jid.clone()).collect()
+        self.users.iter().map(|it| it.jid.clone()).collect()
     }
 }
 
-fn is_at(person: &Jid, servers: &[usize]) -> bool {
-    servers.iter().any(|server| person.resource() == Some(&name(*server)))
+fn is_on_nodes(user: &Jid, nodes: &[usize]) -> bool {
+    nodes.iter().any(|server| user.resource() == Some(&name(*server)))
 }
 
 /// Returns the time from `since` to the first unavailable presence from any of `lost`.
-async fn measure_first_notice(people: &mut [Person], lost: &[Jid], since: Instant) -> Result<Duration> {
+async fn time_to_first_unavailable(users: &mut [TestUser], lost: &[Jid], since: Instant) -> Result<Duration> {
     let mut first = Duration::MAX;
-    for person in people {
+    for user in users {
         for jid in lost {
             let what = format!("unavailable presence from {jid}");
-            let notice = person.expect(&what, TIMEOUT, is_unavailable(jid)).await?;
-            first = first.min(notice.at.saturating_duration_since(since));
+            let presence = user.expect(&what, TIMEOUT, is_unavailable(jid)).await?;
+            first = first.min(presence.at.saturating_duration_since(since));
         }
     }
     Ok(first)
 }
 
-async fn talk_until(people: &mut [Person], end: Instant) -> Result<()> {
+async fn talk_until(users: &mut [TestUser], end: Instant) -> Result<()> {
     while Instant::now() < end {
-        all_exchange_messages(people).await?;
+        all_exchange_messages(users).await?;
         tokio::time::sleep(ROUND_INTERVAL).await;
     }
     Ok(())

@@ -17,12 +17,12 @@ pub(crate) struct NodeView {
     /// The node ID, which changes when the node restarts or is expelled.
     pub(crate) id: String,
     pub(crate) is_member: bool,
-    pub(crate) is_senior: bool,
+    pub(crate) is_leader: bool,
 }
 
 impl View {
     /// Parses the JSON output of both commands.
-    pub(crate) fn read(status: &str, nodes: &str) -> Result<Self> {
+    pub(crate) fn parse(status: &str, nodes: &str) -> Result<Self> {
         let status: Value = serde_json::from_str(status).with_context(|| format!("cluster status: {status}"))?;
         let rows: Value = serde_json::from_str(nodes).with_context(|| format!("cluster nodes: {nodes}"))?;
         let rows = rows.as_array().context("node list is not an array")?;
@@ -30,7 +30,7 @@ impl View {
             is_enabled: status["enabled"]
                 .as_bool()
                 .context("status has no boolean `enabled` field")?,
-            nodes: rows.iter().map(NodeView::read).collect::<Result<_>>()?,
+            nodes: rows.iter().map(NodeView::parse).collect::<Result<_>>()?,
         })
     }
 
@@ -41,11 +41,11 @@ impl View {
     }
 
     /// Returns the leader's name if there is exactly one leader.
-    pub(crate) fn senior(&self) -> Option<String> {
+    pub(crate) fn leader(&self) -> Option<String> {
         let members = self.members();
-        let mut seniors = members.iter().filter(|node| node.is_senior);
-        let senior = seniors.next()?;
-        seniors.next().is_none().then(|| senior.name.clone())
+        let mut leaders = members.iter().filter(|node| node.is_leader);
+        let leader = leaders.next()?;
+        leaders.next().is_none().then(|| leader.name.clone())
     }
 
     /// Returns the node ID of the member called `name`.
@@ -63,12 +63,12 @@ impl View {
     pub(crate) fn agree(views: &[Self], count: usize) -> bool {
         let identities = |view: &Self| -> Vec<(String, String, bool)> {
             let members = view.members();
-            let identities = members.iter().map(|it| (it.name.clone(), it.id.clone(), it.is_senior));
+            let identities = members.iter().map(|it| (it.name.clone(), it.id.clone(), it.is_leader));
             identities.collect()
         };
         let Some(first) = views.first() else { return false };
         let known = identities(first);
-        let agrees = |view: &Self| view.is_enabled && view.senior().is_some() && identities(view) == known;
+        let agrees = |view: &Self| view.is_enabled && view.leader().is_some() && identities(view) == known;
         known.len() == count && views.iter().all(agrees)
     }
 }
@@ -81,7 +81,7 @@ pub(crate) fn state(status: &str) -> Result<String> {
 }
 
 impl NodeView {
-    fn read(row: &Value) -> Result<Self> {
+    fn parse(row: &Value) -> Result<Self> {
         let text = |name: &str| {
             let text = row[name].as_str();
             text.map(str::to_owned).with_context(|| format!("no {name} in {row}"))
@@ -93,32 +93,32 @@ impl NodeView {
             // `state` is self-reported and may be stale, whereas `sessions` is null unless the cluster counts the node
             // as a member.
             is_member: text("state")? == "member" && !row["sessions"].is_null(),
-            is_senior: row["senior"].as_bool().unwrap_or(false),
+            is_leader: row["senior"].as_bool().unwrap_or(false),
         })
     }
 }
 
 #[test]
-fn only_members_are_counted_not_standalone_or_dead_servers() -> Result<()> {
-    let row = |name: &str, id: u64, state: &str, senior: bool, sessions: &str| {
-        format!(r#"{{"id":{id},"name":"{name}","state":"{state}","senior":{senior},"sessions":{sessions}}}"#)
+fn standalone_and_dead_nodes_are_not_members() -> Result<()> {
+    let row = |name: &str, id: u64, state: &str, leader: bool, sessions: &str| {
+        format!(r#"{{"id":{id},"name":"{name}","state":"{state}","senior":{leader},"sessions":{sessions}}}"#)
     };
     let first = row("n1", 3, "member", true, "12");
-    let with = |second: &str| View::read(r#"{"enabled":true}"#, &format!("[{second},{first}]"));
-    let whole = || with(&row("n2", 7, "member", false, "0"));
-    assert!(View::agree(&[whole()?, whole()?], 2));
-    assert_eq!(whole()?.senior().as_deref(), Some("n1"));
-    assert_eq!(whole()?.id("n2").as_deref(), Some("7"));
+    let with = |second: &str| View::parse(r#"{"enabled":true}"#, &format!("[{second},{first}]"));
+    let healthy = || with(&row("n2", 7, "member", false, "0"));
+    assert!(View::agree(&[healthy()?, healthy()?], 2));
+    assert_eq!(healthy()?.leader().as_deref(), Some("n1"));
+    assert_eq!(healthy()?.id("n2").as_deref(), Some("7"));
     for other in [
         row("n2", 7, "joining", false, "null"),
         row("n2", 7, "member", false, "null"),
         row("n2", 8, "member", false, "0"),
         row("n2", 7, "member", true, "0"),
     ] {
-        assert!(!View::agree(&[whole()?, with(&other)?], 2), "{other}");
+        assert!(!View::agree(&[healthy()?, with(&other)?], 2), "{other}");
     }
     assert!(!View::agree(&[], 0));
-    let alone = format!("[{}]", row("n1", 3, "alone", false, "null"));
-    assert!(View::read(r#"{"enabled":false}"#, &alone)?.is_standalone());
+    let standalone = format!("[{}]", row("n1", 3, "alone", false, "null"));
+    assert!(View::parse(r#"{"enabled":false}"#, &standalone)?.is_standalone());
     Ok(())
 }

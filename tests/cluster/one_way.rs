@@ -8,9 +8,9 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_another_cannot_hear_is_expelled_until_it_can() -> Result<()> {
+async fn one_way_packet_loss_expels_node_until_healed() -> Result<()> {
     let mut network_fleet = NetworkFleet::start(3).await?;
-    network_fleet.run_fault(Fault::OneWay(Role::Junior)).await?;
-    network_fleet.run_fault(Fault::OneWay(Role::Senior)).await?;
+    network_fleet.run_fault(Fault::OneWay(Role::Follower)).await?;
+    network_fleet.run_fault(Fault::OneWay(Role::Leader)).await?;
     network_fleet.fleet.finish()
 }

@@ -9,39 +9,39 @@ use testkit::databases::Kind;
 use crate::{
     fleet::Fleet,
     from_env,
-    person::{Mark, Person, all_see_available, body, chat},
+    user::{Mark, TestUser, all_see_available, body, chat},
 };
 
 /// Number of messages per write.
 const BATCH: usize = 50;
 /// Too short for the node to be declared dead.
-const SHORT_SUSPENSION: Duration = Duration::from_secs(1);
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
 /// Long enough for the node to be declared dead, after which it rejoins with its sessions.
-const LONG_SUSPENSION: Duration = Duration::from_secs(5);
+const LONG_PAUSE: Duration = Duration::from_secs(5);
 /// Timeout for all messages on a busy machine.
 const MESSAGES_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_between_servers_arrive_once_and_in_order() -> Result<()> {
+async fn messages_between_nodes_arrive_once_and_in_order() -> Result<()> {
     let count: usize = from_env("HEARTH_CLUSTER_MESSAGES", 5000)?;
     let fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo", "juliet"]).await?;
     // Disable the rate limit and the offline quota, which are not under test.
     fleet.run(1, &["property", "set", "c2s.bytes_per_second", "0"])?;
     fleet.run(1, &["property", "set", "offline.policy", "always"])?;
-    let mut people = [fleet.go_online(1, "romeo").await?, fleet.go_online(2, "juliet").await?];
-    let jids = people.each_ref().map(|it| it.jid.clone());
-    all_see_available(&mut people, &jids).await?;
+    let mut users = [fleet.go_online(1, "romeo").await?, fleet.go_online(2, "juliet").await?];
+    let jids = users.each_ref().map(|it| it.jid.clone());
+    all_see_available(&mut users, &jids).await?;
 
-    let began = Instant::now();
-    let [romeo, juliet] = people;
-    let [he, she] = jids;
-    let his = tokio::spawn(exchange_numbers(romeo, she, count));
-    let hers = tokio::spawn(exchange_numbers(juliet, he, count));
-    let (mut romeo, mut juliet) = (his.await??, hers.await??);
-    let took = began.elapsed();
+    let start_time = Instant::now();
+    let [romeo, juliet] = users;
+    let [romeo_jid, juliet_jid] = jids;
+    let romeo_task = tokio::spawn(exchange_numbers(romeo, juliet_jid, count));
+    let juliet_task = tokio::spawn(exchange_numbers(juliet, romeo_jid, count));
+    let (mut romeo, mut juliet) = (romeo_task.await??, juliet_task.await??);
+    let elapsed = start_time.elapsed();
     println!(
-        "{count} messages each way in {took:.1?}: {:.0} per second",
-        2.0 * count as f64 / took.as_secs_f64()
+        "{count} messages each way in {elapsed:.1?}: {:.0} per second",
+        2.0 * count as f64 / elapsed.as_secs_f64()
     );
     // One more message in each direction flushes any duplicates still in flight.
     romeo.send_message_to(&mut juliet).await?;
@@ -52,17 +52,17 @@ async fn messages_between_servers_arrive_once_and_in_order() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_for_a_briefly_suspended_server_are_queued_at_the_sender() -> Result<()> {
-    send_to_suspended_server(SHORT_SUSPENSION).await
+async fn messages_for_briefly_paused_node_are_queued_at_sender() -> Result<()> {
+    send_to_paused_node(SHORT_PAUSE).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_for_a_server_declared_dead_arrive_when_it_rejoins() -> Result<()> {
-    send_to_suspended_server(LONG_SUSPENSION).await
+async fn messages_for_node_declared_dead_arrive_when_it_rejoins() -> Result<()> {
+    send_to_paused_node(LONG_PAUSE).await
 }
 
 /// Has three users on n1 flood a user on n2 while n2 is paused for `duration`.
-async fn send_to_suspended_server(duration: Duration) -> Result<()> {
+async fn send_to_paused_node(duration: Duration) -> Result<()> {
     let count: usize = from_env("HEARTH_CLUSTER_MESSAGES", 10_000)?;
     let names = ["juliet", "romeo", "mercutio", "tybalt"];
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &names).await?;
@@ -79,8 +79,8 @@ async fn send_to_suspended_server(duration: Duration) -> Result<()> {
     }
 
     fleet.pause(2)?;
-    let began = Instant::now();
-    let talking: Vec<_> = senders
+    let start_time = Instant::now();
+    let tasks: Vec<_> = senders
         .into_iter()
         .map(|sender| tokio::spawn(send_numbers(sender, juliet.jid.clone(), count)))
         .collect();
@@ -88,7 +88,7 @@ async fn send_to_suspended_server(duration: Duration) -> Result<()> {
     fleet.resume(2)?;
 
     let mut senders = Vec::new();
-    for sender in talking {
+    for sender in tasks {
         senders.push(sender.await?);
     }
     for sender in &mut senders {
@@ -97,52 +97,55 @@ async fn send_to_suspended_server(duration: Duration) -> Result<()> {
         sender.send_message_to(&mut juliet).await?;
         expect_all_numbers(&mut juliet, sender, count)?;
     }
-    println!("{count} messages from each of three senders took {:.1?}", began.elapsed());
+    println!(
+        "{count} messages from each of three senders took {:.1?}",
+        start_time.elapsed()
+    );
     fleet.finish()
 }
 
 /// Asserts that all numbered messages from `sender` arrived exactly once and in order.
-fn expect_all_numbers(person: &mut Person, sender: &mut Person, count: usize) -> Result<()> {
+fn expect_all_numbers(user: &mut TestUser, sender: &mut TestUser, count: usize) -> Result<()> {
     let error = sender.since(Mark::START).find(|it| it.get("type") == Some("error"));
     let error = error.map(Element::to_xml);
     let from_sender = |it: &&Element| it.get("from") == Some(sender.jid.as_str());
-    let received: Vec<_> = person.since(Mark::START).filter(from_sender).filter_map(body).collect();
+    let received: Vec<_> = user.since(Mark::START).filter(from_sender).filter_map(body).collect();
     let numbers: Vec<_> = received.into_iter().filter(|it| it.starts_with("number")).collect();
-    let differs = (0..count).position(|number| numbers.get(number) != Some(&format!("number {number}")));
+    let first_mismatch = (0..count).position(|number| numbers.get(number) != Some(&format!("number {number}")));
     ensure!(
-        numbers.len() == count && differs.is_none(),
-        "{} received {} of {count} messages from {}; first mismatch at {differs:?}: {:?}; first error returned to \
+        numbers.len() == count && first_mismatch.is_none(),
+        "{} received {} of {count} messages from {}; first mismatch at {first_mismatch:?}: {:?}; first error returned to \
          the sender: {error:?}",
-        person.jid,
+        user.jid,
         numbers.len(),
         sender.jid,
-        differs.map(|at| &numbers[at..numbers.len().min(at + 3)]),
+        first_mismatch.map(|at| &numbers[at..numbers.len().min(at + 3)]),
     );
     Ok(())
 }
 
 /// Sends `count` numbered messages to `other` and waits for the last one in the opposite direction.
-async fn exchange_numbers(person: Person, other: Jid, count: usize) -> Result<Person> {
-    let mut person = send_numbers(person, other.clone(), count).await;
-    expect_last_number(&mut person, &other, count).await?;
-    Ok(person)
+async fn exchange_numbers(user: TestUser, other: Jid, count: usize) -> Result<TestUser> {
+    let mut user = send_numbers(user, other.clone(), count).await;
+    expect_last_number(&mut user, &other, count).await?;
+    Ok(user)
 }
 
 /// Waits for the last numbered message from `sender`.
-async fn expect_last_number(person: &mut Person, sender: &Jid, count: usize) -> Result<()> {
+async fn expect_last_number(user: &mut TestUser, sender: &Jid, count: usize) -> Result<()> {
     let last = format!("number {}", count - 1);
     let is_last = |it: &Element| it.get("from") == Some(sender.as_str()) && body(it).as_deref() == Some(&last);
-    person.expect("the last number", MESSAGES_TIMEOUT, is_last).await?;
+    user.expect("the last number", MESSAGES_TIMEOUT, is_last).await?;
     Ok(())
 }
 
-async fn send_numbers(mut person: Person, other: Jid, count: usize) -> Person {
+async fn send_numbers(mut user: TestUser, other: Jid, count: usize) -> TestUser {
     for first in (0..count).step_by(BATCH) {
         let numbers = first..count.min(first + BATCH);
         let batch: String = numbers
             .map(|number| chat(&other, &format!("number {number}")))
             .collect();
-        person.send(batch).await;
+        user.send(batch).await;
     }
-    person
+    user
 }

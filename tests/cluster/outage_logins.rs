@@ -15,32 +15,32 @@ use crate::{
     TIMEOUT,
     fleet::Fleet,
     net::Peer,
-    person::{PASSWORD, Person, all_exchange_messages},
     tokens,
+    user::{PASSWORD, TestUser, all_exchange_messages},
 };
 
 /// Long enough for every node to have polled the latest changes.
 const POLL_TIME: Duration = Duration::from_millis(2500);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn users_log_in_while_the_database_is_stopped() -> Result<()> {
-    log_in_without(Server::pause, Server::resume).await
+async fn users_log_in_while_database_is_stopped() -> Result<()> {
+    log_in_during_outage(Server::pause, Server::resume).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn users_log_in_while_the_database_hangs() -> Result<()> {
-    log_in_without(Server::freeze, Server::unfreeze).await
+async fn users_log_in_while_database_hangs() -> Result<()> {
+    log_in_during_outage(Server::freeze, Server::unfreeze).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_has_lost_the_database_first_does_not_trust_its_memory() -> Result<()> {
+async fn node_that_lost_database_first_distrusts_its_cache() -> Result<()> {
     let mut fleet = Fleet::prepare_on_network(3)?;
     (1..=2).try_for_each(|number| fleet.restart(number))?;
     fleet.add_accounts(&["romeo", "tybalt"])?;
     fleet.enable(1)?;
     fleet.wait_members(2, TIMEOUT).await?;
-    fleet.go_online(1, "tybalt").await?.leave().await?;
-    fleet.go_online(2, "romeo").await?.leave().await?;
+    fleet.go_online(1, "tybalt").await?.log_out().await?;
+    fleet.go_online(2, "romeo").await?.log_out().await?;
     fleet.net()?.cut(Peer::Server(1), Peer::Database)?;
     block_in_place(|| until_readiness(fleet.server(1)?, 503, "not ready"))?;
     fleet.run(3, &["account", "lock", "tybalt@localhost"])?;
@@ -49,14 +49,14 @@ async fn a_server_that_has_lost_the_database_first_does_not_trust_its_memory() -
     block_in_place(|| until_readiness(fleet.server(2)?, 200, "degraded"))?;
     fleet.go_online_with_retries(2, "romeo").await?;
     for server in [1, 2] {
-        let login = Person::log_in(fleet.address(server)?, "tybalt", "phone").await;
+        let login = TestUser::log_in(fleet.address(server)?, "tybalt", "phone").await;
         ensure!(login.is_err(), "a locked account logged in on n{server}");
     }
     fleet.finish()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_login_with_weak_keys_keeps_the_account_usable_during_an_outage() -> Result<()> {
+async fn plain_login_with_weak_keys_keeps_account_usable_during_outage() -> Result<()> {
     let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
     let mut fleet = Fleet::prepare_on(&database.url(), 1)?;
     fleet.start_all()?;
@@ -68,7 +68,7 @@ async fn plain_login_with_weak_keys_keeps_the_account_usable_during_an_outage() 
     fleet.enable(1)?;
     fleet.wait_members(1, TIMEOUT).await?;
     tokio::time::sleep(POLL_TIME).await;
-    fleet.go_online(1, "romeo").await?.leave().await?;
+    fleet.go_online(1, "romeo").await?.log_out().await?;
     block_in_place(|| database.pause())?;
     let _control = fleet.go_online_with_retries(1, "romeo").await?;
 
@@ -80,7 +80,7 @@ async fn plain_login_with_weak_keys_keeps_the_account_usable_during_an_outage() 
             .await;
         ensure!(login.is_ok(), "PLAIN login {round} failed");
     }
-    Person::log_in(fleet.address(1)?, "romeo", "laptop")
+    TestUser::log_in(fleet.address(1)?, "romeo", "laptop")
         .await
         .context("SCRAM after PLAIN")?;
 
@@ -89,7 +89,7 @@ async fn plain_login_with_weak_keys_keeps_the_account_usable_during_an_outage() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failed_token_invalidation_keeps_the_account_usable_during_an_outage() -> Result<()> {
+async fn failed_token_invalidation_keeps_account_usable_during_outage() -> Result<()> {
     let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
     let mut fleet = Fleet::prepare_on(&database.url(), 1)?;
     fleet.start_all()?;
@@ -99,13 +99,13 @@ async fn failed_token_invalidation_keeps_the_account_usable_during_an_outage() -
     let address = fleet.address(1)?;
     let token = tokens::request(address, "romeo").await?;
     tokio::time::sleep(POLL_TIME).await;
-    tokens::go_online(address, "romeo", &token).await?.leave().await?;
+    tokens::go_online(address, "romeo", &token).await?.log_out().await?;
     block_in_place(|| database.pause())?;
     let _laptop = fleet.go_online_with_retries(1, "romeo").await?;
     let _control = tokens::go_online(address, "romeo", &token).await?;
 
     ensure!(testkit::tokens::invalidate(address, "romeo", &token).await.is_err());
-    Person::log_in(address, "romeo", "tablet")
+    TestUser::log_in(address, "romeo", "tablet")
         .await
         .context("login on another device")?;
 
@@ -113,17 +113,20 @@ async fn failed_token_invalidation_keeps_the_account_usable_during_an_outage() -
     fleet.finish()
 }
 
-async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Server) -> Result<()>) -> Result<()> {
+async fn log_in_during_outage(
+    inject: fn(&mut Server) -> Result<()>,
+    heal: fn(&mut Server) -> Result<()>,
+) -> Result<()> {
     let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
     let mut fleet = Fleet::prepare_on(&database.url(), 4)?;
     (1..=3).try_for_each(|number| fleet.restart(number))?;
-    let lately = ["romeo", "juliet", "tybalt", "paris"];
-    fleet.add_accounts(&[&lately[..], &["nurse"]].concat())?;
-    crate::person::make_contacts(fleet.address(1)?, &lately[..2]).await?;
+    let recent = ["romeo", "juliet", "tybalt", "paris"];
+    fleet.add_accounts(&[&recent[..], &["nurse"]].concat())?;
+    crate::user::make_contacts(fleet.address(1)?, &recent[..2]).await?;
     fleet.enable(1)?;
     fleet.wait_members(3, TIMEOUT).await?;
-    for name in lately {
-        fleet.go_online(1, name).await?.leave().await?;
+    for name in recent {
+        fleet.go_online(1, name).await?.log_out().await?;
     }
     // n1 caches only the older token.
     tokens::request(fleet.address(1)?, "romeo").await?;
@@ -132,7 +135,7 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     fleet.run(4, &["account", "lock", "paris@localhost"])?;
     tokio::time::sleep(POLL_TIME).await;
     fleet.run(2, &["account", "lock", "tybalt@localhost"])?;
-    block_in_place(|| begin(&mut database))?;
+    block_in_place(|| inject(&mut database))?;
 
     let (romeo, first) = fleet.go_online_with_retries(1, "romeo").await?;
     let (juliet, elsewhere) = fleet
@@ -140,10 +143,10 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
         .await
         .context("login on another node")?;
     println!("first login took {first:.1?}, login on another node took {elsewhere:.1?}");
-    let mut people = [romeo, juliet];
-    expect_contact(&mut people[0], "juliet@localhost").await?;
-    expect_contact(&mut people[1], "romeo@localhost").await?;
-    all_exchange_messages(&mut people).await?;
+    let mut users = [romeo, juliet];
+    expect_contact(&mut users[0], "juliet@localhost").await?;
+    expect_contact(&mut users[1], "romeo@localhost").await?;
+    all_exchange_messages(&mut users).await?;
     tokens::go_online(fleet.address(1)?, "romeo", &token).await?;
     for (server, name) in [(1, "tybalt"), (3, "tybalt"), (1, "paris"), (1, "nurse")] {
         ensure!(
@@ -156,32 +159,34 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
 
     // An unresponsive peer might still reach the database and change a password.
     fleet.pause(3)?;
-    let login = Person::log_in(fleet.address(1)?, "romeo", "laptop").await;
-    let refusal = login.err().context("login succeeded while a peer was unresponsive")?;
-    ensure!(refusal.to_string().contains("temporary-auth-failure"), "{refusal}");
+    let login = TestUser::log_in(fleet.address(1)?, "romeo", "laptop").await;
+    let rejection = login.err().context("login succeeded while a peer was unresponsive")?;
+    ensure!(rejection.to_string().contains("temporary-auth-failure"), "{rejection}");
     // A peer that crashes may have committed a change without announcing it.
     fleet.kill(3);
-    let began = tokio::time::Instant::now();
-    while Person::go_online(fleet.address(1)?, "romeo", "tablet").await.is_ok() {
-        ensure!(began.elapsed() < TIMEOUT, "logins still succeed after a peer crashed");
+    let start_time = tokio::time::Instant::now();
+    while TestUser::go_online(fleet.address(1)?, "romeo", "tablet").await.is_ok() {
+        ensure!(
+            start_time.elapsed() < TIMEOUT,
+            "logins still succeed after a peer crashed"
+        );
     }
     block_in_place(|| until_readiness(fleet.server(1)?, 503, "not ready"))?;
 
-    block_in_place(|| end(&mut database))?;
+    block_in_place(|| heal(&mut database))?;
     fleet.go_online_with_retries(1, "nurse").await?;
     fleet.finish()
 }
 
-async fn expect_contact(person: &mut Person, contact: &str) -> Result<()> {
-    person
-        .send(format!(
-            "<iq type='get' id='contacts'><query xmlns='{}'/></iq>",
-            ns::ROSTER
-        ))
-        .await;
+async fn expect_contact(user: &mut TestUser, contact: &str) -> Result<()> {
+    user.send(format!(
+        "<iq type='get' id='contacts'><query xmlns='{}'/></iq>",
+        ns::ROSTER
+    ))
+    .await;
     let has_contact = |it: &Element| {
         let mut items = it.find("query", ns::ROSTER).into_iter().flat_map(Element::elements);
         it.get("id") == Some("contacts") && items.any(|item| item.get("jid") == Some(contact))
     };
-    person.expect("the roster", TIMEOUT, has_contact).await.map(drop)
+    user.expect("the roster", TIMEOUT, has_contact).await.map(drop)
 }

@@ -9,8 +9,8 @@ use crate::{
     TIMEOUT,
     acked_messages::AckClient,
     fleet::Fleet,
-    person::{body, chat},
     room_views::{archive_of, create},
+    user::{body, chat},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,12 +44,12 @@ async fn pause_inside_transaction(kind: Kind) -> Result<()> {
     fleet.start_all()?;
     fleet.add_accounts(&["romeo", "juliet", "nurse"])?;
     fleet.form_cluster(&[]).await?;
-    let healthy = fleet.senior()?;
-    let paused = fleet.junior()?;
+    let healthy = fleet.leader()?;
+    let paused = fleet.follower()?;
     let room: Jid = format!("kitchen@conference.{DOMAIN}").parse()?;
     let mut nurse = fleet.go_online(healthy, "nurse").await?;
     create(&mut nurse, &room).await?;
-    let mut nurse = AckClient::over(nurse).await?;
+    let mut nurse = AckClient::enable(nurse).await?;
     let mut romeo = fleet.go_online(paused, "romeo").await?;
     let mut juliet = fleet.go_online(healthy, "juliet").await?;
 
@@ -66,7 +66,10 @@ async fn pause_inside_transaction(kind: Kind) -> Result<()> {
 
     let _romeo = fleet.go_online_with_retries(healthy, "romeo").await?;
     fleet.wait_members(2, TIMEOUT).await?;
-    let text = nurse.say(&room).await.context("an unrelated room is blocked")?;
+    let text = nurse
+        .send_and_await_echo(&room)
+        .await
+        .context("an unrelated room is blocked")?;
     nurse.send_tracked(&juliet.jid).await;
     nurse.expect_acknowledged(TIMEOUT).await?;
 

@@ -11,7 +11,7 @@ use protocol::{
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{Mark, Person, unique},
+    user::{Mark, TestUser, unique},
 };
 
 const NICK: &str = "http://jabber.org/protocol/nick";
@@ -20,10 +20,10 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 /// Pins a defect listed in `crates/dev/sim/README.md`. Once it is fixed, expect the notification instead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn known_defect_a_partitioned_node_loses_pep_notifications() -> Result<()> {
+async fn known_defect_partitioned_node_loses_pep_notifications() -> Result<()> {
     let mut fleet = Fleet::start_cluster_on_network(3, &["romeo", "juliet"]).await?;
-    let healthy = fleet.senior()?;
-    let partitioned = fleet.junior()?;
+    let healthy = fleet.leader()?;
+    let partitioned = fleet.follower()?;
     let mut romeo = fleet.go_online(partitioned, "romeo").await?;
     let mut juliet = fleet.go_online(healthy, "juliet").await?;
     follow_nicknames(&mut juliet).await?;
@@ -55,7 +55,7 @@ async fn known_defect_a_partitioned_node_loses_pep_notifications() -> Result<()>
 }
 
 /// Advertises `+notify` and responds to the server's capabilities query.
-async fn follow_nicknames(person: &mut Person) -> Result<()> {
+async fn follow_nicknames(user: &mut TestUser) -> Result<()> {
     let info = Info {
         identities: vec![Identity::new("client", "pc", "Test")],
         features: vec![ns::DISCO_INFO.to_owned(), format!("{NICK}+notify")],
@@ -66,33 +66,30 @@ async fn follow_nicknames(person: &mut Person) -> Result<()> {
         node: "urn:test".to_owned(),
         ver: info.verification().expect("the features are distinct"),
     };
-    person
-        .send(format!("<presence>{}</presence>", caps.to_element().to_xml()))
+    user.send(format!("<presence>{}</presence>", caps.to_element().to_xml()))
         .await;
 
     let is_query = |stanza: &Element| stanza.find("query", ns::DISCO_INFO).is_some();
-    let received = person.expect("a capabilities query", TIMEOUT, is_query).await?;
+    let received = user.expect("a capabilities query", TIMEOUT, is_query).await?;
     let query = received.element.context("the stream ended")?;
     let id = query.get("id").context("the query has no ID")?;
     let server = query.get("from").context("the query has no sender")?;
     let payload = info.to_element().to_xml();
-    person
-        .send(format!("<iq type='result' id='{id}' to='{server}'>{payload}</iq>"))
+    user.send(format!("<iq type='result' id='{id}' to='{server}'>{payload}</iq>"))
         .await;
-    person.expect_connected().await
+    user.expect_connected().await
 }
 
-async fn publish(person: &mut Person, nickname: &str) -> Result<()> {
+async fn publish(user: &mut TestUser, nickname: &str) -> Result<()> {
     let id = unique();
     let request = format!(
         "<iq type='set' id='{id}'><pubsub xmlns='{}'><publish node='{NICK}'>\
          <item id='current'><nick xmlns='{NICK}'>{nickname}</nick></item></publish></pubsub></iq>",
         ns::PUBSUB
     );
-    person.send(request).await;
+    user.send(request).await;
     let is_result = |stanza: &Element| stanza.get("id") == Some(id.as_str()) && stanza.get("type") == Some("result");
-    person
-        .expect(&format!("the result of publishing {nickname:?}"), TIMEOUT, is_result)
+    user.expect(&format!("the result of publishing {nickname:?}"), TIMEOUT, is_result)
         .await?;
     Ok(())
 }

@@ -8,9 +8,9 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_machines_survive_the_power_loss_of_any() -> Result<()> {
+async fn three_nodes_survive_power_loss_of_any() -> Result<()> {
     let mut network_fleet = NetworkFleet::start(3).await?;
-    network_fleet.run_fault(Fault::PowerLoss(Role::Junior)).await?;
-    network_fleet.run_fault(Fault::PowerLoss(Role::Senior)).await?;
+    network_fleet.run_fault(Fault::PowerLoss(Role::Follower)).await?;
+    network_fleet.run_fault(Fault::PowerLoss(Role::Leader)).await?;
     network_fleet.fleet.finish()
 }

@@ -22,7 +22,7 @@ use crate::{
     TIMEOUT,
     fleet::Fleet,
     from_env,
-    person::{PASSWORD, Person, body, chat, unique},
+    user::{PASSWORD, TestUser, body, chat, unique},
 };
 
 const CONCURRENT_LOGINS: usize = 16;
@@ -32,58 +32,58 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Result of one bind.
 enum Outcome {
     Bound(Wire),
-    Refused(String),
+    Rejected(String),
     Closed,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
+async fn exactly_one_concurrent_bind_of_full_jid_survives() -> Result<()> {
     let binds: usize = from_env("HEARTH_CLUSTER_BINDS", 200)?;
     let fleet = Fleet::start_cluster(Kind::Postgres, 3, &["juliet", "romeo"]).await?;
     // Raise the login timeout, because the first clients wait at the barrier for the last.
     fleet.run(1, &["property", "set", "c2s.negotiation_secs", "300"])?;
     let full: Jid = format!("juliet@{DOMAIN}/balcony").parse()?;
-    let (places, barrier) = (
+    let (semaphore, barrier) = (
         Arc::new(Semaphore::new(CONCURRENT_LOGINS)),
         Arc::new(Barrier::new(binds)),
     );
     let mut racing = JoinSet::new();
     for number in 0..binds {
         let address = fleet.address(number % 3 + 1)?;
-        let (places, barrier) = (places.clone(), barrier.clone());
+        let (semaphore, barrier) = (semaphore.clone(), barrier.clone());
         let account = full.to_bare();
         racing.spawn(async move {
-            let place = places.acquire_owned().await?;
+            let permit = semaphore.acquire_owned().await?;
             let login = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
-            let wire = login.map_err(|refusal| anyhow!("{}", refusal.to_xml()))?.wire;
-            drop(place);
+            let wire = login.map_err(|rejection| anyhow!("{}", rejection.to_xml()))?.wire;
+            drop(permit);
             barrier.wait().await;
             anyhow::Ok(bind(wire).await)
         });
     }
 
-    let began = Instant::now();
+    let start_time = Instant::now();
     let mut bound = Vec::new();
-    let (mut refused, mut closed) = (Vec::new(), 0);
+    let (mut rejected, mut closed) = (Vec::new(), 0);
     while let Some(outcome) = racing.join_next().await {
         match outcome?? {
-            Outcome::Bound(wire) => bound.push(Person::over(full.clone(), wire)),
-            Outcome::Refused(condition) => refused.push(condition),
+            Outcome::Bound(wire) => bound.push(TestUser::from_wire(full.clone(), wire)),
+            Outcome::Rejected(condition) => rejected.push(condition),
             Outcome::Closed => closed += 1,
         }
     }
     println!(
         "{binds} binds in {:.1?}: {} bound, {} rejected, {closed} closed",
-        began.elapsed(),
+        start_time.elapsed(),
         bound.len(),
-        refused.len()
+        rejected.len()
     );
-    let unexpected = refused
+    let unexpected = rejected
         .iter()
         .find(|it| !["conflict", "resource-constraint"].contains(&it.as_str()));
     ensure!(unexpected.is_none(), "unexpected bind error: {unexpected:?}");
 
-    let began = Instant::now();
+    let start_time = Instant::now();
     let owner = loop {
         let mut owners = Vec::new();
         for number in fleet.active() {
@@ -100,12 +100,12 @@ async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
             break owner;
         }
         ensure!(
-            began.elapsed() < TIMEOUT,
+            start_time.elapsed() < TIMEOUT,
             "{open} clients are connected and {full} is owned by {owners:?}"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
-    println!("one session remains on n{owner} after {:.1?}", began.elapsed());
+    println!("one session remains on n{owner} after {:.1?}", start_time.elapsed());
 
     let mut juliet = bound.into_iter().find_map(|mut it| (!it.has_ended()).then_some(it));
     let juliet = juliet.as_mut().context("no stream is open")?;
@@ -115,7 +115,7 @@ async fn one_of_many_concurrent_binds_of_a_full_jid_remains() -> Result<()> {
         romeo.send(chat(&full, &text)).await;
         let matches = |it: &protocol::Element| body(it).as_deref() == Some(&text);
         juliet.expect("romeo's message", TIMEOUT, matches).await?;
-        romeo.leave().await?;
+        romeo.log_out().await?;
     }
     fleet.finish()
 }
@@ -126,7 +126,7 @@ async fn bind(mut wire: Wire) -> Outcome {
         ns::BIND
     ))
     .await;
-    let answer = loop {
+    let response = loop {
         match tokio::time::timeout(REPLY_TIMEOUT, wire.read()).await {
             Ok(WireEvent::Element(element)) if element.name == "iq" && element.get("id") == Some("bind") => {
                 break element;
@@ -134,12 +134,12 @@ async fn bind(mut wire: Wire) -> Outcome {
             Ok(WireEvent::Element(element)) if !element.is("error", ns::STREAM) => {}
             Ok(WireEvent::Open(_) | WireEvent::ErrorWithoutId) => {}
             Ok(_) => return Outcome::Closed,
-            Err(_) => return Outcome::Refused(format!("no response within {REPLY_TIMEOUT:?}")),
+            Err(_) => return Outcome::Rejected(format!("no response within {REPLY_TIMEOUT:?}")),
         }
     };
-    let Some(error) = answer.find("error", ns::CLIENT) else {
+    let Some(error) = response.find("error", ns::CLIENT) else {
         return Outcome::Bound(wire);
     };
     let condition = error.elements().next().map(|it| it.name.to_string());
-    Outcome::Refused(condition.unwrap_or_default())
+    Outcome::Rejected(condition.unwrap_or_default())
 }

@@ -10,7 +10,7 @@ use protocol::{Jid, ns};
 use testkit::{
     client::{Client, Connect},
     databases::Kind,
-    sm_client::{Lost, SmClient, bodies, condition},
+    sm_client::{ResumeState, SmClient, bodies, condition},
     wire::Wire,
 };
 use tests::support::process::DOMAIN;
@@ -18,7 +18,7 @@ use tests::support::process::DOMAIN;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{PASSWORD, Person, chat},
+    user::{PASSWORD, TestUser, chat},
 };
 
 /// Number of messages sent while Romeo hops between nodes.
@@ -28,45 +28,45 @@ const HOPS: usize = 6;
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(5);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_resumed_at_another_server_without_a_visible_interruption() -> Result<()> {
+async fn stream_resumes_on_another_node_without_visible_interruption() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo", "juliet"]).await?;
     let romeo = go_online(fleet.address(1)?).await?;
     let mut juliet = fleet.go_online(1, "juliet").await?;
-    let his = romeo.jid.clone();
-    juliet.wait_until_available(&his).await?;
+    let romeo_jid = romeo.jid.clone();
+    juliet.wait_until_available(&romeo_jid).await?;
     let mark = juliet.mark();
     // Juliet requests neither resumption nor acks, since only Romeo's stream is under test.
     juliet.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
 
-    let sending = tokio::spawn(send_numbers(juliet, his.clone()));
+    let sending = tokio::spawn(send_numbers(juliet, romeo_jid.clone()));
     let romeo = receive_while_moving(&fleet, romeo).await?;
     let mut juliet = sending.await?;
     juliet.expect_connected().await?;
-    let times = juliet.count_unavailable(mark, &his);
+    let times = juliet.count_unavailable(mark, &romeo_jid);
     ensure!(times == 0, "juliet saw romeo go unavailable {times} times");
-    ensure!(fleet.sessions(1)?.iter().any(|it| *it == his.as_str()));
+    ensure!(fleet.sessions(1)?.iter().any(|it| *it == romeo_jid.as_str()));
 
     // Romeo resumes on n2, which then crashes.
     let romeo = resume(romeo.cut(), fleet.address(2)?).await?;
     let lost = romeo.cut();
     for number in COUNT..COUNT + 3 {
-        juliet.send(chat(&his, &number.to_string())).await;
+        juliet.send(chat(&romeo_jid, &number.to_string())).await;
     }
     juliet.expect_connected().await?;
     fleet.kill(2);
     let killed = Instant::now();
     let mut unbound = log_in(fleet.address(1)?).await?;
-    let asked = Instant::now();
-    let reply = lost.ask_on(&mut unbound).await;
+    let requested = Instant::now();
+    let reply = lost.request_resume_on(&mut unbound).await;
     ensure!(condition(&reply) == "item-not-found", "{}", reply.to_xml());
     println!(
         "resuming the dead node's stream was rejected after {:.1?}",
-        asked.elapsed()
+        requested.elapsed()
     );
 
     bind(&mut unbound).await?;
     unbound.send("<presence/>").await;
-    let mut received = SmClient::new(his, unbound, None).bodies(3).await;
+    let mut received = SmClient::new(romeo_jid, unbound, None).bodies(3).await;
     received.sort_unstable();
     ensure!(received == [COUNT, COUNT + 1, COUNT + 2], "{received:?}");
     println!("offline messages arrived {:.1?} after the kill", killed.elapsed());
@@ -74,37 +74,37 @@ async fn a_stream_is_resumed_at_another_server_without_a_visible_interruption() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_of_a_draining_server_is_resumed_at_another() -> Result<()> {
+async fn stream_on_draining_node_resumes_on_another() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo", "juliet"]).await?;
     let mut juliet = fleet.go_online(1, "juliet").await?;
     let mut romeo = go_online(fleet.address(2)?).await?;
-    let his = romeo.jid.clone();
-    juliet.wait_until_available(&his).await?;
+    let romeo_jid = romeo.jid.clone();
+    juliet.wait_until_available(&romeo_jid).await?;
     let mark = juliet.mark();
     let address = fleet.address(1)?;
     let moving = tokio::spawn(async move {
-        let error = romeo.end().await;
+        let error = romeo.wait_for_close().await;
         ensure!(error.is_none(), "resumable stream was closed with an error: {error:?}");
         let lost = Instant::now();
         let romeo = resume(romeo.cut(), address).await?;
         Ok((romeo, lost.elapsed()))
     });
 
-    let began = Instant::now();
+    let start_time = Instant::now();
     fleet.drain(1, 2)?;
-    let drained = began.elapsed();
+    let drained = start_time.elapsed();
     let (mut romeo, moved) = moving.await??;
     fleet.wait_members(1, TIMEOUT).await?;
-    juliet.send(chat(&his, "7")).await;
+    juliet.send(chat(&romeo_jid, "7")).await;
     ensure!(romeo.bodies(1).await == [7]);
-    let times = juliet.count_unavailable(mark, &his);
+    let times = juliet.count_unavailable(mark, &romeo_jid);
     ensure!(times == 0, "juliet saw romeo go unavailable {times} times");
     println!("node drained after {drained:.1?}; romeo resumed after {moved:.1?}");
     fleet.finish()
 }
 
 /// Sends `COUNT` sequentially numbered messages.
-async fn send_numbers(mut juliet: Person, to: Jid) -> Person {
+async fn send_numbers(mut juliet: TestUser, to: Jid) -> TestUser {
     for number in 0..COUNT {
         juliet.send(chat(&to, &number.to_string())).await;
         tokio::time::sleep(MESSAGE_INTERVAL).await;
@@ -114,20 +114,20 @@ async fn send_numbers(mut juliet: Person, to: Jid) -> Person {
 
 /// Receives all numbered messages while hopping between the nodes, finishing on n1.
 async fn receive_while_moving(fleet: &Fleet, mut romeo: SmClient) -> Result<SmClient> {
-    let each = COUNT as usize / (HOPS + 1);
-    let (mut received, mut longest) = (Vec::new(), Duration::ZERO);
+    let per_hop = COUNT as usize / (HOPS + 1);
+    let (mut received, mut max_latency) = (Vec::new(), Duration::ZERO);
     for hop in 0..HOPS {
-        received.extend(romeo.bodies(each).await);
-        let began = Instant::now();
+        received.extend(romeo.bodies(per_hop).await);
+        let start_time = Instant::now();
         romeo = resume(romeo.cut(), fleet.address(2 - hop % 2)?).await?;
-        longest = longest.max(began.elapsed());
+        max_latency = max_latency.max(start_time.elapsed());
     }
     received.extend(romeo.bodies(COUNT as usize - received.len()).await);
-    let duplicates = bodies(&romeo.all().await);
+    let duplicates = bodies(&romeo.receive_all().await);
     ensure!(duplicates.is_empty(), "duplicates: {duplicates:?}");
     let expected: Vec<u32> = (0..COUNT).collect();
     ensure!(received == expected, "wrong order: {received:?}");
-    println!("romeo resumed {HOPS} times; the slowest took {longest:.1?} including login");
+    println!("romeo resumed {HOPS} times; the slowest took {max_latency:.1?} including login");
     Ok(romeo)
 }
 
@@ -135,24 +135,28 @@ async fn log_in(address: SocketAddr) -> Result<Wire> {
     let account = format!("romeo@{DOMAIN}").parse::<Jid>()?;
     let login = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
     Ok(login
-        .map_err(|refusal| anyhow!("romeo failed to log in: {}", refusal.to_xml()))?
+        .map_err(|rejection| anyhow!("romeo failed to log in: {}", rejection.to_xml()))?
         .wire)
 }
 
 /// Binds the resource that the dead node's session held, retrying until the cluster has removed that session.
 async fn bind(wire: &mut Wire) -> Result<()> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     loop {
         wire.send(format!(
             "<iq type='set' id='bind'><bind xmlns='{}'><resource>orchard</resource></bind></iq>",
             ns::BIND
         ))
         .await;
-        let answer = wire.element().await;
-        if answer.get("type") == Some("result") {
+        let response = wire.element().await;
+        if response.get("type") == Some("result") {
             return Ok(());
         }
-        ensure!(began.elapsed() < TIMEOUT, "bind was rejected: {}", answer.to_xml());
+        ensure!(
+            start_time.elapsed() < TIMEOUT,
+            "bind was rejected: {}",
+            response.to_xml()
+        );
         tokio::time::sleep(MESSAGE_INTERVAL).await;
     }
 }
@@ -161,16 +165,17 @@ async fn go_online(address: SocketAddr) -> Result<SmClient> {
     let account = format!("romeo@{DOMAIN}").parse::<Jid>()?;
     let login = match Connect::DirectTls(address).log_in(&account, PASSWORD).await {
         Ok(unbound) => unbound.bind("orchard").await,
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     };
-    let mut client: Client = login.map_err(|refusal| anyhow!("romeo's login was rejected: {}", refusal.to_xml()))?;
+    let mut client: Client =
+        login.map_err(|rejection| anyhow!("romeo's login was rejected: {}", rejection.to_xml()))?;
     client.available().await;
     Ok(SmClient::enable(client).await)
 }
 
-async fn resume(lost: Lost, address: SocketAddr) -> Result<SmClient> {
+async fn resume(lost: ResumeState, address: SocketAddr) -> Result<SmClient> {
     let mut wire = log_in(address).await?;
-    let reply = lost.ask_on(&mut wire).await;
+    let reply = lost.request_resume_on(&mut wire).await;
     ensure!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
-    Ok(lost.on(wire))
+    Ok(lost.into_client(wire))
 }

@@ -18,8 +18,8 @@ use crate::{
     TIMEOUT,
     failover::free_ports,
     fleet::Fleet,
-    person::{Mark, Person, body, chat, is_available, is_unavailable, make_contacts},
     tokens,
+    user::{Mark, TestUser, body, chat, is_available, is_unavailable, make_contacts},
 };
 
 /// The node that makes the changes.
@@ -51,22 +51,22 @@ enum Revocation {
 /// One cell of the matrix: a user who loses access, and a contact on the same node.
 struct Case {
     revocation: Revocation,
-    user: Person,
-    contact: Person,
+    user: TestUser,
+    contact: TestUser,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn revocations_reach_a_paused_node_before_it_serves_again() -> Result<()> {
+async fn revocations_reach_paused_node_before_it_serves_again() -> Result<()> {
     check_all(Miss::Paused, Kind::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn revocations_by_the_cli_of_a_stopped_server_reach_the_cluster() -> Result<()> {
+async fn revocations_by_cli_on_stopped_node_reach_cluster() -> Result<()> {
     check_all(Miss::CliWithoutServer, Kind::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn revocations_reach_a_server_that_only_shares_the_database() -> Result<()> {
+async fn revocations_reach_standalone_node_on_shared_database() -> Result<()> {
     check_all(Miss::ClusteringOff, Kind::Mysql).await
 }
 
@@ -160,7 +160,7 @@ impl Case {
         user.wait_until_available(&contact.jid).await?;
         if matches!(revocation, Revocation::RoomBan | Revocation::RoomRecreate) {
             create_room(fleet, STALE, &room_of(&user), &contact)?;
-            enter_room(&mut user).await?;
+            join_room(&mut user).await?;
         }
         Ok(Self {
             revocation,
@@ -231,7 +231,7 @@ impl Case {
             }
             Revocation::Block => {
                 expect_unavailable(user, &contact.jid).await?;
-                user.expect_refusal_by(contact).await?;
+                user.expect_bounce_from(contact).await?;
             }
             Revocation::Unsubscribe => {
                 expect_unavailable(user, &contact.jid).await?;
@@ -248,7 +248,7 @@ impl Case {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rooms_and_block_lists_drop_what_a_failover_has_lost() -> Result<()> {
+async fn rooms_and_blocklists_drop_changes_lost_in_failover() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
@@ -257,7 +257,7 @@ async fn rooms_and_block_lists_drop_what_a_failover_has_lost() -> Result<()> {
     let mut lost_room = fleet.go_online(1, "lost-room").await?;
     let mut lost_config = fleet.go_online(1, "lost-config").await?;
     let mut lost_unban = fleet.go_online(1, "lost-unban").await?;
-    let set_affiliation = |user: &Person, affiliation: &str| {
+    let set_affiliation = |user: &TestUser, affiliation: &str| {
         fleet.run(
             1,
             &[
@@ -270,7 +270,7 @@ async fn rooms_and_block_lists_drop_what_a_failover_has_lost() -> Result<()> {
             ],
         )
     };
-    enter_room(&mut lost_config).await?;
+    join_room(&mut lost_config).await?;
     create_room(&fleet, 1, &room_of(&lost_unban), &owner)?;
     set_affiliation(&lost_unban, "outcast")?;
 
@@ -283,19 +283,21 @@ async fn rooms_and_block_lists_drop_what_a_failover_has_lost() -> Result<()> {
         .await;
     owner.block("lost-room").await?;
     create_room(&fleet, 1, &room_of(&lost_room), &owner)?;
-    enter_room(&mut lost_room).await?;
+    join_room(&mut lost_room).await?;
     let room = room_of(&lost_config);
     lost_config.send(accept_defaults(&room)).await;
     let is_result = |it: &Element| it.get("type") == Some("result") && it.get("from") == Some(room.as_str());
     lost_config.expect("the room to open", TIMEOUT, is_result).await?;
     set_affiliation(&lost_unban, "member")?;
-    enter_room(&mut lost_unban).await?;
+    join_room(&mut lost_unban).await?;
     block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
 
     let occupants = [&mut lost_room, &mut lost_config, &mut lost_unban];
     expect_all(join_all(occupants.map(expect_removal)).await)?;
     let is_unblock = |it: &Element| it.find("unblock", ns::BLOCKING).is_some();
-    owner.expect("an unblock push for the lost block", TIMEOUT, is_unblock).await?;
+    owner
+        .expect("an unblock push for the lost block", TIMEOUT, is_unblock)
+        .await?;
     fleet.finish()
 }
 
@@ -327,32 +329,32 @@ fn is_roster_push(stanza: &Element) -> bool {
 }
 
 /// Each user has a room named after them.
-fn room_of(user: &Person) -> String {
+fn room_of(user: &TestUser) -> String {
     user.jid.bare_str().replace('@', "@conference.")
 }
 
-fn occupant_of(user: &Person) -> Result<Jid> {
+fn occupant_of(user: &TestUser) -> Result<Jid> {
     Ok(format!("{}/nick", room_of(user)).parse()?)
 }
 
-fn create_room(fleet: &Fleet, node: usize, room: &str, owner: &Person) -> Result<()> {
+fn create_room(fleet: &Fleet, node: usize, room: &str, owner: &TestUser) -> Result<()> {
     fleet
         .run(node, &["room", "create", "--owner", owner.jid.bare_str(), room])
         .map(drop)
 }
 
-async fn enter_room(user: &mut Person) -> Result<()> {
+async fn join_room(user: &mut TestUser) -> Result<()> {
     let occupant = occupant_of(user)?;
     user.send(join(occupant.as_str())).await;
     user.wait_until_available(&occupant).await
 }
 
-async fn expect_removal(user: &mut Person) -> Result<()> {
+async fn expect_removal(user: &mut TestUser) -> Result<()> {
     let occupant = occupant_of(user)?;
     expect_unavailable(user, &occupant).await
 }
 
-async fn expect_unavailable(viewer: &mut Person, session: &Jid) -> Result<()> {
+async fn expect_unavailable(viewer: &mut TestUser, session: &Jid) -> Result<()> {
     let what = format!("unavailable presence from {session}");
     viewer.expect(&what, TIMEOUT, is_unavailable(session)).await.map(drop)
 }

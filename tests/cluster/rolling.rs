@@ -25,9 +25,8 @@ use tokio::sync::watch;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    from_env,
-    person::{self, PASSWORD},
-    room_views,
+    from_env, room_views,
+    user::{self, PASSWORD},
 };
 
 /// Maximum number of unacknowledged messages per sender.
@@ -40,105 +39,105 @@ const MESSAGES_BETWEEN_RESTARTS: usize = 200;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Contacts who smoke-test the cluster after each step, one per node.
-const VISITORS: [&str; 3] = ["juliet", "romeo", "nurse"];
+const SMOKE_TEST_USERS: [&str; 3] = ["juliet", "romeo", "nurse"];
 
 /// Socket addresses of the nodes that accept logins, like a load balancer's backend pool. `None` ends the test.
-type OpenServers = watch::Receiver<Option<Vec<SocketAddr>>>;
+type NodePool = watch::Receiver<Option<Vec<SocketAddr>>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_restart_or_upgrade_loses_no_message_and_refuses_no_login() -> Result<()> {
+async fn rolling_restart_or_upgrade_loses_no_message_and_rejects_no_login() -> Result<()> {
     let pairs: usize = from_env("HEARTH_CLUSTER_PAIRS", 4)?;
     let names: Vec<_> = (0..pairs).flat_map(|pair| [sender(pair), receiver(pair)]).collect();
-    let names: Vec<_> = names.iter().map(String::as_str).chain(VISITORS).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).chain(SMOKE_TEST_USERS).collect();
     let mut fleet = Fleet::prepare(Kind::Postgres, 3).await?;
-    let earlier = std::env::var_os("HEARTH_EARLIER_BIN").map(PathBuf::from);
-    println!("old binary: {earlier:?}");
+    let old_binary = std::env::var_os("HEARTH_EARLIER_BIN").map(PathBuf::from);
+    println!("old binary: {old_binary:?}");
     for number in 1..=3 {
-        fleet.set_program(number, earlier.clone())?;
+        fleet.set_binary(number, old_binary.clone())?;
     }
     fleet.start_all()?;
     fleet.add_accounts(&names)?;
     // Raise the offline quota so that a slow receiver causes no bounces.
     fleet.run(1, &["property", "set", "offline.quota_messages", "1000000"])?;
-    fleet.form_cluster(&VISITORS).await?;
+    fleet.form_cluster(&SMOKE_TEST_USERS).await?;
 
-    let (open, is_open) = watch::channel(Some(addresses(&fleet, None)?));
-    let talking: Vec<_> = (0..pairs)
+    let (pool_tx, pool) = watch::channel(Some(addresses(&fleet, None)?));
+    let tasks: Vec<_> = (0..pairs)
         .map(|pair| {
-            let (sent, received) = (Arc::new(Progress::default()), is_open.clone());
-            let sending = tokio::spawn(send_numbers(pair, is_open.clone(), Arc::clone(&sent)));
-            (sent, sending, tokio::spawn(receive_numbers(pair, received)))
+            let (sent, receiver_pool) = (Arc::new(Progress::default()), pool.clone());
+            let sending = tokio::spawn(send_numbers(pair, pool.clone(), Arc::clone(&sent)));
+            (sent, sending, tokio::spawn(receive_numbers(pair, receiver_pool)))
         })
         .collect();
-    let progress: Vec<_> = talking.iter().map(|(sent, ..)| Arc::clone(sent)).collect();
+    let progress: Vec<_> = tasks.iter().map(|(sent, ..)| Arc::clone(sent)).collect();
 
     let mut steps = vec![(1, None), (2, None), (3, None)];
-    if earlier.is_some() {
+    if old_binary.is_some() {
         // A node must be able to restart on the old binary after the new one has migrated the database.
-        steps.insert(1, (3, earlier));
+        steps.insert(1, (3, old_binary));
     }
-    for (step, (number, program)) in steps.into_iter().enumerate() {
-        Progress::all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
-        open.send_replace(Some(addresses(&fleet, Some(number))?));
-        let began = Instant::now();
-        let beside = number % 3 + 1;
-        fleet.drain(beside, number)?;
-        let drained = began.elapsed();
+    for (step, (number, binary)) in steps.into_iter().enumerate() {
+        Progress::wait_for_all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
+        pool_tx.send_replace(Some(addresses(&fleet, Some(number))?));
+        let start_time = Instant::now();
+        let peer = number % 3 + 1;
+        fleet.drain(peer, number)?;
+        let drained = start_time.elapsed();
         fleet.wait_members(2, TIMEOUT).await?;
-        let parted = began.elapsed();
-        fleet.set_program(number, program)?;
+        let converged = start_time.elapsed();
+        fleet.set_binary(number, binary)?;
         fleet.restart(number)?;
         fleet.wait_members(3, TIMEOUT).await?;
         println!(
-            "n{number} drained via n{beside}: exited after {drained:.1?}, membership converged after {parted:.1?}, \
+            "n{number} drained via n{peer}: exited after {drained:.1?}, membership converged after {converged:.1?}, \
              rejoined after {:.1?}",
-            began.elapsed()
+            start_time.elapsed()
         );
-        open.send_replace(Some(addresses(&fleet, None)?));
-        visit(&fleet, step).await?;
+        pool_tx.send_replace(Some(addresses(&fleet, None)?));
+        smoke_test(&fleet, step).await?;
     }
-    Progress::all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
-    open.send_replace(None);
+    Progress::wait_for_all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
+    pool_tx.send_replace(None);
 
-    let (mut acknowledged, mut obtained, mut duplicates) = (0, 0, 0);
+    let (mut acknowledged, mut delivered, mut duplicates) = (0, 0, 0);
     let address = fleet.address(1)?;
-    for (pair, (_, sending, receiving)) in talking.into_iter().enumerate() {
+    for (pair, (_, sending, receiving)) in tasks.into_iter().enumerate() {
         let expected = sending.await?.with_context(|| sender(pair))?;
-        let mut received = receiving.await?.with_context(|| receiver(pair))?;
-        received.collect(pair, address, &expected).await?;
+        let mut receiver_pool = receiving.await?.with_context(|| receiver(pair))?;
+        receiver_pool.collect(pair, address, &expected).await?;
         acknowledged += expected.len();
-        obtained += received.numbers.len();
-        duplicates += received.duplicates;
+        delivered += receiver_pool.numbers.len();
+        duplicates += receiver_pool.duplicates;
     }
-    println!("{acknowledged} acknowledged, {obtained} delivered, {duplicates} duplicates, 0 lost");
+    println!("{acknowledged} acknowledged, {delivered} delivered, {duplicates} duplicates, 0 lost");
     fleet.finish()
 }
 
 /// Exercises each kind of inter-node traffic: presence, chat, a room on every node, and administrative queries.
-async fn visit(fleet: &Fleet, step: usize) -> Result<()> {
-    let (mut visitors, _) = fleet.log_in_contacts(&VISITORS).await?;
-    person::all_exchange_messages(&mut visitors).await?;
-    for creator in 0..visitors.len() {
+async fn smoke_test(fleet: &Fleet, step: usize) -> Result<()> {
+    let (mut users, _) = fleet.log_in_contacts(&SMOKE_TEST_USERS).await?;
+    user::all_exchange_messages(&mut users).await?;
+    for creator in 0..users.len() {
         let room = format!("step{step}-{creator}@conference.{DOMAIN}").parse()?;
-        visitors.rotate_left(1);
-        let (creator, guests) = visitors.split_first_mut().context("no users are logged in")?;
+        users.rotate_left(1);
+        let (creator, guests) = users.split_first_mut().context("no users are logged in")?;
         room_views::create(creator, &room).await?;
         for guest in guests {
-            room_views::enter(guest, &room).await?;
+            room_views::join_room(guest, &room).await?;
         }
-        let text = person::unique();
-        visitors[1].send(person::groupchat(&room, &text)).await;
-        for visitor in &mut visitors {
-            let is_text = |stanza: &Element| person::body(stanza).is_some_and(|body| body == text);
-            visitor.expect("the room message", TIMEOUT, is_text).await?;
+        let text = user::unique();
+        users[1].send(user::groupchat(&room, &text)).await;
+        for user in &mut users {
+            let is_text = |stanza: &Element| user::body(stanza).is_some_and(|body| body == text);
+            user.expect("the room message", TIMEOUT, is_text).await?;
         }
-        room_views::expect_agreement(fleet, &room, &mut visitors)?;
+        room_views::expect_agreement(fleet, &room, &mut users)?;
     }
     for number in fleet.active() {
         fleet.run(number, &["warning", "list"])?;
     }
-    for visitor in visitors {
-        visitor.leave().await?;
+    for user in users {
+        user.log_out().await?;
     }
     Ok(())
 }
@@ -166,7 +165,7 @@ impl Progress {
     }
 
     /// Waits until every sender has had `more` additional messages acknowledged.
-    async fn all(all: &[Arc<Self>], more: usize) -> Result<()> {
+    async fn wait_for_all(all: &[Arc<Self>], more: usize) -> Result<()> {
         for one in all {
             let mut acknowledged = one.0.subscribe();
             let goal = *acknowledged.borrow() + more;
@@ -180,37 +179,35 @@ impl Progress {
 }
 
 /// Logs in to a node from the pool, which must accept the login. Returns `None` once the test has ended.
-async fn log_in(name: &str, turn: usize, open: &OpenServers) -> Result<Option<Wire>> {
-    let Some(addresses) = open.borrow().clone() else {
+async fn log_in(name: &str, turn: usize, pool: &NodePool) -> Result<Option<Wire>> {
+    let Some(addresses) = pool.borrow().clone() else {
         return Ok(None);
     };
     let address = addresses[turn % addresses.len()];
     let account = format!("{name}@{DOMAIN}").parse()?;
     let login = async {
         let bound = Connect::DirectTls(address).log_in(&account, PASSWORD).await;
-        let bound = bound.map_err(|refusal| anyhow::anyhow!("login as {name} was rejected: {refusal:?}"))?;
+        let bound = bound.map_err(|rejection| anyhow::anyhow!("login as {name} was rejected: {rejection:?}"))?;
         let client = bound.bind("rolling").await;
-        let mut client = client.map_err(|refusal| anyhow::anyhow!("bind as {name} was rejected: {refusal:?}"))?;
+        let mut client = client.map_err(|rejection| anyhow::anyhow!("bind as {name} was rejected: {rejection:?}"))?;
         client.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
         client.receive(|it| it.is("enabled", ns::STREAM_MANAGEMENT)).await;
         Ok(Some(client.wire))
     };
-    tokio::time::timeout(TIMEOUT, login)
-        .await
-        .context("login timed out")?
+    tokio::time::timeout(TIMEOUT, login).await.context("login timed out")?
 }
 
 /// Sends numbered messages in batches, waiting for each batch to be acked and reconnecting through the pool as needed.
 /// Returns the acknowledged numbers.
-async fn send_numbers(pair: usize, open: OpenServers, progress: Arc<Progress>) -> Result<BTreeSet<u32>> {
+async fn send_numbers(pair: usize, pool: NodePool, progress: Arc<Progress>) -> Result<BTreeSet<u32>> {
     let (mut sent, mut acknowledged, mut turn) = (0u32, BTreeSet::new(), pair);
     let mut pace = tokio::time::interval(BATCH_INTERVAL);
-    while let Some(mut wire) = log_in(&sender(pair), turn, &open).await? {
+    while let Some(mut wire) = log_in(&sender(pair), turn, &pool).await? {
         turn += 1;
-        let (mut waiting, mut last) = (VecDeque::new(), 0u32);
+        let (mut unacked, mut last) = (VecDeque::new(), 0u32);
         loop {
-            if waiting.is_empty() {
-                if open.borrow().is_none() {
+            if unacked.is_empty() {
+                if pool.borrow().is_none() {
                     return Ok(acknowledged);
                 }
                 pace.tick().await;
@@ -218,7 +215,7 @@ async fn send_numbers(pair: usize, open: OpenServers, progress: Arc<Progress>) -
                 for _ in 0..WINDOW {
                     let to = receiver(pair);
                     batch += &format!("<message to='{to}@{DOMAIN}' type='chat'><body>{sent}</body></message>");
-                    waiting.push_back(sent);
+                    unacked.push_back(sent);
                     sent += 1;
                 }
                 wire.send(batch + "<r xmlns='urn:xmpp:sm:3'/>").await;
@@ -229,10 +226,13 @@ async fn send_numbers(pair: usize, open: OpenServers, progress: Arc<Progress>) -
             let WireEvent::Element(element) = next else { break };
             ensure!(element.name != "message", "message bounced: {}", element.to_xml());
             if element.is("a", ns::STREAM_MANAGEMENT) {
-                let h: u32 = element.get("h").and_then(|h| h.parse().ok()).context("invalid ack counter")?;
+                let h: u32 = element
+                    .get("h")
+                    .and_then(|h| h.parse().ok())
+                    .context("invalid ack counter")?;
                 let new = usize::try_from(h.checked_sub(last).context("ack counter went backwards")?)?;
                 last = h;
-                acknowledged.extend(waiting.drain(..new));
+                acknowledged.extend(unacked.drain(..new));
                 progress.add(new);
             }
         }
@@ -250,9 +250,9 @@ struct Received {
 }
 
 /// Receives and acks messages, reconnecting through the pool as needed.
-async fn receive_numbers(pair: usize, mut open: OpenServers) -> Result<Received> {
+async fn receive_numbers(pair: usize, mut pool: NodePool) -> Result<Received> {
     let (mut received, mut turn) = (Received::default(), pair + 1);
-    while let Some(mut wire) = log_in(&receiver(pair), turn, &open).await? {
+    while let Some(mut wire) = log_in(&receiver(pair), turn, &pool).await? {
         turn += 1;
         received.stanzas = 0;
         wire.send("<presence/>").await;
@@ -262,7 +262,7 @@ async fn receive_numbers(pair: usize, mut open: OpenServers) -> Result<Received>
                     let WireEvent::Element(element) = next else { break };
                     received.handle(&element, &mut wire).await;
                 }
-                end = async { open.wait_for(Option::is_none).await.map(|_| ()) } => {
+                end = async { pool.wait_for(Option::is_none).await.map(|_| ()) } => {
                     end?;
                     return Ok(received);
                 }
@@ -288,8 +288,10 @@ impl Received {
 
     /// Logs in once more and receives the acknowledged messages that are still missing.
     async fn collect(&mut self, pair: usize, address: SocketAddr, expected: &BTreeSet<u32>) -> Result<()> {
-        let (_open, is_open) = watch::channel(Some(vec![address]));
-        let mut wire = log_in(&receiver(pair), 0, &is_open).await?.context("node pool is closed")?;
+        let (_pool_tx, pool) = watch::channel(Some(vec![address]));
+        let mut wire = log_in(&receiver(pair), 0, &pool)
+            .await?
+            .context("node pool is closed")?;
         self.stanzas = 0;
         wire.send("<presence/>").await;
         while !expected.is_subset(&self.numbers) {

@@ -10,7 +10,7 @@ use testkit::test_rooms::{accept_defaults, join};
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{Mark, Person, body, is_available},
+    user::{Mark, TestUser, body, is_available},
 };
 
 /// Maps each nickname to `"<affiliation> <role>"`.
@@ -30,32 +30,32 @@ pub(crate) fn lift_limits(fleet: &Fleet) -> Result<()> {
 }
 
 /// Returns a user's occupant JID in `room`, with the localpart as the nickname.
-pub(crate) fn occupant(person: &Jid, room: &Jid) -> Result<Jid> {
-    let name = person.local().context("JID has no localpart")?;
+pub(crate) fn occupant(user: &Jid, room: &Jid) -> Result<Jid> {
+    let name = user.local().context("JID has no localpart")?;
     Ok(room.with_resource(name)?)
 }
 
 /// Joins a room and waits for the subject, which completes the join.
-pub(crate) async fn enter(person: &mut Person, room: &Jid) -> Result<()> {
-    let own = occupant(&person.jid, room)?;
-    person.send(join(own.as_str())).await;
-    person.expect("self-presence", TIMEOUT, is_available(&own)).await?;
+pub(crate) async fn join_room(user: &mut TestUser, room: &Jid) -> Result<()> {
+    let own = occupant(&user.jid, room)?;
+    user.send(join(own.as_str())).await;
+    user.expect("self-presence", TIMEOUT, is_available(&own)).await?;
     let is_subject = |it: &Element| {
-        let is_from_room = it.get("from").is_some_and(|from| is_of(from, room));
+        let is_from_room = it.get("from").is_some_and(|from| belongs_to(from, room));
         is_from_room && it.find("subject", ns::CLIENT).is_some() && body(it).is_none()
     };
-    person.expect("the subject", TIMEOUT, is_subject).await?;
+    user.expect("the subject", TIMEOUT, is_subject).await?;
     Ok(())
 }
 
 /// Creates a room and unlocks it with the default configuration.
-pub(crate) async fn create(person: &mut Person, room: &Jid) -> Result<()> {
-    enter(person, room).await?;
-    person.send(accept_defaults(room.as_str())).await;
-    let is_answer = |it: &Element| it.name == "iq" && it.get("from") == Some(room.as_str());
-    let answer = person.expect("the room to be unlocked", TIMEOUT, is_answer).await?;
-    let kind = answer.element.as_ref().and_then(|it| it.get("type"));
-    ensure!(kind == Some("result"), "failed to unlock {room}: {answer:?}");
+pub(crate) async fn create(user: &mut TestUser, room: &Jid) -> Result<()> {
+    join_room(user, room).await?;
+    user.send(accept_defaults(room.as_str())).await;
+    let is_response = |it: &Element| it.name == "iq" && it.get("from") == Some(room.as_str());
+    let response = user.expect("the room to be unlocked", TIMEOUT, is_response).await?;
+    let kind = response.element.as_ref().and_then(|it| it.get("type"));
+    ensure!(kind == Some("result"), "failed to unlock {room}: {response:?}");
     Ok(())
 }
 
@@ -64,36 +64,36 @@ pub(crate) async fn create(person: &mut Person, room: &Jid) -> Result<()> {
 pub(crate) fn expect_agreement<'a>(
     fleet: &Fleet,
     room: &Jid,
-    people: impl IntoIterator<Item = &'a mut Person>,
+    users: impl IntoIterator<Item = &'a mut TestUser>,
 ) -> Result<()> {
     let lists: Vec<_> = fleet
         .active()
-        .map(|number| list_of(fleet, number, room))
+        .map(|number| reported_by(fleet, number, room))
         .collect::<Result<_>>()?;
     let (occupants, devices) = lists.first().context("no node is running")?;
     ensure!(
         lists.iter().all(|list| list.0 == *occupants),
         "nodes disagree on the occupants of {room}: {lists:#?}"
     );
-    for person in people {
-        let seen = seen_by(person, room);
-        let expected = match devices.contains(person.jid.as_str()) {
+    for user in users {
+        let seen = seen_by(user, room);
+        let expected = match devices.contains(user.jid.as_str()) {
             true => occupants.clone(),
             false => Occupants::new(),
         };
         ensure!(
             seen == expected,
             "{} sees {seen:#?} in {room} instead of {expected:#?}",
-            person.jid
+            user.jid
         );
     }
     Ok(())
 }
 
 /// Returns the message bodies that a user has received from `room` since `mark`.
-pub(crate) fn texts_since(mark: Mark, person: &mut Person, room: &Jid) -> Vec<String> {
-    let is_from_room = |it: &&Element| it.get("from").is_some_and(|from| is_of(from, room));
-    person.since(mark).filter(is_from_room).filter_map(body).collect()
+pub(crate) fn bodies_since(mark: Mark, user: &mut TestUser, room: &Jid) -> Vec<String> {
+    let is_from_room = |it: &&Element| it.get("from").is_some_and(|from| belongs_to(from, room));
+    user.since(mark).filter(is_from_room).filter_map(body).collect()
 }
 
 /// Returns the message bodies in a room's archive, oldest first.
@@ -115,10 +115,10 @@ pub(crate) fn archive_of(fleet: &Fleet, room: &Jid) -> Result<Vec<String>> {
 
 /// Asserts that two lists of message bodies are equal, without printing them in full.
 pub(crate) fn expect_same(texts: &[String], expected: &[String]) -> Result<()> {
-    let differs = texts.iter().zip(expected).position(|(one, other)| one != other);
+    let first_mismatch = texts.iter().zip(expected).position(|(one, other)| one != other);
     ensure!(
-        texts.len() == expected.len() && differs.is_none(),
-        "got {} messages, expected {}; first mismatch at {differs:?}",
+        texts.len() == expected.len() && first_mismatch.is_none(),
+        "got {} messages, expected {}; first mismatch at {first_mismatch:?}",
         texts.len(),
         expected.len()
     );
@@ -126,25 +126,25 @@ pub(crate) fn expect_same(texts: &[String], expected: &[String]) -> Result<()> {
 }
 
 /// Returns a room's occupants and their real JIDs, as reported by `hearth room show` on a node.
-fn list_of(fleet: &Fleet, number: usize, room: &Jid) -> Result<(Occupants, BTreeSet<String>)> {
+fn reported_by(fleet: &Fleet, number: usize, room: &Jid) -> Result<(Occupants, BTreeSet<String>)> {
     let printed = fleet.run(number, &["room", "show", room.as_str(), "--json"])?;
     let shown: Value = serde_json::from_str(&printed)?;
-    let people = shown["occupants"].as_array().context("occupant list is not an array")?;
-    let text = |person: &Value, name: &str| person[name].as_str().unwrap_or_default().to_owned();
-    let occupant = |person: &Value| {
-        let position = [text(person, "affiliation"), text(person, "role")];
-        (text(person, "nick"), position.join(" "))
+    let users = shown["occupants"].as_array().context("occupant list is not an array")?;
+    let text = |user: &Value, name: &str| user[name].as_str().unwrap_or_default().to_owned();
+    let occupant = |user: &Value| {
+        let privileges = [text(user, "affiliation"), text(user, "role")];
+        (text(user, "nick"), privileges.join(" "))
     };
-    let devices = people.iter().map(|person| text(person, "jid"));
-    Ok((people.iter().map(occupant).collect(), devices.collect()))
+    let devices = users.iter().map(|user| text(user, "jid"));
+    Ok((users.iter().map(occupant).collect(), devices.collect()))
 }
 
 /// Reconstructs a room's occupants from the presence that a client has received. Empty if the client is not in the
 /// room.
-fn seen_by(person: &mut Person, room: &Jid) -> Occupants {
+fn seen_by(client: &mut TestUser, room: &Jid) -> Occupants {
     let mut present = Occupants::new();
-    for presence in person.since(Mark::START).filter(|it| it.name == "presence") {
-        let from = presence.get("from").filter(|from| is_of(from, room));
+    for presence in client.since(Mark::START).filter(|it| it.name == "presence") {
+        let from = presence.get("from").filter(|from| belongs_to(from, room));
         let nick = from.and_then(|from| from.split_once('/')).map(|(_, nick)| nick);
         let (Some(nick), Some(user)) = (nick, presence.find("x", ns::MUC_USER)) else {
             continue;
@@ -154,7 +154,7 @@ fn seen_by(person: &mut Person, room: &Jid) -> Occupants {
                 .any(|it| it.name == "status" && it.get("code") == Some(code))
         };
         match presence.get("type") {
-            None => _ = present.insert(nick.to_owned(), position(user)),
+            None => _ = present.insert(nick.to_owned(), affiliation_and_role(user)),
             // Unavailable self-presence (110) without a nickname change (303) means the client has left.
             Some("unavailable") if has_code("110") && !has_code("303") => present.clear(),
             Some("unavailable") => _ = present.remove(nick),
@@ -165,13 +165,13 @@ fn seen_by(person: &mut Person, room: &Jid) -> Occupants {
 }
 
 /// Formats the affiliation and role from a `muc#user` element.
-fn position(user: &Element) -> String {
+fn affiliation_and_role(user: &Element) -> String {
     let item = user.find("item", ns::MUC_USER);
     let value = |name| item.and_then(|item| item.get(name)).unwrap_or_default();
     [value("affiliation"), value("role")].join(" ")
 }
 
 /// Returns whether a JID is the room's own or one of its occupant JIDs.
-fn is_of(address: &str, room: &Jid) -> bool {
-    address.split('/').next() == Some(room.as_str())
+fn belongs_to(jid: &str, room: &Jid) -> bool {
+    jid.split('/').next() == Some(room.as_str())
 }

@@ -10,7 +10,7 @@ use tests::support::{
 };
 use tokio::task::block_in_place;
 
-use crate::{TIMEOUT, acked_messages::AckClient, failover::jid, fleet::Fleet, person::make_contacts};
+use crate::{TIMEOUT, acked_messages::AckClient, failover::jid, fleet::Fleet, user::make_contacts};
 
 fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
     let printed = fleet.run(1, &["check"])?;
@@ -19,7 +19,7 @@ fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_check_names_each_risk_for_a_failover() -> Result<()> {
+async fn check_reports_each_failover_risk() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
     let fleet = Fleet::prepare_on(&pair.url(), 1)?;
     expect_check(&fleet, "all database hosts accept connections from this server")?;
@@ -37,7 +37,7 @@ async fn the_check_names_each_risk_for_a_failover() -> Result<()> {
 
 /// Without its synchronous standby, the primary still serves queries but every commit hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -> Result<()> {
+async fn dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -> Result<()> {
     const WAITING: &str =
         "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' OR wait_event_type = 'Lock'";
     /// Spans several retries, since the node abandons a cluster statement after 4 s.
@@ -77,12 +77,12 @@ enum Interruption {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commit_retried_after_a_restart_is_not_acknowledged_before_replication() -> Result<()> {
+async fn commit_retried_after_restart_is_not_acknowledged_before_replication() -> Result<()> {
     interrupt_commit(Interruption::PrimaryRestarts).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commit_retried_after_a_disconnect_is_not_acknowledged_before_replication() -> Result<()> {
+async fn commit_retried_after_disconnect_is_not_acknowledged_before_replication() -> Result<()> {
     interrupt_commit(Interruption::BackendIsTerminated).await
 }
 

@@ -5,39 +5,39 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use testkit::databases::Kind;
 
-use crate::{fleet::Fleet, from_env, person::all_exchange_messages};
+use crate::{fleet::Fleet, from_env, user::all_exchange_messages};
 
-const SERVERS: usize = 5;
+const NODES: usize = 5;
 /// Timeout for five nodes to migrate and join on a busy machine.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn five_servers_started_at_once_form_one_cluster() -> Result<()> {
+async fn five_nodes_started_concurrently_form_one_cluster() -> Result<()> {
     let names = ["romeo", "juliet", "mercutio", "nurse", "tybalt"];
     for round in 1..=from_env("HEARTH_CLUSTER_STARTS", 3)? {
-        let mut fleet = Fleet::prepare(Kind::Postgres, SERVERS).await?;
-        for number in 1..=SERVERS {
+        let mut fleet = Fleet::prepare(Kind::Postgres, NODES).await?;
+        for number in 1..=NODES {
             fleet.set(number, "HEARTH_PROPERTIES__CLUSTER__ENABLED", "true")?;
         }
-        let began = Instant::now();
+        let start_time = Instant::now();
         fleet.start_all()?;
-        let started = began.elapsed();
-        let agreed = fleet.wait_members(SERVERS, JOIN_TIMEOUT).await;
-        agreed.with_context(|| format!("round {round}"))?;
+        let started = start_time.elapsed();
+        let converged = fleet.wait_members(NODES, JOIN_TIMEOUT).await;
+        converged.with_context(|| format!("round {round}"))?;
         println!(
             "round {round}: all nodes serving after {started:.1?}, cluster formed after {:.1?}",
-            began.elapsed()
+            start_time.elapsed()
         );
         fleet.add_accounts(&names)?;
-        let mut people = fleet.log_in_all(&names).await?;
-        all_exchange_messages(&mut people).await?;
+        let mut users = fleet.log_in_all(&names).await?;
+        all_exchange_messages(&mut users).await?;
         fleet.finish()?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_joining_server_does_not_ask_the_operator_for_a_key_that_it_gets_by_itself() -> Result<()> {
+async fn joining_node_fetches_encryption_key_without_prompting_operator() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo"]).await?;
     let home = fleet.server(2)?.home();
     let (key, log) = (home.data().join("secret.key"), home.log_file());

@@ -11,63 +11,71 @@ use crate::{
     TIMEOUT,
     fleet::Fleet,
     from_env,
-    person::{self, Person, all_see_available, body, is_available, is_unavailable},
+    user::{self, TestUser, all_see_available, body, is_available, is_unavailable},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn enabling_at_one_server_joins_all_and_disabling_separates_them_on_postgresql() -> Result<()> {
+async fn enabling_and_disabling_apply_to_all_nodes_on_postgresql() -> Result<()> {
     enable_and_disable(Kind::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn enabling_at_one_server_joins_all_and_disabling_separates_them_on_mariadb() -> Result<()> {
+async fn enabling_and_disabling_apply_to_all_nodes_on_mariadb() -> Result<()> {
     enable_and_disable(Kind::Mysql).await
 }
 
 async fn enable_and_disable(kind: Kind) -> Result<()> {
     let fleet = Fleet::start(kind, 3, &["romeo", "juliet"]).await?;
-    person::make_contacts(fleet.address(1)?, &["romeo", "juliet"]).await?;
-    fleet.wait_alone(TIMEOUT).await?;
+    user::make_contacts(fleet.address(1)?, &["romeo", "juliet"]).await?;
+    fleet.wait_standalone(TIMEOUT).await?;
     let mut romeo = fleet.go_online(1, "romeo").await?;
     let mut juliet = fleet.go_online(2, "juliet").await?;
-    let (he, she) = (romeo.jid.clone(), juliet.jid.clone());
-    let others = romeo.mark();
+    let (romeo_jid, juliet_jid) = (romeo.jid.clone(), juliet.jid.clone());
+    let mark = romeo.mark();
     romeo.expect_connected().await?;
-    let is_seen = romeo.since(others).any(|it| is_available(&she)(it));
+    let is_seen = romeo.since(mark).any(|it| is_available(&juliet_jid)(it));
     ensure!(!is_seen, "standalone nodes must not see each other's users");
 
     let switched = Instant::now();
     fleet.enable(3)?;
     fleet.wait_members(3, TIMEOUT).await?;
     let joined = switched.elapsed();
-    let seen = romeo.expect("juliet's presence", TIMEOUT, is_available(&she)).await?;
-    juliet.expect("romeo's presence", TIMEOUT, is_available(&he)).await?;
-    let chat = romeo
+    let seen = romeo
+        .expect("juliet's presence", TIMEOUT, is_available(&juliet_jid))
+        .await?;
+    juliet
+        .expect("romeo's presence", TIMEOUT, is_available(&romeo_jid))
+        .await?;
+    let latency = romeo
         .send_message_to(&mut juliet)
         .await?
         .max(juliet.send_message_to(&mut romeo).await?);
     println!(
         "{kind}: clustering enabled: cluster formed after {joined:.1?}, presence exchanged after {:.1?}, message \
-         latency {chat:.1?}",
+         latency {latency:.1?}",
         seen.at - switched
     );
 
-    let (his, hers) = (romeo.mark(), juliet.mark());
+    let (romeo_mark, juliet_mark) = (romeo.mark(), juliet.mark());
     let switched = Instant::now();
     fleet.disable(2)?;
-    fleet.wait_alone(TIMEOUT).await?;
-    let parted = switched.elapsed();
-    let unseen = romeo.expect("juliet's unavailable presence", TIMEOUT, is_unavailable(&she)).await?;
-    juliet.expect("romeo's unavailable presence", TIMEOUT, is_unavailable(&he)).await?;
+    fleet.wait_standalone(TIMEOUT).await?;
+    let separated = switched.elapsed();
+    let unavailable = romeo
+        .expect("juliet's unavailable presence", TIMEOUT, is_unavailable(&juliet_jid))
+        .await?;
+    juliet
+        .expect("romeo's unavailable presence", TIMEOUT, is_unavailable(&romeo_jid))
+        .await?;
     println!(
-        "{kind}: clustering disabled: standalone after {parted:.1?}, users saw each other go unavailable after \
+        "{kind}: clustering disabled: standalone after {separated:.1?}, users saw each other go unavailable after \
          {:.1?}",
-        unseen.at - switched
+        unavailable.at - switched
     );
     romeo.expect_connected().await?;
     juliet.expect_connected().await?;
     ensure!(
-        romeo.count_unavailable(his, &she) == 1 && juliet.count_unavailable(hers, &he) == 1,
+        romeo.count_unavailable(romeo_mark, &juliet_jid) == 1 && juliet.count_unavailable(juliet_mark, &romeo_jid) == 1,
         "expected exactly one unavailable presence each"
     );
     fleet.finish()
@@ -78,16 +86,16 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
     let toggles: usize = from_env("HEARTH_CLUSTER_TOGGLES", 10)?;
     let names = ["romeo", "juliet", "tybalt", "nurse"];
     let fleet = Fleet::start(Kind::Postgres, 3, &names).await?;
-    person::make_contacts(fleet.address(1)?, &names).await?;
+    user::make_contacts(fleet.address(1)?, &names).await?;
     // Romeo and Juliet share a node, so the toggles must not interrupt their chat.
     let mut romeo = fleet.go_online(1, "romeo").await?;
     let juliet = fleet.go_online(1, "juliet").await?;
     romeo.wait_until_available(&juliet.jid).await?;
     let mut others = vec![fleet.go_online(2, "tybalt").await?, fleet.go_online(3, "nurse").await?];
 
-    let (end, is_end) = tokio::sync::watch::channel(false);
-    let send_numbers = tokio::spawn(send_numbers(romeo, juliet, is_end));
-    let began = Instant::now();
+    let (stop_tx, stop_rx) = tokio::sync::watch::channel(false);
+    let send_numbers = tokio::spawn(send_numbers(romeo, juliet, stop_rx));
+    let start_time = Instant::now();
     for toggle in 1..=toggles {
         let at = toggle % 3 + 1;
         let is_on = toggle % 2 == 1;
@@ -105,7 +113,7 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
             }
             (_, false) => {
                 fleet.disable(at)?;
-                fleet.wait_alone(TIMEOUT).await?;
+                fleet.wait_standalone(TIMEOUT).await?;
             }
         }
         let word = if is_on { "on" } else { "off" };
@@ -113,35 +121,35 @@ async fn sessions_survive_repeated_enabling_and_disabling() -> Result<()> {
     }
     fleet.enable(1)?;
     fleet.wait_members(3, TIMEOUT).await?;
-    end.send_replace(true);
+    stop_tx.send_replace(true);
     let (romeo, juliet, sent) = send_numbers.await??;
     println!(
         "{toggles} toggles in {:.1?}; {sent} messages were delivered in order meanwhile",
-        began.elapsed()
+        start_time.elapsed()
     );
 
     let mut all = vec![romeo, juliet];
     all.append(&mut others);
-    for person in &mut all {
-        person.expect_connected().await.context("a session was lost")?;
+    for user in &mut all {
+        user.expect_connected().await.context("a session was lost")?;
     }
     let jids: Vec<_> = all.iter().map(|it| it.jid.clone()).collect();
     all_see_available(&mut all, &jids).await?;
-    let longest = person::all_exchange_messages(&mut all).await?;
-    println!("all users can chat; max message latency {longest:.1?}");
+    let max_latency = user::all_exchange_messages(&mut all).await?;
+    println!("all users can chat; max message latency {max_latency:.1?}");
     fleet.finish()
 }
 
-/// Sends numbered messages from Romeo to Juliet until `end` is set, and checks that they arrive in order.
+/// Sends numbered messages from Romeo to Juliet until `stop` is set, and checks that they arrive in order.
 async fn send_numbers(
-    mut romeo: Person,
-    mut juliet: Person,
-    end: tokio::sync::watch::Receiver<bool>,
-) -> Result<(Person, Person, usize)> {
+    mut romeo: TestUser,
+    mut juliet: TestUser,
+    stop: tokio::sync::watch::Receiver<bool>,
+) -> Result<(TestUser, TestUser, usize)> {
     let mut sent = 0;
-    while !*end.borrow() {
+    while !*stop.borrow() {
         for _ in 0..10 {
-            romeo.send(person::chat(&juliet.jid, &format!("number {sent}"))).await;
+            romeo.send(user::chat(&juliet.jid, &format!("number {sent}"))).await;
             sent += 1;
         }
         let last = format!("number {}", sent - 1);
@@ -149,25 +157,28 @@ async fn send_numbers(
             .expect("the last number", TIMEOUT, |it| body(it).as_deref() == Some(&last))
             .await?;
     }
-    let received: Vec<_> = juliet.since(person::Mark::START).filter_map(body).collect();
+    let received: Vec<_> = juliet.since(user::Mark::START).filter_map(body).collect();
     let expected: Vec<_> = (0..sent).map(|number| format!("number {number}")).collect();
     ensure!(received == expected, "wrong messages: {received:?}");
     Ok((romeo, juliet, sent))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn enabling_clustering_on_sqlite_fails_with_a_reason() -> Result<()> {
+async fn enabling_clustering_on_sqlite_fails_with_reason() -> Result<()> {
     let server = block_in_place(Server::start)?;
-    let refused = block_in_place(|| server.home().hearth(&["cluster", "enable"], ""));
-    let Err(refusal) = refused else {
+    let rejected = block_in_place(|| server.home().hearth(&["cluster", "enable"], ""));
+    let Err(rejection) = rejected else {
         bail!("clustering was enabled on SQLite")
     };
-    let refusal = format!("{refusal:#}");
-    println!("{refusal}");
+    let rejection = format!("{rejection:#}");
+    println!("{rejection}");
     ensure!(
-        refusal.contains("exit status: 1"),
-        "unexpected exit status: {refusal}"
+        rejection.contains("exit status: 1"),
+        "unexpected exit status: {rejection}"
     );
-    ensure!(refusal.contains("SQLite"), "error does not mention SQLite: {refusal}");
+    ensure!(
+        rejection.contains("SQLite"),
+        "error does not mention SQLite: {rejection}"
+    );
     Ok(())
 }

@@ -15,7 +15,7 @@ use tests::support::{
 use crate::{
     TIMEOUT,
     fleet::Fleet,
-    person::{PASSWORD, Person, groupchat},
+    user::{PASSWORD, TestUser, groupchat},
 };
 
 const ROOM: &str = "standup@conference.localhost";
@@ -23,7 +23,7 @@ const USERS: [&str; 2] = ["alice", "bob"];
 const HISTORY: &str = "said before the outage";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn room_survives_a_graceful_restart() -> Result<()> {
+async fn room_survives_graceful_restart() -> Result<()> {
     let server = standalone()?;
     let mut room = OccupiedRoom::create(&server).await?;
     let (home, _) = server.stop()?;
@@ -31,14 +31,14 @@ async fn room_survives_a_graceful_restart() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn room_survives_a_crash() -> Result<()> {
+async fn room_survives_crash() -> Result<()> {
     let server = standalone()?;
     let mut room = OccupiedRoom::create(&server).await?;
     room.rejoin(&server.kill().start()?).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn room_survives_the_move_from_sqlite_to_postgres() -> Result<()> {
+async fn room_survives_migration_from_sqlite_to_postgres() -> Result<()> {
     let server = standalone()?;
     let mut room = OccupiedRoom::create(&server).await?;
     let (home, _) = server.stop()?;
@@ -52,12 +52,12 @@ async fn room_survives_the_move_from_sqlite_to_postgres() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn room_survives_a_rolling_restart_and_a_stop_of_the_whole_cluster() -> Result<()> {
+async fn room_survives_rolling_restart_and_full_cluster_stop() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &USERS).await?;
     let mut room = OccupiedRoom::create(fleet.server(1)?).await?;
     // The room runs on node 1, but its only occupant is on node 2.
-    let (occupant, _) = enter(fleet.server(2)?, "alice", "second").await?;
-    std::mem::replace(&mut room.occupant, occupant).leave().await?;
+    let (occupant, _) = log_in_and_join(fleet.server(2)?, "alice", "second").await?;
+    std::mem::replace(&mut room.occupant, occupant).log_out().await?;
 
     for (drained, next) in [(2, 1), (1, 3)] {
         fleet.drain(next, drained)?;
@@ -76,7 +76,7 @@ async fn room_survives_a_rolling_restart_and_a_stop_of_the_whole_cluster() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn room_that_nobody_rejoins_is_deleted_and_its_successor_inherits_nothing() -> Result<()> {
+async fn abandoned_room_is_deleted_and_successor_inherits_nothing() -> Result<()> {
     let server = standalone()?;
     let room = OccupiedRoom::create(&server).await?;
     // The grace period must expire even when it is longer than the idle timeout, as it is by default.
@@ -91,7 +91,7 @@ async fn room_that_nobody_rejoins_is_deleted_and_its_successor_inherits_nothing(
         Ok(())
     })?;
 
-    let (mut bob, welcome) = enter(&server, "bob", "desk").await?;
+    let (mut bob, welcome) = log_in_and_join(&server, "bob", "desk").await?;
     ensure!(
         welcome.contains("code='201'") && !welcome.contains(HISTORY),
         "{welcome}"
@@ -111,13 +111,13 @@ fn standalone() -> Result<Server> {
 
 /// A temporary room with one message and a webhook. Alice owns it and is its only occupant.
 struct OccupiedRoom {
-    occupant: Person,
+    occupant: TestUser,
     webhook_secret: String,
 }
 
 impl OccupiedRoom {
     async fn create(server: &Server) -> Result<Self> {
-        let (mut occupant, _) = enter(server, "alice", "desk").await?;
+        let (mut occupant, _) = log_in_and_join(server, "alice", "desk").await?;
         occupant.send(accept_defaults(ROOM)).await;
         exchange(&mut occupant, groupchat(&ROOM.parse()?, HISTORY), HISTORY).await?;
 
@@ -134,16 +134,16 @@ impl OccupiedRoom {
         let status = self.post(server).await?;
         ensure!(status == 200, "the webhook returned {status}");
 
-        let (mut bob, welcome) = enter(server, "bob", "desk").await?;
+        let (mut bob, welcome) = log_in_and_join(server, "bob", "desk").await?;
         ensure!(
             welcome.contains(HISTORY) && !welcome.contains("code='201'"),
             "{welcome}"
         );
         let leave = format!("<presence type='unavailable' to='{ROOM}/bob'/>");
         exchange(&mut bob, leave, "role='none'").await?;
-        bob.leave().await?;
+        bob.log_out().await?;
 
-        let (mut alice, welcome) = enter(server, "alice", "desk").await?;
+        let (mut alice, welcome) = log_in_and_join(server, "alice", "desk").await?;
         ensure!(welcome.contains("affiliation='owner'"), "{welcome}");
         ensure!(archive(&mut alice).await?.contains(HISTORY));
         self.occupant = alice;
@@ -162,23 +162,22 @@ impl OccupiedRoom {
 }
 
 /// Logs in and joins the room. Also returns everything that the room sent, up to its subject.
-async fn enter(server: &Server, name: &str, resource: &str) -> Result<(Person, String)> {
-    let mut person = Person::go_online(server.addresses().c2s_tls, name, resource).await?;
-    let welcome = exchange(&mut person, join(&format!("{ROOM}/{name}")), "<subject").await?;
-    Ok((person, welcome))
+async fn log_in_and_join(server: &Server, name: &str, resource: &str) -> Result<(TestUser, String)> {
+    let mut user = TestUser::go_online(server.addresses().c2s_tls, name, resource).await?;
+    let welcome = exchange(&mut user, join(&format!("{ROOM}/{name}")), "<subject").await?;
+    Ok((user, welcome))
 }
 
-async fn archive(person: &mut Person) -> Result<String> {
+async fn archive(user: &mut TestUser) -> Result<String> {
     let query = format!("<iq type='set' id='mam' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>");
-    exchange(person, query, "<fin").await
+    exchange(user, query, "<fin").await
 }
 
 /// Sends a stanza, waits for one that contains `last`, and returns the XML received meanwhile.
-async fn exchange(person: &mut Person, stanza: String, last: &str) -> Result<String> {
-    let mark = person.mark();
-    person.send(stanza).await;
-    person
-        .expect(last, TIMEOUT, |stanza| stanza.to_xml().contains(last))
+async fn exchange(user: &mut TestUser, stanza: String, last: &str) -> Result<String> {
+    let mark = user.mark();
+    user.send(stanza).await;
+    user.expect(last, TIMEOUT, |stanza| stanza.to_xml().contains(last))
         .await?;
-    Ok(person.since(mark).map(Element::to_xml).collect())
+    Ok(user.since(mark).map(Element::to_xml).collect())
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use testkit::tokens;
 
-use crate::person::{PASSWORD, Person};
+use crate::user::{PASSWORD, TestUser};
 
 /// Logs in with the password, and returns a new token.
 pub(crate) async fn request(address: SocketAddr, name: &str) -> Result<String> {
@@ -13,7 +13,7 @@ pub(crate) async fn request(address: SocketAddr, name: &str) -> Result<String> {
 }
 
 /// Logs in with a token, binds a resource with carbons, requests the roster and sends presence.
-pub(crate) async fn go_online(address: SocketAddr, name: &str, token: &str) -> Result<Person> {
+pub(crate) async fn go_online(address: SocketAddr, name: &str, token: &str) -> Result<TestUser> {
     let (jid, wire) = tokens::log_in(address, name, token).await?;
-    Person::over(jid, wire).become_available().await
+    TestUser::from_wire(jid, wire).become_available().await
 }

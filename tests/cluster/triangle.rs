@@ -12,7 +12,7 @@ use crate::{
     from_env,
     net::Peer::Server,
     network_fleet::{LATE, NAMES},
-    person::{Person, all_exchange_messages, all_see_available},
+    user::{TestUser, all_exchange_messages, all_see_available},
 };
 
 /// Default time to observe the cluster during the fault.
@@ -20,43 +20,46 @@ const WATCH_SECS: u64 = 5;
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
+async fn one_of_two_disconnected_followers_is_expelled() -> Result<()> {
     let watch = Duration::from_secs(from_env("HEARTH_CLUSTER_WATCH_SECS", WATCH_SECS)?);
     let mut names = NAMES[..3].to_vec();
     names.push(LATE);
     let mut fleet = Fleet::start_cluster_on_network(3, &names).await?;
     // With this grace period, a node disconnects its clients only because it learns that it was expelled.
     fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "600"])?;
-    let (mut people, everybody) = fleet.log_in_contacts(&NAMES[..3]).await?;
-    let senior = fleet.senior()?;
-    let juniors: Vec<_> = fleet.active().filter(|it| *it != senior).collect();
-    let [one, other] = juniors[..] else {
+    let (mut users, all_jids) = fleet.log_in_contacts(&NAMES[..3]).await?;
+    let leader = fleet.leader()?;
+    let followers: Vec<_> = fleet.active().filter(|it| *it != leader).collect();
+    let [one, other] = followers[..] else {
         unreachable!("a three-node cluster has two followers")
     };
 
-    let began = Instant::now();
+    let start_time = Instant::now();
     fleet.net()?.cut(Server(one), Server(other))?;
-    let expelled = fleet.wait_cut_off(&juniors, TIMEOUT).await?;
-    let fenced = began.elapsed();
+    let expelled = fleet.wait_for_non_member(&followers, TIMEOUT).await?;
+    let fenced = start_time.elapsed();
     fleet.exclude(expelled);
-    let mut lost = people.remove(expelled - 1);
+    let mut lost = users.remove(expelled - 1);
     lost.expect_end(TIMEOUT).await?;
-    let sent_away = began.elapsed();
-    let refusal = Wire::tls(fleet.address(expelled)?, DOMAIN)
+    let disconnected = start_time.elapsed();
+    let rejection = Wire::tls(fleet.address(expelled)?, DOMAIN)
         .await?
         .open(DOMAIN)
         .await
         .to_xml();
-    ensure!(refusal.contains("cut off from its cluster"), "{refusal}");
+    ensure!(rejection.contains("cut off from its cluster"), "{rejection}");
 
     fleet.wait_members(2, TIMEOUT).await?;
-    let agreed = began.elapsed();
-    let survivor = fleet.active().find(|it| *it != senior).context("no surviving follower")?;
-    let (late, login) = fleet.go_online_with_retries(survivor, LATE).await?;
+    let converged = start_time.elapsed();
+    let survivor = fleet
+        .active()
+        .find(|it| *it != leader)
+        .context("no surviving follower")?;
+    let (late_user, login) = fleet.go_online_with_retries(survivor, LATE).await?;
     // The expelled node's attempts to rejoin must not disturb the others.
-    let (mut longest, watched) = (Duration::ZERO, Instant::now());
+    let (mut max_latency, watched) = (Duration::ZERO, Instant::now());
     while watched.elapsed() < watch {
-        longest = longest.max(all_exchange_messages(&mut people).await?);
+        max_latency = max_latency.max(all_exchange_messages(&mut users).await?);
         let state = fleet.state(expelled)?;
         ensure!(
             state != "member",
@@ -74,17 +77,17 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     fleet.include(expelled);
     fleet.wait_members(3, TIMEOUT).await?;
     println!(
-        "partial partition: one node fenced after {fenced:.1?}, its clients disconnected after {sent_away:.1?}, \
-         survivors converged after {agreed:.1?}, login took {login:.1?}, max message latency {longest:.1?}; all \
+        "partial partition: one node fenced after {fenced:.1?}, its clients disconnected after {disconnected:.1?}, \
+         survivors converged after {converged:.1?}, login took {login:.1?}, max message latency {max_latency:.1?}; all \
          nodes rejoined {:.1?} after healing",
         healed.elapsed()
     );
-    people.push(fleet.go_online_with_retries(expelled, NAMES[expelled - 1]).await?.0);
-    all_see_available(&mut people, &everybody).await?;
-    all_exchange_messages(&mut people).await?;
-    late.leave().await?;
-    for person in people {
-        Person::leave(person).await?;
+    users.push(fleet.go_online_with_retries(expelled, NAMES[expelled - 1]).await?.0);
+    all_see_available(&mut users, &all_jids).await?;
+    all_exchange_messages(&mut users).await?;
+    late_user.log_out().await?;
+    for user in users {
+        TestUser::log_out(user).await?;
     }
     fleet.finish()
 }

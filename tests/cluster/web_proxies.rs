@@ -19,12 +19,12 @@ use crate::{
     TIMEOUT,
     fleet::Fleet,
     haproxy::{BALANCERS, Balancer, SOURCE, replace_once},
-    person::Person,
+    user::TestUser,
 };
 
 /// One user per node.
-const BY_WEBSOCKET: [&str; 3] = ["romeo", "nurse", "friar"];
-const BY_BOSH: &str = "juliet";
+const WEBSOCKET_USERS: [&str; 3] = ["romeo", "nurse", "friar"];
+const BOSH_USER: &str = "juliet";
 /// Source IP address of nginx's upstream connections.
 const NGINX_SOURCE: &str = "127.0.0.2";
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -32,40 +32,43 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn web_clients_reach_every_server_through_haproxy_and_nginx() -> Result<()> {
-    let mut fleet = Fleet::prepare(Kind::Postgres, BY_WEBSOCKET.len()).await?;
+async fn web_clients_reach_every_node_through_haproxy_and_nginx() -> Result<()> {
+    let mut fleet = Fleet::prepare(Kind::Postgres, WEBSOCKET_USERS.len()).await?;
     for number in 1..=fleet.size() {
         fleet.set(number, "HEARTH_SECRET_KEY", SECRET_KEY)?;
         fleet.set(number, BALANCERS, SOURCE)?;
         fleet.set(number, "HEARTH_PROPERTIES__HTTP__PROXIES", NGINX_SOURCE)?;
     }
     fleet.start_all()?;
-    let people = [BY_WEBSOCKET.as_slice(), &[BY_BOSH]].concat();
-    fleet.add_accounts(&people)?;
-    fleet.form_cluster(&people).await?;
+    let users = [WEBSOCKET_USERS.as_slice(), &[BOSH_USER]].concat();
+    fleet.add_accounts(&users)?;
+    fleet.form_cluster(&users).await?;
 
     let haproxy = Balancer::start(&fleet).await?;
-    let story = chat_and_share_a_file(&fleet, haproxy.web).await;
+    let story = chat_and_share_file(&fleet, haproxy.web).await;
     story.with_context(|| format!("through HAProxy; log tail:\n{}", haproxy.log()))?;
     let nginx = Nginx::start(&fleet).await?;
-    let story = chat_and_share_a_file(&fleet, nginx.address).await;
+    let story = chat_and_share_file(&fleet, nginx.address).await;
     story.with_context(|| format!("through nginx; log tail:\n{}", nginx.log()))?;
     fleet.finish()
 }
 
 /// Chats and shares a file through `proxy`, which spreads the BOSH and file requests across all nodes.
-async fn chat_and_share_a_file(fleet: &Fleet, proxy: SocketAddr) -> Result<()> {
+async fn chat_and_share_file(fleet: &Fleet, proxy: SocketAddr) -> Result<()> {
     let mut others = Vec::new();
-    for name in BY_WEBSOCKET {
-        others.push(Person::log_in_by_web(web_client::websocket(proxy), name).await?);
+    for name in WEBSOCKET_USERS {
+        others.push(TestUser::log_in_over_http(web_client::websocket(proxy), name).await?);
     }
     for number in fleet.active() {
         let sessions = fleet.sessions(number)?;
-        ensure!(sessions.len() == 1, "expected one session on n{number}, found {sessions:?}");
+        ensure!(
+            sessions.len() == 1,
+            "expected one session on n{number}, found {sessions:?}"
+        );
     }
-    let mut juliet = Person::log_in_by_web(async move { web_client::bosh(&[proxy]) }, BY_BOSH).await?;
-    for person in others.iter_mut().chain([&mut juliet]) {
-        person.send("<presence/>").await;
+    let mut juliet = TestUser::log_in_over_http(async move { web_client::bosh(&[proxy]) }, BOSH_USER).await?;
+    for user in others.iter_mut().chain([&mut juliet]) {
+        user.send("<presence/>").await;
     }
     for other in &mut others {
         juliet.wait_until_available(&other.jid).await?;
@@ -82,34 +85,33 @@ async fn chat_and_share_a_file(fleet: &Fleet, proxy: SocketAddr) -> Result<()> {
         let found = web_client::http(proxy, &request("GET", &get), "").await?;
         ensure!((found.status, found.body.as_str()) == (200, "MEOW!"), "{found:?}");
     }
-    for mut person in others.into_iter().chain([juliet]) {
-        person.send(format!("<close xmlns='{}'/>", ns::FRAMING)).await;
-        person.expect_end(TIMEOUT).await?;
+    for mut user in others.into_iter().chain([juliet]) {
+        user.send(format!("<close xmlns='{}'/>", ns::FRAMING)).await;
+        user.expect_end(TIMEOUT).await?;
     }
     Ok(())
 }
 
 /// Requests an upload slot (XEP-0363) and returns its PUT and GET paths.
-async fn request_slot(person: &mut Person) -> Result<(String, String)> {
+async fn request_slot(user: &mut TestUser) -> Result<(String, String)> {
     const NS: &str = "urn:xmpp:http:upload:0";
-    person
-        .send(format!(
-            "<iq type='get' id='slot' to='upload.{DOMAIN}'>\
+    user.send(format!(
+        "<iq type='get' id='slot' to='upload.{DOMAIN}'>\
              <request xmlns='{NS}' filename='cat.jpg' size='5' content-type='image/jpeg'/></iq>"
-        ))
-        .await;
-    let is_answer = |element: &Element| element.get("id") == Some("slot");
-    let answer = person.expect("a slot", TIMEOUT, is_answer).await?.element;
-    let answer = answer.context("stream closed")?;
+    ))
+    .await;
+    let is_response = |element: &Element| element.get("id") == Some("slot");
+    let response = user.expect("a slot", TIMEOUT, is_response).await?.element;
+    let response = response.context("stream closed")?;
     let path = |name: &str| {
-        let slot = answer.find("slot", NS)?;
+        let slot = response.find("slot", NS)?;
         let url = slot.find(name, NS)?.get("url")?;
         let (_, path) = url.split_once("/upload/")?;
         Some(format!("/upload/{path}"))
     };
     path("put")
         .zip(path("get"))
-        .with_context(|| format!("no slot URLs in {}", answer.to_xml()))
+        .with_context(|| format!("no slot URLs in {}", response.to_xml()))
 }
 
 /// A running nginx.
@@ -146,7 +148,7 @@ impl Nginx {
         }
 
         let file = directory.path().join("nginx.conf");
-        fs::write(&file, in_one_process(&text))?;
+        fs::write(&file, single_process_config(&text))?;
         let mut command = Command::new(testenv::programs::find("nginx")?);
         command
             .args(["-e", "stderr", "-p"])
@@ -161,9 +163,13 @@ impl Nginx {
             directory,
             _process: process,
         };
-        let began = Instant::now();
+        let start_time = Instant::now();
         while Wire::plain(address).await.is_err() {
-            ensure!(began.elapsed() < TIMEOUT, "nginx is not listening:\n{}", nginx.log());
+            ensure!(
+                start_time.elapsed() < TIMEOUT,
+                "nginx is not listening:\n{}",
+                nginx.log()
+            );
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
         Ok(nginx)
@@ -176,7 +182,7 @@ impl Nginx {
 
 /// Wraps `servers` in a complete configuration for a single foreground process, which exits with the test and writes
 /// only inside its own directory.
-fn in_one_process(servers: &str) -> String {
+fn single_process_config(servers: &str) -> String {
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let paths = paths.map(|name| format!("{name}_temp_path {name};\n")).concat();
     let process = "daemon off;\nmaster_process off;\npid pid;\nerror_log stderr;\nevents {}\n";

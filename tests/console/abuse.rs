@@ -11,44 +11,49 @@ use crate::{
     health_warnings::until_warnings,
 };
 
-async fn log_in(fixture: &Fixture, address: &str) -> Result<Client> {
+async fn log_in(fixture: &Fixture, jid: &str) -> Result<Client> {
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
-    let stream = connect.log_in(&address.parse()?, PASSWORD).await;
+    let stream = connect.log_in(&jid.parse()?, PASSWORD).await;
     let client = stream.map_err(|it| anyhow!("{it:?}"))?.bind("x").await;
     client.map_err(|it| anyhow!("{it:?}"))
 }
 
 /// Sends a message to each JID and waits until the server has processed them.
-async fn write_to(client: &mut Client, addresses: impl IntoIterator<Item = String>) {
-    for to in addresses {
+async fn send_spam(client: &mut Client, recipients: impl IntoIterator<Item = String>) {
+    for to in recipients {
         let message = format!("<message type='chat' to='{to}'><body>&lt;b&gt;Buy!</body></message>");
         client.send(message).await;
         // The IQ acts as a barrier, because it cannot overtake a message to the same JID.
-        client.ask("get", Some(&to), "<ping xmlns='urn:xmpp:ping'/>").await;
+        client.send_iq("get", Some(&to), "<ping xmlns='urn:xmpp:ping'/>").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_warning_names_an_account_that_writes_to_many_strangers_until_it_is_locked() -> Result<()> {
+async fn account_that_writes_to_many_strangers_raises_warning_until_locked() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let (carol, alice) = (format!("carol@{OTHER}"), format!("alice@{DOMAIN}"));
-    for (address, strangers) in [(&alice, 50), (&carol, 120)] {
+    for (jid, strangers) in [(&alice, 50), (&carol, 120)] {
         let strangers = (0..strangers).map(|number| format!("u{number}@{DOMAIN}"));
-        write_to(&mut log_in(&fixture, address).await?, strangers).await;
+        send_spam(&mut log_in(&fixture, jid).await?, strangers).await;
     }
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
         let warning = format!("{carol} is messaging many strangers");
         let shown = until_warnings(&mut owner, |shown| shown.contains(&warning))?;
         ensure!(shown.contains("href=\"/abuse\"") && !shown.contains(&alice), "{shown}");
-        let metrics = fixture.stranger().get("/metrics").body;
+        let metrics = fixture.anonymous().get("/metrics").body;
         let is_raised = |line: &str| line.contains("subject=\"abuse\",severity=\"warning\"") && line.ends_with(" 1");
         ensure!(metrics.lines().any(is_raised), "{metrics}");
         let page = owner.get("/abuse");
         page.says(200, &warning)
             .says(200, &format!("Lock and clean up: {carol}"));
-        let of_host = fixture.logged_in("chief").get("/abuse");
-        ensure!(!of_host.says(200, "Lock and clean up: alice").body.contains("carol"));
+        let host_admin_page = fixture.logged_in("chief").get("/abuse");
+        ensure!(
+            !host_admin_page
+                .says(200, "Lock and clean up: alice")
+                .body
+                .contains("carol")
+        );
         let listed: Value = serde_json::from_str(&fixture.hearth(&["sender", "list", "--json"])?)?;
         assert_eq!(
             (&listed[0]["origin"], &listed[0]["messages"]),
@@ -57,18 +62,18 @@ async fn a_warning_names_an_account_that_writes_to_many_strangers_until_it_is_lo
 
         owner.post("/abuse", &format!("/accounts/{carol}/lock"), &[]).is(303);
         until_warnings(&mut owner, |shown| !shown.contains(&warning))?;
-        let listed = fixture.program("owner", &["owner"]).get("/senders").json();
+        let listed = fixture.api_client("owner", &["owner"]).get("/senders").json();
         assert_eq!(listed["senders"][0]["is_stopped"], true);
         Ok(())
     })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_button_and_the_command_lock_a_spammer_and_remove_what_waits() -> Result<()> {
+async fn console_and_cli_lock_spammer_and_delete_pending_messages() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let (bob, carol) = (format!("bob@{DOMAIN}"), format!("carol@{OTHER}"));
     for sender in [&bob, &carol, &format!("owner@{DOMAIN}")] {
-        write_to(&mut log_in(&fixture, sender).await?, [format!("alice@{DOMAIN}")]).await;
+        send_spam(&mut log_in(&fixture, sender).await?, [format!("alice@{DOMAIN}")]).await;
     }
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
@@ -81,7 +86,7 @@ async fn the_button_and_the_command_lock_a_spammer_and_remove_what_waits() -> Re
         let fields = [("remove_waiting", "yes"), ("back", "/reports")];
         let stopped = owner.post("/abuse", &format!("/accounts/{bob}/lock"), &fields);
         stopped.confirms("/reports", &format!("{bob} is stopped. Removed: 1 waiting message."));
-        let shown = fixture.program("owner", &["owner"]).get(&format!("/accounts/{bob}"));
+        let shown = fixture.api_client("owner", &["owner"]).get(&format!("/accounts/{bob}"));
         ensure!(shown.json()["lock"].is_object());
 
         fixture.hearth(&["account", "lock", &carol])?;
@@ -92,7 +97,7 @@ async fn the_button_and_the_command_lock_a_spammer_and_remove_what_waits() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn administrators_set_the_policy_and_only_owners_read_what_is_held() -> Result<()> {
+async fn administrators_set_stranger_policy_but_only_owners_read_held_messages() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let [alice, bob] = ["alice", "bob"].map(|name| format!("{name}@{DOMAIN}"));
     let (carol, page) = (format!("carol@{OTHER}"), format!("/accounts/{alice}/held"));
@@ -106,7 +111,7 @@ async fn administrators_set_the_policy_and_only_owners_read_what_is_held() -> Re
         anyhow::Ok(())
     })?;
     for sender in [&bob, &carol] {
-        write_to(&mut log_in(&fixture, sender).await?, [alice.clone()]).await;
+        send_spam(&mut log_in(&fixture, sender).await?, [alice.clone()]).await;
     }
     block_in_place(|| {
         let listed = chief.get(&page);
@@ -123,11 +128,11 @@ async fn administrators_set_the_policy_and_only_owners_read_what_is_held() -> Re
         assert_eq!(discarded.trim(), "deleted 1 message");
         let released = chief.post("/", &format!("{page}/release"), &[("all", "yes")]);
         released.confirms(&page, "The messages were released.");
-        let left = fixture
-            .program("owner", &["owner"])
+        let remaining = fixture
+            .api_client("owner", &["owner"])
             .get(&format!("/accounts/{alice}/strangers"));
         assert_eq!(
-            left.json(),
+            remaining.json(),
             json!({"policy": "hold", "host_policy": "refuse", "senders": []})
         );
         anyhow::Ok(())

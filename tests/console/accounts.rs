@@ -7,18 +7,18 @@ use serde_json::json;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser, percent},
+    browser::{Browser, Response, percent_encode},
     fixture::{Fixture, OTHER, PASSWORD, POLL_INTERVAL, TIMEOUT},
 };
 
-fn accounts(page: &Answer) -> Vec<String> {
+fn accounts(page: &Response) -> Vec<String> {
     let links = page.body.split("<div><a href=\"/accounts/").skip(1);
     let name = |rest: &str| rest.split_once('@').unwrap().0.to_owned();
     links.map(name).collect()
 }
 
 /// Follows the pagination links from `first` and returns all listed accounts.
-fn all(browser: &mut Browser, first: &str) -> Vec<String> {
+fn all_accounts(browser: &mut Browser, first: &str) -> Vec<String> {
     let (mut found, mut path) = (Vec::new(), first.to_owned());
     loop {
         let page = browser.get(&path);
@@ -30,38 +30,41 @@ fn all(browser: &mut Browser, first: &str) -> Vec<String> {
 }
 
 /// Returns the URL of the pagination link whose `rel` is `relation`.
-fn link(page: &Answer, relation: &str) -> Option<String> {
+fn link(page: &Response, relation: &str) -> Option<String> {
     let (before, _) = page.body.split_once(&format!("\" rel=\"{relation}\""))?;
     Some(before.rsplit_once("href=\"").unwrap().1.replace("&#38;", "&"))
 }
 
 #[test]
-fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
+fn lookalike_account_name_requires_confirmation() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     // "alice" with a Cyrillic і.
-    const ALIKE: &str = "al\u{456}ce";
-    let fields = [("name", ALIKE), ("host", DOMAIN), ("password", PASSWORD)];
+    const LOOKALIKE: &str = "al\u{456}ce";
+    let fields = [("name", LOOKALIKE), ("host", DOMAIN), ("password", PASSWORD)];
     assert!(
         !owner.get("/accounts/new").body.contains("lookalike"),
         "the confirmation appears only for a look-alike name"
     );
-    let refused = owner.post("/", "/accounts/new", &fields);
-    refused
+    let rejected = owner.post("/", "/accounts/new", &fields);
+    rejected
         .says(422, &format!("looks like the existing account alice@{DOMAIN}"))
         .says(422, "aria-describedby=\"name-error\"")
         .says(422, "name=\"lookalike\" value=\"meant\">")
-        .says(422, &format!("value=\"{ALIKE}\""));
-    let program = fixture.program("owner", &["owner"]);
+        .says(422, &format!("value=\"{LOOKALIKE}\""));
+    let api_client = fixture.api_client("owner", &["owner"]);
     let file = fixture.server.home().data().join("password");
     std::fs::write(&file, format!("{PASSWORD}\n"))?;
-    let address = format!("{ALIKE}@{DOMAIN}");
-    let mut command = vec!["account", "add", &address, "--password-file", file.to_str().unwrap()];
-    let refused = fixture.hearth(&command).unwrap_err().to_string();
-    assert!(refused.contains("looks like the existing account alice@"), "{refused}");
+    let jid = format!("{LOOKALIKE}@{DOMAIN}");
+    let mut command = vec!["account", "add", &jid, "--password-file", file.to_str().unwrap()];
+    let rejected = fixture.hearth(&command).unwrap_err().to_string();
+    assert!(
+        rejected.contains("looks like the existing account alice@"),
+        "{rejected}"
+    );
     command.push("--allow-lookalike");
     fixture.hearth(&command)?;
-    fixture.hearth(&["account", "delete", &address, "--yes"])?;
+    fixture.hearth(&["account", "delete", &jid, "--yes"])?;
 
     let confirmed = [&fields[..], &[("lookalike", "meant")]].concat();
     owner
@@ -74,34 +77,34 @@ fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
         .says(422, "The password is too short")
         .says(422, "value=\"meant\" checked>");
     let new = json!({ "jid": format!("\u{430}lice@{DOMAIN}"), "password": PASSWORD, "allow_lookalike": true });
-    program.post("/accounts", &new).is(201);
+    api_client.post("/accounts", &new).is(201);
     // The property takes effect immediately.
     let other = json!({ "jid": format!("\u{430}l\u{456}ce@{DOMAIN}"), "password": PASSWORD });
-    program.post("/accounts", &other).is(409);
+    api_client.post("/accounts", &other).is(409);
     fixture.hearth(&["property", "set", "accounts.reject_lookalikes", "false"])?;
-    program.post("/accounts", &other).is(201);
+    api_client.post("/accounts", &other).is(201);
     Ok(())
 }
 
 #[test]
-fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
+fn account_list_supports_search_sorting_and_pagination() -> Result<()> {
     let fixture = Fixture::start()?;
     let names: Vec<String> = (0..120).map(|number| format!("user{number:03}@{DOMAIN}")).collect();
     fixture.import(names.iter())?;
     let mut owner = fixture.logged_in("owner");
 
-    let by_name = all(&mut owner, "/accounts?text=user");
+    let by_name = all_accounts(&mut owner, "/accounts?text=user");
     let expected: Vec<String> = (0..120).map(|number| format!("user{number:03}")).collect();
     assert_eq!(by_name, expected);
-    let mut down = all(&mut owner, "/accounts?text=user&direction=down");
-    down.reverse();
-    assert_eq!(down, expected);
+    let mut descending = all_accounts(&mut owner, "/accounts?text=user&direction=down");
+    descending.reverse();
+    assert_eq!(descending, expected);
     assert_eq!(
-        all(&mut owner, "/accounts?text=user&order=made"),
+        all_accounts(&mut owner, "/accounts?text=user&order=made"),
         expected,
         "accounts must be listed in creation order"
     );
-    assert_eq!(all(&mut owner, "/accounts?text=user01").len(), 10);
+    assert_eq!(all_accounts(&mut owner, "/accounts?text=user01").len(), 10);
     let mut page = owner.get("/accounts?text=user&size=25");
     for relation in ["next", "next", "next", "prev"] {
         page = owner.get(&link(&page, relation).unwrap());
@@ -110,12 +113,12 @@ fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
 
     // The most recent login sorts first, and each account is listed once. Logins are recorded asynchronously, so wait
     // for the write: an account that moved to the first page during pagination would be skipped.
-    let (last_first, began) = ("/accounts?host=localhost&order=login&direction=down", Instant::now());
-    while accounts(&owner.get(last_first)).first().map(String::as_str) != Some("owner") {
-        assert!(began.elapsed() < TIMEOUT, "the owner's login is not in the list");
+    let (newest_first, start_time) = ("/accounts?host=localhost&order=login&direction=down", Instant::now());
+    while accounts(&owner.get(newest_first)).first().map(String::as_str) != Some("owner") {
+        assert!(start_time.elapsed() < TIMEOUT, "the owner's login is not in the list");
         std::thread::sleep(POLL_INTERVAL);
     }
-    let mut by_login = all(&mut owner, last_first);
+    let mut by_login = all_accounts(&mut owner, newest_first);
     by_login.sort();
     by_login.dedup();
     assert_eq!(by_login.len(), 125);
@@ -129,7 +132,7 @@ fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
 }
 
 #[test]
-fn errors_in_account_forms_are_shown_at_the_field() -> Result<()> {
+fn account_form_errors_appear_next_to_field() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let new = |owner: &mut Browser, name: &str, password: &str| {
@@ -176,7 +179,7 @@ fn errors_in_account_forms_are_shown_at_the_field() -> Result<()> {
 }
 
 #[test]
-fn accounts_are_found_by_any_part_of_their_address_or_name_on_all_hosts() -> Result<()> {
+fn search_matches_any_part_of_jid_or_name_on_all_hosts() -> Result<()> {
     let fixture = Fixture::start()?;
     fixture.import([format!("petra.meier@{DOMAIN}"), format!("meier@{OTHER}")].iter())?;
     let mut owner = fixture.logged_in("owner");
@@ -197,7 +200,7 @@ fn accounts_are_found_by_any_part_of_their_address_or_name_on_all_hosts() -> Res
         ("carol@other.test", vec!["carol"]),
         ("petra%", vec![]),
     ] {
-        let page = owner.get(&format!("/accounts?text={}", percent(text)));
+        let page = owner.get(&format!("/accounts?text={}", percent_encode(text)));
         let mut found = accounts(&page);
         found.sort();
         assert_eq!(found, expected, "{text}");
@@ -208,8 +211,8 @@ fn accounts_are_found_by_any_part_of_their_address_or_name_on_all_hosts() -> Res
         page.says(200, &count);
     }
     for path in ["/accounts?host=localhost", "/accounts?text=roe"] {
-        let person = "<bdi>Robert &#60;Roe&#62;</bdi></a><small>bob@localhost</small>";
-        owner.get(path).says(200, person);
+        let user = "<bdi>Robert &#60;Roe&#62;</bdi></a><small>bob@localhost</small>";
+        owner.get(path).says(200, user);
     }
     owner
         .get("/search?text=roe")
@@ -218,13 +221,13 @@ fn accounts_are_found_by_any_part_of_their_address_or_name_on_all_hosts() -> Res
     owner
         .get(&format!("/accounts?text=meier&host={OTHER}"))
         .says(200, "1 account found");
-    let of_one_host = accounts(&fixture.logged_in("chief").get("/accounts?text=meier"));
-    assert_eq!(of_one_host, ["petra.meier"], "other hosts stay hidden");
+    let host_admin_results = accounts(&fixture.logged_in("chief").get("/accounts?text=meier"));
+    assert_eq!(host_admin_results, ["petra.meier"], "other hosts stay hidden");
     Ok(())
 }
 
 #[test]
-fn a_generated_password_is_shown_once_and_works() -> Result<()> {
+fn generated_password_is_shown_once_and_works() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let new = [("name", "eve"), ("host", DOMAIN), ("password", ""), ("generate", "yes")];
@@ -233,7 +236,7 @@ fn a_generated_password_is_shown_once_and_works() -> Result<()> {
     let page = format!("/accounts/eve@{DOMAIN}");
     let reset = owner.post("/", &format!("{page}/password"), &[("generate", "yes")]);
     reset.says(200, "The password was changed");
-    let [first, second] = [&created, &reset].map(|answer| generated(answer).to_owned());
+    let [first, second] = [&created, &reset].map(|response| generated_password(response).to_owned());
     assert!(first.len() >= 12 && first != second, "{first} {second}");
     assert!(!owner.get(&page).body.contains(&second));
 
@@ -246,23 +249,23 @@ fn a_generated_password_is_shown_once_and_works() -> Result<()> {
         )
         .confirms("/administrators", "The role was granted.");
     fixture
-        .stranger()
+        .anonymous()
         .log_in(&format!("eve@{DOMAIN}"), &first)
         .says(401, "do not belong to an administrator");
     fixture
-        .stranger()
+        .anonymous()
         .log_in(&format!("eve@{DOMAIN}"), &second)
         .redirects_to("/");
     Ok(())
 }
 
-fn generated(answer: &Answer) -> &str {
-    let (_, rest) = answer.body.split_once("<code id=\"generated\">").unwrap();
+fn generated_password(response: &Response) -> &str {
+    let (_, rest) = response.body.split_once("<code id=\"generated\">").unwrap();
     rest.split_once('<').unwrap().0
 }
 
 #[test]
-fn the_page_of_an_account_shows_and_changes_its_role() -> Result<()> {
+fn account_page_shows_and_changes_role() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let (jid, page) = (format!("alice@{DOMAIN}"), format!("/accounts/alice@{DOMAIN}"));
@@ -288,7 +291,7 @@ fn the_page_of_an_account_shows_and_changes_its_role() -> Result<()> {
 }
 
 #[test]
-fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result<()> {
+fn never_used_accounts_can_be_found_and_bulk_deleted() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let new = [
@@ -307,7 +310,7 @@ fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result
         .says(200, "Eve Adams")
         .says(200, "No app is registered");
     owner
-        .get(&format!("/search?text={}", percent("Who has never logged in?")))
+        .get(&format!("/search?text={}", percent_encode("Who has never logged in?")))
         .says(200, "/accounts?only=never");
 
     let locked = fixture.hearth(&["account", "bulk", "lock", "--never-logged-in", "--host", OTHER, "--yes"])?;
@@ -318,10 +321,10 @@ fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result
             .contains(&format!("carol@{OTHER}"))
     );
     assert_eq!(accounts(&owner.get("/accounts?only=locked")).len(), 2);
-    let ticked = owner.post("/", "/accounts/bulk", &[("action", "lock"), ("jid", &eve)]);
-    assert_eq!(ticked.field("accounts"), eve);
+    let selected = owner.post("/", "/accounts/bulk", &[("action", "lock"), ("jid", &eve)]);
+    assert_eq!(selected.field("accounts"), eve);
 
-    let question = owner.post(
+    let confirmation = owner.post(
         "/",
         "/accounts/bulk",
         &[
@@ -331,7 +334,7 @@ fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result
             ("host", DOMAIN),
         ],
     );
-    let listed = question.field("accounts");
+    let listed = confirmation.field("accounts");
     let count = listed.split(' ').count().to_string();
     fixture.import([format!("late@{DOMAIN}")].iter())?;
     let mut delete = |confirm: &str| {
@@ -345,8 +348,8 @@ fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result
     delete(&count)
         .says(200, "3 accounts were deleted.")
         .says(200, "It is an administrator");
-    let left = accounts(&owner.get("/accounts?host=localhost"));
-    assert_eq!(left, ["chief", "late", "owner", "reader"]);
+    let remaining = accounts(&owner.get("/accounts?host=localhost"));
+    assert_eq!(remaining, ["chief", "late", "owner", "reader"]);
     owner
         .post("/", "/accounts/bulk", &[("action", "lock")])
         .says(422, "no account is selected")

@@ -6,11 +6,11 @@ use serde_json::json;
 use tests::support::receiver::Receiver;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::{Fixture, PASSWORD, home},
 };
 
-fn portal_login(browser: &mut Browser) -> Answer {
+fn portal_login(browser: &mut Browser) -> Response {
     browser.post_raw("/account/login", &[("address", "alice"), ("password", PASSWORD)])
 }
 
@@ -23,7 +23,10 @@ fn login_rule_applies_to_portal_logins_and_existing_cookies() -> Result<()> {
     assert_eq!(alice.post_raw("/account/export", &[("csrf", &csrf)]).status, 200);
 
     let rule = json!({ "actions": ["login"], "networks": ["!10.0.0.0/8"], "text": "only from the office" });
-    fixture.program("owner", &["owner"]).put("/rules/office", &rule).is(200);
+    fixture
+        .api_client("owner", &["owner"])
+        .put("/rules/office", &rule)
+        .is(200);
 
     portal_login(&mut fixture.guest()?).says(401, "only from the office");
     assert_eq!(alice.post_raw("/account/export", &[("csrf", &csrf)]).status, 401);
@@ -33,22 +36,25 @@ fn login_rule_applies_to_portal_logins_and_existing_cookies() -> Result<()> {
 }
 
 #[test]
-fn login_hook_applies_to_the_portal() -> Result<()> {
+fn login_hook_applies_to_portal() -> Result<()> {
     let fixture = Fixture::start()?;
     portal_login(&mut fixture.guest()?).redirects_to("/account");
 
     let receiver = Receiver::start(|_| Some((200, json!({ "decision": "refuse", "text": "on leave" }).to_string())))?;
     let hook = json!({ "url": receiver.url, "actions": ["login"], "on_failure": "allow", "timeout_ms": 10_000 });
-    fixture.program("owner", &["owner"]).put("/hooks/staff", &hook).is(200);
+    fixture
+        .api_client("owner", &["owner"])
+        .put("/hooks/staff", &hook)
+        .is(200);
 
     portal_login(&mut fixture.guest()?).says(401, "on leave");
     Ok(())
 }
 
 #[test]
-fn only_login_rules_of_owners_apply_to_the_api() -> Result<()> {
+fn only_owners_login_rules_apply_to_api() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__HTTP__PROXIES", "127.0.0.1")?;
-    let [(_, owner), (_, chief), _] = fixture.programs();
+    let [(_, owner), (_, chief), _] = fixture.api_clients();
     let remote = [("X-Forwarded-For", "192.0.2.7"), ("Content-Type", "application/json")];
     let rule = json!({ "actions": ["login"], "networks": ["192.0.2.0/24"] }).to_string();
 
@@ -68,11 +74,11 @@ fn only_login_rules_of_owners_apply_to_the_api() -> Result<()> {
 }
 
 #[test]
-fn openfire_api_rejects_basic_credentials_sent_by_a_browser() -> Result<()> {
+fn openfire_api_rejects_basic_credentials_from_browser() -> Result<()> {
     let home = home()?
         .with("HEARTH_PROPERTIES__OPENFIRE_API__ENABLED", "true")
         .with("HEARTH_PROPERTIES__OPENFIRE_API__AUTHENTICATION", "basic");
-    let fixture = Fixture::over(home, None)?;
+    let fixture = Fixture::from_home(home, None)?;
     let basic = format!("Basic {}", encode(format!("owner:{PASSWORD}").as_bytes()));
     let create = |name: &str, header: (&str, &str)| {
         let headers = [
@@ -82,7 +88,7 @@ fn openfire_api_rejects_basic_credentials_sent_by_a_browser() -> Result<()> {
         ];
         let body = json!({ "username": name, "password": PASSWORD }).to_string();
         fixture
-            .stranger()
+            .anonymous()
             .send("POST", "/plugins/restapi/v1/users", &headers, &body)
             .status
     };

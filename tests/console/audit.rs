@@ -4,23 +4,23 @@ use anyhow::Result;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::Answer,
+    browser::Response,
     fixture::{Fixture, PASSWORD},
 };
 
 /// Extracts the action, target and outcome of each entry on an audit log page.
-fn entries(page: &Answer) -> Vec<(String, String, String)> {
+fn entries(page: &Response) -> Vec<(String, String, String)> {
     let rows = page.body.split("data-label=\"When\"").skip(1);
     let between = |text: &str, from: &str, to: &str| {
         let (_, rest) = text.split_once(from).unwrap();
         rest.split_once(to).unwrap().0.trim().to_owned()
     };
     rows.map(|row| {
-        let what = between(row, "data-label=\"Action\">", "</td>");
+        let action_cell = between(row, "data-label=\"Action\">", "</td>");
         let outcome = between(row, "data-label=\"Outcome\">", "</td>");
         (
-            between(&what, "<code>", "</code>"),
-            what.split_once("<br>").unwrap().1.to_owned(),
+            between(&action_cell, "<code>", "</code>"),
+            action_cell.split_once("<br>").unwrap().1.to_owned(),
             outcome.rsplit('>').next().unwrap().to_owned(),
         )
     })
@@ -90,8 +90,8 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
         !after.body.contains("geheim") && !after.body.contains(PASSWORD),
         "passwords must not be recorded"
     );
-    for words in ["from 127.0.0.1", "local:", "locally on", "by hand", "77"] {
-        assert!(after.body.contains(words), "{words} is missing: {}", after.body);
+    for needle in ["from 127.0.0.1", "local:", "locally on", "by hand", "77"] {
+        assert!(after.body.contains(needle), "{needle} is missing: {}", after.body);
     }
 
     // Filters match literally.
@@ -100,8 +100,8 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
         locks.len() == 2 && locks.iter().all(|(act, ..)| act == "account.lock"),
         "{locks:?}"
     );
-    let of_bob = entries(&owner.get(&format!("/audit?target=bob@{DOMAIN}")));
-    assert_eq!(of_bob.len(), 1, "{of_bob:?}");
+    let bob_entries = entries(&owner.get(&format!("/audit?target=bob@{DOMAIN}")));
+    assert_eq!(bob_entries.len(), 1, "{bob_entries:?}");
     owner
         .get("/audit?actor=%25")
         .says(200, "No matching audit log entries.");
@@ -109,7 +109,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
 }
 
 #[test]
-fn refused_actions_are_audited_too() -> Result<()> {
+fn denied_actions_are_audited() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut host_admin = fixture.logged_in("chief");
     let path = format!("/accounts/owner@{DOMAIN}/password");

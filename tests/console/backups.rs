@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn an_owner_makes_a_backup_and_restores_an_account_from_it() -> Result<()> {
+fn owner_creates_backup_and_restores_account() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut owner, alice) = (fixture.logged_in("owner"), format!("alice@{DOMAIN}"));
     owner.get("/backups").says(200, "There is no good backup yet");
@@ -53,7 +53,7 @@ fn an_owner_makes_a_backup_and_restores_an_account_from_it() -> Result<()> {
     until(&mut owner, "/backups", "Added contacts: 0", TIMEOUT)?;
     fixture.hearth(&["account", "unlock", &alice])?;
     fixture.hearth(&["admin", "grant", &alice, "--role", "read-only"])?;
-    fixture.stranger().log_in(&alice, PASSWORD).redirects_to("/");
+    fixture.anonymous().log_in(&alice, PASSWORD).redirects_to("/");
     owner
         .get("/audit?act=backup")
         .says(200, "backup.download")
@@ -63,15 +63,15 @@ fn an_owner_makes_a_backup_and_restores_an_account_from_it() -> Result<()> {
 
 /// Checks that a node can verify and restore a backup stored only on a peer. Called from a test that already has a
 /// running cluster.
-pub(crate) fn use_a_backup_of_another_server(fleet: &Fleet) -> Result<()> {
+pub(crate) fn restore_from_peer_backup(fleet: &Fleet) -> Result<()> {
     // Resolves to a different directory in each process, as if the nodes ran on separate machines.
     const DIRECTORY: &str = "/proc/self/cwd/own-backups";
     let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
-    let (home, gone) = (fleet.servers[0].home(), format!("gone@{DOMAIN}"));
+    let (home, gone) = (fleet.nodes[0].home(), format!("gone@{DOMAIN}"));
     home.add_account("gone", PASSWORD)?;
     home.hearth(&["property", "set", "backup.directory", DIRECTORY], "")?;
     until(&mut third, "/backups", DIRECTORY, TIMEOUT)?;
-    fleet.servers[2].home().hearth(&["backup", "now"], "")?;
+    fleet.nodes[2].home().hearth(&["backup", "now"], "")?;
     let page = first.get("/backups");
     page.says(200, "The last backup is good").says(200, "<dd>n3</dd>");
     page.says(200, "Each backup is only on the server that made it");

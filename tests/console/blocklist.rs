@@ -18,13 +18,13 @@ async fn alice(fixture: &Fixture) -> Result<Client> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
+async fn reported_domain_can_be_blocked_with_one_click() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let mut alice = alice(&fixture).await?;
     for jid in ["seller@spam.example/phone", "spam@com", &format!("bob@{DOMAIN}")] {
         let report = "<report xmlns='urn:xmpp:reporting:1' reason='urn:xmpp:reporting:spam'/>";
         let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{jid}'>{report}</item></block>");
-        alice.ask("set", None, &block).await;
+        alice.send_iq("set", None, &block).await;
     }
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
@@ -48,11 +48,11 @@ async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
             (&listed[0]["jid"], &listed[1]["reason"]),
             (&json!("flood.example"), &json!("a customer"))
         );
-        let program = fixture.program("owner", &["owner"]);
-        program.send("PUT", "/blocklist/bodiless.example", &[], "").is(200);
-        program.delete("/blocklist/bodiless.example").is(204);
-        program.delete("/s2s/flood.example/blocked").is(204);
-        assert_eq!(program.get("/blocklist/flood.example").json()["is_blocked"], false);
+        let api_client = fixture.api_client("owner", &["owner"]);
+        api_client.send("PUT", "/blocklist/bodiless.example", &[], "").is(200);
+        api_client.delete("/blocklist/bodiless.example").is(204);
+        api_client.delete("/s2s/flood.example/blocked").is(204);
+        assert_eq!(api_client.get("/blocklist/flood.example").json()["is_blocked"], false);
         assert!(
             fixture.hearth(&["s2s", "unblock", "friend@spam.example"]).is_err(),
             "unblocking must not remove an exemption"
@@ -61,27 +61,27 @@ async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
         fixture.hearth(&["s2s", "unblock", "flood.example"])?;
         anyhow::Ok(())
     })?;
-    let answer = alice
-        .ask("get", Some("eve@spam.example/x"), "<ping xmlns='urn:xmpp:ping'/>")
+    let response = alice
+        .send_iq("get", Some("eve@spam.example/x"), "<ping xmlns='urn:xmpp:ping'/>")
         .await;
-    assert!(answer.to_xml().contains("has blocked this address"), "{answer:?}");
+    assert!(response.to_xml().contains("has blocked this address"), "{response:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_server_fetches_a_shared_list_by_itself() -> Result<()> {
+async fn shared_blocklist_is_fetched_automatically() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let (mut alice, service) = (alice(&fixture).await?, format!("pubsub.{DOMAIN}"));
     let publish = "<publish node='bans'><item id='spam.example'><x xmlns='urn:example'/></item></publish>";
     for request in ["<create node='bans'/>", publish] {
         let request = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");
-        let answer = alice.ask("set", Some(&service), &request).await;
-        assert_eq!(answer.get("type"), Some("result"), "{answer:?}");
+        let response = alice.send_iq("set", Some(&service), &request).await;
+        assert_eq!(response.get("type"), Some("result"), "{response:?}");
     }
     block_in_place(|| {
         fixture.hearth(&["blocklist", "follow", &service, "bans"])?;
-        let program = fixture.program("owner", &["owner"]);
-        while program.get("/shared-blocklists").json()["lists"][0]["state"] == "new" {
+        let api_client = fixture.api_client("owner", &["owner"]);
+        while api_client.get("/shared-blocklists").json()["lists"][0]["state"] == "new" {
             std::thread::sleep(Duration::from_millis(20));
         }
         let mut owner = fixture.logged_in("owner");

@@ -4,7 +4,7 @@ use protocol::{ns, sasl::payload, stream::tree};
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::PASSWORD,
 };
 
@@ -34,7 +34,7 @@ impl BoshSession {
         let password = payload::encode(format!("\0bob\0{PASSWORD}").as_bytes());
         let auth = format!("<auth xmlns='{}' mechanism='PLAIN'>{password}</auth>", ns::SASL);
         session.send(&auth).says(200, "<success");
-        let restart = session.next("xmlns:x='urn:xmpp:xbosh' x:restart='true'", "");
+        let restart = session.next_body("xmlns:x='urn:xmpp:xbosh' x:restart='true'", "");
         session.post(&restart).says(200, ns::BIND);
         let bind = format!("<bind xmlns='{}'><resource>web</resource></bind>", ns::BIND);
         let bind = format!("<iq xmlns='jabber:client' type='set' id='b'>{bind}</iq>");
@@ -43,13 +43,13 @@ impl BoshSession {
     }
 
     /// Sends a stanza and returns the response that carries the next incoming stanzas.
-    pub(crate) fn send(&mut self, stanza: &str) -> Answer {
-        let body = self.next("", stanza);
+    pub(crate) fn send(&mut self, stanza: &str) -> Response {
+        let body = self.next_body("", stanza);
         self.post(&body)
     }
 
     /// Builds the `<body/>` wrapper for the next request and advances the request ID.
-    pub(crate) fn next(&mut self, attributes: &str, stanza: &str) -> String {
+    pub(crate) fn next_body(&mut self, attributes: &str, stanza: &str) -> String {
         self.rid += 1;
         let Self { sid, rid, .. } = self;
         format!(
@@ -59,7 +59,7 @@ impl BoshSession {
     }
 
     /// Posts a prebuilt request body.
-    pub(crate) fn post(&mut self, body: &str) -> Answer {
+    pub(crate) fn post(&mut self, body: &str) -> Response {
         self.browser
             .send("POST", "/http-bind", &[("Origin", &self.origin)], body)
     }

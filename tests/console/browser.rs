@@ -19,7 +19,7 @@ pub(crate) struct Browser {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: String,
@@ -34,27 +34,27 @@ impl Browser {
         }
     }
 
-    pub(crate) fn get(&mut self, path: &str) -> Answer {
+    pub(crate) fn get(&mut self, path: &str) -> Response {
         self.send("GET", path, &[], "")
     }
 
     /// Submits a form with exactly these fields, without adding a CSRF token.
-    pub(crate) fn post_raw(&mut self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(crate) fn post_raw(&mut self, path: &str, fields: &[(&str, &str)]) -> Response {
         let form = "application/x-www-form-urlencoded";
-        self.send("POST", path, &[("Content-Type", form)], &encoded(fields))
+        self.send("POST", path, &[("Content-Type", form)], &form_encode(fields))
     }
 
     /// Submits a form to `path`, adding the CSRF token fetched from the page `from`.
-    pub(crate) fn post(&mut self, from: &str, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub(crate) fn post(&mut self, from: &str, path: &str, fields: &[(&str, &str)]) -> Response {
         let csrf = self.get(from).field("csrf");
         self.post_raw(path, &[&[("csrf", csrf.as_str())], fields].concat())
     }
 
-    pub(crate) fn log_in(&mut self, address: &str, password: &str) -> Answer {
-        self.post("/login", "/login", &[("address", address), ("password", password)])
+    pub(crate) fn log_in(&mut self, username: &str, password: &str) -> Response {
+        self.post("/login", "/login", &[("address", username), ("password", password)])
     }
 
-    pub(crate) fn send(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+    pub(crate) fn send(&mut self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Response {
         let mut request = format!(
             "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n",
             self.address
@@ -67,50 +67,50 @@ impl Browser {
             request += &format!("{name}: {value}\r\n");
         }
         request += &format!("Content-Length: {}\r\n\r\n{body}", body.len());
-        let answer = exchange(self.address, request.as_bytes());
-        for (_, value) in answer.headers.iter().filter(|(name, _)| name == "set-cookie") {
+        let response = exchange(self.address, request.as_bytes());
+        for (_, value) in response.headers.iter().filter(|(name, _)| name == "set-cookie") {
             let (name, rest) = value.split_once('=').unwrap();
-            let kept = rest.split(';').next().unwrap();
-            if kept.is_empty() {
+            let cookie_value = rest.split(';').next().unwrap();
+            if cookie_value.is_empty() {
                 self.cookies.remove(name);
             } else {
-                self.cookies.insert(name.to_owned(), kept.to_owned());
+                self.cookies.insert(name.to_owned(), cookie_value.to_owned());
             }
         }
-        answer
+        response
     }
 }
 
 /// Sends a raw request and reads the response until the connection closes.
-pub(crate) fn exchange(address: SocketAddr, request: &[u8]) -> Answer {
+pub(crate) fn exchange(address: SocketAddr, request: &[u8]) -> Response {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     // The server may close the connection before it has read everything.
     let _ = stream.write_all(request);
     let mut bytes = Vec::new();
     let _ = stream.read_to_end(&mut bytes);
-    Answer::read(&String::from_utf8_lossy(&bytes))
+    Response::parse(&String::from_utf8_lossy(&bytes))
 }
 
-pub(crate) fn encoded(fields: &[(&str, &str)]) -> String {
+pub(crate) fn form_encode(fields: &[(&str, &str)]) -> String {
     let pairs = fields
         .iter()
-        .map(|(name, value)| format!("{}={}", percent(name), percent(value)));
+        .map(|(name, value)| format!("{}={}", percent_encode(name), percent_encode(value)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
-pub(crate) fn percent(text: &str) -> String {
+pub(crate) fn percent_encode(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
 /// Decodes a query string value.
-fn decoded(value: &str) -> String {
+fn form_decode(value: &str) -> String {
     let value = value.replace('+', " ");
     percent_decode_str(&value).decode_utf8().unwrap().into_owned()
 }
 
-impl Answer {
-    fn read(text: &str) -> Self {
+impl Response {
+    fn parse(text: &str) -> Self {
         let (head, body) = text.split_once("\r\n\r\n").unwrap_or((text, ""));
         let mut lines = head.lines();
         let status = lines.next().and_then(|line| line.split(' ').nth(1));
@@ -132,17 +132,17 @@ impl Answer {
 
     /// Returns the value of the first form field called `name`, or an empty string.
     pub(crate) fn field(&self, name: &str) -> String {
-        let begin = format!("name=\"{name}\" value=\"");
-        let found = self.body.split_once(&begin).and_then(|(_, rest)| rest.split_once('"'));
+        let prefix = format!("name=\"{name}\" value=\"");
+        let found = self.body.split_once(&prefix).and_then(|(_, rest)| rest.split_once('"'));
         found.map_or_else(String::new, |(value, _)| value.to_owned())
     }
 
-    /// Asserts the status code and that the body contains `words`. No-break spaces match ordinary spaces.
+    /// Asserts the status code and that the body contains `needle`. No-break spaces match ordinary spaces.
     #[track_caller]
-    pub(crate) fn says(&self, status: u16, words: &str) -> &Self {
+    pub(crate) fn says(&self, status: u16, needle: &str) -> &Self {
         assert!(
-            self.status == status && self.body.replace('\u{a0}', " ").contains(words),
-            "expected {status} with {words:?}, got {} {:?}:\n{}",
+            self.status == status && self.body.replace('\u{a0}', " ").contains(needle),
+            "expected {status} with {needle:?}, got {} {:?}:\n{}",
             self.status,
             self.header("location"),
             self.body
@@ -150,25 +150,25 @@ impl Answer {
         self
     }
 
-    /// Asserts a redirect to `place` that carries the confirmation message `notice`.
+    /// Asserts a redirect to `path` that carries the confirmation message `notice`.
     #[track_caller]
-    pub(crate) fn confirms(&self, place: &str, notice: &str) {
+    pub(crate) fn confirms(&self, path: &str, notice: &str) {
         let location = self.header("location");
         let (found, shown) = location.split_once("done=").unwrap_or((location, ""));
-        let shown = decoded(shown.split('&').next().unwrap_or_default());
+        let shown = form_decode(shown.split('&').next().unwrap_or_default());
         let found = found.trim_end_matches(['?', '&']);
         assert_eq!(
             (self.status, found, shown.as_str()),
-            (303, place, notice),
+            (303, path, notice),
             "{}",
             self.body
         );
     }
 
-    /// Asserts a 303 redirect to `place`.
+    /// Asserts a 303 redirect to `path`.
     #[track_caller]
-    pub(crate) fn redirects_to(&self, place: &str) {
+    pub(crate) fn redirects_to(&self, path: &str) {
         let location = self.header("location");
-        assert_eq!((self.status, location), (303, place), "{}", self.body);
+        assert_eq!((self.status, location), (303, path), "{}", self.body);
     }
 }

@@ -9,18 +9,18 @@ use serde_json::{Value, json};
 use tests::support::process::{DOMAIN, Home};
 
 use crate::{
-    authority::{Authority, Issued},
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     cluster::{Fleet, until},
     fixture::{Fixture, OTHER, POLL_INTERVAL, TIMEOUT},
-    languages::choose,
+    languages::select_language,
+    test_ca::{Issued, TestCa},
 };
 
 const IMPORT: &str = "/certificates/import";
-const SEPARATOR: &str = "----part";
+const BOUNDARY: &str = "----part";
 
 /// Sends a multipart form, as browsers do for forms with file fields.
-fn send_parts(browser: &mut Browser, path: &str, fields: &[(&str, &str)]) -> Answer {
+fn post_multipart(browser: &mut Browser, path: &str, fields: &[(&str, &str)]) -> Response {
     let csrf = browser.get("/certificates").field("csrf");
     let mut body = String::new();
     for (name, value) in [&[("csrf", csrf.as_str())], fields].concat() {
@@ -29,37 +29,37 @@ fn send_parts(browser: &mut Browser, path: &str, fields: &[(&str, &str)]) -> Ans
         } else {
             ""
         };
-        body += &format!("--{SEPARATOR}\r\nContent-Disposition: form-data; name=\"{name}\"{file}\r\n\r\n{value}\r\n");
+        body += &format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"{name}\"{file}\r\n\r\n{value}\r\n");
     }
-    body += &format!("--{SEPARATOR}--\r\n");
-    let kind = format!("multipart/form-data; boundary={SEPARATOR}");
+    body += &format!("--{BOUNDARY}--\r\n");
+    let kind = format!("multipart/form-data; boundary={BOUNDARY}");
     browser.send("POST", path, &[("Content-Type", kind.as_str())], &body)
 }
 
-fn import(browser: &mut Browser, issued: &Issued) -> Answer {
-    send_parts(browser, IMPORT, &[("chain", &issued.chain), ("key", &issued.key)])
+fn import(browser: &mut Browser, issued: &Issued) -> Response {
+    post_multipart(browser, IMPORT, &[("chain", &issued.chain), ("key", &issued.key)])
 }
 
 #[test]
-fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
-    let (fixture, authority) = (Fixture::start()?, Authority::new()?);
+fn imported_certificate_is_used_for_new_connections() -> Result<()> {
+    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
     let addresses = fixture.server.addresses();
     let (clients, console) = (addresses.c2s_tls, addresses.admin_tls.unwrap());
     let mut owner = fixture.logged_in("owner");
     owner.get("/certificates").says(200, "self-signed: clients ask");
-    let issued = authority.issue(&[DOMAIN, "*.localhost"])?;
-    let print = authority.fingerprint(&issued.certificate)?;
-    assert_ne!(authority.served_fingerprint(clients, DOMAIN)?, print);
+    let issued = ca.issue(&[DOMAIN, "*.localhost"])?;
+    let fingerprint = ca.fingerprint(&issued.certificate)?;
+    assert_ne!(ca.served_fingerprint(clients, DOMAIN)?, fingerprint);
 
     // Upload as files. The hosts are inferred from the certificate.
     let files = [("chain-file", issued.chain.as_str()), ("key-file", issued.key.as_str())];
-    send_parts(&mut owner, IMPORT, &files)
+    post_multipart(&mut owner, IMPORT, &files)
         .confirms("/certificates", "The certificate is installed. New connections use it.");
-    assert_eq!(authority.served_fingerprint(clients, DOMAIN)?, print);
-    assert_eq!(authority.served_fingerprint(console, DOMAIN)?, print);
+    assert_eq!(ca.served_fingerprint(clients, DOMAIN)?, fingerprint);
+    assert_eq!(ca.served_fingerprint(console, DOMAIN)?, fingerprint);
     assert_ne!(
-        authority.served_fingerprint(clients, OTHER)?,
-        print,
+        ca.served_fingerprint(clients, OTHER)?,
+        fingerprint,
         "the certificate must not be served for other hosts"
     );
     let list = owner.get("/certificates");
@@ -67,13 +67,13 @@ fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
         .says(200, "valid for 8")
         .says(200, "imported by an operator");
     let page = owner.get(&format!("/certificates/host/{DOMAIN}"));
-    page.says(200, &print)
+    page.says(200, &fingerprint)
         .says(200, "which this machine does not trust")
         .says(200, "ECDSA P-256")
         .says(200, "*.localhost");
 
     // The import is audited, but the private key must not appear anywhere.
-    owner.get("/audit?act=certificate").says(200, &print);
+    owner.get("/audit?act=certificate").says(200, &fingerprint);
     let secret: String = issued.key.lines().nth(1).unwrap().to_owned();
     for path in [
         "/audit",
@@ -90,44 +90,44 @@ fn an_imported_certificate_is_used_for_new_connections() -> Result<()> {
     // The certificate survives a restart and can be replaced.
     let (home, _) = fixture.server.stop()?;
     let server = home.start()?;
-    assert_eq!(authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, print);
-    let next = authority.issue(&[DOMAIN])?;
+    assert_eq!(ca.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, fingerprint);
+    let next = ca.issue(&[DOMAIN])?;
     let mut owner = Browser::new(server.addresses().admin.unwrap());
     owner
         .log_in(&format!("owner@{DOMAIN}"), crate::fixture::PASSWORD)
         .redirects_to("/");
     import(&mut owner, &next).confirms("/certificates", "The certificate is installed. New connections use it.");
-    let print = authority.fingerprint(&next.certificate)?;
-    assert_eq!(authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, print);
+    let fingerprint = ca.fingerprint(&next.certificate)?;
+    assert_eq!(ca.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, fingerprint);
     let before = fs::read_to_string(stored.with_file_name("localhost.previous.pem"))?;
     assert!(before.contains(&secret), "the replaced certificate must be kept");
     Ok(())
 }
 
 #[test]
-fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Result<()> {
-    let (fixture, authority) = (Fixture::start()?, Authority::new()?);
+fn invalid_certificate_or_key_is_rejected_with_field_error() -> Result<()> {
+    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
     let clients = fixture.server.addresses().c2s_tls;
     let mut owner = fixture.logged_in("owner");
-    let before = authority.served_fingerprint(clients, DOMAIN)?;
-    let good = authority.issue(&[DOMAIN])?;
-    let other = authority.issue(&["elsewhere.test"])?;
-    let expired = authority.issue_for(&[DOMAIN], -1)?;
-    let stranger = Authority::new()?.issue(&[DOMAIN])?;
-    let middle = good.chain.replace(&good.certificate, "");
-    let upside_down = format!("{middle}{}", good.certificate);
+    let before = ca.served_fingerprint(clients, DOMAIN)?;
+    let good = ca.issue(&[DOMAIN])?;
+    let other = ca.issue(&["elsewhere.test"])?;
+    let expired = ca.issue_for(&[DOMAIN], -1)?;
+    let from_other_ca = TestCa::new()?.issue(&[DOMAIN])?;
+    let intermediate = good.chain.replace(&good.certificate, "");
+    let reversed = format!("{intermediate}{}", good.certificate);
     let mismatched = format!(
         "{}{}",
         good.certificate,
-        stranger.chain.replace(&stranger.certificate, "")
+        from_other_ca.chain.replace(&from_other_ca.certificate, "")
     );
     let duplicated = format!("{}{}", good.certificate, good.chain);
-    let locked = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
-    let old_locked = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC PRIVATE KEY-----\n";
-    let no_key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
+    let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+    let legacy_encrypted = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC PRIVATE KEY-----\n";
+    let corrupt_key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
     let one_line = good.key.replace('\n', " ");
     let long = "x".repeat(100 * 1024);
-    for (chain, key, host, field, words) in [
+    for (chain, key, host, field, needle) in [
         ("", good.key.as_str(), "", "chain", "holds no CERTIFICATE block"),
         ("nonsense", &good.key, "", "chain", "holds no CERTIFICATE block"),
         (good.key.as_str(), &good.key, "", "chain", "did you swap"),
@@ -140,13 +140,13 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
             "key",
             "five hyphens and a line break",
         ),
-        (&good.chain, no_key, "", "key", "is damaged, or it is not ECDSA"),
+        (&good.chain, corrupt_key, "", "key", "is damaged, or it is not ECDSA"),
         (&good.chain, &other.key, "", "key", "does not match"),
-        (&upside_down, &good.key, "", "key", "must come first"),
+        (&reversed, &good.key, "", "key", "must come first"),
         (&good.chain, "nonsense", "", "key", "holds no PRIVATE KEY block"),
         (&good.chain, &good.chain, "", "key", "did you swap"),
-        (&good.chain, locked, "", "key", "decrypt it first"),
-        (&good.chain, old_locked, "", "key", "decrypt it first"),
+        (&good.chain, encrypted, "", "key", "decrypt it first"),
+        (&good.chain, legacy_encrypted, "", "key", "decrypt it first"),
         (&good.chain, "", "", "key", "add the key as well"),
         (&duplicated, &good.key, "", "chain", "is signed by"),
         (
@@ -169,33 +169,33 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
         (&long, &good.key, "", "chain", "too long: the limit is 96 KiB"),
     ] {
         let fields = [("chain", chain), ("key", key), ("host", host)];
-        let answer = send_parts(&mut owner, IMPORT, &fields);
-        answer.says(422, words);
-        answer.says(422, "aria-invalid=\"true\" autofocus");
+        let response = post_multipart(&mut owner, IMPORT, &fields);
+        response.says(422, needle);
+        response.says(422, "aria-invalid=\"true\" autofocus");
         let error_id = format!("id=\"{field}-error\">");
         assert!(
-            answer.body.contains(&error_id),
-            "{words}: error not shown at {field}: {}",
-            answer.body
+            response.body.contains(&error_id),
+            "{needle}: error not shown at {field}: {}",
+            response.body
         );
-        assert!(!answer.body.contains(good.key.lines().nth(1).unwrap()), "{words}");
+        assert!(!response.body.contains(good.key.lines().nth(1).unwrap()), "{needle}");
     }
-    assert_eq!(authority.served_fingerprint(clients, DOMAIN)?, before);
+    assert_eq!(ca.served_fingerprint(clients, DOMAIN)?, before);
     let certs = fixture.server.home().data().join("certs");
     assert!(!certs.join("localhost.pem").exists());
     let too_long = "x".repeat(300 * 1024);
-    assert_eq!(send_parts(&mut owner, IMPORT, &[("chain", &too_long)]).status, 413);
+    assert_eq!(post_multipart(&mut owner, IMPORT, &[("chain", &too_long)]).status, 413);
     let headers = [("Content-Type", "multipart/form-data; boundary=x")];
     assert_eq!(owner.send("POST", IMPORT, &headers, "--y\r\nnonsense").status, 400);
     Ok(())
 }
 
 #[test]
-fn errors_of_an_import_are_in_the_chosen_language() -> Result<()> {
-    let (fixture, good) = (Fixture::start()?, Authority::new()?.issue(&[DOMAIN])?);
+fn import_errors_are_translated() -> Result<()> {
+    let (fixture, good) = (Fixture::start()?, TestCa::new()?.issue(&[DOMAIN])?);
     let mut owner = fixture.logged_in("owner");
-    choose(&mut owner, "de", "/");
-    for (chain, key, words) in [
+    select_language(&mut owner, "de", "/");
+    for (chain, key, needle) in [
         ("nonsense", &good.key[..], "Die Kette enthält keinen CERTIFICATE-Block."),
         (
             &good.key,
@@ -223,14 +223,14 @@ fn errors_of_an_import_are_in_the_chosen_language() -> Result<()> {
             "Der Schlüssel enthält einen beschädigten PEM-Block: Seine",
         ),
     ] {
-        send_parts(&mut owner, IMPORT, &[("chain", chain), ("key", key)]).says(422, words);
+        post_multipart(&mut owner, IMPORT, &[("chain", chain), ("key", key)]).says(422, needle);
     }
     Ok(())
 }
 
 #[test]
-fn a_signed_request_is_imported_without_a_key() -> Result<()> {
-    let (fixture, authority) = (Fixture::start()?, Authority::new()?);
+fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
+    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
     let mut owner = fixture.logged_in("owner");
     let page = format!("/certificates/host/{DOMAIN}");
     let request_path = format!("{page}/request");
@@ -259,24 +259,24 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
     assert_eq!(fs::metadata(&key)?.permissions().mode() & 0o777, 0o600);
     owner.get("/certificates").says(200, "signing request pending");
 
-    let issued = authority.sign(request)?;
+    let issued = ca.sign(request)?;
     import(&mut owner, &issued).confirms("/certificates", "The certificate is installed. New connections use it.");
-    let print = authority.fingerprint(&issued.certificate)?;
+    let fingerprint = ca.fingerprint(&issued.certificate)?;
     assert_eq!(
-        authority.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
-        print
+        ca.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
+        fingerprint
     );
     owner.get(&page).says(200, "RSA 3072").says(200, "*.localhost");
     assert!(!owner.get("/certificates").body.contains("signing request pending"));
     assert!(!key.exists());
 
     // Renew with the same key by having the CA sign the same CSR again.
-    let again = authority.sign(request)?;
-    import(&mut owner, &again).confirms("/certificates", "The certificate is installed. New connections use it.");
-    let print = authority.fingerprint(&again.certificate)?;
+    let renewed = ca.sign(request)?;
+    import(&mut owner, &renewed).confirms("/certificates", "The certificate is installed. New connections use it.");
+    let fingerprint = ca.fingerprint(&renewed.certificate)?;
     assert_eq!(
-        authority.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
-        print
+        ca.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
+        fingerprint
     );
 
     // Revert to a self-signed certificate.
@@ -287,64 +287,68 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
         .post(&page, &format!("{page}/self-signed"), &[("sure", "yes")])
         .confirms("/certificates", "The certificate is installed. New connections use it.");
     assert_ne!(
-        authority.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
-        print
+        ca.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
+        fingerprint
     );
     owner.get(&page).says(200, "Self-signed: clients ask");
     Ok(())
 }
 
 #[test]
-fn certificates_can_be_managed_by_command_with_and_without_a_running_server() -> Result<()> {
-    let (fixture, authority) = (Fixture::start()?, Authority::new()?);
+fn cli_manages_certificates_with_and_without_running_server() -> Result<()> {
+    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
     let home = fixture.server.home();
     let request = home.hearth(&["certificate", "csr", OTHER, "--organization", "Test"], "")?;
-    let issued = authority.sign(&request)?;
+    let issued = ca.sign(&request)?;
     let chain = home.data().join("chain.pem");
     fs::write(&chain, &issued.chain)?;
     let chain = chain.to_str().unwrap().to_owned();
     let output = home.hearth(&["certificate", "import", "--chain", &chain], "")?;
-    let print = authority.fingerprint(&issued.certificate)?;
-    assert_eq!(output.trim(), format!("in use for {OTHER}: {print}"));
+    let fingerprint = ca.fingerprint(&issued.certificate)?;
+    assert_eq!(output.trim(), format!("in use for {OTHER}: {fingerprint}"));
     assert_eq!(
-        authority.served_fingerprint(fixture.server.addresses().c2s_tls, OTHER)?,
-        print
+        ca.served_fingerprint(fixture.server.addresses().c2s_tls, OTHER)?,
+        fingerprint
     );
-    let refused = home.hearth(&["certificate", "import", "--chain", &chain, "--host", DOMAIN], "");
-    let refused = format!("{:#}", refused.unwrap_err());
-    assert!(refused.contains("does not cover localhost"), "{refused}");
+    let rejected = home.hearth(&["certificate", "import", "--chain", &chain, "--host", DOMAIN], "");
+    let rejected = format!("{:#}", rejected.unwrap_err());
+    assert!(rejected.contains("does not cover localhost"), "{rejected}");
 
     let (home, _) = fixture.server.stop()?;
     let list = home.hearth(&["cert", "list"], "")?;
-    assert!(list.contains(&print), "{list}");
+    assert!(list.contains(&fingerprint), "{list}");
     for host in [OTHER, DOMAIN] {
         home.hearth(&["certificate", "self-signed", host], "")?;
     }
-    assert!(!home.hearth(&["cert", "list"], "")?.contains(&print));
+    assert!(!home.hearth(&["cert", "list"], "")?.contains(&fingerprint));
     let server = home.start()?;
-    assert_ne!(authority.served_fingerprint(server.addresses().c2s_tls, OTHER)?, print);
-    let began = Instant::now();
+    assert_ne!(ca.served_fingerprint(server.addresses().c2s_tls, OTHER)?, fingerprint);
+    let start_time = Instant::now();
     while !server.home().log().contains("data/certs, imported by an administrator") {
-        assert!(began.elapsed() < TIMEOUT, "startup message: {}", server.home().log());
+        assert!(
+            start_time.elapsed() < TIMEOUT,
+            "startup message: {}",
+            server.home().log()
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 #[test]
-fn a_configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
-    let authority = Authority::new()?;
-    let named = authority.issue(&[DOMAIN, &format!("*.{DOMAIN}")])?;
-    let folder = tempfile::tempdir()?;
-    let (chain, key) = (folder.path().join("chain.pem"), folder.path().join("key.pem"));
-    fs::write(&chain, &named.chain)?;
-    fs::write(&key, &named.key)?;
+fn configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
+    let ca = TestCa::new()?;
+    let configured = ca.issue(&[DOMAIN, &format!("*.{DOMAIN}")])?;
+    let directory = tempfile::tempdir()?;
+    let (chain, key) = (directory.path().join("chain.pem"), directory.path().join("key.pem"));
+    fs::write(&chain, &configured.chain)?;
+    fs::write(&key, &configured.key)?;
     let home = Home::new()?
         .without("HEARTH_DOMAIN")
         .with("HEARTH_DOMAINS", &format!("{DOMAIN},{OTHER}"))
         .with("HEARTH_TLS__CERTIFICATE", chain.to_str().unwrap())
         .with("HEARTH_TLS__KEY", key.to_str().unwrap())
-        .with("HEARTH_TLS__TRUST", authority.root().to_str().unwrap());
+        .with("HEARTH_TLS__TRUST", ca.root().to_str().unwrap());
     let server = home.start()?;
     let (home, clients) = (server.home(), server.addresses().c2s_tls);
     let list = home.hearth(&["certificate", "list"], "")?;
@@ -355,51 +359,51 @@ fn a_configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
     );
     assert!(line(&list, OTHER).contains("no certificate for this host"), "{list}");
 
-    let written = |name: &str, text: &str| -> Result<String> {
-        let file = folder.path().join(name);
+    let write_file = |name: &str, text: &str| -> Result<String> {
+        let file = directory.path().join(name);
         fs::write(&file, text)?;
         Ok(file.to_str().unwrap().to_owned())
     };
-    let next = authority.issue(&[DOMAIN, OTHER])?;
-    let (next_chain, next_key) = (written("next", &next.chain)?, written("next.key", &next.key)?);
+    let next = ca.issue(&[DOMAIN, OTHER])?;
+    let (next_chain, next_key) = (write_file("next", &next.chain)?, write_file("next.key", &next.key)?);
     let import = ["certificate", "import", "--chain", &next_chain, "--key", &next_key];
-    let refused = home
+    let rejected = home
         .hearth(&[&import[..], &["--host", DOMAIN]].concat(), "")
         .unwrap_err();
-    let refused = format!("{refused:#}");
+    let rejected = format!("{rejected:#}");
     assert!(
-        refused.contains("HEARTH_TLS__CERTIFICATE") && refused.contains("replace that file"),
-        "{refused}"
+        rejected.contains("HEARTH_TLS__CERTIFICATE") && rejected.contains("replace that file"),
+        "{rejected}"
     );
     home.hearth(&import, "")?;
-    let print = authority.fingerprint(&next.certificate)?;
-    assert_eq!(authority.served_fingerprint(clients, OTHER)?, print);
+    let fingerprint = ca.fingerprint(&next.certificate)?;
+    assert_eq!(ca.served_fingerprint(clients, OTHER)?, fingerprint);
     assert_eq!(
-        authority.served_fingerprint(clients, DOMAIN)?,
-        authority.fingerprint(&named.certificate)?
+        ca.served_fingerprint(clients, DOMAIN)?,
+        ca.fingerprint(&configured.certificate)?
     );
 
     // The server reloads the configured files automatically when they change.
-    let renewed = authority.issue(&[DOMAIN])?;
+    let renewed = ca.issue(&[DOMAIN])?;
     fs::write(&key, &renewed.key)?;
     fs::write(&chain, &renewed.chain)?;
-    let (began, print) = (Instant::now(), authority.fingerprint(&renewed.certificate)?);
-    while authority.served_fingerprint(clients, DOMAIN)? != print {
-        assert!(began.elapsed() < TIMEOUT, "{}", home.log());
+    let (start_time, fingerprint) = (Instant::now(), ca.fingerprint(&renewed.certificate)?);
+    while ca.served_fingerprint(clients, DOMAIN)? != fingerprint {
+        assert!(start_time.elapsed() < TIMEOUT, "{}", home.log());
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
-    let (fleet, authority) = (Fleet::start().await?, Authority::new()?);
+async fn import_can_apply_to_all_nodes() -> Result<()> {
+    let (fleet, ca) = (Fleet::start().await?, TestCa::new()?);
     let mut owner = fleet.logged_in(0);
     assert!(
         !owner.get(IMPORT).body.contains("On all servers"),
         "the option must be hidden until clustering is enabled"
     );
-    fleet.servers[0].home().hearth(&["cluster", "enable"], "")?;
+    fleet.nodes[0].home().hearth(&["cluster", "enable"], "")?;
     until(&mut owner, "/cluster", "3 members", Duration::from_secs(30))?;
     for other in [">n2</a>", ">n3</a>"] {
         until(&mut owner, "/certificates", other, Duration::from_secs(30))?;
@@ -407,21 +411,21 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
     let list = owner.get("/certificates");
     list.says(200, "Other servers in the cluster");
     owner.get(IMPORT).says(200, "On all servers");
-    let issued = authority.issue(&[DOMAIN])?;
-    let print = authority.fingerprint(&issued.certificate)?;
+    let issued = ca.issue(&[DOMAIN])?;
+    let fingerprint = ca.fingerprint(&issued.certificate)?;
     let fields = [
         ("chain", issued.chain.as_str()),
         ("key", &issued.key),
         ("everywhere", "yes"),
     ];
-    send_parts(&mut owner, IMPORT, &fields)
+    post_multipart(&mut owner, IMPORT, &fields)
         .confirms("/certificates", "The certificate is installed. New connections use it.");
-    for server in &fleet.servers {
-        assert_eq!(authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, print);
+    for server in &fleet.nodes {
+        assert_eq!(ca.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, fingerprint);
     }
 
     // Each node also installs the copy stored in the database. Wait for that, or it would race with the next step.
-    for server in &fleet.servers {
+    for server in &fleet.nodes {
         tests::support::monitoring::until(|| {
             let log = fs::read_to_string(server.home().log_file())?;
             anyhow::ensure!(log.contains("installed the shared certificate"), "{log}");
@@ -433,7 +437,7 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
     let (_, link) = list.body.split_once("href=\"/certificates?node=").unwrap();
     let node = link.split('"').next().unwrap();
     let page = format!("/certificates/host/{DOMAIN}?node={node}");
-    owner.get(&page).says(200, &print);
+    owner.get(&page).says(200, &fingerprint);
     owner
         .post(
             &page,
@@ -445,46 +449,46 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
             "The certificate is installed. New connections use it.",
         );
     owner.get(&page).says(200, "Self-signed: clients ask");
-    let prints: Vec<String> = fleet
-        .servers
+    let fingerprints: Vec<String> = fleet
+        .nodes
         .iter()
-        .map(|server| authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN))
+        .map(|server| ca.served_fingerprint(server.addresses().c2s_tls, DOMAIN))
         .collect::<Result<_>>()?;
-    assert_eq!(prints.iter().filter(|other| **other == print).count(), 2);
-    assert_eq!(prints[0], print);
+    assert_eq!(fingerprints.iter().filter(|other| **other == fingerprint).count(), 2);
+    assert_eq!(fingerprints[0], fingerprint);
     owner.get("/certificates?node=99").says(404, "number or name 99");
     Ok(())
 }
 
 #[test]
 fn certificates_can_be_managed_by_api() -> Result<()> {
-    let (fixture, authority) = (Fixture::start()?, Authority::new()?);
-    let owner = fixture.program("owner", &["owner"]);
+    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let owner = fixture.api_client("owner", &["owner"]);
     let clients = fixture.server.addresses().c2s_tls;
     let request = json!({ "names": ["*.localhost"], "organization": "Test" });
     let request = owner.post("/certificates/localhost/request", &request).json();
-    let issued = authority.sign(request["request"].as_str().unwrap())?;
+    let issued = ca.sign(request["request"].as_str().unwrap())?;
     let list = owner.get("/certificates").json();
     assert_eq!(list["certificates"][0]["chain_state"], "self-signed", "{list}");
     assert!(list["certificates"][0]["pending_request"].is_string(), "{list}");
-    let put = owner.post("/certificates", &json!({ "chain": issued.chain })).json();
-    let print = authority.fingerprint(&issued.certificate)?;
+    let imported = owner.post("/certificates", &json!({ "chain": issued.chain })).json();
+    let fingerprint = ca.fingerprint(&issued.certificate)?;
     assert_eq!(
-        put,
-        json!({ "hosts": [DOMAIN], "fingerprint_sha256": print, "failed": [] })
+        imported,
+        json!({ "hosts": [DOMAIN], "fingerprint_sha256": fingerprint, "failed": [] })
     );
-    assert_eq!(authority.served_fingerprint(clients, DOMAIN)?, print);
+    assert_eq!(ca.served_fingerprint(clients, DOMAIN)?, fingerprint);
     let list = owner.get("/certificates").json();
     let host = &list["certificates"][0];
     assert_eq!(
         (&host["source"], &host["chain_state"]),
         (&json!("put-in"), &json!("incomplete"))
     );
-    assert_eq!(host["chain"][0]["fingerprint_sha256"], print);
+    assert_eq!(host["chain"][0]["fingerprint_sha256"], fingerprint);
     assert!(host["days_left"].as_i64().unwrap() > 80);
 
-    let other = authority.issue(&["elsewhere.test"])?;
-    for (body, field, words) in [
+    let other = ca.issue(&["elsewhere.test"])?;
+    for (body, field, needle) in [
         (
             json!({ "chain": other.chain, "key": other.key }),
             "chain",
@@ -497,20 +501,20 @@ fn certificates_can_be_managed_by_api() -> Result<()> {
             "has no host x.test",
         ),
     ] {
-        let refused = owner.post("/certificates", &body);
-        let problem: Value = serde_json::from_str(&refused.body)?;
-        assert_eq!((refused.status, &problem["field"]), (422, &json!(field)), "{problem}");
-        assert!(problem["detail"].as_str().unwrap().contains(words), "{problem}");
+        let rejected = owner.post("/certificates", &body);
+        let problem: Value = serde_json::from_str(&rejected.body)?;
+        assert_eq!((rejected.status, &problem["field"]), (422, &json!(field)), "{problem}");
+        assert!(problem["detail"].as_str().unwrap().contains(needle), "{problem}");
     }
     owner.post("/certificates/localhost/self-signed", &json!({}));
-    assert_ne!(authority.served_fingerprint(clients, DOMAIN)?, print);
+    assert_ne!(ca.served_fingerprint(clients, DOMAIN)?, fingerprint);
     Ok(())
 }
 
 #[test]
-fn revoked_certificates_of_others_are_listed() -> Result<()> {
-    let authority = Authority::new()?;
-    let file = authority.revoke("1A2B")?;
+fn crl_entries_are_listed() -> Result<()> {
+    let ca = TestCa::new()?;
+    let file = ca.revoke("1A2B")?;
     let fixture = Fixture::start_with("HEARTH_TLS__CRL", &file.display().to_string())?;
     fixture
         .logged_in("owner")
@@ -521,12 +525,12 @@ fn revoked_certificates_of_others_are_listed() -> Result<()> {
 }
 
 #[test]
-fn a_signing_request_covers_the_service_domains_by_default() -> Result<()> {
+fn csr_covers_service_domains_by_default() -> Result<()> {
     let fixture = Fixture::start()?;
-    let authority = Authority::new()?;
+    let ca = TestCa::new()?;
     let service = format!("conference.{OTHER}");
     let covers_service = |arguments: &[&str]| -> Result<bool> {
-        let names = authority.requested_names(&fixture.hearth(arguments)?)?;
+        let names = ca.requested_names(&fixture.hearth(arguments)?)?;
         Ok(names.contains(&service))
     };
 

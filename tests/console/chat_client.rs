@@ -17,20 +17,22 @@ pub(crate) type Chatter<'a> = (&'a Chromium, &'a str);
 const ROOM_FIELD: &str = "converse-add-muc-modal input[name=chatroom]";
 
 /// Has the first user add the second, who accepts. On return, each sees the other online and their chat is open.
-pub(crate) async fn become_contacts([(asker, asker_jid), (asked, asked_jid)]: [Chatter<'_>; 2]) -> Result<()> {
-    asker.click(".dropdown--contacts .dropdown-toggle").await?;
-    asker.click(".add-contact").await?;
+pub(crate) async fn become_contacts(
+    [(requester, requester_jid), (contact, contact_jid)]: [Chatter<'_>; 2],
+) -> Result<()> {
+    requester.click(".dropdown--contacts .dropdown-toggle").await?;
+    requester.click(".add-contact").await?;
     let dialog = "converse-add-contact-modal";
-    asker
-        .type_once_possible(&format!("{dialog} input[name=jid]"), asked_jid)
+    requester
+        .type_when_ready(&format!("{dialog} input[name=jid]"), contact_jid)
         .await?;
-    asker.click(&format!("{dialog} [type=submit]")).await?;
-    asked.open_chat(asker_jid).await?;
-    asked.click("converse-chat .alert .btn-success").await?;
-    asked
+    requester.click(&format!("{dialog} [type=submit]")).await?;
+    contact.open_chat(requester_jid).await?;
+    contact.click("converse-chat .alert .btn-success").await?;
+    contact
         .click("converse-accept-contact-request-modal [type=submit]")
         .await?;
-    for (browser, jid) in [(asker, asked_jid), (asked, asker_jid)] {
+    for (browser, jid) in [(requester, contact_jid), (contact, requester_jid)] {
         browser
             .until_selector(&format!("li.both.online [data-jid='{jid}']"))
             .await?;
@@ -39,11 +41,14 @@ pub(crate) async fn become_contacts([(asker, asker_jid), (asked, asked_jid)]: [C
 }
 
 /// Has each user send an image in their open chat, and checks that both see both images.
-pub(crate) async fn exchange_pictures([first, second]: [Chatter<'_>; 2]) -> Result<()> {
+pub(crate) async fn exchange_images([first, second]: [Chatter<'_>; 2]) -> Result<()> {
     for ((sender, _), (recipient, jid), name) in [(first, second, "rose.png"), (second, first, "moon.png")] {
-        sender.send_picture(jid, name).await?;
-        sender.until_picture(name).await.context("in the sender's browser")?;
-        recipient.until_picture(name).await.context("in the recipient's browser")?;
+        sender.send_image(jid, name).await?;
+        sender.until_image(name).await.context("in the sender's browser")?;
+        recipient
+            .until_image(name)
+            .await
+            .context("in the recipient's browser")?;
     }
     Ok(())
 }
@@ -52,27 +57,30 @@ pub(crate) async fn exchange_pictures([first, second]: [Chatter<'_>; 2]) -> Resu
 pub(crate) async fn meet_in_room([(owner, jid), (guest, _)]: [Chatter<'_>; 2]) -> Result<()> {
     let (_, domain) = jid.split_once('@').context("JID has no localpart")?;
     let room = format!("garden@conference.{domain}");
-    owner.name_room("Garden").await?;
-    owner.enter_room().await?;
+    owner.type_room_name("Garden").await?;
+    owner.join_room().await?;
     owner.choose_room_access("public").await?;
-    owner.say(&room, "Who is there?").await?;
+    owner.send_message(&room, "Who is there?").await?;
     owner.until("Who is there?").await?;
 
-    guest.name_room("gard").await?;
-    guest.until(&room).await.context("the dialog did not suggest the room")?;
-    guest.type_once_possible(ROOM_FIELD, &room).await?;
-    guest.enter_room().await?;
-    guest.say(&room, "A friend").await?;
+    guest.type_room_name("gard").await?;
+    guest
+        .until(&room)
+        .await
+        .context("the dialog did not suggest the room")?;
+    guest.type_when_ready(ROOM_FIELD, &room).await?;
+    guest.join_room().await?;
+    guest.send_message(&room, "A friend").await?;
     owner.until("A friend").await?;
     owner
         .until_selector("converse-muc-occupants [title*='is a moderator']")
         .await?;
-    owner.send_picture(&room, "tree.png").await?;
-    guest.until_picture("tree.png").await
+    owner.send_image(&room, "tree.png").await?;
+    guest.until_image("tree.png").await
 }
 
 /// Returns the CSS selector for the chat with a user or room.
-fn view(jid: &str) -> String {
+fn chat_selector(jid: &str) -> String {
     format!(":is(converse-chat, converse-muc)[jid='{jid}']")
 }
 
@@ -83,15 +91,15 @@ impl Chromium {
         let field = "return document.getElementById('converse-login-jid').value";
         let name = self.page.execute(field, Vec::new()).await?;
         ensure!(name == json!(jid), "unexpected prefilled JID: {name}");
-        self.type_once_possible("#converse-login-password", PASSWORD).await?;
+        self.type_when_ready("#converse-login-password", PASSWORD).await?;
         self.click("#converse-login [type=submit]").await
     }
 
     /// Sends a message to a user or room whose chat is open or about to open.
-    pub(crate) async fn say(&self, jid: &str, text: &str) -> Result<()> {
-        let field = format!("{} .chat-textarea", view(jid));
+    pub(crate) async fn send_message(&self, jid: &str, text: &str) -> Result<()> {
+        let field = format!("{} .chat-textarea", chat_selector(jid));
         let enter = char::from(Key::Enter);
-        self.type_once_possible(&field, &format!("{text}{enter}")).await
+        self.type_when_ready(&field, &format!("{text}{enter}")).await
     }
 
     /// Opens the chat with a contact.
@@ -101,15 +109,15 @@ impl Chromium {
     }
 
     /// Opens the join dialog and types a room name or JID.
-    pub(crate) async fn name_room(&self, room: &str) -> Result<()> {
+    pub(crate) async fn type_room_name(&self, room: &str) -> Result<()> {
         self.show_lists().await?;
         self.click("converse-rooms-list .dropdown-toggle").await?;
         self.click("converse-rooms-list .show-add-muc-modal").await?;
-        self.type_once_possible(ROOM_FIELD, room).await
+        self.type_when_ready(ROOM_FIELD, room).await
     }
 
     /// Submits the join dialog with the suggested nickname.
-    pub(crate) async fn enter_room(&self) -> Result<()> {
+    pub(crate) async fn join_room(&self) -> Result<()> {
         self.click("converse-add-muc-modal [name=join]").await
     }
 
@@ -127,7 +135,7 @@ impl Chromium {
     pub(crate) async fn invite_to_room(&self, jid: &str) -> Result<()> {
         self.click("converse-muc-occupants .dropdown-toggle").await?;
         self.click("converse-muc-occupants .open-invite-modal").await?;
-        self.type_once_possible("converse-muc-invite-modal input[name=invitee_jids]", jid)
+        self.type_when_ready("converse-muc-invite-modal input[name=invitee_jids]", jid)
             .await?;
         self.click("converse-muc-invite-modal [type=submit]").await?;
         self.until_selector("body:not(:has(converse-muc-invite-modal))").await
@@ -144,22 +152,22 @@ impl Chromium {
     }
 
     /// Uploads an image called `name` in the open chat with a user or room.
-    async fn send_picture(&self, jid: &str, name: &str) -> Result<()> {
+    async fn send_image(&self, jid: &str, name: &str) -> Result<()> {
         let file = self.directory.path().join(name);
         fs::write(&file, self.page.screenshot().await?)?;
-        let field = format!("{} input[type=file]", view(jid));
+        let field = format!("{} input[type=file]", chat_selector(jid));
         self.until_selector(&field).await?;
         let field = self.page.find(Locator::Css(&field)).await?;
         Ok(field.send_keys(&file.display().to_string()).await?)
     }
 
     /// Waits until the image called `name` appears in a message and has loaded.
-    async fn until_picture(&self, name: &str) -> Result<()> {
+    async fn until_image(&self, name: &str) -> Result<()> {
         let is_loaded = "return document.querySelector(arguments[0])?.naturalWidth > 0";
-        let picture = json!(format!("img.chat-image[src$='/{name}']"));
-        let began = Instant::now();
-        while self.page.execute(is_loaded, vec![picture.clone()]).await? != json!(true) {
-            if began.elapsed() > TIMEOUT {
+        let selector = json!(format!("img.chat-image[src$='/{name}']"));
+        let start_time = Instant::now();
+        while self.page.execute(is_loaded, vec![selector.clone()]).await? != json!(true) {
+            if start_time.elapsed() > TIMEOUT {
                 bail!("{name} did not appear; page text:\n{}", self.text().await?);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -168,10 +176,10 @@ impl Chromium {
     }
 
     /// Types into a field as soon as it exists and is visible.
-    async fn type_once_possible(&self, field: &str, text: &str) -> Result<()> {
-        let began = Instant::now();
+    async fn type_when_ready(&self, field: &str, text: &str) -> Result<()> {
+        let start_time = Instant::now();
         while let Err(error) = self.type_into(field, text).await {
-            if began.elapsed() > TIMEOUT {
+            if start_time.elapsed() > TIMEOUT {
                 return Err(error.context(field.to_owned()));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

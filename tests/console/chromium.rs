@@ -33,7 +33,7 @@ use crate::fixture::PASSWORD;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Script that returns the horizontal overflow of the page or its scrollable main area, in pixels.
-const SURPLUS_WIDTH: &str = "
+const HORIZONTAL_OVERFLOW: &str = "
     const parts = Array.from(document.querySelectorAll('html, main'));
     return Math.max(...parts.map((it) => it.scrollWidth - it.clientWidth))";
 /// Script that returns the words that are split across lines in tables, headings, cards, labels and buttons. Words
@@ -57,11 +57,11 @@ const BROKEN_WORDS: &str = r"
     return broken";
 /// Script that returns the filter labels that do not share a wrapper with their field and could end up in a different
 /// column.
-const TORN_LABELS: &str = "
+const DETACHED_LABELS: &str = "
     const labels = Array.from(document.querySelectorAll('.filter label'));
     return labels.filter((it) => !it.closest('.field')?.contains(it.control)).map((it) => it.textContent)";
 /// Script that returns everything the page's content security policy has blocked.
-const BLOCKED: &str = "
+const CSP_VIOLATIONS: &str = "
     const observer = new ReportingObserver(() => {}, { types: ['csp-violation'], buffered: true });
     observer.observe();
     return observer.takeRecords().map((it) => `${it.body.effectiveDirective} ${it.body.blockedURL}`)";
@@ -180,7 +180,7 @@ impl Chromium {
         self.actions.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) async fn end(self) -> Result<()> {
+    pub(crate) async fn close(self) -> Result<()> {
         Ok(self.page.close().await?)
     }
 
@@ -195,22 +195,22 @@ impl Chromium {
     }
 
     /// Clicks an element as soon as it exists, since the page may still be loading.
-    pub(crate) async fn click(&self, what: &str) -> Result<()> {
-        self.click_live(Locator::Css(what))
+    pub(crate) async fn click(&self, selector: &str) -> Result<()> {
+        self.click_live(Locator::Css(selector))
             .await
-            .with_context(|| what.to_owned())
+            .with_context(|| selector.to_owned())
     }
 
-    /// Waits until the page contains `words` and returns the elapsed time.
-    pub(crate) async fn until(&self, words: &str) -> Result<Duration> {
-        let began = Instant::now();
+    /// Waits until the page contains `needle` and returns the elapsed time.
+    pub(crate) async fn until(&self, needle: &str) -> Result<Duration> {
+        let start_time = Instant::now();
         loop {
             let text = self.text().await.unwrap_or_default();
-            if text.contains(words) {
-                return Ok(began.elapsed());
+            if text.contains(needle) {
+                return Ok(start_time.elapsed());
             }
-            if began.elapsed() > TIMEOUT {
-                bail!("{words:?} did not appear; page text:\n{text}");
+            if start_time.elapsed() > TIMEOUT {
+                bail!("{needle:?} did not appear; page text:\n{text}");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -224,9 +224,9 @@ impl Chromium {
 
     /// Waits until an element matches `selector`.
     pub(crate) async fn until_selector(&self, selector: &str) -> Result<()> {
-        let began = Instant::now();
+        let start_time = Instant::now();
         while self.page.find(Locator::Css(selector)).await.is_err() {
-            if began.elapsed() > TIMEOUT {
+            if start_time.elapsed() > TIMEOUT {
                 bail!("{selector} did not appear; page text:\n{}", self.text().await?);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -235,17 +235,17 @@ impl Chromium {
     }
 
     /// Clicks an element, retrying if a live update replaces it in the meantime.
-    pub(crate) async fn click_live(&self, what: Locator<'_>) -> Result<()> {
+    pub(crate) async fn click_live(&self, locator: Locator<'_>) -> Result<()> {
         self.count_action();
-        let began = Instant::now();
+        let start_time = Instant::now();
         loop {
-            let clicked = match self.page.find(what).await {
+            let clicked = match self.page.find(locator).await {
                 Ok(link) => link.click().await,
                 Err(error) => Err(error),
             };
             match clicked {
                 Ok(()) => return Ok(()),
-                Err(error) if began.elapsed() > TIMEOUT => return Err(error.into()),
+                Err(error) if start_time.elapsed() > TIMEOUT => return Err(error.into()),
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
@@ -257,15 +257,15 @@ impl Chromium {
     }
 
     /// Asserts that the page has not violated its content security policy since it was opened.
-    pub(crate) async fn check_policy(&self) -> Result<()> {
-        let blocked = self.page.execute(BLOCKED, Vec::new()).await?;
+    pub(crate) async fn check_csp(&self) -> Result<()> {
+        let blocked = self.page.execute(CSP_VIOLATIONS, Vec::new()).await?;
         ensure!(blocked == json!([]), "content security policy violations: {blocked}");
         Ok(())
     }
 
-    pub(crate) async fn log_in(&self, console: &str, address: &str) -> Result<()> {
+    pub(crate) async fn log_in(&self, console: &str, username: &str) -> Result<()> {
         self.open(&format!("{console}/login")).await?;
-        self.type_into("#address", address).await?;
+        self.type_into("#address", username).await?;
         self.type_into("#password", PASSWORD).await?;
         self.click(".panel button").await?;
         self.until("Overview").await.map(drop)
@@ -278,10 +278,10 @@ impl Chromium {
     pub(crate) async fn check_layout(&self, screens: &[Screen], name: &str) -> Result<()> {
         let axe = fs::read_to_string(tools::javascript()?.join("node_modules/axe-core/axe.min.js"))?;
         self.page.execute(&axe, Vec::new()).await?;
-        let torn = self.page.execute(TORN_LABELS, Vec::new()).await?;
+        let detached = self.page.execute(DETACHED_LABELS, Vec::new()).await?;
         ensure!(
-            torn == json!([]),
-            "{name}: labels detached from their fields: {torn}"
+            detached == json!([]),
+            "{name}: labels detached from their fields: {detached}"
         );
         for screen in screens {
             let name = format!("{name}.{}", screen.name);
@@ -296,11 +296,11 @@ impl Chromium {
     }
 
     async fn check_current_screen(&self) -> Result<()> {
-        let surplus = self.page.execute(SURPLUS_WIDTH, Vec::new()).await?;
+        let overflow = self.page.execute(HORIZONTAL_OVERFLOW, Vec::new()).await?;
         // Allow one pixel for rounding.
         ensure!(
-            surplus.as_i64().is_some_and(|surplus| surplus <= 1),
-            "the page is {surplus} pixels too wide"
+            overflow.as_i64().is_some_and(|overflow| overflow <= 1),
+            "the page is {overflow} pixels too wide"
         );
         let broken = self.page.execute(BROKEN_WORDS, Vec::new()).await?;
         ensure!(broken == json!([]), "words split across lines: {broken}");
@@ -353,8 +353,8 @@ impl Chromium {
                    .then((it) => done(it.violations), (it) => done([String(it)]))";
         let found = self.page.execute_async(run, Vec::new()).await?;
         let found = found.as_array().context("axe-core did not return an array")?.iter();
-        let short = |it: &Value| json!({ "id": it["id"], "help": it["help"], "nodes": it["nodes"][0]["html"] });
-        Ok(found.map(short).collect())
+        let summarize = |it: &Value| json!({ "id": it["id"], "help": it["help"], "nodes": it["nodes"][0]["html"] });
+        Ok(found.map(summarize).collect())
     }
 }
 
@@ -407,17 +407,14 @@ fn capabilities(binary: &Path, profile: &Path) -> Map<String, Value> {
 
 /// Waits until chromedriver prints that it has started.
 fn wait_until_ready(log: &Path, driver: &Guarded) -> Result<()> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     loop {
         let printed = fs::read_to_string(log).unwrap_or_default();
         if printed.contains("started successfully") {
             return Ok(());
         }
-        ensure!(began.elapsed() < TIMEOUT, "chromedriver did not start: {printed}");
-        ensure!(
-            driver.wait_for_output(POLL_INTERVAL),
-            "chromedriver exited: {printed}"
-        );
+        ensure!(start_time.elapsed() < TIMEOUT, "chromedriver did not start: {printed}");
+        ensure!(driver.wait_for_output(POLL_INTERVAL), "chromedriver exited: {printed}");
     }
 }
 

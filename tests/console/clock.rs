@@ -20,12 +20,12 @@ impl Clock for LongAgo {
 }
 
 #[tokio::test]
-async fn archives_are_kept_until_an_owner_confirms_the_date() -> Result<()> {
-    let ways: [fn(&Fixture, &str); 3] = [
+async fn archives_are_kept_until_owner_confirms_date() -> Result<()> {
+    let confirm_methods: [fn(&Fixture, &str); 3] = [
         |fixture, date| assert!(fixture.hearth(&["clock", "confirm", date]).is_ok()),
         |fixture, date| {
             fixture
-                .program("owner", &["owner"])
+                .api_client("owner", &["owner"])
                 .post("/clock/confirm", &json!({ "date": date }))
                 .is(204);
         },
@@ -37,7 +37,7 @@ async fn archives_are_kept_until_an_owner_confirms_the_date() -> Result<()> {
                 .confirms("/jobs", "The date is confirmed.");
         },
     ];
-    for confirm in ways {
+    for confirm in confirm_methods {
         let database = fresh(Kind::Sqlite).await?;
         let options = Options {
             clock: Arc::new(LongAgo),
@@ -56,7 +56,7 @@ async fn archives_are_kept_until_an_owner_confirms_the_date() -> Result<()> {
             .await?;
 
         let home = fixture::home()?.with("HEARTH_DATABASE__URL", database.url());
-        let fixture = Fixture::over(home, Some(database))?;
+        let fixture = Fixture::from_home(home, Some(database))?;
         let retention_job = || {
             let jobs = fixture.hearth(&["job", "list"]).unwrap_or_default();
             let line = jobs.lines().find(|line| line.starts_with("Delete expired messages"));

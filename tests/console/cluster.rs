@@ -3,7 +3,7 @@
 pub(crate) mod fleet;
 mod joined;
 mod key;
-mod programs;
+mod propagation;
 mod slow;
 
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -26,35 +26,35 @@ use crate::{
     sessions,
 };
 
-/// Reads a page's server-sent events until one contains `words`.
-fn until_event(events: &mut impl Iterator<Item = String>, words: &str, within: Duration) -> Result<()> {
-    let began = Instant::now();
-    let is_there = events
-        .take_while(|_| began.elapsed() < within)
-        .any(|line| line.contains(words));
-    ensure!(is_there, "no live update contained {words:?}");
+/// Reads a page's server-sent events until one contains `needle`.
+fn until_event(events: &mut impl Iterator<Item = String>, needle: &str, time_limit: Duration) -> Result<()> {
+    let start_time = Instant::now();
+    let found = events
+        .take_while(|_| start_time.elapsed() < time_limit)
+        .any(|line| line.contains(needle));
+    ensure!(found, "no live update contained {needle:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result<()> {
+async fn enabling_clustering_updates_peer_consoles_live() -> Result<()> {
     let fleet = Fleet::start().await?;
     let mut browsers = Vec::new();
-    for server in 0..3 {
+    for index in 0..3 {
         let browser = Chromium::start().await?;
-        browser.log_in(&fleet.console(server), "owner").await?;
-        browser.open(&format!("{}/cluster", fleet.console(server))).await?;
+        browser.log_in(&fleet.console(index), "owner").await?;
+        browser.open(&format!("{}/cluster", fleet.console(index))).await?;
         browser.until("3 servers share this PostgreSQL database").await?;
         browser.until("Clustering is off").await?;
         browsers.push(browser);
     }
-    let began = Instant::now();
+    let start_time = Instant::now();
     browsers[0].click("#switch").await?;
     for browser in &browsers[1..] {
         browser.until("3 members, senior n").await?;
         browser.until("one of 3 members").await?;
     }
-    println!("peer consoles showed three members after {:.1?}", began.elapsed());
+    println!("peer consoles showed three members after {:.1?}", start_time.elapsed());
     browsers[0].until("3 members, senior n").await?;
     browsers[1]
         .until_selector(".drawing .link.up ~ .link.up ~ .link.up")
@@ -80,13 +80,13 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     let remember = "window.row = document.querySelector('#members tbody tr'); return window.row.textContent";
     let row = browsers[1].page.execute(remember, Vec::new()).await?;
     ensure!(row.as_str().is_some_and(|text| text.contains("n1")), "{row}");
-    let began = Instant::now();
+    let start_time = Instant::now();
     fleet.signal(2, Signal::SIGKILL)?;
     browsers[1].until("one of 2 members").await?;
-    let is_there = "return window.row.isConnected && window.row.textContent.includes('n1')";
-    let is_there = browsers[1].page.execute(is_there, Vec::new()).await?;
-    ensure!(is_there == json!(true), "n1's table row was replaced");
-    println!("killed node was shown as down after {:.1?}", began.elapsed());
+    let is_same_row = "return window.row.isConnected && window.row.textContent.includes('n1')";
+    let is_same_row = browsers[1].page.execute(is_same_row, Vec::new()).await?;
+    ensure!(is_same_row == json!(true), "n1's table row was replaced");
+    println!("killed node was shown as down after {:.1?}", start_time.elapsed());
     browsers[1].until("n3 is down").await?;
     browsers[1].until_selector(".drawing .cross").await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.killed").await?;
@@ -102,13 +102,13 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
         .until("servers share this PostgreSQL database but run independently")
         .await?;
     for browser in browsers {
-        browser.end().await?;
+        browser.close().await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_banner_of_every_page_shows_the_cluster_live() -> Result<()> {
+async fn banner_shows_live_cluster_status() -> Result<()> {
     let fleet = Fleet::with_count(2).await?;
     let browser = Chromium::start().await?;
     browser.log_in(&fleet.console(0), "owner").await?;
@@ -131,22 +131,22 @@ async fn the_banner_of_every_page_shows_the_cluster_live() -> Result<()> {
     browser.until("1 of 2 members: n2 silent since").await?;
     let was_not_reloaded = browser.page.execute("return window.isOld === true", Vec::new()).await?;
     ensure!(was_not_reloaded == json!(true), "the page was reloaded");
-    browser.end().await
+    browser.close().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
+async fn failed_node_is_reported_everywhere_until_it_returns() -> Result<()> {
     let mut fleet = Fleet::with_count(2).await?;
     tokio::task::block_in_place(|| {
         let mut first = fleet.logged_in(0);
-        let within = Duration::from_secs(30);
-        until(&mut first, "/", "other servers use this database, too", within)?;
+        let time_limit = Duration::from_secs(30);
+        until(&mut first, "/", "other servers use this database, too", time_limit)?;
         first.post("/", "/cluster/switch", &[("to", "on")]).confirms(
             "/cluster",
             "Clustering was switched on for every server that shares the database.",
         );
-        until(&mut first, "/cluster", "one of 2 members", within)?;
-        let nodes = fleet.servers[0].home().hearth(&["cluster", "nodes", "--json"], "")?;
+        until(&mut first, "/cluster", "one of 2 members", time_limit)?;
+        let nodes = fleet.nodes[0].home().hearth(&["cluster", "nodes", "--json"], "")?;
         let nodes: serde_json::Value = serde_json::from_str(&nodes)?;
         let old = nodes
             .as_array()
@@ -157,17 +157,17 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         first.get(&old).redirects_to("/cluster/nodes/n2");
 
         let mut open_page = sessions::events(&first, "/cluster/nodes/n2/events")?;
-        until_event(&mut open_page, "2 members, senior n", within)?;
-        let home = fleet.servers.remove(1).kill();
+        until_event(&mut open_page, "2 members, senior n", time_limit)?;
+        let home = fleet.nodes.remove(1).kill();
         let silent = "<span class=\"dot bad\"></span>1 of 2 members: n2 silent since";
-        until_event(&mut open_page, silent, within)?;
-        until_event(&mut open_page, "Silent for", within)?;
-        until(&mut first, "/settings", silent, within)?;
+        until_event(&mut open_page, silent, time_limit)?;
+        until_event(&mut open_page, "Silent for", time_limit)?;
+        until(&mut first, "/settings", silent, time_limit)?;
         until(
             &mut first,
             "/",
             "href=\"/cluster/nodes/n2\">Show the server</a>",
-            within,
+            time_limit,
         )?;
         let list = first.get("/cluster").body;
         ensure!(
@@ -179,7 +179,7 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
             &mut first,
             "/logs?level=warn",
             "a server does not report any more",
-            within,
+            time_limit,
         )?;
         let log = first.get("/logs?level=warn");
         log.says(200, "server=&#34;n2&#34;")
@@ -188,17 +188,17 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         page.says(200, "Silent for").says(200, "n2 does not answer");
         ensure!(!page.body.contains("/drain\""), "{}", page.body);
 
-        until(&mut first, "/cluster/outages", "n2 failed", within)?;
+        until(&mut first, "/cluster/outages", "n2 failed", time_limit)?;
         first.get("/cluster/outages").says(200, "not back yet");
         first.get("/").says(200, "Recent outages and restarts");
 
         // The restarted node has a new ID, but the URL with its old ID still redirects to its page.
-        fleet.servers.push(home.start()?);
-        until(&mut first, "/settings", "2 members, senior n", within)?;
+        fleet.nodes.push(home.start()?);
+        until(&mut first, "/settings", "2 members, senior n", time_limit)?;
         first.get(&old).redirects_to("/cluster/nodes/n2");
-        until(&mut first, "/cluster/nodes/n2", "/cluster/nodes/n2/drain\"", within)?;
+        until(&mut first, "/cluster/nodes/n2", "/cluster/nodes/n2/drain\"", time_limit)?;
         first.get("/").says(200, "n2 failed").says(200, "back after ");
-        let outages = fleet.servers[1].home().hearth(&["cluster", "outages"], "")?;
+        let outages = fleet.nodes[1].home().hearth(&["cluster", "outages"], "")?;
         ensure!(
             outages.matches(" n2 ").count() == 1 && outages.contains("failed"),
             "{outages}"
@@ -209,13 +209,13 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clustering_is_not_switched_off_without_a_confirmation() -> Result<()> {
+async fn disabling_clustering_requires_confirmation() -> Result<()> {
     let fleet = Fleet::with_count(1).await?;
     tokio::task::block_in_place(|| {
         let mut owner = fleet.logged_in(0);
-        let within = Duration::from_secs(30);
+        let time_limit = Duration::from_secs(30);
         owner.post("/", "/cluster/switch", &[("to", "on")]);
-        until(&mut owner, "/cluster", "Clustering is on", within)?;
+        until(&mut owner, "/cluster", "Clustering is on", time_limit)?;
         owner
             .post("/", "/cluster/switch", &[("to", "off")])
             .says(200, "Nobody is disconnected.");
@@ -232,15 +232,15 @@ async fn clustering_is_not_switched_off_without_a_confirmation() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_all_servers() -> Result<()> {
+async fn pages_load_while_node_is_paused_and_logins_work_on_all_nodes() -> Result<()> {
     let fleet = Fleet::start().await?;
     for name in ["here", "there"] {
-        fleet.servers[0].home().add_account(name, PASSWORD)?;
+        fleet.nodes[0].home().add_account(name, PASSWORD)?;
     }
     let mut clients = Vec::new();
     for (server, name) in [(1, "here"), (2, "there")] {
         let jid: protocol::Jid = format!("{name}@{DOMAIN}").parse()?;
-        let connect = Connect::DirectTls(fleet.servers[server].addresses().c2s_tls);
+        let connect = Connect::DirectTls(fleet.nodes[server].addresses().c2s_tls);
         let unbound = connect.log_in(&jid, PASSWORD).await.unwrap();
         clients.push(unbound.bind("x").await.unwrap());
     }
@@ -250,14 +250,14 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
             "/cluster",
             "Clustering was switched on for every server that shares the database.",
         );
-        let within = Duration::from_secs(30);
-        until(&mut first, "/cluster", "one of 3 members", within)?;
+        let time_limit = Duration::from_secs(30);
+        until(&mut first, "/cluster", "one of 3 members", time_limit)?;
         // The login cookie is also valid on a peer.
         let mut second = first.clone();
-        second.address = fleet.servers[1].addresses().admin.unwrap();
-        until(&mut second, "/cluster", "one of 3 members", within)?;
-        let silent = second.get("/cluster");
-        let (_, rest) = silent.body.split_once(">n3</a>").map_or(("", ""), |(before, after)| {
+        second.address = fleet.nodes[1].addresses().admin.unwrap();
+        until(&mut second, "/cluster", "one of 3 members", time_limit)?;
+        let overview = second.get("/cluster");
+        let (_, rest) = overview.body.split_once(">n3</a>").map_or(("", ""), |(before, after)| {
             (after, before.rsplit_once("href=\"").map_or("", |(_, server)| server))
         });
         let page = rest.split_once('"').context("no link to n3's page")?.0.to_owned();
@@ -286,18 +286,23 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
             "/administrators",
             "/audit",
         ] {
-            let began = Instant::now();
-            let answer = second.get(path);
-            let took = began.elapsed();
+            let start_time = Instant::now();
+            let response = second.get(path);
+            let took = start_time.elapsed();
             slowest = slowest.max((took, path));
             // Pages about the paused node can only report that it is unresponsive.
-            let is_about_suspended = path.contains("there%40") || path == cache;
-            let expected = if is_about_suspended { 422 } else { 200 };
-            ensure!(answer.status == expected, "{path}: {} {}", answer.status, answer.body);
+            let is_about_paused = path.contains("there%40") || path == cache;
+            let expected = if is_about_paused { 422 } else { 200 };
             ensure!(
-                !is_about_suspended || answer.body.contains("does not answer"),
+                response.status == expected,
+                "{path}: {} {}",
+                response.status,
+                response.body
+            );
+            ensure!(
+                !is_about_paused || response.body.contains("does not answer"),
                 "{path}: {}",
-                answer.body
+                response.body
             );
             println!("{path} took {took:.1?} while a node was paused");
         }
@@ -305,10 +310,10 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         let node = second.get(&format!("{page}?range=live"));
         node.says(200, "Could not load this server’s caches")
             .says(200, "No metrics: ");
-        until(&mut second, "/cluster", " is down", within)?;
-        until(&mut second, "/cluster", "one of 2 members", within)?;
+        until(&mut second, "/cluster", " is down", time_limit)?;
+        until(&mut second, "/cluster", "one of 2 members", time_limit)?;
         fleet.signal(2, Signal::SIGCONT)?;
-        until(&mut second, "/cluster", "one of 3 members", within)?;
+        until(&mut second, "/cluster", "one of 3 members", time_limit)?;
 
         // A property changed on one node is visible on the other.
         first.post("/", "/properties/roster.max_items", &[("value", "88")]);
@@ -326,7 +331,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn logging_out_ends_the_event_stream() -> Result<()> {
+async fn logout_closes_event_stream() -> Result<()> {
     let server = Server::start()?;
     server.home().add_account("owner", PASSWORD)?;
     server
@@ -344,7 +349,7 @@ async fn logging_out_ends_the_event_stream() -> Result<()> {
     stream.write_all(request.as_bytes())?;
     let mut lines = BufReader::new(stream).lines();
     let has =
-        |line: Option<std::io::Result<String>>, words: &str| line.is_some_and(|line| line.unwrap().contains(words));
+        |line: Option<std::io::Result<String>>, needle: &str| line.is_some_and(|line| line.unwrap().contains(needle));
     ensure!(has(lines.next(), "200 OK"));
     ensure!(
         lines

@@ -26,11 +26,11 @@ fn accounts(fixture: &Fixture) -> Result<String> {
 
 /// Returns every command node, paired with a form that would modify the account `jid`.
 fn all_commands(jid: &str) -> Vec<(String, String)> {
-    let named: [&str; 1] = [jid];
+    let jids: [&str; 1] = [jid];
     let fields: [(&str, &[&str]); 6] = [
-        ("accountjid", &named),
-        ("accountjids", &named),
-        ("adminjids", &named),
+        ("accountjid", &jids),
+        ("accountjids", &jids),
+        ("adminjids", &jids),
         ("password", &["stolen"]),
         ("max_items", &["25"]),
         ("announcement", &["hello"]),
@@ -77,14 +77,14 @@ fn all_commands(jid: &str) -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ordinary_users_can_neither_list_nor_run_commands_of_administrators() -> Result<()> {
+async fn ordinary_users_cannot_list_or_run_admin_commands() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut alice = Operator::at(&fixture, &format!("alice@{DOMAIN}")).await;
-    let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
+    let mut alice = Operator::log_in(&fixture, &format!("alice@{DOMAIN}")).await;
+    let mut owner = Operator::log_in(&fixture, &format!("owner@{DOMAIN}")).await;
     let (_, owners_session) = owner.begin(&admin("delete-user")).await;
     let before = accounts(&fixture)?;
 
-    assert_eq!(alice.items().await, [INVITE, STRANGERS, HELD]);
+    assert_eq!(alice.list_commands().await, [INVITE, STRANGERS, HELD]);
     for (node, form) in all_commands(&format!("bob@{DOMAIN}")) {
         for attributes in [
             "",
@@ -97,18 +97,18 @@ async fn ordinary_users_can_neither_list_nor_run_commands_of_administrators() ->
             expect_error(&alice.command(&node, attributes, &form).await, "forbidden");
         }
         let info = format!("<query xmlns='{}' node='{node}'/>", ns::DISCO_INFO);
-        let answer = alice.ask("get", &info).await;
-        assert_eq!(answer.get("type"), Some("error"), "{}", answer.to_xml());
+        let response = alice.request("get", &info).await;
+        assert_eq!(response.get("type"), Some("error"), "{}", response.to_xml());
     }
     assert_eq!(accounts(&fixture)?, before);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
+async fn host_administrator_cannot_access_other_hosts() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut host_admin = Operator::at(&fixture, &format!("chief@{DOMAIN}")).await;
-    let listed = host_admin.items().await;
+    let mut host_admin = Operator::log_in(&fixture, &format!("chief@{DOMAIN}")).await;
+    let listed = host_admin.list_commands().await;
     assert!(
         listed.contains(&admin("add-user")) && !listed.contains(&admin("edit-admin")),
         "{listed:?}"
@@ -116,18 +116,18 @@ async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     let carol = format!("carol@{OTHER}");
     for (node, form) in all_commands(&carol) {
         for host in [DOMAIN, OTHER] {
-            let begun = host_admin.ask_at(host, "set", &command(&node, "", "")).await;
-            let Some(first) = begun.find("command", ns::COMMANDS) else {
-                assert_eq!(begun.get("type"), Some("error"));
+            let started = host_admin.request_to(host, "set", &command(&node, "", "")).await;
+            let Some(first) = started.find("command", ns::COMMANDS) else {
+                assert_eq!(started.get("type"), Some("error"));
                 continue;
             };
             if first.get("status") == Some("completed") {
-                assert_eq!(host, DOMAIN, "{}", begun.to_xml());
+                assert_eq!(host, DOMAIN, "{}", started.to_xml());
                 continue;
             }
             let session = first.get("sessionid").unwrap();
             let done = host_admin
-                .ask_at(host, "set", &command(&node, &format!("sessionid='{session}'"), &form))
+                .request_to(host, "set", &command(&node, &format!("sessionid='{session}'"), &form))
                 .await;
             // These commands apply to the host they are sent to.
             let is_for_host = ["-list", "-users", "#announce", "#create-account"]
@@ -143,7 +143,7 @@ async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     // If a form lists accounts on two hosts, the one on the other host is left unchanged.
     let bob = format!("bob@{DOMAIN}");
     let both = host_admin
-        .runs(&admin("disable-user"), &[("accountjids", &[&bob, &carol])])
+        .run(&admin("disable-user"), &[("accountjids", &[&bob, &carol])])
         .await;
     assert!(
         both.to_xml().contains("may not do this on other.test"),
@@ -154,23 +154,26 @@ async fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     let owner = format!("owner@{DOMAIN}");
     let fields: [(&str, &[&str]); 2] = [("accountjid", &[&owner]), ("password", &["stolen"])];
     expect_error(
-        &host_admin.runs(&admin("change-user-password"), &fields).await,
+        &host_admin.run(&admin("change-user-password"), &fields).await,
         "forbidden",
     );
     block_in_place(|| {
-        let there = fixture.hearth(&["account", "list", "--host", OTHER, "--json"])?;
-        assert!(there.contains("carol") && !there.contains("\"reason\""), "{there}");
-        let here = fixture.hearth(&["account", "list", "--json"])?;
-        assert_eq!(here.matches("\"lock\": {").count(), 1, "{here}");
+        let other_host = fixture.hearth(&["account", "list", "--host", OTHER, "--json"])?;
+        assert!(
+            other_host.contains("carol") && !other_host.contains("\"reason\""),
+            "{other_host}"
+        );
+        let all_accounts = fixture.hearth(&["account", "list", "--json"])?;
+        assert_eq!(all_accounts.matches("\"lock\": {").count(), 1, "{all_accounts}");
         Ok(())
     })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Result<()> {
+async fn owner_can_run_every_command_and_each_is_audited_once() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
-    let listed = owner.items().await;
+    let mut owner = Operator::log_in(&fixture, &format!("owner@{DOMAIN}")).await;
+    let listed = owner.list_commands().await;
     assert_eq!(listed.len(), 39, "{listed:?}");
     expect_error(&owner.run_single_step(&admin("get-user-password")).await, "not-allowed");
     expect_error(
@@ -184,39 +187,39 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
         ("password", &[PASSWORD]),
         ("password-verify", &[PASSWORD]),
     ];
-    expect_completed(&owner.runs(&admin("add-user"), &new).await);
+    expect_completed(&owner.run(&admin("add-user"), &new).await);
     // Lookalike names require confirmation. The first name contains one Cyrillic е and the second contains two.
-    let alike = ["\u{435}ve", "\u{435}v\u{435}"].map(|name| format!("{name}@{DOMAIN}"));
-    for (confirmed, jid) in alike.iter().enumerate() {
+    let lookalikes = ["\u{435}ve", "\u{435}v\u{435}"].map(|name| format!("{name}@{DOMAIN}"));
+    for (confirmed, jid) in lookalikes.iter().enumerate() {
         let fields: [(&str, &[&str]); 4] = [
             ("accountjid", &[jid]),
             ("password", &[PASSWORD]),
             ("password-verify", &[PASSWORD]),
             ("lookalike", &[&confirmed.to_string()]),
         ];
-        let answer = owner.runs(&admin("add-user"), &fields).await;
+        let response = owner.run(&admin("add-user"), &fields).await;
         match confirmed {
             // The form is returned with the reason.
             0 => assert!(
-                answer
+                response
                     .to_xml()
                     .contains(&format!("looks like the existing account {eve}")),
                 "{}",
-                answer.to_xml()
+                response.to_xml()
             ),
-            _ => drop(expect_completed(&answer)),
+            _ => drop(expect_completed(&response)),
         }
     }
     expect_completed(
         &owner
-            .runs(&admin("delete-user"), &[("accountjids", &[&alike[1]])])
+            .run(&admin("delete-user"), &[("accountjids", &[&lookalikes[1]])])
             .await,
     );
 
-    let mut eve_online = Operator::at(&fixture, &eve).await;
+    let mut eve_online = Operator::log_in(&fixture, &eve).await;
     let online = expect_completed(
         &owner
-            .runs(&admin("get-online-users-list"), &[("max_items", &["25"])])
+            .run(&admin("get-online-users-list"), &[("max_items", &["25"])])
             .await,
     )
     .unwrap();
@@ -224,7 +227,7 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
         online.values("onlineuserjids"),
         [eve.clone(), format!("owner@{DOMAIN}")]
     );
-    let stats = expect_completed(&owner.runs(&admin("user-stats"), &[("accountjid", &[&eve])]).await).unwrap();
+    let stats = expect_completed(&owner.run(&admin("user-stats"), &[("accountjid", &[&eve])]).await).unwrap();
     assert_eq!(stats.values("onlineresources"), ["desk"]);
     assert_eq!(stats.values("ipaddresses"), ["127.0.0.1"]);
     assert_eq!(stats.get("rostersize"), Some("0"));
@@ -237,36 +240,32 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
     }
     let last = expect_completed(
         &owner
-            .runs(&admin("get-user-lastlogin"), &[("accountjids", &[&eve])])
+            .run(&admin("get-user-lastlogin"), &[("accountjids", &[&eve])])
             .await,
     )
     .unwrap();
     assert_eq!(last.get("accountjids"), Some(eve.as_str()));
 
-    expect_completed(
-        &owner
-            .runs(&admin("end-user-session"), &[("accountjids", &[&eve])])
-            .await,
-    );
+    expect_completed(&owner.run(&admin("end-user-session"), &[("accountjids", &[&eve])]).await);
     eve_online.expect_end().await;
     let password: [(&str, &[&str]); 2] = [("accountjid", &[&eve]), ("password", &["another one"])];
-    expect_completed(&owner.runs(&admin("change-user-password"), &password).await);
-    expect_completed(&owner.runs(&admin("disable-user"), &[("accountjids", &[&eve])]).await);
-    let locked = expect_completed(&owner.runs(&admin("get-disabled-users-list"), &[]).await).unwrap();
+    expect_completed(&owner.run(&admin("change-user-password"), &password).await);
+    expect_completed(&owner.run(&admin("disable-user"), &[("accountjids", &[&eve])]).await);
+    let locked = expect_completed(&owner.run(&admin("get-disabled-users-list"), &[]).await).unwrap();
     assert_eq!(locked.get("disableduserjids"), Some(eve.as_str()));
-    expect_completed(&owner.runs(&admin("reenable-user"), &[("accountjids", &[&eve])]).await);
+    expect_completed(&owner.run(&admin("reenable-user"), &[("accountjids", &[&eve])]).await);
     let me = format!("owner@{DOMAIN}");
-    expect_completed(&owner.runs(&admin("edit-admin"), &[("adminjids", &[&me, &eve])]).await);
-    expect_completed(&owner.runs(&admin("edit-admin"), &[("adminjids", &[&me])]).await);
-    expect_completed(&owner.runs(&admin("delete-user"), &[("accountjids", &[&eve])]).await);
-    let all = expect_completed(&owner.runs(&admin("get-registered-users-list"), &[]).await).unwrap();
+    expect_completed(&owner.run(&admin("edit-admin"), &[("adminjids", &[&me, &eve])]).await);
+    expect_completed(&owner.run(&admin("edit-admin"), &[("adminjids", &[&me])]).await);
+    expect_completed(&owner.run(&admin("delete-user"), &[("accountjids", &[&eve])]).await);
+    let all = expect_completed(&owner.run(&admin("get-registered-users-list"), &[]).await).unwrap();
     assert_eq!(all.values("registereduserjids").len(), 5);
 
     block_in_place(|| {
-        let program = fixture.program("owner", &["owner"]);
-        let record = program.get(&format!("/audit?target={eve}")).json();
-        let acts: Vec<_> = record["acts"].as_array().unwrap().iter().rev().collect();
-        let names: Vec<_> = acts.iter().map(|act| act["act"].as_str().unwrap()).collect();
+        let api_client = fixture.api_client("owner", &["owner"]);
+        let record = api_client.get(&format!("/audit?target={eve}")).json();
+        let entries: Vec<_> = record["acts"].as_array().unwrap().iter().rev().collect();
+        let names: Vec<_> = entries.iter().map(|entry| entry["act"].as_str().unwrap()).collect();
         let expected = [
             "account.add",
             "session.close",
@@ -278,9 +277,9 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
             "account.delete",
         ];
         assert_eq!(names, expected, "{record}");
-        for act in acts {
+        for entry in entries {
             assert_eq!(
-                (&act["actor"], &act["outcome"], &act["address"]),
+                (&entry["actor"], &entry["outcome"], &entry["address"]),
                 (&me.as_str().into(), &"done".into(), &"127.0.0.1".into())
             );
         }
@@ -289,36 +288,36 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_announcement_reaches_the_users_who_are_online() -> Result<()> {
+async fn announcement_reaches_online_users() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut chief = Operator::at(&fixture, &format!("chief@{DOMAIN}")).await;
-    let mut alice = Operator::at(&fixture, &format!("alice@{DOMAIN}")).await;
-    alice.becomes_available().await;
+    let mut chief = Operator::log_in(&fixture, &format!("chief@{DOMAIN}")).await;
+    let mut alice = Operator::log_in(&fixture, &format!("alice@{DOMAIN}")).await;
+    alice.become_available().await;
     let lines: [(&str, &[&str]); 1] = [("announcement", &["Tea time:", "back at ten"])];
-    expect_completed(&chief.runs(&admin("announce"), &lines).await);
+    expect_completed(&chief.run(&admin("announce"), &lines).await);
     assert_eq!(alice.message().await, "Tea time:\nback at ten");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_message_of_the_day_can_be_set_changed_and_deleted() -> Result<()> {
+async fn motd_can_be_set_edited_and_deleted() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
-    let mut alice = Operator::at(&fixture, &format!("alice@{DOMAIN}")).await;
-    alice.becomes_available().await;
+    let mut owner = Operator::log_in(&fixture, &format!("owner@{DOMAIN}")).await;
+    let mut alice = Operator::log_in(&fixture, &format!("alice@{DOMAIN}")).await;
+    alice.become_available().await;
     let lines: [(&str, &[&str]); 1] = [("motd", &["Tea time:", "back at ten"])];
-    expect_completed(&owner.runs(&admin("set-motd"), &lines).await);
+    expect_completed(&owner.run(&admin("set-motd"), &lines).await);
     assert_eq!(alice.message().await, "Tea time:\nback at ten");
     let (form, _) = owner.begin(&admin("edit-motd")).await;
     let form = Form::find_in(payload(&form)).unwrap();
     assert_eq!(form.values("motd"), ["Tea time:", "back at ten"]);
-    let empty = owner.runs(&admin("edit-motd"), &[("motd", &[""])]).await.to_xml();
+    let empty = owner.run(&admin("edit-motd"), &[("motd", &[""])]).await.to_xml();
     assert!(empty.contains("the text must not be empty"), "{empty}");
     expect_completed(&owner.run_single_step(&admin("delete-motd")).await);
     let (form, _) = owner.begin(&admin("edit-motd")).await;
     assert!(Form::find_in(payload(&form)).unwrap().values("motd").is_empty());
 
-    expect_completed(&owner.runs(&admin("set-welcome"), &[("welcome", &["Hello!"])]).await);
+    expect_completed(&owner.run(&admin("set-welcome"), &[("welcome", &["Hello!"])]).await);
     let (form, _) = owner.begin(&admin("set-welcome")).await;
     assert_eq!(Form::find_in(payload(&form)).unwrap().values("welcome"), ["Hello!"]);
     expect_completed(&owner.run_single_step(&admin("delete-welcome")).await);
@@ -326,9 +325,9 @@ async fn the_message_of_the_day_can_be_set_changed_and_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> Result<()> {
+async fn multi_step_command_supports_going_back_and_correcting_input() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
+    let mut owner = Operator::log_in(&fixture, &format!("owner@{DOMAIN}")).await;
     let node = "urn:hearth:commands#set-property";
     let (first, session) = owner.begin(node).await;
     assert!(
@@ -337,17 +336,20 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
         first.to_xml()
     );
     let with = |action: &str| format!("sessionid='{session}' action='{action}'");
-    let bad = |answer: &Element, condition: &str| {
-        expect_error(answer, "bad-request");
-        assert!(answer.to_xml().contains(condition), "{}", answer.to_xml());
+    let expect_bad_request = |response: &Element, condition: &str| {
+        expect_error(response, "bad-request");
+        assert!(response.to_xml().contains(condition), "{}", response.to_xml());
     };
-    let named = filled_form(&[("name", &["roster.max_items"])]);
-    bad(&owner.command(node, &with("prev"), "").await, "bad-action");
-    bad(&owner.command(node, &with("complete"), &named).await, "bad-action");
-    bad(&owner.command(node, &with("next"), "").await, "bad-payload");
-    bad(&owner.command(node, &with("jump"), &named).await, "malformed-action");
-    bad(
-        &owner.command(&admin("delete-user"), &with("next"), &named).await,
+    let name_form = filled_form(&[("name", &["roster.max_items"])]);
+    expect_bad_request(&owner.command(node, &with("prev"), "").await, "bad-action");
+    expect_bad_request(&owner.command(node, &with("complete"), &name_form).await, "bad-action");
+    expect_bad_request(&owner.command(node, &with("next"), "").await, "bad-payload");
+    expect_bad_request(
+        &owner.command(node, &with("jump"), &name_form).await,
+        "malformed-action",
+    );
+    expect_bad_request(
+        &owner.command(&admin("delete-user"), &with("next"), &name_form).await,
         "bad-sessionid",
     );
     let unknown = owner
@@ -360,7 +362,7 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
         "{}",
         unknown.to_xml()
     );
-    let second = owner.command(node, &with("next"), &named).await;
+    let second = owner.command(node, &with("next"), &name_form).await;
     assert!(
         second
             .to_xml()
@@ -370,7 +372,7 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
     );
     let back = owner.command(node, &with("prev"), "").await;
     assert!(back.to_xml().contains("<option"), "{}", back.to_xml());
-    owner.command(node, &with("next"), &named).await;
+    owner.command(node, &with("next"), &name_form).await;
     let wrong = owner
         .command(node, &with("complete"), &filled_form(&[("value", &["many"])]))
         .await;
@@ -381,7 +383,10 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
             .command(node, &with("complete"), &filled_form(&[("value", &["77"])]))
             .await,
     );
-    bad(&owner.command(node, &with("complete"), &named).await, "bad-sessionid");
+    expect_bad_request(
+        &owner.command(node, &with("complete"), &name_form).await,
+        "bad-sessionid",
+    );
     let stored = block_in_place(|| fixture.hearth(&["property", "get", "roster.max_items", "--json"]))?;
     assert!(stored.contains("77"), "{stored}");
 
@@ -399,14 +404,14 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
     let bob = format!("bob@{DOMAIN}");
     let form = filled_form(&[("accountjids", &[&bob])]);
     let attributes = format!("sessionid='{session}' action='complete'");
-    bad(
+    expect_bad_request(
         &owner.command(&admin("delete-user"), &attributes, &form).await,
         "bad-sessionid",
     );
-    let mut host_admin = Operator::at(&fixture, &format!("chief@{DOMAIN}")).await;
+    let mut host_admin = Operator::log_in(&fixture, &format!("chief@{DOMAIN}")).await;
     let (_, session) = owner.begin(&admin("delete-user")).await;
     let attributes = format!("sessionid='{session}' action='complete'");
-    bad(
+    expect_bad_request(
         &host_admin.command(&admin("delete-user"), &attributes, &form).await,
         "bad-sessionid",
     );
@@ -422,7 +427,7 @@ async fn a_multi_step_command_can_go_back_and_wrong_input_can_be_corrected() -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Result<()> {
+async fn group_administrator_can_only_change_own_groups_members() -> Result<()> {
     let fixture = Fixture::start()?;
     block_in_place(|| -> Result<()> {
         for group in ["staff", "others"] {
@@ -451,14 +456,14 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
             .map(|line| line.split_once('@').unwrap().0.to_owned())
             .collect::<Vec<_>>()
     };
-    let mut admin_of_group = Operator::at(&fixture, &alice).await;
+    let mut group_admin = Operator::log_in(&fixture, &alice).await;
     let (add, remove) = (admin("add-group-members"), admin("delete-group-members"));
     assert_eq!(
-        admin_of_group.items().await,
+        group_admin.list_commands().await,
         [add.as_str(), &remove, INVITE, STRANGERS, HELD],
         "no other commands are listed"
     );
-    let (form, session) = admin_of_group.begin(&add).await;
+    let (form, session) = group_admin.begin(&add).await;
     let form = form.to_xml();
     assert!(form.contains("staff") && !form.contains("others"), "{form}");
     let attributes = format!("sessionid='{session}' action='complete'");
@@ -466,41 +471,39 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
         ("group", &["staff"]),
         ("users", &["reader", &format!("owner@{DOMAIN}")]),
     ]);
-    expect_completed(&admin_of_group.command(&add, &attributes, &fields).await);
+    expect_completed(&group_admin.command(&add, &attributes, &fields).await);
     assert_eq!(members(), ["alice", "bob", "chief", "owner", "reader"]);
     expect_completed(
-        &admin_of_group
-            .runs(&remove, &[("group", &["staff"]), ("users", &[&bob])])
+        &group_admin
+            .run(&remove, &[("group", &["staff"]), ("users", &[&bob])])
             .await,
     );
     assert_eq!(members(), ["alice", "chief", "owner", "reader"]);
 
     // Users who do not share their presence cannot be added. A nonexistent account yields the same error.
     for name in ["bob", "nobody"] {
-        let answer = admin_of_group
-            .runs(&add, &[("group", &["staff"]), ("users", &[name])])
+        let response = group_admin
+            .run(&add, &[("group", &["staff"]), ("users", &[name])])
             .await
             .to_xml();
-        let refusal = format!("<note type='error'>{name}: {name}@{DOMAIN} does not share its presence with you");
-        assert!(answer.contains(&refusal), "{answer}");
+        let rejection = format!("<note type='error'>{name}: {name}@{DOMAIN} does not share its presence with you");
+        assert!(response.contains(&rejection), "{response}");
     }
     assert_eq!(members(), ["alice", "chief", "owner", "reader"]);
 
     // Changing other groups, groups on other hosts or this group's other administrators is forbidden.
     for group in ["others", "nowhere", "staff at other.test"] {
-        let answer = admin_of_group
-            .runs(&add, &[("group", &[group]), ("users", &["bob"])])
-            .await;
-        expect_error(&answer, "forbidden");
+        let response = group_admin.run(&add, &[("group", &[group]), ("users", &["bob"])]).await;
+        expect_error(&response, "forbidden");
     }
-    let answer = admin_of_group
-        .ask_at(OTHER, "set", &command(&add, "action='execute'", ""))
+    let response = group_admin
+        .request_to(OTHER, "set", &command(&add, "action='execute'", ""))
         .await;
-    expect_error(&answer, "forbidden");
-    let answer = admin_of_group
-        .runs(&remove, &[("group", &["staff"]), ("users", &["chief"])])
+    expect_error(&response, "forbidden");
+    let response = group_admin
+        .run(&remove, &[("group", &["staff"]), ("users", &["chief"])])
         .await;
-    expect_error(&answer, "forbidden");
+    expect_error(&response, "forbidden");
     for node in [
         "add-user",
         "delete-user",
@@ -508,45 +511,47 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
         "get-online-users-num",
         "edit-admin",
     ] {
-        expect_error(&admin_of_group.run_single_step(&admin(node)).await, "forbidden");
+        expect_error(&group_admin.run_single_step(&admin(node)).await, "forbidden");
     }
     assert_eq!(members(), ["alice", "chief", "owner", "reader"]);
 
     // Ordinary members have none of these commands, and an administrator removed from the group loses them immediately.
-    let mut member = Operator::at(&fixture, &bob).await;
+    let mut member = Operator::log_in(&fixture, &bob).await;
     block_in_place(|| fixture.hearth(&["group", "member", "add", "staff", "bob", "--host", DOMAIN]))?;
-    assert_eq!(member.items().await, [INVITE, STRANGERS, HELD]);
+    assert_eq!(member.list_commands().await, [INVITE, STRANGERS, HELD]);
     expect_error(&member.run_single_step(&add).await, "forbidden");
-    let (_, begun) = admin_of_group.begin(&add).await;
+    let (_, pending_session) = group_admin.begin(&add).await;
     block_in_place(|| fixture.hearth(&["group", "member", "remove", "staff", "alice", "--host", DOMAIN]))?;
-    let attributes = format!("sessionid='{begun}' action='complete'");
-    expect_error(&admin_of_group.command(&add, &attributes, &fields).await, "forbidden");
-    expect_error(&admin_of_group.run_single_step(&add).await, "forbidden");
+    let attributes = format!("sessionid='{pending_session}' action='complete'");
+    expect_error(&group_admin.command(&add, &attributes, &fields).await, "forbidden");
+    expect_error(&group_admin.run_single_step(&add).await, "forbidden");
 
     // Each action is audited with the account as the actor.
     block_in_place(|| {
-        let program = fixture.program("owner", &["owner"]);
-        let record = program.get(&format!("/audit?act=group.members&actor={alice}")).json();
-        let acts = record["acts"].as_array().unwrap().iter().rev();
-        let acts: Vec<_> = acts
+        let api_client = fixture.api_client("owner", &["owner"]);
+        let record = api_client
+            .get(&format!("/audit?act=group.members&actor={alice}"))
+            .json();
+        let entries = record["acts"].as_array().unwrap().iter().rev();
+        let entries: Vec<_> = entries
             .map(|act| {
                 let outcome = act["outcome"].as_str().unwrap();
                 (act["act"].as_str().unwrap(), outcome.split(':').next().unwrap())
             })
             .collect();
         let (add, remove) = ("group.members.add", "group.members.remove");
-        let (done, refused) = ("done", "refused");
+        let (done, rejected) = ("done", "refused");
         assert_eq!(
-            acts,
+            entries,
             [
                 (add, done),
                 (remove, done),
                 (add, done),
                 (add, done),
-                (add, refused),
-                (add, refused),
-                (add, refused),
-                (remove, refused)
+                (add, rejected),
+                (add, rejected),
+                (add, rejected),
+                (remove, rejected)
             ],
             "{record}"
         );
@@ -557,7 +562,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn set_property_accepts_deprecated_names() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
+    let mut owner = Operator::log_in(&fixture, &format!("owner@{DOMAIN}")).await;
     let node = "urn:hearth:commands#set-property";
     let (_, session) = owner.begin(node).await;
     let with = |action: &str| format!("sessionid='{session}' action='{action}'");

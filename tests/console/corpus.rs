@@ -6,7 +6,7 @@ use testkit::{client::Connect, databases::Kind};
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser, percent},
+    browser::{Browser, Response, percent_encode},
     fixture::{Fixture, PASSWORD},
 };
 
@@ -153,39 +153,39 @@ pub(crate) const INJECTIONS: &[&str] = &[
 ];
 
 fn with_parameter(path: &str, field: &str, value: &str) -> String {
-    let joint = if path.contains('?') { '&' } else { '?' };
-    format!("{path}{joint}{field}={}", percent(value))
+    let separator = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{separator}{field}={}", percent_encode(value))
 }
 
 #[track_caller]
-pub(crate) fn assert_escaped(answer: &Answer, payload: &str, path_and_query: &str) {
-    let is_marked_up = payload.contains(['<', '"']);
+pub(crate) fn assert_escaped(response: &Response, payload: &str, path_and_query: &str) {
+    let has_markup = payload.contains(['<', '"']);
     assert!(
-        !is_marked_up || !answer.body.contains(payload),
+        !has_markup || !response.body.contains(payload),
         "{path_and_query}: {}",
-        answer.body
+        response.body
     );
-    for words in [
+    for needle in [
         "<script>alert",
         "<img src=x",
         "<svg onload",
         "onfocus=\"alert",
         "href=\"javascript",
     ] {
-        assert!(!answer.body.contains(words), "{path_and_query}: {}", answer.body);
+        assert!(!response.body.contains(needle), "{path_and_query}: {}", response.body);
     }
 }
 
 #[test]
-fn markup_in_an_address_stays_text() -> Result<()> {
+fn markup_in_urls_is_escaped() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut owner, mut stranger) = (fixture.logged_in("owner"), fixture.stranger());
+    let (mut owner, mut anonymous) = (fixture.logged_in("owner"), fixture.anonymous());
     create_group(&mut owner, "staff", "");
     for payload in MARKUP {
         for (path, field) in FIELDS {
             let path_and_query = with_parameter(path, field, payload);
             assert_escaped(&owner.get(&path_and_query), payload, &path_and_query);
-            assert_escaped(&stranger.get(&path_and_query), payload, &path_and_query);
+            assert_escaped(&anonymous.get(&path_and_query), payload, &path_and_query);
         }
         for path in [
             "/",
@@ -196,18 +196,18 @@ fn markup_in_an_address_stays_text() -> Result<()> {
             "/assets/x/",
             "/setup/",
         ] {
-            let path_and_query = format!("{path}{}", percent(payload));
-            let answer = owner.get(&path_and_query);
-            assert!(answer.status >= 400, "{path_and_query}: {}", answer.status);
-            assert_escaped(&answer, payload, &path_and_query);
-            assert_escaped(&stranger.get(&path_and_query), payload, &path_and_query);
+            let path_and_query = format!("{path}{}", percent_encode(payload));
+            let response = owner.get(&path_and_query);
+            assert!(response.status >= 400, "{path_and_query}: {}", response.status);
+            assert_escaped(&response, payload, &path_and_query);
+            assert_escaped(&anonymous.get(&path_and_query), payload, &path_and_query);
         }
     }
     Ok(())
 }
 
 #[test]
-fn markup_that_is_stored_stays_text() -> Result<()> {
+fn stored_markup_is_escaped() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let alice = format!("/accounts/alice@{DOMAIN}");
@@ -226,34 +226,34 @@ fn markup_that_is_stored_stays_text() -> Result<()> {
         page.says(200, escaped.trim());
         owner.post("/", &format!("{alice}/unlock"), &[]);
 
-        let refused = owner.post("/", "/properties/lockout.exempt", &[("value", payload)]);
-        assert_eq!(refused.status, 422);
-        assert_escaped(&refused, payload, "property value");
-        let refused = owner.post("/", "/hosts/add", &[("domain", payload)]);
-        assert_escaped(&refused, payload, "host domain");
+        let rejected = owner.post("/", "/properties/lockout.exempt", &[("value", payload)]);
+        assert_eq!(rejected.status, 422);
+        assert_escaped(&rejected, payload, "property value");
+        let rejected = owner.post("/", "/hosts/add", &[("domain", payload)]);
+        assert_escaped(&rejected, payload, "host domain");
         assert_escaped(&owner.get("/hosts"), payload, "host list");
-        let refused = owner.post("/", "/settings/guessing", &[("lockout.exempt", payload)]);
-        assert_eq!(refused.status, 422);
-        assert_escaped(&refused, payload, "settings form");
+        let rejected = owner.post("/", "/settings/guessing", &[("lockout.exempt", payload)]);
+        assert_eq!(rejected.status, 422);
+        assert_escaped(&rejected, payload, "settings form");
         let text = owner.post("/", "/settings/about", &[("contacts.admin", payload)]);
         assert_escaped(&text, payload, "free-text property");
-        let refused = owner.post("/", "/history/undo", &[("id", payload)]);
-        assert_escaped(&refused, payload, "change ID");
-        let refused = owner.post(
+        let rejected = owner.post("/", "/history/undo", &[("id", payload)]);
+        assert_escaped(&rejected, payload, "change ID");
+        let rejected = owner.post(
             "/",
             "/accounts/new",
             &[("name", payload), ("host", DOMAIN), ("password", "x")],
         );
-        assert_escaped(&refused, payload, "account name");
-        let refused = owner.post("/", "/administrators/grant", &[("address", payload), ("role", "owner")]);
-        assert_escaped(&refused, payload, "administrator JID");
+        assert_escaped(&rejected, payload, "account name");
+        let rejected = owner.post("/", "/administrators/grant", &[("address", payload), ("role", "owner")]);
+        assert_escaped(&rejected, payload, "administrator JID");
         for token in [[("name", *payload), ("days", "1")], [("name", "x"), ("days", *payload)]] {
-            let refused = owner.post("/", "/tokens", &[&token[..], &[("role", "owner")]].concat());
-            assert_eq!(refused.status, 422);
-            assert_escaped(&refused, payload, "token form");
+            let rejected = owner.post("/", "/tokens", &[&token[..], &[("role", "owner")]].concat());
+            assert_eq!(rejected.status, 422);
+            assert_escaped(&rejected, payload, "token form");
         }
-        let mut stranger = fixture.stranger();
-        assert_escaped(&stranger.log_in(payload, payload), payload, "login form");
+        let mut anonymous = fixture.anonymous();
+        assert_escaped(&anonymous.log_in(payload, payload), payload, "login form");
         for path in ["/audit", "/history", "/properties/contacts.admin"] {
             assert_escaped(&owner.get(path), payload, path);
         }
@@ -261,7 +261,7 @@ fn markup_that_is_stored_stays_text() -> Result<()> {
     Ok(())
 }
 
-fn create_group(owner: &mut Browser, name: &str, text: &str) -> Answer {
+fn create_group(owner: &mut Browser, name: &str, text: &str) -> Response {
     let fields = [
         ("host", DOMAIN),
         ("name", name),
@@ -273,7 +273,7 @@ fn create_group(owner: &mut Browser, name: &str, text: &str) -> Answer {
 }
 
 #[test]
-fn markup_in_groups_contacts_and_vcards_stays_text() -> Result<()> {
+fn markup_in_groups_contacts_and_vcards_is_escaped() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let alice = format!("/accounts/alice@{DOMAIN}");
@@ -281,11 +281,11 @@ fn markup_in_groups_contacts_and_vcards_stays_text() -> Result<()> {
         // The server trims names.
         let name = payload.trim();
         create_group(&mut owner, name, payload);
-        let group = format!("/groups/{DOMAIN}/{}", percent(name));
+        let group = format!("/groups/{DOMAIN}/{}", percent_encode(name));
         let lines = format!("alice\n{payload}");
-        let refused = owner.post("/", &format!("{group}/members"), &[("lines", &lines)]);
-        refused.says(422, "Added: 1.");
-        assert_escaped(&refused, payload, "invalid member lines");
+        let rejected = owner.post("/", &format!("{group}/members"), &[("lines", &lines)]);
+        rejected.says(422, "Added: 1.");
+        assert_escaped(&rejected, payload, "invalid member lines");
         let viewers = [("viewers", name), ("shown_to", "groups"), ("display_name", payload)];
         owner
             .post("/", &group, &viewers)
@@ -315,8 +315,8 @@ fn markup_in_groups_contacts_and_vcards_stays_text() -> Result<()> {
         owner
             .post("/", &format!("{alice}/vcard"), &card)
             .confirms(&format!("{alice}/vcard"), "The vCard was saved.");
-        let refused = owner.post("/", &format!("{alice}/blocked"), &[("jid", payload)]);
-        assert_escaped(&refused, payload, "blocked JID");
+        let rejected = owner.post("/", &format!("{alice}/blocked"), &[("jid", payload)]);
+        assert_escaped(&rejected, payload, "blocked JID");
         for path_and_query in ["contacts", "vcard", "blocked", "offline", "archive"] {
             let page = owner.get(&format!("{alice}/{path_and_query}"));
             assert_eq!(page.status, 200, "{path_and_query}: {}", page.body);
@@ -334,7 +334,11 @@ fn unusual_account_names_are_linked_correctly_and_not_interpreted() -> Result<()
     fixture.import(jids.iter())?;
     let mut owner = fixture.logged_in("owner");
     let list = owner.get("/accounts");
-    assert!(!list.body.contains("49@"), "template expression was evaluated: {}", list.body);
+    assert!(
+        !list.body.contains("49@"),
+        "template expression was evaluated: {}",
+        list.body
+    );
     let links: Vec<&str> = list
         .body
         .split("<div><a href=\"")
@@ -350,7 +354,7 @@ fn unusual_account_names_are_linked_correctly_and_not_interpreted() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn markup_in_a_resource_stays_text() -> Result<()> {
+async fn markup_in_resource_is_escaped() -> Result<()> {
     let fixture = Fixture::start()?;
     let alice: Jid = format!("alice@{DOMAIN}").parse()?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
@@ -407,24 +411,24 @@ async fn expect_injections_without_effect(kind: Kind) -> Result<()> {
         for payload in INJECTIONS {
             for (path, field) in FIELDS.iter().filter(|(path, _)| *path != "/login") {
                 let path_and_query = with_parameter(path, field, payload);
-                let answer = owner.get(&path_and_query);
-                let is_handled = [200, 400, 404, 422].contains(&answer.status);
+                let response = owner.get(&path_and_query);
+                let is_handled = [200, 400, 404, 422].contains(&response.status);
                 assert!(
                     is_handled,
                     "{kind}: {path_and_query}: {} {}",
-                    answer.status, answer.body
+                    response.status, response.body
                 );
-                for words in ["syntax", "SQL", "sqlx", "near \""] {
-                    let shown = answer
+                for needle in ["syntax", "SQL", "sqlx", "near \""] {
+                    let shown = response
                         .body
                         .replace("PostgreSQL", "")
                         .replace("MySQL", "")
                         .replace("SQLite", "");
-                    let typed = payload.contains(words) || *field == "text";
+                    let is_echoed = payload.contains(needle) || *field == "text";
                     assert!(
-                        typed || !shown.contains(words),
+                        is_echoed || !shown.contains(needle),
                         "{kind}: {path_and_query}: {}",
-                        answer.body
+                        response.body
                     );
                 }
             }

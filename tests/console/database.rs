@@ -6,7 +6,7 @@ use testkit::databases::Kind;
 use crate::fixture::Fixture;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_database_page_describes_sqlite() -> Result<()> {
+async fn database_page_describes_sqlite() -> Result<()> {
     expect_page(
         Kind::Sqlite,
         &["SQLite supports only a single server", "Write-ahead log", "hearth.db"],
@@ -15,7 +15,7 @@ async fn the_database_page_describes_sqlite() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_database_page_describes_postgresql() -> Result<()> {
+async fn database_page_describes_postgresql() -> Result<()> {
     expect_page(
         Kind::Postgres,
         &["PostgreSQL 1", "Writable", "so there is room for", "about "],
@@ -24,7 +24,7 @@ async fn the_database_page_describes_postgresql() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_database_page_describes_mariadb() -> Result<()> {
+async fn database_page_describes_mariadb() -> Result<()> {
     expect_page(Kind::Mysql, &["MariaDB", "Writable", "so there is room for", "about "]).await
 }
 
@@ -38,27 +38,27 @@ async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
         }
         ensure!(!page.body.contains("unknown"), "{}", page.body);
         // The database URL is shown without its password.
-        let address = page.body.split("<dt>Address</dt>").nth(1).unwrap_or_default();
-        let address = address.split("</dd>").next().unwrap_or_default();
-        ensure!(address.contains("hearth"), "{address}");
-        ensure!(!address.contains('@') || !address.contains(":hearth@"), "{address}");
+        let url = page.body.split("<dt>Address</dt>").nth(1).unwrap_or_default();
+        let url = url.split("</dd>").next().unwrap_or_default();
+        ensure!(url.contains("hearth"), "{url}");
+        ensure!(!url.contains('@') || !url.contains(":hearth@"), "{url}");
         // At this threshold nearly every statement counts as slow. The slow statement list must not reveal bound
         // values.
         owner.post("/", "/properties/database.slow_statement_ms", &[("value", "1")]);
-        let began = std::time::Instant::now();
+        let start_time = std::time::Instant::now();
         let slow = loop {
             owner.get("/accounts?text=sesame");
             owner.post(
                 "/",
                 "/hosts/add",
-                &[("domain", &format!("h{}.sesame.test", began.elapsed().as_millis()))],
+                &[("domain", &format!("h{}.sesame.test", start_time.elapsed().as_millis()))],
             );
             let page = owner.get("/database");
             if page.body.contains("id=\"slow\"") {
                 break page;
             }
             ensure!(
-                began.elapsed() < crate::fixture::TIMEOUT,
+                start_time.elapsed() < crate::fixture::TIMEOUT,
                 "no slow statement was recorded: {}",
                 page.body
             );

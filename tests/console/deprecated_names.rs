@@ -10,7 +10,7 @@ use crate::fixture::Fixture;
 #[test]
 fn deprecated_properties_resolve_with_notice() -> Result<()> {
     let fixture = Fixture::start()?;
-    let client = fixture.program("owner", &["owner"]);
+    let client = fixture.api_client("owner", &["owner"]);
     let mut browser = fixture.logged_in("owner");
 
     for alias in NameKind::Property.aliases() {
@@ -43,7 +43,7 @@ fn deprecated_properties_resolve_with_notice() -> Result<()> {
 #[test]
 fn deprecated_paths_and_backend_settings_behave_like_their_replacements() -> Result<()> {
     let fixture = Fixture::start()?;
-    let client = fixture.program("owner", &["owner"]);
+    let client = fixture.api_client("owner", &["owner"]);
     let endpoints = api::table();
 
     for alias in NameKind::RestPath.aliases() {

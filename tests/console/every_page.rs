@@ -11,7 +11,7 @@ use tests::support::process::{DOMAIN, Server};
 use crate::{
     chromium::{Chromium, DARK_DESKTOP, DESKTOP, LAPTOP, PHONE, SCREENS, Screen, https},
     fixture::PASSWORD,
-    published::ask,
+    pubsub::pubsub_request,
 };
 
 /// The name and path of each page to check.
@@ -121,7 +121,7 @@ const MAIN_PAGES: [&str; 10] = [
 ];
 
 /// Routes that are skipped: redirects, downloads, and the 2FA page, which `wizard` covers.
-const NOT_HERE: &[&str] = &[
+const SKIPPED_ROUTES: &[&str] = &[
     "/chat",
     "/accounts/{address}/picture",
     "/audit/export",
@@ -155,10 +155,15 @@ impl TestServer {
         home.hearth(&["backup", "now"], "")?;
         let mut juliet = online(&server, "juliet", "balcony").await?;
         let note = "<publish node='notes'><item id='1'><note xmlns='urn:example:notes'/></item></publish>";
-        ask(&mut juliet, None, note).await;
-        ask(&mut juliet, Some(&format!("pubsub.{DOMAIN}")), "<create node='news'/>").await;
+        pubsub_request(&mut juliet, None, note).await;
+        pubsub_request(&mut juliet, Some(&format!("pubsub.{DOMAIN}")), "<create node='news'/>").await;
         Ok(Self {
-            console: https(server.addresses().admin_tls.context("admin console has no TLS listener")?),
+            console: https(
+                server
+                    .addresses()
+                    .admin_tls
+                    .context("admin console has no TLS listener")?,
+            ),
             juliet,
             process: server,
         })
@@ -166,16 +171,16 @@ impl TestServer {
 }
 
 #[test]
-fn the_list_of_pages_is_complete() {
+fn page_list_is_complete() {
     for route in console::table().iter().filter(|route| route.method == "GET") {
-        let is_checked = PAGES.iter().any(|(_, page)| is_at(page, route.path));
-        let is_left_out = route.path.ends_with("/events") || NOT_HERE.contains(&route.path);
-        assert!(is_checked || is_left_out, "add {} to this list", route.path);
+        let is_checked = PAGES.iter().any(|(_, page)| matches_route(page, route.path));
+        let is_skipped = route.path.ends_with("/events") || SKIPPED_ROUTES.contains(&route.path);
+        assert!(is_checked || is_skipped, "add {} to this list", route.path);
     }
 }
 
 /// Returns whether a page's URL matches `route`, which may contain `{parameter}` segments.
-fn is_at(page: &str, route: &str) -> bool {
+fn matches_route(page: &str, route: &str) -> bool {
     let parts: Vec<_> = page.split('?').next().unwrap_or_default().split('/').collect();
     let expected: Vec<_> = route.split('/').collect();
     let is_same = |(part, expected): (&&str, &&str)| part == expected || expected.starts_with('{');
@@ -188,7 +193,7 @@ async fn english_pages_fit_every_screen() -> Result<()> {
     let browser = Chromium::start_trusting(&server.process).await?;
     browser.log_in(&server.console, "romeo").await?;
     check_pages(&browser, &server.console, SCREENS, "en").await?;
-    browser.end().await
+    browser.close().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -208,16 +213,19 @@ async fn main_pages_are_accessible_and_update_live() -> Result<()> {
     browser.open(&format!("{console}/cluster")).await?;
     browser.until("SQLite supports only one server").await?;
     // Use a single script call, because a live update may replace the element at any moment.
-    let ask = "return document.getElementById('switch').disabled";
-    let is_off = browser.page.execute(ask, Vec::new()).await?;
-    ensure!(is_off == json!(true), "the clustering switch must be disabled on SQLite");
-    browser.end().await
+    let script = "return document.getElementById('switch').disabled";
+    let is_disabled = browser.page.execute(script, Vec::new()).await?;
+    ensure!(
+        is_disabled == json!(true),
+        "the clustering switch must be disabled on SQLite"
+    );
+    browser.close().await
 }
 
 /// Rechecks all pages in German, which has longer words, on one screen of each width. Chinese text is shorter, so only
 /// its main pages are checked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
+async fn translated_pages_fit_phone_and_desktop() -> Result<()> {
     let server = TestServer::start().await?;
     let console = &server.console;
     let browser = Chromium::start_trusting(&server.process).await?;
@@ -226,15 +234,18 @@ async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     browser.until("Übersicht").await?;
     // The menu must fit on a 1280 × 800 laptop screen.
     browser.emulate(LAPTOP).await?;
-    let hidden = "const side = document.querySelector('.side'); \
+    let overflow = "const side = document.querySelector('.side'); \
                   return [side.scrollHeight - side.clientHeight, side.scrollWidth - side.clientWidth]";
-    let hidden = browser.page.execute(hidden, Vec::new()).await?;
-    ensure!(hidden == json!([0, 0]), "the menu overflows by {hidden} pixels (height, width)");
+    let overflow = browser.page.execute(overflow, Vec::new()).await?;
+    ensure!(
+        overflow == json!([0, 0]),
+        "the menu overflows by {overflow} pixels (height, width)"
+    );
     check_pages(&browser, console, &[PHONE, DARK_DESKTOP], "de").await?;
     browser.open(&format!("{console}/logs")).await?;
-    for words in ["Weiter", "Anhalten"] {
+    for needle in ["Weiter", "Anhalten"] {
         browser.click("[data-pause]").await?;
-        browser.until(words).await?;
+        browser.until(needle).await?;
     }
     browser.click(".foot button[value=zh-CN]").await?;
     browser.until("概览").await?;
@@ -242,7 +253,7 @@ async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
         browser.open(&format!("{console}{path}")).await?;
         browser.check_layout(&[PHONE, DESKTOP], &format!("{name}.zh")).await?;
     }
-    browser.end().await
+    browser.close().await
 }
 
 /// Checks all pages on `screens`. `language` is used only to label failures.
@@ -297,10 +308,10 @@ async fn check_inspector(browser: &Chromium, console: &str, juliet: &mut Client)
         .click_live(Locator::Css("[data-live=inspection] button"))
         .await?;
     browser.until("Message text is hidden").await?;
-    let before = juliet.jid.clone();
+    let jid = juliet.jid.clone();
     juliet
         .send(format!(
-            "<message to='{before}' type='chat' id='night'><body>Good night!</body>\
+            "<message to='{jid}' type='chat' id='night'><body>Good night!</body>\
              <active xmlns='http://jabber.org/protocol/chatstates'/></message>"
         ))
         .await;

@@ -5,7 +5,7 @@ use fantoccini::Locator;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    chat_client::{Chatter, exchange_pictures, meet_in_room},
+    chat_client::{Chatter, exchange_images, meet_in_room},
     chromium::{Chromium, PHONE},
     fixture::PASSWORD,
 };
@@ -34,7 +34,7 @@ pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
     phone.type_into("#name", "juliet").await?;
     phone.type_into("#password", PASSWORD).await?;
     phone.click("#create-and-chat").await?;
-    phone.say(&romeo, "O Romeo").await?;
+    phone.send_message(&romeo, "O Romeo").await?;
     let actions = browser.actions() + phone.actions();
 
     let welcome = browser.page.window().await?;
@@ -47,14 +47,14 @@ pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
         .await?;
     browser.until("O Romeo").await?;
     browser.until("Juliet Capulet").await?;
-    let address = browser.page.current_url().await?;
-    ensure!(!address.as_str().contains("ticket"), "{address}");
-    browser.say(&juliet, "She speaks").await?;
+    let url = browser.page.current_url().await?;
+    ensure!(!url.as_str().contains("ticket"), "{url}");
+    browser.send_message(&juliet, "She speaks").await?;
     phone.until("She speaks").await?;
-    let people: [Chatter<'_>; 2] = [(&browser, &romeo), (&phone, &juliet)];
-    exchange_pictures(people).await?;
-    meet_in_room(people).await?;
-    phone.end().await?;
-    browser.end().await?;
+    let users: [Chatter<'_>; 2] = [(&browser, &romeo), (&phone, &juliet)];
+    exchange_images(users).await?;
+    meet_in_room(users).await?;
+    phone.close().await?;
+    browser.close().await?;
     Ok(actions)
 }

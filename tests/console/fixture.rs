@@ -25,21 +25,21 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) fn start() -> Result<Self> {
-        Self::over(home()?, None)
+        Self::from_home(home()?, None)
     }
 
     /// Starts a server with an additional environment variable.
     pub(crate) fn start_with(variable: &str, value: &str) -> Result<Self> {
-        Self::over(home()?.with(variable, value), None)
+        Self::from_home(home()?.with(variable, value), None)
     }
 
     pub(crate) async fn start_on(kind: Kind) -> Result<Self> {
         let database = databases::migrated(kind).await?;
         let home = home()?.with("HEARTH_DATABASE__URL", database.url());
-        Self::over(home, Some(database))
+        Self::from_home(home, Some(database))
     }
 
-    pub(crate) fn over(home: Home, database: Option<TestDatabase>) -> Result<Self> {
+    pub(crate) fn from_home(home: Home, database: Option<TestDatabase>) -> Result<Self> {
         let server = home.start()?;
         let fixture = Self {
             server,
@@ -73,14 +73,14 @@ impl Fixture {
     }
 
     /// Returns an admin console browser that is not logged in.
-    pub(crate) fn stranger(&self) -> Browser {
+    pub(crate) fn anonymous(&self) -> Browser {
         Browser::new(self.console())
     }
 
     /// Returns a browser that is logged in as the administrator `name`.
     #[track_caller]
     pub(crate) fn logged_in(&self, name: &str) -> Browser {
-        let mut browser = self.stranger();
+        let mut browser = self.anonymous();
         browser.log_in(&format!("{name}@{DOMAIN}"), PASSWORD).redirects_to("/");
         browser
     }
@@ -95,14 +95,14 @@ pub(crate) fn home() -> Result<Home> {
 
 /// Extracts the setup token from the server's terminal output.
 pub(crate) fn setup_token(home: &Home) -> Result<String> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     let log = loop {
         // The startup message is printed in a single write, shortly after the server becomes ready.
         let log = std::fs::read_to_string(home.log_file())?;
         if log.contains(" runs for ") {
             break log;
         }
-        ensure!(began.elapsed() < TIMEOUT, "no startup message: {log}");
+        ensure!(start_time.elapsed() < TIMEOUT, "no startup message: {log}");
         std::thread::sleep(POLL_INTERVAL);
     };
     let token = log.lines().find_map(|line| Some(line.split_once("/setup?token=")?.1));
@@ -111,10 +111,10 @@ pub(crate) fn setup_token(home: &Home) -> Result<String> {
 
 /// Waits until a condition holds.
 pub(crate) fn eventually(mut condition: impl FnMut() -> bool) -> Result<()> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     while !condition() {
         ensure!(
-            began.elapsed() < TIMEOUT,
+            start_time.elapsed() < TIMEOUT,
             "the condition was not met within {TIMEOUT:?}"
         );
         std::thread::sleep(Duration::from_millis(20));

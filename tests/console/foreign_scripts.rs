@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::{
     bosh::BoshSession,
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     chromium::Chromium,
     fixture::Fixture,
 };
@@ -20,10 +20,10 @@ use crate::{
 const ATTACKER: &str = "https://evil.example";
 /// Browsers run this element in any XML document.
 const SCRIPT: &str = "<script xmlns='http://www.w3.org/1999/xhtml'>localStorage.hacked = 1</script>";
-const POLICY: &str = "content-security-policy";
+const CSP: &str = "content-security-policy";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
+async fn cross_site_form_cannot_run_script_through_bosh() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let server = format!("http://{}", fixture.guest()?.address);
     let mut attacker = block_in_place(|| fixture.guest().map(|guest| BoshSession::log_in(guest, ATTACKER)))?;
@@ -31,7 +31,7 @@ async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
         "<message xmlns='jabber:client' to='{}'>{SCRIPT}</message>",
         BoshSession::JID
     );
-    let request = attacker.next("", &message);
+    let request = attacker.next_body("", &message);
     // The browser joins the field's name and value with `=`, which reassembles the request.
     let (name, value) = request.split_once('=').context("request has no attribute")?;
     let form = format!(
@@ -41,22 +41,22 @@ async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
     let victim = Chromium::start().await?;
     victim.open(&serve("Content-Type: text/html\r\n", &form).await?).await?;
     victim.click("button").await?;
-    let refused = victim.until("This address is for chat programs").await;
+    let rejected = victim.until("This address is for chat programs").await;
     ensure!(!is_hacked(&victim, &server).await?, "the injected script ran");
-    refused?;
+    rejected?;
 
     // A browser or proxy may omit the headers that identify a form submission, so the CSP must stop the script on its
     // own.
     let response = block_in_place(|| attacker.post(&request));
     response.says(200, "localStorage.hacked");
     let media_type = format!("Content-Type: {}\r\n", response.header("content-type"));
-    let with_policy = format!("{media_type}{POLICY}: {}\r\n", response.header(POLICY));
+    let with_policy = format!("{media_type}{CSP}: {}\r\n", response.header(CSP));
     for (headers, expected) in [(with_policy, false), (media_type, true)] {
         let copy = serve(&headers, &response.body).await?;
         victim.open(&copy).await?;
         ensure!(is_hacked(&victim, &copy).await? == expected, "{headers}");
     }
-    victim.end().await
+    victim.close().await
 }
 
 /// Returns whether [`SCRIPT`] has run on `origin`.
@@ -78,8 +78,8 @@ async fn serve(headers: &str, body: &str) -> Result<String> {
             tokio::spawn(async move {
                 let (mut reader, mut head) = (BufReader::new(&mut socket), String::new());
                 while reader.read_line(&mut head).await? > "\r\n".len() {}
-                let is_start = head.starts_with("GET / ");
-                let response = if is_start {
+                let is_root = head.starts_with("GET / ");
+                let response = if is_root {
                     &document
                 } else {
                     "HTTP/1.0 200 OK\r\n\r\nNothing"
@@ -92,7 +92,7 @@ async fn serve(headers: &str, body: &str) -> Result<String> {
 }
 
 #[test]
-fn every_response_that_is_no_page_is_sandboxed() -> Result<()> {
+fn non_page_responses_are_sandboxed() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut guest, mut console) = (fixture.guest()?, Browser::new(fixture.console()));
     let mut session = BoshSession::log_in(fixture.guest()?, ATTACKER);
@@ -107,10 +107,10 @@ fn every_response_that_is_no_page_is_sandboxed() -> Result<()> {
     file.says(200, "<svg/>");
     assert_eq!(file.header("content-type"), "application/octet-stream");
 
-    let check = |answer: &Answer| {
-        let is_sandboxed = answer.header(POLICY).split("; ").any(|part| part == "sandbox");
-        let is_typed = answer.header("x-content-type-options") == "nosniff";
-        assert!(is_sandboxed && is_typed, "{answer:?}");
+    let check = |response: &Response| {
+        let is_sandboxed = response.header(CSP).split("; ").any(|part| part == "sandbox");
+        let has_nosniff = response.header("x-content-type-options") == "nosniff";
+        assert!(is_sandboxed && has_nosniff, "{response:?}");
     };
     [slot, uploaded, file].iter().for_each(check);
     for path in ["/http-bind", "/ws", "/.well-known/host-meta", "/none"] {

@@ -6,7 +6,7 @@ use testkit::client::{Client, Connect};
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::{Fixture, OTHER, PASSWORD},
 };
 
@@ -16,7 +16,7 @@ async fn online(fixture: &Fixture, name: &str) -> Client {
         .log_in(&jid, PASSWORD)
         .await;
     let mut client = unbound.unwrap().bind("sofa").await.unwrap();
-    client.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
+    client.send_iq("get", None, "<query xmlns='jabber:iq:roster'/>").await;
     client.available().await;
     client
 }
@@ -26,15 +26,15 @@ fn browse<T>(run: impl FnOnce() -> T) -> T {
     tokio::task::block_in_place(run)
 }
 
-async fn push(client: &mut Client, contact: &str) -> String {
-    let is_it = |element: &Element| {
+async fn expect_push(client: &mut Client, contact: &str) -> String {
+    let is_push = |element: &Element| {
         element.get("type") == Some("set") && element.to_xml().contains(&format!("jid='{contact}'"))
             || element.get("type") == Some("set") && element.to_xml().contains(&format!("jid=\"{contact}\""))
     };
-    client.receive(is_it).await.to_xml().replace('"', "'")
+    client.receive(is_push).await.to_xml().replace('"', "'")
 }
 
-fn create_group(owner: &mut Browser, host: &str, name: &str, shown_to: &str, viewers: &str) -> Answer {
+fn create_group(owner: &mut Browser, host: &str, name: &str, shown_to: &str, viewers: &str) -> Response {
     let fields = [
         ("host", host),
         ("name", name),
@@ -47,7 +47,7 @@ fn create_group(owner: &mut Browser, host: &str, name: &str, shown_to: &str, vie
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<()> {
+async fn new_group_appears_in_rosters_immediately() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut alice = online(&fixture, "alice").await;
     let mut bob = online(&fixture, "bob").await;
@@ -75,12 +75,12 @@ async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<(
             .get(&format!("/accounts/alice@{DOMAIN}"))
             .says(200, &format!("<a href=\"{path}\">The team</a>"));
     });
-    let item = push(&mut alice, &format!("bob@{DOMAIN}")).await;
+    let item = expect_push(&mut alice, &format!("bob@{DOMAIN}")).await;
     assert!(
         item.contains("subscription='both'") && item.contains("<group>The team</group>"),
         "{item}"
     );
-    push(&mut bob, &format!("alice@{DOMAIN}")).await;
+    expect_push(&mut bob, &format!("alice@{DOMAIN}")).await;
     browse(|| {
         let member = format!("bob@{DOMAIN}");
         let admins = format!("{path}/admins");
@@ -96,7 +96,7 @@ async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<(
             .post("/", &remove, &[("member", &member)])
             .says(404, "is not a member of this group");
     });
-    let item = push(&mut alice, &format!("bob@{DOMAIN}")).await;
+    let item = expect_push(&mut alice, &format!("bob@{DOMAIN}")).await;
     assert!(item.contains("subscription='remove'"), "{item}");
     browse(|| {
         owner
@@ -122,10 +122,12 @@ async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_to_contacts_blocks_and_vcard_reach_the_users_client() -> Result<()> {
+async fn roster_blocklist_and_vcard_changes_reach_client() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut alice = online(&fixture, "alice").await;
-    alice.ask("get", None, "<blocklist xmlns='urn:xmpp:blocking'/>").await;
+    alice
+        .send_iq("get", None, "<blocklist xmlns='urn:xmpp:blocking'/>")
+        .await;
     let mut owner = browse(|| fixture.logged_in("owner"));
     let path = format!("/accounts/alice@{DOMAIN}");
     browse(|| {
@@ -156,13 +158,13 @@ async fn changes_to_contacts_blocks_and_vcard_reach_the_users_client() -> Result
             .confirms(&format!("{path}/vcard"), "The vCard was saved.");
         owner.get(&format!("{path}/vcard")).says(200, "value=\"Alice Liddell\"");
     });
-    let item = push(&mut alice, "nurse@example.net").await;
+    let item = expect_push(&mut alice, "nurse@example.net").await;
     assert!(
         item.contains("name='Nurse'") && item.contains("<group>Servants</group>"),
         "{item}"
     );
-    push(&mut alice, "spam.example").await;
-    let card = alice.ask("get", None, "<vCard xmlns='vcard-temp'/>").await.to_xml();
+    expect_push(&mut alice, "spam.example").await;
+    let card = alice.send_iq("get", None, "<vCard xmlns='vcard-temp'/>").await.to_xml();
     assert!(
         card.contains("<FN>Alice Liddell</FN>") && card.contains("<USERID>alice@example.org</USERID>"),
         "{card}"
@@ -178,31 +180,34 @@ async fn changes_to_contacts_blocks_and_vcard_reach_the_users_client() -> Result
             .get(&format!("{path}/blocked"))
             .says(200, "This account has not blocked anyone.");
     });
-    let item = push(&mut alice, "nurse@example.net").await;
+    let item = expect_push(&mut alice, "nurse@example.net").await;
     assert!(item.contains("subscription='remove'"), "{item}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stored_messages_can_be_read_by_owners_and_deleted_and_an_account_exported() -> Result<()> {
+async fn offline_messages_can_be_read_exported_and_deleted() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut bob = online(&fixture, "bob").await;
     bob.send(format!(
         "<message to='alice@{DOMAIN}' type='chat' id='m'><body>wait &lt;b&gt;for&lt;/b&gt; me</body></message>"
     ))
     .await;
-    bob.all().await;
+    bob.receive_all().await;
     browse(|| {
         let path = format!("/accounts/alice@{DOMAIN}");
         let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
         let page = owner.get(&format!("{path}/offline"));
         page.says(200, "1 offline message");
-        assert!(!page.body.contains("for me"), "the list must not include message bodies");
-        let number = page.field("message");
+        assert!(
+            !page.body.contains("for me"),
+            "the list must not include message bodies"
+        );
+        let message_id = page.field("message");
         let read = format!("{path}/offline/read");
-        let message = owner.post("/", &read, &[("message", &number)]);
+        let message = owner.post("/", &read, &[("message", &message_id)]);
         message.says(200, "wait &#60;b&#62;for&#60;/b&#62; me");
-        assert_eq!(host_admin.post("/", &read, &[("message", &number)]).status, 403);
+        assert_eq!(host_admin.post("/", &read, &[("message", &message_id)]).status, 403);
         owner
             .get("/audit?act=offline.read")
             .says(200, &format!("alice@{DOMAIN}"));
@@ -227,7 +232,7 @@ async fn stored_messages_can_be_read_by_owners_and_deleted_and_an_account_export
 }
 
 #[test]
-fn an_administrator_of_one_host_has_no_access_to_groups_of_another() -> Result<()> {
+fn host_administrator_cannot_access_groups_on_other_hosts() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
     create_group(&mut owner, OTHER, "staff", "host", "")

@@ -7,11 +7,11 @@ use serde_json::Value;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    api::program::Program,
-    authority::Authority,
+    api::client::ApiClient,
     browser::Browser,
     cluster::until,
     fixture::{self, Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
+    test_ca::TestCa,
 };
 
 /// Returns the HTML of the overview's warnings section.
@@ -23,32 +23,32 @@ fn warnings(browser: &mut Browser) -> String {
 
 /// Waits until the warnings section satisfies `condition`, and returns it.
 pub(crate) fn until_warnings(browser: &mut Browser, condition: impl Fn(&str) -> bool) -> Result<String> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     loop {
         let shown = warnings(browser);
         if condition(&shown) {
             return Ok(shown);
         }
-        ensure!(began.elapsed() < TIMEOUT, "{shown}");
+        ensure!(start_time.elapsed() < TIMEOUT, "{shown}");
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Waits until no checks are running and returns the time of the last run.
-fn last_checks(program: &Program) -> Result<Value> {
-    let began = Instant::now();
+fn last_checked_at(api_client: &ApiClient) -> Result<Value> {
+    let start_time = Instant::now();
     loop {
-        let list = program.get("/warnings").is(200).json();
+        let list = api_client.get("/warnings").is(200).json();
         if list["is_checking"] == false {
             return Ok(list["checked_at"].clone());
         }
-        ensure!(began.elapsed() < TIMEOUT, "{list}");
+        ensure!(start_time.elapsed() < TIMEOUT, "{list}");
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 #[test]
-fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
+fn overview_lists_warnings_without_waiting_for_checks() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     until(&mut owner, "/", "Last checked: just now", TIMEOUT)?;
@@ -68,12 +68,12 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
             "/hosts",
             "The host was added. It will be available on all running servers within seconds.",
         );
-    let began = Instant::now();
+    let start_time = Instant::now();
     owner.get("/").says(200, "id=\"warnings\"");
     ensure!(
-        began.elapsed() < Duration::from_secs(2),
+        start_time.elapsed() < Duration::from_secs(2),
         "the page took {:.1?}",
-        began.elapsed()
+        start_time.elapsed()
     );
     // Search only the warnings, because the host also appears elsewhere on the page.
     let shown = until_warnings(&mut owner, |shown| shown.contains(">Show the DNS records</a>"))?;
@@ -83,12 +83,14 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
 }
 
 #[test]
-fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
+fn warnings_are_dismissed_per_administrator() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut owner, mut reader) = (fixture.logged_in("owner"), fixture.logged_in("reader"));
     let message = format!("certificate for {DOMAIN} is self-signed");
     let shown = until_warnings(&mut owner, |shown| shown.contains(&message))?;
-    let (_, rest) = shown.split_once("name=\"warning\" value=\"").context("no dismiss button")?;
+    let (_, rest) = shown
+        .split_once("name=\"warning\" value=\"")
+        .context("no dismiss button")?;
     let id = rest.split('"').next().unwrap_or_default();
     let dismiss = [("warning", id)];
     owner
@@ -114,34 +116,37 @@ fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
 }
 
 #[test]
-fn warnings_follow_a_changed_certificate_and_the_checks_can_be_repeated() -> Result<()> {
-    let (fixture, authority) = (Fixture::start()?, Authority::new()?);
+fn warnings_track_certificate_changes_and_checks_can_be_rerun() -> Result<()> {
+    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
     let mut owner = fixture.logged_in("owner");
     let message = format!("certificate for {DOMAIN} is self-signed");
     until_warnings(&mut owner, |shown| shown.contains(&message))?;
-    let issued = authority.issue(&[DOMAIN])?;
+    let issued = ca.issue(&[DOMAIN])?;
     let fields = [("chain", issued.chain.as_str()), ("key", &issued.key)];
     owner
         .post("/certificates", "/certificates/import", &fields)
         .confirms("/certificates", "The certificate is installed. New connections use it.");
     until_warnings(&mut owner, |shown| !shown.contains(&message))?;
-    let program = fixture.program("reader", &["read-only"]);
-    let before = last_checks(&program)?;
+    let api_client = fixture.api_client("reader", &["read-only"]);
+    let before = last_checked_at(&api_client)?;
     let mut reader = fixture.logged_in("reader");
     reader.post("/", "/warnings/check", &[]).confirms(
         "/",
         "The checks have started. Their results appear here within seconds.",
     );
-    ensure!(last_checks(&program)? != before, "no checks have run since {before}");
+    ensure!(
+        last_checked_at(&api_client)? != before,
+        "no checks have run since {before}"
+    );
     Ok(())
 }
 
 #[test]
-fn the_overview_says_that_the_last_backup_failed() -> Result<()> {
+fn overview_reports_failed_backup() -> Result<()> {
     let home = fixture::home()?
         .with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")
         .with("HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none");
-    let fixture = Fixture::over(home, None)?;
+    let fixture = Fixture::from_home(home, None)?;
     let mut owner = fixture.logged_in("owner");
     until(
         &mut owner,
@@ -153,12 +158,15 @@ fn the_overview_says_that_the_last_backup_failed() -> Result<()> {
 }
 
 #[test]
-fn a_server_with_people_on_it_is_advised_to_make_backups() -> Result<()> {
+fn backups_are_recommended_above_five_accounts() -> Result<()> {
     const ADVICE: &str = "Automatic backups are off";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     until_warnings(&mut owner, |shown| shown.contains("Last checked"))?;
-    ensure!(!warnings(&mut owner).contains(ADVICE), "five accounts must still count as a trial installation");
+    ensure!(
+        !warnings(&mut owner).contains(ADVICE),
+        "five accounts must still count as a trial installation"
+    );
     let fields = [("name", "sixth"), ("host", DOMAIN), ("password", PASSWORD)];
     owner
         .post("/", "/accounts/new", &fields)

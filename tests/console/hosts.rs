@@ -13,7 +13,7 @@ use tests::support::process::DOMAIN;
 use tokio::task::block_in_place;
 
 use crate::{
-    api::program::Program,
+    api::client::ApiClient,
     browser::Browser,
     cluster::{Fleet, until},
     fixture::{Fixture, OTHER, PASSWORD, POLL_INTERVAL, TIMEOUT, home},
@@ -34,15 +34,15 @@ fn stream_response(address: SocketAddr, host: &str) -> Result<String> {
          </stream:stream>"
     );
     stream.write_all(header.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 fn eventually(condition: impl Fn() -> Result<bool>) -> Result<()> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     while !condition()? {
-        ensure!(began.elapsed() < TIMEOUT, "the condition was not met in time");
+        ensure!(start_time.elapsed() < TIMEOUT, "the condition was not met in time");
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
@@ -59,17 +59,17 @@ fn disable(owner: &mut Browser) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_can_be_disabled_and_deleted_on_sqlite() -> Result<()> {
+async fn host_can_be_disabled_and_deleted_on_sqlite() -> Result<()> {
     expect_host_removal(Kind::Sqlite).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_can_be_disabled_and_deleted_on_postgresql() -> Result<()> {
+async fn host_can_be_disabled_and_deleted_on_postgresql() -> Result<()> {
     expect_host_removal(Kind::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_can_be_disabled_and_deleted_on_mariadb() -> Result<()> {
+async fn host_can_be_disabled_and_deleted_on_mariadb() -> Result<()> {
     expect_host_removal(Kind::Mysql).await
 }
 
@@ -90,10 +90,10 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         owner.get("/hosts").says(200, "disabled since");
     });
     // RFC 6120 §4.9.3.5 for connected clients, §4.9.3.6 for new ones.
-    let error = carol.end().await.expect("expected a stream error");
+    let error = carol.wait_for_close().await.expect("expected a stream error");
     ensure!(error.find("host-gone", ns::STREAM_ERRORS).is_some(), "{error:?}");
-    let answer = block_in_place(|| stream_response(addresses.c2s, OTHER))?;
-    ensure!(answer.contains("host-unknown"), "{answer}");
+    let response = block_in_place(|| stream_response(addresses.c2s, OTHER))?;
+    ensure!(response.contains("host-unknown"), "{response}");
     // Messages to the disabled host bounce.
     let to = format!("carol@{OTHER}");
     alice
@@ -153,7 +153,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
             .says(422, "is the only enabled host");
         Ok(())
     })?;
-    let error = carol.end().await.expect("expected a stream error");
+    let error = carol.wait_for_close().await.expect("expected a stream error");
     ensure!(error.find("host-gone", ns::STREAM_ERRORS).is_some(), "{error:?}");
     // The domain can be added again, without the old accounts.
     block_in_place(|| {
@@ -167,8 +167,8 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
     // This is a new account that reuses the JID.
     let _carol = client(addresses.c2s_tls, &to).await;
     block_in_place(|| {
-        let refused = fixture.hearth(&["host", "delete", OTHER, "--confirm", DOMAIN]);
-        ensure!(refused.is_err(), "{refused:?}");
+        let rejected = fixture.hearth(&["host", "delete", OTHER, "--confirm", DOMAIN]);
+        ensure!(rejected.is_err(), "{rejected:?}");
         fixture.hearth(&["host", "disable", OTHER])?;
         fixture.hearth(&["host", "enable", OTHER])?;
         let output = fixture.hearth(&["host", "delete", OTHER, "--confirm", OTHER])?;
@@ -178,7 +178,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
 }
 
 #[test]
-fn the_host_of_all_owners_cannot_be_deleted() -> Result<()> {
+fn host_holding_all_owners_cannot_be_deleted() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     owner
@@ -203,37 +203,37 @@ fn the_host_of_all_owners_cannot_be_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_disabled_at_one_server_is_disabled_at_the_others() -> Result<()> {
+async fn disabling_host_applies_to_all_nodes() -> Result<()> {
     let fleet = Fleet::with_count(2).await?;
     let carol = format!("carol@{OTHER}");
     block_in_place(|| {
-        let home = fleet.servers[0].home();
+        let home = fleet.nodes[0].home();
         home.hearth(&["host", "add", OTHER], "")?;
         let line = json!({ "jid": carol, "password": PASSWORD }).to_string();
         home.hearth(&["account", "import"], &line)?;
         let owner = format!("owner@{DOMAIN}");
         let token = home.hearth(&["token", "add", "fleet", "--owner", &owner, "--role", "owner"], "")?;
-        let program = Program::new(fleet.servers[0].addresses().admin.unwrap(), token.trim());
-        program.put("/cluster", &json!({ "enabled": true }));
-        for address in 0..2 {
-            until(&mut fleet.logged_in(address), "/cluster", "one of 2 members", TIMEOUT)?;
+        let api_client = ApiClient::new(fleet.nodes[0].addresses().admin.unwrap(), token.trim());
+        api_client.put("/cluster", &json!({ "enabled": true }));
+        for index in 0..2 {
+            until(&mut fleet.logged_in(index), "/cluster", "one of 2 members", TIMEOUT)?;
         }
-        let there = fleet.servers[1].addresses().c2s;
-        eventually(|| Ok(!stream_response(there, OTHER)?.contains("host-unknown")))
+        let on_peer = fleet.nodes[1].addresses().c2s;
+        eventually(|| Ok(!stream_response(on_peer, OTHER)?.contains("host-unknown")))
     })?;
-    let mut there = client(fleet.servers[1].addresses().c2s_tls, &carol).await;
+    let mut on_peer = client(fleet.nodes[1].addresses().c2s_tls, &carol).await;
     block_in_place(|| disable(&mut fleet.logged_in(0)));
-    let error = there.end().await.expect("expected a stream error");
+    let error = on_peer.wait_for_close().await.expect("expected a stream error");
     ensure!(error.find("host-gone", ns::STREAM_ERRORS).is_some(), "{error:?}");
-    let answer = block_in_place(|| stream_response(fleet.servers[1].addresses().c2s, OTHER))?;
-    ensure!(answer.contains("host-unknown"), "{answer}");
+    let response = block_in_place(|| stream_response(fleet.nodes[1].addresses().c2s, OTHER))?;
+    ensure!(response.contains("host-unknown"), "{response}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_use_of_a_host_is_shown_and_exported() -> Result<()> {
+async fn host_statistics_are_shown_and_exported() -> Result<()> {
     let database = databases::fresh(Kind::Sqlite).await?;
-    let fixture = Fixture::over(home()?.with("HEARTH_DATABASE__URL", database.url()), None)?;
+    let fixture = Fixture::from_home(home()?.with("HEARTH_DATABASE__URL", database.url()), None)?;
     let day = UNIX_EPOCH.elapsed()?.as_secs() / 86_400 - 60;
     let two_months_ago = format!("INSERT INTO host_statistics SELECT id, {day}, 431, 7, 912, 55 FROM hosts");
     database.execute(&two_months_ago).await?;

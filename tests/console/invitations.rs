@@ -5,31 +5,31 @@ use serde_json::json;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::Answer,
+    browser::Response,
     fixture::{Fixture, PASSWORD},
 };
 
 /// Extracts the token from the link shown on a page.
 #[track_caller]
-fn shown_token(page: &Answer) -> String {
-    let (_, behind) = page.says(200, "/invite/").body.split_once("/invite/").unwrap();
-    let token = behind.split('"').next().unwrap();
+fn shown_token(page: &Response) -> String {
+    let (_, rest) = page.says(200, "/invite/").body.split_once("/invite/").unwrap();
+    let token = rest.split('"').next().unwrap();
     assert_eq!(token.len(), 32, "{token}");
     token.to_owned()
 }
 
 #[test]
-fn an_invited_person_can_change_the_name_and_keeps_the_mail_address() -> Result<()> {
+fn invitee_can_change_name_and_keeps_email_address() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let person = [
+    let invitee = [
         ("host", DOMAIN),
         ("uses", "1"),
         ("days", "1"),
         ("full_name", "E. Adams"),
         ("email", "eve@home.example"),
     ];
-    let path = format!("/invite/{}", shown_token(&owner.post("/", "/invitations", &person)));
+    let path = format!("/invite/{}", shown_token(&owner.post("/", "/invitations", &invitee)));
     let fields = [("name", "eve"), ("password", PASSWORD), ("full_name", "Eve Adams")];
     fixture.guest()?.post_raw(&path, &fields);
     let account = owner.get(&format!("/accounts/eve@{DOMAIN}"));
@@ -38,7 +38,7 @@ fn an_invited_person_can_change_the_name_and_keeps_the_mail_address() -> Result<
 }
 
 #[test]
-fn an_administrator_makes_and_revokes_an_invitation() -> Result<()> {
+fn administrator_creates_and_revokes_invitation() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut chief = fixture.logged_in("chief");
     let contact = format!("alice@{DOMAIN}");
@@ -54,12 +54,14 @@ fn an_administrator_makes_and_revokes_an_invitation() -> Result<()> {
     assert!(!list.body.contains(&token), "the link must be shown only once");
     let reader = fixture.logged_in("reader").get("/invitations");
     assert!(!reader.says(200, "a new account").body.contains("Revoke"));
-    let owner = fixture.program("owner", &["owner"]);
+    let owner = fixture.api_client("owner", &["owner"]);
     let listed = owner.get("/invitations").is(200).json();
     assert_eq!(listed["invitations"][0]["uses"], 5);
     assert_eq!(listed["invitations"][0]["made_by"], format!("chief@{DOMAIN}"));
 
-    let id = listed["invitations"][0]["id"].as_str().context("invitation has no ID")?;
+    let id = listed["invitations"][0]["id"]
+        .as_str()
+        .context("invitation has no ID")?;
     chief
         .post("/", "/invitations/revoke", &[("id", id)])
         .confirms("/invitations", "The invitation was revoked.");
@@ -74,14 +76,14 @@ fn an_administrator_makes_and_revokes_an_invitation() -> Result<()> {
 }
 
 #[test]
-fn a_link_for_a_new_password_is_made_in_the_console_and_by_the_api() -> Result<()> {
+fn password_reset_link_can_be_created_in_console_and_api() -> Result<()> {
     let fixture = Fixture::start()?;
     let path = format!("/accounts/alice@{DOMAIN}/password-link");
     let mut chief = fixture.logged_in("chief");
     let token = shown_token(&chief.post("/", &path, &[]));
-    let owner = fixture.program("owner", &["owner"]);
-    let made = owner.post(&path, &json!({})).is(201).json();
-    let page = made["page"].as_str().context("response has no link")?;
+    let owner = fixture.api_client("owner", &["owner"]);
+    let created = owner.post(&path, &json!({})).is(201).json();
+    let page = created["page"].as_str().context("response has no link")?;
     assert!(page.contains("/invite/") && !page.ends_with(&token), "{page}");
     let audit = owner.get("/audit?act=invitation.password").json();
     assert_eq!(audit["acts"].as_array().map(Vec::len), Some(2), "{audit}");
@@ -89,7 +91,7 @@ fn a_link_for_a_new_password_is_made_in_the_console_and_by_the_api() -> Result<(
     // A reset link for an administrator's account would grant that administrator's privileges.
     let path = format!("/accounts/owner@{DOMAIN}/password-link");
     fixture
-        .program("chief", &["host", "--host", DOMAIN])
+        .api_client("chief", &["host", "--host", DOMAIN])
         .post(&path, &json!({}))
         .is(403);
     Ok(())

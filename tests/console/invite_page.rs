@@ -31,12 +31,12 @@ impl Fixture {
 }
 
 /// Returns the fields of the sign-up form.
-pub(crate) fn account<'a>(name: &'a str, password: &'a str) -> [(&'a str, &'a str); 2] {
+pub(crate) fn signup_form<'a>(name: &'a str, password: &'a str) -> [(&'a str, &'a str); 2] {
     [("name", name), ("password", password)]
 }
 
 #[test]
-fn an_invitation_creates_one_account() -> Result<()> {
+fn invitation_creates_one_account() -> Result<()> {
     let fixture = Fixture::start()?;
     let path = fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}")])?;
     let mut guest = fixture.guest()?;
@@ -58,12 +58,12 @@ fn an_invitation_creates_one_account() -> Result<()> {
         .send("GET", &path, &[("Accept-Language", "de")], "")
         .says(200, "lädt Sie zum Chatten ein");
 
-    for (fields, words) in [
-        (account("juliet", ""), "aria-describedby=\"password-error\""),
-        (account("bob", PASSWORD), "This name is taken"),
-        (account("<b>", PASSWORD), "Choose a name of letters and digits"),
+    for (fields, needle) in [
+        (signup_form("juliet", ""), "aria-describedby=\"password-error\""),
+        (signup_form("bob", PASSWORD), "This name is taken"),
+        (signup_form("<b>", PASSWORD), "Choose a name of letters and digits"),
     ] {
-        guest.post_raw(&path, &fields).says(422, words);
+        guest.post_raw(&path, &fields).says(422, needle);
     }
     let long_name = "J".repeat(101);
     let too_long = [
@@ -79,11 +79,11 @@ fn an_invitation_creates_one_account() -> Result<()> {
     guest
         .send("POST", &path, &foreign, "name=eve&password=x")
         .says(403, "another site");
-    let done = guest.post_raw(&path, &account("Juliet", PASSWORD));
+    let done = guest.post_raw(&path, &signup_form("Juliet", PASSWORD));
     done.says(200, "Your account is ready").says(200, "juliet@localhost");
     guest.get(&path).says(404, "was used already");
     guest
-        .post_raw(&path, &account("eve", PASSWORD))
+        .post_raw(&path, &signup_form("eve", PASSWORD))
         .says(404, "was used already");
     let accounts = fixture.hearth(&["account", "list", "--host", DOMAIN])?;
     assert!(accounts.contains("juliet@") && !accounts.contains("eve@"), "{accounts}");
@@ -91,7 +91,7 @@ fn an_invitation_creates_one_account() -> Result<()> {
 }
 
 #[test]
-fn a_link_sets_a_new_password_once() -> Result<()> {
+fn password_reset_link_is_single_use() -> Result<()> {
     let fixture = Fixture::start()?;
     let path = fixture.link(&["account", "password-link", &format!("owner@{DOMAIN}")])?;
     let mut guest = fixture.guest()?;
@@ -102,13 +102,13 @@ fn a_link_sets_a_new_password_once() -> Result<()> {
     used.says(404, "This link no longer works");
     assert!(!used.body.contains("Invitation"), "{}", used.body);
     let owner = format!("owner@{DOMAIN}");
-    assert_eq!(fixture.stranger().log_in(&owner, PASSWORD).status, 401);
-    fixture.stranger().log_in(&owner, "Mir wölle bleiwe").redirects_to("/");
+    assert_eq!(fixture.anonymous().log_in(&owner, PASSWORD).status, 401);
+    fixture.anonymous().log_in(&owner, "Mir wölle bleiwe").redirects_to("/");
     Ok(())
 }
 
 #[test]
-fn nothing_of_the_console_is_at_this_address() -> Result<()> {
+fn public_listener_does_not_expose_console() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut guest = fixture.guest()?;
     for path in [
@@ -124,19 +124,19 @@ fn nothing_of_the_console_is_at_this_address() -> Result<()> {
         assert_eq!(guest.get(path).status, 404, "{path}");
     }
     for token in ["x", "%00", "..%2f..%2flogin", "00000000000000000000000000000000"] {
-        let answer = guest.get(&format!("/invite/{token}"));
-        answer.says(404, "is not valid any more");
+        let response = guest.get(&format!("/invite/{token}"));
+        response.says(404, "is not valid any more");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_page_fits_every_screen_and_creates_an_account() -> Result<()> {
+async fn page_fits_every_screen_and_creates_account() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let path = block_in_place(|| fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}"), "--uses", "2"]))?;
-    let address = https(fixture.server.addresses().http_tls.context("no HTTPS listener")?);
+    let origin = https(fixture.server.addresses().http_tls.context("no HTTPS listener")?);
     let browser = Chromium::start_trusting(&fixture.server).await?;
-    browser.open(&format!("{address}{path}")).await?;
+    browser.open(&format!("{origin}{path}")).await?;
     browser.until("invites you to chat").await?;
     browser.check_layout(SCREENS, "invite.en").await?;
     browser.type_into("#name", "juliet").await?;
@@ -146,9 +146,9 @@ async fn the_page_fits_every_screen_and_creates_an_account() -> Result<()> {
     browser.click("#create").await?;
     browser.until("Your account is ready").await?;
     browser.check_layout(SCREENS, "invite-done.en").await?;
-    browser.open(&format!("{address}{path}")).await?;
+    browser.open(&format!("{origin}{path}")).await?;
     browser.click("button[value=de]").await?;
     browser.until("lädt Sie zum Chatten ein").await?;
     browser.check_layout(&[PHONE], "invite.de").await?;
-    browser.end().await
+    browser.close().await
 }

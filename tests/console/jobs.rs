@@ -15,7 +15,10 @@ fn jobs_are_listed_with_their_last_results_and_failures_come_first() -> Result<(
             .to_owned()
     };
     eventually(|| line(&fixture, "Prune the audit log").ends_with(" done"))?;
-    assert!(line(&fixture, "Create backups").ends_with(" -"), "a disabled job must have no result");
+    assert!(
+        line(&fixture, "Create backups").ends_with(" -"),
+        "a disabled job must have no result"
+    );
 
     for (name, value) in [("backup.directory", "/dev/null/backups"), ("backup.interval_days", "1")] {
         fixture.hearth(&["property", "set", name, value])?;

@@ -35,14 +35,14 @@ impl Chromium {
     /// Asserts that Tab reaches every control on the page and that each shows a focus indicator.
     pub(crate) async fn check_keyboard(&self) -> Result<()> {
         self.page.execute(WATCH_FOCUS, Vec::new()).await?;
-        let began = Instant::now();
+        let start_time = Instant::now();
         loop {
             let missed = self.page.execute(MISSED_CONTROLS, Vec::new()).await?;
             let missed = missed.as_array().context("script did not return an array")?;
             if missed.is_empty() {
                 break;
             }
-            ensure!(began.elapsed() < TIMEOUT, "the Tab key does not reach {missed:#?}");
+            ensure!(start_time.elapsed() < TIMEOUT, "the Tab key does not reach {missed:#?}");
             // Ignore errors: a live update may replace the focused element during the call.
             let _ = self.press(&key(Key::Tab).repeat(missed.len())).await;
         }
@@ -53,14 +53,14 @@ impl Chromium {
 
     /// Returns the focused element's ID, or its tag name if it has none.
     async fn focused(&self) -> Result<String> {
-        let ask = "return document.activeElement.id || document.activeElement.localName";
-        let answer = self.page.execute(ask, Vec::new()).await?;
-        Ok(answer.as_str().unwrap_or_default().to_owned())
+        let script = "return document.activeElement.id || document.activeElement.localName";
+        let response = self.page.execute(script, Vec::new()).await?;
+        Ok(response.as_str().unwrap_or_default().to_owned())
     }
 
     async fn has_open_menu(&self) -> Result<bool> {
-        let ask = "return document.querySelector('.menu').open";
-        Ok(self.page.execute(ask, Vec::new()).await? == json!(true))
+        let script = "return document.querySelector('.menu').open";
+        Ok(self.page.execute(script, Vec::new()).await? == json!(true))
     }
 }
 
@@ -69,13 +69,16 @@ fn key(key: Key) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_console_can_be_used_by_keyboard_alone() -> Result<()> {
+async fn console_is_usable_with_keyboard_only() -> Result<()> {
     let server = Server::start()?;
     server.home().add_account("romeo", PASSWORD)?;
     server
         .home()
         .hearth(&["admin", "grant", &format!("romeo@{DOMAIN}"), "--role", "owner"], "")?;
-    let console = format!("http://{}", server.addresses().admin.context("admin console is not listening")?);
+    let console = format!(
+        "http://{}",
+        server.addresses().admin.context("admin console is not listening")?
+    );
     let browser = Chromium::start().await?;
     let (tab, enter) = (key(Key::Tab), key(Key::Enter));
 
@@ -89,8 +92,8 @@ async fn the_console_can_be_used_by_keyboard_alone() -> Result<()> {
     let first = browser.page.active_element().await?.text().await?;
     ensure!(first == "Skip to content", "the first tab stop is {first}");
     browser.press(&enter).await?;
-    let place = browser.focused().await?;
-    ensure!(place == "main", "the skip link moved focus to {place}");
+    let focus = browser.focused().await?;
+    ensure!(focus == "main", "the skip link moved focus to {focus}");
 
     browser.emulate(PHONE).await?;
     browser.open(&console).await?;
@@ -99,10 +102,10 @@ async fn the_console_can_be_used_by_keyboard_alone() -> Result<()> {
     ensure!(browser.has_open_menu().await?, "Enter must open the menu");
     browser.press(&tab).await?;
     browser.press(&key(Key::Escape)).await?;
-    let place = browser.focused().await?;
+    let focus = browser.focused().await?;
     ensure!(
-        !browser.has_open_menu().await? && place == "summary",
-        "Escape must close the menu and focus its toggle; focus is on {place}"
+        !browser.has_open_menu().await? && focus == "summary",
+        "Escape must close the menu and focus its toggle; focus is on {focus}"
     );
-    browser.end().await
+    browser.close().await
 }

@@ -6,25 +6,25 @@ use anyhow::Result;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::{Fixture, PASSWORD},
 };
 
 /// Submits the language selector in the page footer.
-pub(crate) fn choose(browser: &mut Browser, language: &str, next: &str) -> Answer {
+pub(crate) fn select_language(browser: &mut Browser, language: &str, next: &str) -> Response {
     browser.post_raw("/language", &[("language", language), ("next", next)])
 }
 
 #[test]
-fn the_language_chosen_in_the_footer_is_kept() -> Result<()> {
+fn selected_language_persists() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut browser = fixture.stranger();
+    let mut browser = fixture.anonymous();
     browser
         .get("/login?next=%2Fhosts")
         .says(200, "<html lang=\"en\">")
         .says(200, "name=\"next\" value=\"/login?next=%2Fhosts\"")
         .says(200, "value=\"de\" lang=\"de\">Deutsch</button>");
-    let chosen = choose(&mut browser, "de", "/login?next=%2Fhosts");
+    let chosen = select_language(&mut browser, "de", "/login?next=%2Fhosts");
     chosen.redirects_to("/login?next=%2Fhosts");
     let cookie = chosen.header("set-cookie");
     for part in [
@@ -39,12 +39,12 @@ fn the_language_chosen_in_the_footer_is_kept() -> Result<()> {
         .get("/login")
         .says(200, "<html lang=\"de\">")
         .says(200, "<h1>Anmelden</h1>");
-    choose(&mut browser, "xx", "/login").redirects_to("/login");
+    select_language(&mut browser, "xx", "/login").redirects_to("/login");
     browser.get("/login").says(200, "<h1>Anmelden</h1>");
     for next in ["//example.org/", "https://example.org/", "javascript:alert(1)", ""] {
-        choose(&mut browser, "de", next).redirects_to("/");
+        select_language(&mut browser, "de", next).redirects_to("/");
     }
-    choose(&mut browser, "en", "/login");
+    select_language(&mut browser, "en", "/login");
     browser.get("/login").says(200, "<h1>Log in</h1>");
     // A cross-site submission has no effect.
     let headers = [
@@ -58,10 +58,10 @@ fn the_language_chosen_in_the_footer_is_kept() -> Result<()> {
 }
 
 #[test]
-fn error_messages_are_in_the_chosen_language() -> Result<()> {
+fn error_messages_are_translated() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    choose(&mut owner, "de", "/");
+    select_language(&mut owner, "de", "/");
     let fields = [("name", "eve"), ("host", DOMAIN), ("password", "x")];
     owner
         .post("/", "/accounts/new", &fields)
@@ -79,31 +79,31 @@ fn error_messages_are_in_the_chosen_language() -> Result<()> {
         .says(404, "Dieser Server hat keinen Host nowhere");
     fixture.logged_in("reader");
     let mut reader = fixture.logged_in("reader");
-    choose(&mut reader, "de", "/");
+    select_language(&mut reader, "de", "/");
     reader
         .get("/accounts/new")
         .says(403, "(nur lesend) hat dafür keine Berechtigung");
-    let mut stranger = fixture.stranger();
-    choose(&mut stranger, "de", "/login");
+    let mut anonymous = fixture.anonymous();
+    select_language(&mut anonymous, "de", "/login");
     let wrong = [("address", "owner"), ("password", "wrong")];
-    stranger
+    anonymous
         .post("/login", "/login", &wrong)
         .says(401, "Anmeldung fehlgeschlagen: diese Adresse und dieses Passwort");
-    stranger.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
+    anonymous.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     Ok(())
 }
 
 #[test]
-fn live_updates_are_in_the_chosen_language() -> Result<()> {
+fn live_updates_are_translated() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    choose(&mut owner, "de", "/");
-    for (path, visible_texts) in [
+    select_language(&mut owner, "de", "/");
+    for (path, expected) in [
         ("/banner/events", "Der Cluster ist ausgeschaltet"),
         ("/cluster/events", "Ein Server verwendet"),
     ] {
         let mut lines = crate::sessions::events(&owner, path)?;
-        assert!(lines.any(|line| line.contains(visible_texts)), "{path}");
+        assert!(lines.any(|line| line.contains(expected)), "{path}");
     }
     Ok(())
 }
@@ -132,8 +132,8 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
         ("/properties/roster.max_items", &[("value", "123")]),
         ("/tokens", &[("name", "backup"), ("role", "owner"), ("days", "3")]),
     ] {
-        let answer = owner.post("/", path, fields);
-        assert!(answer.status < 400, "{path}: {}", answer.body);
+        let response = owner.post("/", path, fields);
+        assert!(response.status < 400, "{path}: {}", response.body);
     }
     let values = [
         ("{address}", format!("alice@{DOMAIN}")),
@@ -145,14 +145,14 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
         ("/groups/localhost/{name}", "/groups/localhost/staff".to_owned()),
         ("/sources/edit", "/sources/edit?kind=oidc".to_owned()),
     ];
-    let read = console::table().into_iter().filter(|route| route.method == "GET");
-    let paths = read.map(|route| {
-        let fill = |path: String, (hole, value): &(&str, String)| path.replace(hole, value);
+    let get_routes = console::table().into_iter().filter(|route| route.method == "GET");
+    let paths = get_routes.map(|route| {
+        let fill = |path: String, (placeholder, value): &(&str, String)| path.replace(placeholder, value);
         values.iter().fold(route.path.to_owned(), fill)
     });
     // Skip event streams (endless), downloads and redirects (not pages), and the session and PubSub node pages (nothing
     // to show).
-    let left_out = [
+    let skipped = [
         "/chat",
         "/accounts/alice@localhost/picture",
         "/audit/export",
@@ -160,9 +160,8 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
         "/logs/download",
         "/sessions/one",
     ];
-    let shown = paths.filter(|path| {
-        !path.ends_with("/events") && !path.ends_with("/published/node") && !left_out.contains(&&**path)
-    });
+    let shown = paths
+        .filter(|path| !path.ends_with("/events") && !path.ends_with("/published/node") && !skipped.contains(&&**path));
     let topics = [
         "registration",
         "login",
@@ -193,20 +192,20 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
 
 /// Collects a page's text nodes and the attributes that are displayed or read aloud, excluding code and form input.
 fn visible_texts(page: &str) -> BTreeSet<String> {
-    let (mut visible_texts, mut code) = (BTreeSet::new(), 0);
+    let (mut visible_texts, mut code_depth) = (BTreeSet::new(), 0);
     for part in page.split('<') {
         let (tag, text) = part.split_once('>').unwrap_or((part, ""));
         let name = tag.split(' ').next().unwrap_or_default();
         match name {
-            "code" | "pre" | "ol" | "textarea" => code += 1,
-            "/code" | "/pre" | "/ol" | "/textarea" => code -= 1,
+            "code" | "pre" | "ol" | "textarea" => code_depth += 1,
+            "/code" | "/pre" | "/ol" | "/textarea" => code_depth -= 1,
             _ => {}
         }
         for attribute in ["aria-label", "placeholder", "title", "data-label"] {
             let value = tag.split_once(&format!(" {attribute}=\""));
             visible_texts.extend(value.and_then(|(_, rest)| rest.split('"').next()).map(str::to_owned));
         }
-        if code == 0 {
+        if code_depth == 0 {
             visible_texts.insert(text.trim().to_owned());
         }
     }
@@ -214,7 +213,7 @@ fn visible_texts(page: &str) -> BTreeSet<String> {
 }
 
 /// Technical names, which are not translated.
-const NAMES: [&str; 3] = ["failed logins by address", "Cache: sessions", "ECDSA with SHA-256"];
+const TECHNICAL_NAMES: [&str; 3] = ["failed logins by address", "Cache: sessions", "ECDSA with SHA-256"];
 
 /// Removes the part of a page from `begin` to `end`.
 fn without(page: &str, begin: &str, end: &str) -> String {
@@ -226,7 +225,7 @@ fn without(page: &str, begin: &str, end: &str) -> String {
 }
 
 /// Removes the parts of a page that are always in English: audit entries and migration names.
-fn without_record(path: &str, page: &str) -> String {
+fn strip_untranslated(path: &str, page: &str) -> String {
     let page = page.replace(" – Hearth", "");
     match path {
         "/audit" => without(&page, "<tbody>", "</tbody>"),
@@ -237,12 +236,7 @@ fn without_record(path: &str, page: &str) -> String {
 
 /// Returns whether `text` has at least two words and should therefore differ between languages.
 fn needs_translation(text: &str) -> bool {
-    let is_word = |word: &&str| {
-        word.len() > 1
-            && word
-                .chars()
-                .all(|letter| letter.is_alphabetic() || ",.:;".contains(letter))
-    };
+    let is_word = |word: &&str| word.len() > 1 && word.chars().all(|ch| ch.is_alphabetic() || ",.:;".contains(ch));
     text.split(' ').filter(is_word).count() > 1
 }
 
@@ -271,18 +265,19 @@ fn no_page_mixes_two_languages() -> Result<()> {
     let file = std::fs::read_to_string(tests::support::markdown::repository("web/locales/de.po"))?;
     let file = file.replace("\"\n\"", "").replace('\'', "’").to_lowercase();
     for path in pages(&mut owner, name) {
-        choose(&mut owner, "en", "/");
+        select_language(&mut owner, "en", "/");
         let english = owner.get(&path);
-        choose(&mut owner, "de", "/");
+        select_language(&mut owner, "de", "/");
         let german = owner.get(&path);
         assert_eq!((english.status, german.status), (200, 200), "{path}: {}", english.body);
         german.says(200, "<html lang=\"de\">");
-        let english = visible_texts(&without_record(&path, &english.body));
-        let german = visible_texts(&without_record(&path, &german.body));
+        let english = visible_texts(&strip_untranslated(&path, &english.body));
+        let german = visible_texts(&strip_untranslated(&path, &german.body));
         let same = german
             .into_iter()
             .filter(|text| english.contains(text) && needs_translation(text));
-        let same = same.filter(|text| !NAMES.contains(&&**text) && *text != server && has_translation(&file, text));
+        let same =
+            same.filter(|text| !TECHNICAL_NAMES.contains(&&**text) && *text != server && has_translation(&file, text));
         mixed.extend(same.map(|text| format!("{path}: {text}")));
     }
     assert!(mixed.is_empty(), "{mixed:#?}");

@@ -6,37 +6,37 @@ use anyhow::Result;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser, exchange},
+    browser::{Browser, Response, exchange},
     fixture::{Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
 };
 
-const LOGIN: &str = "hearth-console";
+const LOGIN_COOKIE: &str = "hearth-console";
 
 #[track_caller]
-pub(crate) fn assert_security_headers(answer: &Answer) {
-    let policy = answer.header("content-security-policy");
-    for words in [
+pub(crate) fn assert_security_headers(response: &Response) {
+    let policy = response.header("content-security-policy");
+    for needle in [
         "default-src 'none'",
         "frame-ancestors 'none'",
         "form-action 'self'",
         "base-uri 'none'",
     ] {
-        assert!(policy.contains(words), "{words}: {policy}");
+        assert!(policy.contains(needle), "{needle}: {policy}");
     }
     assert!(!policy.contains("unsafe"), "{policy}");
-    assert_eq!(answer.header("x-frame-options"), "DENY");
-    assert_eq!(answer.header("x-content-type-options"), "nosniff");
-    assert_eq!(answer.header("referrer-policy"), "same-origin");
-    assert_eq!(answer.header("cache-control"), "no-store");
+    assert_eq!(response.header("x-frame-options"), "DENY");
+    assert_eq!(response.header("x-content-type-options"), "nosniff");
+    assert_eq!(response.header("referrer-policy"), "same-origin");
+    assert_eq!(response.header("cache-control"), "no-store");
 }
 
 #[test]
-fn every_login_gets_a_new_token_and_logout_invalidates_it() -> Result<()> {
+fn login_issues_new_token_and_logout_invalidates_it() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut browser = fixture.stranger();
-    browser.cookies.insert(LOGIN.into(), "A".repeat(43));
+    let mut browser = fixture.anonymous();
+    browser.cookies.insert(LOGIN_COOKIE.into(), "A".repeat(43));
     browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
-    let first = browser.cookies[LOGIN].clone();
+    let first = browser.cookies[LOGIN_COOKIE].clone();
     assert_ne!(
         first,
         "A".repeat(43),
@@ -46,67 +46,67 @@ fn every_login_gets_a_new_token_and_logout_invalidates_it() -> Result<()> {
 
     // A second login invalidates the first.
     browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
-    assert_ne!(browser.cookies[LOGIN], first);
+    assert_ne!(browser.cookies[LOGIN_COOKIE], first);
     let mut stale = browser.clone();
-    stale.cookies.insert(LOGIN.into(), first);
+    stale.cookies.insert(LOGIN_COOKIE.into(), first);
     stale.get("/").redirects_to("/login");
 
     let mut copy = browser.clone();
     browser.post("/", "/logout", &[]).redirects_to("/login");
-    assert!(!browser.cookies.contains_key(LOGIN));
+    assert!(!browser.cookies.contains_key(LOGIN_COOKIE));
     copy.get("/").redirects_to("/login");
-    let answer = copy.post_raw("/sessions/close", &[("jid", "x@y")]);
-    answer.says(401, "Nothing was changed");
+    let response = copy.post_raw("/sessions/close", &[("jid", "x@y")]);
+    response.says(401, "Nothing was changed");
     Ok(())
 }
 
 #[test]
-fn the_login_cookie_is_http_only_and_same_site() -> Result<()> {
+fn login_cookie_is_http_only_and_same_site() -> Result<()> {
     let fixture = Fixture::start()?;
-    let mut browser = fixture.stranger();
-    let answer = browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD);
-    let cookies = answer.headers.iter().filter(|(name, _)| name == "set-cookie");
+    let mut browser = fixture.anonymous();
+    let response = browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD);
+    let cookies = response.headers.iter().filter(|(name, _)| name == "set-cookie");
     let login = cookies
         .map(|(_, value)| value)
-        .find(|value| value.starts_with(LOGIN))
+        .find(|value| value.starts_with(LOGIN_COOKIE))
         .unwrap();
     assert!(login.ends_with("; Path=/; HttpOnly; SameSite=Strict"), "{login}");
-    assert_security_headers(&answer);
+    assert_security_headers(&response);
     for path in ["/", "/login", "/nowhere", "/accounts"] {
         assert_security_headers(&browser.get(path));
-        assert_security_headers(&fixture.stranger().get(path));
+        assert_security_headers(&fixture.anonymous().get(path));
     }
     Ok(())
 }
 
 #[test]
-fn a_failed_login_does_not_reveal_whether_the_account_exists_or_is_an_administrator() -> Result<()> {
+fn failed_login_reveals_neither_account_existence_nor_role() -> Result<()> {
     let fixture = Fixture::start()?;
-    let answer = |address: &str, password: &str| {
-        let mut browser = fixture.stranger();
-        let answer = browser.log_in(address, password);
-        assert!(!browser.cookies.contains_key(LOGIN), "{address} was logged in");
+    let attempt = |jid: &str, password: &str| {
+        let mut browser = fixture.anonymous();
+        let attempt = browser.log_in(jid, password);
+        assert!(!browser.cookies.contains_key(LOGIN_COOKIE), "{jid} was logged in");
         // The pages may differ only in the submitted JID and the CSRF token.
-        let body = answer.body.replace(address, "ADDRESS");
+        let body = attempt.body.replace(jid, "ADDRESS");
         (
-            answer.status,
+            attempt.status,
             body.replace(&browser.cookies["hearth-console-form"], "TOKEN"),
         )
     };
     let owner = format!("owner@{DOMAIN}");
-    let wrong = answer(&owner, "wrong");
+    let wrong = attempt(&owner, "wrong");
     assert_eq!(wrong.0, 401);
     assert!(wrong.1.contains("do not belong to an administrator"), "{}", wrong.1);
-    for (address, password) in [
+    for (jid, password) in [
         (format!("nobody@{DOMAIN}"), PASSWORD),
         (format!("alice@{DOMAIN}"), PASSWORD),
         ("owner@nowhere.example".to_owned(), PASSWORD),
         (owner.clone(), ""),
     ] {
-        assert_eq!(answer(&address, password), wrong, "{address}");
+        assert_eq!(attempt(&jid, password), wrong, "{jid}");
     }
     fixture.hearth(&["account", "lock", &owner])?;
-    assert_eq!(answer(&owner, PASSWORD), wrong, "a locked account");
+    assert_eq!(attempt(&owner, PASSWORD), wrong, "a locked account");
     Ok(())
 }
 
@@ -114,7 +114,7 @@ fn a_failed_login_does_not_reveal_whether_the_account_exists_or_is_an_administra
 /// has just triggered the block.
 fn blocked_browser() -> Result<(Fixture, Browser)> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "3")?;
-    let mut browser = fixture.stranger();
+    let mut browser = fixture.anonymous();
     // Repeated failures for one account, as from a stale saved password, count only once.
     for _ in 0..5 {
         assert_eq!(browser.log_in(&format!("reader@{DOMAIN}"), "old").status, 401);
@@ -129,39 +129,39 @@ fn blocked_browser() -> Result<(Fixture, Browser)> {
 }
 
 #[test]
-fn failed_logins_to_many_accounts_block_the_address_for_the_console_only() -> Result<()> {
+fn password_spraying_blocks_ip_address_for_console_only() -> Result<()> {
     let (fixture, _) = blocked_browser()?;
-    fixture.program("owner", &["owner"]).get("/server").is(200);
+    fixture.api_client("owner", &["owner"]).get("/server").is(200);
     Ok(())
 }
 
 #[test]
-fn a_blocked_address_can_be_let_in_again() -> Result<()> {
+fn lockout_can_be_cleared() -> Result<()> {
     let (fixture, mut browser) = blocked_browser()?;
     let owner = format!("owner@{DOMAIN}");
-    let program = fixture.program("owner", &["owner"]);
-    let listed = program.get("/lockouts").is(200).json();
+    let api_client = fixture.api_client("owner", &["owner"]);
+    let listed = api_client.get("/lockouts").is(200).json();
     assert_eq!(listed["lockouts"][0]["address"], "127.0.0.1", "{listed}");
     assert_eq!(listed["lockouts"][0]["login"], "console", "{listed}");
     assert!(fixture.hearth(&["lockout", "list"])?.contains("127.0.0.1"));
     fixture.hearth(&["lockout", "clear", "127.0.0.1"])?;
     browser.log_in(&owner, PASSWORD).redirects_to("/");
-    assert_eq!(program.get("/lockouts").json()["total"], 0);
+    assert_eq!(api_client.get("/lockouts").json()["total"], 0);
 
     // An administrator who is still logged in can also clear the lockout from the console.
-    let mut stranger = fixture.stranger();
+    let mut anonymous = fixture.anonymous();
     for name in ["a", "b", "c"] {
-        stranger.log_in(&format!("{name}@{DOMAIN}"), "guess");
+        anonymous.log_in(&format!("{name}@{DOMAIN}"), "guess");
     }
     let chief = format!("chief@{DOMAIN}");
-    stranger.log_in(&chief, PASSWORD).says(503, "too many failed logins");
+    anonymous.log_in(&chief, PASSWORD).says(503, "too many failed logins");
     browser.get("/lockouts").says(200, "Unblock");
     let address = [("address", "127.0.0.1")];
     browser
         .post("/", "/lockouts/clear", &address)
         .confirms("/lockouts", "Logins from this address are allowed again.");
     browser.get("/lockouts").says(200, "No address is blocked.");
-    stranger.log_in(&chief, PASSWORD).redirects_to("/");
+    anonymous.log_in(&chief, PASSWORD).redirects_to("/");
     browser.get("/audit?act=lockout.clear").says(200, "127.0.0.1");
     browser
         .post("/", "/lockouts/clear", &[("address", "office")])
@@ -170,20 +170,20 @@ fn a_blocked_address_can_be_let_in_again() -> Result<()> {
 }
 
 #[test]
-fn the_page_of_an_account_says_why_its_user_cannot_log_in() -> Result<()> {
+fn account_page_shows_reason_for_failed_logins() -> Result<()> {
     const SECRET: &str = "a-password-that-was-changed";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let (alice, nobody) = (format!("alice@{DOMAIN}"), format!("nobody@{DOMAIN}"));
     let page = format!("/accounts/{alice}");
     owner.get(&page).says(200, "Last failed login");
-    assert_eq!(fixture.stranger().log_in(&nobody, SECRET).status, 401);
+    assert_eq!(fixture.anonymous().log_in(&nobody, SECRET).status, 401);
     for _ in 0..3 {
-        assert_eq!(fixture.stranger().log_in(&alice, SECRET).status, 401);
+        assert_eq!(fixture.anonymous().log_in(&alice, SECRET).status, 401);
     }
-    let began = Instant::now();
+    let start_time = Instant::now();
     while !owner.get(&page).body.contains("3 failures in the last hour") {
-        assert!(began.elapsed() < TIMEOUT, "{}", owner.get(&page).body);
+        assert!(start_time.elapsed() < TIMEOUT, "{}", owner.get(&page).body);
         std::thread::sleep(POLL_INTERVAL);
     }
     owner
@@ -193,8 +193,8 @@ fn the_page_of_an_account_says_why_its_user_cannot_log_in() -> Result<()> {
     let shown = fixture.hearth(&["account", "show", &alice])?;
     let expected = "wrong password, from 127.0.0.1, console; 3 in the last hour";
     assert!(shown.contains(expected), "{shown}");
-    let answer = fixture.program("reader", &["read-only"]).get(&page);
-    assert_eq!(answer.is(200).json()["last_failed_login"]["reason"], "wrong password");
+    let response = fixture.api_client("reader", &["read-only"]).get(&page);
+    assert_eq!(response.is(200).json()["last_failed_login"]["reason"], "wrong password");
     let log = std::fs::read_to_string(fixture.server.home().log_file())?;
     for (account, reason) in [(&alice, "wrong password"), (&nobody, "there is no such account")] {
         let expected = format!("login failed: {reason} account=\"{account}\" address=127.0.0.1");
@@ -205,28 +205,30 @@ fn the_page_of_an_account_says_why_its_user_cannot_log_in() -> Result<()> {
 }
 
 #[test]
-fn clearing_the_cache_of_failed_logins_lets_everybody_in_again() -> Result<()> {
+fn clearing_failed_login_cache_lifts_lockouts() -> Result<()> {
     let (fixture, mut browser) = blocked_browser()?;
-    let program = fixture.program("owner", &["owner"]);
-    program.delete("/cluster/caches/failed%20logins%20by%20address").is(200);
+    let api_client = fixture.api_client("owner", &["owner"]);
+    api_client
+        .delete("/cluster/caches/failed%20logins%20by%20address")
+        .is(200);
     browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     Ok(())
 }
 
 #[test]
-fn an_exempt_address_is_let_in_at_once() -> Result<()> {
+fn exempting_ip_address_lifts_lockout_immediately() -> Result<()> {
     let (fixture, mut browser) = blocked_browser()?;
     fixture.hearth(&["property", "set", "lockout.exempt", "127.0.0.1"])?;
-    let began = Instant::now();
+    let start_time = Instant::now();
     while browser.log_in(&format!("owner@{DOMAIN}"), PASSWORD).status != 303 {
-        assert!(began.elapsed() < TIMEOUT, "the IP address is still blocked");
+        assert!(start_time.elapsed() < TIMEOUT, "the IP address is still blocked");
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 #[test]
-fn losing_the_role_or_changing_the_password_ends_the_login() -> Result<()> {
+fn role_loss_or_password_change_revokes_login() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut host_admin = fixture.logged_in("chief");
     host_admin.get("/accounts").says(200, "alice@");
@@ -254,7 +256,7 @@ fn losing_the_role_or_changing_the_password_ends_the_login() -> Result<()> {
 }
 
 #[test]
-fn forged_forms_are_refused() -> Result<()> {
+fn forged_forms_are_rejected() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let mut other = fixture.logged_in("reader");
@@ -271,8 +273,8 @@ fn forged_forms_are_refused() -> Result<()> {
             vec![("csrf", "x"), ("csrf", own.as_str())],
         ),
     ] {
-        let answer = owner.post_raw(&path, &fields);
-        assert_eq!(answer.status, 403, "{case}: {}", answer.body);
+        let response = owner.post_raw(&path, &fields);
+        assert_eq!(response.status, 403, "{case}: {}", response.body);
     }
     // A valid token is rejected if the request is cross-site.
     let form = format!("csrf={own}");
@@ -281,17 +283,17 @@ fn forged_forms_are_refused() -> Result<()> {
         [("Origin", "null"), ("X-A", "b")],
         [("Sec-Fetch-Site", "cross-site"), ("X-A", "b")],
     ] {
-        let answer = owner.send("POST", &path, &headers, &form);
-        answer.says(403, "another site");
+        let response = owner.send("POST", &path, &headers, &form);
+        response.says(403, "another site");
     }
     // A JSON body as text/plain is not accepted as a form.
-    let answer = owner.send(
+    let response = owner.send(
         "POST",
         &path,
         &[("Content-Type", "text/plain")],
         &format!("{{\"csrf\":\"{own}\"}}"),
     );
-    assert_eq!(answer.status, 403);
+    assert_eq!(response.status, 403);
     owner
         .get(&format!("/accounts/alice@{DOMAIN}"))
         .says(200, "</span>active<");
@@ -304,20 +306,20 @@ fn forged_forms_are_refused() -> Result<()> {
 }
 
 #[test]
-fn a_login_form_of_another_browser_is_refused() -> Result<()> {
+fn login_form_from_another_browser_is_rejected() -> Result<()> {
     let fixture = Fixture::start()?;
-    let other_token = fixture.stranger().get("/login").field("csrf");
+    let other_token = fixture.anonymous().get("/login").field("csrf");
     let fields = [
         ("csrf", other_token.as_str()),
         ("address", "owner@localhost"),
         ("password", PASSWORD),
     ];
-    fixture.stranger().post_raw("/login", &fields).says(403, "has expired");
+    fixture.anonymous().post_raw("/login", &fields).says(403, "has expired");
     Ok(())
 }
 
 #[test]
-fn redirects_after_login_stay_within_the_console() -> Result<()> {
+fn login_redirects_stay_within_console() -> Result<()> {
     let fixture = Fixture::start()?;
     for (next, expected) in [
         ("/accounts?host=localhost", "/accounts?host=localhost"),
@@ -329,23 +331,23 @@ fn redirects_after_login_stay_within_the_console() -> Result<()> {
         ("/x\r\nSet-Cookie: a=b", "/"),
         ("javascript:alert(1)", "/"),
     ] {
-        let mut browser = fixture.stranger();
+        let mut browser = fixture.anonymous();
         let fields = [("address", "owner@localhost"), ("password", PASSWORD), ("next", next)];
-        let answer = browser.post("/login", "/login", &fields);
-        answer.redirects_to(expected);
+        let response = browser.post("/login", "/login", &fields);
+        response.redirects_to(expected);
         assert!(!browser.cookies.contains_key("a"));
     }
     Ok(())
 }
 
 #[test]
-fn other_http_methods_are_refused_and_method_overrides_ignored() -> Result<()> {
+fn other_http_methods_are_rejected_and_overrides_ignored() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let page = format!("/accounts/alice@{DOMAIN}");
     for method in ["PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "TRACK", "LOCK", "FROB"] {
         assert_eq!(owner.send(method, &page, &[], "").status, 405, "{method}");
-        assert_eq!(fixture.stranger().send(method, &page, &[], "").status, 405, "{method}");
+        assert_eq!(fixture.anonymous().send(method, &page, &[], "").status, 405, "{method}");
     }
     for header in ["X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override"] {
         owner.send("GET", &format!("{page}/delete?_method=POST"), &[(header, "POST")], "");
@@ -383,7 +385,7 @@ fn get_requests_change_nothing() -> Result<()> {
 }
 
 #[test]
-fn ambiguous_http_requests_are_refused() -> Result<()> {
+fn ambiguous_http_requests_are_rejected() -> Result<()> {
     let fixture = Fixture::start()?;
     let address = fixture.console();
     for (case, request) in [
@@ -414,8 +416,8 @@ fn ambiguous_http_requests_are_refused() -> Result<()> {
             "POST /login HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n",
         ),
     ] {
-        let answer = exchange(address, request.as_bytes());
-        assert_eq!(answer.status, 400, "{case}: {answer:?}");
+        let response = exchange(address, request.as_bytes());
+        assert_eq!(response.status, 400, "{case}: {response:?}");
     }
     let version_2 = exchange(address, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     assert!(
@@ -425,7 +427,7 @@ fn ambiguous_http_requests_are_refused() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     let csrf = owner.get("/").field("csrf");
     let huge = format!("csrf={csrf}&value={}", "x".repeat(300 * 1024));
-    let answer = owner.send("POST", "/properties/roster.max_items", &[], &huge);
-    assert_eq!(answer.status, 413);
+    let response = owner.send("POST", "/properties/roster.max_items", &[], &huge);
+    assert_eq!(response.status, 413);
     Ok(())
 }

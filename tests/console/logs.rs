@@ -8,7 +8,7 @@ use serde_json::json;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    api::program::Program,
+    api::client::ApiClient,
     browser::Browser,
     chromium::Chromium,
     cluster::{Fleet, until},
@@ -30,25 +30,25 @@ fn events(browser: &Browser, path: &str) -> Result<impl Iterator<Item = String> 
 }
 
 /// Gets `text` into the server log by setting a property to it.
-fn log_this(owner: &mut Browser, text: &str) {
+fn emit_log_line(owner: &mut Browser, text: &str) {
     let set = owner.post("/", "/properties/contacts.admin", &[("value", text)]);
     assert!(set.status == 303 || set.status == 422, "{}", set.body);
 }
 
 #[test]
-fn log_lines_are_escaped_on_the_page_and_in_the_event_stream() -> Result<()> {
+fn log_lines_are_escaped_in_page_and_event_stream() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let mut live = events(&owner, "/logs/events?text=property")?;
-    let begun = live.find(|line| *line == "event: levels");
-    begun.context("event stream did not start")?;
+    let first_event = live.find(|line| *line == "event: levels");
+    first_event.context("event stream did not start")?;
     for payload in MARKUP {
-        log_this(&mut owner, &format!("mailto:{payload}@example.org"));
+        emit_log_line(&mut owner, &format!("mailto:{payload}@example.org"));
         let page = owner.get("/logs?target=ops&text=property+was+set");
         page.says(200, "a property was set");
         assert_escaped(&page, payload, "the log");
     }
-    log_this(&mut owner, "mailto:last@example.org");
+    emit_log_line(&mut owner, "mailto:last@example.org");
     let mut seen = String::new();
     for line in live {
         seen.push_str(&line);
@@ -66,7 +66,7 @@ fn log_lines_are_escaped_on_the_page_and_in_the_event_stream() -> Result<()> {
 fn log_lines_can_be_filtered_by_level_target_and_text() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    log_this(&mut owner, "mailto:needle@example.org");
+    emit_log_line(&mut owner, "mailto:needle@example.org");
     let shows = |owner: &mut Browser, query: &str, expected: bool| {
         let page = owner.get(&format!("/logs?{query}"));
         page.says(200, "Log levels");
@@ -89,7 +89,7 @@ fn log_lines_can_be_filtered_by_level_target_and_text() -> Result<()> {
 }
 
 #[test]
-fn the_log_names_the_account_of_a_change_and_can_be_downloaded() -> Result<()> {
+fn log_names_changed_account_and_can_be_downloaded() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     owner.post("/", &format!("/accounts/alice@{DOMAIN}/lock"), &[("reason", "holiday")]);
@@ -121,11 +121,11 @@ fn the_log_names_the_account_of_a_change_and_can_be_downloaded() -> Result<()> {
 }
 
 #[test]
-fn a_log_file_can_be_searched_for_lines_from_before_a_restart() -> Result<()> {
+fn log_file_search_finds_lines_from_before_restart() -> Result<()> {
     // Redirect stderr to a file, as many init scripts do.
     let redirect = ["sh", "-c", "exec \"$0\" \"$@\" 2>>errors.log"].map(str::to_owned);
-    let fixture = Fixture::over(home()?.with_wrapper(redirect.into()), None)?;
-    log_this(&mut fixture.logged_in("owner"), "mailto:needle@example.org");
+    let fixture = Fixture::from_home(home()?.with_wrapper(redirect.into()), None)?;
+    emit_log_line(&mut fixture.logged_in("owner"), "mailto:needle@example.org");
     let (home, _) = fixture.server.stop()?;
     let server = home.start()?;
     let mut owner = Browser::new(server.addresses().admin.context("admin console is not listening")?);
@@ -141,11 +141,11 @@ fn a_log_file_can_be_searched_for_lines_from_before_a_restart() -> Result<()> {
 }
 
 #[test]
-fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
+fn log_level_can_be_changed_temporarily_and_is_audited() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let node = owner.get("/logs").field("node");
-    let switch = |browser: &mut Browser, target: &str, level: &str, minutes: &str| {
+    let set_level = |browser: &mut Browser, target: &str, level: &str, minutes: &str| {
         let fields = [
             ("node", node.as_str()),
             ("target", target),
@@ -154,7 +154,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         ];
         browser.post("/", "/logs/level", &fields)
     };
-    for (target, level, minutes, words) in [
+    for (target, level, minutes, needle) in [
         (
             "sqlx",
             "debug",
@@ -167,10 +167,10 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         ("c2s", "debug", "1441", "must be from 1 to 1440 minutes"),
         ("c2s", "debug", "x", "must be from 1 to 1440 minutes"),
     ] {
-        let refused = switch(&mut owner, target, level, minutes);
-        refused.says(422, words);
+        let rejected = set_level(&mut owner, target, level, minutes);
+        rejected.says(422, needle);
         // The form keeps its values.
-        refused.says(422, &format!("value=\"{target}\""));
+        rejected.says(422, &format!("value=\"{target}\""));
     }
     // The server logs invalid streams at level `debug`.
     let send_invalid_stream = || -> Result<()> {
@@ -182,7 +182,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
     send_invalid_stream()?;
     let quiet = owner.get("/logs?target=c2s&level=debug");
     assert!(!quiet.body.contains("<li class=\"debug\">"), "{}", quiet.body);
-    switch(&mut owner, "c2s", "debug", "5").confirms(&format!("/logs?node={node}"), "The log level was changed.");
+    set_level(&mut owner, "c2s", "debug", "5").confirms(&format!("/logs?node={node}"), "The log level was changed.");
     send_invalid_stream()?;
     until(
         &mut owner,
@@ -196,7 +196,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         fixture.server.home().log().contains("DEBUG c2s"),
         "debug line is missing from standard error"
     );
-    switch(&mut owner, "c2s", "as-configured", "")
+    set_level(&mut owner, "c2s", "as-configured", "")
         .confirms(&format!("/logs?node={node}"), "The log level was changed.");
     owner.get("/logs").says(200, "No temporary levels are set");
     let record = owner.get("/audit?act=log.level");
@@ -212,21 +212,21 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
+async fn logs_and_backups_of_another_node_are_accessible() -> Result<()> {
     let fleet = Fleet::start().await?;
     tokio::task::block_in_place(|| {
-        let home = fleet.servers[0].home();
+        let home = fleet.nodes[0].home();
         let owner = format!("owner@{DOMAIN}");
         let token = home.hearth(&["token", "add", "fleet", "--owner", &owner, "--role", "owner"], "")?;
-        let program = Program::new(fleet.servers[0].addresses().admin.unwrap(), token.trim());
-        program.put("/cluster", &json!({ "enabled": true }));
+        let api_client = ApiClient::new(fleet.nodes[0].addresses().admin.unwrap(), token.trim());
+        api_client.put("/cluster", &json!({ "enabled": true }));
         let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
         until(&mut first, "/cluster", "one of 3 members", TIMEOUT)?;
         until(&mut third, "/cluster", "one of 3 members", TIMEOUT)?;
         let node = "n3".to_owned();
-        log_this(&mut third, "mailto:said-by-three@example.org");
-        let there = format!("/logs?node={node}&text=said-by-three");
-        first.get(&there).says(200, "contacts.admin");
+        emit_log_line(&mut third, "mailto:said-by-three@example.org");
+        let peer_log = format!("/logs?node={node}&text=said-by-three");
+        first.get(&peer_log).says(200, "contacts.admin");
         // The default view merges all nodes and labels each line with its node.
         first
             .get("/logs?text=said-by-three")
@@ -243,8 +243,8 @@ async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
             ensure!(joins.lines().any(is_named), "{joins}");
         }
         ensure!(joins.lines().map(|line| &line[..20]).is_sorted(), "{joins}");
-        let here = first.get("/logs?node=n1&text=said-by-three");
-        ensure!(!here.body.contains("contacts.admin"), "{}", here.body);
+        let local_log = first.get("/logs?node=n1&text=said-by-three");
+        ensure!(!local_log.body.contains("contacts.admin"), "{}", local_log.body);
         let fields = [
             ("node", node.as_str()),
             ("target", "router"),
@@ -260,7 +260,7 @@ async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
         first
             .get("/logs?node=4711")
             .says(404, "No server that shares this database");
-        crate::backups::use_a_backup_of_another_server(&fleet)
+        crate::backups::restore_from_peer_backup(&fleet)
     })
 }
 
@@ -271,12 +271,12 @@ async fn log_lines_appear_live_and_can_be_paused() -> Result<()> {
     let console = format!("http://{}", fixture.console());
     browser.log_in(&console, &format!("owner@{DOMAIN}")).await?;
     browser.open(&format!("{console}/logs")).await?;
-    let say = |text: &str| tokio::task::block_in_place(|| log_this(&mut fixture.logged_in("owner"), text));
-    say("mailto:one@example.org");
+    let emit = |text: &str| tokio::task::block_in_place(|| emit_log_line(&mut fixture.logged_in("owner"), text));
+    emit("mailto:one@example.org");
     browser.until("one@example.org").await?;
     browser.click("[data-pause]").await?;
     browser.until("Continue").await?;
-    say("mailto:two@example.org");
+    emit("mailto:two@example.org");
     // Use a second event stream to detect when the server has sent the line.
     let until_sent = "const [done] = arguments, url = document.querySelector('script[data-events]').dataset.events; \
         new EventSource(url).addEventListener('lines', (event) => event.data.includes('two@example.org') && done());";
@@ -288,5 +288,5 @@ async fn log_lines_appear_live_and_can_be_paused() -> Result<()> {
     ensure!(!shown.to_string().contains("two@example.org"), "{shown}");
     browser.click("[data-pause]").await?;
     browser.until("two@example.org").await?;
-    browser.end().await
+    browser.close().await
 }

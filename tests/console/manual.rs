@@ -11,17 +11,17 @@ use tests::support::{
 
 use crate::{browser::Browser, chromium::Chromium, fixture::Fixture};
 
-/// Returns the link targets on a page that begin with `start`.
-fn links<'page>(page: &'page str, start: &'page str) -> impl Iterator<Item = &'page str> {
-    let addresses = page.split("href=\"").filter_map(|rest| rest.split('"').next());
-    addresses.filter(move |address| address.starts_with(start))
+/// Returns the link targets on a page that begin with `prefix`.
+fn links<'page>(page: &'page str, prefix: &'page str) -> impl Iterator<Item = &'page str> {
+    let urls = page.split("href=\"").filter_map(|rest| rest.split('"').next());
+    urls.filter(move |url| url.starts_with(prefix))
 }
 
 #[test]
-fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
+fn every_page_links_to_existing_chapter() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let fixture = Fixture::start()?;
-    let (mut owner, mut stranger) = (fixture.logged_in("owner"), fixture.stranger());
+    let (mut owner, mut anonymous) = (fixture.logged_in("owner"), fixture.anonymous());
     // Even "not found" pages have the link, so dummy path parameters will do. Downloads, redirects and event streams
     // are skipped.
     let routes = console::table().into_iter().filter(|route| route.method == "GET");
@@ -33,9 +33,9 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
     let mut paths: Vec<String> = routes.map(|route| route.path.replace(['{', '}'], "")).collect();
     paths.extend(links(&owner.get("/settings").body, "/settings/").map(str::to_owned));
     let mut pages: Vec<_> = paths.iter().map(|path| (path.as_str(), owner.get(path).body)).collect();
-    pages.push(("/login", stranger.get("/login").body));
-    let new = Server::start()?;
-    let setup = Browser::new(new.addresses().admin.unwrap()).get("/setup");
+    pages.push(("/login", anonymous.get("/login").body));
+    let unconfigured = Server::start()?;
+    let setup = Browser::new(unconfigured.addresses().admin.unwrap()).get("/setup");
     pages.push(("/setup", setup.body));
 
     let mut chapters = BTreeSet::new();
@@ -49,7 +49,7 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
     }
     for link in chapters {
         let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
-        let chapter = stranger.get(file);
+        let chapter = anonymous.get(file);
         ensure!(chapter.status == 200, "{link}: {}", chapter.body);
         let has_anchor = anchor.is_empty() || chapter.body.contains(&format!("id=\"{anchor}\""));
         ensure!(has_anchor, "{link}: heading not found");
@@ -58,7 +58,7 @@ fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
 }
 
 #[test]
-fn only_files_of_the_manual_are_sent() -> Result<()> {
+fn only_manual_files_are_served() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let server = Server::start()?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
@@ -76,15 +76,15 @@ fn only_files_of_the_manual_are_sent() -> Result<()> {
 }
 
 #[test]
-fn a_program_without_the_manual_says_how_to_get_it() -> Result<()> {
+fn missing_manual_explains_how_to_build_it() -> Result<()> {
     // The binary looks for the manual relative to its real path, so a symbolic link would not hide it.
     let prefix = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let alone = prefix.path().join("bin/hearth");
+    let relocated = prefix.path().join("bin/hearth");
     fs::create_dir(prefix.path().join("bin"))?;
-    let program = tools::hearth()?;
-    fs::hard_link(&program, &alone).or_else(|_| fs::copy(&program, &alone).map(drop))?;
-    let instead = format!("shift; exec {} \"$@\"", alone.display());
-    let wrapper = ["sh", "-c", &instead, "sh"].map(str::to_owned);
+    let binary = tools::hearth()?;
+    fs::hard_link(&binary, &relocated).or_else(|_| fs::copy(&binary, &relocated).map(drop))?;
+    let script = format!("shift; exec {} \"$@\"", relocated.display());
+    let wrapper = ["sh", "-c", &script, "sh"].map(str::to_owned);
     let server = Home::new()?.with_wrapper(wrapper.to_vec()).start()?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
     browser.get("/manual/cluster.html").says(404, "cargo xtask manual");
@@ -92,7 +92,7 @@ fn a_program_without_the_manual_says_how_to_get_it() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_browser_searches_the_manual_and_runs_no_other_script() -> Result<()> {
+async fn search_works_in_browser_and_injected_scripts_are_blocked() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let server = Server::start()?;
     let console = server.addresses().admin.context("admin console is not listening")?;
@@ -108,5 +108,5 @@ async fn a_browser_searches_the_manual_and_runs_no_other_script() -> Result<()> 
                   document.body.append(script); return window.ran === true";
     let has_run = browser.page.execute(inject, Vec::new()).await?;
     ensure!(has_run == json!(false), "the injected script ran");
-    browser.end().await
+    browser.close().await
 }

@@ -5,7 +5,7 @@ use anyhow::Result;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::{Fixture, OTHER},
 };
 
@@ -263,10 +263,10 @@ const REAUTH: &[&str] = &[
 ];
 
 /// Routes that log the requesting browser out.
-const ENDS_LOGIN: &[&str] = &["/logout", "/me/logout-everywhere"];
+const LOGOUT_ROUTES: &[&str] = &["/logout", "/me/logout-everywhere"];
 
 #[test]
-fn every_route_of_the_console_is_in_the_matrix() {
+fn matrix_covers_every_console_route() {
     let mut known: Vec<_> = EXPECTED.iter().map(|(method, path, _)| (*method, *path)).collect();
     let mut routes: Vec<_> = console::table()
         .iter()
@@ -301,27 +301,27 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
 
     for (method, path, access) in EXPECTED {
         let path = fill_path(path, &format!("bob@{DOMAIN}"), &node);
-        expect_refused_without_login(&fixture, method, &path);
-        for ((name, browser), may) in browsers.iter_mut().zip(access) {
-            if path.ends_with("/events") && *may {
+        expect_rejected_without_login(&fixture, method, &path);
+        for ((name, browser), is_allowed) in browsers.iter_mut().zip(access) {
+            if path.ends_with("/events") && *is_allowed {
                 continue; // Event streams never end; other tests cover them.
             }
-            let answer = if ENDS_LOGIN.contains(&path.as_str()) {
-                ask(&mut fixture.logged_in(name), method, &path)
+            let response = if LOGOUT_ROUTES.contains(&path.as_str()) {
+                probe(&mut fixture.logged_in(name), method, &path)
             } else {
-                ask(browser, method, &path)
+                probe(browser, method, &path)
             };
-            let is_refused = matches!(answer.status, 401 | 403) || answer.header("location").starts_with("/login?");
-            let has_access = !is_refused && answer.status < 500;
+            let is_denied = matches!(response.status, 401 | 403) || response.header("location").starts_with("/login?");
+            let has_access = !is_denied && response.status < 500;
             assert!(
-                if *may {
+                if *is_allowed {
                     has_access
                 } else {
-                    answer.status == 403 && answer.body.contains("does not have permission to do this")
+                    response.status == 403 && response.body.contains("does not have permission to do this")
                 },
                 "{name}: {method} {path}: {} {}",
-                answer.status,
-                answer.body
+                response.status,
+                response.body
             );
         }
     }
@@ -329,28 +329,28 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
 }
 
 #[test]
-fn critical_actions_require_the_password_again_and_others_do_not() -> Result<()> {
+fn only_critical_actions_require_reauthentication() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0")?;
     let mut owner = fixture.logged_in("owner");
     for (method, path, access) in EXPECTED {
-        if *method != "POST" || ENDS_LOGIN.contains(path) {
+        if *method != "POST" || LOGOUT_ROUTES.contains(path) {
             continue;
         }
-        let fill_path = fill_path(path, &format!("bob@{DOMAIN}"), "1");
-        let answer = ask(&mut owner, method, &fill_path);
-        let is_password_required = answer.status == 403 && answer.body.contains("Confirm that it is you");
+        let url = fill_path(path, &format!("bob@{DOMAIN}"), "1");
+        let response = probe(&mut owner, method, &url);
+        let is_password_required = response.status == 403 && response.body.contains("Confirm that it is you");
         let needs_reauth = *access == OWNER || REAUTH.contains(path);
         assert_eq!(
             is_password_required, needs_reauth,
             "{path}: {} {}",
-            answer.status, answer.body
+            response.status, response.body
         );
     }
     Ok(())
 }
 
 #[test]
-fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
+fn host_administrator_cannot_access_other_hosts() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut host_admin = fixture.logged_in("chief");
     let carol = format!("carol@{OTHER}");
@@ -360,8 +360,8 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     {
         assert!(access[0]);
         let path = fill_path(path, &carol, "1");
-        let answer = ask(&mut host_admin, method, &path);
-        assert_eq!(answer.status, 403, "{method} {path}: {}", answer.body);
+        let response = probe(&mut host_admin, method, &path);
+        assert_eq!(response.status, 403, "{method} {path}: {}", response.body);
     }
     let published = format!("/hosts/{OTHER}/published");
     assert_eq!(host_admin.get(&published).status, 403);
@@ -394,9 +394,9 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
 }
 
 #[test]
-fn no_spelling_of_a_path_bypasses_the_login() -> Result<()> {
+fn path_variants_cannot_bypass_login() -> Result<()> {
     let fixture = Fixture::start()?;
-    let url_forms = [
+    let paths = [
         "/..",
         "/../",
         "/../accounts",
@@ -436,22 +436,22 @@ fn no_spelling_of_a_path_bypasses_the_login() -> Result<()> {
         "http://localhost/accounts",
         "*",
     ];
-    for form in url_forms {
+    for path in paths {
         for method in ["GET", "POST"] {
-            let answer = fixture.stranger().send(method, form, &[], "");
-            let is_login_form = answer.status == 200 && answer.body.contains("<h1>Log in</h1>");
+            let response = fixture.anonymous().send(method, path, &[], "");
+            let is_login_form = response.status == 200 && response.body.contains("<h1>Log in</h1>");
             assert!(
-                is_login_form || answer.status >= 300,
-                "{method} {form}: {} {}",
-                answer.status,
-                answer.body
+                is_login_form || response.status >= 300,
+                "{method} {path}: {} {}",
+                response.status,
+                response.body
             );
             assert!(
-                !answer.body.contains("alice@localhost"),
-                "{method} {form}: {}",
-                answer.body
+                !response.body.contains("alice@localhost"),
+                "{method} {path}: {}",
+                response.body
             );
-            assert!(!answer.body.contains("root:"), "{method} {form}");
+            assert!(!response.body.contains("root:"), "{method} {path}");
         }
     }
     Ok(())
@@ -472,36 +472,36 @@ fn fill_path(path: &str, address: &str, node: &str) -> String {
 }
 
 /// Sends a GET request, or a POST request with nothing but a valid CSRF token.
-fn ask(browser: &mut Browser, method: &str, path: &str) -> Answer {
+fn probe(browser: &mut Browser, method: &str, path: &str) -> Response {
     match method {
         "GET" => browser.get(path),
         _ => browser.post("/", path, &[]),
     }
 }
 
-fn expect_refused_without_login(fixture: &Fixture, method: &str, path: &str) {
+fn expect_rejected_without_login(fixture: &Fixture, method: &str, path: &str) {
     let forged = [("hearth-console", "A".repeat(43)), ("hearth-console", "x".to_owned())];
-    let mut browsers = vec![fixture.stranger()];
+    let mut browsers = vec![fixture.anonymous()];
     browsers.extend(forged.map(|(name, value)| {
-        let mut browser = fixture.stranger();
+        let mut browser = fixture.anonymous();
         browser.cookies.insert(name.to_owned(), value);
         browser
     }));
     for mut browser in browsers {
-        let answer = match method {
+        let response = match method {
             "GET" => browser.get(path),
             _ => browser.post_raw(path, &[("csrf", "x")]),
         };
-        let is_sent_to_the_login = answer.status == 303 && answer.header("location").starts_with("/login");
+        let redirects_to_login = response.status == 303 && response.header("location").starts_with("/login");
         assert!(
             if method == "GET" {
-                is_sent_to_the_login
+                redirects_to_login
             } else {
-                answer.status == 401
+                response.status == 401
             },
             "{method} {path}: {} {}",
-            answer.status,
-            answer.body
+            response.status,
+            response.body
         );
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn a_property_can_be_set_and_unset_but_not_while_pinned() -> Result<()> {
+fn property_can_be_set_and_unset_unless_pinned() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let page = "/properties/roster.max_items";
@@ -52,11 +52,11 @@ fn a_property_can_be_set_and_unset_but_not_while_pinned() -> Result<()> {
 }
 
 #[test]
-fn the_overview_shows_the_state_of_the_server() -> Result<()> {
+fn overview_shows_server_status() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut reader = fixture.logged_in("reader");
     let page = reader.get("/");
-    for words in [
+    for expected in [
         "SQLite",
         "XMPP with direct TLS",
         "Self-signed",
@@ -69,12 +69,12 @@ fn the_overview_shows_the_state_of_the_server() -> Result<()> {
         "No server has been down",
         "<a href=\"?range=24h#charts\" aria-current",
     ] {
-        page.says(200, words);
+        page.says(200, expected);
     }
     // The banner is updated live on every page, except for visitors who are not logged in.
     assert_eq!(page.body.matches("<script").count(), 1);
     assert!(page.body.contains("<script src=\"/assets/") && page.body.contains("/live.js\" data-events"));
-    assert!(!fixture.stranger().get("/login").body.contains("<script"));
+    assert!(!fixture.anonymous().get("/login").body.contains("<script"));
     let style = page
         .body
         .split_once("rel=\"stylesheet\" href=\"")
@@ -83,11 +83,11 @@ fn the_overview_shows_the_state_of_the_server() -> Result<()> {
         .split_once('"')
         .unwrap()
         .0;
-    let answer = fixture.stranger().get(style);
+    let response = fixture.anonymous().get(style);
     assert_eq!(
-        (answer.status, answer.header("content-type")),
+        (response.status, response.header("content-type")),
         (200, "text/css; charset=utf-8")
     );
-    assert!(answer.header("cache-control").contains("immutable"));
+    assert!(response.header("cache-control").contains("immutable"));
     Ok(())
 }

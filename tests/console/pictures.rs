@@ -10,13 +10,13 @@ use tests::support::{
 };
 
 use crate::{
-    authority::Authority,
     chromium::{Chromium, DESKTOP},
     cluster::Fleet,
     fixture::PASSWORD,
+    test_ca::TestCa,
 };
 
-const PEOPLE: [&str; 12] = [
+const USERS: [&str; 12] = [
     "Amara Okafor",
     "Ben Carter",
     "Chen Wei",
@@ -33,17 +33,17 @@ const PEOPLE: [&str; 12] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by `cargo xtask pictures`"]
-async fn make_the_pictures_of_the_manual() -> Result<()> {
+async fn generate_manual_pictures() -> Result<()> {
     let mut fleet = Fleet::with(3, |number, home| {
         home.with("HEARTH_NODE_NAME", &format!("chat{number}"))
             .with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")
     })
     .await?;
-    let (home, issued) = (fleet.servers[0].home(), Authority::new()?.issue(&[DOMAIN])?);
+    let (home, issued) = (fleet.nodes[0].home(), TestCa::new()?.issue(&[DOMAIN])?);
     home.hearth(&["cluster", "enable"], "")?;
-    for person in PEOPLE {
-        let name = name_of(person);
-        let add = ["account", "add", &name, "--full-name", person, "--password-stdin"];
+    for user in USERS {
+        let name = username(user);
+        let add = ["account", "add", &name, "--full-name", user, "--password-stdin"];
         home.hearth(&add, PASSWORD)?;
     }
     let certificate = [
@@ -53,7 +53,7 @@ async fn make_the_pictures_of_the_manual() -> Result<()> {
     ];
     fleet.logged_in(0).post("/", "/certificates/import", &certificate);
     let mut clients = Vec::new();
-    for (server, count) in fleet.servers.iter().zip([11, 7, 9]) {
+    for (server, count) in fleet.nodes.iter().zip([11, 7, 9]) {
         clients.push(connect(server, count, "laptop").await?);
     }
     let (browser, console) = (Chromium::start().await?, fleet.console(0));
@@ -61,25 +61,25 @@ async fn make_the_pictures_of_the_manual() -> Result<()> {
     browser.log_in(&console, "owner").await?;
 
     chat(&mut clients, 6).await;
-    save(&browser, &format!("{console}/cluster"), "clustering").await?;
-    save(&browser, &format!("{console}/accounts"), "accounts").await?;
-    drop(fleet.servers.remove(2).kill());
-    clients[2] = connect(&fleet.servers[1], 9, "phone").await?;
+    save_screenshot(&browser, &format!("{console}/cluster"), "clustering").await?;
+    save_screenshot(&browser, &format!("{console}/accounts"), "accounts").await?;
+    drop(fleet.nodes.remove(2).kill());
+    clients[2] = connect(&fleet.nodes[1], 9, "phone").await?;
     chat(&mut clients, 4).await;
-    save(&browser, &console, "overview").await?;
-    save(&browser, &format!("{console}/cluster/charts"), "charts").await?;
-    browser.end().await
+    save_screenshot(&browser, &console, "overview").await?;
+    save_screenshot(&browser, &format!("{console}/cluster/charts"), "charts").await?;
+    browser.close().await
 }
 
-fn name_of(person: &str) -> String {
-    person.to_lowercase().replace(' ', ".")
+fn username(user: &str) -> String {
+    user.to_lowercase().replace(' ', ".")
 }
 
 /// Connects the first `count` users to `server`.
 async fn connect(server: &Server, count: usize, device: &str) -> Result<Vec<Client>> {
     let mut clients = Vec::new();
-    for person in &PEOPLE[..count] {
-        let jid = format!("{}@{DOMAIN}", name_of(person)).parse()?;
+    for user in &USERS[..count] {
+        let jid = format!("{}@{DOMAIN}", username(user)).parse()?;
         let unbound = Connect::DirectTls(server.addresses().c2s_tls)
             .log_in(&jid, PASSWORD)
             .await;
@@ -106,7 +106,7 @@ async fn chat(clients: &mut [Vec<Client>], minutes: usize) {
     }
 }
 
-async fn save(browser: &Chromium, url: &str, name: &str) -> Result<()> {
+async fn save_screenshot(browser: &Chromium, url: &str, name: &str) -> Result<()> {
     browser.open(url).await?;
     // The console uses the system UI font, but build machines have no typical desktop font.
     let font = "document.documentElement.style.fontFamily = 'Inter'";

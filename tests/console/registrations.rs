@@ -22,11 +22,11 @@ async fn register(fixture: &Fixture, host: &str, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> Result<()> {
+async fn admins_see_account_origin_and_review_registrations() -> Result<()> {
     let home = home()?
         .with("HEARTH_PROPERTIES__REGISTRATION__ENABLED", "true")
         .with("HEARTH_PROPERTIES__REGISTRATION__APPROVAL", "true");
-    let fixture = block_in_place(|| Fixture::over(home, None))?;
+    let fixture = block_in_place(|| Fixture::from_home(home, None))?;
     for (host, name) in [(DOMAIN, "ann"), (DOMAIN, "bot"), (OTHER, "eve")] {
         assert!(register(&fixture, host, name).await.contains("type='result'"));
     }
@@ -46,7 +46,7 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
         browser.open(&format!("{console}{path}")).await?;
         browser.check_layout(&[PHONE, DARK_DESKTOP], name).await?;
     }
-    browser.end().await?;
+    browser.close().await?;
     block_in_place(|| {
         let (ann, bot, eve) = (format!("ann@{DOMAIN}"), format!("bot@{DOMAIN}"), format!("eve@{OTHER}"));
         let shown = fixture.hearth(&["account", "show", &ann])?;
@@ -84,7 +84,7 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
             "The normal limits now apply to this account.",
         );
         fixture.hearth(&["registration", "approve", &eve])?;
-        let owner = fixture.program("owner", &["owner"]);
+        let owner = fixture.api_client("owner", &["owner"]);
         assert_eq!(
             owner.get("/registrations?waiting=true").is(200).json()["registrations"],
             json!([])
@@ -97,12 +97,12 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
         fixture.hearth(&["account", "delete", &ann, "--yes"])?;
         let deleted = fixture.hearth(&["account", "deleted", DOMAIN])?;
         assert!(deleted.contains(&ann) && !deleted.contains(&bot), "{deleted}");
-        let refused = fixture
+        let rejected = fixture
             .hearth(&["invite", "--host", DOMAIN, "--name", "ann"])
             .unwrap_err();
         assert!(
-            format!("{refused:#}").contains("keeps this name reserved"),
-            "{refused:#}"
+            format!("{rejected:#}").contains("keeps this name reserved"),
+            "{rejected:#}"
         );
         let path = "/registrations/deleted";
         chief.get(path).says(200, &ann);

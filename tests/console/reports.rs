@@ -13,14 +13,14 @@ const REPORT: &str = "<block xmlns='urn:xmpp:blocking'><item jid='seller@spam.ex
     </item></block>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn administrators_see_reports_of_spam_until_they_dismiss_them() -> Result<()> {
+async fn spam_reports_are_listed_until_dismissed() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let alice = format!("alice@{DOMAIN}").parse()?;
     let stream = connect.log_in(&alice, PASSWORD).await.map_err(|it| anyhow!("{it:?}"))?;
     let mut client = stream.bind("x").await.map_err(|it| anyhow!("{it:?}"))?;
-    let answer = client.ask("set", None, REPORT).await;
-    assert_eq!(answer.get("type"), Some("result"), "{answer:?}");
+    let response = client.send_iq("set", None, REPORT).await;
+    assert_eq!(response.get("type"), Some("result"), "{response:?}");
 
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
@@ -41,9 +41,9 @@ async fn administrators_see_reports_of_spam_until_they_dismiss_them() -> Result<
         let id = listed[0]["id"].as_str().context("report has no ID")?;
         let dismissed = owner.post("/", "/reports/dismiss", &[("id", id)]);
         dismissed.confirms("/reports", "The report was dismissed.");
-        let program = fixture.program("owner", &["owner"]);
-        assert_eq!(program.get("/reports").json()["reports"], json!([]));
-        program.delete(&format!("/reports/{id}")).is(404);
+        let api = fixture.api_client("owner", &["owner"]);
+        assert_eq!(api.get("/reports").json()["reports"], json!([]));
+        api.delete(&format!("/reports/{id}")).is(404);
         owner.get("/audit?act=report.dismiss").says(200, "seller@spam.example");
         Ok(())
     })

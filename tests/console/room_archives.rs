@@ -48,7 +48,7 @@ const APPS: [(&str, &str); 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn absent_member_gets_every_message_of_a_group_created_by_an_app() -> Result<()> {
+async fn offline_member_gets_full_history_of_app_created_group() -> Result<()> {
     let fixture = block_in_place(|| Fixture::start_with("HEARTH_PROPERTIES__MUC__USER_RATE_PER_SECOND", "1000"))?;
     let mut alice = log_in(&fixture, "alice").await?;
     let mut rooms = Vec::new();
@@ -76,8 +76,8 @@ async fn absent_member_gets_every_message_of_a_group_created_by_an_app() -> Resu
             ns::MAM,
             ns::RSM
         );
-        bob.ask("set", Some(room), &query).await;
-        let results: String = bob.all().await.iter().map(Element::to_xml).collect();
+        bob.send_iq("set", Some(room), &query).await;
+        let results: String = bob.receive_all().await.iter().map(Element::to_xml).collect();
         let found = (0..MESSAGES).filter(|number| results.contains(&format!("<body>{room} {number}</body>")));
         counts.push((room, found.count()));
     }
@@ -94,14 +94,14 @@ enum Interface {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn administrators_find_rooms_without_an_archive_and_enable_it() -> Result<()> {
+async fn admins_can_find_unarchived_rooms_and_enable_archiving() -> Result<()> {
     let home = home()?
         .with("HEARTH_PROPERTIES__MUC__DEFAULT_ARCHIVED", "false")
         .with("HEARTH_PROPERTIES__OPENFIRE_API__ENABLED", "true")
         .with("HEARTH_PROPERTIES__OPENFIRE_API__SECRET", OPENFIRE_SECRET);
-    let fixture = block_in_place(|| Fixture::over(home, None))?;
+    let fixture = block_in_place(|| Fixture::from_home(home, None))?;
     let mut console = block_in_place(|| fixture.logged_in("owner"));
-    let api = block_in_place(|| fixture.program("owner", &["owner"]));
+    let api = block_in_place(|| fixture.api_client("owner", &["owner"]));
     let room = format!("garden@conference.{DOMAIN}");
     let mut alice = log_in(&fixture, "alice").await?;
     create_group(&mut alice, &room, "muc#roomconfig_persistentroom=1", false).await?;
@@ -144,7 +144,7 @@ async fn administrators_find_rooms_without_an_archive_and_enable_it() -> Result<
                     let headers = [("Authorization", OPENFIRE_SECRET), ("Content-Type", "application/json")];
                     let body = json!({ "roomName": "garden", "logEnabled": true }).to_string();
                     let path = "/plugins/restapi/v1/chatrooms/garden";
-                    fixture.stranger().send("PUT", path, &headers, &body).says(200, "");
+                    fixture.anonymous().send("PUT", path, &headers, &body).says(200, "");
                 }
             }
             expect_listed(&mut console, false).with_context(|| format!("{interface:?}"))
@@ -171,8 +171,8 @@ async fn log_in(fixture: &Fixture, name: &str) -> Result<Client> {
 async fn create_group(owner: &mut Client, room: &str, options: &str, adds_fields: bool) -> Result<()> {
     owner.send(join(&format!("{room}/owner"))).await;
     let query = Element::new("query", ns::MUC_OWNER);
-    let answer = owner.ask("get", Some(room), &query.to_xml()).await;
-    let offered = answer.find("query", ns::MUC_OWNER).and_then(Form::find_in);
+    let response = owner.send_iq("get", Some(room), &query.to_xml()).await;
+    let offered = response.find("query", ns::MUC_OWNER).and_then(Form::find_in);
 
     let mut form = Form::new(FormKind::Submit);
     form.fields = offered.context("missing configuration form")?.fields;
@@ -193,7 +193,7 @@ async fn create_group(owner: &mut Client, room: &str, options: &str, adds_fields
 }
 
 async fn request(client: &mut Client, room: &str, payload: &str) -> Result<()> {
-    let answer = client.ask("set", Some(room), payload).await;
-    ensure!(answer.get("type") == Some("result"), "{}", answer.to_xml());
+    let response = client.send_iq("set", Some(room), payload).await;
+    ensure!(response.get("type") == Some("result"), "{}", response.to_xml());
     Ok(())
 }

@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 
 use crate::fixture::{Fixture, PASSWORD};
 
-const ENTER: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
+const JOIN: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
 
 /// Waits for a `name` element whose XML contains all of `words`.
 async fn expect(client: &mut Client, name: &str, words: &[&str]) {
@@ -18,7 +18,7 @@ async fn expect(client: &mut Client, name: &str, words: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
+async fn admin_manages_occupied_room() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let mut owner = block_in_place(|| fixture.logged_in("owner"));
     let (domain, bob) = (format!("conference.{DOMAIN}"), format!("bob@{DOMAIN}"));
@@ -26,14 +26,14 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
     let path = format!("/rooms/{room}");
     block_in_place(|| {
         owner.get("/rooms").says(200, "No chat rooms found.");
-        let own = format!("owner@{DOMAIN}");
-        owner.get("/rooms/new").says(200, &format!("value=\"{own}\""));
-        let mut create = |owner_of_room: &str| {
+        let own_jid = format!("owner@{DOMAIN}");
+        owner.get("/rooms/new").says(200, &format!("value=\"{own_jid}\""));
+        let mut create = |room_owner: &str| {
             let fields = [
                 ("name", "garden"),
                 ("domain", domain.as_str()),
                 ("title", "The garden"),
-                ("owner", owner_of_room),
+                ("owner", room_owner),
             ];
             owner.post("/", "/rooms/new", &fields)
         };
@@ -46,7 +46,7 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
     let stream = connect.log_in(&format!("alice@{DOMAIN}").parse()?, PASSWORD).await;
     let mut alice = stream.unwrap().bind("sofa").await.unwrap();
     alice
-        .send(format!("<presence to='{room}/alice'>{ENTER}</presence>"))
+        .send(format!("<presence to='{room}/alice'>{JOIN}</presence>"))
         .await;
     expect(&mut alice, "presence", &["110"]).await;
     let message = format!("<message to='{room}' type='groupchat'><body>wait for me</body></message>");
@@ -84,18 +84,18 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
     expect(&mut alice, "presence", &["unavailable", "307"]).await;
 
     block_in_place(|| {
-        let person = format!("alice@{DOMAIN}");
+        let user = format!("alice@{DOMAIN}");
         owner
             .post(
                 "/",
                 &format!("{path}/affiliations"),
-                &[("person", &person), ("affiliation", "outcast")],
+                &[("person", &user), ("affiliation", "outcast")],
             )
             .confirms(&path, "The affiliation was saved.");
         owner.get(&path).says(200, "<td data-label=\"Affiliation\">banned</td>");
     });
     alice
-        .send(format!("<presence to='{room}/alice'>{ENTER}</presence>"))
+        .send(format!("<presence to='{room}/alice'>{JOIN}</presence>"))
         .await;
     expect(&mut alice, "presence", &["forbidden"]).await;
 
@@ -138,7 +138,7 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
 }
 
 #[test]
-fn a_room_whose_owner_is_gone_can_be_taken_over() -> Result<()> {
+fn admin_can_claim_ownerless_room() -> Result<()> {
     let fixture = Fixture::start()?;
     let room = format!("garden@conference.{DOMAIN}");
     fixture.hearth(&["room", "create", &room, "--owner", &format!("bob@{DOMAIN}")])?;
@@ -151,7 +151,7 @@ fn a_room_whose_owner_is_gone_can_be_taken_over() -> Result<()> {
     let button = "Become owner";
     let page = owner.get(&path);
     page.says(200, button);
-    let (person, affiliation) = (page.field("person"), page.field("affiliation"));
+    let (user, affiliation) = (page.field("person"), page.field("affiliation"));
     let read_only = fixture.logged_in("reader").get(&path);
     read_only.says(200, "This room has no owner");
     assert!(!read_only.body.contains(button), "{}", read_only.body);
@@ -159,7 +159,7 @@ fn a_room_whose_owner_is_gone_can_be_taken_over() -> Result<()> {
         .post(
             "/",
             &format!("{path}/affiliations"),
-            &[("person", &person), ("affiliation", &affiliation)],
+            &[("person", &user), ("affiliation", &affiliation)],
         )
         .confirms(&path, "The affiliation was saved.");
     owner.get(without_owner).says(200, "No chat rooms found.");
@@ -167,7 +167,7 @@ fn a_room_whose_owner_is_gone_can_be_taken_over() -> Result<()> {
 }
 
 #[test]
-fn a_group_becomes_a_member_of_a_room() -> Result<()> {
+fn group_can_be_granted_room_membership() -> Result<()> {
     let fixture = Fixture::start()?;
     let room = format!("garden@conference.{DOMAIN}");
     fixture.hearth(&["room", "create", &room, "--owner", &format!("bob@{DOMAIN}")])?;
@@ -192,7 +192,7 @@ fn a_group_becomes_a_member_of_a_room() -> Result<()> {
 }
 
 #[test]
-fn groups_that_exist_are_offered_as_administrators() -> Result<()> {
+fn existing_groups_are_offered_as_room_admins() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let path = format!("/rooms/administrators?host={DOMAIN}");
@@ -208,14 +208,14 @@ fn groups_that_exist_are_offered_as_administrators() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn adding_a_webhook_to_a_temporary_room_warns() -> Result<()> {
+async fn adding_webhook_to_temporary_room_warns() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let room = format!("alerts@conference.{DOMAIN}");
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let stream = connect.log_in(&format!("alice@{DOMAIN}").parse()?, PASSWORD).await;
     let mut alice = stream.unwrap().bind("sofa").await.unwrap();
     alice
-        .send(format!("<presence to='{room}/alice'>{ENTER}</presence>"))
+        .send(format!("<presence to='{room}/alice'>{JOIN}</presence>"))
         .await;
     expect(&mut alice, "presence", &["110"]).await;
 

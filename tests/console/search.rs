@@ -6,12 +6,12 @@ use tests::support::process::DOMAIN;
 use tokio::task::block_in_place;
 
 use crate::{
-    browser::percent,
+    browser::percent_encode,
     fixture::{Fixture, OTHER, PASSWORD},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_box_finds_what_the_role_may_see() -> Result<()> {
+async fn search_results_respect_role() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let stream = connect.log_in(&format!("alice@{DOMAIN}").parse()?, PASSWORD).await;
@@ -52,19 +52,17 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
             ("nosuchthing", "No results.".to_owned()),
         ] {
             owner
-                .get(&format!("/search?text={}", percent(text)))
+                .get(&format!("/search?text={}", percent_encode(text)))
                 .says(200, &expected);
         }
         // The account list shows who is online.
         for (name, online) in [("alice", "</span>online</span>"), ("bob", "<small>offline</small>")] {
             owner.get(&format!("/accounts?text={name}")).says(200, online);
         }
-        let mut of_one_host = fixture.logged_in("chief");
-        of_one_host.get("/search?text=alice").says(200, "/accounts/alice@");
+        let mut host_admin = fixture.logged_in("chief");
+        host_admin.get("/search?text=alice").says(200, "/accounts/alice@");
         for text in ["carol", "roster.max_bytes", "audit"] {
-            of_one_host
-                .get(&format!("/search?text={text}"))
-                .says(200, "No results.");
+            host_admin.get(&format!("/search?text={text}")).says(200, "No results.");
         }
     });
     Ok(())

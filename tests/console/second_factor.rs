@@ -5,19 +5,19 @@ use testkit::authenticator_app::AuthenticatorApp;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::{Fixture, PASSWORD},
 };
 
 /// Enrolls in 2FA and returns the authenticator app and the recovery codes.
-fn enrol(browser: &mut Browser) -> (AuthenticatorApp, Vec<String>) {
+fn enroll(browser: &mut Browser) -> (AuthenticatorApp, Vec<String>) {
     browser
         .post("/me", "/me/second-factor", &[("proof-password", PASSWORD)])
         .redirects_to("/me/second-factor");
     let page = browser.get("/me/second-factor");
     let secret = between(&page.body, "Secret: <code>", "</code>").to_owned();
     assert!(page.body.contains("<svg class=\"code\"") && !page.body.contains("style="));
-    let app = AuthenticatorApp::from_text(&secret);
+    let app = AuthenticatorApp::from_base32(&secret);
     browser
         .post("/me/second-factor", "/me/second-factor/confirm", &[("code", "000000x")])
         .says(422, "this code is wrong");
@@ -39,53 +39,53 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     rest.split_once(after).expect("end marker not found").0
 }
 
-fn code(browser: &mut Browser, code: &str) -> Answer {
+fn submit_code(browser: &mut Browser, code: &str) -> Response {
     browser.post("/login/code", "/login/code", &[("code", code)])
 }
 
 #[test]
-fn a_login_requires_a_code_and_no_code_is_accepted_twice() -> Result<()> {
+fn login_requires_single_use_code() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (app, codes) = enrol(&mut fixture.logged_in("owner"));
+    let (app, codes) = enroll(&mut fixture.logged_in("owner"));
     let owner = format!("owner@{DOMAIN}");
 
-    let mut browser = fixture.stranger();
+    let mut browser = fixture.anonymous();
     browser.log_in(&owner, PASSWORD).redirects_to("/login/code?next=%2F");
     assert!(!browser.cookies.contains_key("hearth-console"));
     browser.get("/accounts").redirects_to("/login?next=%2Faccounts");
     // The intermediate cookie issued after the password step must not work as a session cookie.
     let mut forged = browser.clone();
-    let half = forged.cookies["hearth-console-code"].clone();
-    forged.cookies.insert("hearth-console".to_owned(), half);
+    let intermediate = forged.cookies["hearth-console-code"].clone();
+    forged.cookies.insert("hearth-console".to_owned(), intermediate);
     forged.get("/accounts").redirects_to("/login?next=%2Faccounts");
 
-    code(&mut browser, "000000").says(401, "this code is wrong");
-    code(&mut browser, &app.code()).says(401, "has been used");
-    code(&mut browser, &codes[0]).redirects_to("/");
+    submit_code(&mut browser, "000000").says(401, "this code is wrong");
+    submit_code(&mut browser, &app.code()).says(401, "has been used");
+    submit_code(&mut browser, &codes[0]).redirects_to("/");
     assert!(!browser.cookies.contains_key("hearth-console-code"));
     browser.get("/accounts").says(200, "alice@");
 
-    let mut other = fixture.stranger();
+    let mut other = fixture.anonymous();
     other.log_in(&owner, PASSWORD);
-    code(&mut other, &codes[0]).says(401, "this code is wrong");
-    code(&mut other, &codes[1]).redirects_to("/");
-    fixture.stranger().get("/login/code").redirects_to("/login");
+    submit_code(&mut other, &codes[0]).says(401, "this code is wrong");
+    submit_code(&mut other, &codes[1]).redirects_to("/");
+    fixture.anonymous().get("/login/code").redirects_to("/login");
     Ok(())
 }
 
 #[test]
-fn five_wrong_codes_block_the_second_factor() -> Result<()> {
+fn five_wrong_codes_lock_second_factor() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (_, codes) = enrol(&mut fixture.logged_in("owner"));
+    let (_, codes) = enroll(&mut fixture.logged_in("owner"));
     let owner = format!("owner@{DOMAIN}");
-    let mut browser = fixture.stranger();
+    let mut browser = fixture.anonymous();
     browser.log_in(&owner, PASSWORD);
     for _ in 0..5 {
-        code(&mut browser, "111111x").says(401, "this code is wrong");
+        submit_code(&mut browser, "111111x").says(401, "this code is wrong");
     }
-    let mut other = fixture.stranger();
+    let mut other = fixture.anonymous();
     other.log_in(&owner, PASSWORD);
-    code(&mut other, &codes[0]).says(503, "too many wrong codes");
+    submit_code(&mut other, &codes[0]).says(503, "too many wrong codes");
     // An owner can remove a locked-out administrator's second factor, in this case through the CLI.
     fixture.hearth(&["admin", "remove-second-factor", &owner])?;
     fixture
@@ -96,7 +96,7 @@ fn five_wrong_codes_block_the_second_factor() -> Result<()> {
 }
 
 #[test]
-fn a_required_second_factor_must_be_set_up_first() -> Result<()> {
+fn mandatory_2fa_forces_enrollment() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__SECOND_FACTOR", "required")?;
     let mut host_admin = fixture.logged_in("chief");
     for path in ["/", "/accounts", "/me", "/sessions", "/nowhere"] {
@@ -109,7 +109,7 @@ fn a_required_second_factor_must_be_set_up_first() -> Result<()> {
         .says(403, "Set up yours first");
     host_admin.post("/me/second-factor", "/me/second-factor", &[]);
     let page = host_admin.get("/me/second-factor");
-    let app = AuthenticatorApp::from_text(between(&page.body, "Secret: <code>", "</code>"));
+    let app = AuthenticatorApp::from_base32(between(&page.body, "Secret: <code>", "</code>"));
     host_admin
         .post(
             "/me/second-factor",
@@ -122,7 +122,7 @@ fn a_required_second_factor_must_be_set_up_first() -> Result<()> {
 }
 
 #[test]
-fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
+fn critical_action_requires_reauthentication() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0")?;
     let mut owner = fixture.logged_in("owner");
     let path = "/administrators/grant";
@@ -131,9 +131,9 @@ fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
         let fields = [&[("address", alice.as_str()), ("role", "read-only")], more].concat();
         owner.post("/", path, &fields)
     };
-    let asked = grant(&mut owner, &[]);
-    asked.says(403, "Enter your password again to confirm that it is you");
-    assert_eq!(asked.field("role"), "read-only", "the form keeps its values");
+    let prompt = grant(&mut owner, &[]);
+    prompt.says(403, "Enter your password again to confirm that it is you");
+    assert_eq!(prompt.field("role"), "read-only", "the form keeps its values");
     grant(&mut owner, &[("proof-password", "wrong")]).says(403, "the password is wrong");
     assert!(!fixture.hearth(&["admin", "list"])?.contains("alice"));
     grant(&mut owner, &[("proof-password", PASSWORD)]).confirms("/administrators", "The role was granted.");
@@ -147,10 +147,10 @@ fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
 }
 
 #[test]
-fn with_a_second_factor_critical_actions_require_a_code_too() -> Result<()> {
+fn reauthentication_requires_code_with_2fa() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0")?;
     let mut owner = fixture.logged_in("owner");
-    let (_, codes) = enrol(&mut owner);
+    let (_, codes) = enroll(&mut owner);
     let remove = |owner: &mut Browser, more: &[(&str, &str)]| owner.post("/me", "/me/second-factor/remove", more);
     remove(&mut owner, &[]).says(403, "Code from your app");
     remove(&mut owner, &[("proof-password", PASSWORD)]).says(403, "this code is wrong");
@@ -161,9 +161,9 @@ fn with_a_second_factor_critical_actions_require_a_code_too() -> Result<()> {
 }
 
 #[test]
-fn logging_out_everywhere_ends_all_logins_of_the_user() -> Result<()> {
+fn logout_everywhere_revokes_all_own_logins() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut one, mut other, mut foreign) = (
+    let (mut one, mut other, mut other_admin) = (
         fixture.logged_in("owner"),
         fixture.logged_in("owner"),
         fixture.logged_in("chief"),
@@ -171,15 +171,15 @@ fn logging_out_everywhere_ends_all_logins_of_the_user() -> Result<()> {
     assert_eq!(one.get("/me").body.matches(">other</td>").count(), 1);
     one.post("/me", "/me/logout-everywhere", &[]).redirects_to("/login");
     other.get("/").redirects_to("/login");
-    foreign.get("/").says(200, "Overview");
+    other_admin.get("/").says(200, "Overview");
     Ok(())
 }
 
 #[test]
-fn failed_logins_are_audited_once_per_address_and_minute() -> Result<()> {
+fn failed_logins_are_audited_once_per_ip_per_minute() -> Result<()> {
     let fixture = Fixture::start()?;
     for _ in 0..3 {
-        fixture.stranger().log_in(&format!("alice@{DOMAIN}"), "wrong");
+        fixture.anonymous().log_in(&format!("alice@{DOMAIN}"), "wrong");
     }
     let record = fixture.logged_in("owner").get("/audit?act=console.login-failed");
     let entries = record.body.matches("<code>console.login-failed</code>").count();

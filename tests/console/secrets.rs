@@ -9,7 +9,7 @@ use serde_json::Value;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     cluster::{Fleet, until},
     fixture::{Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
 };
@@ -20,21 +20,21 @@ const SECRET: &str = "sesame.example";
 /// Returns whether the console accepts `SECRET` as a `Host` header, which reveals the effective `console.hosts`.
 fn is_host_accepted(browser: &Browser) -> bool {
     let request = format!("GET /login HTTP/1.1\r\nHost: {SECRET}\r\nConnection: close\r\n\r\n");
-    let answer: Answer = crate::browser::exchange(browser.address, request.as_bytes());
-    answer.status == 200
+    let response: Response = crate::browser::exchange(browser.address, request.as_bytes());
+    response.status == 200
 }
 
 fn wait_until_accepted(browser: &Browser, expected: bool) -> Result<()> {
-    let began = Instant::now();
+    let start = Instant::now();
     while is_host_accepted(browser) != expected {
-        ensure!(began.elapsed() < TIMEOUT, "the property did not take effect");
+        ensure!(start.elapsed() < TIMEOUT, "the property did not take effect");
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 #[test]
-fn an_encrypted_property_is_shown_nowhere_and_a_missing_key_is_reported() -> Result<()> {
+fn encrypted_property_is_redacted_and_missing_key_is_reported() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     owner
@@ -96,10 +96,10 @@ fn an_encrypted_property_is_shown_nowhere_and_a_missing_key_is_reported() -> Res
     let home = server.home();
     let check = format!("{:#}", home.hearth(&["check"], "").unwrap_err());
     assert!(check.contains("copy secret.key"), "{check}");
-    let refused = home
+    let rejected = home
         .hearth(&["property", "set", "console.hosts", "x.example"], "")
         .unwrap_err();
-    assert!(format!("{refused:#}").contains("copy secret.key"), "{refused:#}");
+    assert!(format!("{rejected:#}").contains("copy secret.key"), "{rejected:#}");
     assert!(!key.exists(), "no new key is generated");
     assert!(home.log().contains("copy secret.key"), "{}", home.log());
 
@@ -111,12 +111,12 @@ fn an_encrypted_property_is_shown_nowhere_and_a_missing_key_is_reported() -> Res
 }
 
 #[test]
-fn the_secret_key_can_be_set_in_the_configuration() -> Result<()> {
+fn encryption_key_can_be_set_in_config() -> Result<()> {
     let key = "0f".repeat(32);
     let fixture = Fixture::start_with("HEARTH_SECRET_KEY", &key)?;
     fixture.hearth(&["property", "set", "console.hosts", SECRET])?;
     fixture.hearth(&["property", "encrypt", "console.hosts"])?;
-    assert!(is_host_accepted(&fixture.stranger()));
+    assert!(is_host_accepted(&fixture.anonymous()));
     assert!(!fixture.server.home().data().join("secret.key").exists());
     let shown = fixture.hearth(&["config", "show"])?;
     assert!(!shown.contains(&key) && shown.contains("secret_key"), "{shown}");
@@ -124,14 +124,14 @@ fn the_secret_key_can_be_set_in_the_configuration() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_joining_server_gets_the_secret_key_from_a_member() -> Result<()> {
+async fn joining_node_receives_encryption_key_from_peer() -> Result<()> {
     let fleet = Fleet::start().await?;
     let keys: Vec<_> = fleet
-        .servers
+        .nodes
         .iter()
         .map(|server| server.home().data().join("secret.key"))
         .collect();
-    let home = fleet.servers[0].home();
+    let home = fleet.nodes[0].home();
     home.hearth(&["property", "set", "console.hosts", SECRET], "")?;
     home.hearth(&["property", "encrypt", "console.hosts"], "")?;
     let mut third = fleet.logged_in(2);
@@ -139,9 +139,9 @@ async fn a_joining_server_gets_the_secret_key_from_a_member() -> Result<()> {
     assert!(!keys[2].exists(), "the nodes are not clustered yet");
     home.hearth(&["cluster", "enable"], "")?;
     wait_until_accepted(&third, true)?;
-    let began = Instant::now();
+    let start = Instant::now();
     while !(keys[1].exists() && keys[2].exists()) {
-        ensure!(began.elapsed() < TIMEOUT, "the key was not transferred");
+        ensure!(start.elapsed() < TIMEOUT, "the key was not transferred");
         std::thread::sleep(POLL_INTERVAL);
     }
     let first = fs::read_to_string(&keys[0])?;
@@ -150,7 +150,7 @@ async fn a_joining_server_gets_the_secret_key_from_a_member() -> Result<()> {
         assert_eq!(fs::metadata(key)?.permissions().mode() & 0o777, 0o600);
     }
     let info: Value = serde_json::from_str(
-        &fleet.servers[1]
+        &fleet.nodes[1]
             .home()
             .hearth(&["property", "get", "console.hosts", "--json"], "")?,
     )?;

@@ -7,14 +7,14 @@ use tests::support::process::DOMAIN;
 use tokio::task::block_in_place;
 
 use crate::{
-    browser::{Answer, Browser},
+    auth_backends::{home_with_shop, shop},
+    browser::{Browser, Response},
     fixture::{Fixture, OTHER, PASSWORD, eventually},
-    sources::{home_with_shop, shop},
 };
 
 const NEW_PASSWORD: &str = "Und Bäche durch des Frühlings";
 
-fn log_in(browser: &mut Browser, address: &str, password: &str) -> Answer {
+fn log_in(browser: &mut Browser, address: &str, password: &str) -> Response {
     browser.post_raw("/account/login", &[("address", address), ("password", password)])
 }
 
@@ -35,11 +35,11 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Result<()> {
+async fn user_logs_out_device_exports_data_and_changes_password() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let mut phone = fixture.alices_phone(PASSWORD).await.unwrap();
     phone
-        .ask(
+        .send_iq(
             "set",
             None,
             "<query xmlns='jabber:iq:roster'><item jid='nurse@capulet.example'/></query>",
@@ -62,7 +62,7 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
     alice
         .post("/account", "/account/devices/end", &device)
         .redirects_to("/account?done=known-device");
-    assert!(phone.end().await.unwrap().to_xml().contains("logged out"));
+    assert!(phone.wait_for_close().await.unwrap().to_xml().contains("logged out"));
     alice
         .post("/account", "/account/devices", &[("name", "x")])
         .says(422, "your usual password");
@@ -77,11 +77,11 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
         .says(422, "try again in 20 minutes");
 
     let mut phone = fixture.alices_phone(PASSWORD).await.unwrap();
-    let mut change = |present, new| {
+    let mut change = |current, new| {
         alice.post(
             "/account",
             "/account/password",
-            &[("present", present), ("password", new)],
+            &[("present", current), ("password", new)],
         )
     };
     change("guess", NEW_PASSWORD).says(422, "your current password is wrong");
@@ -89,7 +89,7 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
     change(PASSWORD, NEW_PASSWORD).redirects_to("/account?done=password");
     assert!(
         phone
-            .end()
+            .wait_for_close()
             .await
             .unwrap()
             .to_xml()
@@ -110,10 +110,10 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
 }
 
 #[test]
-fn no_answer_tells_which_accounts_exist() -> Result<()> {
+fn responses_do_not_reveal_which_accounts_exist() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let home = home_with_shop(directory.path())?.with("HEARTH_PROPERTIES__MAIL__SERVER", "127.0.0.1");
-    let fixture = Fixture::over(home, None)?;
+    let fixture = Fixture::from_home(home, None)?;
     let settings = [
         &format!("url={}", shop(directory.path())?),
         "password_type=plain",
@@ -123,14 +123,14 @@ fn no_answer_tells_which_accounts_exist() -> Result<()> {
     fixture.hearth(&["account", "lock", &format!("bob@{DOMAIN}")])?;
     let mut guest = fixture.guest()?;
     let check = |guest: &mut Browser, path| {
-        let mut answer = |name: &str| {
-            let answer = guest.post_raw(path, &[("address", name), ("password", "guess")]);
-            let typed = format!("value=\"{}\"", answer.field("address"));
-            (answer.status, answer.body.replace(&typed, ""))
+        let mut response = |name: &str| {
+            let response = guest.post_raw(path, &[("address", name), ("password", "guess")]);
+            let typed = format!("value=\"{}\"", response.field("address"));
+            (response.status, response.body.replace(&typed, ""))
         };
-        let unknown = answer("nobody");
+        let unknown = response("nobody");
         for name in ["alice@localhost", "bob", "owner", "o'brien", "x@elsewhere.example"] {
-            assert_eq!(answer(name), unknown, "{path} {name}");
+            assert_eq!(response(name), unknown, "{path} {name}");
         }
     };
     check(&mut guest, "/account/login");
@@ -151,17 +151,17 @@ fn no_answer_tells_which_accounts_exist() -> Result<()> {
 }
 
 #[test]
-fn the_page_follows_the_rules_for_chat_clients_and_opens_no_console() -> Result<()> {
+fn portal_enforces_c2s_policy_and_grants_no_console_access() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.user("owner")?;
-    let mut console = fixture.stranger();
+    let mut console = fixture.anonymous();
     console
         .cookies
         .insert("hearth-console".to_owned(), owner.cookies["hearth-user"].clone());
     console.get("/").redirects_to("/login");
-    let foreign = [("Sec-Fetch-Site", "cross-site")];
+    let cross_site = [("Sec-Fetch-Site", "cross-site")];
     owner
-        .send("POST", "/account/login", &foreign, "")
+        .send("POST", "/account/login", &cross_site, "")
         .says(403, "another site");
 
     fixture.hearth(&["property", "set", "registration.password_change", "false"])?;

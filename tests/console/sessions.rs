@@ -13,7 +13,7 @@ use tests::support::process::DOMAIN;
 use tokio::task::block_in_place;
 
 use crate::{
-    browser::{Browser, percent},
+    browser::{Browser, percent_encode},
     cluster::{Fleet, until},
     corpus::assert_escaped,
     fixture::{Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
@@ -27,14 +27,14 @@ fn escaped(text: &str) -> String {
     text.replace('>', "&gt;").replace('\'', "&apos;").replace('"', "&quot;")
 }
 
-async fn client(place: std::net::SocketAddr, name: &str, resource: &str) -> Client {
+async fn client(addr: std::net::SocketAddr, name: &str, resource: &str) -> Client {
     let jid: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
-    let unbound = Connect::DirectTls(place).log_in(&jid, PASSWORD).await.unwrap();
+    let unbound = Connect::DirectTls(addr).log_in(&jid, PASSWORD).await.unwrap();
     unbound.bind(resource).await.unwrap()
 }
 
 fn session_page(jid: &Jid) -> String {
-    format!("/sessions/one?jid={}", percent(jid.as_str()))
+    format!("/sessions/one?jid={}", percent_encode(jid.as_str()))
 }
 
 /// Subscribes to a server-sent event stream and returns its lines.
@@ -53,10 +53,10 @@ pub(crate) fn events(browser: &Browser, path: &str) -> Result<impl Iterator<Item
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn texts_set_by_a_client_are_escaped_on_every_page() -> Result<()> {
+async fn client_supplied_text_is_escaped_on_every_page() -> Result<()> {
     let fixture = Fixture::start()?;
-    let place = fixture.server.addresses().c2s_tls;
-    let mut alice = client(place, "alice", &escaped(MARKUP)).await;
+    let addr = fixture.server.addresses().c2s_tls;
+    let mut alice = client(addr, "alice", &escaped(MARKUP)).await;
     let markup = escaped(MARKUP);
     alice
         .send(format!(
@@ -64,7 +64,7 @@ async fn texts_set_by_a_client_are_escaped_on_every_page() -> Result<()> {
              <c xmlns='http://jabber.org/protocol/caps' hash='sha-1' node='{markup}' ver='x'/></presence>"
         ))
         .await;
-    alice.all().await;
+    alice.receive_all().await;
     block_in_place(|| -> Result<()> {
         let mut owner = fixture.logged_in("owner");
         let detail = session_page(&alice.jid);
@@ -83,9 +83,12 @@ async fn texts_set_by_a_client_are_escaped_on_every_page() -> Result<()> {
             ("minutes", "5"),
             ("text", "yes"),
         ];
-        let begun = owner.post("/", "/sessions/one/inspect", &fields);
-        ensure!(begun.status == 303, "{}", begun.body);
-        ensure!(begun.header("location").starts_with("/sessions/one?jid="), "{begun:?}");
+        let response = owner.post("/", "/sessions/one/inspect", &fields);
+        ensure!(response.status == 303, "{}", response.body);
+        ensure!(
+            response.header("location").starts_with("/sessions/one?jid="),
+            "{response:?}"
+        );
         Ok(())
     })?;
     alice
@@ -106,28 +109,28 @@ async fn texts_set_by_a_client_are_escaped_on_every_page() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> {
+async fn inspector_shows_only_new_stanzas_and_redacts_bodies() -> Result<()> {
     let fixture = Fixture::start()?;
-    let place = fixture.server.addresses().c2s_tls;
-    let mut alice = client(place, "alice", "phone").await;
-    let mut bob = client(place, "bob", "desk").await;
+    let addr = fixture.server.addresses().c2s_tls;
+    let mut alice = client(addr, "alice", "phone").await;
+    let mut bob = client(addr, "bob", "desk").await;
     bob.available().await;
-    let say =
+    let chat =
         |text: &str| format!("<message to='bob@{DOMAIN}/desk' type='chat' id='{text}'><body>{text}</body></message>");
-    alice.send(say("before")).await;
+    alice.send(chat("before")).await;
     bob.message().await;
-    let hers = alice.jid.clone();
-    let begin = |browser: &mut Browser, fields: &[(&str, &str)]| {
-        let fields = [&[("jid", hers.as_str())], fields].concat();
+    let alice_jid = alice.jid.clone();
+    let inspect = |browser: &mut Browser, fields: &[(&str, &str)]| {
+        let fields = [&[("jid", alice_jid.as_str())], fields].concat();
         browser.post("/", "/sessions/one/inspect", &fields)
     };
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
         for minutes in ["0", "31", "-1", "x", ""] {
-            begin(&mut owner, &[("to", "begin"), ("minutes", minutes)]).says(422, "must be from 1 to 30 minutes");
+            inspect(&mut owner, &[("to", "begin"), ("minutes", minutes)]).says(422, "must be from 1 to 30 minutes");
         }
         owner.get(&session_page(&alice.jid)).says(200, "Start</button>");
-        begin(&mut owner, &[("to", "begin"), ("minutes", "5")]);
+        inspect(&mut owner, &[("to", "begin"), ("minutes", "5")]);
         owner.get(&session_page(&alice.jid)).says(200, "Message text is hidden");
         for name in ["chief", "reader"] {
             let mut browser = fixture.logged_in(name);
@@ -136,7 +139,7 @@ async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> 
             assert!(!page.body.contains("nspector"), "{}", page.body);
         }
     });
-    alice.send(say("secret")).await;
+    alice.send(chat("secret")).await;
     bob.message().await;
     block_in_place(|| -> Result<()> {
         let mut owner = fixture.logged_in("owner");
@@ -148,13 +151,13 @@ async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> 
             "{shown}"
         );
         ensure!(!shown.contains(">secret<") && !shown.contains("before"), "{shown}");
-        begin(&mut owner, &[("to", "end")]);
+        inspect(&mut owner, &[("to", "end")]);
         owner.get(&session_page(&alice.jid)).says(200, "Start</button>");
-        let record = owner.get("/audit?target=alice");
-        record
+        let audit = owner.get("/audit?target=alice");
+        audit
             .says(200, "for 5 minutes, text hidden")
             .says(200, "session.inspect.end");
-        ensure!(record.body.matches("session.inspect<").count() == 6, "{}", record.body);
+        ensure!(audit.body.matches("session.inspect<").count() == 6, "{}", audit.body);
         // A host administrator cannot see sessions on other hosts.
         let mut host_admin = fixture.logged_in("chief");
         let carol = "/sessions/one?jid=carol%40other.test%2Fx";
@@ -164,15 +167,15 @@ async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_announcement_reaches_available_sessions() -> Result<()> {
+async fn announcement_reaches_available_sessions() -> Result<()> {
     let fixture = Fixture::start()?;
-    let place = fixture.server.addresses().c2s_tls;
-    let mut alice = client(place, "alice", "phone").await;
-    let mut bob = client(place, "bob", "desk").await;
-    let mut silent = client(place, "bob", "not available").await;
+    let addr = fixture.server.addresses().c2s_tls;
+    let mut alice = client(addr, "alice", "phone").await;
+    let mut bob = client(addr, "bob", "desk").await;
+    let mut silent = client(addr, "bob", "not available").await;
     alice.available().await;
     bob.available().await;
-    let say = |browser: &mut Browser, to: &str, accounts: &str, text: &str| {
+    let announce = |browser: &mut Browser, to: &str, accounts: &str, text: &str| {
         let fields = [
             ("to", to),
             ("accounts", accounts),
@@ -184,22 +187,22 @@ async fn an_announcement_reaches_available_sessions() -> Result<()> {
     };
     block_in_place(|| {
         let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
-        say(&mut owner, "everybody", "", "<b>one</b>").redirects_to("/sessions/announce?reached=2&silent=0");
+        announce(&mut owner, "everybody", "", "<b>one</b>").redirects_to("/sessions/announce?reached=2&silent=0");
         owner
             .get("/sessions/announce?reached=2&silent=0")
             .says(200, "Sent to 2 sessions.");
-        say(&mut host_admin, &format!("host {DOMAIN}"), "", "two")
+        announce(&mut host_admin, &format!("host {DOMAIN}"), "", "two")
             .redirects_to("/sessions/announce?reached=2&silent=0");
-        say(&mut owner, "accounts", &format!("bob@{DOMAIN}"), "three")
+        announce(&mut owner, "accounts", &format!("bob@{DOMAIN}"), "three")
             .redirects_to("/sessions/announce?reached=1&silent=0");
-        say(&mut owner, "accounts", "nobody here", "four").says(422, "use the form user@host");
-        say(&mut owner, "everybody", "", " ").says(422, "the text must not be empty");
-        say(&mut owner, "", "", "five").says(422, "choose the recipients");
+        announce(&mut owner, "accounts", "nobody here", "four").says(422, "use the form user@host");
+        announce(&mut owner, "everybody", "", " ").says(422, "the text must not be empty");
+        announce(&mut owner, "", "", "five").says(422, "choose the recipients");
         for to in ["everybody", "host other.test", "server 1"] {
-            assert_eq!(say(&mut host_admin, to, "", "six").status, 403, "{to}");
+            assert_eq!(announce(&mut host_admin, to, "", "six").status, 403, "{to}");
         }
-        let record = owner.get("/audit?act=session.announce");
-        record
+        let audit = owner.get("/audit?act=session.announce");
+        audit
             .says(200, "done: 2 sessions reached")
             .says(200, "headline: Soon: two");
     });
@@ -214,19 +217,19 @@ async fn an_announcement_reaches_available_sessions() -> Result<()> {
             assert_eq!(message.find("body", ns::CLIENT).unwrap().own_text(), *text);
             assert_eq!(message.find("subject", ns::CLIENT).unwrap().own_text(), "Soon");
         }
-        assert!(client.all().await.iter().all(|it| it.name != "message"));
+        assert!(client.receive_all().await.iter().all(|it| it.name != "message"));
     }
-    assert!(silent.all().await.iter().all(|it| it.name != "message"));
+    assert!(silent.receive_all().await.iter().all(|it| it.name != "message"));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_selected_sessions_are_closed() -> Result<()> {
     let fixture = Fixture::start()?;
-    let place = fixture.server.addresses().c2s_tls;
+    let addr = fixture.server.addresses().c2s_tls;
     let mut clients = Vec::new();
     for resource in ["a", "b", "c"] {
-        clients.push(client(place, "alice", resource).await);
+        clients.push(client(addr, "alice", resource).await);
     }
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
@@ -240,9 +243,9 @@ async fn only_selected_sessions_are_closed() -> Result<()> {
             .confirms("/sessions", "The sessions are being closed.");
     });
     for client in &mut clients[..2] {
-        client.end().await;
+        client.wait_for_close().await;
     }
-    assert!(clients[2].all().await.is_empty());
+    assert!(clients[2].receive_all().await.is_empty());
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
         // A row's own button ignores the checkbox selection.
@@ -251,7 +254,7 @@ async fn only_selected_sessions_are_closed() -> Result<()> {
             .post("/", "/sessions/close", &fields)
             .confirms("/sessions", "The session is being closed.");
     });
-    clients[2].end().await;
+    clients[2].wait_for_close().await;
     Ok(())
 }
 
@@ -259,7 +262,7 @@ async fn only_selected_sessions_are_closed() -> Result<()> {
 async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()> {
     let fixture = Fixture::start()?;
     block_in_place(|| {
-        let mut stranger = fixture.stranger();
+        let mut stranger = fixture.anonymous();
         for _ in 0..2 {
             stranger.log_in(&format!("alice@{DOMAIN}"), "wrong");
         }
@@ -272,9 +275,9 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
             .says(200, "as long as the session")
             .says(200, "?range=24h");
         let failures = format!("{node}/caches/failed%20logins%20by%20address");
-        let began = Instant::now();
+        let start = Instant::now();
         while !owner.get(&failures).body.contains("127.0.0.1") {
-            assert!(began.elapsed() < TIMEOUT, "{}", owner.get(&failures).body);
+            assert!(start.elapsed() < TIMEOUT, "{}", owner.get(&failures).body);
             std::thread::sleep(POLL_INTERVAL);
         }
         let page = owner.get(&failures);
@@ -286,8 +289,8 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
         for payload in ["\"><script>alert(1)</script>", "'; DROP TABLE x; --"] {
             let found = owner.get(&format!(
                 "{failures}?text={}&after={}",
-                percent(payload),
-                percent(payload)
+                percent_encode(payload),
+                percent_encode(payload)
             ));
             assert_eq!(found.status, 200);
             assert_escaped(&found, payload, "cache search");
@@ -317,10 +320,10 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Result<()> {
+async fn sessions_and_caches_can_be_managed_from_another_node() -> Result<()> {
     let fleet = Fleet::start().await?;
-    let within = Duration::from_secs(30);
-    let home = fleet.servers[0].home();
+    let timeout = Duration::from_secs(30);
+    let home = fleet.nodes[0].home();
     for name in ["alice", "bob"] {
         home.add_account(name, PASSWORD)?;
     }
@@ -330,15 +333,15 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
             "/cluster",
             "Clustering was switched on for every server that shares the database.",
         );
-        until(&mut first, "/cluster", "one of 3 members", within)?;
+        until(&mut first, "/cluster", "one of 3 members", timeout)?;
         let mut second = first.clone();
-        second.address = fleet.servers[1].addresses().admin.unwrap();
-        until(&mut second, "/cluster", "one of 3 members", within)?;
+        second.address = fleet.nodes[1].addresses().admin.unwrap();
+        until(&mut second, "/cluster", "one of 3 members", timeout)?;
         anyhow::Ok((first, second))
     })?;
-    let mut alice = client(fleet.servers[2].addresses().c2s_tls, "alice", "phone").await;
+    let mut alice = client(fleet.nodes[2].addresses().c2s_tls, "alice", "phone").await;
     alice.available().await;
-    let _bob = client(fleet.servers[2].addresses().c2s_tls, "bob", &escaped(MARKUP)).await;
+    let _bob = client(fleet.nodes[2].addresses().c2s_tls, "bob", &escaped(MARKUP)).await;
     block_in_place(|| {
         // The sessions are on the third node, while the first and second serve the pages.
         first
@@ -354,9 +357,9 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
             ("text", "yes"),
         ];
         second.post("/", "/sessions/one/inspect", &fields);
-        let say = [("to", "everybody"), ("kind", "normal"), ("body", "good morning")];
+        let announcement = [("to", "everybody"), ("kind", "normal"), ("body", "good morning")];
         first
-            .post("/", "/sessions/announce", &say)
+            .post("/", "/sessions/announce", &announcement)
             .redirects_to("/sessions/announce?reached=1&silent=0");
     });
     let message = alice.message().await;
@@ -371,17 +374,17 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
         );
 
         // The diagram shows per-link traffic. A node can only be removed from the list once it is dead.
-        let page = until(&mut first, "/cluster", "class=\"link up\"", within)?;
+        let page = until(&mut first, "/cluster", "class=\"link up\"", timeout)?;
         let _ = page;
         first
             .get("/cluster")
             .says(200, "<svg class=\"drawing\"")
             .says(200, " ms</text>");
         let body = second.get("/cluster").body;
-        let place = body
+        let link = body
             .split_once(">n3</a>")
             .and_then(|(before, _)| before.rsplit_once("href=\""));
-        let page = place
+        let page = link
             .and_then(|(_, rest)| rest.split_once('"'))
             .context("no link to n3")?
             .0
@@ -392,13 +395,13 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
             .says(422, "n3 cannot be removed: it is a member of the cluster");
         // Under load, the third node may be rejoining, which briefly leaves its cache empty.
         let cache = format!("{page}/caches/sessions");
-        until(&mut second, &cache, "alice@localhost/phone", within)?;
+        until(&mut second, &cache, "alice@localhost/phone", timeout)?;
         let entries = second.get(&cache);
         entries.says(200, "{{7*7}}");
         assert_escaped(&entries, MARKUP, "cache entries");
-        kill(Pid::from_raw(i32::try_from(fleet.servers[2].id())?), Signal::SIGKILL)?;
-        until(&mut second, "/cluster", "one of 2 members", within)?;
-        until(&mut second, "/cluster", "Remove…", within)?;
+        kill(Pid::from_raw(i32::try_from(fleet.nodes[2].id())?), Signal::SIGKILL)?;
+        until(&mut second, "/cluster", "one of 2 members", timeout)?;
+        until(&mut second, "/cluster", "Remove…", timeout)?;
         second
             .post("/", &format!("{page}/remove"), &[])
             .says(422, "tick the box");
@@ -407,25 +410,21 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
             .confirms("/cluster", "The failed server was removed from the list.");
         let gone = first.get("/cluster");
         ensure!(!gone.body.contains(">n3</a>"), "{}", gone.body);
-        let record = first.get("/audit?act=cluster.remove");
-        ensure!(
-            record.body.matches("data-label=\"When\"").count() == 2,
-            "{}",
-            record.body
-        );
+        let audit = first.get("/audit?act=cluster.remove");
+        ensure!(audit.body.matches("data-label=\"When\"").count() == 2, "{}", audit.body);
         Ok(())
     })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_session_list_can_be_filtered_by_server() -> Result<()> {
+async fn session_list_can_be_filtered_by_node() -> Result<()> {
     let fleet = Fleet::with_count(2).await?;
     for name in ["near", "far"] {
-        fleet.servers[0].home().add_account(name, PASSWORD)?;
+        fleet.nodes[0].home().add_account(name, PASSWORD)?;
     }
     let mut clients = Vec::new();
-    for (place, name) in [(0, "near"), (1, "far")] {
-        clients.push(client(fleet.servers[place].addresses().c2s_tls, name, "x").await);
+    for (index, name) in [(0, "near"), (1, "far")] {
+        clients.push(client(fleet.nodes[index].addresses().c2s_tls, name, "x").await);
     }
     block_in_place(|| {
         let mut first = fleet.logged_in(0);
@@ -436,13 +435,13 @@ async fn the_session_list_can_be_filtered_by_server() -> Result<()> {
         until(&mut first, "/cluster", "one of 2 members", TIMEOUT)?;
         let all = first.get("/sessions");
         all.says(200, "near@localhost/x").says(200, "far@localhost/x");
-        let choice = all
+        let selector = all
             .body
             .split("<select id=\"node\"")
             .nth(1)
             .context("node selector not found")?;
         for (server, own, other) in [("n1", "near@", "far@"), ("n2", "far@", "near@")] {
-            let (before, _) = choice
+            let (before, _) = selector
                 .split_once(&format!(">{server}</option>"))
                 .context("node missing from selector")?;
             let number = before.rsplit_once("value=\"").context("option has no value")?.1;

@@ -8,17 +8,17 @@ use testkit::client::Connect;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Browser, percent},
+    browser::{Browser, percent_encode},
     fixture::{Fixture, PASSWORD, POLL_INTERVAL, TIMEOUT},
 };
 
 const LIMITS: &str = "/settings/limits";
 
 #[test]
-fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
+fn settings_form_is_saved_atomically() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let both = |owner: &mut Browser, items: &str, groups: &str| {
+    let submit = |owner: &mut Browser, items: &str, groups: &str| {
         let fields = [
             ("was:roster.max_items", "2000"),
             ("roster.max_items", items),
@@ -32,7 +32,7 @@ fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
         ];
         owner.post(LIMITS, LIMITS, &fields)
     };
-    both(&mut owner, "123", "many")
+    submit(&mut owner, "123", "many")
         .says(422, "Nothing was saved: one field is wrong.")
         .says(422, "id=\"roster.max_groups-error\"")
         .says(422, "name=\"roster.max_items\" value=\"123\"")
@@ -43,7 +43,7 @@ fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
         "form was partially saved"
     );
 
-    both(&mut owner, "123", "45").confirms(LIMITS, "The settings were saved.");
+    submit(&mut owner, "123", "45").confirms(LIMITS, "The settings were saved.");
     assert!(stored(&fixture, "roster.max_items")?.starts_with("roster.max_items = 123 (set)"));
     assert!(stored(&fixture, "roster.max_groups")?.starts_with("roster.max_groups = 45 (set)"));
     assert!(stored(&fixture, "blocking.max_items")?.contains("(default)"));
@@ -67,7 +67,7 @@ fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
 }
 
 #[test]
-fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
+fn shortening_retention_requires_confirmation() -> Result<()> {
     const ARCHIVE: &str = "/settings/archive";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
@@ -129,7 +129,7 @@ fn a_limit_that_deletes_messages_is_confirmed_first() -> Result<()> {
 }
 
 #[test]
-fn a_setting_has_a_label_a_switch_or_a_unit() -> Result<()> {
+fn properties_render_with_labels_toggles_and_units() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let stored = |name: &str| fixture.hearth(&["property", "get", name]);
@@ -167,14 +167,14 @@ fn a_setting_has_a_label_a_switch_or_a_unit() -> Result<()> {
         .says(200, "Unused tokens expire after");
     for text in ["unused TOKENS", "lifetime_secs", "Passwords and login"] {
         owner
-            .get(&format!("/settings?text={}", percent(text)))
+            .get(&format!("/settings?text={}", percent_encode(text)))
             .says(200, "Unused tokens expire after");
     }
     Ok(())
 }
 
 #[test]
-fn a_long_list_has_several_lines() -> Result<()> {
+fn long_list_accepts_multiline_input() -> Result<()> {
     const FORM: &str = "/settings/registration";
     const NAMES: &str = "registration.reserved_names";
     let fixture = Fixture::start()?;
@@ -189,7 +189,7 @@ fn a_long_list_has_several_lines() -> Result<()> {
 }
 
 #[test]
-fn the_mail_settings_say_why_a_test_mail_was_not_sent() -> Result<()> {
+fn mail_settings_explain_test_mail_failure() -> Result<()> {
     const MAIL: &str = "/settings/mail";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
@@ -202,7 +202,7 @@ fn the_mail_settings_say_why_a_test_mail_was_not_sent() -> Result<()> {
 }
 
 #[test]
-fn the_later_change_of_a_setting_is_told_of_the_earlier_one() -> Result<()> {
+fn concurrent_property_edit_reports_conflict() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let page = "/properties/roster.max_items";
@@ -252,7 +252,7 @@ fn every_property_is_in_exactly_one_settings_form() -> Result<()> {
 }
 
 #[test]
-fn only_the_latest_change_of_a_property_can_be_undone() -> Result<()> {
+fn only_latest_property_change_can_be_undone() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let page = "/properties/roster.max_items";
@@ -287,7 +287,7 @@ fn only_the_latest_change_of_a_property_can_be_undone() -> Result<()> {
 }
 
 #[test]
-fn the_audit_log_can_be_filtered_and_exported() -> Result<()> {
+fn audit_log_can_be_filtered_and_exported() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let alice = format!("/accounts/alice@{DOMAIN}");
@@ -297,9 +297,9 @@ fn the_audit_log_can_be_filtered_and_exported() -> Result<()> {
         &[("reason", "=HYPERLINK(\"http://x\"), \"so\"")],
     );
     owner.post("/", "/accounts/carol@other.test/lock", &[("reason", "elsewhere")]);
-    let of_host = owner.get("/audit?act=account.lock&host=other.test");
-    of_host.says(200, "carol@other.test");
-    assert!(!of_host.body.contains("alice@"), "{}", of_host.body);
+    let by_host = owner.get("/audit?act=account.lock&host=other.test");
+    by_host.says(200, "carol@other.test");
+    assert!(!by_host.body.contains("alice@"), "{}", by_host.body);
     owner.get("/audit?text=elsewhere").says(200, "carol@other.test");
     owner
         .get("/audit?until=2020-01-01")
@@ -323,7 +323,7 @@ fn the_audit_log_can_be_filtered_and_exported() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_host_is_served_without_a_restart() -> Result<()> {
+async fn new_host_is_served_without_restart() -> Result<()> {
     const NEW: &str = "new.test";
     let fixture = Fixture::start()?;
     let mut owner = tokio::task::block_in_place(|| {
@@ -344,14 +344,14 @@ async fn a_new_host_is_served_without_a_restart() -> Result<()> {
             .confirms("/accounts/eve@new.test", "The account was created.");
         owner
     });
-    let began = Instant::now();
+    let start = Instant::now();
     // The certificate is generated shortly after the host is added.
     let is_shown = |body: &str| {
         let row = body.split_once(&format!(">{NEW}</a></td>")).unwrap().1;
         row.split_once("</tr>").unwrap().0.contains("self-signed")
     };
     while !is_shown(&tokio::task::block_in_place(|| owner.get("/hosts")).body) {
-        ensure!(began.elapsed() < TIMEOUT, "the new host has no certificate");
+        ensure!(start.elapsed() < TIMEOUT, "the new host has no certificate");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     // By now the host also accepts clients.

@@ -6,29 +6,29 @@ use anyhow::Result;
 use tests::support::process::{DOMAIN, Home, Server};
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     fixture::{PASSWORD, setup_token},
 };
 
 /// Submits the setup token, which unlocks the remaining steps.
-fn begin(browser: &mut Browser, token: &str) -> Answer {
+fn submit_token(browser: &mut Browser, token: &str) -> Response {
     browser.post("/setup", "/setup", &[("token", token)])
 }
 
-fn create_administrator(browser: &mut Browser, token: &str, name: &str, password: &str) -> Answer {
-    begin(browser, token);
+fn create_administrator(browser: &mut Browser, token: &str, name: &str, password: &str) -> Response {
+    submit_token(browser, token);
     let fields = [("name", name), ("domain", DOMAIN), ("password", password)];
     browser.post("/setup/account", "/setup/account", &fields)
 }
 
 #[test]
-fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<()> {
+fn setup_token_creates_only_first_admin() -> Result<()> {
     let server = Server::start()?;
     let token = setup_token(server.home())?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
     browser.get("/").redirects_to("/login");
     browser.get("/login").redirects_to("/setup");
-    begin(&mut browser, "wrong").says(403, "Wrong token: copy it from the server’s terminal");
+    submit_token(&mut browser, "wrong").says(403, "Wrong token: copy it from the server’s terminal");
     for path in ["/setup/domain", "/setup/database", "/setup/account"] {
         browser.get(path).redirects_to("/setup");
         let fields = [("domain", "evil.example"), ("name", "eve"), ("password", PASSWORD)];
@@ -41,7 +41,7 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
         .get(&format!("/setup?token={token}"))
         .redirects_to("/setup/domain");
     by_link.get("/setup/domain").says(200, "Step 1 of 2");
-    begin(&mut browser, &token).redirects_to("/setup/domain");
+    submit_token(&mut browser, &token).redirects_to("/setup/domain");
     browser
         .get("/setup/account")
         .says(200, &format!("@{DOMAIN}"))
@@ -88,16 +88,16 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
 }
 
 #[test]
-fn the_administrators_domain_is_the_chosen_one() -> Result<()> {
+fn admin_domain_defaults_to_chosen_domain() -> Result<()> {
     let server = Server::start()?;
     server.home().hearth(&["host", "add", "home.test"], "")?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
-    begin(&mut browser, &setup_token(server.home())?);
-    for (next, place) in [("database", "/setup/database"), ("go", "/setup/account")] {
+    submit_token(&mut browser, &setup_token(server.home())?);
+    for (next, location) in [("database", "/setup/database"), ("go", "/setup/account")] {
         let fields = [("domain", "Home.Test"), ("do", next)];
         browser
             .post("/setup/domain", "/setup/domain", &fields)
-            .redirects_to(place);
+            .redirects_to(location);
     }
     browser.get("/setup/domain").says(200, "value=\"home.test\"");
     browser
@@ -107,23 +107,23 @@ fn the_administrators_domain_is_the_chosen_one() -> Result<()> {
 }
 
 #[test]
-fn one_of_several_concurrent_setups_succeeds() -> Result<()> {
+fn only_one_concurrent_setup_succeeds() -> Result<()> {
     let server = Server::start()?;
     let token = setup_token(server.home())?;
     let address = server.addresses().admin.unwrap();
-    let places: Vec<String> = thread::scope(|scope| {
+    let locations: Vec<String> = thread::scope(|scope| {
         let names = ["romeo", "tybalt", "mercutio", "benvolio"];
-        let making = names.map(|name| {
+        let threads = names.map(|name| {
             let token = &token;
             scope.spawn(move || {
-                let answer = create_administrator(&mut Browser::new(address), token, name, PASSWORD);
-                answer.header("location").to_owned()
+                let response = create_administrator(&mut Browser::new(address), token, name, PASSWORD);
+                response.header("location").to_owned()
             })
         });
-        making.into_iter().map(|it| it.join().unwrap()).collect()
+        threads.into_iter().map(|it| it.join().unwrap()).collect()
     });
-    let count = |place: &str| places.iter().filter(|it| *it == place).count();
-    assert_eq!((count("/welcome"), count("/login")), (1, 3), "{places:?}");
+    let count = |location: &str| locations.iter().filter(|it| *it == location).count();
+    assert_eq!((count("/welcome"), count("/login")), (1, 3), "{locations:?}");
     let administrators = server.home().hearth(&["admin", "list"], "")?;
     assert_eq!(administrators.lines().count(), 2, "{administrators}");
     let accounts = server.home().hearth(&["account", "list"], "")?;
@@ -136,7 +136,7 @@ fn one_of_several_concurrent_setups_succeeds() -> Result<()> {
 }
 
 #[test]
-fn a_server_with_an_administrator_has_no_setup() -> Result<()> {
+fn setup_is_unavailable_once_admin_exists() -> Result<()> {
     let home = Home::new()?.with_database()?;
     home.add_account("romeo", PASSWORD)?;
     home.hearth(&["admin", "grant", &format!("romeo@{DOMAIN}"), "--role", "owner"], "")?;
@@ -148,7 +148,7 @@ fn a_server_with_an_administrator_has_no_setup() -> Result<()> {
 }
 
 #[test]
-fn setup_is_in_the_chosen_language() -> Result<()> {
+fn setup_uses_chosen_language() -> Result<()> {
     let server = Server::start()?;
     let token = setup_token(server.home())?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
@@ -158,25 +158,25 @@ fn setup_is_in_the_chosen_language() -> Result<()> {
         .says(200, "Willkommen");
     browser.get("/setup").says(200, "Welcome");
     browser.post("/setup", "/language", &[("language", "de"), ("next", "/setup")]);
-    begin(&mut browser, &token);
+    submit_token(&mut browser, &token);
     browser.get("/setup/domain").says(200, "Schritt 1 von 2");
     browser.get("/setup/account").says(200, "Administrator anlegen");
     Ok(())
 }
 
 #[test]
-fn configured_values_are_shown_but_cannot_be_changed_in_setup() -> Result<()> {
+fn configured_values_are_read_only_in_setup() -> Result<()> {
     let server = Server::start()?;
     let mut browser = Browser::new(server.addresses().admin.unwrap());
-    begin(&mut browser, &setup_token(server.home())?);
-    let choose = |browser: &mut Browser, domain: &str, what: &str| {
-        browser.post("/setup/domain", "/setup/domain", &[("domain", domain), ("do", what)])
+    submit_token(&mut browser, &setup_token(server.home())?);
+    let choose = |browser: &mut Browser, domain: &str, action: &str| {
+        browser.post("/setup/domain", "/setup/domain", &[("domain", domain), ("do", action)])
     };
     browser.get("/setup/domain").says(200, "HEARTH_DOMAIN");
     choose(&mut browser, "chat.example.org", "go").says(422, "HEARTH_DOMAIN: change it there");
     choose(&mut browser, "not a domain", "check").says(422, "it must look like example.org");
-    let looked = choose(&mut browser, DOMAIN, "check");
-    looked
+    let checked = choose(&mut browser, DOMAIN, "check");
+    checked
         .says(200, "a private name that only this machine or network can resolve")
         .says(200, "(c2s.tls_listen)");
     choose(&mut browser, DOMAIN, "go").redirects_to("/setup/account");

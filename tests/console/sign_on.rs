@@ -17,28 +17,28 @@ use tokio::task::block_in_place;
 use url::Url;
 
 use crate::{
-    browser::{Answer, Browser},
+    browser::{Browser, Response},
     chromium::{Chromium, SCREENS},
     cluster::fleet::{Fleet, until},
     fixture::{PASSWORD, TIMEOUT},
 };
 
 /// A two-node cluster and its identity provider. The public URL points to the first node.
-struct Organisation {
+struct Organization {
     fleet: Fleet,
     provider: Provider,
-    users: String,
+    public_url: String,
 }
 
-impl Organisation {
+impl Organization {
     async fn start() -> Result<Self> {
         let fleet = Fleet::with_count(2).await?;
-        let users = format!("http://localhost:{}", web(&fleet.servers[0]).address.port());
-        let callbacks = [users.clone(), console(&fleet.servers[1])].map(|origin| origin + "/sign-on/callback");
+        let public_url = format!("http://localhost:{}", web(&fleet.nodes[0]).address.port());
+        let callbacks = [public_url.clone(), console(&fleet.nodes[1])].map(|origin| origin + "/sign-on/callback");
         let provider = block_in_place(|| Provider::start(&callbacks))?;
-        provider.set_person("ada", json!({"name": "Ada Lovelace", "groups": ["chat-owners"]}))?;
-        provider.set_person("kim", json!({"name": "Kim"}))?;
-        let (home, issuer) = (fleet.servers[0].home(), format!("issuer={}", provider.issuer()));
+        provider.set_user("ada", json!({"name": "Ada Lovelace", "groups": ["chat-owners"]}))?;
+        provider.set_user("kim", json!({"name": "Kim"}))?;
+        let (home, issuer) = (fleet.nodes[0].home(), format!("issuer={}", provider.issuer()));
         let settings = [
             &issuer,
             &format!("client_id={CLIENT_ID}"),
@@ -48,32 +48,36 @@ impl Organisation {
             "client_secret=-",
         ];
         home.hearth(&["cluster", "enable"], "")?;
-        home.hearth(&["property", "set", "http.public_url", &users], "")?;
+        home.hearth(&["property", "set", "http.public_url", &public_url], "")?;
         home.hearth(
             &[&["auth-backend", "set", DOMAIN, "oidc"][..], &settings].concat(),
             CLIENT_SECRET,
         )?;
-        for server in &fleet.servers {
-            until(&mut web(server), "/account", &format!("{users}/sign-on"), TIMEOUT)?;
+        for server in &fleet.nodes {
+            until(&mut web(server), "/account", &format!("{public_url}/sign-on"), TIMEOUT)?;
         }
-        Ok(Self { fleet, provider, users })
+        Ok(Self {
+            fleet,
+            provider,
+            public_url,
+        })
     }
 
     /// Syncs the backend on the second node, which is not the one that configured it.
-    fn compare(&self) -> Result<String> {
-        self.fleet.servers[1]
+    fn sync(&self) -> Result<String> {
+        self.fleet.nodes[1]
             .home()
             .hearth(&["auth-backend", "sync", DOMAIN, "oidc"], "")
     }
 
-    fn sign_on(&self, browser: &mut Browser, name: &str, next: &str) -> Result<Answer> {
-        let back = authorize(&self.provider, browser, name, next)?;
-        Ok(browser.get(&back))
+    fn sign_on(&self, browser: &mut Browser, name: &str, next: &str) -> Result<Response> {
+        let callback = authorize(&self.provider, browser, name, next)?;
+        Ok(browser.get(&callback))
     }
 
     async fn client(&self, name: &str, password: &str) -> Option<Client> {
         let jid: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
-        let connect = Connect::DirectTls(self.fleet.servers[1].addresses().c2s_tls);
+        let connect = Connect::DirectTls(self.fleet.nodes[1].addresses().c2s_tls);
         connect
             .log_in_plain(&jid, password)
             .await
@@ -85,7 +89,7 @@ impl Organisation {
 
     /// Returns whether slixmpp can log in to the second node.
     fn slixmpp(&self, name: &str, password: &str) -> Result<bool> {
-        let server = &self.fleet.servers[1];
+        let server = &self.fleet.nodes[1];
         let mut python = child::bounded(tools::python()?, TIMEOUT);
         python
             .arg("-B")
@@ -105,16 +109,19 @@ impl Organisation {
 /// Starts an SSO login and authenticates with the provider. Returns the callback path and query string.
 pub(crate) fn authorize(provider: &Provider, browser: &mut Browser, name: &str, next: &str) -> Result<String> {
     let issuer = Url::parse(&provider.issuer())?;
-    let mut at_provider = Browser::new(SocketAddr::from(([127, 0, 0, 1], issuer.port().context("issuer URL has no port")?)));
-    let mut answer = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&next={next}"));
+    let mut provider_browser = Browser::new(SocketAddr::from((
+        [127, 0, 0, 1],
+        issuer.port().context("issuer URL has no port")?,
+    )));
+    let mut response = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&next={next}"));
     loop {
-        ensure!(answer.status == 303, "{answer:?}\n{}", provider.log());
-        let url = issuer.join(answer.header("location"))?;
+        ensure!(response.status == 303, "{response:?}\n{}", provider.log());
+        let url = issuer.join(response.header("location"))?;
         let path = url[url::Position::BeforePath..].to_owned();
-        answer = match url.path() {
+        response = match url.path() {
             "/sign-on/callback" => return Ok(path),
-            asks if asks.starts_with("/interaction") => at_provider.post_raw(&path, &[("login", name)]),
-            _ => at_provider.get(&path),
+            prompt if prompt.starts_with("/interaction") => provider_browser.post_raw(&path, &[("login", name)]),
+            _ => provider_browser.get(&path),
         };
     }
 }
@@ -127,7 +134,7 @@ fn console(server: &Server) -> String {
     format!("http://{}", server.addresses().admin.unwrap())
 }
 
-fn generated(page: &Answer) -> String {
+fn generated_password(page: &Response) -> String {
     let rest = page
         .says(200, "id=\"generated\">")
         .body
@@ -146,12 +153,10 @@ impl Chromium {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn login_rule_applies_to_single_sign_on_at_the_portal() -> Result<()> {
-    let organisation = Organisation::start().await?;
-    let server = &organisation.fleet.servers[0];
-    organisation
-        .sign_on(&mut web(server), "kim", "/chat")?
-        .redirects_to("/chat");
+async fn login_rule_applies_to_portal_sso() -> Result<()> {
+    let org = Organization::start().await?;
+    let server = &org.fleet.nodes[0];
+    org.sign_on(&mut web(server), "kim", "/chat")?.redirects_to("/chat");
 
     let rule = [
         "rule",
@@ -166,16 +171,14 @@ async fn login_rule_applies_to_single_sign_on_at_the_portal() -> Result<()> {
     ];
     server.home().hearth(&rule, "")?;
 
-    organisation
-        .sign_on(&mut web(server), "kim", "/chat")?
-        .says(422, "on leave");
+    org.sign_on(&mut web(server), "kim", "/chat")?.says(422, "on leave");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them() -> Result<()> {
-    let (organisation, browser) = (Organisation::start().await?, Chromium::start().await?);
-    let (users, console) = (&organisation.users, console(&organisation.fleet.servers[1]));
+async fn sso_grants_access_until_provider_removes_user() -> Result<()> {
+    let (org, browser) = (Organization::start().await?, Chromium::start().await?);
+    let (public_url, console) = (&org.public_url, console(&org.fleet.nodes[1]));
     browser.open(&format!("{console}/sources")).await?;
     browser.check_layout(SCREENS, "login-sign-on").await?;
     browser.click("a.wide").await?;
@@ -184,26 +187,26 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
     browser.check_layout(SCREENS, "sources-filled").await?;
 
     // The browser already has a session with the provider.
-    browser.open(&format!("{users}/chat?with=owner@{DOMAIN}")).await?;
+    browser.open(&format!("{public_url}/chat?with=owner@{DOMAIN}")).await?;
     for screen in SCREENS {
         browser.emulate(*screen).await?;
         browser.until("Log in with Staff").await?;
     }
     browser.click("converse-footer .btn").await?;
-    let mut owner = organisation
+    let mut owner = org
         .client("owner", PASSWORD)
         .await
         .context("login with the owner's local password failed")?;
     owner.available().await;
     browser
-        .say(&format!("owner@{DOMAIN}"), "Hello from the chat page")
+        .send_message(&format!("owner@{DOMAIN}"), "Hello from the chat page")
         .await?;
     // Chat states come first.
     let message = owner.receive(|stanza| stanza.find("body", ns::CLIENT).is_some()).await;
     assert!(message.to_xml().contains("Hello from the chat page"));
-    browser.check_policy().await?;
+    browser.check_csp().await?;
 
-    browser.open(&format!("{users}/account")).await?;
+    browser.open(&format!("{public_url}/account")).await?;
     browser.until("Chat page in a browser").await?;
     browser.check_layout(SCREENS, "user-account").await?;
     browser.type_into("#name", "Phone").await?;
@@ -216,73 +219,70 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
         .await?
         .text()
         .await?;
-    assert!(organisation.slixmpp("ada", &password)?);
-    let mut phone = organisation
-        .client("ada", &password)
-        .await
-        .context("PLAIN login failed")?;
+    assert!(org.slixmpp("ada", &password)?);
+    let mut phone = org.client("ada", &password).await.context("PLAIN login failed")?;
 
-    organisation.provider.stop()?;
-    assert!(organisation.compare().is_err());
+    org.provider.stop()?;
+    assert!(org.sync().is_err());
     assert!(
-        organisation.client("ada", &password).await.is_some(),
+        org.client("ada", &password).await.is_some(),
         "a provider outage must not lock users out"
     );
-    organisation.provider.restart()?;
-    organisation.provider.rotate_keys()?;
-    assert!(organisation.compare()?.contains("ada@localhost"));
-    phone.end().await;
-    let mut phone = organisation
+    org.provider.restart()?;
+    org.provider.rotate_keys()?;
+    assert!(org.sync()?.contains("ada@localhost"));
+    phone.wait_for_close().await;
+    let mut phone = org
         .client("ada", &password)
         .await
         .context("login failed although the provider still has the user")?;
 
-    organisation.provider.remove_person("ada")?;
-    organisation.compare()?;
+    org.provider.remove_user("ada")?;
+    org.sync()?;
     assert!(
         phone
-            .end()
+            .wait_for_close()
             .await
             .context("expected a stream error")?
             .to_xml()
             .contains("no active account")
     );
-    assert!(!organisation.slixmpp("ada", &password)?);
-    browser.open(&format!("{users}/account")).await?;
+    assert!(!org.slixmpp("ada", &password)?);
+    browser.open(&format!("{public_url}/account")).await?;
     browser.until("Log in with Staff").await?;
     browser.check_layout(SCREENS, "user-login").await?;
-    browser.open(&format!("{users}/chat")).await?;
+    browser.open(&format!("{public_url}/chat")).await?;
     browser.until_selector("#converse-login-password").await?;
     browser.open(&console).await?;
     browser.until("Log in with Staff").await?;
-    browser.end().await
+    browser.close().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -> Result<()> {
-    let organisation = Organisation::start().await?;
-    let [first, second] = &organisation.fleet.servers[..] else {
+async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Result<()> {
+    let org = Organization::start().await?;
+    let [first, second] = &org.fleet.nodes[..] else {
         unreachable!()
     };
     let mut kim = web(first);
-    let back = authorize(&organisation.provider, &mut kim, "kim", "//evil.example")?;
+    let callback = authorize(&org.provider, &mut kim, "kim", "//evil.example")?;
     let (mut stranger, mut replay) = (web(first), kim.clone());
-    stranger.get(&back).says(200, "repeated=yes");
+    stranger.get(&callback).says(200, "repeated=yes");
     stranger
-        .get(&format!("{back}&repeated=yes"))
+        .get(&format!("{callback}&repeated=yes"))
         .says(400, "another browser");
-    authorize(&organisation.provider, &mut stranger, "ada", "/")?;
-    stranger.get(&back).says(403, "belongs to a different login");
+    authorize(&org.provider, &mut stranger, "ada", "/")?;
+    stranger.get(&callback).says(403, "belongs to a different login");
     kim.address = web(second).address;
-    kim.get(&back).redirects_to("/");
-    replay.get(&back).says(403, "used already");
+    kim.get(&callback).redirects_to("/");
+    replay.get(&callback).says(403, "used already");
 
     // Device and browser passwords are only valid for chat.
-    let password = generated(&kim.post("/account", "/account/devices", &[("name", "Phone")]));
+    let password = generated_password(&kim.post("/account", "/account/devices", &[("name", "Phone")]));
     web(first)
         .post_raw("/account/login", &[("address", "kim"), ("password", &password)])
         .says(401, "is wrong");
-    let mut phone = organisation
+    let mut phone = org
         .client("kim", &password)
         .await
         .context("login with the device password failed")?;
@@ -295,7 +295,7 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
         .hearth(&["admin", "grant", "kim@localhost", "--role", "owner"], "")?;
     assert!(
         phone
-            .ask("set", Some(DOMAIN), &commands)
+            .send_iq("set", Some(DOMAIN), &commands)
             .await
             .to_xml()
             .contains("forbidden")
@@ -304,67 +304,68 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     let id = kim.get("/account").field("id");
     kim.post("/account", "/account/devices/end", &[("id", &id)])
         .redirects_to("/account?done=device");
-    assert!(phone.end().await.context("expected a stream error")?.to_xml().contains("logged out"));
-    assert!(organisation.client("kim", &password).await.is_none());
+    assert!(
+        phone
+            .wait_for_close()
+            .await
+            .context("expected a stream error")?
+            .to_xml()
+            .contains("logged out")
+    );
+    assert!(org.client("kim", &password).await.is_none());
 
     // Revoking a lost browser also ends its portal session, which could otherwise generate a new password.
     let mut lost = web(first);
-    organisation.sign_on(&mut lost, "kim", "/chat")?.redirects_to("/chat");
+    org.sign_on(&mut lost, "kim", "/chat")?.redirects_to("/chat");
     lost.get("/chat").says(200, "data-password");
     let id = kim.get("/account").field("id");
     kim.post("/account", "/account/devices/end", &[("id", &id)])
         .redirects_to("/account?done=device");
     assert!(!lost.get("/chat").body.contains("data-password"));
 
-    organisation.provider.set_person("owner", json!({}))?;
-    organisation
-        .sign_on(&mut web(first), "owner", "/")?
+    org.provider.set_user("owner", json!({}))?;
+    org.sign_on(&mut web(first), "owner", "/")?
         .says(403, "belongs to the source local");
-    organisation.provider.remove_person("kim")?;
-    organisation.provider.set_person("kim", json!({}))?;
-    organisation
-        .sign_on(&mut web(first), "kim", "/")?
+    org.provider.remove_user("kim")?;
+    org.provider.set_user("kim", json!({}))?;
+    org.sign_on(&mut web(first), "kim", "/")?
         .says(403, "this name used to belong to someone else");
     first.home().hearth(
         &["auth-backend", "relink", DOMAIN, "oidc", "--account", "kim@localhost"],
         "",
     )?;
-    organisation.sign_on(&mut web(first), "kim", "/")?.redirects_to("/");
+    org.sign_on(&mut web(first), "kim", "/")?.redirects_to("/");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() -> Result<()> {
-    let organisation = Organisation::start().await?;
-    let server = &organisation.fleet.servers[1];
+async fn roles_follow_claims_and_provider_handles_reauthentication() -> Result<()> {
+    let org = Organization::start().await?;
+    let server = &org.fleet.nodes[1];
     let mut browser = Browser::new(server.addresses().admin.unwrap());
-    organisation
-        .sign_on(&mut browser, "kim", "/")?
+    org.sign_on(&mut browser, "kim", "/")?
         .says(401, "kim@localhost is not an administrator");
-    organisation
-        .sign_on(&mut browser, "ada", "/jobs")?
-        .redirects_to("/jobs");
+    org.sign_on(&mut browser, "ada", "/jobs")?.redirects_to("/jobs");
 
-    let lasts = |secs| {
+    let set_reauth_interval = |secs| {
         server
             .home()
             .hearth(&["property", "set", "console.reauth_interval_secs", secs], "")
     };
-    let compare = |browser: &mut Browser| browser.post("/", "/sources/compare", &[("host", DOMAIN), ("name", "oidc")]);
-    lasts("0")?;
+    let sync = |browser: &mut Browser| browser.post("/", "/sources/compare", &[("host", DOMAIN), ("name", "oidc")]);
+    set_reauth_interval("0")?;
     until(
         &mut browser,
         "/me/confirmed",
         "Your identity was not confirmed",
         TIMEOUT,
     )?;
-    compare(&mut browser).says(403, "Confirm with Staff");
-    let begun = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&confirm=yes"));
-    assert!(begun.header("location").contains("max_age=0"), "{begun:?}");
+    sync(&mut browser).says(403, "Confirm with Staff");
+    let redirect = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&confirm=yes"));
+    assert!(redirect.header("location").contains("max_age=0"), "{redirect:?}");
     let login = browser.cookies["hearth-console"].clone();
-    lasts("600")?;
-    organisation
-        .sign_on(&mut browser, "ada", "/me/confirmed")?
+    set_reauth_interval("600")?;
+    org.sign_on(&mut browser, "ada", "/me/confirmed")?
         .redirects_to("/me/confirmed");
     until(&mut browser, "/me/confirmed", "Close this tab", TIMEOUT)?;
     assert_eq!(
@@ -372,8 +373,8 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
         "the form in the other tab stays valid"
     );
 
-    organisation.provider.set_person("ada", json!({"groups": []}))?;
-    assert_eq!(compare(&mut browser).status, 303);
+    org.provider.set_user("ada", json!({"groups": []}))?;
+    assert_eq!(sync(&mut browser).status, 303);
     browser.get("/").redirects_to("/login");
     assert!(!server.home().hearth(&["admin", "list"], "")?.contains("ada@"));
 
@@ -382,12 +383,10 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
     server
         .home()
         .hearth(&["auth-backend", "set", DOMAIN, "oidc", "linked_backends=local"], "")?;
-    organisation
-        .provider
-        .set_person("cto", json!({"groups": ["chat-owners"]}))?;
-    organisation.sign_on(&mut browser, "cto", "/")?.redirects_to("/");
+    org.provider.set_user("cto", json!({"groups": ["chat-owners"]}))?;
+    org.sign_on(&mut browser, "cto", "/")?.redirects_to("/");
     browser.get("/me").says(200, "<h2>Single sign-on</h2>");
-    let refused = Browser::new(browser.address).log_in("cto@localhost", PASSWORD);
-    assert!(refused.body.contains("comes from single sign-on"), "{refused:?}");
+    let rejected = Browser::new(browser.address).log_in("cto@localhost", PASSWORD);
+    assert!(rejected.body.contains("comes from single sign-on"), "{rejected:?}");
     Ok(())
 }

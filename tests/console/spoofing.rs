@@ -4,15 +4,15 @@ use anyhow::Result;
 use tests::support::process::DOMAIN;
 
 use crate::{
-    browser::{Answer, Browser, exchange},
+    browser::{Browser, Response, exchange},
     fixture::{Fixture, PASSWORD, home},
     login::assert_security_headers,
 };
 
 #[test]
-fn requests_with_a_foreign_host_name_are_refused() -> Result<()> {
+fn unknown_host_header_is_rejected() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__CONSOLE__HOSTS", "proxy.example")?;
-    let ask = |lines: &str| {
+    let send = |lines: &str| {
         let request = format!("GET /login HTTP/1.1\r\n{lines}Connection: close\r\n\r\n");
         exchange(fixture.console(), request.as_bytes())
     };
@@ -24,8 +24,8 @@ fn requests_with_a_foreign_host_name_are_refused() -> Result<()> {
         "other.test",
         "LOCALHOST.",
     ] {
-        let answer = ask(&format!("Host: {host}\r\n"));
-        assert_eq!(answer.status, 200, "{host}: {}", answer.body);
+        let response = send(&format!("Host: {host}\r\n"));
+        assert_eq!(response.status, 200, "{host}: {}", response.body);
     }
     for lines in [
         "Host: evil.example\r\n",
@@ -35,25 +35,25 @@ fn requests_with_a_foreign_host_name_are_refused() -> Result<()> {
         "Host: localhost@evil.example\r\n",
         "Host: \r\n",
     ] {
-        let answer = ask(lines);
+        let response = send(lines);
         assert!(
-            [400, 421].contains(&answer.status),
+            [400, 421].contains(&response.status),
             "{lines}: {} {}",
-            answer.status,
-            answer.body
+            response.status,
+            response.body
         );
-        assert_security_headers_if_page(&answer);
+        assert_security_headers_if_page(&response);
     }
-    ask("Host: evil.example\r\n").says(421, "console.hosts");
-    assert_eq!(ask("Host: proxy.example:443\r\n").status, 200);
+    send("Host: evil.example\r\n").says(421, "console.hosts");
+    assert_eq!(send("Host: proxy.example:443\r\n").status, 200);
     Ok(())
 }
 
 /// Asserts the security headers, except on the empty responses that the HTTP layer sends for malformed requests.
 #[track_caller]
-fn assert_security_headers_if_page(answer: &Answer) {
-    if !answer.body.is_empty() {
-        assert_security_headers(answer);
+fn assert_security_headers_if_page(response: &Response) {
+    if !response.body.is_empty() {
+        assert_security_headers(response);
     }
 }
 
@@ -62,7 +62,7 @@ fn hsts_is_not_sent_without_tls() -> Result<()> {
     let fixture = Fixture::start()?;
     for path in ["/login", "/", "/nowhere"] {
         assert_eq!(
-            fixture.stranger().get(path).header("strict-transport-security"),
+            fixture.anonymous().get(path).header("strict-transport-security"),
             "",
             "{path}"
         );
@@ -71,14 +71,14 @@ fn hsts_is_not_sent_without_tls() -> Result<()> {
 }
 
 #[test]
-fn a_link_cannot_show_a_notice_of_its_own() -> Result<()> {
+fn link_cannot_forge_notice() -> Result<()> {
     const NOTICE: &str = "The account is locked. Its sessions are being closed.";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let alice = format!("/accounts/alice@{DOMAIN}");
-    let answer = owner.post("/", &format!("{alice}/lock"), &[]);
-    answer.confirms(&alice, NOTICE);
-    let link = answer.header("location");
+    let response = owner.post("/", &format!("{alice}/lock"), &[]);
+    response.confirms(&alice, NOTICE);
+    let link = response.header("location");
     owner.get(link).says(200, NOTICE);
     for (link, text) in [
         (format!("{alice}?done=Call+0900"), "Call 0900"),
@@ -87,7 +87,10 @@ fn a_link_cannot_show_a_notice_of_its_own() -> Result<()> {
         assert!(!owner.get(&link).body.contains(text), "{link}");
     }
     let other = fixture.logged_in("reader").get(link);
-    assert!(!other.body.contains(NOTICE), "a notice must only appear in its own session");
+    assert!(
+        !other.body.contains(NOTICE),
+        "a notice must only appear in its own session"
+    );
     Ok(())
 }
 
@@ -95,7 +98,7 @@ fn a_link_cannot_show_a_notice_of_its_own() -> Result<()> {
 fn unknown_form_fields_are_ignored() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut host_admin = fixture.logged_in("chief");
-    let more = [
+    let extra = [
         ("is_admin", "1"),
         ("role", "owner"),
         ("host", "other.test"),
@@ -107,42 +110,42 @@ fn unknown_form_fields_are_ignored() -> Result<()> {
     ];
     let new = [("name", "eve"), ("host", DOMAIN), ("password", PASSWORD)];
     host_admin
-        .post("/", "/accounts/new", &[&new, more.as_slice()].concat())
+        .post("/", "/accounts/new", &[&new, extra.as_slice()].concat())
         .confirms(&format!("/accounts/eve@{DOMAIN}"), "The account was created.");
     let alice = format!("/accounts/alice@{DOMAIN}");
     for act in ["lock", "unlock"] {
-        host_admin.post("/", &format!("{alice}/{act}"), &more);
+        host_admin.post("/", &format!("{alice}/{act}"), &extra);
     }
     for path in ["/me/logout-everywhere", "/me/second-factor"] {
-        fixture.logged_in("chief").post("/me", path, &more);
+        fixture.logged_in("chief").post("/me", path, &extra);
     }
     let administrators = fixture.hearth(&["admin", "list"])?;
     assert!(
         !administrators.contains("eve") && !administrators.contains("alice"),
         "{administrators}"
     );
-    let record = fixture.logged_in("owner").get("/audit?act=account.");
-    assert!(record.body.contains("chief@localhost"), "{}", record.body);
-    assert!(!record.body.contains("owner@localhost</td>"), "{}", record.body);
+    let audit = fixture.logged_in("owner").get("/audit?act=account.");
+    assert!(audit.body.contains("chief@localhost"), "{}", audit.body);
+    assert!(!audit.body.contains("owner@localhost</td>"), "{}", audit.body);
     Ok(())
 }
 
 /// Requests the login form as if through a local reverse proxy that adds `header`.
-fn through_proxy(fixture: &Fixture, header: (&str, &str)) -> Answer {
-    fixture.stranger().send("GET", "/login", &[header], "")
+fn through_proxy(fixture: &Fixture, header: (&str, &str)) -> Response {
+    fixture.anonymous().send("GET", "/login", &[header], "")
 }
 
 #[test]
-fn a_proxy_on_this_machine_is_refused_until_it_is_listed() -> Result<()> {
+fn unlisted_local_proxy_is_rejected() -> Result<()> {
     let fixture = Fixture::start()?;
-    let program = fixture.program("owner", &["owner"]);
-    program.get("/server").is(200);
+    let api = fixture.api_client("owner", &["owner"]);
+    api.get("/server").is(200);
     for header in [("X-Forwarded-For", "192.0.2.1"), ("Forwarded", "for=192.0.2.1")] {
         through_proxy(&fixture, header).says(403, "http.proxies");
-        program.send("GET", "/server", &[header], "").says(403, "http.proxies");
+        api.send("GET", "/server", &[header], "").says(403, "http.proxies");
     }
     assert_eq!(
-        fixture.stranger().get("/login").status,
+        fixture.anonymous().get("/login").status,
         200,
         "direct local requests must still work"
     );
@@ -150,11 +153,11 @@ fn a_proxy_on_this_machine_is_refused_until_it_is_listed() -> Result<()> {
 }
 
 #[test]
-fn console_allowed_holds_for_the_clients_of_a_proxy() -> Result<()> {
+fn console_allowlist_applies_to_proxied_clients() -> Result<()> {
     let home = home()?
         .with("HEARTH_PROPERTIES__HTTP__PROXIES", "127.0.0.1")
         .with("HEARTH_PROPERTIES__CONSOLE__ALLOWED", "192.0.2.0/24");
-    let fixture = Fixture::over(home, None)?;
+    let fixture = Fixture::from_home(home, None)?;
     for (addresses, status) in [
         ("192.0.2.7", 200),
         ("198.51.100.7, 192.0.2.7, 127.0.0.1", 200),
@@ -162,20 +165,20 @@ fn console_allowed_holds_for_the_clients_of_a_proxy() -> Result<()> {
         ("192.0.2.7, 198.51.100.7", 403),
         ("127.0.0.1, 198.51.100.7", 403),
     ] {
-        let answer = through_proxy(&fixture, ("X-Forwarded-For", addresses));
-        assert_eq!(answer.status, status, "{addresses}: {}", answer.body);
+        let response = through_proxy(&fixture, ("X-Forwarded-For", addresses));
+        assert_eq!(response.status, status, "{addresses}: {}", response.body);
     }
     through_proxy(&fixture, ("X-Forwarded-For", "198.51.100.7")).says(403, "console.allowed");
     Ok(())
 }
 
 #[test]
-fn spoofed_addresses_do_not_allow_more_guesses() -> Result<()> {
+fn spoofed_ips_do_not_bypass_lockout() -> Result<()> {
     let home = home()?
         .with("HEARTH_PROPERTIES__HTTP__PROXIES", "127.0.0.1")
         .with("HEARTH_PROPERTIES__LOCKOUT__FAILURES_PER_IP", "3");
-    let fixture = Fixture::over(home, None)?;
-    let mut browser = fixture.stranger();
+    let fixture = Fixture::from_home(home, None)?;
+    let mut browser = fixture.anonymous();
     let mut statuses = Vec::new();
     for number in 0..6 {
         let csrf = browser.get("/login").field("csrf");
@@ -202,14 +205,14 @@ fn response_headers_cannot_be_injected() -> Result<()> {
         format!("/properties/roster.max_items{injected}"),
         format!("/cluster/nodes/1{injected}/drain"),
     ] {
-        let answer = owner.post_raw(&path, &[("csrf", &csrf), ("value", "1")]);
-        assert!(answer.status >= 300, "{path}: {}", answer.status);
+        let response = owner.post_raw(&path, &[("csrf", &csrf), ("value", "1")]);
+        assert!(response.status >= 300, "{path}: {}", response.status);
         assert!(
-            answer.headers.iter().all(|(_, value)| !value.contains("evil")),
+            response.headers.iter().all(|(_, value)| !value.contains("evil")),
             "{path}: {:?}",
-            answer.headers
+            response.headers
         );
-        fixture.stranger().get(&path);
+        fixture.anonymous().get(&path);
         assert!(!owner.cookies.contains_key("evil"));
     }
     Ok(())
@@ -230,8 +233,8 @@ fn following_every_link_changes_nothing() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     let count = |owner: &mut Browser| owner.get("/audit").body.matches("data-label=\"When\"").count();
     let (before, recorded) = (state()?, count(&mut owner));
-    let (mut waiting, mut seen) = (vec!["/".to_owned()], std::collections::BTreeSet::new());
-    while let Some(path) = waiting.pop() {
+    let (mut pending, mut seen) = (vec!["/".to_owned()], std::collections::BTreeSet::new());
+    while let Some(path) = pending.pop() {
         if seen.len() >= PAGES_MAX || !seen.insert(path.clone()) {
             continue;
         }
@@ -242,7 +245,7 @@ fn following_every_link_changes_nothing() -> Result<()> {
             .split("href=\"/")
             .skip(1)
             .filter_map(|rest| rest.split_once('"'));
-        waiting.extend(links.map(|(link, _)| format!("/{}", link.replace("&#38;", "&"))));
+        pending.extend(links.map(|(link, _)| format!("/{}", link.replace("&#38;", "&"))));
     }
     assert!(seen.len() > 20, "{seen:?}");
     assert_eq!(count(&mut owner), recorded);

@@ -26,7 +26,7 @@ const CHECK_PAGE: &str = "const done = arguments[0]; const seen = []; \
     setTimeout(() => done([seen, window.hacked === undefined]), 50)";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stored_markup_never_runs_in_a_browser() -> Result<()> {
+async fn stored_markup_never_runs_in_browser() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let console = format!("http://{}", fixture.console());
@@ -38,7 +38,7 @@ async fn stored_markup_never_runs_in_a_browser() -> Result<()> {
             let mut owner = fixture.logged_in("owner");
             owner.post("/", &format!("{alice}/lock"), &[("reason", payload)]);
             owner.post("/", "/administrators/grant", &[("address", payload), ("role", "owner")]);
-            fixture.stranger().log_in(payload, payload);
+            fixture.anonymous().log_in(payload, payload);
         });
         let escaped = payload
             .replace('&', "&amp;")
@@ -52,7 +52,7 @@ async fn stored_markup_never_runs_in_a_browser() -> Result<()> {
             Ok(stream) => stream.bind(&escaped).await.ok(),
             Err(_) => None,
         };
-        let search = format!("/sessions?text={}", crate::browser::percent(payload));
+        let search = format!("/sessions?text={}", crate::browser::percent_encode(payload));
         for path in ["/sessions", "/audit", &alice, &search, "/accounts", "/administrators"] {
             browser.open(&format!("{console}{path}")).await?;
             let found = browser.page.execute_async(CHECK_PAGE, Vec::new()).await?;
@@ -63,5 +63,5 @@ async fn stored_markup_never_runs_in_a_browser() -> Result<()> {
             );
         }
     }
-    browser.end().await
+    browser.close().await
 }

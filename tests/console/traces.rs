@@ -19,13 +19,13 @@ async fn log_in(fixture: &Fixture, name: &str, resource: &str) -> Result<Client>
 /// Waits until the server has processed everything the client has sent, including stanzas addressed to Bob.
 async fn settle(client: &mut Client) {
     let bob = format!("bob@{DOMAIN}");
-    client.ask("get", Some(&bob), "<ping xmlns='urn:xmpp:ping'/>").await;
+    client.send_iq("get", Some(&bob), "<ping xmlns='urn:xmpp:ping'/>").await;
 }
 
 /// Formats each traced message as `outcome: step(resource) …`.
-fn ways(found: &Value) -> Vec<String> {
+fn summarize_traces(found: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let way = |message: &Value| {
+    let summarize = |message: &Value| {
         let steps = message["steps"].as_array().into_iter().flatten();
         let steps = steps.map(|step| format!(" {}({})", text(&step["step"]), text(&step["resource"])));
         format!(
@@ -34,24 +34,31 @@ fn ways(found: &Value) -> Vec<String> {
             steps.collect::<String>().replace("()", "")
         )
     };
-    found["messages"].as_array().into_iter().flatten().map(way).collect()
+    found["messages"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(summarize)
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<()> {
+async fn owner_sees_delivery_traces_across_restart() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let [alice, bob] = ["alice", "bob"].map(|name| format!("{name}@{DOMAIN}"));
     let chat = |id: &str| format!("<message type='chat' to='{bob}' id='{id}'><body>Top secret</body></message>");
     let mut sender = log_in(&fixture, "alice", "desk").await?;
-    let mut copied = log_in(&fixture, "alice", "tablet").await?;
-    copied.ask("set", None, "<enable xmlns='urn:xmpp:carbons:2'/>").await;
+    let mut tablet = log_in(&fixture, "alice", "tablet").await?;
+    tablet
+        .send_iq("set", None, "<enable xmlns='urn:xmpp:carbons:2'/>")
+        .await;
     sender.send(chat("&lt;b&gt;")).await;
     settle(&mut sender).await;
-    copied.message().await;
-    settle(&mut copied).await;
+    tablet.message().await;
+    settle(&mut tablet).await;
     let search = json!({ "from": alice, "to": bob });
-    let program = block_in_place(|| fixture.program("owner", &["owner"]));
-    let waiting = block_in_place(|| ways(&program.post("/traces/search", &search).json()));
+    let api = block_in_place(|| fixture.api_client("owner", &["owner"]));
+    let waiting = block_in_place(|| summarize_traces(&api.post("/traces/search", &search).json()));
     ensure!(
         waiting.len() == 1 && waiting[0].starts_with("waiting:"),
         "a carbon must not count as delivery: {waiting:?}"
@@ -76,7 +83,9 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
         .send("<a xmlns='urn:xmpp:sm:3' h='1'/><r xmlns='urn:xmpp:sm:3'/>")
         .await;
     phone.receive(|it: &Element| it.is("a", ns::STREAM_MANAGEMENT)).await;
-    copied.ask("set", None, "<disable xmlns='urn:xmpp:carbons:2'/>").await;
+    tablet
+        .send_iq("set", None, "<disable xmlns='urn:xmpp:carbons:2'/>")
+        .await;
     sender.send(chat("unacknowledged")).await;
     phone.message().await;
 
@@ -98,10 +107,10 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
             .post("/trace", "/trace/search", &[("from", "@")])
             .says(422, "not an address");
         fixture
-            .program("reader", &["read-only"])
+            .api_client("reader", &["read-only"])
             .post("/traces/search", &search)
             .is(403);
-        let audit = program.get("/audit?act=message.trace").json();
+        let audit = api.get("/audit?act=message.trace").json();
         let last = &audit["acts"][1];
         assert_eq!(
             (&last["target"], &last["after"]),
@@ -110,14 +119,11 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
 
         let server = fixture.server.stop()?.0.start()?;
         let found: Value = serde_json::from_str(&server.home().hearth(&["trace", &bob, &alice, "--json"], "")?)?;
-        let found_ways = ways(&found);
-        ensure!(found_ways[0].starts_with("delivered:"), "{found_ways:?}");
-        ensure!(
-            found_ways[0].ends_with("sent(phone) acknowledged(phone)"),
-            "{found_ways:?}"
-        );
+        let traces = summarize_traces(&found);
+        ensure!(traces[0].starts_with("delivered:"), "{traces:?}");
+        ensure!(traces[0].ends_with("sent(phone) acknowledged(phone)"), "{traces:?}");
         assert_eq!(
-            found_ways[1..],
+            traces[1..],
             ["waiting: from-client(desk) archived-for-sender archived sent(phone) not-acknowledged(phone)"]
         );
         ensure!(!found["gaps"].to_string().contains("crash"), "{found}");

@@ -14,13 +14,13 @@ use crate::{
 const REQUEST: &str = "<request xmlns='urn:xmpp:http:upload:0' filename='cat.jpg' size='5' content-type='image/jpeg'/>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_picture_is_uploaded_read_and_deleted_by_an_administrator() -> Result<()> {
+async fn uploaded_file_can_be_downloaded_until_admin_deletes_it() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
     let alice = format!("alice@{DOMAIN}").parse()?;
     let stream = connect.log_in(&alice, PASSWORD).await.map_err(|it| anyhow!("{it:?}"))?;
     let mut client = stream.bind("x").await.map_err(|it| anyhow!("{it:?}"))?;
-    let slot = client.ask("get", Some(&format!("upload.{DOMAIN}")), REQUEST).await;
+    let slot = client.send_iq("get", Some(&format!("upload.{DOMAIN}")), REQUEST).await;
     let slot = slot.find("slot", "urn:xmpp:http:upload:0").context("no upload slot")?;
     // Some clients only accept HTTPS URLs.
     let port = fixture.server.addresses().http_tls.context("no HTTPS listener")?.port();
@@ -44,8 +44,8 @@ async fn a_picture_is_uploaded_read_and_deleted_by_an_administrator() -> Result<
 
         let mut owner = fixture.logged_in("owner");
         owner.get("/files").says(200, "cat.jpg").says(200, "5 B");
-        let program = fixture.program("owner", &["owner"]);
-        let files: Value = program.get(&format!("/files?owner=alice@{DOMAIN}")).is(200).json();
+        let api = fixture.api_client("owner", &["owner"]);
+        let files: Value = api.get(&format!("/files?owner=alice@{DOMAIN}")).is(200).json();
         assert_eq!((&files["total"], &files["total_bytes"]), (&json!(1), &json!(5)));
         let id = files["files"][0]["id"].as_str().context("file has no ID")?;
         owner

@@ -12,10 +12,10 @@ use tests::support::{
 use tokio::task::block_in_place;
 
 use crate::{
-    chat_page,
     chromium::{Chromium, DESKTOP, SCREENS, https},
     first_chat::{create_administrator, invite_and_chat},
     fixture::{PASSWORD, setup_token},
+    web_client,
 };
 
 /// Returns a configuration that sets nothing but listen addresses.
@@ -45,10 +45,13 @@ async fn open_link(browser: &Chromium, console: &str, server: &Server) -> Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wizard_leads_from_its_link_to_the_first_message_in_six_actions() -> Result<()> {
-    chat_page::require_client()?;
+async fn setup_link_to_first_message_takes_six_actions() -> Result<()> {
+    web_client::require_client()?;
     let server = block_in_place(|| unconfigured()?.start())?;
-    let console = format!("http://{}", server.addresses().admin.context("console has no listener")?);
+    let console = format!(
+        "http://{}",
+        server.addresses().admin.context("console has no listener")?
+    );
     let browser = Chromium::start().await?;
     browser.open(&format!("{console}/setup")).await?;
     browser.check_layout(SCREENS, "setup").await?;
@@ -75,10 +78,13 @@ async fn the_wizard_leads_from_its_link_to_the_first_message_in_six_actions() ->
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> Result<()> {
+async fn chosen_domain_and_database_apply_after_restart() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
     let server = block_in_place(|| unconfigured()?.start())?;
-    let console = format!("http://{}", server.addresses().admin.context("console has no listener")?);
+    let console = format!(
+        "http://{}",
+        server.addresses().admin.context("console has no listener")?
+    );
     let browser = Chromium::start().await?;
     open_link(&browser, &console, &server).await?;
     browser.type_into("#domain", "chat.test").await?;
@@ -96,12 +102,12 @@ async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> R
     browser.click("button[value=check]").await?;
     browser.until("first start will create its tables").await?;
     browser.click("button[value=go]").await?;
-    let made = create_administrator(&browser).await;
-    made.with_context(|| server.home().log())?;
+    let created = create_administrator(&browser).await;
+    created.with_context(|| server.home().log())?;
     browser.until("romeo@chat.test").await?;
     browser.open(&console).await?;
     browser.until("chat.test").await?;
-    browser.end().await?;
+    browser.close().await?;
     block_in_place(|| {
         let accounts = server.home().hearth(&["account", "list"], "")?;
         ensure!(accounts.contains("romeo@chat.test"), "{accounts}");
@@ -112,7 +118,7 @@ async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
+async fn second_factor_can_be_set_up_in_browser() -> Result<()> {
     let home = Home::new()?.with("HEARTH_PROPERTIES__CONSOLE__REAUTH_INTERVAL_SECS", "0");
     let server = block_in_place(|| home.start())?;
     block_in_place(|| {
@@ -120,7 +126,10 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
         let jid = format!("romeo@{DOMAIN}");
         server.home().hearth(&["admin", "grant", &jid, "--role", "owner"], "")
     })?;
-    let console = format!("http://{}", server.addresses().admin.context("console has no listener")?);
+    let console = format!(
+        "http://{}",
+        server.addresses().admin.context("console has no listener")?
+    );
     let browser = Chromium::start().await?;
     browser.log_in(&console, "romeo").await?;
     browser.open(&format!("{console}/me/second-factor")).await?;
@@ -134,7 +143,7 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
     browser.check_layout(&[DESKTOP], "second-factor-secret").await?;
     let text = browser.text().await?;
     let secret = text.split("Secret: ").nth(1).and_then(|rest| rest.lines().next());
-    let app = AuthenticatorApp::from_text(secret.context("secret not shown")?.trim());
+    let app = AuthenticatorApp::from_base32(secret.context("secret not shown")?.trim());
     browser.type_into("#code", &app.code()).await?;
     browser.click("main .form button").await?;
     browser.until("Save these codes").await?;
@@ -152,11 +161,11 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
     browser.click(".panel button").await?;
     browser.until("One more step").await?;
     browser.check_layout(SCREENS, "code").await?;
-    browser.end().await
+    browser.close().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()> {
+async fn setup_token_leads_to_first_account() -> Result<()> {
     let server = Server::start()?;
     let console = https(server.addresses().admin_tls.context("console has no TLS listener")?);
     let browser = Chromium::start_trusting(&server).await?;
@@ -188,5 +197,5 @@ async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()
     browser.type_into("#password", PASSWORD).await?;
     browser.click("main .form .buttons button").await?;
     browser.until("The account was created.").await?;
-    browser.end().await
+    browser.close().await
 }

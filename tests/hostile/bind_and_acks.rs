@@ -21,16 +21,16 @@ fn resume(id: &str) -> String {
 }
 
 fn binds() -> Vec<Row> {
-    let refused = StanzaError(&["bad-request", "jid-malformed"]);
+    let rejected = StanzaError(&["bad-request", "jid-malformed"]);
     let mut rows = vec![row(104, Bound, bind("again"), StanzaError(&["not-allowed"]))];
     for resource in [&"r".repeat(1024), "\u{7f}", "\u{85}", "a\u{202e}b"] {
-        rows.push(row(100, Authenticated, bind(resource), refused.clone()));
+        rows.push(row(100, Authenticated, bind(resource), rejected.clone()));
     }
     rows
 }
 
 fn without_binding() -> Vec<Row> {
-    let failed = Answer("failed", ns::STREAM_MANAGEMENT);
+    let failed = Response("failed", ns::STREAM_MANAGEMENT);
     let management = |name: &str| format!("<{name} xmlns='{}' h='0'/>", ns::STREAM_MANAGEMENT);
     vec![
         row(105, Open, management("enable"), failed.clone()),
@@ -68,13 +68,13 @@ async fn with_stream_management(fixture: &mut Fixture) -> (Attacker, String) {
 /// Items 100 and 101: the server generates a resource if the requested one is empty, and binding a resource that is in
 /// use displaces the old session.
 #[tokio::test]
-async fn a_resource_has_one_session() {
+async fn resource_has_one_session() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mut nameless = fixture.attacker_in(Authenticated).await;
         nameless.send(bind("").as_bytes(), 0).await;
-        let answer = nameless.wire.element().await;
-        let jid = answer
+        let response = nameless.wire.element().await;
+        let jid = response
             .find("bind", ns::BIND)
             .and_then(|bind| bind.find("jid", ns::BIND));
         let jid: Jid = jid.expect("item 100: missing JID").own_text().parse().unwrap();
@@ -97,17 +97,19 @@ async fn a_resource_has_one_session() {
 
 /// Item 103: the number of sessions per account is limited.
 #[tokio::test]
-async fn the_number_of_sessions_is_limited() {
+async fn sessions_per_account_are_limited() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start_with(*transport, |setup| setup.router.sessions_per_account = 3).await;
         let mut sessions = Vec::new();
         for _ in 0..3 {
             sessions.push(fixture.attacker_in(Bound).await);
         }
-        let mut more = fixture.attacker_in(Authenticated).await;
-        more.send(bind("more").as_bytes(), 0).await;
-        let refusal = more.wire.element().await;
-        let error = refusal.find("error", ns::CLIENT).expect("item 103: expected an error");
+        let mut extra = fixture.attacker_in(Authenticated).await;
+        extra.send(bind("more").as_bytes(), 0).await;
+        let rejection = extra.wire.element().await;
+        let error = rejection
+            .find("error", ns::CLIENT)
+            .expect("item 103: expected an error");
         assert!(
             error.find("resource-constraint", ns::STANZA_ERRORS).is_some(),
             "item 103: {error:?}"
@@ -120,27 +122,28 @@ async fn the_number_of_sessions_is_limited() {
         leaving.send(b"</stream:stream>", 0).await;
         leaving.expects(&Closed, "item 103").await;
         until(|| fixture.server.router.directory().len() < 5).await;
-        more.expects(&NoReply, "item 103: closing a session frees a slot")
+        extra
+            .expects(&NoReply, "item 103: closing a session frees a slot")
             .await;
-        drop((sessions, more));
+        drop((sessions, extra));
         fixture.expect_clean().await;
     }
 }
 
 /// Items 105 and 107: invalid ack counts, and enabling stream management twice.
 #[tokio::test]
-async fn impossible_acknowledgements_are_refused() {
+async fn invalid_acks_are_rejected() {
     let high: &[&str] = &["handled-count-too-high"];
-    let nonsense: &[&str] = &["handled-count-too-high", "bad-format"];
+    let malformed: &[&str] = &["handled-count-too-high", "bad-format"];
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         for (h, allowed) in [
             ("1", high),
             ("4294967295", high),
-            ("-1", nonsense),
-            ("4294967296", nonsense),
-            ("many", nonsense),
-            ("", nonsense),
+            ("-1", malformed),
+            ("4294967296", malformed),
+            ("many", malformed),
+            ("", malformed),
         ] {
             let (mut attacker, _) = with_stream_management(&mut fixture).await;
             let ack = format!("<a xmlns='{}' h='{h}'/>", ns::STREAM_MANAGEMENT);
@@ -153,7 +156,7 @@ async fn impossible_acknowledgements_are_refused() {
         let enable = format!("<enable xmlns='{}'/>", ns::STREAM_MANAGEMENT);
         attacker.send(enable.as_bytes(), 0).await;
         attacker
-            .expects(&Answer("failed", ns::STREAM_MANAGEMENT), "item 105")
+            .expects(&Response("failed", ns::STREAM_MANAGEMENT), "item 105")
             .await;
         attacker.send(b"</stream:stream>", 0).await;
         attacker.expects(&Closed, "item 105").await;
@@ -165,7 +168,7 @@ async fn impossible_acknowledgements_are_refused() {
 /// Item 106: a resumption ID fails if another account uses it or if it is tampered with. The owner's stream is
 /// unaffected.
 #[tokio::test]
-async fn only_its_owner_can_resume_a_stream() {
+async fn only_owner_can_resume_stream() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let (mut owner, id) = with_stream_management(&mut fixture).await;
@@ -191,7 +194,7 @@ async fn only_its_owner_can_resume_a_stream() {
 /// Items 108 and 109: when two clients race to resume a stream, exactly one ends up with it, whether or not the
 /// original connection is still open.
 #[tokio::test]
-async fn a_stream_has_one_owner_after_concurrent_resumptions() {
+async fn stream_has_one_owner_after_concurrent_resumptions() {
     for transport in Transport::ALL {
         for is_lost in [true, false] {
             let mut fixture = Fixture::start(*transport).await;
@@ -214,14 +217,14 @@ async fn a_stream_has_one_owner_after_concurrent_resumptions() {
             let resumed = outcomes.iter().filter(|name| *name == "resumed").count();
             assert!(resumed >= 1, "item 109: {outcomes:?}");
             if resumed == 2 {
-                let mut endings = 0;
+                let mut closed = 0;
                 for racer in &mut racers {
                     racer.send(b"<r xmlns='urn:xmpp:sm:3'/>", 0).await;
                     if matches!(racer.next().await, WireEvent::Element(error) if error.is("error", ns::STREAM)) {
-                        endings += 1;
+                        closed += 1;
                     }
                 }
-                assert_eq!(endings, 1, "item 109: exactly one client must lose the stream");
+                assert_eq!(closed, 1, "item 109: exactly one client must lose the stream");
             }
             for racer in &mut racers {
                 racer.send(b"</stream:stream>", 0).await;
@@ -239,7 +242,7 @@ async fn unacknowledged_messages_are_not_lost() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start_with(*transport, |setup| {
             setup.c2s.unacked_stanzas = 10;
-            setup.c2s.behind_timeout_secs = 1;
+            setup.c2s.slow_client_timeout_secs = 1;
             setup.router.inbox_stanzas = 600;
             setup.features.offline.max_messages = 10_000;
         })
@@ -259,21 +262,21 @@ async fn unacknowledged_messages_are_not_lost() {
         drop(attacker);
         until(|| fixture.server.router.directory().find(&to).is_none()).await;
 
-        let mut back = fixture.server.client(&fixture.mallory, "back").await;
-        back.send("<presence/>").await;
+        let mut reconnected = fixture.server.client(&fixture.mallory, "back").await;
+        reconnected.send("<presence/>").await;
         let mut missing: BTreeSet<String> = (0..MESSAGES).map(|number| number.to_string()).collect();
         while !missing.is_empty() {
-            let body = back.message().await.find("body", ns::CLIENT).unwrap().own_text();
+            let body = reconnected.message().await.find("body", ns::CLIENT).unwrap().own_text();
             assert!(missing.remove(&body), "item 110: {body} was delivered twice");
         }
-        drop(back);
+        drop(reconnected);
         fixture.expect_clean().await;
     }
 }
 
 /// Item 111: each of 10,000 ack requests gets a response, without delaying other users.
 #[tokio::test]
-async fn a_flood_of_acknowledgement_requests_is_answered() {
+async fn ack_request_flood_does_not_delay_others() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let (mut attacker, _) = with_stream_management(&mut fixture).await;
@@ -292,7 +295,7 @@ async fn a_flood_of_acknowledgement_requests_is_answered() {
 
 /// Item 112: a client that stops reading is disconnected and does not block senders.
 #[tokio::test]
-async fn a_client_that_does_not_read_is_disconnected() {
+async fn stalled_reader_is_disconnected() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start_with(*transport, |setup| {
             setup.c2s.write_timeout_secs = 1;
@@ -313,7 +316,7 @@ async fn a_client_that_does_not_read_is_disconnected() {
         let mut tybalt = fixture.server.user("tybalt").await;
         for _ in 0..160 {
             tybalt.send(&message).await;
-            tybalt.all().await;
+            tybalt.receive_all().await;
         }
         fixture.expect_chat_works("item 112").await;
         until(|| fixture.server.router.directory().find(&to).is_none()).await;

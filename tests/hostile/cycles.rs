@@ -119,15 +119,15 @@ async fn send_and_disconnect(number: u32, to: SocketAddr, bytes: &[u8]) {
     }
 }
 
-/// Waits until the number of open descriptors is at most `most` and has stopped falling.
-async fn settle(server: &Server, most: usize) {
+/// Waits until the number of open descriptors is at most `max` and has stopped falling.
+async fn settle(server: &Server, max: usize) {
     let settling = async {
-        let mut look = tokio::time::interval(Duration::from_secs(1));
+        let mut ticker = tokio::time::interval(Duration::from_secs(1));
         let mut before = usize::MAX;
         loop {
-            look.tick().await;
+            ticker.tick().await;
             let now = descriptors(server);
-            if now <= most && now >= before {
+            if now <= max && now >= before {
                 return;
             }
             before = now;
@@ -136,7 +136,7 @@ async fn settle(server: &Server, most: usize) {
     let in_time = tokio::time::timeout(TIMEOUT, settling).await;
     assert!(
         in_time.is_ok(),
-        "{} descriptors are open, expected at most {most}",
+        "{} descriptors are open, expected at most {max}",
         descriptors(server)
     );
 }

@@ -27,7 +27,7 @@ const GROWTH_KIB: u64 = 50 * 1024;
 const UNSENT_BYTES: usize = 256 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transfers_that_stand_still_take_little_memory_in_each_store() {
+async fn stalled_transfers_take_little_memory_in_every_store() {
     let s3 = S3Server::start().await;
     for store in ["directory", "database", "s3"] {
         let server = with_store(Home::new().unwrap(), store, &s3).start().unwrap();
@@ -37,7 +37,7 @@ async fn transfers_that_stand_still_take_little_memory_in_each_store() {
         let before = peak.kib();
         let downloads = unread_downloads(&server, &mut owner, DOWNLOADS).await;
         let uploads = unfinished_uploads(&server, &mut owner).await;
-        owner.all().await;
+        owner.receive_all().await;
         let grown = peak.kib() - before;
         println!("{store}: {} of {} MiB", grown / 1024, GROWTH_KIB / 1024);
         assert!(grown < GROWTH_KIB, "{store}");
@@ -50,7 +50,7 @@ async fn transfers_that_stand_still_take_little_memory_in_each_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn further_downloads_of_an_address_wait_and_those_of_others_do_not() {
+async fn excess_downloads_queue_without_blocking_other_ips() {
     let server = Server::start().unwrap();
     server.home().add_account("mallory", PASSWORD).unwrap();
     let mut owner = log_in(&server, "mallory", "owner").await;
@@ -59,7 +59,10 @@ async fn further_downloads_of_an_address_wait_and_those_of_others_do_not() {
     let path = uploaded_file(&server, &mut owner).await;
     let mut other = download(&server, &path, Ipv4Addr::new(127, 0, 0, 2)).await;
     expect_status(&mut other, 200).await;
-    assert!(waiting.read_u8().now_or_never().is_none(), "the excess download must still be waiting");
+    assert!(
+        waiting.read_u8().now_or_never().is_none(),
+        "the excess download must still be waiting"
+    );
     downloads.pop();
     expect_status(&mut waiting, 200).await;
 }
@@ -67,17 +70,17 @@ async fn further_downloads_of_an_address_wait_and_those_of_others_do_not() {
 /// Returns the total size of the kernel send queues for connections to `port`.
 fn unsent_bytes(port: u16) -> usize {
     let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
-    let of_socket = |line: &str| {
+    let queued_bytes = |line: &str| {
         // Columns: slot, local address, remote address, state, tx_queue:rx_queue.
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let (sending, _) = fields[4].split_once(':')?;
+        let (tx_queue, _) = fields[4].split_once(':')?;
         let is_ours = fields[1].ends_with(&format!(":{port:04X}"));
         if !is_ours {
-        return None;
+            return None;
         }
-        usize::from_str_radix(sending, 16).ok()
+        usize::from_str_radix(tx_queue, 16).ok()
     };
-    sockets.lines().filter_map(of_socket).sum()
+    sockets.lines().filter_map(queued_bytes).sum()
 }
 
 /// Sets `files.store` and the S3 properties.
@@ -139,10 +142,12 @@ async fn download(server: &Server, path: &str, from: Ipv4Addr) -> TlsStream<TcpS
 async fn upload(server: &Server, owner: &mut Client, size: usize, sent: usize) -> (TcpStream, String) {
     const UPLOAD: &str = "urn:xmpp:http:upload:0";
     let request = format!("<request xmlns='{UPLOAD}' filename='a' size='{size}'/>");
-    let answer = owner.ask("get", Some(&format!("upload.{DOMAIN}")), &request).await;
+    let response = owner.send_iq("get", Some(&format!("upload.{DOMAIN}")), &request).await;
     let [put, get] = ["put", "get"].map(|name| {
-        let address = answer.find("slot", UPLOAD).and_then(|slot| slot.find(name, UPLOAD));
-        let url = address.and_then(|address| address.get("url")).expect("response should contain a slot");
+        let address = response.find("slot", UPLOAD).and_then(|slot| slot.find(name, UPLOAD));
+        let url = address
+            .and_then(|address| address.get("url"))
+            .expect("response should contain a slot");
         url[url.find("/upload/").expect("should be an upload URL")..].to_owned()
     });
     let mut upload = TcpStream::connect(server.addresses().http.unwrap()).await.unwrap();
@@ -154,7 +159,7 @@ async fn upload(server: &Server, owner: &mut Client, size: usize, sent: usize) -
 
 async fn expect_status(connection: &mut (impl AsyncRead + Unpin), status: u16) {
     let expected = format!("HTTP/1.1 {status}");
-    let mut beginning = vec![0; expected.len()];
-    connection.read_exact(&mut beginning).await.unwrap();
-    assert_eq!(String::from_utf8_lossy(&beginning), expected);
+    let mut prefix = vec![0; expected.len()];
+    connection.read_exact(&mut prefix).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&prefix), expected);
 }

@@ -49,7 +49,7 @@ pub(crate) struct Fixture {
     pub(crate) juliet: Client,
     messages_sent: u32,
     clients_started: u32,
-    tasks: usize,
+    baseline_tasks: usize,
 }
 
 /// Runs the rows of a table that apply to this transport.
@@ -68,18 +68,18 @@ impl Fixture {
         Box::pin(Self::start_with(transport, |_| {})).await
     }
 
-    /// Like `start`, but lets `change` adjust the configuration.
-    pub(crate) async fn start_with(transport: Transport, change: impl FnOnce(&mut Setup)) -> Self {
+    /// Like `start`, but lets `configure` adjust the configuration.
+    pub(crate) async fn start_with(transport: Transport, configure: impl FnOnce(&mut Setup)) -> Self {
         count_panics();
-        counters::count();
+        counters::install();
         let mut setup = Setup::default();
         setup.c2s.is_tls_required = false;
         // All rows share one account, and reconnecting does not refill its burst allowance.
         setup.c2s.rate.burst = 64 << 20;
         setup.auth.failures_per_address = 1_000_000;
         setup.auth.failures_per_account = 1_000_000;
-        setup.more_hosts = vec![OTHER_HOST.to_owned()];
-        change(&mut setup);
+        setup.extra_hosts = vec![OTHER_HOST.to_owned()];
+        configure(&mut setup);
         let server = Box::pin(Server::with(setup)).await;
         let mallory = server.account("mallory").await;
         let romeo = Box::pin(server.user("romeo")).await;
@@ -91,7 +91,7 @@ impl Fixture {
             juliet,
             messages_sent: 0,
             clients_started: 0,
-            tasks: tasks(),
+            baseline_tasks: tasks(),
             server,
         }
     }
@@ -130,16 +130,16 @@ impl Fixture {
             String::from_utf8_lossy(&row.send[..row.send.len().min(200)])
         );
         let mut attacker = Box::pin(self.attacker_in(row.phase)).await;
-        let before = self.send_from_romeo().await;
+        let before = self.send_canary().await;
         let bytes = self.fill_placeholders(&row.send, &attacker.jid);
-        let refusals = counters::refusals();
+        let rejections = counters::rejections();
         attacker.send(&bytes, row.chunk).await;
         Box::pin(attacker.expects(&row.expect, &title)).await;
         assert!(
-            !row.expect.is_refusal() || counters::refusals() > refusals,
+            !row.expect.is_rejection() || counters::rejections() > rejections,
             "{title}: no rejection counter was incremented"
         );
-        let unexpected = self.receive_at_juliet(before, &title).await;
+        let unexpected = self.check_canaries(before, &title).await;
         match (&row.expect, unexpected.as_slice()) {
             (Expect::Delivers(inside), [message]) => {
                 assert_eq!(message.get("from"), Some(attacker.jid.as_str()), "{title}");
@@ -153,8 +153,8 @@ impl Fixture {
 
     /// Asserts that Juliet gets Romeo's messages and nothing else.
     pub(crate) async fn expect_chat_works(&mut self, title: &str) {
-        let before = self.send_from_romeo().await;
-        let unexpected = self.receive_at_juliet(before, title).await;
+        let before = self.send_canary().await;
+        let unexpected = self.check_canaries(before, title).await;
         assert!(unexpected.is_empty(), "{title}: juliet got {unexpected:?}");
     }
 
@@ -163,7 +163,7 @@ impl Fixture {
         &self.juliet.jid
     }
 
-    async fn send_from_romeo(&mut self) -> String {
+    async fn send_canary(&mut self) -> String {
         self.messages_sent += 1;
         let text = format!("canary {}", self.messages_sent);
         let to = &self.juliet.jid;
@@ -173,23 +173,23 @@ impl Fixture {
     }
 
     /// Sends a second canary, asserts that both it and `before` reach Juliet, and returns anything else she received.
-    async fn receive_at_juliet(&mut self, before: String, title: &str) -> Vec<Element> {
-        let after = self.send_from_romeo().await;
-        let says = |message: &Element, text: &str| {
+    async fn check_canaries(&mut self, before: String, title: &str) -> Vec<Element> {
+        let after = self.send_canary().await;
+        let has_body = |message: &Element, text: &str| {
             message
                 .find("body", ns::CLIENT)
                 .is_some_and(|body| body.own_text() == text)
         };
-        self.juliet.receive(|message| says(message, &after)).await;
-        let mut received = self.juliet.all().await;
+        self.juliet.receive(|message| has_body(message, &after)).await;
+        let mut received = self.juliet.receive_all().await;
         let count = received.len();
-        received.retain(|message| !says(message, &before));
+        received.retain(|message| !has_body(message, &before));
         assert_eq!(
             received.len() + 1,
             count,
             "{title}: romeo's message must arrive once, and before his next one"
         );
-        let unexpected_at_romeo = self.romeo.all().await;
+        let unexpected_at_romeo = self.romeo.receive_all().await;
         assert!(
             unexpected_at_romeo.is_empty(),
             "{title}: romeo got {unexpected_at_romeo:?}"
@@ -209,7 +209,11 @@ impl Fixture {
         ];
         let (mut filled, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
         // Some rows are megabytes long, and `read_until` is fast even in debug builds.
-        while rest.read_until(b'{', &mut filled).expect("reading from a slice cannot fail") > 0 {
+        while rest
+            .read_until(b'{', &mut filled)
+            .expect("reading from a slice cannot fail")
+            > 0
+        {
             if let Some((name, value)) = values.iter().find(|(name, _)| rest.starts_with(name.as_bytes())) {
                 filled.pop();
                 filled.extend_from_slice(value.as_bytes());
@@ -222,12 +226,15 @@ impl Fixture {
     /// Asserts that no server task panicked and that the attacker left no tasks or sessions behind.
     pub(crate) async fn expect_clean(&self) {
         let sessions = || self.server.router.directory().len();
-        let is_clean = tokio::time::timeout(DEADLINE, poll_until(|| tasks() <= self.tasks && sessions() == 2));
+        let is_clean = tokio::time::timeout(
+            DEADLINE,
+            poll_until(|| tasks() <= self.baseline_tasks && sessions() == 2),
+        );
         assert!(
             is_clean.await.is_ok(),
             "{} tasks instead of {}, {} sessions instead of 2",
             tasks(),
-            self.tasks,
+            self.baseline_tasks,
             sessions()
         );
         assert_eq!(PANICS.load(Ordering::Relaxed), 0, "the server panicked");
@@ -242,9 +249,9 @@ pub(crate) async fn until(condition: impl Fn() -> bool) {
 }
 
 async fn poll_until(condition: impl Fn() -> bool) {
-    let mut look = tokio::time::interval(Duration::from_millis(20));
+    let mut ticker = tokio::time::interval(Duration::from_millis(20));
     while !condition() {
-        look.tick().await;
+        ticker.tick().await;
     }
 }
 
@@ -273,13 +280,13 @@ fn sent_children(message: &Element, recipient: &Jid) -> String {
 fn count_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let usual = panic::take_hook();
+        let previous = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             let file = info.location().map_or("", |location| location.file());
             if !file.contains("tests/hostile") && !file.contains("testkit") {
                 PANICS.fetch_add(1, Ordering::Relaxed);
             }
-            usual(info);
+            previous(info);
         }));
     });
 }

@@ -52,7 +52,7 @@ fn close_session(fixture: &Fixture, attacker: Attacker) {
 
 /// Item 128: a presence broadcast is charged against the rate limit once per contact.
 #[tokio::test]
-async fn a_flood_of_presence_to_many_contacts_is_rate_limited() {
+async fn presence_broadcast_flood_is_rate_limited() {
     const SENT: usize = 100;
     for transport in Transport::ALL {
         let mut fixture = Fixture::start_with(*transport, |setup| setup.c2s.rate = burst_only(20_000)).await;
@@ -68,8 +68,11 @@ async fn a_flood_of_presence_to_many_contacts_is_rate_limited() {
         attacker.send("<presence/>".repeat(SENT).as_bytes(), 0).await;
         witness.presence().await;
         fixture.expect_chat_works("item 128").await;
-        let more = witness.all().await.len();
-        assert!(more < 10, "item 128: {more} of {SENT} presences got through unthrottled");
+        let more = witness.receive_all().await.len();
+        assert!(
+            more < 10,
+            "item 128: {more} of {SENT} presences got through unthrottled"
+        );
         drop(witness);
         close_session(&fixture, attacker);
         fixture.expect_clean().await;
@@ -78,7 +81,7 @@ async fn a_flood_of_presence_to_many_contacts_is_rate_limited() {
 
 /// Item 129: a subscription request is charged against the rate limit for the database rows it writes.
 #[tokio::test]
-async fn a_flood_of_subscription_requests_is_rate_limited() {
+async fn subscription_request_flood_is_rate_limited() {
     const SENT: usize = 200;
     for transport in Transport::ALL {
         let mut fixture = Fixture::start_with(*transport, |setup| setup.c2s.rate = burst_only(20_000)).await;
@@ -105,7 +108,7 @@ async fn a_flood_of_subscription_requests_is_rate_limited() {
 
 /// Item 133: roster size is limited, and clients with the current roster version are not sent it again.
 #[tokio::test]
-async fn a_roster_is_limited_in_size_and_not_sent_again_unchanged() {
+async fn roster_is_bounded_and_not_resent_unchanged() {
     let mut fixture =
         Fixture::start_with(Transport::DirectTls, |setup| setup.features.roster.max_items = CONTACTS).await;
     let mallory = fixture.mallory.clone();
@@ -114,20 +117,24 @@ async fn a_roster_is_limited_in_size_and_not_sent_again_unchanged() {
     }
     let mut first = fixture.server.client(&mallory, "first").await;
     let one_more = "<query xmlns='jabber:iq:roster'><item jid='more@hearth.test'/></query>";
-    let refused = first.ask("set", None, one_more).await;
-    assert_eq!(refused.get("type"), Some("error"), "item 133: {refused:?}");
-    let whole = first.ask("get", None, "<query xmlns='jabber:iq:roster' ver=''/>").await;
-    let roster = whole.find("query", "jabber:iq:roster").expect("response should contain the roster");
+    let rejected = first.send_iq("set", None, one_more).await;
+    assert_eq!(rejected.get("type"), Some("error"), "item 133: {rejected:?}");
+    let whole = first
+        .send_iq("get", None, "<query xmlns='jabber:iq:roster' ver=''/>")
+        .await;
+    let roster = whole
+        .find("query", "jabber:iq:roster")
+        .expect("response should contain the roster");
     assert_eq!(roster.elements().count(), CONTACTS, "item 133");
     let known = roster.get("ver").expect("roster should have a version").to_owned();
     let versioned = format!("<query xmlns='jabber:iq:roster' ver='{known}'/>");
     for number in 0..20 {
         let mut again = fixture.server.client(&mallory, &format!("again{number}")).await;
-        let answer = again.ask("get", None, &versioned).await;
-        assert_eq!(answer.get("type"), Some("result"));
-        assert_eq!(answer.elements().count(), 0, "item 133: nothing has changed");
+        let response = again.send_iq("get", None, &versioned).await;
+        assert_eq!(response.get("type"), Some("result"));
+        assert_eq!(response.elements().count(), 0, "item 133: nothing has changed");
         again.send("</stream:stream>").await;
-        assert_eq!(again.end().await, None);
+        assert_eq!(again.wait_for_close().await, None);
     }
     drop(first);
     fixture.expect_chat_works("item 133").await;

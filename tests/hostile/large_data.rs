@@ -22,7 +22,7 @@ pub(crate) struct Attack {
 }
 
 impl Attack {
-    pub(crate) async fn begin() -> Self {
+    pub(crate) async fn start() -> Self {
         // This would take minutes at the default rate limit.
         let home = Home::new().unwrap();
         let home = home.with("HEARTH_PROPERTIES__C2S__BYTES_PER_SECOND", "1000000000");
@@ -44,19 +44,22 @@ impl Attack {
     }
 
     /// Sends a request concurrently from every session except `owner`, and asserts that each succeeds.
-    async fn all_ask(&mut self, kind: &str, payload: &str) {
-        let answers = self.sessions.iter_mut().map(|session| session.ask(kind, None, payload));
-        for answer in join_all(answers).await {
-            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+    async fn request_from_all(&mut self, kind: &str, payload: &str) {
+        let responses = self
+            .sessions
+            .iter_mut()
+            .map(|session| session.send_iq(kind, None, payload));
+        for response in join_all(responses).await {
+            assert_eq!(response.get("type"), Some("result"), "{}", response.to_xml());
         }
     }
 
-    pub(crate) fn end(self) {
-        self.end_within(GROWTH_KIB);
+    pub(crate) fn finish(self) {
+        self.finish_within(GROWTH_KIB);
     }
 
     /// Asserts that memory grew by less than `growth_kib`, then stops the server.
-    pub(crate) fn end_within(self, growth_kib: u64) {
+    pub(crate) fn finish_within(self, growth_kib: u64) {
         let grown = self.peak.kib() - self.kib_before;
         println!("{} of {} MiB", grown / 1024, growth_kib / 1024);
         assert!(grown < growth_kib);
@@ -67,9 +70,9 @@ impl Attack {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_messages_are_read_from_the_database_bit_by_bit() {
+async fn large_messages_are_loaded_incrementally() {
     const MESSAGES: usize = 100;
-    let mut attack = Attack::begin().await;
+    let mut attack = Attack::start().await;
     for session in attack.sessions.iter_mut().chain([&mut attack.owner]) {
         session.available().await;
     }
@@ -86,14 +89,14 @@ async fn large_messages_are_read_from_the_database_bit_by_bit() {
         }
     });
     join_all(reading).await;
-    attack.all_ask("set", "<query xmlns='urn:xmpp:mam:2'/>").await;
-    attack.end();
+    attack.request_from_all("set", "<query xmlns='urn:xmpp:mam:2'/>").await;
+    attack.finish();
 }
 
 /// Parsed into a tree, each of these items takes 16 times its serialized size.
 #[tokio::test(flavor = "multi_thread")]
-async fn items_of_many_short_tags_are_parsed_bit_by_bit() {
-    let mut attack = Attack::begin().await;
+async fn tag_heavy_items_are_parsed_incrementally() {
+    let mut attack = Attack::start().await;
     let publish = |id: usize| {
         let item = format!(
             "<item id='{id}'><x xmlns='urn:x'>{}</x></item>",
@@ -118,26 +121,26 @@ async fn items_of_many_short_tags_are_parsed_bit_by_bit() {
     });
     join_all(publishing).await;
     let items = format!("<pubsub xmlns='{PUBSUB}'><items node='n'/></pubsub>");
-    let answer = attack.owner.ask("get", None, &items).await.to_xml();
-    assert!((2..6).contains(&answer.matches("<item ").count()));
-    attack.all_ask("get", &items).await;
-    attack.end();
+    let response = attack.owner.send_iq("get", None, &items).await.to_xml();
+    assert!((2..6).contains(&response.matches("<item ").count()));
+    attack.request_from_all("get", &items).await;
+    attack.finish();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_lists_of_a_node_are_read_one_after_another() {
-    let mut attack = Attack::begin().await;
+async fn long_affiliation_lists_are_loaded_sequentially() {
+    let mut attack = Attack::start().await;
     let create = format!("<pubsub xmlns='{PUBSUB}'><create node='n'/></pubsub>");
-    attack.owner.ask("set", None, &create).await;
+    attack.owner.send_iq("set", None, &create).await;
     let list = |entries: &str| {
         format!("<pubsub xmlns='{PUBSUB}#owner'><affiliations node='n'>{entries}</affiliations></pubsub>")
     };
     for first in (0..8_000).step_by(1000) {
         let member = |number| format!("<affiliation jid='{number}@example.org' affiliation='member'/>");
         let entries: String = (first..first + 1000).map(member).collect();
-        let answer = attack.owner.ask("set", None, &list(&entries)).await;
-        assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+        let response = attack.owner.send_iq("set", None, &list(&entries)).await;
+        assert_eq!(response.get("type"), Some("result"), "{}", response.to_xml());
     }
-    attack.all_ask("get", &list("")).await;
-    attack.end();
+    attack.request_from_all("get", &list("")).await;
+    attack.finish();
 }

@@ -7,13 +7,13 @@
 
 mod bind_and_acks;
 mod cycles;
+mod federation;
 mod files;
 mod fixture;
 mod floods;
 mod large_data;
 mod memory;
 mod one_account;
-mod other_servers;
 mod peak_memory;
 mod rooms;
 mod sasl;

@@ -22,20 +22,20 @@ const GROWTH_KIB: u64 = 200 * 1024;
 /// Maximum CPU time between two samples for the server to count as idle, in 10 ms ticks.
 const IDLE_TICKS: u64 = 2;
 /// Number of consecutive idle samples required.
-const IDLE_LOOKS: u32 = 3;
+const IDLE_SAMPLES: u32 = 3;
 /// Timeout for the server to become idle.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// A well-behaved account, used to check that the server stays responsive.
 const WITNESS: &str = "romeo";
 
-const CARD: &str = "<vCard xmlns='vcard-temp'/>";
+const VCARD: &str = "<vCard xmlns='vcard-temp'/>";
 const ROSTER: &str = "<query xmlns='jabber:iq:roster'/>";
 
 /// One attack variant, run from its own account.
 struct Attack {
     account: &'static str,
     /// Payload of each request.
-    asks_for: &'static str,
+    payload: &'static str,
     /// If set, the client reads everything but never acks. Otherwise it never reads.
     has_stream_management: bool,
 }
@@ -43,23 +43,23 @@ struct Attack {
 const ATTACKS: [Attack; 3] = [
     Attack {
         account: "mallory1",
-        asks_for: CARD,
+        payload: VCARD,
         has_stream_management: false,
     },
     Attack {
         account: "mallory2",
-        asks_for: ROSTER,
+        payload: ROSTER,
         has_stream_management: false,
     },
     Attack {
         account: "mallory3",
-        asks_for: CARD,
+        payload: VCARD,
         has_stream_management: true,
     },
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_that_nobody_takes_do_not_fill_the_memory() {
+async fn unconsumed_responses_do_not_exhaust_memory() {
     let home = Home::new().unwrap().with_database().unwrap();
     home.hearth(&["account", "import"], &accounts()).unwrap();
     let server = home.start().unwrap();
@@ -70,8 +70,8 @@ async fn answers_that_nobody_takes_do_not_fill_the_memory() {
         for number in 0..CONNECTIONS {
             clients.push(log_in(&server, attack.account, &format!("r{number}")).await);
         }
-        let answer = clients[0].ask("get", None, attack.asks_for).await;
-        assert!(answer.to_xml().len() >= PHOTO_BYTES, "responses must be large");
+        let response = clients[0].send_iq("get", None, attack.payload).await;
+        assert!(response.to_xml().len() >= PHOTO_BYTES, "responses must be large");
         let floods = join_all(clients.into_iter().map(|client| flood(client, attack)));
         let watching = tokio::time::timeout(TIMEOUT, watch(&server, &mut witness, kib, attack));
         tokio::select! {
@@ -112,7 +112,7 @@ async fn flood(mut client: Client, attack: &Attack) {
     if attack.has_stream_management {
         client.send("<enable xmlns='urn:xmpp:sm:3'/>").await;
     }
-    let request = format!("<iq type='get' id='1'>{}</iq>", attack.asks_for);
+    let request = format!("<iq type='get' id='1'>{}</iq>", attack.payload);
     client.send(request.repeat(REQUESTS)).await;
     while attack.has_stream_management && client.wire.read().await != WireEvent::End {}
     pending::<()>().await;
@@ -120,25 +120,25 @@ async fn flood(mut client: Client, attack: &Attack) {
 
 /// Samples memory until the server is idle, checking that it still responds to `witness`.
 async fn watch(server: &Server, witness: &mut Client, kib_before: u64, attack: &Attack) {
-    let mut look = tokio::time::interval(Duration::from_secs(1));
-    let (mut ticks, mut idle_looks) = (0, 0);
-    while idle_looks < IDLE_LOOKS {
-        look.tick().await;
-        witness.all().await;
+    let mut ticker = tokio::time::interval(Duration::from_secs(1));
+    let (mut ticks, mut idle_samples) = (0, 0);
+    while idle_samples < IDLE_SAMPLES {
+        ticker.tick().await;
+        witness.receive_all().await;
         let grown = resident_kib(server).saturating_sub(kib_before);
         assert!(
             grown < GROWTH_KIB,
             "memory grew by {grown} KiB from {kib_before} KiB during the attack by {}",
             attack.account
         );
-        let now = processor_ticks(server);
-        idle_looks = if now - ticks <= IDLE_TICKS { idle_looks + 1 } else { 0 };
+        let now = cpu_ticks(server);
+        idle_samples = if now - ticks <= IDLE_TICKS { idle_samples + 1 } else { 0 };
         ticks = now;
     }
 }
 
 /// Returns the server's CPU time in 10 ms ticks.
-fn processor_ticks(server: &Server) -> u64 {
+fn cpu_ticks(server: &Server) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", server.id())).unwrap();
     // Skip past `comm` (field 2), which may contain spaces. `utime` and `stime` are fields 14 and 15.
     let (_, fields) = stat.rsplit_once(") ").unwrap();

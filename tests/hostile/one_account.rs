@@ -37,7 +37,7 @@ const DOMAINS: usize = 30;
 const MUC: &str = "http://jabber.org/protocol/muc";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_account_stays_below_200_mb_with_these_attacks_at_once() {
+async fn combined_attacks_stay_below_200_mb() {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
     let silent_server = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -63,25 +63,25 @@ async fn one_account_stays_below_200_mb_with_these_attacks_at_once() {
     let mut witness = log_in(&server, "romeo", "sofa").await;
     let mut owner = log_in(&server, "mallory", "owner").await;
 
-    invent_features(&mut owner).await;
+    flood_caps(&mut owner).await;
     fill_rooms(&mut owner).await;
     let mut sessions = Vec::new();
     for number in 0..SESSIONS {
         sessions.push(log_in(&server, "mallory", &format!("s{number}")).await);
     }
-    enter_rooms(&mut sessions, &mut owner).await;
+    join_rooms(&mut sessions, &mut owner).await;
     let downloads = unread_downloads(&server, &mut owner, DOWNLOADS).await;
     let _uploads = unfinished_uploads(&server, &mut owner).await;
-    write_to_silent_servers(&mut owner, &mut witness).await;
+    flood_unresponsive_servers(&mut owner, &mut witness).await;
     // From here on, the sessions stop reading.
-    join_all(sessions.iter_mut().map(ask_for_much)).await;
+    join_all(sessions.iter_mut().map(request_large_responses)).await;
     for _ in 0..20 {
         for session in &sessions {
             owner.send(long_message(session.jid.as_str(), "headline")).await;
         }
-        owner.all().await;
+        owner.receive_all().await;
     }
-    witness.all().await;
+    witness.receive_all().await;
     let peak = peak.kib();
     println!("{} of {} MiB", peak / 1024, MEMORY_KIB / 1024);
     assert!(peak < MEMORY_KIB);
@@ -101,17 +101,17 @@ fn accounts() -> String {
         "<server-data xmlns='urn:xmpp:pie:0'><host jid='{DOMAIN}'><user name='romeo' password='{PASSWORD}'/>\
          <user name='mallory' password='{PASSWORD}'>{}<query xmlns='jabber:iq:roster'>{contacts}</query></user>\
          </host></server-data>",
-        card(190_000)
+        vcard(190_000)
     )
 }
 
-fn card(photo_bytes: usize) -> String {
+fn vcard(photo_bytes: usize) -> String {
     let photo = "A".repeat(photo_bytes);
     format!("<vCard xmlns='vcard-temp'><PHOTO><BINVAL>{photo}</BINVAL></PHOTO></vCard>")
 }
 
 /// Advertises a series of unique capability hashes and replies to the server's disco query for each.
-async fn invent_features(client: &mut Client) {
+async fn flood_caps(client: &mut Client) {
     for number in 0..HASHES {
         let features = (0..100).map(|node| format!("{number:020}{node:020}+notify"));
         let info = Info {
@@ -134,7 +134,7 @@ async fn invent_features(client: &mut Client) {
         client
             .send(format!("<iq type='result' id='{id}' to='{DOMAIN}'>{info}</iq>"))
             .await;
-        client.all().await;
+        client.receive_all().await;
     }
 }
 
@@ -150,15 +150,15 @@ async fn fill_rooms(owner: &mut Client) {
             .send(format!("<presence to='{room}/owner'><x xmlns='{MUC}'/></presence>"))
             .await;
         let form = "<x xmlns='jabber:x:data' type='submit'/>";
-        for content in [format!("<query xmlns='{MUC}#owner'>{form}</query>"), card(90_000)] {
-            let answer = owner.ask("set", Some(&room), &content).await;
-            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+        for content in [format!("<query xmlns='{MUC}#owner'>{form}</query>"), vcard(90_000)] {
+            let response = owner.send_iq("set", Some(&room), &content).await;
+            assert_eq!(response.get("type"), Some("result"), "{}", response.to_xml());
         }
         // Short entries have the highest memory overhead per byte.
         for first in (0..9_000).step_by(1000) {
-            let answer = owner.ask("set", Some(&room), &bans(first..first + 1000)).await;
-            if answer.get("type") != Some("result") {
-                assert!(number > 1, "{}", answer.to_xml());
+            let response = owner.send_iq("set", Some(&room), &bans(first..first + 1000)).await;
+            if response.get("type") != Some("result") {
+                assert!(number > 1, "{}", response.to_xml());
                 break;
             }
         }
@@ -176,19 +176,19 @@ async fn fill_rooms(owner: &mut Client) {
                 .receive(|element| element.name == "message" && element.find("body", "jabber:client").is_some())
                 .await;
         }
-        owner.all().await;
+        owner.receive_all().await;
     }
 }
 
-fn bans(people: std::ops::Range<usize>) -> String {
-    let items: String = people
+fn bans(users: std::ops::Range<usize>) -> String {
+    let items: String = users
         .map(|number| format!("<item affiliation='outcast' jid='{number}@a'/>"))
         .collect();
     format!("<query xmlns='{MUC}#admin'>{items}</query>")
 }
 
 /// Joins every session to every room, with the longest status text allowed.
-async fn enter_rooms(sessions: &mut [Client], owner: &mut Client) {
+async fn join_rooms(sessions: &mut [Client], owner: &mut Client) {
     for number in 0..ROOMS {
         let (room, status) = (room(number), "S".repeat(if number < 35 { 15_000 } else { 500 }));
         for (nick, session) in sessions.iter_mut().enumerate() {
@@ -197,7 +197,7 @@ async fn enter_rooms(sessions: &mut [Client], owner: &mut Client) {
                 .send(format!("<presence to='{room}/{nick}'>{join}</presence>"))
                 .await;
         }
-        join_all(sessions.iter_mut().chain([&mut *owner]).map(Client::all)).await;
+        join_all(sessions.iter_mut().chain([&mut *owner]).map(Client::receive_all)).await;
     }
 }
 
@@ -212,18 +212,22 @@ fn long_message(to: &str, kind: &str) -> String {
 
 /// Overfills the s2s queues, both directly and through room invitations, then checks that another user can still send a
 /// large message.
-async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
-    let is_refused = async |client: &mut Client, number| {
+async fn flood_unresponsive_servers(attacker: &mut Client, witness: &mut Client) {
+    let is_rejected = async |client: &mut Client, number| {
         client
             .send(long_message(&format!("a@{}", domain(number)), "chat"))
             .await;
-        client.all().await.iter().any(|it| it.get("type") == Some("error"))
+        client
+            .receive_all()
+            .await
+            .iter()
+            .any(|it| it.get("type") == Some("error"))
     };
-    let mut refused = 0;
+    let mut rejected = 0;
     for number in (0..DOMAINS).cycle().take(10 * DOMAINS) {
-        refused += usize::from(is_refused(attacker, number).await);
+        rejected += usize::from(is_rejected(attacker, number).await);
     }
-    assert!(refused > 8 * DOMAINS, "only {refused} messages were rejected");
+    assert!(rejected > 8 * DOMAINS, "only {rejected} messages were rejected");
     let reason = "R".repeat(200_000);
     for (room, number) in (0..ROOMS)
         .map(room)
@@ -237,13 +241,13 @@ async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
                 "<message to='{room}'><x xmlns='{MUC}#user'>{invite}</x></message>"
             ))
             .await;
-        attacker.all().await;
+        attacker.receive_all().await;
     }
-    assert!(!is_refused(witness, DOMAINS).await);
+    assert!(!is_rejected(witness, DOMAINS).await);
 }
 
 /// Sends many requests that have large responses.
-async fn ask_for_much(session: &mut Client) {
+async fn request_large_responses(session: &mut Client) {
     session.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
     for content in ["<vCard xmlns='vcard-temp'/>", "<query xmlns='jabber:iq:roster'/>"] {
         session

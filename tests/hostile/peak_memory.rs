@@ -24,14 +24,14 @@ pub(crate) struct PeakMemory(Arc<AtomicU64>);
 impl PeakMemory {
     /// Starts sampling in the background.
     pub(crate) fn watch(server: &Server) -> Self {
-        let process = server.id();
-        let peak = Arc::new(AtomicU64::new(memory_kib(process).expect("server should be running")));
+        let pid = server.id();
+        let peak = Arc::new(AtomicU64::new(memory_kib(pid).expect("server should be running")));
         let highest = Arc::clone(&peak);
         tokio::spawn(async move {
-            let mut look = tokio::time::interval(INTERVAL);
-            while let Some(kib) = memory_kib(process) {
+            let mut ticker = tokio::time::interval(INTERVAL);
+            while let Some(kib) = memory_kib(pid) {
                 highest.fetch_max(kib, Ordering::Relaxed);
-                look.tick().await;
+                ticker.tick().await;
             }
         });
         Self(peak)
@@ -43,8 +43,8 @@ impl PeakMemory {
 }
 
 /// Returns a process's anonymous RSS, or `None` if it has exited.
-fn memory_kib(process: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+fn memory_kib(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
     line.trim().strip_suffix(" kB")?.parse().ok()
 }

@@ -16,7 +16,7 @@ async fn flood(attack: &mut Attack, count: usize, stanzas: impl Fn(usize) -> Str
             session
                 .send((first..first + BATCH).map(stanzas).collect::<String>())
                 .await;
-            session.all().await;
+            session.receive_all().await;
         }
     });
     join_all(floods).await;
@@ -30,17 +30,17 @@ fn join(room: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entering_and_leaving_invented_rooms_takes_little_memory() {
-    let mut attack = Attack::begin().await;
+async fn joining_and_leaving_new_rooms_takes_little_memory() {
+    let mut attack = Attack::start().await;
     let leave = |room| format!("<presence to='r{room}@conference.{DOMAIN}/n' type='unavailable'/>");
     flood(&mut attack, 400, |room| join(room) + &leave(room)).await;
-    attack.end_within(60 * 1024);
+    attack.finish_within(60 * 1024);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_queries_for_many_rooms_take_little_memory() {
     const ROOMS: usize = 50;
-    let mut attack = Attack::begin().await;
+    let mut attack = Attack::start().await;
     for room in 0..ROOMS {
         attack.owner.send(join(room)).await;
         attack.owner.message().await;
@@ -53,5 +53,5 @@ async fn long_queries_for_many_rooms_take_little_memory() {
         )
     };
     flood(&mut attack, 1000, request).await;
-    attack.end_within(45 * 1024);
+    attack.finish_within(45 * 1024);
 }

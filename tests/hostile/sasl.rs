@@ -26,9 +26,9 @@ fn mechanisms() -> Vec<Row> {
         rows.push(row(item, Open, auth(mechanism, "="), Failure(&["invalid-mechanism"])));
     }
     let bound = auth("SCRAM-SHA-256-PLUS", &encode(b"p=tls-exporter,,n=a,r=b"));
-    rows.push(row(74, Open, bound, Failure(&["invalid-mechanism"])).only(Transport::IN_CLEAR));
+    rows.push(row(74, Open, bound, Failure(&["invalid-mechanism"])).only(Transport::PLAINTEXT));
     let plain = auth("PLAIN", &encode(b"\0a\0b"));
-    rows.push(row(74, Open, plain, Failure(&["invalid-mechanism", "encryption-required"])).only(Transport::IN_CLEAR));
+    rows.push(row(74, Open, plain, Failure(&["invalid-mechanism", "encryption-required"])).only(Transport::PLAINTEXT));
     rows
 }
 
@@ -58,15 +58,15 @@ fn encodings() -> Vec<Row> {
         Failure(&["malformed-request"]),
     ));
     for bytes in [64 << 10, 10 << 20] {
-        let much = auth("SCRAM-SHA-256", &"A".repeat(bytes));
-        rows.push(row(77, Open, much, StreamError(&["policy-violation"])));
+        let oversized = auth("SCRAM-SHA-256", &"A".repeat(bytes));
+        rows.push(row(77, Open, oversized, StreamError(&["policy-violation"])));
     }
     rows
 }
 
 fn plain() -> Vec<Row> {
     let mut rows = Vec::new();
-    let mut refused = |item, message: &[u8], conditions| {
+    let mut expect_failure = |item, message: &[u8], conditions| {
         let row = row(item, Open, auth("PLAIN", &encode(message)), Failure(conditions));
         rows.push(row.only(Transport::ENCRYPTED));
     };
@@ -80,7 +80,7 @@ fn plain() -> Vec<Row> {
         b"\0\0",
         b"\xff\0juliet\0pencil",
     ] {
-        refused(84, message, wrong);
+        expect_failure(84, message, wrong);
     }
     for name in [
         "a\u{ad}b",
@@ -91,7 +91,7 @@ fn plain() -> Vec<Row> {
         "\u{2163}",
         "ROMEO\u{fe0f}",
     ] {
-        refused(
+        expect_failure(
             85,
             format!("\0{name}\0pencil").as_bytes(),
             &["not-authorized", "malformed-request"],
@@ -101,13 +101,13 @@ fn plain() -> Vec<Row> {
 }
 
 fn first_messages() -> Vec<Row> {
-    let refused: &[&str] = &["malformed-request", "not-authorized"];
+    let rejected: &[&str] = &["malformed-request", "not-authorized"];
     let first = |item, message: &str| {
         row(
             item,
             Open,
             auth("SCRAM-SHA-256", &encode(message.as_bytes())),
-            Failure(refused),
+            Failure(rejected),
         )
     };
     let mut rows = vec![
@@ -130,7 +130,7 @@ fn first_messages() -> Vec<Row> {
         86,
         Open,
         auth("SCRAM-SHA-256", &encode(&[0xff, 0xfe])),
-        Failure(refused),
+        Failure(rejected),
     ));
     let long = auth(
         "SCRAM-SHA-256",
@@ -144,9 +144,9 @@ fn first_messages() -> Vec<Row> {
 }
 
 fn sasl2() -> Vec<Row> {
-    let authenticate = |mechanism: &str, inside: &str| {
+    let authenticate = |mechanism: &str, children: &str| {
         format!(
-            "<authenticate xmlns='{}' mechanism='{mechanism}'>{inside}</authenticate>",
+            "<authenticate xmlns='{}' mechanism='{mechanism}'>{children}</authenticate>",
             ns::SASL2
         )
     };
@@ -193,24 +193,29 @@ fn sasl2() -> Vec<Row> {
 fn out_of_turn() -> Vec<Row> {
     let sasl = |name: &str| format!("<{name} xmlns='{}'/>", ns::SASL);
     let first = auth("SCRAM-SHA-256", &encode(b"n,,n=a,r=b"));
-    let late = StreamError(&["policy-violation"]);
+    let violation = StreamError(&["policy-violation"]);
     let mut rows = vec![
         row(78, Open, sasl("response"), Failure(&["malformed-request"])),
         row(78, Open, sasl("success"), Failure(&["malformed-request"])),
         row(79, Open, sasl("abort"), Failure(&["aborted"])),
-        row(78, Open, format!("{first}{first}"), late.clone()),
-        row(78, Open, format!("{first}<message to='{{victim}}'/>"), late.clone()),
-        row(80, Open, auth("UNKNOWN", "=").repeat(5), late.clone()),
-        row(80, Open, auth("UNKNOWN", "=").repeat(9), late.clone()),
+        row(78, Open, format!("{first}{first}"), violation.clone()),
+        row(
+            78,
+            Open,
+            format!("{first}<message to='{{victim}}'/>"),
+            violation.clone(),
+        ),
+        row(80, Open, auth("UNKNOWN", "=").repeat(5), violation.clone()),
+        row(80, Open, auth("UNKNOWN", "=").repeat(9), violation.clone()),
     ];
     for phase in [Authenticated, Bound] {
-        rows.push(row(97, phase, &first, late.clone()));
-        rows.push(row(97, phase, sasl("response"), late.clone()));
+        rows.push(row(97, phase, &first, violation.clone()));
+        rows.push(row(97, phase, sasl("response"), violation.clone()));
         rows.push(row(
             97,
             phase,
             format!("<authenticate xmlns='{}'/>", ns::SASL2),
-            late.clone(),
+            violation.clone(),
         ));
     }
     rows

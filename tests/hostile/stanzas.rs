@@ -126,23 +126,23 @@ fn requests() -> Vec<Row> {
     let items = "<query xmlns='http://jabber.org/protocol/disco#items'/>";
     for to in ["{victim_bare}", "nobody@hearth.test"] {
         let iq = format!("<iq type='get' id='1' to='{to}'>{items}</iq>");
-        rows.push(bound(126, iq, Answer("iq", ns::CLIENT)));
+        rows.push(bound(126, iq, Response("iq", ns::CLIENT)));
     }
     rows
 }
 
 fn stanza_kinds() -> Vec<Row> {
-    let much = "x".repeat(300 << 10);
-    let presence = |inside: &str| format!("<presence>{inside}</presence>");
+    let oversized = "x".repeat(300 << 10);
+    let presence = |children: &str| format!("<presence>{children}</presence>");
     let mut rows = vec![
         bound(
             122,
-            hi(&format!("to='{{victim}}' id='{much}'")),
+            hi(&format!("to='{{victim}}' id='{oversized}'")),
             StreamError(&["policy-violation"]),
         ),
         bound(
             122,
-            format!("<message to='{{victim}}'><body>{much}</body></message>"),
+            format!("<message to='{{victim}}'><body>{oversized}</body></message>"),
             StanzaError(&["policy-violation"]),
         ),
         bound(123, "<foo/>", StreamError(&["unsupported-stanza-type"])),
@@ -161,7 +161,7 @@ fn stanza_kinds() -> Vec<Row> {
             "<message xmlns='jabber:server' to='{victim}'/>",
             StreamError(&["unsupported-stanza-type", "invalid-namespace"]),
         ),
-        bound(124, hi("to='{me}'"), Answer("message", ns::CLIENT)),
+        bound(124, hi("to='{me}'"), Response("message", ns::CLIENT)),
         bound(124, hi("to='{host}'"), StanzaError(&["service-unavailable"])),
         bound(124, hi("to='{host}/x'"), StanzaError(&["service-unavailable"])),
         bound(
@@ -172,7 +172,7 @@ fn stanza_kinds() -> Vec<Row> {
         bound(
             127,
             presence("<priority>-128</priority>"),
-            Answer("presence", ns::CLIENT),
+            Response("presence", ns::CLIENT),
         ),
     ];
     for priority in ["128", "-129", "99999999999999999999", "1.5", "high", ""] {
@@ -203,10 +203,10 @@ fn stanza_kinds() -> Vec<Row> {
 }
 
 fn rosters() -> Vec<Row> {
-    let start = |to: &str, items: &str| {
+    let roster_set = |to: &str, items: &str| {
         format!("<iq type='set' id='1' {to}><query xmlns='jabber:iq:roster'>{items}</query></iq>")
     };
-    let item = |more: &str| format!("<item jid='c@hearth.test' {more}/>");
+    let item = |attributes: &str| format!("<item jid='c@hearth.test' {attributes}/>");
     let groups: String = (0..51).map(|at| format!("<group>{at}</group>")).collect();
     let many: String = (0..3_000).map(|at| format!("<group>{at}</group>")).collect();
     let grouped = |groups: &str| format!("<item jid='c@hearth.test'>{groups}</item>");
@@ -228,20 +228,20 @@ fn rosters() -> Vec<Row> {
             &["item-not-found"],
         ),
     ] {
-        rows.push(bound(132, start("", &items), StanzaError(allowed)));
+        rows.push(bound(132, roster_set("", &items), StanzaError(allowed)));
     }
     rows.push(bound(
         132,
-        start("to='{victim_bare}'", &item("")),
+        roster_set("to='{victim_bare}'", &item("")),
         StanzaError(&["forbidden"]),
     ));
     rows.push(bound(
         132,
-        start("to='nobody@hearth.test'", &item("")),
+        roster_set("to='nobody@hearth.test'", &item("")),
         StanzaError(&["forbidden"]),
     ));
     let unavailable = || StanzaError(&["service-unavailable"]);
-    rows.push(bound(134, start("to='{victim}'", &item("")), unavailable()));
+    rows.push(bound(134, roster_set("to='{victim}'", &item("")), unavailable()));
     rows.push(bound(
         134,
         "<iq type='set' id='1' to='{victim}'><block xmlns='urn:xmpp:blocking'><item jid='a@b'/></block></iq>",
@@ -253,7 +253,7 @@ fn rosters() -> Vec<Row> {
 /// Elements that a client must not be able to forge, and that are stripped before delivery.
 fn forged_metadata() -> Vec<Row> {
     let mut rows = Vec::new();
-    for (item, inside) in [
+    for (item, forged) in [
         (
             138,
             "<received xmlns='urn:xmpp:carbons:2'><forwarded xmlns='urn:xmpp:forward:0'><message xmlns='jabber:client' from='{me}'/></forwarded></received>",
@@ -290,7 +290,7 @@ fn forged_metadata() -> Vec<Row> {
         ),
         (141, "<result xmlns='urn:xmpp:mam:2' queryid='q' id='1'/>"),
     ] {
-        let message = format!("<message to='{{victim}}' type='chat'><body>hi</body>{inside}</message>");
+        let message = format!("<message to='{{victim}}' type='chat'><body>hi</body>{forged}</message>");
         rows.push(bound(item, message, Delivers("<body>hi</body>".to_owned())));
     }
     rows
@@ -303,22 +303,22 @@ fn payloads() -> Vec<Row> {
         let start = "<forwarded xmlns='urn:xmpp:forward:0'><message xmlns='jabber:client' from='a@b'>".repeat(depth);
         format!("{start}<body>hi</body>{}", "</message></forwarded>".repeat(depth))
     };
-    let notice = "<event xmlns='http://jabber.org/protocol/pubsub#event'><items node='urn:xmpp:avatar:metadata'>\
+    let event = "<event xmlns='http://jabber.org/protocol/pubsub#event'><items node='urn:xmpp:avatar:metadata'>\
                   <item id='1'/></items></event>";
     let message =
         |from: &str, payload: &str| format!("<message to='{{victim}}' type='chat' {from}>{payload}</message>");
     vec![
         bound(142, message("", &forwarded(20)), Delivers(forwarded(20))),
         bound(142, message("", &forwarded(50)), StanzaError(&["policy-violation"])),
-        bound(178, message("", notice), Delivers(notice.to_owned())),
+        bound(178, message("", event), Delivers(event.to_owned())),
         bound(
             178,
-            message("from='{victim_bare}'", notice),
+            message("from='{victim_bare}'", event),
             StreamError(&["invalid-from"]),
         ),
         bound(
             178,
-            message("from='pubsub.{host}'", notice),
+            message("from='pubsub.{host}'", event),
             StreamError(&["invalid-from"]),
         ),
     ]
@@ -326,7 +326,7 @@ fn payloads() -> Vec<Row> {
 
 /// Item 117: an IQ without an `id` is not routed, and gets an error that has no `id` either.
 #[tokio::test]
-async fn iqs_without_id_are_refused() {
+async fn iqs_without_id_are_rejected() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mut attacker = fixture.attacker_in(Bound).await;

@@ -15,16 +15,21 @@ on_every_transport!(headers, restarts, out_of_turn, ends);
 fn headers() -> Vec<Row> {
     let host = header(HOST);
     let to = |to: &str| header(to);
-    let address = StreamError(&["host-unknown", "improper-addressing"]);
+    let bad_address = StreamError(&["host-unknown", "improper-addressing"]);
     let version = |text: &str| host.replace(" version='1.0' xmlns", &format!("{text} xmlns"));
     vec![
-        row(49, Connected, host.replace(" to='hearth.test'", ""), address.clone()),
+        row(
+            49,
+            Connected,
+            host.replace(" to='hearth.test'", ""),
+            bad_address.clone(),
+        ),
         row(50, Connected, to("unknown.test"), StreamError(&["host-unknown"])),
-        row(51, Connected, to("hearth.test/resource"), address.clone()),
-        row(51, Connected, to("user@hearth.test"), address.clone()),
-        row(51, Connected, to("xn--a.test"), address.clone()),
-        row(51, Connected, to(&"a".repeat(1024)), address.clone()),
-        row(51, Connected, to(""), address),
+        row(51, Connected, to("hearth.test/resource"), bad_address.clone()),
+        row(51, Connected, to("user@hearth.test"), bad_address.clone()),
+        row(51, Connected, to("xn--a.test"), bad_address.clone()),
+        row(51, Connected, to(&"a".repeat(1024)), bad_address.clone()),
+        row(51, Connected, to(""), bad_address),
         row(51, Connected, to("HEARTH.TEST"), StaysOpen),
         row(52, Connected, version(""), StreamError(&["unsupported-version"])),
         row(
@@ -89,13 +94,13 @@ fn restarts() -> Vec<Row> {
 }
 
 fn out_of_turn() -> Vec<Row> {
-    let again = StreamError(&["bad-format", "policy-violation"]);
+    let duplicate_header = StreamError(&["bad-format", "policy-violation"]);
     let starttls = format!("<starttls xmlns='{}'/>", ns::TLS);
     let mut rows = Vec::new();
     for phase in [Open, Authenticated, Bound] {
         let header = header(HOST).replace("<?xml version='1.0'?>", "");
-        rows.push(row(57, phase, header, again.clone()));
-        rows.push(row(57, phase, "<stream:stream>", again.clone()));
+        rows.push(row(57, phase, header, duplicate_header.clone()));
+        rows.push(row(57, phase, "<stream:stream>", duplicate_header.clone()));
     }
     for stanza in [
         "<message to='{victim}'><body>hi</body></message>",
@@ -119,10 +124,10 @@ fn out_of_turn() -> Vec<Row> {
     ] {
         rows.push(row(61, Authenticated, stanza, StreamError(&["not-authorized"])));
     }
-    let late = StreamError(&["policy-violation"]);
-    rows.push(row(66, Open, &starttls, late.clone()).only(Transport::ENCRYPTED));
-    rows.push(row(66, Authenticated, &starttls, late.clone()));
-    rows.push(row(66, Bound, &starttls, late));
+    let violation = StreamError(&["policy-violation"]);
+    rows.push(row(66, Open, &starttls, violation.clone()).only(Transport::ENCRYPTED));
+    rows.push(row(66, Authenticated, &starttls, violation.clone()));
+    rows.push(row(66, Bound, &starttls, violation));
     rows
 }
 
@@ -159,7 +164,7 @@ async fn stream_ids_are_long_and_unique() {
 
 /// Item 63: a stream that was closed cannot be resumed.
 #[tokio::test]
-async fn a_closed_stream_is_not_resumed() {
+async fn closed_stream_cannot_be_resumed() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mut attacker = fixture.attacker_in(Bound).await;
@@ -168,7 +173,12 @@ async fn a_closed_stream_is_not_resumed() {
         attacker.expects(&Closed, "item 63").await;
         let resume = format!("<resume xmlns='{}' h='0' previd='{id}'/>", ns::STREAM_MANAGEMENT);
         fixture
-            .run_row(&row(63, Authenticated, resume, Answer("failed", ns::STREAM_MANAGEMENT)))
+            .run_row(&row(
+                63,
+                Authenticated,
+                resume,
+                Response("failed", ns::STREAM_MANAGEMENT),
+            ))
             .await;
         fixture.expect_clean().await;
     }
@@ -176,7 +186,7 @@ async fn a_closed_stream_is_not_resumed() {
 
 /// Item 64: losing the connection ends the session immediately, unless the client enabled resumption.
 #[tokio::test]
-async fn a_lost_connection_is_noticed() {
+async fn connection_loss_ends_session_unless_resumable() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mut attacker = fixture.attacker_in(Bound).await;
@@ -191,16 +201,16 @@ async fn a_lost_connection_is_noticed() {
         let id = enable_resumption(&mut attacker.wire).await;
         attacker.wire.finish().await;
         drop(attacker);
-        let mut back = fixture.attacker_in(Authenticated).await;
+        let mut reconnected = fixture.attacker_in(Authenticated).await;
         let resume = format!("<resume xmlns='{}' h='0' previd='{id}'/>", ns::STREAM_MANAGEMENT);
-        back.send(resume.as_bytes(), 0).await;
+        reconnected.send(resume.as_bytes(), 0).await;
         assert!(
-            back.wire.element().await.is("resumed", ns::STREAM_MANAGEMENT),
+            reconnected.wire.element().await.is("resumed", ns::STREAM_MANAGEMENT),
             "item 64"
         );
         assert!(fixture.server.router.directory().find(&full).is_some(), "item 64");
-        back.send(b"</stream:stream>", 0).await;
-        back.expects(&Closed, "item 64").await;
+        reconnected.send(b"</stream:stream>", 0).await;
+        reconnected.expects(&Closed, "item 64").await;
         fixture.expect_clean().await;
     }
 }
@@ -234,7 +244,7 @@ async fn data_after_starttls_is_not_processed() {
 
 /// Item 67: when TLS is required, a password sent in plaintext is rejected without being checked.
 #[tokio::test]
-async fn a_login_without_required_tls_is_refused() {
+async fn login_without_required_tls_is_rejected() {
     let mut fixture = Fixture::start_with(Transport::Plain, |setup: &mut Setup| setup.c2s.is_tls_required = true).await;
     let plain = format!("<auth xmlns='{}' mechanism='PLAIN'>AGEAYg==</auth>", ns::SASL);
     let mut attacker = fixture.attacker_in(Open).await;
@@ -260,9 +270,9 @@ async fn a_login_without_required_tls_is_refused() {
 
 /// Item 70: SNI selects the certificate, while the stream header's `to` selects the virtual host.
 #[tokio::test]
-async fn the_stream_header_selects_the_host() {
+async fn stream_header_selects_host() {
     let server = Server::with(Setup {
-        more_hosts: vec![OTHER_HOST.to_owned()],
+        extra_hosts: vec![OTHER_HOST.to_owned()],
         ..Setup::default()
     })
     .await;

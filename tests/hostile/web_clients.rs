@@ -18,7 +18,7 @@ use crate::peak_memory::{PASSWORD, PeakMemory, log_in};
 /// Allowed server memory growth per test.
 const GROWTH_KIB: u64 = 30 * 1024;
 /// How long a write must block before we conclude that the server has stopped reading.
-const BLOCKED_TIME: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs `attack` against the HTTP listener and asserts that memory growth stays below `GROWTH_KIB`.
 async fn expect_little_memory(attack: impl AsyncFnOnce(SocketAddr)) {
@@ -30,7 +30,7 @@ async fn expect_little_memory(attack: impl AsyncFnOnce(SocketAddr)) {
     let peak = PeakMemory::watch(&server);
     let before = peak.kib();
     attack(server.addresses().http.unwrap()).await;
-    witness.all().await;
+    witness.receive_all().await;
     let grown = peak.kib() - before;
     println!("{} of {} MiB", grown / 1024, GROWTH_KIB / 1024);
     assert!(grown < GROWTH_KIB);
@@ -58,12 +58,12 @@ async fn bodies_that_arrive_byte_by_byte_take_little_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_grow_when_they_are_parsed_are_refused() {
+async fn requests_that_expand_when_parsed_are_rejected() {
     expect_little_memory(async |address| {
         // Each payload gets its own copy of the namespace, in which every apostrophe is escaped to six bytes.
         let namespace = format!("xmlns:p=\"{}\"", "'".repeat(1024));
         for (phase, payloads) in [(Phase::Open, 2), (Phase::Authenticated, 2), (Phase::Bound, 700)] {
-            let mut session = BoshSession::begin(address, phase).await;
+            let mut session = BoshSession::start(address, phase).await;
             // Skip a request ID so that the server would have to buffer this request.
             session.rid += 1;
             let response = session.send(&namespace, &"<p:a/>".repeat(payloads)).await;
@@ -74,9 +74,9 @@ async fn requests_that_grow_when_they_are_parsed_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_finish_its_login_gets_few_answers() {
+async fn responses_before_login_are_limited() {
     expect_little_memory(async |address| {
-        let mut session = BoshSession::begin(address, Phase::Open).await;
+        let mut session = BoshSession::start(address, Phase::Open).await;
         let too_early = format!("<enable xmlns='{}'/>", ns::STREAM_MANAGEMENT).repeat(100);
         let mut responses = String::new();
         while !responses.contains("policy-violation") {
@@ -88,15 +88,15 @@ async fn a_client_that_does_not_finish_its_login_gets_few_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn responses_that_are_not_read_take_little_memory() {
+async fn unread_responses_take_little_memory() {
     expect_little_memory(async |address| {
-        let mut session = BoshSession::begin(address, Phase::Bound).await;
+        let mut session = BoshSession::start(address, Phase::Bound).await;
         let card = format!("<vCard xmlns='vcard-temp'><NOTE>{}</NOTE></vCard>", "x".repeat(190_000));
         let stored = session.send("", &format!("<iq type='set' id='s'>{card}</iq>")).await;
         assert!(stored.contains("type='result'"), "{stored}");
         let mut unread = Vec::new();
         for _ in 0..400 {
-            let body = session.next("", "<iq type='get' id='g'><vCard xmlns='vcard-temp'/></iq>");
+            let body = session.next_body("", "<iq type='get' id='g'><vCard xmlns='vcard-temp'/></iq>");
             // Keep the receive buffer from absorbing the response.
             let socket = TcpSocket::new_v4().unwrap();
             socket.set_recv_buffer_size(4096).unwrap();
@@ -112,7 +112,7 @@ async fn responses_that_are_not_read_take_little_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_websocket_that_does_not_read_the_answers_to_its_pings_is_not_read() {
+async fn unread_websocket_pongs_cause_backpressure() {
     expect_little_memory(async |address| {
         let mut socket = open_websocket(address, "/ws").await.unwrap();
         let open = format!("<open xmlns='{}' to='{DOMAIN}' version='1.0'/>", ns::FRAMING);
@@ -127,7 +127,7 @@ async fn a_websocket_that_does_not_read_the_answers_to_its_pings_is_not_read() {
                 socket.get_mut().write_all(&pings).await.unwrap();
                 socket.send(Message::text("<iq type='result' id='a'/>")).await.unwrap();
             };
-            if timeout(BLOCKED_TIME, sending).await.is_err() {
+            if timeout(STALL_TIMEOUT, sending).await.is_err() {
                 return;
             }
         }
@@ -153,7 +153,7 @@ struct BoshSession {
 }
 
 impl BoshSession {
-    async fn begin(address: SocketAddr, phase: Phase) -> Self {
+    async fn start(address: SocketAddr, phase: Phase) -> Self {
         let sid = String::new();
         let mut session = Self { address, sid, rid: 0 };
         let first = session.send(&format!("to='{DOMAIN}' ver='1.6' hold='1'"), "").await;
@@ -170,7 +170,7 @@ impl BoshSession {
     }
 
     /// Builds the next request body, incrementing `rid`.
-    fn next(&mut self, attributes: &str, payloads: &str) -> String {
+    fn next_body(&mut self, attributes: &str, payloads: &str) -> String {
         self.rid += 1;
         let (Self { sid, rid, .. }, bosh) = (self, ns::BOSH);
         format!("<body xmlns='{bosh}' {sid} rid='{rid}' {attributes}>{payloads}</body>")
@@ -178,7 +178,7 @@ impl BoshSession {
 
     /// Sends the next request, and returns the body of its response.
     async fn send(&mut self, attributes: &str, payloads: &str) -> String {
-        let body = self.next(attributes, payloads);
+        let body = self.next_body(attributes, payloads);
         bosh_request(self.address, &body).await.unwrap().body
     }
 }
@@ -194,7 +194,7 @@ fn bind() -> String {
 
 /// Reads just enough of a response to return its status code.
 async fn read_status(connection: &mut TcpStream) -> String {
-    let mut beginning = [0; "HTTP/1.1 200".len()];
-    connection.read_exact(&mut beginning).await.unwrap();
-    String::from_utf8_lossy(&beginning).replace("HTTP/1.1 ", "")
+    let mut prefix = [0; "HTTP/1.1 200".len()];
+    connection.read_exact(&mut prefix).await.unwrap();
+    String::from_utf8_lossy(&prefix).replace("HTTP/1.1 ", "")
 }

@@ -30,8 +30,8 @@ fn both(item: u32, send: impl AsRef<[u8]>, allowed: &'static [&'static str]) -> 
 
 /// Returns rows for an oversized stanza, which causes a stream error before authentication and a stanza error once
 /// bound.
-fn too_large(item: u32, inside: &str) -> [Row; 2] {
-    let send = message(inside);
+fn too_large(item: u32, children: &str) -> [Row; 2] {
+    let send = message(children);
     [
         row(item, Open, &send, StreamError(POLICY)),
         row(item, Bound, &send, StanzaError(POLICY)),
@@ -39,13 +39,13 @@ fn too_large(item: u32, inside: &str) -> [Row; 2] {
 }
 
 /// Builds a message to the victim.
-fn message(inside: &str) -> String {
-    format!("<message to='{{victim}}' type='chat'>{inside}</message>")
+fn message(children: &str) -> String {
+    format!("<message to='{{victim}}' type='chat'>{children}</message>")
 }
 
-/// Returns a row in which a message containing `inside` is delivered containing `arrives`.
-fn delivers(item: u32, inside: &str, arrives: &str) -> Row {
-    row(item, Bound, message(inside), Delivers(arrives.to_owned()))
+/// Returns a row in which a message containing `sent` is delivered containing `expected`.
+fn delivers(item: u32, sent: &str, expected: &str) -> Row {
+    row(item, Bound, message(sent), Delivers(expected.to_owned()))
 }
 
 fn restricted() -> Vec<Row> {
@@ -82,7 +82,7 @@ fn restricted() -> Vec<Row> {
             StreamError(&["restricted-xml", "not-well-formed"]),
         ),
     ];
-    for (item, inside) in [
+    for (item, xml) in [
         (1, "<!DOCTYPE stream>"),
         (1, "<message><!DOCTYPE x></message>"),
         (2, bomb.as_str()),
@@ -97,7 +97,7 @@ fn restricted() -> Vec<Row> {
         (8, "<message to='{victim}'><?x y?></message>"),
         (9, "<?xml version='1.0'?>"),
     ] {
-        rows.extend(both(item, inside, &["restricted-xml", "not-well-formed"]));
+        rows.extend(both(item, xml, &["restricted-xml", "not-well-formed"]));
     }
     rows
 }
@@ -231,7 +231,7 @@ fn namespaces() -> Vec<Row> {
             Delivers("<body>hi</body><x xmlns='u'/>".into()),
         ),
     ];
-    for (item, inside, allowed) in [
+    for (item, xml, allowed) in [
         (26, "<message to='{victim}' id='1' id='1'/>", MALFORMED),
         (
             27,
@@ -244,14 +244,14 @@ fn namespaces() -> Vec<Row> {
         (29, "<message to='{victim}' xmlns:xmlns='urn:x'/>", PREFIX),
         (29, "<message to='{victim}' xmlns:stream='urn:x'/>", PREFIX),
     ] {
-        rows.extend(both(item, inside, allowed));
+        rows.extend(both(item, xml, allowed));
     }
     rows
 }
 
 fn structure() -> Vec<Row> {
     let mut rows = Vec::new();
-    for (item, inside, allowed) in [
+    for (item, xml, allowed) in [
         (35, "<message to='{victim}'></presence>", MALFORMED),
         (35, "<message to='{victim}'><a><b></a></b></message>", MALFORMED),
         (36, "</x>", &["not-well-formed", "bad-format"][..]),
@@ -275,7 +275,7 @@ fn structure() -> Vec<Row> {
             &["bad-format"],
         ),
     ] {
-        rows.extend(both(item, inside, allowed));
+        rows.extend(both(item, xml, allowed));
     }
     rows
 }

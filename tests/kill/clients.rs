@@ -35,16 +35,16 @@ pub(crate) fn recipient(number: usize) -> String {
 }
 
 /// Runs `work` for each item, with limited concurrency. Returns the results in the same order.
-pub(crate) async fn map_concurrently<T, R, F>(all: Vec<T>, work: impl Fn(T) -> F) -> Result<Vec<R>>
+pub(crate) async fn map_concurrently<T, R, F>(items: Vec<T>, work: impl Fn(T) -> F) -> Result<Vec<R>>
 where
     F: Future<Output = Result<R>> + Send + 'static,
     R: Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(CONCURRENT_LOGINS));
-    let tasks: Vec<_> = all
+    let tasks: Vec<_> = items
         .into_iter()
-        .map(|one| {
-            let (permits, work) = (permits.clone(), work(one));
+        .map(|item| {
+            let (permits, work) = (permits.clone(), work(item));
             tokio::spawn(async move {
                 let _permit = permits.acquire_owned().await?;
                 work.await

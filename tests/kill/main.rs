@@ -34,12 +34,12 @@ const PASSWORD: &str = "these violent delights";
 const LOAD_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledged_messages_survive_a_kill_on_sqlite() -> Result<()> {
+async fn acked_messages_survive_kill_on_sqlite() -> Result<()> {
     expect_no_loss(Kind::Sqlite).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledged_messages_survive_a_kill_on_postgresql() -> Result<()> {
+async fn acked_messages_survive_kill_on_postgresql() -> Result<()> {
     expect_no_loss(Kind::Postgres).await
 }
 
@@ -67,7 +67,9 @@ where
     T::Err: std::error::Error + Send + Sync + 'static,
 {
     let Ok(text) = std::env::var(name) else { return Ok(None) };
-    text.parse().map(Some).with_context(|| format!("invalid {name}: {text:?}"))
+    text.parse()
+        .map(Some)
+        .with_context(|| format!("invalid {name}: {text:?}"))
 }
 
 /// Counts acked messages and signals when it is time to kill the server.
@@ -78,7 +80,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    fn towards(goal: usize) -> Arc<Self> {
+    fn with_goal(goal: usize) -> Arc<Self> {
         Arc::new(Self {
             acknowledged: AtomicUsize::new(0),
             goal,
@@ -104,7 +106,7 @@ struct Clients {
 async fn expect_no_loss(kind: Kind) -> Result<()> {
     let scale = Scale::from_env()?;
     println!("{kind}: {scale:?}");
-    let began = Instant::now();
+    let start = Instant::now();
     let mut random = Random::new(scale.seed);
     let database = databases::fresh(kind).await?;
     let home = Home::new()?.with("HEARTH_DATABASE__URL", database.url());
@@ -134,10 +136,13 @@ async fn expect_no_loss(kind: Kind) -> Result<()> {
         "{kind}: {} kills in {:.0?}: {sent} sent, {acknowledged} acked, {received} received, 0 lost, {} received \
          only after a restart, {duplicates} duplicates",
         scale.rounds,
-        began.elapsed(),
+        start.elapsed(),
         clients.collected,
     );
-    ensure!(received >= acknowledged && clients.collected > 0, "the test generated no load");
+    ensure!(
+        received >= acknowledged && clients.collected > 0,
+        "the test generated no load"
+    );
     server.stop()?;
     Ok(())
 }
@@ -162,7 +167,7 @@ impl Clients {
         .await?;
 
         let pairs = sending.len();
-        let progress = Progress::towards(pairs * 2 + random.below(pairs * 20));
+        let progress = Progress::with_goal(pairs * 2 + random.below(pairs * 20));
         let receivers: Vec<_> = receiving
             .into_iter()
             .map(|(recipient, wire)| tokio::spawn(recipient.receive_until_killed(wire, random.fork())))

@@ -13,7 +13,7 @@ use tokio::task::block_in_place;
 use crate::PASSWORD;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failed_resumption_does_not_acknowledge_a_message_whose_bounce_was_lost() -> Result<()> {
+async fn failed_resumption_does_not_ack_message_with_lost_bounce() -> Result<()> {
     let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
     let home = Home::new()?
         .with("HEARTH_DATABASE__URL", &database.url())
@@ -29,20 +29,22 @@ async fn failed_resumption_does_not_acknowledge_a_message_whose_bounce_was_lost(
     let mut romeo = SmClient::enable(bound.expect("bind should succeed")).await;
 
     block_in_place(|| database.pause())?;
-    romeo.say(&recipient, [1]).await;
+    romeo.send_numbered(&recipient, [1]).await;
     let bounce = romeo.stanza().await;
     ensure!(bounce.get("type") == Some("error"), "{}", bounce.to_xml());
     block_in_place(|| database.resume())?;
     // Wait for the sender's archive row to commit, since that alone would hold back the ack count.
     romeo.settle().await;
     romeo.wire.send("</stream:stream>").await;
-    romeo.end().await;
+    romeo.wait_for_close().await;
 
     // As far as the server can tell, none of its output has arrived.
     let mut lost = romeo.cut();
     lost.received = 0;
     let login = Connect::DirectTls(address).log_in(&sender, PASSWORD).await;
-    let reply = lost.ask_on(&mut login.expect("login should succeed after the outage").wire).await;
+    let reply = lost
+        .request_resume_on(&mut login.expect("login should succeed after the outage").wire)
+        .await;
     ensure!(reply.name == "failed" && reply.get("h").is_none(), "{}", reply.to_xml());
     Ok(())
 }

@@ -47,7 +47,7 @@ guides! {
 }
 
 #[test]
-fn every_chapter_with_commands_has_a_test() -> Result<()> {
+fn every_chapter_with_commands_is_tested() -> Result<()> {
     for chapter in crate::documents_in(&repository(CHAPTERS))? {
         let name = chapter.file_stem().unwrap_or_default().to_string_lossy();
         let has_test = GUIDES.contains(&name.replace('-', "_").as_str());
@@ -58,7 +58,7 @@ fn every_chapter_with_commands_has_a_test() -> Result<()> {
 
 /// Translations are not run, so their commands must be covered by the original's test.
 #[test]
-fn translated_chapters_have_the_commands_of_their_originals() -> Result<()> {
+fn translated_chapters_use_original_commands() -> Result<()> {
     let commands = |chapter: &Path| -> Result<Vec<String>> {
         let parts = markdown::read(chapter)?.into_iter();
         let blocks = parts
@@ -84,7 +84,7 @@ fn translated_chapters_have_the_commands_of_their_originals() -> Result<()> {
 }
 
 #[test]
-fn a_guide_fails_at_its_first_wrong_command() -> Result<()> {
+fn guide_fails_at_first_bad_command() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let guide = directory.path().join("wrong.md");
     for (wrong, error) in [
@@ -107,14 +107,14 @@ fn run(chapter: &Path) -> Result<()> {
     let steps = script(chapter)?;
     ensure!(!steps.is_empty(), "{} has no commands to run", chapter.display());
     let directory = tempfile::Builder::new().prefix("hearth-guide.").tempdir()?;
-    let (programs, file) = (directory.path().join("bin"), directory.path().join("guide.sh"));
-    fs::create_dir(&programs)?;
-    symlink(tools::hearth()?, programs.join("hearth"))?;
+    let (bin_dir, file) = (directory.path().join("bin"), directory.path().join("guide.sh"));
+    fs::create_dir(&bin_dir)?;
+    symlink(tools::hearth()?, bin_dir.join("hearth"))?;
     fs::write(&file, format!("source \"$SOURCES/machine.sh\"\n{steps}"))?;
     let mut shell = child::bounded("unshare", TIMEOUT);
     shell.args(["--net", "--pid", "--mount-proc", "--kill-child", "bash"]);
     shell.arg(&file).current_dir(directory.path()).env_clear();
-    shell.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", programs.display()));
+    shell.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", bin_dir.display()));
     shell.env("SOURCES", tools::source("manual"));
     shell.env("PYTHON_PROGRAMS", tools::installed("python/bin")?);
     println!("{}", child::run(&mut shell, "")?);

@@ -9,14 +9,14 @@ use anyhow::{Context as _, Result, ensure};
 use tests::support::markdown::{self, CHAPTERS, Kind, repository};
 
 #[test]
-fn no_link_or_anchor_is_dead() -> Result<()> {
+fn links_and_anchors_resolve() -> Result<()> {
     let (mut dead, mut count) = (Vec::new(), 0);
     for document in crate::documents()? {
         let parts = markdown::read(&document)?.into_iter();
         for link in parts.filter(|part| part.kind == Kind::Link && !part.text.starts_with("https://")) {
             count += 1;
-            if let Err(why) = follow(&document, &link.text) {
-                dead.push(format!("{}:{}: {}: {why}", document.display(), link.line, link.text));
+            if let Err(error) = check_link(&document, &link.text) {
+                dead.push(format!("{}:{}: {}: {error}", document.display(), link.line, link.text));
             }
         }
     }
@@ -26,7 +26,7 @@ fn no_link_or_anchor_is_dead() -> Result<()> {
 }
 
 #[test]
-fn the_contents_list_every_chapter() -> Result<()> {
+fn summary_lists_every_chapter() -> Result<()> {
     let contents = repository(CHAPTERS).join("SUMMARY.md");
     let links = markdown::read(&contents)?.into_iter();
     let links = links.filter(|part| part.kind == Kind::Link);
@@ -38,7 +38,7 @@ fn the_contents_list_every_chapter() -> Result<()> {
     Ok(())
 }
 
-fn follow(document: &Path, link: &str) -> Result<()> {
+fn check_link(document: &Path, link: &str) -> Result<()> {
     let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = match path {
         "" => document.to_owned(),
@@ -62,7 +62,7 @@ fn anchors(document: &Path) -> Result<Vec<String>> {
     let mut counts: HashMap<String, usize> = HashMap::new();
     let anchor = |heading: markdown::Part| {
         let mut name = heading.text.to_lowercase().replace(' ', "-");
-        name.retain(|sign| sign.is_alphanumeric() || "-_".contains(sign));
+        name.retain(|ch| ch.is_alphanumeric() || "-_".contains(ch));
         let earlier = counts.entry(name.clone()).and_modify(|count| *count += 1).or_default();
         match earlier {
             0 => name,

@@ -16,7 +16,7 @@ use anyhow::Result;
 use tests::support::markdown::repository;
 
 /// Directories that contain none of our documentation.
-const FOREIGN: [&str; 5] = [".git", "data", "node_modules", "target", "__pycache__"];
+const IGNORED_DIRS: [&str; 5] = [".git", "data", "node_modules", "target", "__pycache__"];
 
 /// Returns all Markdown files in the repository.
 fn documents() -> Result<Vec<PathBuf>> {
@@ -29,7 +29,7 @@ fn documents_in(directory: &Path) -> Result<Vec<PathBuf>> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let path = entry.path();
-        if entry.file_type()?.is_dir() && !FOREIGN.iter().any(|name| entry.file_name() == *name) {
+        if entry.file_type()?.is_dir() && !IGNORED_DIRS.iter().any(|name| entry.file_name() == *name) {
             found.extend(documents_in(&path)?);
         } else if path.extension().is_some_and(|extension| extension == "md") {
             found.push(path);

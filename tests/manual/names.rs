@@ -8,16 +8,16 @@ use anyhow::{Result, ensure};
 use tests::support::markdown::{self, CHAPTERS, Kind, repository};
 
 /// Suffixes of file and domain names that would otherwise be mistaken for properties.
-const NO_SETTINGS: [&str; 7] = [".example.org", ".gz", ".md", ".pem", ".rs", ".toml", ".yaml"];
+const IGNORED_SUFFIXES: [&str; 7] = [".example.org", ".gz", ".md", ".pem", ".rs", ".toml", ".yaml"];
 
 /// Prefixes of Openfire properties that resemble ours.
-const OF_OPENFIRE: [&str; 2] = ["mail.smtp.", "sasl.mechs"];
+const OPENFIRE_PREFIXES: [&str; 2] = ["mail.smtp.", "sasl.mechs"];
 
 /// Maps each heading on a reference page to the code spans under it.
 type Entries = HashMap<String, Vec<String>>;
 
 #[test]
-fn the_documents_name_only_commands_and_settings_that_exist() -> Result<()> {
+fn documented_commands_and_settings_exist() -> Result<()> {
     let commands = entries("commands.md")?;
     let mut settings = entries("properties.md")?;
     settings.extend(entries("configuration.md")?);
@@ -34,8 +34,8 @@ fn the_documents_name_only_commands_and_settings_that_exist() -> Result<()> {
                 _ => continue,
             };
             found.extend(is_unknown_setting(&part.text, &settings).then(|| part.text.clone()));
-            let place = |name| format!("{}:{}: {name}", document.display(), part.line);
-            unknown.extend(found.into_iter().map(place));
+            let with_location = |name| format!("{}:{}: {name}", document.display(), part.line);
+            unknown.extend(found.into_iter().map(with_location));
         }
     }
     ensure!(unknown.is_empty(), "unknown names:\n{}", unknown.join("\n"));
@@ -43,10 +43,10 @@ fn the_documents_name_only_commands_and_settings_that_exist() -> Result<()> {
 }
 
 #[test]
-fn wrong_names_are_noticed() -> Result<()> {
+fn unknown_names_are_detected() -> Result<()> {
     let (commands, properties) = (entries("commands.md")?, entries("properties.md")?);
-    let right = "sudo hearth account list --host a --json | grep --count b; hearth --data-dir c check # --d";
-    assert_eq!(unknown_commands(right, &commands), [""; 0]);
+    let valid = "sudo hearth account list --host a --json | grep --count b; hearth --data-dir c check # --d";
+    assert_eq!(unknown_commands(valid, &commands), [""; 0]);
     for wrong in ["hearth acount", "hearth account ad b", "A=$(hearth log \\\n --txt b)"] {
         assert_eq!(unknown_commands(wrong, &commands).len(), 1, "{wrong}");
     }
@@ -82,9 +82,9 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
     while let Some(word) = words.next_if(|word| commands.contains_key(&format!("{name} {word}"))) {
         name = format!("{name} {word}");
     }
-    let needs_verb = commands.keys().any(|other| other.starts_with(&format!("{name} ")));
+    let has_subcommands = commands.keys().any(|other| other.starts_with(&format!("{name} ")));
     // `hearth backup` takes either a subcommand or a file name.
-    let is_verb = |word: &&str| word.starts_with(|sign: char| sign.is_ascii_lowercase()) && !word.contains('.');
+    let is_subcommand = |word: &&str| word.starts_with(|ch: char| ch.is_ascii_lowercase()) && !word.contains('.');
     let options = || {
         commands[&name]
             .iter()
@@ -92,22 +92,22 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
             .chain(&commands["hearth run"])
     };
     let is_known = |flag: &str| options().any(|option| option.split([' ', ',']).any(|word| word == flag));
-    !(needs_verb && words.peek().is_some_and(is_verb)) && words.filter(|word| word.starts_with("--")).all(is_known)
+    !(has_subcommands && words.peek().is_some_and(is_subcommand))
+        && words.filter(|word| word.starts_with("--")).all(is_known)
 }
 
 /// Returns whether `code` looks like a property or configuration key in a known section but does not exist.
 fn is_unknown_setting(code: &str, settings: &Entries) -> bool {
     let name = code.split(" = ").next().unwrap_or(code);
     if name.ends_with('.') {
-    return false;
+        return false;
     }
     let Some((section, _)) = name.split_once('.') else {
-    return false;
+        return false;
     };
-    name.chars()
-        .all(|sign| matches!(sign, 'a'..='z' | '0'..='9' | '.' | '_'))
+    name.chars().all(|ch| matches!(ch, 'a'..='z' | '0'..='9' | '.' | '_'))
         && settings.keys().any(|known| known.starts_with(&format!("{section}.")))
-        && !NO_SETTINGS.iter().any(|end| name.ends_with(end))
-        && !OF_OPENFIRE.iter().any(|start| name.starts_with(start))
+        && !IGNORED_SUFFIXES.iter().any(|end| name.ends_with(end))
+        && !OPENFIRE_PREFIXES.iter().any(|start| name.starts_with(start))
         && !settings.contains_key(name)
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use testkit::sm_client::SmClient;
 use tests::support::markdown::repository;
 
-use crate::container_clients::{add_accounts, expect_delivery, go_online, list, move_to, wait_for_three_servers};
+use crate::container_clients::{add_accounts, expect_delivery, go_online, list, resume_at, wait_for_three_nodes};
 use crate::pod::Pod;
 use crate::podman::{DOMAIN, Guide, Machine, PUBLIC};
 use crate::support::block_on;
@@ -19,9 +19,9 @@ const REQUIRED: &str = "--set domain=example.org,existingSecret=hearth,image.rep
 const VARIABLES: &str = "REGISTRY=localhost DATABASE_URL='postgres://hearth:secret@postgres/hearth?sslmode=disable'";
 
 #[test]
-fn the_pods_of_the_chart_are_one_cluster_through_a_crash_and_an_upgrade() -> Result<()> {
+fn chart_cluster_survives_crash_and_upgrade() -> Result<()> {
     Machine::run(|machine| {
-        let mut guide = Guide::of("kubernetes.md")?;
+        let mut guide = Guide::load("kubernetes.md")?;
         start_kubernetes(machine)?;
         check_values(machine)?;
         machine.sh(&format!("{VARIABLES}\n{}", guide.next("helm install")?))?;
@@ -31,8 +31,8 @@ fn the_pods_of_the_chart_are_one_cluster_through_a_crash_and_an_upgrade() -> Res
         crash(machine, &mut pods)?;
         block_on(upgrade(machine, &mut guide, &mut pods))?;
         machine.sh(&guide.next("helm uninstall")?)?;
-        let left = machine.sh("kubectl get statefulsets,services,pdb --selector app.kubernetes.io/name=hearth")?;
-        ensure!(left.is_empty(), "{left}");
+        let leftovers = machine.sh("kubectl get statefulsets,services,pdb --selector app.kubernetes.io/name=hearth")?;
+        ensure!(leftovers.is_empty(), "{leftovers}");
         guide.finish()
     })
 }
@@ -111,7 +111,7 @@ fn start_pods(machine: &Machine) -> Result<Vec<Pod>> {
          $(podman images --format '{{.Repository}}:{{.Tag}}' postgres)",
     )?;
     pods.iter().try_for_each(|pod| pod.wait_until_ready(machine))?;
-    wait_for_three_servers(machine, "hearth-0", "member")?;
+    wait_for_three_nodes(machine, "hearth-0", "member")?;
     Ok(pods)
 }
 
@@ -145,7 +145,7 @@ fn crash(machine: &Machine, pods: &mut [Pod]) -> Result<()> {
     machine.sh("podman rm --force --time 0 --volumes hearth-1; kubectl delete pod hearth-1")?;
     pods[1] = Pod::start(machine, "hearth-1")?;
     pods[1].wait_until_ready(machine)?;
-    wait_for_three_servers(machine, "hearth-1", "member")
+    wait_for_three_nodes(machine, "hearth-1", "member")
 }
 
 /// Performs a rolling upgrade that switches to a certificate from a Secret. A client resumes on the next pod at each
@@ -166,7 +166,7 @@ async fn upgrade(machine: &Machine, guide: &mut Guide, pods: &mut [Pod]) -> Resu
     for number in 0..3 {
         let (name, next) = (format!("hearth-{number}"), (number + 1) % 3);
         machine.sh(&format!("podman stop {name} > stop.log 2>&1 &"))?;
-        romeo = move_to(romeo, pods[next].address(&direct_tls)?).await?;
+        romeo = resume_at(romeo, pods[next].address(&direct_tls)?).await?;
         machine.sh(&format!(
             "test $(podman wait {name}) = 0; podman rm --force --volumes {name}"
         ))?;
@@ -179,5 +179,5 @@ async fn upgrade(machine: &Machine, guide: &mut Guide, pods: &mut [Pod]) -> Resu
             "curl --fail --cacert chain.pem --connect-to ::{web} https://{DOMAIN}/chat"
         ))?;
     }
-    wait_for_three_servers(machine, "hearth-0", "member")
+    wait_for_three_nodes(machine, "hearth-0", "member")
 }

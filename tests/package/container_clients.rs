@@ -19,7 +19,7 @@ pub(crate) fn list(machine: &Machine, container: &str, command: &str) -> Result<
 }
 
 /// Waits until exactly three nodes are listed, all in `state`.
-pub(crate) fn wait_for_three_servers(machine: &Machine, container: &str, state: &str) -> Result<()> {
+pub(crate) fn wait_for_three_nodes(machine: &Machine, container: &str, state: &str) -> Result<()> {
     eventually(|| {
         let nodes = list(machine, container, "cluster nodes")?;
         let is_complete = nodes.len() == 3 && nodes.iter().all(|node| node["state"] == state);
@@ -39,7 +39,7 @@ pub(crate) fn add_accounts(machine: &Machine, container: &str) -> Result<()> {
 pub(crate) async fn go_online(address: SocketAddr, name: &str, resource: &str) -> Result<Client> {
     let unbound = log_in(address, &format!("{name}@{DOMAIN}").parse()?).await?;
     let bound = unbound.bind(resource).await;
-    let mut client = bound.map_err(|refusal| anyhow!("{name} failed to bind: {}", refusal.to_xml()))?;
+    let mut client = bound.map_err(|rejection| anyhow!("{name} failed to bind: {}", rejection.to_xml()))?;
     client.available().await;
     Ok(client)
 }
@@ -47,8 +47,8 @@ pub(crate) async fn go_online(address: SocketAddr, name: &str, resource: &str) -
 /// Sends a numbered message and checks that it arrives.
 pub(crate) async fn expect_delivery(from: &mut Client, to: &mut SmClient, number: u32) -> Result<()> {
     from.send(chat(&to.jid, number)).await;
-    let answers = from.all().await;
-    let error = answers.iter().find(|stanza| stanza.get("type") == Some("error"));
+    let responses = from.receive_all().await;
+    let error = responses.iter().find(|stanza| stanza.get("type") == Some("error"));
     ensure!(error.is_none(), "message {number} bounced: {error:?}");
     let received = to.bodies(1).await;
     ensure!(received == [number], "expected message {number}, got {received:?}");
@@ -58,19 +58,19 @@ pub(crate) async fn expect_delivery(from: &mut Client, to: &mut SmClient, number
 }
 
 /// Waits for the client's node to drain, then resumes the stream at `address`.
-pub(crate) async fn move_to(mut client: SmClient, address: SocketAddr) -> Result<SmClient> {
-    let error = client.end().await;
+pub(crate) async fn resume_at(mut client: SmClient, address: SocketAddr) -> Result<SmClient> {
+    let error = client.wait_for_close().await;
     ensure!(error.is_none(), "expected a clean drain, got {error:?}");
     let lost = client.cut();
     let mut wire = log_in(address, &lost.jid.to_bare()).await?.wire;
-    let reply = lost.ask_on(&mut wire).await;
+    let reply = lost.request_resume_on(&mut wire).await;
     ensure!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
-    Ok(lost.on(wire))
+    Ok(lost.into_client(wire))
 }
 
 async fn log_in(address: SocketAddr, account: &Jid) -> Result<Unbound> {
     let login = Connect::DirectTls(address).log_in(account, PASSWORD).await;
     login
-        .map_err(|refusal| anyhow!(refusal.to_xml()))
+        .map_err(|rejection| anyhow!(rejection.to_xml()))
         .with_context(|| format!("{account} failed to log in"))
 }

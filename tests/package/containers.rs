@@ -12,12 +12,12 @@ use testkit::sm_client::{SmClient, body, chat};
 use tests::support::child;
 use tests::support::markdown::repository;
 
-use crate::container_clients::{add_accounts, expect_delivery, go_online, list, move_to, wait_for_three_servers};
+use crate::container_clients::{add_accounts, expect_delivery, go_online, list, resume_at, wait_for_three_nodes};
 use crate::podman::{DOMAIN, Guide, IMAGE, Machine, PUBLIC, eventually};
-use crate::support::{artefact, block_on, debian_root};
+use crate::support::{artifact, block_on, debian_root};
 
 /// Container names for the cluster's nodes.
-const SERVERS: [&str; 3] = [
+const NODES: [&str; 3] = [
     "hearth-cluster-hearth1-1",
     "hearth-cluster-hearth2-1",
     "hearth-cluster-hearth3-1",
@@ -26,13 +26,13 @@ const SERVERS: [&str; 3] = [
 const BROWSER: &str = "curl --silent --show-error --fail --insecure --location --cookie cookies --cookie-jar cookies";
 
 #[test]
-fn the_guide_leads_from_the_image_to_a_cluster_that_survives_failures() -> Result<()> {
+fn guide_produces_fault_tolerant_cluster() -> Result<()> {
     Machine::run(|machine| {
-        let mut guide = Guide::of("containers.md")?;
+        let mut guide = Guide::load("containers.md")?;
         machine.sh(&guide.next("docker load")?)?;
-        try_the_image(machine, &mut guide)?;
-        start_authority(machine)?;
-        run_one_server(machine, &mut guide)?;
+        smoke_test_image(machine, &mut guide)?;
+        start_ca(machine)?;
+        run_standalone(machine, &mut guide)?;
         start_cluster(machine, &mut guide)?;
         block_on(chat_through_failures(machine))?;
         upgrade_cluster(machine, &mut guide)?;
@@ -42,7 +42,7 @@ fn the_guide_leads_from_the_image_to_a_cluster_that_survives_failures() -> Resul
 
 /// Uses the machine's real network, because the build downloads tools. Opens no ports.
 #[test]
-fn the_dockerfile_builds_the_released_image_from_the_sources() -> Result<()> {
+fn dockerfile_builds_release_image_from_source() -> Result<()> {
     let (directory, debian) = (
         tempfile::tempdir()?,
         debian_root(&["build-essential", "ca-certificates"])?,
@@ -50,10 +50,10 @@ fn the_dockerfile_builds_the_released_image_from_the_sources() -> Result<()> {
     let mut build = Command::new("unshare");
     build.args(["--mount", "sh"]).current_dir(directory.path());
     build.arg(repository("tests/package/stand_ins/build_from_source.sh"));
-    child::run(build.args([repository(""), debian, artefact(".image.tar")?]), "").map(drop)
+    child::run(build.args([repository(""), debian, artifact(".image.tar")?]), "").map(drop)
 }
 
-fn try_the_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
+fn smoke_test_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
     machine.sh(&guide.next("docker run")?)?;
     machine.wait_for("podman healthcheck run hearth")?;
     let log = machine.sh(&guide.next("docker logs")?)?;
@@ -66,10 +66,13 @@ fn try_the_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
 
     let process = machine.sh("podman top hearth user,pid,comm")?;
     let process: Vec<_> = process.split_whitespace().skip(3).take(3).collect();
-    ensure!(process == ["hearth", "1", "hearth"], "unexpected user, PID or command: {process:?}");
+    ensure!(
+        process == ["hearth", "1", "hearth"],
+        "unexpected user, PID or command: {process:?}"
+    );
     let files = machine.sh("podman export hearth | tar --list")?;
-    let programs: Vec<_> = files.lines().filter(|path| path.contains("bin/")).collect();
-    ensure!(programs == ["usr/bin/", "usr/bin/hearth"], "{programs:?}");
+    let binaries: Vec<_> = files.lines().filter(|path| path.contains("bin/")).collect();
+    ensure!(binaries == ["usr/bin/", "usr/bin/hearth"], "{binaries:?}");
     machine.sh("podman cp hearth:/etc/ssl/certs/ca-certificates.crt roots.pem
                 openssl storeutl -noout -text -certs roots.pem | grep 'ISRG Root X1'")?;
 
@@ -78,7 +81,7 @@ fn try_the_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
 }
 
 /// Starts Pebble as a stand-in for Let's Encrypt in all containers, and writes its root certificate to `authority.pem`.
-fn start_authority(machine: &mut Machine) -> Result<()> {
+fn start_ca(machine: &mut Machine) -> Result<()> {
     machine.sh(&format!(
         "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext subjectAltName=IP:{PUBLIC} \
              -addext basicConstraints=CA:FALSE -keyout pebble.key -out pebble.pem"
@@ -95,22 +98,22 @@ fn start_authority(machine: &mut Machine) -> Result<()> {
     machine.spawn("pebble", "PEBBLE_VA_NOSLEEP=1 exec pebble -config pebble.json")?;
     machine.wait_for(&format!("{BROWSER} https://{PUBLIC}:15000/roots/0 > authority.pem"))?;
     // Rebuild under the same tag so that the Compose files can be used unmodified.
-    let recipe = format!(
+    let containerfile = format!(
         "FROM {IMAGE}\nCOPY pebble.pem /\n\
          ENV HEARTH_TLS__TRUST=/pebble.pem HEARTH_PROPERTIES__ACME__DIRECTORY_URL=https://{PUBLIC}:14000/dir"
     );
     let docker = repository("docker");
     machine.sh(&format!(
-        "mkdir context; cp pebble.pem context; echo '{recipe}' > context/Containerfile
+        "mkdir context; cp pebble.pem context; echo '{containerfile}' > context/Containerfile
          podman build --format docker --tag {IMAGE} context
          cp {docker:?}/{{compose.yaml,compose.cluster.yaml,haproxy.cfg,postgres-init.sql}} ."
     ))?;
     Ok(())
 }
 
-fn run_one_server(machine: &Machine, guide: &mut Guide) -> Result<()> {
+fn run_standalone(machine: &Machine, guide: &mut Guide) -> Result<()> {
     const SERVER: &str = "hearth-hearth-1";
-    expect_refusal(machine, "compose.yaml", "HEARTH_ACME__AGREE_TO_TERMS")?;
+    expect_required_variable(machine, "compose.yaml", "HEARTH_ACME__AGREE_TO_TERMS")?;
     machine.sh(&guide.next("docker compose up")?)?;
     expect_public_ports(machine)?;
     machine.sh(&guide.next("acme status")?)?;
@@ -134,13 +137,16 @@ fn run_one_server(machine: &Machine, guide: &mut Guide) -> Result<()> {
 }
 
 fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
-    expect_refusal(machine, "compose.cluster.yaml", "POSTGRES_PASSWORD")?;
-    expect_refusal(machine, "compose.cluster.yaml", "HEARTH_SECRET_KEY")?;
+    expect_required_variable(machine, "compose.cluster.yaml", "POSTGRES_PASSWORD")?;
+    expect_required_variable(machine, "compose.cluster.yaml", "HEARTH_SECRET_KEY")?;
     machine.sh(&guide.next("compose.cluster.yaml")?)?;
     let restarts = machine.sh("podman inspect --format '{{.RestartCount}}' $(podman ps --all --quiet) | sort -u")?;
-    ensure!(restarts.trim() == "0", "nodes must wait for the database without restarting: {restarts}");
-    wait_for_three_servers(machine, SERVERS[0], "alone")?;
-    let administrators = list(machine, SERVERS[1], "admin list")?;
+    ensure!(
+        restarts.trim() == "0",
+        "nodes must wait for the database without restarting: {restarts}"
+    );
+    wait_for_three_nodes(machine, NODES[0], "alone")?;
+    let administrators = list(machine, NODES[1], "admin list")?;
     ensure!(administrators.len() == 1, "{administrators:?}");
     let is_superuser = machine.sh(
         ". ./.env
@@ -153,41 +159,41 @@ fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
 
     log_in_to_console(machine)?;
     submit(machine, "/cluster", "/cluster/switch", "--data to=on")?;
-    wait_for_three_servers(machine, SERVERS[0], "member")?;
+    wait_for_three_nodes(machine, NODES[0], "member")?;
     expect_no_relay(machine)?;
     machine.sh(&guide.next("cluster nodes")?)?;
-    expect_relay(machine, SERVERS[2], "61")?;
+    expect_relay(machine, NODES[2], "61")?;
     expect_public_ports(machine)
 }
 
 /// Checks that clients behind HAProxy recover when their node is killed, and when it is stopped gracefully.
 async fn chat_through_failures(machine: &Machine) -> Result<()> {
     let balancer: SocketAddr = format!("{PUBLIC}:5223").parse()?;
-    add_accounts(machine, SERVERS[0])?;
+    add_accounts(machine, NODES[0])?;
     let mut romeo = SmClient::enable(go_online(balancer, "romeo", "orchard").await?).await;
-    let killed = server_of(machine, &romeo.jid)?;
+    let killed = node_of(machine, &romeo.jid)?;
     let mut juliet = go_online_elsewhere(machine, balancer, killed).await?;
     expect_delivery(&mut juliet, &mut romeo, 1).await?;
 
     machine.sh(&format!("podman kill {killed}"))?;
-    romeo.end().await;
+    romeo.wait_for_close().await;
     juliet.send(chat(&romeo.jid.to_bare(), 2)).await;
     let mut romeo = go_online(balancer, "romeo", "street").await?;
     romeo.receive(|stanza| body(stanza) == Some(2)).await;
     let mut romeo = SmClient::enable(romeo).await;
     expect_delivery(&mut juliet, &mut romeo, 3).await?;
     machine.sh("docker compose start")?;
-    wait_for_three_servers(machine, killed, "member")?;
+    wait_for_three_nodes(machine, killed, "member")?;
 
-    let stopped = server_of(machine, &romeo.jid)?;
+    let stopped = node_of(machine, &romeo.jid)?;
     let mut juliet = go_online_elsewhere(machine, balancer, stopped).await?;
     machine.sh(&format!("podman stop {stopped} > stop.log 2>&1 &"))?;
-    let mut romeo = move_to(romeo, balancer).await?;
+    let mut romeo = resume_at(romeo, balancer).await?;
     let status = machine.sh(&format!("podman wait {stopped}"))?;
     ensure!(status.trim() == "0", "{stopped} exited with status {status}");
     expect_delivery(&mut juliet, &mut romeo, 4).await?;
     machine.sh("docker compose start")?;
-    wait_for_three_servers(machine, stopped, "member")
+    wait_for_three_nodes(machine, stopped, "member")
 }
 
 /// Logs Juliet in through HAProxy, retrying until she lands on a node other than `server`.
@@ -196,7 +202,7 @@ async fn go_online_elsewhere(machine: &Machine, balancer: SocketAddr, server: &s
     let mut others = Vec::new();
     while others.len() < 50 {
         let client = go_online(balancer, "juliet", &format!("apart-from-{server}-{}", others.len())).await?;
-        if server_of(machine, &client.jid)? != server {
+        if node_of(machine, &client.jid)? != server {
             return Ok(client);
         }
         others.push(client);
@@ -206,8 +212,8 @@ async fn go_online_elsewhere(machine: &Machine, balancer: SocketAddr, server: &s
 
 /// Returns the container hosting this session, after checking that it sees the client's IP address rather than
 /// HAProxy's.
-fn server_of(machine: &Machine, client: &Jid) -> Result<&'static str> {
-    for server in SERVERS {
+fn node_of(machine: &Machine, client: &Jid) -> Result<&'static str> {
+    for server in NODES {
         let sessions = list(machine, server, "session list").unwrap_or_default();
         if let Some(session) = sessions.iter().find(|session| session["jid"] == client.as_str()) {
             let address = session["address"].as_str().unwrap_or_default();
@@ -228,14 +234,14 @@ fn upgrade_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
     machine.sh(&guide.next("--no-deps")?)?;
     let images = machine.sh("podman inspect --format '{{.ImageName}}' $(podman ps --quiet)")?;
     ensure!(images.matches("hearth:next").count() == 3, "{images}");
-    wait_for_three_servers(machine, SERVERS[0], "member")?;
+    wait_for_three_nodes(machine, NODES[0], "member")?;
     // Changing the variable must not have changed the original password.
     machine.sh("mv first.env .env")?;
     log_in_to_console(machine)
 }
 
 /// Checks that a Compose file has no default for `variable`.
-fn expect_refusal(machine: &Machine, file: &str, variable: &str) -> Result<()> {
+fn expect_required_variable(machine: &Machine, file: &str, variable: &str) -> Result<()> {
     let checked = machine.sh(&format!(
         "printf '%s=x\\n' HEARTH_DOMAIN HEARTH_ACME__AGREE_TO_TERMS HEARTH_SECRET_KEY POSTGRES_PASSWORD > .env
          docker compose --file {file} config --quiet
@@ -271,12 +277,12 @@ fn expect_no_relay(machine: &Machine) -> Result<()> {
     Ok(())
 }
 
-/// Waits until `hearth check` allocates UDP and TCP relays on ports starting with `digits`, then checks that the file
+/// Waits until `hearth check` allocates UDP and TCP relays on ports starting with `port_prefix`, then checks that the file
 /// transfer proxy is also available.
-fn expect_relay(machine: &Machine, server: &str, digits: &str) -> Result<()> {
+fn expect_relay(machine: &Machine, server: &str, port_prefix: &str) -> Result<()> {
     let printed = eventually(|| {
         let printed = machine.sh(&format!("podman exec {server} hearth check || true"))?;
-        let relay = format!("has allocated the relay {PUBLIC}:{digits}");
+        let relay = format!("has allocated the relay {PUBLIC}:{port_prefix}");
         ensure!(printed.matches(&relay).count() == 2, "{printed}");
         Ok(printed)
     })?;

@@ -11,12 +11,12 @@ use tests::support::{child, markdown};
 use crate::chromium::Chromium;
 use crate::first_chat;
 use crate::machine::Machine;
-use crate::support::{artefact, block_on, downloaded_package};
+use crate::support::{artifact, block_on, downloaded_package};
 
 const DEB: &str = ".deb";
 const TARBALL: &str = ".tar.gz";
 /// Script that prints the test users' data, plus checksums for the encryption key and uploaded files.
-const DATA: &str = "
+const DUMP_DATA: &str = "
     sudo hearth account list | cut -d ' ' -f 1
     sudo hearth archive search juliet@localhost --text speaks
     sudo hearth file list
@@ -74,11 +74,11 @@ impl Guide {
 }
 
 #[test]
-fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()> {
+fn package_supports_first_chat_and_preserves_data() -> Result<()> {
     Machine::test(DEB, |machine| {
         let guide = Guide::read()?;
-        machine.prints(&guide.checksums, ".deb: OK")?;
-        machine.prints(&guide.install, "Hearth is running. This command shows the link")?;
+        machine.expect_output(&guide.checksums, ".deb: OK")?;
+        machine.expect_output(&guide.install, "Hearth is running. This command shows the link")?;
         machine.until("journalctl -u hearth | grep -e '-L 9090:127.0.0.1:9090 -L 7070:127.0.0.1:7070'")?;
         let link = setup_link(machine)?;
         block_on(async {
@@ -88,15 +88,15 @@ fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()>
             first_chat::create_administrator(&browser).await?;
             first_chat::invite_and_chat(browser).await.map(drop)
         })?;
-        let data = machine.prints(DATA, "She speaks")?;
+        let data = machine.expect_output(DUMP_DATA, "She speaks")?;
         ensure!(data.contains("/var/lib/hearth/files/"), "{data}");
-        machine.prints(&guide.operate, "juliet@localhost")?;
+        machine.expect_output(&guide.operate, "juliet@localhost")?;
 
         let old_process = machine.run(MAIN_PID)?;
         machine.run("echo '# A note.' >> /etc/hearth/hearth.toml")?;
-        machine.prints(UPGRADE, "Setting up hearth (999.0.0-1)")?;
+        machine.expect_output(UPGRADE, "Setting up hearth (999.0.0-1)")?;
         ensure!(machine.run(MAIN_PID)? != old_process, "the server was not restarted");
-        machine.prints(DATA, &data)?;
+        machine.expect_output(DUMP_DATA, &data)?;
 
         // The manual says that this keeps a drained server stopped.
         machine.run("systemctl disable --now hearth; apt-get install --reinstall /tmp/newer.deb")?;
@@ -107,33 +107,33 @@ fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()>
         ensure!(!machine.has("/usr/bin/hearth") && machine.run(MAIN_PID).is_err());
         machine.run(&guide.install)?;
         machine.run(MAIN_PID)?;
-        machine.prints(DATA, &data)?;
-        machine.prints("cat /etc/hearth/hearth.toml", "# A note.")?;
-        machine.prints("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "640 root:hearth")?;
+        machine.expect_output(DUMP_DATA, &data)?;
+        machine.expect_output("cat /etc/hearth/hearth.toml", "# A note.")?;
+        machine.expect_output("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "640 root:hearth")?;
 
         // Without a terminal to confirm the deletion, a purge keeps the data.
-        machine.prints(&guide.purge, "The data of Hearth stays")?;
+        machine.expect_output(&guide.purge, "The data of Hearth stays")?;
         ensure!(!machine.has("/etc/hearth"));
         machine.run(&guide.install)?;
-        machine.prints(DATA, &data).map(drop)
+        machine.expect_output(DUMP_DATA, &data).map(drop)
     })
 }
 
 #[test]
-fn a_purge_deletes_the_data_only_after_a_yes() -> Result<()> {
+fn purge_deletes_data_only_when_confirmed() -> Result<()> {
     Machine::test(DEB, |machine| {
-        for (answer, is_kept) in [("", true), ("no", true), ("yes", false)] {
+        for (response, is_kept) in [("", true), ("no", true), ("yes", false)] {
             machine.run(&Guide::read()?.install)?;
-            let purge = format!("echo {answer} | DEBIAN_FRONTEND=teletype dpkg --purge hearth");
-            machine.prints(&purge, "Delete all data of Hearth?")?;
-            ensure!(machine.has("/var/lib/hearth/hearth.db") == is_kept, "{answer:?}");
+            let purge = format!("echo {response} | DEBIAN_FRONTEND=teletype dpkg --purge hearth");
+            machine.expect_output(&purge, "Delete all data of Hearth?")?;
+            ensure!(machine.has("/var/lib/hearth/hearth.db") == is_kept, "{response:?}");
         }
         Ok(())
     })
 }
 
 #[test]
-fn sudo_hearth_works_in_any_directory_whether_the_server_runs_or_not() -> Result<()> {
+fn sudo_hearth_works_from_any_directory_with_or_without_server() -> Result<()> {
     Machine::test(DEB, |machine| {
         machine.run(&Guide::read()?.install)?;
         machine.run("cd /root; umask 077; echo 'a long password' > password; echo 'not this one' > hearth.toml")?;
@@ -142,22 +142,25 @@ fn sudo_hearth_works_in_any_directory_whether_the_server_runs_or_not() -> Result
         machine.run("systemctl stop hearth")?;
         machine.run(&add("bob"))?;
         machine.run("cd /root; sudo hearth backup backup.tar.gz; sudo hearth restore backup.tar.gz --replace --yes")?;
-        machine.prints("sudo hearth check || true", "read from /etc/hearth/hearth.toml")?;
+        machine.expect_output("sudo hearth check || true", "read from /etc/hearth/hearth.toml")?;
         // Start the server manually as root.
         machine.run(
             "hearth run --ready-file /tmp/ready & until [ -e /tmp/ready ]; do sleep 0.1; done; kill $!; wait $!",
         )?;
-        let of_root = machine.run("find /var/lib/hearth ! -user hearth -o ! -group hearth")?;
-        ensure!(of_root.is_empty() && !machine.has("/root/data"), "{of_root}");
-        machine.prints("systemctl start hearth; sudo hearth account list", "bob@localhost")?;
+        let wrongly_owned = machine.run("find /var/lib/hearth ! -user hearth -o ! -group hearth")?;
+        ensure!(
+            wrongly_owned.is_empty() && !machine.has("/root/data"),
+            "{wrongly_owned}"
+        );
+        machine.expect_output("systemctl start hearth; sudo hearth account list", "bob@localhost")?;
         machine
-            .prints("! sudo -u nobody hearth account list", "use sudo")
+            .expect_output("! sudo -u nobody hearth account list", "use sudo")
             .map(drop)
     })
 }
 
 #[test]
-fn the_wizard_can_choose_postgresql_and_a_cluster_starts_in_the_sandbox() -> Result<()> {
+fn wizard_configures_postgresql_and_cluster_starts_in_sandbox() -> Result<()> {
     Machine::test_with(&["postgresql"], DEB, |machine| {
         machine.run("sudo -u postgres createuser hearth; sudo -u postgres createdb --owner hearth hearth")?;
         machine.run(&Guide::read()?.install)?;
@@ -171,7 +174,7 @@ fn the_wizard_can_choose_postgresql_and_a_cluster_starts_in_the_sandbox() -> Res
             browser.click("button[value=go]").await?;
             browser.until("Add these lines at the top of the file").await?;
             let lines = browser.page.find(Locator::Css("pre")).await?.text().await?;
-            browser.end().await.map(|()| lines)
+            browser.close().await.map(|()| lines)
         })?;
         machine.run(&format!(
             "echo '{lines}' >/tmp/lines; sed -i '0r /tmp/lines' /etc/hearth/hearth.toml"
@@ -186,30 +189,30 @@ fn the_wizard_can_choose_postgresql_and_a_cluster_starts_in_the_sandbox() -> Res
             browser.open(&link).await?;
             browser.click("button[value=go]").await?;
             first_chat::create_administrator(&browser).await?;
-            browser.end().await
+            browser.close().await
         })?;
         machine.run("systemctl stop hearth")?;
-        machine.prints("sudo hearth config show", "postgres")?;
-        machine.prints("sudo hearth admin list", "romeo@localhost")?;
+        machine.expect_output("sudo hearth config show", "postgres")?;
+        machine.expect_output("sudo hearth admin list", "romeo@localhost")?;
         machine.run("systemctl start hearth; systemctl reload hearth; sudo hearth cluster enable")?;
         machine.until("sudo hearth cluster status | grep -i senior").map(drop)
     })
 }
 
 #[test]
-fn the_service_is_confined_and_opens_only_the_ports_for_chat() -> Result<()> {
+fn service_is_sandboxed_and_exposes_only_chat_ports() -> Result<()> {
     Machine::test(DEB, |machine| {
         machine.run(&Guide::read()?.install)?;
         machine.run("systemd-analyze security --threshold=20 hearth")?;
         ensure!(machine.run("systemd-analyze verify hearth.service")?.is_empty());
         let inside = "nsenter --mount --target $(systemctl show -P MainPID hearth)";
-        machine.prints(&format!("! {inside} touch /srv/file"), "Read-only file system")?;
+        machine.expect_output(&format!("! {inside} touch /srv/file"), "Read-only file system")?;
         // `sudo hearth` trusts this file as root, so the service user must not be able to modify it.
-        machine.prints(
+        machine.expect_output(
             "! sudo -u hearth tee -a /etc/hearth/hearth.toml </dev/null",
             "Permission denied",
         )?;
-        machine.prints("grep Seccomp: /proc/$(systemctl show -P MainPID hearth)/status", "2")?;
+        machine.expect_output("grep Seccomp: /proc/$(systemctl show -P MainPID hearth)/status", "2")?;
         // The service can still bind the privileged ACME port.
         machine.run(r#"printf '[acme]\nlisten = "127.0.0.1:80"\n' >> /etc/hearth/hearth.toml"#)?;
         machine.run("systemctl restart hearth; : </dev/tcp/127.0.0.1/80")?;
@@ -225,7 +228,7 @@ fn the_service_is_confined_and_opens_only_the_ports_for_chat() -> Result<()> {
 }
 
 #[test]
-fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
+fn coturn_runs_only_after_calls_setup() -> Result<()> {
     let coturn = downloaded_package("coturn")?;
     Machine::test_with(&["coturn"], DEB, |machine| {
         let guide = Guide::read()?;
@@ -233,15 +236,15 @@ fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
                        ip address add 192.0.2.1/24 dev eth0";
         child::run(Command::new("sh").args(["-ec", network]), "")?;
         machine.run("echo 192.0.2.1 example.org >> /etc/hosts")?;
-        machine.download(&coturn)?;
+        machine.copy_in(&coturn)?;
 
         // Debian's coturn is already installed and running as an open relay.
         machine.run("systemctl restart coturn; systemctl is-active coturn")?;
         machine.run(&guide.install)?;
-        machine.prints("dpkg-query --show --showformat '${Recommends}' hearth", "coturn")?;
+        machine.expect_output("dpkg-query --show --showformat '${Recommends}' hearth", "coturn")?;
         machine.run(NO_RELAY)?;
         machine.run(&guide.remove)?;
-        machine.prints("! systemctl is-enabled coturn", "disabled")?;
+        machine.expect_output("! systemctl is-enabled coturn", "disabled")?;
 
         // Both packages are installed in the same apt run.
         machine.run("dpkg --purge coturn; apt-get install ./hearth_*.deb ./coturn_*.deb")?;
@@ -250,8 +253,8 @@ fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
         machine.run(NO_RELAY)?;
 
         machine.run("sudo hearth host add example.org")?;
-        machine.prints(&guide.calls, "The service coturn uses it")?;
-        machine.prints("stat -c '%a %U:%G' /etc/turnserver.conf", "640 root:turnserver")?;
+        machine.expect_output(&guide.calls, "The service coturn uses it")?;
+        machine.expect_output("stat -c '%a %U:%G' /etc/turnserver.conf", "640 root:turnserver")?;
         machine.until("(sudo hearth check || true) | grep 'transport=udp accepts the credentials'")?;
         let checked = machine.run("sudo hearth check || true")?;
         ensure!(
@@ -262,28 +265,28 @@ fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
         // Calls in progress must survive rerunning the setup, upgrading Hearth and removing it.
         let process = "systemctl is-active coturn; systemctl is-enabled coturn; systemctl show -P MainPID coturn";
         let before = machine.run(process)?;
-        machine.prints(&format!("systemctl stop hearth\n{}", guide.calls), "is up to date")?;
+        machine.expect_output(&format!("systemctl stop hearth\n{}", guide.calls), "is up to date")?;
         ensure!(machine.run("find /var/lib/hearth ! -user hearth")?.is_empty());
         machine.run(UPGRADE)?;
         machine.run(&guide.remove)?;
-        machine.prints(process, &before).map(drop)
+        machine.expect_output(process, &before).map(drop)
     })
 }
 
 #[test]
-fn the_package_has_manuals_completions_and_licences() -> Result<()> {
+fn package_includes_manuals_completions_and_licenses() -> Result<()> {
     Machine::test(DEB, |machine| {
         machine.run(&Guide::read()?.install)?;
-        machine.prints("man hearth", "hearth-account(1)")?;
-        machine.prints("man hearth account", "hearth-account-add(1)")?;
+        machine.expect_output("man hearth", "hearth-account(1)")?;
+        machine.expect_output("man hearth account", "hearth-account-add(1)")?;
         ensure!(machine.has("/usr/share/hearth/manual/install.html"));
         let complete = "
             . /usr/share/bash-completion/completions/hearth
             COMP_WORDS=(hearth account passw) COMP_CWORD=2
             _hearth hearth passw account
             echo ${COMPREPLY[@]}";
-        machine.prints(complete, "password-link")?;
-        let licences = machine.run("zcat /usr/share/doc/hearth/third-party-licenses.txt.gz")?;
+        machine.expect_output(complete, "password-link")?;
+        let licenses = machine.run("zcat /usr/share/doc/hearth/third-party-licenses.txt.gz")?;
         for words in [
             "\nrustls v",
             "Copyright (c) Tokio Contributors",
@@ -294,38 +297,38 @@ fn the_package_has_manuals_completions_and_licences() -> Result<()> {
             "GNU GENERAL PUBLIC LICENSE",
             "Ivan Sagalaev",
         ] {
-            ensure!(licences.contains(words), "license file is missing {words:?}");
+            ensure!(licenses.contains(words), "license file is missing {words:?}");
         }
-        ensure!(!licences.contains("\nfantoccini v"), "a dev-dependency is listed");
+        ensure!(!licenses.contains("\nfantoccini v"), "a dev-dependency is listed");
         Ok(())
     })
 }
 
 #[test]
-fn lintian_finds_no_fault() -> Result<()> {
+fn lintian_passes() -> Result<()> {
     let mut lintian = Command::new("lintian");
     lintian.args(["--allow-root", "--fail-on", "error,warning"]);
-    child::run(lintian.arg(artefact(DEB)?), "").map(drop)
+    child::run(lintian.arg(artifact(DEB)?), "").map(drop)
 }
 
 #[test]
-fn the_tarball_runs_where_it_is_unpacked_and_as_a_service() -> Result<()> {
+fn tarball_runs_in_place_and_as_service() -> Result<()> {
     Machine::test(TARBALL, |machine| {
         let guide = Guide::read()?;
-        machine.prints(&guide.checksums, ".tar.gz: OK")?;
+        machine.expect_output(&guide.checksums, ".tar.gz: OK")?;
         let by_hand = "systemd-run --unit by-hand --uid nobody --same-dir sh -e run.sh";
         let script = &guide.run_tarball;
         machine.run(&format!("chown nobody .; cat > run.sh <<'END'\n{script}END\n{by_hand}"))?;
         machine.until("journalctl -u by-hand | grep 'chat page *http://localhost:7070/chat'")?;
         let get_manual = r"exec 3<>/dev/tcp/127.0.0.1/9090
             printf 'GET /manual/install.html HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3; cat <&3";
-        machine.prints(get_manual, "Debian package")?;
+        machine.expect_output(get_manual, "Debian package")?;
         machine.run("systemctl stop by-hand")?;
 
         machine.run(&guide.install_tarball)?;
         setup_link(machine)?;
         machine.run("echo 'a long password' | sudo hearth account add alice@localhost --password-stdin")?;
-        machine.prints(&guide.operate, "alice@localhost").map(drop)
+        machine.expect_output(&guide.operate, "alice@localhost").map(drop)
     })
 }
 

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tests::support::child::{self, Guarded};
 use tests::support::namespaces::in_own_network;
 
-use crate::support::{artefact, debian_root};
+use crate::support::{artifact, debian_root};
 
 /// Packages that a minimal install from the Debian installer would also include.
 const PACKAGES: &[&str] = &["ca-certificates", "dbus", "man-db", "sudo", "systemd-sysv"];
@@ -32,16 +32,16 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Runs `body` on a fresh machine in its own network namespace, with `SHA256SUMS` and the artifact whose name ends
-    /// in `ending` copied in.
-    pub(crate) fn test(ending: &str, body: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
-        Self::test_with(&[], ending, body)
+    /// in `suffix` copied in.
+    pub(crate) fn test(suffix: &str, body: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        Self::test_with(&[], suffix, body)
     }
 
     /// Like [`Machine::test`], with additional Debian packages installed.
-    pub(crate) fn test_with(packages: &[&str], ending: &str, body: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+    pub(crate) fn test_with(packages: &[&str], suffix: &str, body: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         let system = debian_root(&[PACKAGES, packages].concat())?;
         in_own_network(|| {
-            let machine = Self::boot(&system, &[artefact(ending)?, artefact("SHA256SUMS")?])?;
+            let machine = Self::boot(&system, &[artifact(suffix)?, artifact("SHA256SUMS")?])?;
             body(&machine).with_context(|| machine.run("journalctl -u hearth -n 40").unwrap_or_default())
         })
     }
@@ -80,25 +80,28 @@ impl Machine {
 
     /// Retries a script until it succeeds, and returns its output.
     pub(crate) fn until(&self, script: &str) -> Result<String> {
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
             let outcome = self.run(script);
-            if outcome.is_ok() || began.elapsed() > TIMEOUT {
+            if outcome.is_ok() || start.elapsed() > TIMEOUT {
                 return outcome;
             }
             ensure!(self.nspawn.wait_for_output(POLL_INTERVAL), "systemd-nspawn exited");
         }
     }
 
-    /// Runs a script, checks that its output contains `words`, and returns the output.
-    pub(crate) fn prints(&self, script: &str, words: &str) -> Result<String> {
+    /// Runs a script, checks that its output contains `expected`, and returns the output.
+    pub(crate) fn expect_output(&self, script: &str, expected: &str) -> Result<String> {
         let printed = self.run(script)?;
-        ensure!(printed.contains(words), "{script} did not print {words:?}:\n{printed}");
+        ensure!(
+            printed.contains(expected),
+            "{script} did not print {expected:?}:\n{printed}"
+        );
         Ok(printed)
     }
 
     /// Copies a file into the machine's working directory.
-    pub(crate) fn download(&self, file: &Path) -> Result<()> {
+    pub(crate) fn copy_in(&self, file: &Path) -> Result<()> {
         let downloads = self.directory.path().join("root").join(DOWNLOADS);
         child::run(Command::new("cp").arg(file).arg(downloads), "").map(drop)
     }

@@ -21,7 +21,7 @@ struct Prometheus {
 }
 
 #[test]
-fn promtool_accepts_the_configuration_and_every_alert_passes_its_test() -> Result<()> {
+fn promtool_passes_and_every_alert_is_tested() -> Result<()> {
     let directory = repository("docker/prometheus");
     for words in [
         "check config prometheus.yml",
@@ -43,7 +43,7 @@ fn promtool_accepts_the_configuration_and_every_alert_passes_its_test() -> Resul
 }
 
 #[test]
-fn a_killed_server_a_failed_backup_and_a_certificate_with_19_days_left_fire_alerts() -> Result<()> {
+fn killed_node_failed_backup_and_expiring_certificate_fire_alerts() -> Result<()> {
     let (runtime, directory) = (tokio::runtime::Runtime::new()?, tempfile::tempdir()?);
     let database = runtime.block_on(databases::fresh(Kind::Postgres))?;
     let servers = start_cluster(database.url(), directory.path())?;
@@ -154,7 +154,7 @@ impl Prometheus {
 
     fn query(&self, query: &str) -> Result<Vec<Value>> {
         let query: String = url::form_urlencoded::byte_serialize(query.as_bytes()).collect();
-        let mut answer: Value = serde_json::from_str(&get(self.address, &format!("/api/v1/query?query={query}"))?)?;
-        Ok(serde_json::from_value(answer["data"]["result"].take())?)
+        let mut response: Value = serde_json::from_str(&get(self.address, &format!("/api/v1/query?query={query}"))?)?;
+        Ok(serde_json::from_value(response["data"]["result"].take())?)
     }
 }

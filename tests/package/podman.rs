@@ -15,7 +15,7 @@ use tests::support::child::{self, Guarded};
 use tests::support::markdown;
 use tests::support::namespaces::in_own_machine;
 
-use crate::support::{artefact, debian_root};
+use crate::support::{artifact, debian_root};
 
 /// The XMPP domain used in the guides.
 pub(crate) const DOMAIN: &str = "example.org";
@@ -81,7 +81,7 @@ impl Machine {
         fs::create_dir(self.path("bin"))?;
         fs::write(self.path("bin/docker"), DOCKER)?;
         fs::set_permissions(self.path("bin/docker"), fs::Permissions::from_mode(0o755))?;
-        let (sources, image) = (markdown::repository(""), artefact(".image.tar")?);
+        let (sources, image) = (markdown::repository(""), artifact(".image.tar")?);
         self.sh(&format!(
             "mount -t tmpfs tmpfs /run
              mount -t tmpfs tmpfs /dev/shm
@@ -163,21 +163,24 @@ impl Drop for Machine {
 pub(crate) struct Guide(std::vec::IntoIter<String>);
 
 impl Guide {
-    pub(crate) fn of(chapter: &str) -> Result<Self> {
+    pub(crate) fn load(chapter: &str) -> Result<Self> {
         Ok(Self(markdown::blocks(chapter, "sh package")?.into_iter()))
     }
 
-    /// Returns the next command block, checking that it contains `words`.
-    pub(crate) fn next(&mut self, words: &str) -> Result<String> {
+    /// Returns the next command block, checking that it contains `expected`.
+    pub(crate) fn next(&mut self, expected: &str) -> Result<String> {
         let block = self.0.next().unwrap_or_default();
-        ensure!(block.contains(words), "expected a block containing {words:?}, got: {block}");
+        ensure!(
+            block.contains(expected),
+            "expected a block containing {expected:?}, got: {block}"
+        );
         Ok(block)
     }
 
     /// Checks that every block has been consumed.
     pub(crate) fn finish(mut self) -> Result<()> {
-        let left = self.0.next();
-        ensure!(left.is_none(), "untested block: {left:?}");
+        let remaining = self.0.next();
+        ensure!(remaining.is_none(), "untested block: {remaining:?}");
         Ok(())
     }
 }

@@ -10,14 +10,14 @@ use tests::support::{child, tools};
 /// Debian 12, the oldest system that the packages support.
 const SUITE: &str = "bookworm";
 
-/// Finds the release artifact whose name ends in `ending`, in `HEARTH_PACKAGES` or `target/package`.
-pub(crate) fn artefact(ending: &str) -> Result<PathBuf> {
+/// Finds the release artifact whose name ends in `suffix`, in `HEARTH_PACKAGES` or `target/package`.
+pub(crate) fn artifact(suffix: &str) -> Result<PathBuf> {
     let default = || Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("package");
     let directory = std::env::var_os("HEARTH_PACKAGES").map_or_else(default, PathBuf::from);
     let mut files = directory.read_dir().into_iter().flatten().flatten();
-    let file = files.find(|file| file.file_name().to_string_lossy().ends_with(ending));
+    let file = files.find(|file| file.file_name().to_string_lossy().ends_with(suffix));
     file.map(|file| file.path())
-        .with_context(|| format!("{} has no *{ending}: run `cargo xtask package`", directory.display()))
+        .with_context(|| format!("{} has no *{suffix}: run `cargo xtask package`", directory.display()))
 }
 
 /// Resolves `path` against the repository root.

@@ -9,7 +9,7 @@ use tests::support::child;
 use crate::support::repository;
 
 #[test]
-fn actionlint_finds_no_fault() -> Result<()> {
+fn actionlint_passes() -> Result<()> {
     child::run(Command::new("actionlint").current_dir(repository("")), "").map(drop)
 }
 
@@ -26,7 +26,7 @@ fn actions_are_pinned_by_commit() -> Result<()> {
 }
 
 #[test]
-fn advisories_are_checked_on_a_schedule() -> Result<()> {
+fn advisory_check_is_scheduled() -> Result<()> {
     let is_check = |workflow: &String| workflow.contains("cron:") && workflow.contains("check advisories");
     ensure!(workflows()?.iter().any(is_check));
     Ok(())

@@ -22,7 +22,7 @@ const PASSWORD: &str = "Vom Eise befreit sind Strom";
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 #[test]
-fn two_webrtc_clients_carry_media_through_the_relay_alone() -> Result<()> {
+fn webrtc_clients_exchange_media_over_relay_only() -> Result<()> {
     in_own_network(|| {
         let machine = Machine::start(&format!("ip address add {PUBLIC}/32 dev eth0"))?;
         machine.set_up()?;
@@ -38,7 +38,7 @@ fn two_webrtc_clients_carry_media_through_the_relay_alone() -> Result<()> {
 
 /// Only the client-facing port is forwarded, so relay-to-relay traffic must work without hairpin NAT.
 #[test]
-fn behind_nat_two_users_of_the_relay_reach_each_other() -> Result<()> {
+fn relay_behind_nat_connects_two_users() -> Result<()> {
     in_own_network(|| {
         let machine = Machine::behind_nat()?;
         let printed = machine.set_up()?;
@@ -49,7 +49,7 @@ fn behind_nat_two_users_of_the_relay_reach_each_other() -> Result<()> {
 }
 
 #[test]
-fn the_check_allocates_a_relay_and_names_what_is_wrong_with_it() -> Result<()> {
+fn check_diagnoses_relay_misconfiguration() -> Result<()> {
     in_own_network(|| {
         let machine = Machine::behind_nat()?;
         machine.set_up()?;

@@ -5,11 +5,11 @@
 mod calls;
 mod directory;
 mod hearth;
+mod hibernation;
 mod occupants;
 mod openfire;
-mod people;
 mod prosody;
 mod samba;
 mod self_test;
 mod slapd;
-mod sleeping;
+mod users;

@@ -28,14 +28,14 @@ use tokio::{
 };
 
 use crate::{
-    people::{PASSWORD, POLL_INTERVAL, online},
     prosody::{Prosody, VERONA},
+    users::{PASSWORD, POLL_INTERVAL, online},
 };
 
 /// Timeout for three nodes to form a cluster.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(90);
 /// Timeout for a server to react to a broken connection.
-const BREAK_TIMEOUT: Duration = Duration::from_secs(60);
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Preconfigured encryption key. Dialback needs it, and a node could die before its peers have fetched a generated one.
 const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
@@ -47,20 +47,20 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    pub(crate) async fn to(target: u16) -> Result<Self> {
+    pub(crate) async fn start(target: u16) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let proxy = Self {
             port: listener.local_addr()?.port(),
             target: watch::Sender::new(Some(target)),
             refused: Arc::default(),
         };
-        let (target, refused) = (proxy.target.clone(), Arc::clone(&proxy.refused));
+        let (target, rejected) = (proxy.target.clone(), Arc::clone(&proxy.refused));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let port = *target.borrow();
                 match port {
-                    Some(port) => drop(tokio::spawn(pass_on(socket, port, target.subscribe()))),
-                    None => refused.notify_one(),
+                    Some(port) => drop(tokio::spawn(forward(socket, port, target.subscribe()))),
+                    None => rejected.notify_one(),
                 }
             }
         });
@@ -68,28 +68,28 @@ impl Proxy {
     }
 
     /// Sets the target port for new connections.
-    pub(crate) fn choose(&self, target: u16) {
+    pub(crate) fn set_target(&self, target: u16) {
         self.target.send_replace(Some(target));
     }
 
     /// Starts refusing connections, shuts down the open ones, and waits for their initiators to close them too.
     async fn cut(&self) -> Result<()> {
         self.target.send_replace(None);
-        let closed = timeout(BREAK_TIMEOUT, self.target.closed()).await;
+        let closed = timeout(DISCONNECT_TIMEOUT, self.target.closed()).await;
         closed.context("the server did not close a dead connection")
     }
 
-    async fn wait_for_refusal(&self) -> Result<()> {
-        let refused = timeout(BREAK_TIMEOUT, self.refused.notified()).await;
-        refused.context("the server did not try to reconnect")
+    async fn wait_for_reconnect_attempt(&self) -> Result<()> {
+        let rejected = timeout(DISCONNECT_TIMEOUT, self.refused.notified()).await;
+        rejected.context("the server did not try to reconnect")
     }
 }
 
-async fn pass_on(mut socket: TcpStream, port: u16, mut target: watch::Receiver<Option<u16>>) -> Result<()> {
-    let mut other = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+async fn forward(mut socket: TcpStream, port: u16, mut target: watch::Receiver<Option<u16>>) -> Result<()> {
+    let mut upstream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     tokio::select! {
-        _ = copy_bidirectional(&mut socket, &mut other) => return Ok(()),
-        _ = target.wait_for(Option::is_none) => drop(other),
+        _ = copy_bidirectional(&mut socket, &mut upstream) => return Ok(()),
+        _ = target.wait_for(Option::is_none) => drop(upstream),
     }
     socket.shutdown().await?;
     socket.read_to_end(&mut Vec::new()).await?;
@@ -97,7 +97,7 @@ async fn pass_on(mut socket: TcpStream, port: u16, mut target: watch::Receiver<O
 }
 
 /// Routes Prosody's domain and its components to `port`.
-pub(crate) fn federating(home: Home, port: u16) -> Home {
+pub(crate) fn with_federation(home: Home, port: u16) -> Home {
     let routes = ["", "rooms.", "archived.", "push."].map(|service| format!("{service}{VERONA}=127.0.0.1:{port}"));
     home.with("HEARTH_PROPERTIES__S2S__ROUTES", &routes.join(","))
         .with("HEARTH_PROPERTIES__S2S__CERTIFICATES_REQUIRED", "false")
@@ -131,7 +131,7 @@ fn occupant(client: &Client, room: &str) -> String {
     format!("{room}/{}", client.jid.local().unwrap())
 }
 
-async fn enter(client: &mut Client, room: &str) {
+async fn join_room(client: &mut Client, room: &str) {
     let presence = join(&occupant(client, room)).replace("'/>", "'><history maxchars='0'/></x>");
     client.send(presence).await;
     let is_subject = |it: &Element| is_from(it, room) && it.find("subject", ns::CLIENT).is_some();
@@ -141,11 +141,11 @@ async fn enter(client: &mut Client, room: &str) {
 async fn say(client: &mut Client, room: &str, text: &str) {
     let message = format!("<message to='{room}' type='groupchat'><body>{text}</body></message>");
     client.send(message).await;
-    hear(client, room, text).await;
+    expect_message(client, room, text).await;
 }
 
 /// Asserts that the next message from `room` has the body `text`.
-async fn hear(client: &mut Client, room: &str, text: &str) {
+async fn expect_message(client: &mut Client, room: &str, text: &str) {
     let is_message = |it: &Element| is_from(it, room) && it.find("body", ns::CLIENT).is_some();
     let message = client.receive(is_message).await;
     assert_eq!(message.get("type"), Some("groupchat"), "{}", message.to_xml());
@@ -153,16 +153,16 @@ async fn hear(client: &mut Client, room: &str, text: &str) {
 }
 
 /// Exchanges one message in each direction, and returns once both servers have processed both.
-async fn talk(juliet: &mut Client, romeo: &mut Client, room: &str, when: &str) {
+async fn exchange_messages(juliet: &mut Client, romeo: &mut Client, room: &str, when: &str) {
     say(juliet, room, &format!("Juliet, {when}")).await;
-    hear(romeo, room, &format!("Juliet, {when}")).await;
+    expect_message(romeo, room, &format!("Juliet, {when}")).await;
     say(romeo, room, &format!("Romeo, {when}")).await;
-    hear(juliet, room, &format!("Romeo, {when}")).await;
+    expect_message(juliet, room, &format!("Romeo, {when}")).await;
     for client in [juliet, romeo] {
         let own = occupant(client, room);
         for _ in 0..2 {
-            let answer = client.ask("get", Some(&own), "<ping xmlns='urn:xmpp:ping'/>").await;
-            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+            let response = client.send_iq("get", Some(&own), "<ping xmlns='urn:xmpp:ping'/>").await;
+            assert_eq!(response.get("type"), Some("result"), "{}", response.to_xml());
         }
     }
 }
@@ -174,68 +174,72 @@ async fn departure(client: &mut Client, occupant: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_occupant_at_prosody_stays_over_a_break_and_a_crash_and_is_told_of_a_stop() -> Result<()> {
+async fn remote_occupant_survives_disconnect_and_crash_and_is_notified_of_shutdown() -> Result<()> {
     let prosody_port = ports::free()?;
-    let outgoing = Proxy::to(prosody_port).await?;
-    let server = federating(Home::new()?, outgoing.port).start()?;
+    let outgoing = Proxy::start(prosody_port).await?;
+    let server = with_federation(Home::new()?, outgoing.port).start()?;
     server.home().add_account("juliet", PASSWORD)?;
-    let incoming = Proxy::to(s2s_port(&server)).await?;
+    let incoming = Proxy::start(s2s_port(&server)).await?;
     let prosody = Prosody::start(incoming.port, prosody_port).await?;
-    let mut romeo = online(Connect::Plain(prosody.clients), &format!("romeo@{VERONA}")).await;
+    let mut romeo = online(Connect::Plain(prosody.c2s_addr), &format!("romeo@{VERONA}")).await;
     let mut juliet = juliet_at(&server).await;
     let room = create_room(&server, "garden")?;
-    enter(&mut romeo, &room).await;
-    enter(&mut juliet, &room).await;
-    talk(&mut juliet, &mut romeo, &room, "at first").await;
+    join_room(&mut romeo, &room).await;
+    join_room(&mut juliet, &room).await;
+    exchange_messages(&mut juliet, &mut romeo, &room, "at first").await;
 
     // Prosody offers no acks after dialback, so a message written while the connection is going down would be lost.
     outgoing.cut().await?;
     say(&mut juliet, &room, "one").await;
-    outgoing.wait_for_refusal().await?;
+    outgoing.wait_for_reconnect_attempt().await?;
     say(&mut juliet, &room, "two").await;
-    outgoing.choose(prosody_port);
-    hear(&mut romeo, &room, "one").await;
-    hear(&mut romeo, &room, "two").await;
-    talk(&mut juliet, &mut romeo, &room, "after the break").await;
+    outgoing.set_target(prosody_port);
+    expect_message(&mut romeo, &room, "one").await;
+    expect_message(&mut romeo, &room, "two").await;
+    exchange_messages(&mut juliet, &mut romeo, &room, "after the break").await;
 
     let server = block_in_place(|| server.kill().start())?;
-    incoming.choose(s2s_port(&server));
+    incoming.set_target(s2s_port(&server));
     let gone = departure(&mut romeo, &occupant(&juliet, &room)).await;
     assert!(gone.contains("code='333'"), "{gone}");
     let mut juliet = juliet_at(&server).await;
-    enter(&mut juliet, &room).await;
-    talk(&mut juliet, &mut romeo, &room, "after the crash").await;
+    join_room(&mut juliet, &room).await;
+    exchange_messages(&mut juliet, &mut romeo, &room, "after the crash").await;
 
     drop(juliet);
     block_in_place(|| server.stop())?;
     let own = occupant(&romeo, &room);
-    let told = departure(&mut romeo, &own).await;
-    assert!(told.contains("code='110'") && told.contains("code='332'"), "{told}");
+    let notice = departure(&mut romeo, &own).await;
+    assert!(
+        notice.contains("code='110'") && notice.contains("code='332'"),
+        "{notice}"
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn occupants_on_both_sides_stay_when_the_node_with_the_connections_is_killed_or_drained() -> Result<()> {
+async fn occupants_stay_joined_when_s2s_node_is_killed_or_drained() -> Result<()> {
     let (database, prosody_port) = (databases::fresh(Kind::Postgres).await?, ports::free()?);
-    let start = |number| block_in_place(|| federating(Home::in_cluster(number, database.url())?, prosody_port).start());
+    let start =
+        |number| block_in_place(|| with_federation(Home::in_cluster(number, database.url())?, prosody_port).start());
     let (killed, drained, last) = (start(1)?, start(2)?, start(3)?);
     last.home().add_account("juliet", PASSWORD)?;
     block_in_place(|| last.home().hearth(&["cluster", "enable"], ""))?;
     for server in [&killed, &drained, &last] {
         wait_for_members(server, 3).await?;
     }
-    let incoming = Proxy::to(s2s_port(&killed)).await?;
+    let incoming = Proxy::start(s2s_port(&killed)).await?;
     let prosody = Prosody::start(incoming.port, prosody_port).await?;
-    let mut romeo = online(Connect::Plain(prosody.clients), &format!("romeo@{VERONA}")).await;
+    let mut romeo = online(Connect::Plain(prosody.c2s_addr), &format!("romeo@{VERONA}")).await;
     let mut juliet = juliet_at(&last).await;
 
     let garden = create_room(&killed, "garden")?;
-    enter(&mut romeo, &garden).await;
-    enter(&mut juliet, &garden).await;
-    talk(&mut juliet, &mut romeo, &garden, "at first").await;
-    incoming.choose(s2s_port(&drained));
+    join_room(&mut romeo, &garden).await;
+    join_room(&mut juliet, &garden).await;
+    exchange_messages(&mut juliet, &mut romeo, &garden, "at first").await;
+    incoming.set_target(s2s_port(&drained));
     killed.kill();
-    talk(&mut juliet, &mut romeo, &garden, "after the crash").await;
+    exchange_messages(&mut juliet, &mut romeo, &garden, "after the crash").await;
 
     // One room each on the draining node, on a surviving node and on Prosody.
     let rooms = [
@@ -244,25 +248,25 @@ async fn occupants_on_both_sides_stay_when_the_node_with_the_connections_is_kill
         format!("street@rooms.{VERONA}"),
     ];
     for room in &rooms {
-        enter(&mut romeo, room).await;
-        enter(&mut juliet, room).await;
-        talk(&mut juliet, &mut romeo, room, "before the drain").await;
+        join_room(&mut romeo, room).await;
+        join_room(&mut juliet, room).await;
+        exchange_messages(&mut juliet, &mut romeo, room, "before the drain").await;
     }
-    incoming.choose(s2s_port(&last));
+    incoming.set_target(s2s_port(&last));
     block_in_place(|| last.home().hearth(&["cluster", "drain", "n2"], ""))?;
     block_in_place(|| drained.wait())?;
     for room in &rooms {
-        talk(&mut juliet, &mut romeo, room, "after the drain").await;
+        exchange_messages(&mut juliet, &mut romeo, room, "after the drain").await;
     }
     for client in [&juliet, &romeo] {
-        let left = client.waiting().iter().find(|it| it.get("type") == Some("unavailable"));
+        let left = client.unread().iter().find(|it| it.get("type") == Some("unavailable"));
         assert!(left.is_none(), "{left:?}");
     }
     Ok(())
 }
 
 pub(crate) async fn wait_for_members(server: &Server, count: usize) -> Result<()> {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
         let nodes = block_in_place(|| server.home().hearth(&["cluster", "nodes", "--json"], ""))?;
         let rows: Value = serde_json::from_str(&nodes)?;
@@ -271,7 +275,7 @@ pub(crate) async fn wait_for_members(server: &Server, count: usize) -> Result<()
         if rows.iter().filter(is_member).count() == count {
             return Ok(());
         }
-        ensure!(began.elapsed() < CLUSTER_TIMEOUT, "cluster did not form: {nodes}");
+        ensure!(start.elapsed() < CLUSTER_TIMEOUT, "cluster did not form: {nodes}");
         sleep(POLL_INTERVAL).await;
     }
 }

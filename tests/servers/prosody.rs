@@ -17,9 +17,9 @@ use tests::support::{
     process::DOMAIN,
 };
 use tokio::{task::block_in_place, time::sleep};
-use transport::CertificateFolder;
+use transport::CertificateDirectory;
 
-use crate::people::{PASSWORD, POLL_INTERVAL, meet, online, start_server, visit_room};
+use crate::users::{PASSWORD, POLL_INTERVAL, check_chat_and_presence, online, start_server, visit_room};
 
 /// Prosody's domain.
 pub(crate) const VERONA: &str = "verona.test";
@@ -57,17 +57,17 @@ end);
 
 pub(crate) struct Prosody {
     directory: TempDir,
-    pub(crate) clients: SocketAddr,
+    pub(crate) c2s_addr: SocketAddr,
     _process: Guarded,
 }
 
 impl Prosody {
-    /// Starts Prosody with an account for Romeo. It connects to Hearth on `port` and accepts s2s connections on
-    /// `own_port`.
-    pub(crate) async fn start(port: u16, own_port: u16) -> Result<Self> {
+    /// Starts Prosody with an account for Romeo. It connects to Hearth on `hearth_port` and accepts s2s connections on
+    /// `prosody_port`.
+    pub(crate) async fn start(hearth_port: u16, prosody_port: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("prosody.").tempdir()?;
         let path = directory.path();
-        let clients: SocketAddr = ([127, 0, 0, 1], ports::free()?).into();
+        let c2s_addr: SocketAddr = ([127, 0, 0, 1], ports::free()?).into();
         let accounts = path.join("data/verona%2etest/accounts");
         fs::create_dir_all(&accounts)?;
         fs::write(
@@ -77,20 +77,20 @@ impl Prosody {
         fs::write(path.join("mod_hearth_routes.lua"), ROUTES)?;
         fs::write(path.join("mod_hearth_push.lua"), PUSH)?;
         let file = path.join("prosody.cfg.lua");
-        fs::write(&file, configuration(path, port, own_port, clients.port())?)?;
+        fs::write(&file, configuration(path, hearth_port, prosody_port, c2s_addr.port())?)?;
         let mut command = Command::new("prosody");
         command.arg("-F").arg("--config").arg(&file);
         let process = block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))
             .context("failed to start prosody; run `cargo xtask test --full` to install the Debian package")?;
         let prosody = Self {
             directory,
-            clients,
+            c2s_addr,
             _process: process,
         };
-        let began = Instant::now();
-        while Wire::plain(prosody.clients).await.is_err() {
+        let start = Instant::now();
+        while Wire::plain(prosody.c2s_addr).await.is_err() {
             ensure!(
-                began.elapsed() < START_TIMEOUT,
+                start.elapsed() < START_TIMEOUT,
                 "Prosody is not listening:\n{}",
                 prosody.log()
             );
@@ -105,7 +105,7 @@ impl Prosody {
 }
 
 fn configuration(path: &Path, port: u16, own_port: u16, client_port: u16) -> Result<String> {
-    let pair = CertificateFolder::new(path).ensure(VERONA)?;
+    let pair = CertificateDirectory::new(path).ensure(VERONA)?;
     let (path, chain, key) = (path.display(), pair.chain.display(), pair.key.display());
     Ok(format!(
         r#"
@@ -141,19 +141,17 @@ Component "push.{VERONA}" "hearth_push"
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_here_and_at_prosody_meet() -> Result<()> {
-    let own_port = ports::free()?;
-    let (server, port) = start_server(VERONA, own_port)?;
-    let prosody = Prosody::start(port, own_port).await?;
+async fn federates_with_prosody() -> Result<()> {
+    let prosody_port = ports::free()?;
+    let (server, port) = start_server(VERONA, prosody_port)?;
+    let prosody = Prosody::start(port, prosody_port).await?;
     let story = async {
         let direct_tls = Connect::DirectTls(server.addresses().c2s_tls);
         let mut juliet = online(direct_tls, &format!("juliet@{DOMAIN}")).await;
-        let mut romeo = online(Connect::Plain(prosody.clients), &format!("romeo@{VERONA}")).await;
+        let mut romeo = online(Connect::Plain(prosody.c2s_addr), &format!("romeo@{VERONA}")).await;
         visit_room(&server, &mut romeo).await?;
-        meet(&mut juliet, romeo).await;
+        check_chat_and_presence(&mut juliet, romeo).await;
         anyhow::Ok(())
     };
-    story
-        .await
-        .with_context(|| format!("Prosody log:\n{}", prosody.log()))
+    story.await.with_context(|| format!("Prosody log:\n{}", prosody.log()))
 }

@@ -20,8 +20,8 @@ use tests::support::{
 use tokio::{task::block_in_place, time::sleep};
 
 use crate::{
-    directory::{Directory, PEOPLE, READER_PASSWORD, SECRET},
-    people::POLL_INTERVAL,
+    directory::{Directory, READER_PASSWORD, USER_PASSWORD, USERS},
+    users::POLL_INTERVAL,
 };
 
 const BASE_DN: &str = "DC=example,DC=org";
@@ -85,7 +85,7 @@ pub(crate) struct Samba {
 
 impl Samba {
     /// Provisions the domain with the given number of generated users and starts the server.
-    pub(crate) async fn start(people: usize) -> Result<Self> {
+    pub(crate) async fn start(users: usize) -> Result<Self> {
         let mut samba = Self {
             process: None,
             directory: tempfile::Builder::new().prefix("samba.").tempdir()?,
@@ -94,12 +94,8 @@ impl Samba {
         let path = samba.directory.path();
         fs::write(samba.file("smb.conf"), configuration(path, samba.address))?;
         let mut provision = child::bounded("/usr/bin/python3", PROVISION_TIMEOUT);
-        provision
-            .arg("-")
-            .arg(path)
-            .arg(people.to_string())
-            .arg(READER_PASSWORD);
-        provision.arg(serde_json::to_string(&PEOPLE)?).arg(SECRET);
+        provision.arg("-").arg(path).arg(users.to_string()).arg(READER_PASSWORD);
+        provision.arg(serde_json::to_string(&USERS)?).arg(USER_PASSWORD);
         block_in_place(|| child::run(&mut provision, PROVISION))
             .context("failed to provision Samba; run `cargo xtask test --full` to install the Debian packages")?;
         samba.restart().await?;
@@ -125,8 +121,8 @@ impl Samba {
 
 impl Directory for Samba {
     /// The DNS service account and the bind account. `Administrator` is not counted because the name is reserved.
-    const OTHER_PEOPLE: usize = 2;
-    const GROUPS_OF_ANN: &[(&str, &str)] = &[];
+    const EXTRA_USERS: usize = 2;
+    const EXTRA_GROUPS: &[(&str, &str)] = &[];
     const DISABLED: (&str, &str) = ("userAccountControl", "514");
 
     fn settings(&self) -> Vec<String> {
@@ -161,10 +157,10 @@ impl Directory for Samba {
         command.args(["--foreground", "--no-process-group", "--debug-stdout", "--model=single"]);
         command.arg("--configfile").arg(self.file("smb.conf"));
         let process = block_in_place(|| Guarded::spawn(&mut command, &log))?;
-        let began = Instant::now();
+        let start = Instant::now();
         while TcpStream::connect((self.address, PORT)).is_err() {
             ensure!(
-                process.wait_for_output(Duration::ZERO) && began.elapsed() < COMMAND_TIMEOUT,
+                process.wait_for_output(Duration::ZERO) && start.elapsed() < COMMAND_TIMEOUT,
                 "Samba is not listening:\n{}",
                 child::last_lines(&log, LOG_LINES)
             );

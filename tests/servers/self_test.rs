@@ -22,11 +22,12 @@ use tokio::{
     runtime::Runtime,
 };
 use transport::{
-    CertificateFolder, Certificates, InvalidCertificate, Io, TlsClient, TlsServer, TlsSettings, TlsTarget, TrustAnchors,
+    CertificateDirectory, Certificates, InvalidCertificate, Io, TlsClient, TlsServer, TlsSettings, TlsTarget,
+    TrustAnchors,
 };
 
 #[test]
-fn a_new_server_passes_and_nobody_sees_a_user_or_a_file() -> Result<()> {
+fn fresh_server_passes_without_side_effects() -> Result<()> {
     let server = Server::start()?;
     let hearth = |line: &str| server.home().hearth(&line.split(' ').collect::<Vec<_>>(), "");
     hearth("feed set all --types *")?;
@@ -49,14 +50,14 @@ fn a_new_server_passes_and_nobody_sees_a_user_or_a_file() -> Result<()> {
 }
 
 #[test]
-fn a_wrong_address_for_files_becomes_a_warning_until_it_is_mended() -> Result<()> {
+fn wrong_public_url_warns_until_fixed() -> Result<()> {
     let server = Server::start()?;
     let hearth = |arguments: &[&str]| server.home().hearth(arguments, "");
     let elsewhere = format!("http://{}", server.addresses().admin.unwrap());
     hearth(&["property", "set", "http.public_url", &elsewhere])?;
-    let test = until_failure(&server, true)?;
+    let test = until_outcome(&server, true)?;
     assert_eq!(outcomes(&test), "PPPPPFSSS", "{test:#?}");
-    let message = failed(&test).message.to_string();
+    let message = failed_step(&test).message.to_string();
     assert!(message.starts_with(&format!("{elsewhere} answers PUT")), "{message}");
     until(|| hearth(&["warning", "list"])?.find(&message).context("no warning"))?;
     until_metric(&server, "hearth_self_test_failed", 1)?;
@@ -64,7 +65,7 @@ fn a_wrong_address_for_files_becomes_a_warning_until_it_is_mended() -> Result<()
     assert!(status.contains("FAILED") && status.contains(&message), "{status}");
 
     hearth(&["property", "unset", "http.public_url"])?;
-    until_failure(&server, false)?;
+    until_outcome(&server, false)?;
     until(|| {
         ensure!(!hearth(&["warning", "list"])?.contains("self-test"));
         Ok(())
@@ -73,10 +74,10 @@ fn a_wrong_address_for_files_becomes_a_warning_until_it_is_mended() -> Result<()
 
 /// The proxy presents a trusted certificate, like an attacker who can pass a CA's domain validation.
 #[test]
-fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> {
+fn interception_is_detected_and_login_cannot_be_replayed() -> Result<()> {
     in_own_network(|| {
         let (runtime, directory) = (Runtime::new()?, tempfile::tempdir()?);
-        let pair = CertificateFolder::new(directory.path()).ensure(DOMAIN)?.read()?;
+        let pair = CertificateDirectory::new(directory.path()).ensure(DOMAIN)?.read()?;
         let home = Home::new()?.with("HEARTH_TLS__TRUST", &pair.chain_file().display().to_string());
         let server = home.start()?;
         let proxy = Arc::new(Proxy {
@@ -86,7 +87,7 @@ fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> 
                 &TlsSettings::default(),
             )?,
             server: server.addresses().c2s_tls,
-            overheard: Mutex::default(),
+            captured: Mutex::default(),
         });
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
         let (port, to) = (server.addresses().c2s.port(), listener.local_addr()?);
@@ -97,18 +98,20 @@ fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> 
 
         let test = self_test(&server)?;
         assert_eq!(outcomes(&test), "PFSSSSSSS", "{test:#?}");
-        assert!(failed(&test).is_serious && failed(&test).message.to_string().contains("is not this server's"));
-        assert_eq!(*proxy.overheard.lock().unwrap(), "");
+        assert!(
+            failed_step(&test).is_serious && failed_step(&test).message.to_string().contains("is not this server's")
+        );
+        assert_eq!(*proxy.captured.lock().unwrap(), "");
 
         server
             .home()
             .hearth(&["property", "set", "self_test.expects_proxy", "true"], "")?;
-        let test = until_failure(&server, false)?;
+        let test = until_outcome(&server, false)?;
         assert_eq!(outcomes(&test), "PPPPPPPSS", "{test:#?}");
 
-        let overheard = proxy.overheard.lock().unwrap().clone();
+        let overheard = proxy.captured.lock().unwrap().clone();
         let (login, _) = overheard.split_once("</response>").context("no login was captured")?;
-        let answer = runtime.block_on(async {
+        let response = runtime.block_on(async {
             let mut io = proxy.connect().await?;
             io.write_all(format!("{login}</response></stream:stream>").as_bytes())
                 .await?;
@@ -116,15 +119,15 @@ fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> 
             read_until(&mut io, "</stream:stream>").await
         })?;
         assert!(
-            answer.contains("<not-authorized") && !answer.contains("<success"),
-            "{answer}"
+            response.contains("<not-authorized") && !response.contains("<success"),
+            "{response}"
         );
         Ok(())
     })
 }
 
 #[test]
-fn a_machine_that_cannot_reach_its_public_address_is_told_about_nat() -> Result<()> {
+fn unreachable_public_ip_warns_about_nat() -> Result<()> {
     in_own_network(|| {
         shell(
             "ip link add eth0 type veth peer router; ip link set eth0 up; ip link set router up
@@ -135,7 +138,7 @@ fn a_machine_that_cannot_reach_its_public_address_is_told_about_nat() -> Result<
         server.home().hearth(&["host", "add", "192.0.2.1"], "")?;
         let test = self_test(&server)?;
         assert_eq!(outcomes(&test), "PPPPPPPSSFSSSSSSSS", "{test:#?}");
-        assert!(!failed(&test).is_serious && failed(&test).message.to_string().contains("behind NAT"));
+        assert!(!failed_step(&test).is_serious && failed_step(&test).message.to_string().contains("behind NAT"));
         until_warning(&server, "self-test", "behind NAT")?;
         until_metric(&server, "hearth_self_test_failed", 0)?;
         server.home().hearth(&["status"], "")?;
@@ -166,14 +169,14 @@ pub(crate) fn outcomes(test: &SelfTest) -> String {
         .collect()
 }
 
-fn failed(test: &SelfTest) -> &SelfTestStep {
+fn failed_step(test: &SelfTest) -> &SelfTestStep {
     let mut steps = test.hosts.iter().flat_map(|host| &host.steps);
     steps.find(|step| step.has_failed()).unwrap()
 }
 
 /// Reruns the self-test until it fails or passes, as given by `is_failure`, since property changes apply
 /// asynchronously.
-fn until_failure(server: &Server, is_failure: bool) -> Result<SelfTest> {
+fn until_outcome(server: &Server, is_failure: bool) -> Result<SelfTest> {
     until(|| {
         let test = self_test(server)?;
         ensure!(test.failure.is_some() == is_failure, "{test:#?}");
@@ -190,7 +193,7 @@ struct Proxy {
     tls: TlsServer,
     server: SocketAddr,
     /// Decrypted client-to-server traffic.
-    overheard: Mutex<String>,
+    captured: Mutex<String>,
 }
 
 impl Proxy {
@@ -218,7 +221,7 @@ impl Proxy {
                 read = server.read_buf(&mut down) => read?,
             };
             ensure!(count > 0, "connection closed");
-            self.overheard.lock().unwrap().push_str(&String::from_utf8_lossy(&up));
+            self.captured.lock().unwrap().push_str(&String::from_utf8_lossy(&up));
             for (io, bytes) in [(&mut server, up), (&mut client, down)] {
                 io.write_all(&bytes).await?;
                 io.flush().await?;

@@ -18,8 +18,8 @@ use tests::support::{
 use tokio::{task::block_in_place, time::sleep};
 
 use crate::{
-    directory::{Directory, PEOPLE, READER_PASSWORD, SECRET},
-    people::POLL_INTERVAL,
+    directory::{Directory, READER_PASSWORD, USER_PASSWORD, USERS},
+    users::POLL_INTERVAL,
 };
 
 /// Timeout for startup and for loading the entries.
@@ -27,7 +27,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of log lines to include in errors.
 const LOG_LINES: usize = 40;
 
-const PEOPLE_DN: &str = "ou=people,dc=example,dc=org";
+const USERS_DN: &str = "ou=people,dc=example,dc=org";
 
 /// Fixed entries. Mary's DN deliberately appears with two different escapes.
 const ENTRIES: &str = r"dn: dc=example,dc=org
@@ -85,16 +85,18 @@ pub(crate) struct Slapd {
 
 impl Slapd {
     /// Starts a server with the given number of generated users, named `p0`, `p1`, …
-    pub(crate) async fn start(people: usize) -> Result<Self> {
+    pub(crate) async fn start(users: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("slapd.").tempdir()?;
         let path = directory.path();
         let (file, ldif) = (path.join("slapd.conf"), path.join("entries.ldif"));
         fs::create_dir(path.join("data"))?;
         fs::write(&file, configuration(path))?;
-        let named = PEOPLE.iter().map(|[name, given, family]| person(name, given, family));
-        let further = (0..people).map(|number| person(&format!("p{number}"), "Person", &number.to_string()));
-        let people: String = further.chain(named).collect();
-        fs::write(&ldif, format!("{ENTRIES}userPassword: {READER_PASSWORD}\n{people}"))?;
+        let named = USERS
+            .iter()
+            .map(|[name, given, family]| user_entry(name, given, family));
+        let generated = (0..users).map(|number| user_entry(&format!("p{number}"), "Person", &number.to_string()));
+        let users: String = generated.chain(named).collect();
+        fs::write(&ldif, format!("{ENTRIES}userPassword: {READER_PASSWORD}\n{users}"))?;
         let mut add = child::bounded(testenv::programs::find("slapadd")?, START_TIMEOUT);
         add.arg("-q").arg("-f").arg(&file).arg("-l").arg(&ldif);
         block_in_place(|| child::run(&mut add, ""))
@@ -120,14 +122,14 @@ impl Slapd {
 
 impl Directory for Slapd {
     /// Mary, who is defined in `ENTRIES`.
-    const OTHER_PEOPLE: usize = 1;
-    const GROUPS_OF_ANN: &[(&str, &str)] = &[("unique", "mary"), ("posix", r"jo\20anne")];
+    const EXTRA_USERS: usize = 1;
+    const EXTRA_GROUPS: &[(&str, &str)] = &[("unique", "mary"), ("posix", r"jo\20anne")];
     const DISABLED: (&str, &str) = ("shadowExpire", "1");
 
     fn settings(&self) -> Vec<String> {
         vec![
             format!("url={}", self.url),
-            format!("base_dn={PEOPLE_DN}"),
+            format!("base_dn={USERS_DN}"),
             "group_base_dn=dc=example,dc=org".to_owned(),
             "bind_dn=cn=reader,dc=example,dc=org".to_owned(),
         ]
@@ -138,7 +140,7 @@ impl Directory for Slapd {
             .iter()
             .map(|&(name, value)| Mod::Replace(name, HashSet::from([value])));
         let mut ldap = self.as_administrator().await?;
-        ldap.modify(&format!("uid={name},{PEOPLE_DN}"), changes.collect())
+        ldap.modify(&format!("uid={name},{USERS_DN}"), changes.collect())
             .await?
             .success()?;
         Ok(())
@@ -146,7 +148,7 @@ impl Directory for Slapd {
 
     async fn delete(&self, name: &str) -> Result<()> {
         let mut ldap = self.as_administrator().await?;
-        ldap.delete(&format!("uid={name},{PEOPLE_DN}")).await?.success()?;
+        ldap.delete(&format!("uid={name},{USERS_DN}")).await?.success()?;
         Ok(())
     }
 
@@ -155,7 +157,7 @@ impl Directory for Slapd {
     }
 
     async fn restart(&mut self) -> Result<()> {
-        let (path, began) = (self.directory.path(), Instant::now());
+        let (path, start) = (self.directory.path(), Instant::now());
         let mut command = Command::new(testenv::programs::find("slapd")?);
         // `-d` keeps slapd in the foreground.
         command
@@ -165,24 +167,24 @@ impl Directory for Slapd {
         self.process = Some(block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))?);
         while self.as_administrator().await.is_err() {
             let log = child::last_lines(&path.join("log"), LOG_LINES);
-            ensure!(began.elapsed() < START_TIMEOUT, "slapd is not listening:\n{log}");
+            ensure!(start.elapsed() < START_TIMEOUT, "slapd is not listening:\n{log}");
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 }
 
-fn person(name: &str, given: &str, family: &str) -> String {
+fn user_entry(name: &str, given: &str, family: &str) -> String {
     format!(
         "
-dn: uid={name},{PEOPLE_DN}
+dn: uid={name},{USERS_DN}
 objectClass: inetOrgPerson
 objectClass: shadowAccount
 uid: {name}
 cn: {given} {family}
 givenName: {given}
 sn: {family}
-userPassword: {SECRET}
+userPassword: {USER_PASSWORD}
 "
     )
 }

@@ -6,15 +6,15 @@ use storage::{AccountId, Lock};
 use testkit::{
     client::{Client, Connect},
     server::{PASSWORD, Server, Setup},
-    sm_client::{Lost, SmClient, bodies, condition, make_contacts},
+    sm_client::{ResumeState, SmClient, bodies, condition, make_contacts},
 };
 
 /// Logs in and binds, returning the error condition if the bind is rejected.
 async fn bind(server: &Server, account: &Jid, resource: &str) -> Result<Client, String> {
     let login = Connect::StartTls(server.starttls).log_in(account, PASSWORD);
     let unbound = login.await.expect("login should succeed");
-    unbound.bind(resource).await.map_err(|refusal| {
-        let error = refusal.find("error", ns::CLIENT).expect("a stanza error");
+    unbound.bind(resource).await.map_err(|rejection| {
+        let error = rejection.find("error", ns::CLIENT).expect("a stanza error");
         condition(error).to_owned()
     })
 }
@@ -26,17 +26,19 @@ async fn with_policy(policy: ConflictPolicy) -> Server {
 }
 
 #[tokio::test]
-async fn policy_kick_displaces_the_client_that_has_the_resource() {
+async fn kick_policy_displaces_existing_session() {
     let server = with_policy(ConflictPolicy::Kick).await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
     make_contacts(&server, &mut romeo, &mut juliet).await;
     let account = juliet.jid.to_bare();
-    let mut newcomer = bind(&server, &account, "sofa").await.expect("the kick policy should allow the bind");
-    assert_eq!(juliet.end().await.as_ref().map(condition), Some("conflict"));
+    let mut newcomer = bind(&server, &account, "sofa")
+        .await
+        .expect("the kick policy should allow the bind");
+    assert_eq!(juliet.wait_for_close().await.as_ref().map(condition), Some("conflict"));
     newcomer.available().await;
     // The old session's unavailable presence must come first, or the new session would appear offline.
-    let seen: Vec<_> = romeo.all().await;
+    let seen: Vec<_> = romeo.receive_all().await;
     let types: Vec<_> = seen
         .iter()
         .filter(|it| it.name == "presence" && it.get("from") == Some(newcomer.jid.as_str()))
@@ -51,13 +53,13 @@ async fn policy_kick_displaces_the_client_that_has_the_resource() {
 
 #[tokio::test]
 async fn reject_policy_keeps_existing_session() {
-    let server = with_policy(ConflictPolicy::Refuse).await;
+    let server = with_policy(ConflictPolicy::Reject).await;
     let mut juliet = server.user("juliet").await;
     let account = juliet.jid.to_bare();
     for _ in 0..3 {
         assert_eq!(bind(&server, &account, "sofa").await.err().as_deref(), Some("conflict"));
     }
-    juliet.all().await;
+    juliet.receive_all().await;
     let other = bind(&server, &account, "balcony").await;
     assert!(other.is_ok(), "another resource is free");
 }
@@ -72,12 +74,12 @@ async fn kick_after_policy_displaces_session_after_repeated_attempts() {
     }
     let newcomer = bind(&server, &account, "sofa").await;
     assert!(newcomer.is_ok());
-    assert_eq!(juliet.end().await.as_ref().map(condition), Some("conflict"));
+    assert_eq!(juliet.wait_for_close().await.as_ref().map(condition), Some("conflict"));
 }
 
 #[tokio::test]
 async fn client_can_bind_another_resource_after_conflict() {
-    let server = with_policy(ConflictPolicy::Refuse).await;
+    let server = with_policy(ConflictPolicy::Reject).await;
     let juliet = server.user("juliet").await;
     let account = juliet.jid.to_bare();
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
@@ -94,14 +96,14 @@ async fn client_can_bind_another_resource_after_conflict() {
 
 /// Revoking a stolen password must also cut off streams that have authenticated but not yet bound.
 #[tokio::test]
-async fn a_login_is_valid_until_the_account_changes() {
+async fn account_change_invalidates_unbound_login() {
     let server = Server::start().await;
     let accounts = server.router.storage().accounts();
     for change in ["password", "lock", "deletion"] {
         let account = server.account("juliet").await;
         let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
         let mut wire = login.await.expect("login should succeed").wire;
-        let id = id(&server, &account).await;
+        let id = account_id(&server, &account).await;
         let is_done = match change {
             "password" => server.authenticator.change_password(id, "another one").await.is_ok(),
             "lock" => accounts.set_lock(id, Some(&Lock::default())).await.is_ok(),
@@ -118,7 +120,7 @@ async fn a_login_is_valid_until_the_account_changes() {
 }
 
 #[tokio::test]
-async fn a_login_before_a_password_change_resumes_no_stream() {
+async fn login_predating_password_change_cannot_resume() {
     let server = Server::start().await;
     let lost = SmClient::user(&server, "juliet").await.cut();
     let account = lost.jid.to_bare();
@@ -126,15 +128,15 @@ async fn a_login_before_a_password_change_resumes_no_stream() {
     let mut wire = login.await.expect("login should succeed").wire;
     let changed = server
         .authenticator
-        .change_password(id(&server, &account).await, "another one");
+        .change_password(account_id(&server, &account).await, "another one");
     changed.await.expect("password change should succeed");
-    let error = lost.ask_on(&mut wire).await;
+    let error = lost.request_resume_on(&mut wire).await;
     assert!(error.is("error", ns::STREAM), "{}", error.to_xml());
     assert_eq!(condition(&error), "not-authorized");
 }
 
 #[tokio::test]
-async fn streams_without_a_resource_are_closed_with_the_sessions_of_their_account() {
+async fn closing_account_sessions_also_closes_unbound_streams() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let login = Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
@@ -145,13 +147,13 @@ async fn streams_without_a_resource_are_closed_with_the_sessions_of_their_accoun
     assert_eq!(condition(&error), "not-authorized", "{}", error.to_xml());
 }
 
-async fn id(server: &Server, account: &Jid) -> AccountId {
+async fn account_id(server: &Server, account: &Jid) -> AccountId {
     let found = server.router.accounts().find(account).await;
     found.expect("query should succeed").expect("account should exist").id
 }
 
 #[tokio::test]
-async fn an_account_has_at_most_ten_sessions() {
+async fn account_has_at_most_ten_sessions() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let mut clients = Vec::new();
@@ -163,7 +165,7 @@ async fn an_account_has_at_most_ten_sessions() {
         Some("resource-constraint")
     );
     for client in &mut clients {
-        client.all().await;
+        client.receive_all().await;
     }
     assert!(
         bind(&server, &account, "client 3").await.is_ok(),
@@ -172,7 +174,7 @@ async fn an_account_has_at_most_ten_sessions() {
 }
 
 #[tokio::test]
-async fn a_login_above_the_limit_replaces_the_session_that_lost_its_connection_first() {
+async fn login_over_limit_evicts_longest_disconnected_session() {
     let mut setup = Setup::default();
     setup.router.sessions_per_account = 3;
     let server = Server::with(setup).await;
@@ -181,17 +183,17 @@ async fn a_login_above_the_limit_replaces_the_session_that_lost_its_connection_f
     let _connected = server.client(&account, "sofa").await;
     let phone = suspended(&server, &account, "phone").await;
     let tablet = suspended(&server, &account, "tablet").await;
-    romeo.say(&phone.jid, [1]).await;
+    romeo.send_numbered(&phone.jid, [1]).await;
     romeo.settle().await;
 
     let mut laptop = bind(&server, &account, "laptop").await.expect("the phone is replaced");
     laptop.available().await;
     assert_eq!(
-        bodies(&laptop.all().await),
+        bodies(&laptop.receive_all().await),
         [1],
         "the message for the phone is not lost"
     );
-    let (reply, _wire) = phone.ask(&server, &account).await;
+    let (reply, _wire) = phone.request_resume(&server, &account).await;
     assert_eq!(condition(&reply), "item-not-found");
     let _tablet = tablet.resume(&server).await;
     assert_eq!(
@@ -202,7 +204,7 @@ async fn a_login_above_the_limit_replaces_the_session_that_lost_its_connection_f
 }
 
 /// Creates a resumable session, drops its connection and waits for the server to notice.
-async fn suspended(server: &Server, account: &Jid, resource: &str) -> Lost {
+async fn suspended(server: &Server, account: &Jid, resource: &str) -> ResumeState {
     let lost = SmClient::enable(server.client(account, resource).await).await.cut();
     let session = server.router.directory().find(&lost.jid);
     let session = session.expect("stream should be resumable");
@@ -211,7 +213,7 @@ async fn suspended(server: &Server, account: &Jid, resource: &str) -> Lost {
 }
 
 #[tokio::test]
-async fn a_client_without_a_resource_name_gets_a_random_one() {
+async fn empty_resource_is_replaced_with_random_one() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let mut seen = Vec::new();
@@ -219,30 +221,34 @@ async fn a_client_without_a_resource_name_gets_a_random_one() {
         let client = bind(&server, &account, "")
             .await
             .expect("the server assigns a resource");
-        let resource = client.jid.resource().expect("bound JID should have a resource").to_owned();
+        let resource = client
+            .jid
+            .resource()
+            .expect("bound JID should have a resource")
+            .to_owned();
         assert!(resource.len() >= 16 && !seen.contains(&resource), "{resource}");
         seen.push(resource);
     }
 }
 
 #[tokio::test]
-async fn resources_are_kept_exactly_as_clients_name_them() {
+async fn resource_names_are_preserved_verbatim() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     for resource in ["Psi+ on a Mac", "🛋 sofa", "a/b@c", "Käfig"] {
         let client = server.client(&account, resource).await;
         assert_eq!(client.jid.resource(), Some(resource));
     }
-    let refused = bind(&server, &account, &"x".repeat(1024)).await;
+    let rejected = bind(&server, &account, &"x".repeat(1024)).await;
     assert_eq!(
-        refused.err().as_deref(),
+        rejected.err().as_deref(),
         Some("bad-request"),
         "resources are limited to 1023 bytes"
     );
 }
 
 #[tokio::test]
-async fn requests_of_remote_strangers_reach_only_a_resource_that_the_server_has_chosen() {
+async fn remote_stranger_iqs_reach_only_server_generated_resources() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     for (resource, is_delivered) in [("", true), ("phone", false)] {
@@ -254,7 +260,7 @@ async fn requests_of_remote_strangers_reach_only_a_resource_that_the_server_has_
         let request = format!("<iq {head}><query xmlns='urn:x'/></iq>");
         let request = protocol::Stanza::parse(request.as_bytes()).expect("stanza should parse");
         server.router.route(request).await;
-        let received = juliet.all().await;
+        let received = juliet.receive_all().await;
         assert_eq!(
             received.iter().any(|it| it.get("id") == Some("q")),
             is_delivered,

@@ -11,18 +11,18 @@ fn rejected_messages() -> [String; 2] {
 }
 
 #[tokio::test]
-async fn acknowledgement_does_not_overtake_a_bounce() {
+async fn ack_does_not_overtake_bounce() {
     let server = Server::start().await;
     for message in rejected_messages() {
         let mut romeo = SmClient::user(&server, "romeo").await;
         romeo.send(&format!("{message}<r xmlns='urn:xmpp:sm:3'/>")).await;
-        while romeo.ack().await == 0 {}
+        while romeo.next_ack().await == 0 {}
         assert_eq!(romeo.received(), 1, "{message}");
     }
 }
 
 #[tokio::test]
-async fn resumption_counts_a_rejected_message_unless_its_bounce_may_be_lost() {
+async fn resumption_counts_rejected_message_unless_bounce_may_be_lost() {
     let server = Server::start().await;
     for message in rejected_messages() {
         for (has_arrived, outcome, handled) in [
@@ -38,12 +38,12 @@ async fn resumption_counts_a_rejected_message_unless_its_bounce_may_be_lost() {
             if outcome == "failed" {
                 romeo.acknowledge_count(u32::from(has_arrived)).await;
                 romeo.wire.send("</stream:stream>").await;
-                romeo.end().await;
+                romeo.wait_for_close().await;
             }
 
             let mut lost = romeo.cut();
             lost.received = u32::from(has_arrived);
-            let (reply, _wire) = lost.ask(&server, &lost.jid).await;
+            let (reply, _wire) = lost.request_resume(&server, &lost.jid).await;
             assert_eq!((reply.name.as_str(), reply.get("h")), (outcome, handled), "{message}");
         }
     }

@@ -51,7 +51,4 @@ async fn messages_arrive_in_order() {
     }
 }
 
-testkit::across_nodes![
-    message_reaches_recipient,
-    messages_arrive_in_order
-];
+testkit::across_nodes![message_reaches_recipient, messages_arrive_in_order];

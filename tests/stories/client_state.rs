@@ -17,10 +17,10 @@ async fn contacts(server: &Server) -> (Client, SmClient) {
 }
 
 async fn send_shows(romeo: &mut Client, shows: &[&str]) {
-for show in shows {
+    for show in shows {
         romeo.send(format!("<presence><show>{show}</show></presence>")).await;
     }
-    romeo.all().await;
+    romeo.receive_all().await;
 }
 
 fn show(presence: &protocol::Element) -> String {
@@ -35,14 +35,14 @@ async fn inactive_client_gets_only_latest_presence_on_activation() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     let before = juliet.received();
     send_shows(&mut romeo, &["away", "dnd", "xa"]).await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     assert_eq!(juliet.received(), before, "the client is inactive");
     juliet.wire.send("<active xmlns='urn:xmpp:csi:0'/>").await;
     assert_eq!(show(&juliet.stanza().await), "xa");
-    assert_eq!(juliet.all().await, []);
+    assert_eq!(juliet.receive_all().await, []);
     send_shows(&mut romeo, &["chat"]).await;
     assert_eq!(
         show(&juliet.stanza().await),
@@ -56,7 +56,7 @@ async fn message_flushes_deferred_presence() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     send_shows(&mut romeo, &["away"]).await;
     let to = juliet.jid.clone();
     romeo
@@ -79,7 +79,7 @@ async fn client_is_active_after_resumption() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     send_shows(&mut romeo, &["away"]).await;
     let mut juliet = juliet.cut().resume(&server).await;
     assert_eq!(
@@ -89,7 +89,7 @@ async fn client_is_active_after_resumption() {
     );
     send_shows(&mut romeo, &["dnd"]).await;
     assert_eq!(show(&juliet.stanza().await), "dnd", "presence is no longer deferred");
-    assert_eq!(juliet.all().await, []);
+    assert_eq!(juliet.receive_all().await, []);
 }
 
 #[tokio::test]
@@ -97,11 +97,11 @@ async fn latest_presence_wins_after_resumption() {
     let server = Server::start().await;
     let (mut romeo, mut juliet) = contacts(&server).await;
     juliet.wire.send("<inactive xmlns='urn:xmpp:csi:0'/>").await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     send_shows(&mut romeo, &["away"]).await;
     let lost = juliet.cut();
     send_shows(&mut romeo, &["dnd"]).await;
-    let received = lost.resume(&server).await.all().await;
+    let received = lost.resume(&server).await.receive_all().await;
     assert_eq!(received.iter().map(show).collect::<Vec<_>>(), ["dnd"]);
 }
 

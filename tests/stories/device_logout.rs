@@ -24,7 +24,7 @@ struct Fixture {
 }
 
 #[tokio::test]
-async fn logout_closes_every_resource_of_the_device() -> Result<()> {
+async fn logout_closes_all_device_resources() -> Result<()> {
     let mut fixture = Fixture::new().await?;
     let mut wires = [fixture.bound("hidden").await?, fixture.bound("phone").await?];
 
@@ -32,12 +32,12 @@ async fn logout_closes_every_resource_of_the_device() -> Result<()> {
     for wire in &mut wires {
         ensure_closed(&wire.element().await)?;
     }
-    fixture.laptop.all().await;
+    fixture.laptop.receive_all().await;
     Ok(())
 }
 
 #[tokio::test]
-async fn stream_authenticated_before_the_logout_cannot_bind() -> Result<()> {
+async fn stream_authenticated_before_logout_cannot_bind() -> Result<()> {
     let mut fixture = Fixture::new().await?;
     let _phone = fixture.bound("phone").await?;
     let mut unbound = fixture.unbound().await?;
@@ -47,7 +47,7 @@ async fn stream_authenticated_before_the_logout_cannot_bind() -> Result<()> {
 }
 
 #[tokio::test]
-async fn stream_authenticated_before_the_logout_cannot_resume() -> Result<()> {
+async fn stream_authenticated_before_logout_cannot_resume() -> Result<()> {
     let mut fixture = Fixture::new().await?;
     let _phone = fixture.bound("phone").await?;
     let mut unbound = fixture.unbound().await?;
@@ -56,7 +56,7 @@ async fn stream_authenticated_before_the_logout_cannot_resume() -> Result<()> {
         .cut();
 
     fixture.log_phone_out().await?;
-    ensure_closed(&lost.ask_on(&mut unbound).await)
+    ensure_closed(&lost.request_resume_on(&mut unbound).await)
 }
 
 #[tokio::test]
@@ -70,10 +70,13 @@ async fn token_fetched_without_binding_is_listed_and_revocable() -> Result<()> {
 }
 
 #[tokio::test]
-async fn client_id_of_a_device_password_gets_no_token() -> Result<()> {
+async fn device_password_client_id_gets_no_token() -> Result<()> {
     let fixture = Fixture::new().await?;
     let token = request_token(&fixture.server, &fixture.account, "~device-0123456789").await?;
-    ensure!(token.is_none(), "sessions using this token would not belong to any device");
+    ensure!(
+        token.is_none(),
+        "sessions using this token would not belong to any device"
+    );
     Ok(())
 }
 
@@ -104,7 +107,7 @@ impl Fixture {
     /// Revokes the phone's access from the laptop (XEP-0494).
     async fn log_phone_out(&mut self) -> Result<()> {
         let list = format!("<list xmlns='{}'/>", ns::CLIENT_ACCESS);
-        let list = self.laptop.ask("get", None, &list).await;
+        let list = self.laptop.send_iq("get", None, &list).await;
         let mut clients = list.elements().flat_map(Element::elements);
         let phone = clients.find(|client| client.to_xml().contains("<fast"));
         let id = phone
@@ -112,7 +115,7 @@ impl Fixture {
             .context("the token is not listed")?;
 
         let revoke = format!("<revoke xmlns='{}' id='{id}'/>", ns::CLIENT_ACCESS);
-        ensure!(self.laptop.ask("set", None, &revoke).await.get("type") == Some("result"));
+        ensure!(self.laptop.send_iq("set", None, &revoke).await.get("type") == Some("result"));
         Ok(())
     }
 }
@@ -136,10 +139,10 @@ async fn authenticate(server: &Server, mechanism: &str, initial: &[u8], extra: &
         payload::encode_initial(initial)
     ))
     .await;
-    let answer = wire.element().await;
-    ensure!(answer.is("success", ns::SASL2), "{}", answer.to_xml());
+    let response = wire.element().await;
+    ensure!(response.is("success", ns::SASL2), "{}", response.to_xml());
     let _features = wire.element().await;
-    Ok((wire, answer))
+    Ok((wire, response))
 }
 
 async fn bind(wire: &mut Wire, resource: &str) -> Element {
@@ -148,11 +151,11 @@ async fn bind(wire: &mut Wire, resource: &str) -> Element {
     wire.element().await
 }
 
-fn ensure_closed(answer: &Element) -> Result<()> {
+fn ensure_closed(response: &Element) -> Result<()> {
     ensure!(
-        answer.is("error", ns::STREAM),
+        response.is("error", ns::STREAM),
         "the stream is still usable: {}",
-        answer.to_xml()
+        response.to_xml()
     );
     Ok(())
 }

@@ -7,7 +7,7 @@ use protocol::Stanza;
 use testkit::{server::Server, test_cluster::ClusterHarness, wire::WireEvent};
 
 #[tokio::test]
-async fn messages_at_a_fenced_node_are_delivered_once_after_the_fence() {
+async fn messages_sent_while_fenced_are_delivered_once_afterward() {
     let (cluster, server) = (ClusterHarness::standalone(0).await, Server::start().await);
     cluster.join_router(1, &server.router).await;
     let mut romeo = server.user("romeo").await;
@@ -25,15 +25,15 @@ async fn messages_at_a_fenced_node_are_delivered_once_after_the_fence() {
     for number in ["0", "1", "2"] {
         assert_eq!(juliet.message().await.get("id"), Some(number));
     }
-    assert!(juliet.all().await.is_empty());
+    assert!(juliet.receive_all().await.is_empty());
 }
 
 #[tokio::test]
-async fn a_fenced_node_sends_nothing_and_disconnects_after_the_grace_period() {
+async fn fenced_node_sends_nothing_and_disconnects_after_grace_period() {
     let (cluster, server) = (ClusterHarness::standalone(0).await, Server::start().await);
     cluster.join_router(1, &server.router).await;
     let mut juliet = server.user("juliet").await;
-    juliet.all().await;
+    juliet.receive_all().await;
     cluster.fence(1, true);
     let hello = format!(
         "<message type='chat' from='romeo@localhost' to='{}'><body>hi</body></message>",

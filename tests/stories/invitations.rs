@@ -21,10 +21,10 @@ fn form(name: &str) -> String {
 }
 
 /// Sends a request and returns the error condition, or `None` on success.
-async fn ask(wire: &mut Wire, request: String) -> Option<String> {
+async fn submit(wire: &mut Wire, request: String) -> Option<String> {
     wire.send(request).await;
-    let answer = wire.element().await;
-    let error = answer.find("error", ns::CLIENT)?;
+    let response = wire.element().await;
+    let error = response.find("error", ns::CLIENT)?;
     Some(condition(error).to_owned())
 }
 
@@ -41,24 +41,24 @@ async fn can_log_in(server: &Server, name: &str) -> bool {
 }
 
 #[tokio::test]
-async fn an_invited_person_registers_once_and_becomes_a_contact_of_the_inviter() {
+async fn invitee_registers_once_and_becomes_inviters_contact() {
     let server = Server::start().await;
     let storage = server.router.storage();
     let mut romeo = server.user("romeo").await;
-    let address = romeo.jid.to_bare();
+    let romeo_jid = romeo.jid.to_bare();
     let inviter = server
         .router
         .accounts()
-        .find(&address)
+        .find(&romeo_jid)
         .await
         .expect("query should succeed");
     let inviter = inviter.expect("account should exist").id;
     let token = invite(storage, HOST, |new| new.account = Some(inviter)).await;
-    romeo.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
+    romeo.send_iq("get", None, "<query xmlns='jabber:iq:roster'/>").await;
 
     let mut wire = connect(&server).await;
-    assert_eq!(ask(&mut wire, pre_auth(&token)).await, None);
-    assert_eq!(ask(&mut wire, form("juliet")).await, None);
+    assert_eq!(submit(&mut wire, pre_auth(&token)).await, None);
+    assert_eq!(submit(&mut wire, form("juliet")).await, None);
     let push = romeo.receive(|it| it.find("query", ns::ROSTER).is_some()).await;
     let query = push.find("query", ns::ROSTER).expect("a roster push");
     let item = query.find("item", ns::ROSTER).expect("a contact");
@@ -68,20 +68,20 @@ async fn an_invited_person_registers_once_and_becomes_a_contact_of_the_inviter()
     assert!(can_log_in(&server, "juliet").await);
     let new = server.router.accounts().find(&juliet).await;
     let new = new.expect("query should succeed").expect("account should exist");
-    let item = storage.roster().get(new.id, address.as_str()).await;
+    let item = storage.roster().get(new.id, romeo_jid.as_str()).await;
     let item = item.expect("query should succeed").expect("romeo is a contact");
     assert_eq!(item.subscription, storage::Subscription::Both);
 
     let mut wire = connect(&server).await;
     assert_eq!(
-        ask(&mut wire, pre_auth(&token)).await.as_deref(),
+        submit(&mut wire, pre_auth(&token)).await.as_deref(),
         Some("item-not-found")
     );
     assert!(!can_log_in(&server, "tybalt").await);
 }
 
 #[tokio::test]
-async fn an_invitation_for_a_name_is_for_no_other_and_keeps_it_free() {
+async fn named_invitation_reserves_and_requires_that_name() {
     let mut setup = Setup::default();
     setup.c2s.is_registration_open = true;
     let server = Server::with(setup).await;
@@ -90,27 +90,30 @@ async fn an_invitation_for_a_name_is_for_no_other_and_keeps_it_free() {
     })
     .await;
     let mut stranger = connect(&server).await;
-    assert_eq!(ask(&mut stranger, form("juliet")).await.as_deref(), Some("conflict"));
+    assert_eq!(submit(&mut stranger, form("juliet")).await.as_deref(), Some("conflict"));
     let mut wire = connect(&server).await;
-    assert_eq!(ask(&mut wire, pre_auth(&token)).await, None);
-    assert_eq!(ask(&mut wire, form("nurse")).await.as_deref(), Some("not-acceptable"));
-    assert_eq!(ask(&mut wire, form("juliet")).await, None);
+    assert_eq!(submit(&mut wire, pre_auth(&token)).await, None);
+    assert_eq!(
+        submit(&mut wire, form("nurse")).await.as_deref(),
+        Some("not-acceptable")
+    );
+    assert_eq!(submit(&mut wire, form("juliet")).await, None);
 }
 
 #[tokio::test]
-async fn tokens_cannot_be_guessed_and_without_one_there_is_no_registration() {
+async fn token_guessing_is_limited_and_registration_requires_token() {
     let server = Server::start().await;
     let mut wire = connect(&server).await;
     for guess in ["", "x", &"0".repeat(32)] {
         assert_eq!(
-            ask(&mut wire, pre_auth(guess)).await.as_deref(),
+            submit(&mut wire, pre_auth(guess)).await.as_deref(),
             Some("item-not-found"),
             "{guess}"
         );
     }
     let token = invite(server.router.storage(), HOST, |_| ()).await;
     assert_eq!(
-        ask(&mut wire, pre_auth(&token)).await.as_deref(),
+        submit(&mut wire, pre_auth(&token)).await.as_deref(),
         Some("resource-constraint")
     );
     wire.send(form("juliet")).await;
@@ -124,7 +127,7 @@ async fn tokens_cannot_be_guessed_and_without_one_there_is_no_registration() {
 }
 
 #[tokio::test]
-async fn a_link_for_a_contact_or_a_password_creates_no_account() {
+async fn contact_and_password_tokens_cannot_create_accounts() {
     let server = Server::start().await;
     for purpose in [
         storage::InvitationPurpose::Contact,
@@ -133,7 +136,7 @@ async fn a_link_for_a_contact_or_a_password_creates_no_account() {
         let token = invite(server.router.storage(), HOST, |new| new.purpose = purpose).await;
         let mut wire = connect(&server).await;
         assert_eq!(
-            ask(&mut wire, pre_auth(&token)).await.as_deref(),
+            submit(&mut wire, pre_auth(&token)).await.as_deref(),
             Some("item-not-found"),
             "{purpose:?}"
         );

@@ -29,7 +29,7 @@ async fn authenticate(wire: &mut Wire, mechanism: &str, account: &Jid, password:
     let scram = scram::client(mechanism, user, wire);
     let first = payload::encode(scram.first().as_bytes());
     wire.send(auth(mechanism, &first)).await;
-    let proof = match scram::answer(wire, ns::SASL, &scram, password).await {
+    let proof = match scram::respond(wire, ns::SASL, &scram, password).await {
         Ok(proof) => proof,
         Err(failure) => return failure,
     };
@@ -91,22 +91,22 @@ async fn every_mechanism_works_with_starttls_and_direct_tls() {
 }
 
 #[tokio::test]
-async fn an_account_that_does_not_exist_gets_the_same_failure() {
+async fn unknown_account_fails_like_wrong_password() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
-    let nobody: Jid = format!("nobody@{HOST}").parse().expect("valid JID");
+    let unknown: Jid = format!("nobody@{HOST}").parse().expect("valid JID");
     for mechanism in MECHANISMS {
         let mut responses = Vec::new();
-        for who in [&account, &nobody] {
+        for jid in [&account, &unknown] {
             let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-            responses.push(authenticate(&mut wire, mechanism, who, "wrong").await);
+            responses.push(authenticate(&mut wire, mechanism, jid, "wrong").await);
         }
         assert_eq!(responses[0], responses[1], "{mechanism}");
     }
 }
 
 #[tokio::test]
-async fn an_unencrypted_stream_accepts_only_starttls() {
+async fn plaintext_stream_accepts_only_starttls() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, features) = Connect::Plain(server.starttls).open(HOST).await;
@@ -114,8 +114,8 @@ async fn an_unencrypted_stream_accepts_only_starttls() {
     assert!(starttls.find("required", ns::TLS).is_some());
     assert_eq!(offered(&features), [""; 0]);
     for mechanism in ["PLAIN", "SCRAM-SHA-256"] {
-        let refused = authenticate(&mut wire, mechanism, &account, PASSWORD).await;
-        assert_eq!(condition(&refused), "encryption-required", "{mechanism}");
+        let rejected = authenticate(&mut wire, mechanism, &account, PASSWORD).await;
+        assert_eq!(condition(&rejected), "encryption-required", "{mechanism}");
     }
     for stanza in [
         "<message to='a@hearth.test'><body>Hi</body></message>",
@@ -130,13 +130,13 @@ async fn an_unencrypted_stream_accepts_only_starttls() {
 
 /// COMPAT(go-sendxmpp, 0.5): sends a newline after each element.
 #[tokio::test]
-async fn white_space_after_starttls_is_ignored() {
+async fn whitespace_after_starttls_is_ignored() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
-    for white_space in ["\n", " \t\r\n"] {
+    for whitespace in ["\n", " \t\r\n"] {
         let (mut wire, _) = Connect::Plain(server.starttls).open(HOST).await;
-        wire.send(format!("<starttls xmlns='{}'/>{white_space}", ns::TLS)).await;
-        assert!(wire.element().await.is("proceed", ns::TLS), "{white_space:?}");
+        wire.send(format!("<starttls xmlns='{}'/>{whitespace}", ns::TLS)).await;
+        assert!(wire.element().await.is("proceed", ns::TLS), "{whitespace:?}");
         wire.encrypt(HOST).await.expect("the handshake succeeds");
         wire.open(HOST).await;
         let right = authenticate(&mut wire, "SCRAM-SHA-256", &account, PASSWORD).await;
@@ -145,7 +145,7 @@ async fn white_space_after_starttls_is_ignored() {
 }
 
 #[tokio::test]
-async fn stream_management_before_the_login_is_refused_and_the_stream_stays() {
+async fn early_sm_enable_fails_without_closing_stream() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
@@ -163,7 +163,7 @@ async fn stream_management_before_the_login_is_refused_and_the_stream_stays() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn a_login_while_the_database_hangs_is_told_to_come_back_later() {
+async fn login_during_database_stall_fails_temporarily() {
     let setup = Setup {
         database: Some(Kind::Postgres),
         ..Setup::default()
@@ -172,15 +172,15 @@ async fn a_login_while_the_database_hangs_is_told_to_come_back_later() {
     let account = server.account("juliet").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     let lock = server.lock_accounts().await;
-    let refused = authenticate(&mut wire, "SCRAM-SHA-256", &account, PASSWORD).await;
-    assert_eq!(condition(&refused), "temporary-auth-failure");
+    let rejected = authenticate(&mut wire, "SCRAM-SHA-256", &account, PASSWORD).await;
+    assert_eq!(condition(&rejected), "temporary-auth-failure");
     drop(lock);
     let right = authenticate(&mut wire, "SCRAM-SHA-256", &account, PASSWORD).await;
     assert!(right.is("success", ns::SASL), "{}", right.to_xml());
 }
 
 #[tokio::test]
-async fn plain_is_refused_on_an_unencrypted_stream_even_if_tls_is_optional() {
+async fn plain_requires_encryption_even_if_tls_is_optional() {
     let mut setup = Setup::default();
     setup.c2s.is_tls_required = false;
     let server = Server::with(setup).await;
@@ -191,14 +191,14 @@ async fn plain_is_refused_on_an_unencrypted_stream_even_if_tls_is_optional() {
         offered.iter().all(|it| it != "PLAIN" && !it.ends_with("-PLUS")),
         "{offered:?}"
     );
-    let refused = authenticate(&mut wire, "PLAIN", &account, PASSWORD).await;
-    assert!(refused.is("failure", ns::SASL), "{}", refused.to_xml());
+    let rejected = authenticate(&mut wire, "PLAIN", &account, PASSWORD).await;
+    assert!(rejected.is("failure", ns::SASL), "{}", rejected.to_xml());
     let right = authenticate(&mut wire, "SCRAM-SHA-256", &account, PASSWORD).await;
     assert!(right.is("success", ns::SASL), "{}", right.to_xml());
 }
 
 #[tokio::test]
-async fn a_locked_account_is_refused_by_every_mechanism() {
+async fn locked_account_is_rejected_by_every_mechanism() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let id = server
@@ -215,8 +215,8 @@ async fn a_locked_account_is_refused_by_every_mechanism() {
         .expect("query should succeed");
     for mechanism in MECHANISMS {
         let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-        let refused = authenticate(&mut wire, mechanism, &account, PASSWORD).await;
-        assert_eq!(condition(&refused), "account-disabled", "{mechanism}");
+        let rejected = authenticate(&mut wire, mechanism, &account, PASSWORD).await;
+        assert_eq!(condition(&rejected), "account-disabled", "{mechanism}");
     }
 }
 
@@ -232,22 +232,22 @@ async fn users_can_log_in_only_from_allowed_networks() {
             ..Setup::default()
         })
         .await;
-        let (_wire, answer) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-        assert_eq!(answer.is("features", ns::STREAM), is_open, "{}", answer.to_xml());
+        let (_wire, response) = Connect::DirectTls(server.direct_tls).open(HOST).await;
+        assert_eq!(response.is("features", ns::STREAM), is_open, "{}", response.to_xml());
         if !is_open {
-            assert_eq!(condition(&answer), "policy-violation");
+            assert_eq!(condition(&response), "policy-violation");
         }
     }
 }
 
 #[tokio::test]
-async fn five_failed_attempts_close_the_stream() {
+async fn five_failed_attempts_close_stream() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     for _ in 0..5 {
-        let refused = authenticate(&mut wire, "PLAIN", &account, "wrong").await;
-        assert_eq!(condition(&refused), "not-authorized");
+        let rejected = authenticate(&mut wire, "PLAIN", &account, "wrong").await;
+        assert_eq!(condition(&rejected), "not-authorized");
     }
     let error = wire.element().await;
     assert_eq!(condition(&error), "policy-violation");
@@ -255,7 +255,7 @@ async fn five_failed_attempts_close_the_stream() {
 }
 
 #[tokio::test]
-async fn a_channel_binding_downgrade_by_a_man_in_the_middle_is_detected() {
+async fn channel_binding_downgrade_is_detected() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
@@ -264,15 +264,15 @@ async fn a_channel_binding_downgrade_by_a_man_in_the_middle_is_detected() {
     let scram = scram::client("SCRAM-SHA-256", user, &wire).with_header("y,,");
     let first = payload::encode(scram.first().as_bytes());
     wire.send(auth("SCRAM-SHA-256", &first)).await;
-    let responses = match scram::answer(&mut wire, ns::SASL, &scram, PASSWORD).await {
+    let response = match scram::respond(&mut wire, ns::SASL, &scram, PASSWORD).await {
         Ok(_) => wire.element().await,
         Err(failure) => failure,
     };
-    assert!(responses.is("failure", ns::SASL), "{}", responses.to_xml());
+    assert!(response.is("failure", ns::SASL), "{}", response.to_xml());
 }
 
 #[tokio::test]
-async fn anonymous_login_works_only_where_it_is_enabled() {
+async fn anonymous_login_works_only_if_enabled() {
     for (is_enabled, expected) in [(true, "success"), (false, "failure")] {
         let mut setup = Setup::default();
         setup.auth.anonymous_hosts = is_enabled.then(|| HOST.to_owned()).into_iter().collect();
@@ -284,7 +284,7 @@ async fn anonymous_login_works_only_where_it_is_enabled() {
 }
 
 #[tokio::test]
-async fn a_client_with_an_old_password_keeps_nobody_out() {
+async fn retrying_stale_password_causes_no_lockout() {
     let server = Server::start().await;
     let (juliet, romeo) = (server.account("juliet").await, server.account("romeo").await);
     for _ in 0..25 {

@@ -12,10 +12,14 @@ async fn offline_messages_arrive_once_in_order_with_timestamps() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
-    romeo.say(&account, 0..50).await;
+    romeo.send_numbered(&account, 0..50).await;
     romeo.settle().await;
     let mut juliet = server.client(&account, "sofa").await;
-    assert_eq!(bodies(&juliet.all().await), [0; 0], "nothing is delivered before initial presence");
+    assert_eq!(
+        bodies(&juliet.receive_all().await),
+        [0; 0],
+        "nothing is delivered before initial presence"
+    );
     juliet.available().await;
     for number in 0..50 {
         let message = juliet.message().await;
@@ -29,15 +33,19 @@ async fn offline_messages_arrive_once_in_order_with_timestamps() {
     }
     let mut other = server.client(&account, "balcony").await;
     other.available().await;
-    assert_eq!(bodies(&other.all().await), [0; 0], "the first client already drained the offline queue");
+    assert_eq!(
+        bodies(&other.receive_all().await),
+        [0; 0],
+        "the first client already drained the offline queue"
+    );
     for client in [&mut juliet, &mut other] {
         client.send("</stream:stream>").await;
-        assert_eq!(client.end().await, None);
+        assert_eq!(client.wait_for_close().await, None);
     }
     let mut again = server.client(&account, "garden").await;
     again.available().await;
     assert_eq!(
-        bodies(&again.all().await),
+        bodies(&again.receive_all().await),
         [0; 0],
         "delivered messages leave the offline queue"
     );
@@ -50,7 +58,7 @@ async fn client_with_small_inbox_gets_all_offline_messages() {
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
-    romeo.say(&account, 0..100).await;
+    romeo.send_numbered(&account, 0..100).await;
     romeo.settle().await;
     let mut juliet = server.client(&account, "sofa").await;
     juliet.available().await;
@@ -67,11 +75,11 @@ async fn messages_over_quota_bounce() {
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
-    romeo.say(&account, 0..5).await;
+    romeo.send_numbered(&account, 0..5).await;
     romeo.settle().await;
-    let returned = romeo.all().await;
-    assert_eq!(returned.len(), 2, "{returned:?}");
-    for bounced in &returned {
+    let bounces = romeo.receive_all().await;
+    assert_eq!(bounces.len(), 2, "{bounces:?}");
+    for bounced in &bounces {
         let error = bounced
             .find("error", ns::CLIENT)
             .expect("bounce should have an error child");
@@ -82,7 +90,7 @@ async fn messages_over_quota_bounce() {
     for number in 0..3 {
         assert_eq!(body(&juliet.message().await), Some(number));
     }
-    assert_eq!(bodies(&juliet.all().await), [0; 0]);
+    assert_eq!(bodies(&juliet.receive_all().await), [0; 0]);
 }
 
 #[tokio::test]
@@ -92,7 +100,7 @@ async fn message_to_unavailable_resource_reaches_next_client() {
     let account = server.account("juliet").await;
     let gone = format!("{account}/gone").parse().expect("valid JID");
     romeo.send(chat(&gone, 1)).await;
-    romeo.all().await;
+    romeo.receive_all().await;
     let login = Connect::StartTls(server.starttls).log_in(&account, PASSWORD);
     let unbound = login.await.expect("login should succeed");
     let mut juliet = unbound.bind("sofa").await.expect("bind should succeed");

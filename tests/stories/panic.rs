@@ -12,23 +12,27 @@ use testkit::{
 };
 
 #[tokio::test]
-async fn messages_for_a_stream_that_panics_are_delivered_to_the_next_one() {
+async fn messages_for_panicked_stream_reach_next_session() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
     let has_fault = Arc::new(AtomicBool::new(false));
-    let mut wire = server.text_messages_until(&has_fault);
+    let mut wire = server.connect_with_fault(&has_fault);
     wire.open(HOST).await;
     let unbound = authenticate(wire, &account, PASSWORD)
         .await
         .expect("login should succeed");
     let mut juliet = unbound.bind("balcony").await.expect("bind should succeed");
     juliet.available().await;
-    juliet.all().await;
-    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
+    juliet.receive_all().await;
+    let session = server
+        .router
+        .directory()
+        .find(&juliet.jid)
+        .expect("session should exist");
 
     has_fault.store(true, Ordering::Relaxed);
-    romeo.say(&account, 1..=2).await;
+    romeo.send_numbered(&account, 1..=2).await;
     session.ended().await;
     let mut juliet = server.client(&account, "garden").await;
     juliet.available().await;

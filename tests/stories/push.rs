@@ -4,23 +4,23 @@ use std::{sync::Arc, time::Duration};
 
 use protocol::ns;
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     server::Server,
     sm_client::{SmClient, chat},
 };
 
 #[tokio::test]
-async fn the_app_of_a_client_that_has_lost_its_connection_is_woken() {
+async fn message_to_disconnected_client_triggers_push() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
-    let service = OtherServers::default();
+    let service = FakeRemoteServers::default();
     let _domain = server
         .router
         .services()
         .register("push.example", Arc::new(service.clone()));
     let enable = "<enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/>";
-    let enabled = juliet.ask("set", None, enable).await;
+    let enabled = juliet.send_iq("set", None, enable).await;
     assert_eq!(enabled.get("type"), Some("result"));
     let juliet = SmClient::enable(juliet).await;
     let lost = juliet.cut();
@@ -36,18 +36,22 @@ async fn the_app_of_a_client_that_has_lost_its_connection_is_woken() {
 }
 
 #[tokio::test]
-async fn a_client_with_push_is_asked_at_once_to_acknowledge_a_message() {
+async fn push_client_gets_immediate_ack_request() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
     let enable = "<enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/>";
-    juliet.ask("set", None, enable).await;
-    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
+    juliet.send_iq("set", None, enable).await;
+    let session = server
+        .router
+        .directory()
+        .find(&juliet.jid)
+        .expect("session should exist");
 
     // Without stream management, a message counts as confirmed once it is written to the socket.
     romeo.send(chat(&juliet.jid, 1)).await;
     juliet.message().await;
-    juliet.all().await;
+    juliet.receive_all().await;
     assert!(!session.has_unconfirmed());
 
     let mut juliet = SmClient::enable(juliet).await;
@@ -64,6 +68,6 @@ async fn a_client_with_push_is_asked_at_once_to_acknowledge_a_message() {
         assert!(session.has_unconfirmed());
     }
     juliet.acknowledge().await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     assert!(!session.has_unconfirmed());
 }

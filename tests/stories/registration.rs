@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth_backends::{AccountSource, Answer, SourceError, Sources};
+use auth_backends::{AuthBackend, BackendError, BackendRegistry, LookupResult};
 use cluster::secrets::{NoKeyStore, Sealing};
 use protocol::{Jid, ns};
 use testkit::{
@@ -29,13 +29,13 @@ fn open_registration() -> Setup {
 async fn submit(wire: &mut Wire, name: &str) -> Option<String> {
     wire.send(format!("<iq type='set' id='r'>{}</iq>", FORM.replace("Bill", name)))
         .await;
-    let answer = wire.element().await;
-    let error = answer.find("error", ns::CLIENT)?;
+    let response = wire.element().await;
+    let error = response.find("error", ns::CLIENT)?;
     Some(condition(error).to_owned())
 }
 
 #[tokio::test]
-async fn a_new_user_registers_one_account_and_logs_in() {
+async fn user_registers_one_account_and_logs_in() {
     let server = registration_server().await;
     let (mut wire, features) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     assert!(
@@ -77,7 +77,7 @@ async fn a_new_user_registers_one_account_and_logs_in() {
 }
 
 #[tokio::test]
-async fn registration_with_an_existing_name_is_refused() {
+async fn taken_name_is_rejected() {
     let server = registration_server().await;
     let bill = server.account_named("bill").await;
     let (mut wire, _) = Connect::StartTls(server.starttls).open(HOST).await;
@@ -86,8 +86,8 @@ async fn registration_with_an_existing_name_is_refused() {
         FORM.replace("Vom Eise befreit", "stolen")
     ))
     .await;
-    let answer = wire.element().await;
-    let error = answer.find("error", ns::CLIENT).expect("an error");
+    let response = wire.element().await;
+    let error = response.find("error", ns::CLIENT).expect("an error");
     assert!(error.find("conflict", ns::STANZA_ERRORS).is_some());
     assert!(
         Connect::DirectTls(server.direct_tls)
@@ -100,23 +100,22 @@ async fn registration_with_an_existing_name_is_refused() {
 
 /// An idle client still gets `<connection-timeout/>` (RFC 6120 §4.9.3.4).
 #[tokio::test]
-async fn a_person_has_more_time_for_the_form_than_a_client_for_its_login() {
+async fn requesting_form_extends_negotiation_timeout() {
     let mut setup = open_registration();
     setup.c2s.negotiation_secs = 3;
     let server = Server::with(setup).await;
-    let (mut person, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    person
-        .send("<iq type='get' id='q'><query xmlns='jabber:iq:register'/></iq>")
+    let (mut user, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
+    user.send("<iq type='get' id='q'><query xmlns='jabber:iq:register'/></iq>")
         .await;
-    person.element().await;
+    user.element().await;
     let (mut idle, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     assert_eq!(condition(&idle.element().await), "connection-timeout");
     assert_eq!(idle.next().await, WireEvent::Close);
-    assert_eq!(submit(&mut person, "bill").await, None);
+    assert_eq!(submit(&mut user, "bill").await, None);
 }
 
 #[tokio::test]
-async fn three_refused_names_are_the_limit_of_a_connection() {
+async fn connection_is_limited_to_three_rejected_names() {
     let server = registration_server().await;
     server.account_named("bill").await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
@@ -129,7 +128,7 @@ async fn three_refused_names_are_the_limit_of_a_connection() {
 }
 
 #[tokio::test]
-async fn refused_names_count_against_the_address() {
+async fn rejected_names_count_against_ip() {
     let mut setup = open_registration();
     setup.auth.failures_per_address = 2;
     let server = Server::with(setup).await;
@@ -143,7 +142,7 @@ async fn refused_names_count_against_the_address() {
 }
 
 #[tokio::test]
-async fn a_taken_name_is_refused_before_the_password_is_hashed() {
+async fn taken_name_is_rejected_before_password_hashing() {
     let server = registration_server().await;
     server.account_named("bill").await;
     let mut settings = (*server.authenticator.settings()).clone();
@@ -155,7 +154,7 @@ async fn a_taken_name_is_refused_before_the_password_is_hashed() {
 }
 
 #[tokio::test]
-async fn a_reserved_name_is_refused() {
+async fn reserved_name_is_rejected() {
     let server = registration_server().await;
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     assert_eq!(submit(&mut wire, "Admin").await.as_deref(), Some("conflict"));
@@ -166,44 +165,44 @@ async fn a_reserved_name_is_refused() {
 struct OnlyAlice;
 
 #[router::async_trait]
-impl AccountSource for OnlyAlice {
-    async fn find(&self, name: &str, _: Option<&str>) -> Result<Answer, SourceError> {
+impl AuthBackend for OnlyAlice {
+    async fn find(&self, name: &str, _: Option<&str>) -> Result<LookupResult, BackendError> {
         match name {
-            "alice" => Ok(Answer::Disabled(Box::default())),
-            "bob" => Err(SourceError::Failed(Default::default())),
-            _ => Ok(Answer::Unknown),
+            "alice" => Ok(LookupResult::Disabled(Box::default())),
+            "bob" => Err(BackendError::Failed(Default::default())),
+            _ => Ok(LookupResult::Unknown),
         }
     }
 }
 
 #[tokio::test]
-async fn the_name_of_somebody_in_the_directory_is_refused() {
+async fn name_known_to_auth_backend_is_rejected() {
     let server = registration_server().await;
     let storage = server.router.storage().clone();
     let sealing = Sealing::new(storage.clone(), Arc::new(NoKeyStore));
-    let sources = Sources::new(storage, sealing, Arc::new(|| Err(String::new())), String::new());
-    sources.configure_with(HOST, vec![("directory", Box::new(OnlyAlice))]);
-    server.authenticator.use_sources(sources);
+    let backends = BackendRegistry::new(storage, sealing, Arc::new(|| Err(String::new())), String::new());
+    backends.configure_with(HOST, vec![("directory", Box::new(OnlyAlice))]);
+    server.authenticator.set_backends(backends);
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    for (name, refusal) in [
+    for (name, rejection) in [
         ("Alice", Some("conflict")),
         ("Bob", Some("internal-server-error")),
         ("Carol", None),
     ] {
-        assert_eq!(submit(&mut wire, name).await.as_deref(), refusal, "{name}");
+        assert_eq!(submit(&mut wire, name).await.as_deref(), rejection, "{name}");
     }
 }
 
 #[tokio::test]
-async fn a_name_that_looks_like_another_is_refused_unless_configured_otherwise() {
+async fn lookalike_name_is_rejected_unless_allowed() {
     let server = registration_server().await;
     server.account_named("bill").await;
     // Cyrillic і (U+0456) is a homoglyph of Latin i.
-    let alike = FORM.replace("Bill", "B\u{456}ll");
+    let lookalike = FORM.replace("Bill", "B\u{456}ll");
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    wire.send(format!("<iq type='set' id='r'>{alike}</iq>")).await;
-    let answer = wire.element().await;
-    let error = answer.find("error", ns::CLIENT).expect("an error");
+    wire.send(format!("<iq type='set' id='r'>{lookalike}</iq>")).await;
+    let response = wire.element().await;
+    let error = response.find("error", ns::CLIENT).expect("an error");
     assert!(error.find("conflict", ns::STANZA_ERRORS).is_some());
     let reason = error.to_xml();
     assert!(
@@ -216,10 +215,10 @@ async fn a_name_that_looks_like_another_is_refused_unless_configured_otherwise()
     assert_eq!(wire.element().await.get("type"), Some("result"));
 
     let mut settings = (*server.authenticator.settings()).clone();
-    settings.refuses_lookalikes = false;
+    settings.rejects_lookalikes = false;
     server.authenticator.set_settings(settings);
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    wire.send(format!("<iq type='set' id='t'>{alike}</iq>")).await;
+    wire.send(format!("<iq type='set' id='t'>{lookalike}</iq>")).await;
     assert_eq!(
         wire.element().await.get("type"),
         Some("result"),
@@ -228,21 +227,21 @@ async fn a_name_that_looks_like_another_is_refused_unless_configured_otherwise()
 }
 
 #[tokio::test]
-async fn strangers_cannot_register_by_default_and_nobody_can_without_encryption() {
+async fn registration_is_closed_by_default_and_requires_tls() {
     let closed = Server::start().await;
     let c2s = c2s::Settings {
         is_registration_open: true,
         is_tls_required: false,
         ..c2s::Settings::default()
     };
-    let in_the_clear = Server::with(Setup {
+    let plaintext = Server::with(Setup {
         c2s,
         ..Setup::default()
     })
     .await;
     for connect in [
         Connect::DirectTls(closed.direct_tls),
-        Connect::Plain(in_the_clear.starttls),
+        Connect::Plain(plaintext.starttls),
     ] {
         let (mut wire, features) = connect.open(HOST).await;
         // Registration is still advertised for invited users, but only on encrypted streams.
@@ -262,13 +261,13 @@ async fn strangers_cannot_register_by_default_and_nobody_can_without_encryption(
 }
 
 #[tokio::test]
-async fn one_address_registers_three_accounts_which_write_to_thirty_strangers() {
+async fn registrations_per_ip_and_new_account_messages_are_limited() {
     let server = registration_server().await;
     for name in ["bot1", "bot2", "bot3"] {
         let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
         assert_eq!(submit(&mut wire, name).await, None);
     }
-    let mut web = server.text_messages();
+    let mut web = server.connect_in_memory();
     web.open(HOST).await;
     assert_eq!(submit(&mut web, "bot4").await.as_deref(), Some("resource-constraint"));
 
@@ -281,16 +280,16 @@ async fn one_address_registers_three_accounts_which_write_to_thirty_strangers() 
             let message = format!("<message type='chat' to='u{number}@elsewhere.example'><body>Hi</body></message>");
             client.send(message).await;
         }
-        let answers = client.all().await;
-        let refused = answers
+        let responses = client.receive_all().await;
+        let rejected = responses
             .iter()
             .filter(|it| it.to_xml().contains("new accounts may write to 30"));
-        assert_eq!(refused.count(), expected, "{}", client.jid);
+        assert_eq!(rejected.count(), expected, "{}", client.jid);
     }
 }
 
 #[tokio::test]
-async fn the_name_of_an_account_that_was_deleted_is_not_free() {
+async fn deleted_account_name_stays_reserved() {
     let server = registration_server().await;
     let bill = server.account_named("bill").await;
     let accounts = server.router.storage().accounts();

@@ -5,17 +5,17 @@ use std::time::Duration;
 use protocol::{Element, ns};
 use testkit::{
     server::Setup,
-    sm_client::{Lost, SmClient, bodies, condition, make_contacts},
+    sm_client::{ResumeState, SmClient, bodies, condition, make_contacts},
     test_servers::ServerCluster,
 };
 
 /// Connects Juliet to node 1 and her contacts Romeo and the nurse to the given nodes, all with stream management.
-pub(crate) async fn three_users(servers: &ServerCluster, his: usize, hers: usize) -> [SmClient; 3] {
+pub(crate) async fn three_users(servers: &ServerCluster, romeo_node: usize, nurse_node: usize) -> [SmClient; 3] {
     let mut juliet = servers.server(1).user("juliet").await;
-    let mut romeo = servers.server(his).user("romeo").await;
-    let mut nurse = servers.server(hers).user("nurse").await;
-    make_contacts(servers.server(his), &mut romeo, &mut juliet).await;
-    make_contacts(servers.server(hers), &mut nurse, &mut juliet).await;
+    let mut romeo = servers.server(romeo_node).user("romeo").await;
+    let mut nurse = servers.server(nurse_node).user("nurse").await;
+    make_contacts(servers.server(romeo_node), &mut romeo, &mut juliet).await;
+    make_contacts(servers.server(nurse_node), &mut nurse, &mut juliet).await;
     let juliet = SmClient::enable(juliet).await;
     [juliet, SmClient::enable(romeo).await, SmClient::enable(nurse).await]
 }
@@ -26,55 +26,55 @@ pub(crate) fn assert_no_presence(stanzas: &[Element]) {
 }
 
 #[tokio::test]
-async fn a_client_that_resumes_at_another_server_gets_missed_messages_once() {
+async fn resuming_on_another_node_delivers_missed_messages_once() {
     let servers = ServerCluster::open(3).await;
     let [mut juliet, mut romeo, mut nurse] = three_users(&servers, 1, 3).await;
 
-    romeo.say(&juliet.jid, 1..=3).await;
+    romeo.send_numbered(&juliet.jid, 1..=3).await;
     assert_eq!(juliet.bodies(3).await, [1, 2, 3]);
     juliet.acknowledge_count(2).await;
-    juliet.say(&romeo.jid, [100]).await;
+    juliet.send_numbered(&romeo.jid, [100]).await;
     juliet.settle().await;
     let lost = juliet.cut();
-    romeo.say(&lost.jid, 4..=6).await;
+    romeo.send_numbered(&lost.jid, 4..=6).await;
     romeo.settle().await;
-    nurse.say(&lost.jid.to_bare(), 51..=52).await;
+    nurse.send_numbered(&lost.jid.to_bare(), 51..=52).await;
     nurse.settle().await;
 
     let mut juliet = lost.resume(servers.server(2)).await;
-    assert_eq!(bodies(&juliet.all().await), [4, 5, 6, 51, 52]);
-    romeo.say(&juliet.jid, [7]).await;
+    assert_eq!(bodies(&juliet.receive_all().await), [4, 5, 6, 51, 52]);
+    romeo.send_numbered(&juliet.jid, [7]).await;
     romeo.settle().await;
-    nurse.say(&juliet.jid.to_bare(), [53]).await;
+    nurse.send_numbered(&juliet.jid.to_bare(), [53]).await;
     nurse.settle().await;
     let mut received = juliet.bodies(2).await;
     received.sort_unstable();
     assert_eq!(received, [7, 53]);
-    juliet.say(&nurse.jid, [101]).await;
+    juliet.send_numbered(&nurse.jid, [101]).await;
     juliet.settle().await;
 
     // Move several times in a row with the same resumption ID.
     for (server, number) in [(1, 8), (3, 9), (2, 10)] {
         juliet = juliet.cut().resume(servers.server(server)).await;
-        romeo.say(&juliet.jid, [number]).await;
+        romeo.send_numbered(&juliet.jid, [number]).await;
         assert_eq!(juliet.bodies(1).await, [number]);
     }
-    assert_eq!(juliet.all().await, []);
-    let seen = romeo.all().await;
+    assert_eq!(juliet.receive_all().await, []);
+    let seen = romeo.receive_all().await;
     assert_eq!(bodies(&seen), [100]);
     assert_no_presence(&seen);
-    let seen = nurse.all().await;
+    let seen = nurse.receive_all().await;
     assert_eq!(bodies(&seen), [101]);
     assert_no_presence(&seen);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn messages_arrive_once_and_in_order_while_the_stream_moves() {
+async fn messages_arrive_once_in_order_while_stream_moves() {
     send_to_moving_stream(&ServerCluster::open(3).await, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn messages_arrive_once_and_in_order_when_most_of_them_are_only_in_the_log() {
+async fn messages_arrive_once_in_order_when_inbox_spills_to_log() {
     let setup = || {
         let mut setup = Setup::default();
         setup.router.inbox_stanzas = 10;
@@ -84,7 +84,7 @@ async fn messages_arrive_once_and_in_order_when_most_of_them_are_only_in_the_log
 }
 
 #[tokio::test]
-async fn a_client_that_resumes_elsewhere_gets_the_other_stored_messages_before_new_ones() {
+async fn remaining_offline_messages_precede_new_ones_after_move() {
     let servers = ServerCluster::with(2, || {
         let mut setup = Setup::default();
         setup.router.inbox_stanzas = 20;
@@ -94,14 +94,14 @@ async fn a_client_that_resumes_elsewhere_gets_the_other_stored_messages_before_n
     .await;
     let mut romeo = SmClient::user(servers.server(2), "romeo").await;
     let account = servers.server(1).account("juliet").await;
-    romeo.say(&account, 0..60).await;
+    romeo.send_numbered(&account, 0..60).await;
     romeo.settle().await;
     let mut juliet = SmClient::enable(servers.server(1).client(&account, "balcony").await).await;
     juliet.send("<presence/>").await;
     let mut received = juliet.bodies(15).await;
-    received.extend(bodies(&juliet.take_waiting()));
+    received.extend(bodies(&juliet.take_unread()));
     let lost = juliet.cut();
-    romeo.say(&account, 60..80).await;
+    romeo.send_numbered(&account, 60..80).await;
     romeo.settle().await;
 
     let mut juliet = lost.resume(servers.server(2)).await;
@@ -110,26 +110,30 @@ async fn a_client_that_resumes_elsewhere_gets_the_other_stored_messages_before_n
         juliet.acknowledge().await;
     }
     assert_eq!(received, (0..80).collect::<Vec<_>>());
-    assert_eq!(bodies(&juliet.all().await), [] as [u32; 0], "no message is sent twice");
+    assert_eq!(
+        bodies(&juliet.receive_all().await),
+        [] as [u32; 0],
+        "no message is sent twice"
+    );
 }
 
 /// Has two contacts send bursts of messages to Juliet while her stream moves between nodes.
 async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
-    const MANY: u32 = 300;
+    const COUNT: u32 = 300;
     let [mut juliet, mut romeo, mut nurse] = three_users(servers, 2, 3).await;
     let jid = juliet.jid.clone();
     let bare = jid.to_bare();
     let romeo_task = tokio::spawn(async move {
-        for number in (0..MANY).step_by(burst as usize) {
-            romeo.say(&jid, number..number + burst).await;
+        for number in (0..COUNT).step_by(burst as usize) {
+            romeo.send_numbered(&jid, number..number + burst).await;
             tokio::time::sleep(Duration::from_millis(burst.into())).await;
         }
         romeo.settle().await;
         romeo
     });
     let nurse_task = tokio::spawn(async move {
-        for number in (10_000..10_000 + MANY).step_by(burst as usize) {
-            nurse.say(&bare, number..number + burst).await;
+        for number in (10_000..10_000 + COUNT).step_by(burst as usize) {
+            nurse.send_numbered(&bare, number..number + burst).await;
             tokio::time::sleep(Duration::from_millis(burst.into())).await;
         }
         nurse.settle().await;
@@ -142,7 +146,7 @@ async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
             // The old connection may be closed or still open when the stream is resumed.
             0 => juliet.cut().resume(servers.server(hop % 3 + 1)).await,
             _ => {
-                let lost = Lost {
+                let lost = ResumeState {
                     id: juliet.id().expect("stream should be resumable").to_owned(),
                     received: juliet.received(),
                     sent: 0,
@@ -154,37 +158,40 @@ async fn send_to_moving_stream(servers: &ServerCluster, burst: u32) {
             }
         };
     }
-    let left = usize::try_from(2 * MANY).expect("count should fit in usize") - received.len();
-    received.extend(juliet.bodies(left).await);
+    let remaining = usize::try_from(2 * COUNT).expect("count should fit in usize") - received.len();
+    received.extend(juliet.bodies(remaining).await);
     let mut romeo = romeo_task.await.expect("sender task should not panic");
     let mut nurse = nurse_task.await.expect("sender task should not panic");
-    let twice = juliet.all().await;
+    let duplicates = juliet.receive_all().await;
     assert_eq!(
-        bodies(&twice),
+        bodies(&duplicates),
         [] as [u32; 0],
         "no message is sent twice, after {received:?}"
     );
     let (from_nurse, from_romeo): (Vec<u32>, Vec<u32>) = received.into_iter().partition(|number| *number >= 10_000);
-    assert_eq!(from_romeo, (0..MANY).collect::<Vec<_>>());
-    assert_eq!(from_nurse, (10_000..10_000 + MANY).collect::<Vec<_>>());
-    assert_no_presence(&romeo.all().await);
-    assert_no_presence(&nurse.all().await);
+    assert_eq!(from_romeo, (0..COUNT).collect::<Vec<_>>());
+    assert_eq!(from_nurse, (10_000..10_000 + COUNT).collect::<Vec<_>>());
+    assert_no_presence(&romeo.receive_all().await);
+    assert_no_presence(&nurse.receive_all().await);
 }
 
 #[tokio::test]
-async fn a_stream_can_be_resumed_while_another_server_still_has_its_connection() {
+async fn stream_can_be_resumed_while_connected_to_another_node() {
     let servers = ServerCluster::open(2).await;
     let [mut juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
-    let lost = Lost {
+    let lost = ResumeState {
         id: juliet.id().expect("stream should be resumable").to_owned(),
         received: juliet.received(),
         sent: 0,
         jid: juliet.jid.clone(),
     };
     let mut resumed = lost.resume(servers.server(2)).await;
-    let error = juliet.end().await.expect("old connection should get a stream error");
+    let error = juliet
+        .wait_for_close()
+        .await
+        .expect("old connection should get a stream error");
     assert_eq!(condition(&error), "conflict");
-    romeo.say(&resumed.jid, [1]).await;
+    romeo.send_numbered(&resumed.jid, [1]).await;
     assert_eq!(resumed.bodies(1).await, [1]);
     assert_eq!(
         servers
@@ -198,12 +205,14 @@ async fn a_stream_can_be_resumed_while_another_server_still_has_its_connection()
 }
 
 #[tokio::test]
-async fn a_resumed_session_keeps_its_state() {
+async fn resumed_session_keeps_its_state() {
     let servers = ServerCluster::open(2).await;
     let mut client = servers.server(1).user("juliet").await;
-    let list = client.ask("get", None, "<blocklist xmlns='urn:xmpp:blocking'/>").await;
+    let list = client
+        .send_iq("get", None, "<blocklist xmlns='urn:xmpp:blocking'/>")
+        .await;
     assert_eq!(list.get("type"), Some("result"));
-    let roster = client.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
+    let roster = client.send_iq("get", None, "<query xmlns='jabber:iq:roster'/>").await;
     assert_eq!(roster.get("type"), Some("result"));
     let mut paris = servers.server(2).user("paris").await;
     let mut juliet = SmClient::enable(client).await;
@@ -229,14 +238,14 @@ async fn a_resumed_session_keeps_its_state() {
     // XEP-0352 §5: the client is active after the resumption, so presence is not delayed.
     while juliet.stanza().await.get("from") != Some(other.jid.as_str()) {}
     other
-        .ask(
+        .send_iq(
             "set",
             None,
             "<query xmlns='jabber:iq:roster'><item jid='nurse@hearth.test'/></query>",
         )
         .await;
     other
-        .ask(
+        .send_iq(
             "set",
             None,
             "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@hearth.test'/></block>",
@@ -245,14 +254,16 @@ async fn a_resumed_session_keeps_its_state() {
     let mut pushes = Vec::new();
     while pushes.len() < 2 {
         let stanza = juliet.stanza().await;
-        if stanza.name == "iq" && let Some(push) = stanza.elements().next() {
+        if stanza.name == "iq"
+            && let Some(push) = stanza.elements().next()
+        {
             pushes.push(push.ns.clone());
         }
     }
     assert_eq!(pushes, [ns::ROSTER, ns::BLOCKING]);
     let mut last = juliet.cut().resume(servers.server(1)).await;
     last.wire.send("</stream:stream>").await;
-    last.end().await;
+    last.wait_for_close().await;
     let last_presence = paris.presence().await;
     assert_eq!(
         last_presence.get("type"),
@@ -263,43 +274,43 @@ async fn a_resumed_session_keeps_its_state() {
 }
 
 #[tokio::test]
-async fn only_the_accounts_owner_can_resume_a_stream_at_another_server() {
+async fn only_owner_can_resume_on_another_node() {
     let servers = ServerCluster::open(2).await;
     let [juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
     let lost = juliet.cut();
     let mallory = servers.server(2).account("mallory").await;
-    let (reply, _wire) = lost.ask(servers.server(2), &mallory).await;
+    let (reply, _wire) = lost.request_resume(servers.server(2), &mallory).await;
     assert!(reply.is("failed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
     assert_eq!((condition(&reply), reply.get("h")), ("item-not-found", None));
-    romeo.say(&lost.jid, [1]).await;
+    romeo.send_numbered(&lost.jid, [1]).await;
     romeo.settle().await;
     let mut juliet = lost.resume(servers.server(2)).await;
-    assert_eq!(bodies(&juliet.all().await), [1]);
+    assert_eq!(bodies(&juliet.receive_all().await), [1]);
 }
 
 #[tokio::test]
-async fn acknowledging_more_than_was_sent_ends_the_stream_at_another_server() {
+async fn resuming_on_another_node_with_excessive_count_is_stream_error() {
     let servers = ServerCluster::open(2).await;
     let [juliet, _romeo, _nurse] = three_users(&servers, 1, 1).await;
     let mut lost = juliet.cut();
     lost.received += 5;
-    let (reply, _wire) = lost.ask(servers.server(2), &lost.jid).await;
+    let (reply, _wire) = lost.request_resume(servers.server(2), &lost.jid).await;
     assert!(reply.is("error", ns::STREAM), "{}", reply.to_xml());
     assert!(reply.elements().any(|it| it.name == "handled-count-too-high"));
 }
 
 #[tokio::test]
-async fn resuming_an_ended_stream_returns_the_number_of_handled_stanzas() {
+async fn resuming_closed_stream_reports_handled_count() {
     let servers = ServerCluster::open(2).await;
     let [mut juliet, mut romeo, _nurse] = three_users(&servers, 1, 1).await;
-    juliet.say(&romeo.jid, 1..=3).await;
+    juliet.send_numbered(&romeo.jid, 1..=3).await;
     juliet.settle().await;
     assert_eq!(romeo.bodies(3).await, [1, 2, 3]);
     juliet.wire.send("</stream:stream>").await;
-    juliet.end().await;
+    juliet.wait_for_close().await;
     let lost = juliet.cut();
     for number in [1, 2] {
-        let (reply, _wire) = lost.ask(servers.server(number), &lost.jid).await;
+        let (reply, _wire) = lost.request_resume(servers.server(number), &lost.jid).await;
         assert_eq!(condition(&reply), "item-not-found");
         assert_eq!(reply.get("h"), Some("3"), "on node {number}");
     }

@@ -10,7 +10,7 @@ use router::Session;
 use storage::{Credentials, DevicePassword, Lock};
 use testkit::{
     client::{Client, Connect},
-    other_servers::{OtherServers, enable_push},
+    fake_remote_servers::{FakeRemoteServers, enable_push},
     server::Server,
     sm_client::SmClient,
     web_client,
@@ -59,7 +59,7 @@ const REVOCATIONS: [Revocation; 5] = [
 #[tokio::test]
 async fn every_revocation_ends_every_kind_of_session() -> Result<()> {
     let server = Server::start().await;
-    let _push_service = OtherServers::of(&server.router);
+    let _push_service = FakeRemoteServers::attach(&server.router);
     let (http, _) = listen(&server, HttpSettings::default());
     let mut cells = Vec::new();
     for kind in KINDS {
@@ -89,8 +89,8 @@ async fn device_logout_spares_other_devices_and_later_logins() -> Result<()> {
     let mut phone = server.client(&account, "phone").await;
 
     resync(&server).await?;
-    laptop.all().await;
-    phone.all().await;
+    laptop.receive_all().await;
+    phone.receive_all().await;
     Ok(())
 }
 
@@ -103,7 +103,7 @@ async fn session_survives_its_own_password_changes_during_resyncs() -> Result<()
         for round in 0..5 {
             let fields = format!("<username>{name}</username><password>a rose by name {round}</password>");
             let query = format!("<query xmlns='jabber:iq:register'>{fields}</query>");
-            assert_eq!(juliet.ask("set", None, &query).await.get("type"), Some("result"));
+            assert_eq!(juliet.send_iq("set", None, &query).await.get("type"), Some("result"));
         }
     };
     tokio::select! {
@@ -112,12 +112,12 @@ async fn session_survives_its_own_password_changes_during_resyncs() -> Result<()
     }
 
     resync(&server).await?;
-    juliet.all().await;
+    juliet.receive_all().await;
     Ok(())
 }
 
 #[tokio::test]
-async fn login_to_a_recreated_account_ends_its_predecessors_sessions_at_once() -> Result<()> {
+async fn login_to_recreated_account_immediately_ends_old_sessions() -> Result<()> {
     let server = Server::start().await;
     let account = server.account_named("juliet").await;
     let mut old = server.client(&account, "old").await;
@@ -126,9 +126,9 @@ async fn login_to_a_recreated_account_ends_its_predecessors_sessions_at_once() -
 
     server.account_named("juliet").await;
     let mut new = server.client(&account, "new").await;
-    ensure!(old.end().await.is_some(), "expected a stream error");
+    ensure!(old.wait_for_close().await.is_some(), "expected a stream error");
     resync(&server).await?;
-    new.all().await;
+    new.receive_all().await;
     Ok(())
 }
 
@@ -153,7 +153,7 @@ async fn open(server: &Server, http: SocketAddr, kind: Kind) -> Result<(Arc<Sess
 
     let _lost = SmClient::enable(client).await.cut();
     let disconnected = async {
-        while session.stats.is_connected() || session.is_asleep() != hibernates {
+        while session.stats.is_connected() || session.is_hibernating() != hibernates {
             sleep(Duration::from_millis(1)).await;
         }
     };
@@ -173,7 +173,7 @@ async fn log_in_with_device_password(server: &Server, jid: &Jid) -> Result<Clien
     let secret = DeviceSecret::new(&[7; 32]);
     let authenticator = &server.authenticator;
     authenticator
-        .add_device_password(&account, DevicePassword::OWN_SOURCE, "Phone", &secret, None)
+        .add_device_password(&account, DevicePassword::NO_BACKEND, "Phone", &secret, None)
         .await?;
     let login = Connect::DirectTls(server.direct_tls)
         .log_in_plain(jid, secret.reveal())

@@ -37,7 +37,7 @@ fn authenticate(mechanism: &str, initial: &[u8], client: &str, requests: &str) -
 }
 
 /// Logs in with a password and the given inline requests, and returns the server's final response.
-async fn by_password(wire: &mut Wire, account: &Jid, requests: &str) -> Element {
+async fn log_in_with_password(wire: &mut Wire, account: &Jid, requests: &str) -> Element {
     let scram = scram::client(
         MECHANISM,
         account.local().expect("account JID should have a localpart"),
@@ -45,7 +45,7 @@ async fn by_password(wire: &mut Wire, account: &Jid, requests: &str) -> Element 
     );
     wire.send(authenticate(MECHANISM, scram.first().as_bytes(), PHONE, requests))
         .await;
-    let proof = match scram::answer(wire, ns::SASL2, &scram, PASSWORD).await {
+    let proof = match scram::respond(wire, ns::SASL2, &scram, PASSWORD).await {
         Ok(proof) => proof,
         Err(other) => return other,
     };
@@ -57,7 +57,7 @@ async fn by_password(wire: &mut Wire, account: &Jid, requests: &str) -> Element 
 }
 
 /// Logs in with a FAST token (XEP-0484).
-async fn by_token(wire: &mut Wire, account: &Jid, token: &str, client: &str) -> Element {
+async fn log_in_with_token(wire: &mut Wire, account: &Jid, token: &str, client: &str) -> Element {
     let exporter = wire.tls_exporter().expect("the connection is encrypted");
     let user = account.local().expect("account JID should have a localpart");
     let initial = hashed_token::initiator(user, token, &exporter);
@@ -109,7 +109,7 @@ async fn one_exchange_authenticates_binds_and_enables_stream_management() {
     for (name, ns) in [("bind", ns::BIND2), ("sm", ns::STREAM_MANAGEMENT), ("fast", ns::FAST)] {
         assert!(inline.find(name, ns).is_some(), "{name}");
     }
-    let success = by_password(&mut wire, &account, BIND).await;
+    let success = log_in_with_password(&mut wire, &account, BIND).await;
     let full = identifier(&success);
     assert_eq!(full.to_bare(), account);
     let resource = full.resource().expect("a resource is bound");
@@ -125,13 +125,13 @@ async fn one_exchange_authenticates_binds_and_enables_stream_management() {
 
     // The same client logs in again: its new stream replaces the old one.
     let (mut wire, _) = connect(&server).await;
-    let again = by_password(&mut wire, &account, BIND).await;
+    let again = log_in_with_password(&mut wire, &account, BIND).await;
     assert_eq!(identifier(&again), full);
-    assert_eq!(juliet.end().await.as_ref().map(condition), Some("conflict"));
+    assert_eq!(juliet.wait_for_close().await.as_ref().map(condition), Some("conflict"));
 }
 
 #[tokio::test]
-async fn the_login_switches_copies_on_and_tells_the_state_of_the_archive() {
+async fn bind2_enables_carbons_and_reports_archive_metadata() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, features) = connect(&server).await;
@@ -141,7 +141,7 @@ async fn the_login_switches_copies_on_and_tells_the_state_of_the_archive() {
         .to_xml();
     assert!(offer.contains("<feature var='urn:xmpp:carbons:2'/>"), "{offer}");
     let bind = "<bind xmlns='urn:xmpp:bind:0'><enable xmlns='urn:xmpp:carbons:2'/></bind>";
-    let success = by_password(&mut wire, &account, bind).await;
+    let success = log_in_with_password(&mut wire, &account, bind).await;
     let metadata = bound(&success).find("metadata", ns::MAM);
     assert_eq!(
         metadata,
@@ -150,12 +150,12 @@ async fn the_login_switches_copies_on_and_tells_the_state_of_the_archive() {
     );
 
     let (mut wire, _) = connect(&server).await;
-    let success = by_password(&mut wire, &server.account("romeo").await, BIND).await;
+    let success = log_in_with_password(&mut wire, &server.account("romeo").await, BIND).await;
     let mut romeo = sm_client(wire, &success).await;
-    romeo.say(&account, [1]).await;
+    romeo.send_numbered(&account, [1]).await;
     romeo.settle().await;
     let (mut wire, _) = connect(&server).await;
-    let success = by_password(&mut wire, &identifier(&success).to_bare(), BIND).await;
+    let success = log_in_with_password(&mut wire, &identifier(&success).to_bare(), BIND).await;
     let metadata = bound(&success).find("metadata", ns::MAM);
     assert!(
         metadata.is_some_and(|it| it.find("end", ns::MAM).is_some()),
@@ -164,11 +164,11 @@ async fn the_login_switches_copies_on_and_tells_the_state_of_the_archive() {
 }
 
 #[tokio::test]
-async fn a_login_without_bind_offers_resource_binding() {
+async fn login_without_bind2_offers_legacy_binding() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = connect(&server).await;
-    let success = by_password(&mut wire, &account, "").await;
+    let success = log_in_with_password(&mut wire, &account, "").await;
     assert_eq!(identifier(&success), account);
     let features = wire.element().await;
     assert!(
@@ -181,12 +181,12 @@ async fn a_login_without_bind_offers_resource_binding() {
 }
 
 #[tokio::test]
-async fn only_features_that_are_not_in_use_are_offered_after_the_login() {
+async fn features_enabled_inline_are_not_offered_again() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     for (bind, offers_acks) in [(BIND, false), ("<bind xmlns='urn:xmpp:bind:0'/>", true)] {
         let (mut wire, _) = connect(&server).await;
-        let success = by_password(&mut wire, &account, bind).await;
+        let success = log_in_with_password(&mut wire, &account, bind).await;
         bound(&success);
         let features = wire.element().await;
         assert!(features.is("features", ns::STREAM), "{}", features.to_xml());
@@ -201,7 +201,7 @@ async fn only_features_that_are_not_in_use_are_offered_after_the_login() {
 }
 
 #[tokio::test]
-async fn a_tag_in_any_script_is_a_part_of_the_resource_and_an_invalid_one_is_left_out() {
+async fn resource_includes_unicode_tag_but_omits_invalid_tag() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     for (tag, expected) in [
@@ -212,7 +212,7 @@ async fn a_tag_in_any_script_is_a_part_of_the_resource_and_an_invalid_one_is_lef
     ] {
         let (mut wire, _) = connect(&server).await;
         let bind = format!("<bind xmlns='urn:xmpp:bind:0'><tag>{tag}</tag></bind>");
-        let success = by_password(&mut wire, &account, &bind).await;
+        let success = log_in_with_password(&mut wire, &account, &bind).await;
         bound(&success);
         let full = identifier(&success);
         let resource = full.resource().expect("a resource is bound");
@@ -221,13 +221,13 @@ async fn a_tag_in_any_script_is_a_part_of_the_resource_and_an_invalid_one_is_lef
 }
 
 #[tokio::test]
-async fn a_lost_stream_is_resumed_with_the_login() {
+async fn stream_resumes_inline() {
     let server = Server::start().await;
     resume_with_login(&server, &server).await;
 }
 
 #[tokio::test]
-async fn a_lost_stream_is_resumed_with_the_login_at_another_server() {
+async fn stream_resumes_inline_on_another_node() {
     let servers = ServerCluster::open(2).await;
     resume_with_login(servers.server(1), servers.server(2)).await;
 }
@@ -236,10 +236,10 @@ async fn resume_with_login(server: &Server, other: &Server) {
     let account = server.account("juliet").await;
     let mut romeo = SmClient::user(server, "romeo").await;
     let (mut wire, _) = connect(server).await;
-    let success = by_password(&mut wire, &account, BIND).await;
+    let success = log_in_with_password(&mut wire, &account, BIND).await;
     let juliet = sm_client(wire, &success).await;
     let lost = juliet.cut();
-    romeo.say(&lost.jid, 1..=3).await;
+    romeo.send_numbered(&lost.jid, 1..=3).await;
     romeo.settle().await;
 
     let (mut wire, _) = connect(other).await;
@@ -249,7 +249,7 @@ async fn resume_with_login(server: &Server, other: &Server) {
         lost.id,
         lost.received
     );
-    let success = by_password(&mut wire, &account, &requests).await;
+    let success = log_in_with_password(&mut wire, &account, &requests).await;
     assert!(
         success.find("resumed", ns::STREAM_MANAGEMENT).is_some(),
         "{}",
@@ -261,70 +261,73 @@ async fn resume_with_login(server: &Server, other: &Server) {
     );
     assert_eq!(identifier(&success), lost.jid);
     // XEP-0198 §9.2: no stream features follow.
-    let mut juliet = lost.on(wire);
-    assert_eq!(bodies(&juliet.all().await), [1, 2, 3]);
+    let mut juliet = lost.into_client(wire);
+    assert_eq!(bodies(&juliet.receive_all().await), [1, 2, 3]);
 }
 
 #[tokio::test]
-async fn a_failed_resumption_binds_a_new_resource() {
+async fn failed_resumption_binds_new_resource() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = connect(&server).await;
     let requests = format!("{BIND}<resume xmlns='{}' previd='gone' h='0'/>", ns::STREAM_MANAGEMENT);
-    let success = by_password(&mut wire, &account, &requests).await;
+    let success = log_in_with_password(&mut wire, &account, &requests).await;
     let failed = success
         .find("failed", ns::STREAM_MANAGEMENT)
         .expect("resuming an unknown stream should fail");
     assert_eq!(condition(failed), "item-not-found");
     let mut juliet = sm_client(wire, &success).await;
-    assert_eq!(juliet.all().await, []);
+    assert_eq!(juliet.receive_all().await, []);
 }
 
 /// Logs in with a password and returns a newly issued FAST token.
 async fn token(server: &Server, account: &Jid) -> String {
     let (mut wire, _) = connect(server).await;
-    let success = by_password(&mut wire, account, REQUEST_TOKEN).await;
+    let success = log_in_with_password(&mut wire, account, REQUEST_TOKEN).await;
     let token = success.find("token", ns::FAST).expect("a token was requested");
     assert!(token.get("expiry").is_some());
-    token.get("token").expect("token attribute should be present").to_owned()
+    token
+        .get("token")
+        .expect("token attribute should be present")
+        .to_owned()
 }
 
 #[tokio::test]
-async fn a_token_replaces_the_password() {
+async fn token_replaces_password() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let token = token(&server, &account).await;
     let (mut wire, _) = connect(&server).await;
-    let success = by_token(&mut wire, &account, &token, PHONE).await;
+    let success = log_in_with_token(&mut wire, &account, &token, PHONE).await;
     assert_eq!(identifier(&success).to_bare(), account);
     let mut juliet = sm_client(wire, &success).await;
-    assert_eq!(juliet.all().await, []);
+    assert_eq!(juliet.receive_all().await, []);
 }
 
 #[tokio::test]
-async fn a_token_is_valid_only_for_its_client_and_account() {
+async fn token_is_bound_to_client_and_account() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let romeo = server.account("romeo").await;
     let token = token(&server, &account).await;
     let wrong = format!("{token}x");
-    for (who, token, client) in [
+    for (jid, token, client) in [
         (&account, wrong.as_str(), PHONE),
         (&account, token.as_str(), LAPTOP),
         (&romeo, token.as_str(), PHONE),
     ] {
         let (mut wire, _) = connect(&server).await;
-        let refused = by_token(&mut wire, who, token, client).await;
-        assert!(refused.is("failure", ns::SASL2), "{}", refused.to_xml());
-        assert_eq!(condition(&refused), "not-authorized");
+        let rejected = log_in_with_token(&mut wire, jid, token, client).await;
+        assert!(rejected.is("failure", ns::SASL2), "{}", rejected.to_xml());
+        assert_eq!(condition(&rejected), "not-authorized");
         // The password is still accepted, on the same stream.
-        let success = by_password(&mut wire, who, BIND).await;
-        assert_eq!(identifier(&success).to_bare(), *who);
+        let success = log_in_with_password(&mut wire, jid, BIND).await;
+        assert_eq!(identifier(&success).to_bare(), *jid);
     }
 }
 
 #[tokio::test]
-async fn a_password_change_invalidates_all_tokens() {
+async fn password_change_invalidates_all_tokens() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let token = token(&server, &account).await;
@@ -338,12 +341,12 @@ async fn a_password_change_invalidates_all_tokens() {
     let changed = server.authenticator.change_password(id, "a new one").await;
     changed.expect("password change should succeed");
     let (mut wire, _) = connect(&server).await;
-    let refused = by_token(&mut wire, &account, &token, PHONE).await;
-    assert_eq!(condition(&refused), "not-authorized");
+    let rejected = log_in_with_token(&mut wire, &account, &token, PHONE).await;
+    assert_eq!(condition(&rejected), "not-authorized");
 }
 
 #[tokio::test]
-async fn a_client_upgrades_its_scram_credentials() {
+async fn client_upgrades_scram_credentials() {
     const TASK: &str = "UPGR-SCRAM-SHA-256";
     const ITERATIONS: u32 = 8192;
     let server = Server::start().await;
@@ -357,7 +360,7 @@ async fn a_client_upgrades_its_scram_credentials() {
     let upgrade = offer.find("upgrade", ns::SASL_UPGRADE).expect("upgrades are offered");
     assert_eq!(upgrade.own_text(), TASK);
     let upgrade = format!("<upgrade xmlns='{}'>{TASK}</upgrade>{BIND}", ns::SASL_UPGRADE);
-    let proceed = by_password(&mut wire, &account, &upgrade).await;
+    let proceed = log_in_with_password(&mut wire, &account, &upgrade).await;
     assert!(proceed.is("continue", ns::SASL2), "{}", proceed.to_xml());
     let tasks = proceed.find("tasks", ns::SASL2).expect("the tasks are listed");
     assert_eq!(tasks.elements().map(Element::own_text).collect::<Vec<_>>(), [TASK]);
@@ -378,12 +381,12 @@ async fn a_client_upgrades_its_scram_credentials() {
 
     // From now on the server uses the new credentials and requests no upgrade.
     let (mut wire, _) = connect(&server).await;
-    let success = by_password(&mut wire, &account, &upgrade).await;
+    let success = log_in_with_password(&mut wire, &account, &upgrade).await;
     assert_eq!(identifier(&success).to_bare(), account);
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_refused_and_nothing_is_bound() {
+async fn wrong_password_is_rejected_without_binding() {
     let server = Server::start().await;
     let account = server.account("juliet").await;
     let (mut wire, _) = connect(&server).await;
@@ -392,8 +395,8 @@ async fn a_wrong_password_is_refused_and_nothing_is_bound() {
         account.local().expect("account JID should have a localpart")
     );
     wire.send(authenticate("PLAIN", message.as_bytes(), PHONE, BIND)).await;
-    let refused = wire.element().await;
-    assert!(refused.is("failure", ns::SASL2), "{}", refused.to_xml());
-    assert_eq!(condition(&refused), "not-authorized");
-    assert!(refused.find("bound", ns::BIND2).is_none());
+    let rejected = wire.element().await;
+    assert!(rejected.is("failure", ns::SASL2), "{}", rejected.to_xml());
+    assert_eq!(condition(&rejected), "not-authorized");
+    assert!(rejected.find("bound", ns::BIND2).is_none());
 }

@@ -18,20 +18,22 @@ pub(crate) fn client(mechanism: &str, user: &str, wire: &Wire) -> Client {
     };
     let scram = Client::new(hash, user, "fyko+d2lbbFgONRv9qkxdawL");
     match wire.tls_exporter() {
-        Some(exporter) if mechanism.ends_with("-PLUS") => scram.bound(ChannelBinding::TlsExporter, &exporter),
+        Some(exporter) if mechanism.ends_with("-PLUS") => {
+            scram.with_channel_binding(ChannelBinding::TlsExporter, &exporter)
+        }
         _ => scram,
     }
 }
 
 /// Responds to the next challenge and returns the expected server proof, or `Err` with whatever arrived instead of a
 /// challenge.
-pub(crate) async fn answer(wire: &mut Wire, ns: &str, scram: &Client, password: &str) -> Result<String, Element> {
+pub(crate) async fn respond(wire: &mut Wire, ns: &str, scram: &Client, password: &str) -> Result<String, Element> {
     let challenge = wire.element().await;
     if !challenge.is("challenge", ns) {
         return Err(challenge);
     }
     let (response, proof) = scram
-        .answer(&text(&challenge), password)
+        .respond(&text(&challenge), password)
         .expect("the challenge is valid");
     let response = payload::encode(response.as_bytes());
     wire.send(format!("<response xmlns='{ns}'>{response}</response>")).await;

@@ -13,14 +13,18 @@ async fn every_client_is_notified_and_unacknowledged_messages_are_stored() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    let mut without = server.user("mercutio").await;
+    let mut client_without_sm = server.user("mercutio").await;
     let (mut unbound, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
-    romeo.say(&juliet.jid, 1..=3).await;
+    romeo.send_numbered(&juliet.jid, 1..=3).await;
     romeo.settle().await;
     juliet.bodies(3).await;
 
     let stream_errors = async {
-        for error in [romeo.end().await, juliet.end().await, without.end().await] {
+        for error in [
+            romeo.wait_for_close().await,
+            juliet.wait_for_close().await,
+            client_without_sm.wait_for_close().await,
+        ] {
             assert_eq!(error.as_ref().map(condition), Some("system-shutdown"));
         }
         let error = unbound.element().await;

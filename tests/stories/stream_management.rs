@@ -8,7 +8,7 @@ use storage::{Clock, SystemClock};
 use testkit::{
     client::Connect,
     server::{HOST, PASSWORD, Server, Setup},
-    sm_client::{Lost, SmClient, bodies, body, chat, condition, make_contacts},
+    sm_client::{ResumeState, SmClient, bodies, body, chat, condition, make_contacts},
 };
 
 #[tokio::test]
@@ -16,19 +16,19 @@ async fn both_sides_acknowledge_received_stanzas() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    assert_eq!(romeo.ask_ack().await, 0);
-    romeo.say(&juliet.jid, 1..=3).await;
+    assert_eq!(romeo.request_ack().await, 0);
+    romeo.send_numbered(&juliet.jid, 1..=3).await;
     romeo.settle().await;
     assert_eq!(juliet.bodies(3).await, [1, 2, 3]);
     juliet.acknowledge().await;
-    assert_eq!(juliet.ask_ack().await, 0, "acks do not count as stanzas");
-    juliet.say(&romeo.jid, [4]).await;
+    assert_eq!(juliet.request_ack().await, 0, "acks do not count as stanzas");
+    juliet.send_numbered(&romeo.jid, [4]).await;
     juliet.settle().await;
     assert_eq!(romeo.bodies(1).await, [4]);
 }
 
 #[tokio::test]
-async fn the_server_requests_acknowledgements() {
+async fn server_requests_acks() {
     let server = Server::start().await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -58,26 +58,26 @@ async fn resumption_delivers_missed_messages_once() {
     let mut romeo = SmClient::enable(romeo).await;
     let mut juliet = SmClient::enable(juliet).await;
 
-    romeo.say(&juliet.jid, 1..=3).await;
+    romeo.send_numbered(&juliet.jid, 1..=3).await;
     assert_eq!(juliet.bodies(3).await, [1, 2, 3]);
     juliet.acknowledge_count(2).await;
-    juliet.say(&romeo.jid, [100]).await;
+    juliet.send_numbered(&romeo.jid, [100]).await;
     juliet.settle().await;
     let lost = juliet.cut();
-    romeo.say(&lost.jid, 4..=6).await;
-    romeo.say(&lost.jid.to_bare(), [7]).await;
+    romeo.send_numbered(&lost.jid, 4..=6).await;
+    romeo.send_numbered(&lost.jid.to_bare(), [7]).await;
     romeo.settle().await;
 
     let mut juliet = lost.resume(&server).await;
-    assert_eq!(bodies(&juliet.all().await), [4, 5, 6, 7]);
+    assert_eq!(bodies(&juliet.receive_all().await), [4, 5, 6, 7]);
     juliet.acknowledge().await;
     let mut juliet = juliet.cut().resume(&server).await;
-    assert_eq!(juliet.all().await, [], "no message is sent twice");
-    romeo.say(&juliet.jid, [8]).await;
+    assert_eq!(juliet.receive_all().await, [], "no message is sent twice");
+    romeo.send_numbered(&juliet.jid, [8]).await;
     romeo.settle().await;
-    assert_eq!(bodies(&juliet.all().await), [8]);
+    assert_eq!(bodies(&juliet.receive_all().await), [8]);
 
-    let seen = romeo.all().await;
+    let seen = romeo.receive_all().await;
     assert_eq!(bodies(&seen), [100]);
     assert!(
         seen.iter().all(|it| it.name != "presence"),
@@ -86,7 +86,7 @@ async fn resumption_delivers_missed_messages_once() {
 }
 
 #[tokio::test]
-async fn a_client_that_resumes_gets_nothing_of_a_sender_who_was_blocked_meanwhile() {
+async fn resumption_drops_messages_from_newly_blocked_sender() {
     let server = Server::start().await;
     let lost = SmClient::user(&server, "juliet").await.cut();
     for (from, body) in [("seller@spam.example", 1), ("nurse@verona.example", 2)] {
@@ -97,14 +97,18 @@ async fn a_client_that_resumes_gets_nothing_of_a_sender_who_was_blocked_meanwhil
         .router
         .blocklist()
         .set_configured(vec!["spam.example".to_owned()]);
-    assert_eq!(bodies(&lost.resume(&server).await.all().await), [2]);
+    assert_eq!(bodies(&lost.resume(&server).await.receive_all().await), [2]);
 }
 
 #[tokio::test]
-async fn a_resumed_session_has_the_address_of_its_new_connection() {
+async fn resumption_updates_session_socket_address() {
     let server = Server::start().await;
     let juliet = SmClient::user(&server, "juliet").await;
-    let session = server.router.directory().find(&juliet.jid).expect("session should exist");
+    let session = server
+        .router
+        .directory()
+        .find(&juliet.jid)
+        .expect("session should exist");
     let first = session.address();
     assert_eq!(first, session.client.address);
     let _juliet = juliet.cut().resume(&server).await;
@@ -112,7 +116,7 @@ async fn a_resumed_session_has_the_address_of_its_new_connection() {
 }
 
 #[tokio::test]
-async fn answers_of_the_stream_itself_are_counted_too() {
+async fn responses_generated_by_stream_are_counted() {
     let server = Server::start().await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     // Legacy clients establish a session (RFC 3921 §3) after enabling stream management.
@@ -123,7 +127,7 @@ async fn answers_of_the_stream_itself_are_counted_too() {
     }
     // If the server had not counted its responses, this ack would be too high and close the stream.
     juliet.acknowledge().await;
-    assert_eq!(juliet.all().await, []);
+    assert_eq!(juliet.receive_all().await, []);
 }
 
 #[tokio::test]
@@ -132,12 +136,12 @@ async fn unreceived_stanzas_are_resent() {
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     let before = juliet.received();
-    romeo.say(&juliet.jid, 1..=5).await;
+    romeo.send_numbered(&juliet.jid, 1..=5).await;
     assert_eq!(juliet.bodies(5).await, [1, 2, 3, 4, 5]);
     let mut lost = juliet.cut();
     lost.received = before + 2;
     let mut juliet = lost.resume(&server).await;
-    assert_eq!(bodies(&juliet.all().await), [3, 4, 5]);
+    assert_eq!(bodies(&juliet.receive_all().await), [3, 4, 5]);
 }
 
 #[tokio::test]
@@ -146,14 +150,14 @@ async fn resent_message_keeps_its_stanza_id() {
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     let before = juliet.received();
-    romeo.say(&juliet.jid, [1]).await;
+    romeo.send_numbered(&juliet.jid, [1]).await;
     let message = juliet.stanza().await;
     let id = message.find("stanza-id", ns::STANZA_IDS).expect("XEP-0359");
     assert_eq!(id.get("by"), Some(juliet.jid.bare_str()));
     let mut lost = juliet.cut();
     lost.received = before;
     let mut juliet = lost.resume(&server).await;
-    let again = juliet.all().await;
+    let again = juliet.receive_all().await;
     assert_eq!(bodies(&again), [1]);
     assert_eq!(again[0].find("stanza-id", ns::STANZA_IDS), Some(id));
 }
@@ -165,20 +169,24 @@ fn sent_at(message: &Element) -> Option<Timestamp> {
 }
 
 #[tokio::test]
-async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
+async fn messages_queued_while_disconnected_have_delay_stamps() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     for resumes in [true, false] {
         let mut juliet = SmClient::user(&server, "juliet").await;
-        romeo.say(&juliet.jid, [1]).await;
+        romeo.send_numbered(&juliet.jid, [1]).await;
         let message = juliet.stanza().await;
-        assert_eq!((body(&message), sent_at(&message)), (Some(1), None), "live messages have no delay stamp");
+        assert_eq!(
+            (body(&message), sent_at(&message)),
+            (Some(1), None),
+            "live messages have no delay stamp"
+        );
         juliet.acknowledge().await;
-        juliet.ask_ack().await;
+        juliet.request_ack().await;
 
         let lost = juliet.cut();
-        let began = SystemClock.now();
-        romeo.say(&lost.jid, [2]).await;
+        let earliest = SystemClock.now();
+        romeo.send_numbered(&lost.jid, [2]).await;
         let not_stored = "<body>3</body><no-store xmlns='urn:xmpp:hints'/>";
         romeo
             .send(&format!(
@@ -187,30 +195,30 @@ async fn messages_tell_when_they_were_sent_if_they_waited_for_a_connection() {
             ))
             .await;
         romeo.settle().await;
-        let ended = SystemClock.now();
+        let latest = SystemClock.now();
         let session = server.router.directory().find(&lost.jid);
         let session = session.expect("stream should be resumable");
         testkit::wait::until(|| !session.stats.is_connected()).await;
 
         let (mut received, expected) = if resumes {
-            (lost.resume(&server).await.all().await, vec![2, 3])
+            (lost.resume(&server).await.receive_all().await, vec![2, 3])
         } else {
             let mut again = server.client(&lost.jid.to_bare(), "garden").await;
             again.available().await;
-            (again.all().await, vec![2])
+            (again.receive_all().await, vec![2])
         };
         received.retain(|stanza| stanza.name == "message");
         assert_eq!(bodies(&received), expected, "resumes: {resumes}");
         for message in &received {
             let sent_at = sent_at(message).expect("message should have a delay stamp");
-            assert!((began..=ended).contains(&sent_at), "{}", message.to_xml());
+            assert!((earliest..=latest).contains(&sent_at), "{}", message.to_xml());
         }
     }
 }
 
 /// The backlog exceeds the inbox capacity, and more messages arrive during the new login.
 #[tokio::test]
-async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in_order() {
+async fn rebinding_same_resource_delivers_all_messages_in_order() {
     const WAITING: u32 = 900;
     const ALL: u32 = 1000;
     let mut setup = Setup::default();
@@ -220,10 +228,10 @@ async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in
     let mut romeo = SmClient::user(&server, "romeo").await;
     let lost = SmClient::user(&server, "juliet").await.cut();
     let (account, resource) = (lost.jid.to_bare(), lost.jid.resource().expect("should be a full JID"));
-    let began = SystemClock.now();
-    romeo.say(&account, 0..WAITING).await;
+    let earliest = SystemClock.now();
+    romeo.send_numbered(&account, 0..WAITING).await;
     romeo.settle().await;
-    let ended = SystemClock.now();
+    let latest = SystemClock.now();
 
     let mut again = server.client(&account, resource).await;
     let mut received = Vec::new();
@@ -233,15 +241,15 @@ async fn a_client_that_logs_in_again_with_the_same_resource_gets_all_messages_in
             received.push(again.message().await);
         }
     };
-    let saying = async {
-        romeo.say(&account, WAITING..ALL).await;
+    let sending = async {
+        romeo.send_numbered(&account, WAITING..ALL).await;
         romeo.settle().await;
     };
-    tokio::join!(reading, saying);
+    tokio::join!(reading, sending);
     assert!(bodies(&received).into_iter().eq(0..ALL), "{:?}", bodies(&received));
     for message in &received[..WAITING as usize] {
         let sent_at = sent_at(message).expect("message should have a delay stamp");
-        assert!((began..=ended).contains(&sent_at), "{}", message.to_xml());
+        assert!((earliest..=latest).contains(&sent_at), "{}", message.to_xml());
     }
 }
 
@@ -250,36 +258,39 @@ async fn stream_can_be_resumed_while_old_connection_is_open() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    let lost = Lost {
+    let lost = ResumeState {
         id: juliet.id().expect("stream should be resumable").to_owned(),
         received: juliet.received(),
         sent: 0,
         jid: juliet.jid.clone(),
     };
     let mut resumed = lost.resume(&server).await;
-    let error = juliet.end().await.expect("old connection should get a stream error");
+    let error = juliet
+        .wait_for_close()
+        .await
+        .expect("old connection should get a stream error");
     assert_eq!(condition(&error), "conflict");
-    romeo.say(&resumed.jid, [1]).await;
+    romeo.send_numbered(&resumed.jid, [1]).await;
     assert_eq!(resumed.bodies(1).await, [1]);
 }
 
 #[tokio::test]
-async fn one_of_two_clients_that_resume_the_same_stream_gets_it() {
+async fn concurrent_resumptions_have_one_winner() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
     let lost = juliet.cut();
-    romeo.say(&lost.jid, 1..=3).await;
+    romeo.send_numbered(&lost.jid, 1..=3).await;
     romeo.settle().await;
     let account = lost.jid.to_bare();
     let log_in = || Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
     let (one, other) = tokio::join!(log_in(), log_in());
     let (mut one, mut other) = (one.expect("logged in").wire, other.expect("logged in").wire);
-    let (first, second) = tokio::join!(lost.ask_on(&mut one), lost.ask_on(&mut other));
+    let (first, second) = tokio::join!(lost.request_resume_on(&mut one), lost.request_resume_on(&mut other));
     let mut survivors = Vec::new();
     for (reply, wire) in [(first, one), (second, other)] {
         if reply.is("resumed", ns::STREAM_MANAGEMENT) {
-            survivors.push(lost.clone().on(wire));
+            survivors.push(lost.clone().into_client(wire));
         } else {
             assert_eq!(condition(&reply), "item-not-found");
         }
@@ -287,51 +298,51 @@ async fn one_of_two_clients_that_resume_the_same_stream_gets_it() {
     // If both resumptions succeeded, the later one displaced the earlier one.
     let mut survivor = match survivors.len() {
         1 => survivors.remove(0),
-        2 => open_one_of(survivors).await,
+        2 => surviving_client(survivors).await,
         _ => panic!("at least one resumption must succeed"),
     };
-    assert_eq!(bodies(&survivor.all().await), [1, 2, 3]);
+    assert_eq!(bodies(&survivor.receive_all().await), [1, 2, 3]);
     survivor.acknowledge().await;
-    romeo.say(&survivor.jid, [4]).await;
+    romeo.send_numbered(&survivor.jid, [4]).await;
     assert_eq!(survivor.bodies(1).await, [4]);
 }
 
-async fn open_one_of(mut both: Vec<SmClient>) -> SmClient {
+async fn surviving_client(mut both: Vec<SmClient>) -> SmClient {
     let (left, right) = both.split_at_mut(1);
     let dead = tokio::select! {
-        error = left[0].end() => { assert_eq!(error.as_ref().map(condition), Some("conflict")); 0 }
-        error = right[0].end() => { assert_eq!(error.as_ref().map(condition), Some("conflict")); 1 }
+        error = left[0].wait_for_close() => { assert_eq!(error.as_ref().map(condition), Some("conflict")); 0 }
+        error = right[0].wait_for_close() => { assert_eq!(error.as_ref().map(condition), Some("conflict")); 1 }
     };
     both.remove(1 - dead)
 }
 
 #[tokio::test]
-async fn the_id_alone_does_not_allow_resuming_a_stream() {
+async fn resumption_requires_matching_id_and_account() {
     let server = Server::start().await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     let mallory = server.account("mallory").await;
-    let right = Lost {
+    let valid = ResumeState {
         id: juliet.id().expect("stream should be resumable").to_owned(),
         received: 0,
         sent: 0,
         jid: juliet.jid.clone(),
     };
-    let guessed = Lost {
+    let guessed = ResumeState {
         id: "AAAAAAAAAAAAAAAAAAAAAA".to_owned(),
-        ..right.clone()
+        ..valid.clone()
     };
-    let empty = Lost {
+    let empty = ResumeState {
         id: String::new(),
-        ..right.clone()
+        ..valid.clone()
     };
     let own: Jid = juliet.jid.clone();
-    for (who, asked) in [
-        (&mallory, &right),
+    for (account, attempt) in [
+        (&mallory, &valid),
         (&own, &guessed),
         (&own, &empty),
         (&mallory, &guessed),
     ] {
-        let (reply, mut wire) = asked.ask(&server, who).await;
+        let (reply, mut wire) = attempt.request_resume(&server, account).await;
         assert!(reply.is("failed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
         assert_eq!(condition(&reply), "item-not-found");
         // After a failed resumption, the client may bind a resource instead (XEP-0198 §5).
@@ -339,7 +350,7 @@ async fn the_id_alone_does_not_allow_resuming_a_stream() {
             .await;
         assert_eq!(wire.element().await.get("type"), Some("result"));
     }
-    assert_eq!(juliet.all().await, [], "the original stream is unaffected");
+    assert_eq!(juliet.receive_all().await, [], "the original stream is unaffected");
 }
 
 #[tokio::test]
@@ -347,11 +358,11 @@ async fn acking_more_than_was_sent_is_stream_error() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    romeo.say(&juliet.jid, [1, 2]).await;
+    romeo.send_numbered(&juliet.jid, [1, 2]).await;
     romeo.settle().await;
     juliet.bodies(2).await;
     juliet.acknowledge_count(juliet.received() + 7).await;
-    let error = juliet.end().await.expect("a stream error");
+    let error = juliet.wait_for_close().await.expect("a stream error");
     assert_eq!(condition(&error), "undefined-condition");
     let details = error
         .find("handled-count-too-high", ns::STREAM_MANAGEMENT)
@@ -359,7 +370,7 @@ async fn acking_more_than_was_sent_is_stream_error() {
     assert_eq!(details.get("h"), Some((juliet.received() + 7).to_string().as_str()));
     assert_eq!(details.get("send-count"), Some(juliet.received().to_string().as_str()));
     let account = juliet.jid.to_bare();
-    let (reply, _wire) = juliet.cut().ask(&server, &account).await;
+    let (reply, _wire) = juliet.cut().request_resume(&server, &account).await;
     assert_eq!(condition(&reply), "item-not-found", "the stream has ended");
     let mut again = server.client(&account, "balcony").await;
     again.available().await;
@@ -374,13 +385,13 @@ async fn resuming_with_excessive_count_fails_without_message_loss() {
     let mut romeo = SmClient::user(&server, "romeo").await;
     let juliet = SmClient::user(&server, "juliet").await;
     let lost = juliet.cut();
-    romeo.say(&lost.jid, [1, 2]).await;
+    romeo.send_numbered(&lost.jid, [1, 2]).await;
     romeo.settle().await;
-    let too_high = Lost {
+    let too_high = ResumeState {
         received: lost.received + 7,
         ..lost.clone()
     };
-    let (error, _wire) = too_high.ask(&server, &lost.jid).await;
+    let (error, _wire) = too_high.request_resume(&server, &lost.jid).await;
     assert_eq!(condition(&error), "undefined-condition");
     assert!(error.find("handled-count-too-high", ns::STREAM_MANAGEMENT).is_some());
     let mut again = server.client(&lost.jid.to_bare(), "balcony").await;
@@ -395,13 +406,13 @@ async fn closed_stream_cannot_be_resumed_and_loses_no_messages() {
     let server = Server::start().await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let mut juliet = SmClient::user(&server, "juliet").await;
-    romeo.say(&juliet.jid, [1]).await;
+    romeo.send_numbered(&juliet.jid, [1]).await;
     romeo.settle().await;
     juliet.bodies(1).await;
     juliet.wire.send("</stream:stream>").await;
-    assert_eq!(juliet.end().await, None);
+    assert_eq!(juliet.wait_for_close().await, None);
     let account = juliet.jid.to_bare();
-    let (reply, _wire) = juliet.cut().ask(&server, &account).await;
+    let (reply, _wire) = juliet.cut().request_resume(&server, &account).await;
     assert_eq!(condition(&reply), "item-not-found");
     let mut again = server.client(&account, "balcony").await;
     again.available().await;
@@ -428,19 +439,19 @@ async fn expired_stream_messages_go_to_another_client() {
     let mut other = server.client(&juliet.jid.to_bare(), "balcony").await;
     other.available().await;
     let lost = juliet.cut();
-    let began = SystemClock.now();
-    romeo.say(&lost.jid, 1..=20).await;
+    let earliest = SystemClock.now();
+    romeo.send_numbered(&lost.jid, 1..=20).await;
     romeo.settle().await;
-    let ended = SystemClock.now();
+    let latest = SystemClock.now();
     for number in 1..=20 {
         let message = other.message().await;
         assert_eq!(body(&message), Some(number));
         let sent_at = sent_at(&message).expect("message should have a delay stamp");
-        assert!((began..=ended).contains(&sent_at), "{}", message.to_xml());
+        assert!((earliest..=latest).contains(&sent_at), "{}", message.to_xml());
     }
-    let (reply, _wire) = lost.ask(&server, &lost.jid).await;
+    let (reply, _wire) = lost.request_resume(&server, &lost.jid).await;
     assert_eq!(condition(&reply), "item-not-found", "the stream has expired");
-    assert_eq!(bodies(&other.all().await), [0; 0], "no message is sent twice");
+    assert_eq!(bodies(&other.receive_all().await), [0; 0], "no message is sent twice");
 }
 
 #[tokio::test]
@@ -455,7 +466,7 @@ async fn expired_stream_messages_go_to_offline_queue() {
     romeo.send(chat(&juliet.jid, 2)).await;
     juliet.bodies(2).await;
     juliet.acknowledge_count(before + 1).await;
-    juliet.ask_ack().await;
+    juliet.request_ack().await;
     let full = juliet.jid.clone();
     let lost = juliet.cut();
     romeo.send(chat(&lost.jid, 3)).await;
@@ -463,7 +474,7 @@ async fn expired_stream_messages_go_to_offline_queue() {
         .receive(|it| it.get("type") == Some("unavailable") && it.get("from") == Some(full.as_str()))
         .await;
     romeo.send(chat(&lost.jid, 4)).await;
-    romeo.all().await;
+    romeo.receive_all().await;
     let mut again = server.client(&full.to_bare(), "balcony").await;
     again.available().await;
     let mut got = Vec::new();
@@ -471,16 +482,16 @@ async fn expired_stream_messages_go_to_offline_queue() {
         got.extend(body(&again.message().await));
     }
     assert_eq!(got, [2, 3, 4]);
-    assert_eq!(bodies(&again.all().await), [0; 0], "no message is sent twice");
+    assert_eq!(bodies(&again.receive_all().await), [0; 0], "no message is sent twice");
 }
 
 #[tokio::test]
-async fn a_client_that_never_acknowledges_is_disconnected_and_loses_no_message() {
+async fn client_that_never_acks_is_disconnected_without_message_loss() {
     const SENT: u32 = 900;
     let mut setup = Setup::default();
     setup.c2s.unacked_stanzas = 10;
     setup.router.inbox_stanzas = 300;
-    setup.c2s.behind_timeout_secs = 1;
+    setup.c2s.slow_client_timeout_secs = 1;
     setup.features.offline.max_messages = 10_000;
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
@@ -488,13 +499,17 @@ async fn a_client_that_never_acknowledges_is_disconnected_and_loses_no_message()
     // Keep reading Juliet's stream until it closes, while Romeo sends.
     let account = juliet.jid.to_bare();
     let to = account.clone();
-    let saying = async {
-        romeo.say(&to, 0..SENT).await;
+    let sending = async {
+        romeo.send_numbered(&to, 0..SENT).await;
         romeo.settle().await;
     };
-    let (error, ()) = tokio::join!(juliet.end(), saying);
+    let (error, ()) = tokio::join!(juliet.wait_for_close(), sending);
     assert_eq!(error.as_ref().map(condition), Some("resource-constraint"));
-    assert!(juliet.received() <= 10 + 300, "the client received {} stanzas", juliet.received());
+    assert!(
+        juliet.received() <= 10 + 300,
+        "the client received {} stanzas",
+        juliet.received()
+    );
     let mut again = server.client(&account, "balcony").await;
     again.available().await;
     let mut got = Vec::new();
@@ -502,7 +517,7 @@ async fn a_client_that_never_acknowledges_is_disconnected_and_loses_no_message()
         got.extend(body(&again.message().await));
     }
     assert!(got.into_iter().eq(0..SENT), "each message arrives once and in order");
-    assert_eq!(bodies(&again.all().await), [0; 0], "no message is sent twice");
+    assert_eq!(bodies(&again.receive_all().await), [0; 0], "no message is sent twice");
 }
 
 #[tokio::test]
@@ -523,7 +538,7 @@ async fn stream_management_is_enabled_once_and_only_after_binding() {
 }
 
 #[tokio::test]
-async fn a_guest_is_not_offered_a_resumption_that_it_could_not_use() {
+async fn guest_is_not_offered_resumption() {
     let mut setup = Setup::default();
     setup.auth.anonymous_hosts = vec![HOST.to_owned()];
     let server = Server::with(setup).await;

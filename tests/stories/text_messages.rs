@@ -13,10 +13,13 @@ async fn client_logs_in_chats_and_resumes_over_text_messages() {
     let mut romeo = SmClient::user(&server, "romeo").await;
     let account = server.account("juliet").await;
 
-    let mut wire = server.text_messages();
+    let mut wire = server.connect_in_memory();
     let features = wire.open(HOST).await;
     assert!(features.find("mechanisms", ns::SASL).is_some());
-    assert!(features.find("starttls", ns::TLS).is_none(), "encryption is left to the transport");
+    assert!(
+        features.find("starttls", ns::TLS).is_none(),
+        "encryption is left to the transport"
+    );
     let unbound = authenticate(wire, &account, PASSWORD)
         .await
         .expect("login should succeed");
@@ -24,32 +27,32 @@ async fn client_logs_in_chats_and_resumes_over_text_messages() {
     juliet.available().await;
     let mut juliet = SmClient::enable(juliet).await;
 
-    juliet.say(&romeo.jid, [1]).await;
+    juliet.send_numbered(&romeo.jid, [1]).await;
     juliet.settle().await;
     assert_eq!(romeo.bodies(1).await, [1]);
-    romeo.say(&juliet.jid, [2]).await;
+    romeo.send_numbered(&juliet.jid, [2]).await;
     assert_eq!(juliet.bodies(1).await, [2]);
     juliet.acknowledge().await;
 
     let lost = juliet.cut();
-    romeo.say(&lost.jid, [3, 4]).await;
+    romeo.send_numbered(&lost.jid, [3, 4]).await;
     romeo.settle().await;
-    let mut wire = server.text_messages();
+    let mut wire = server.connect_in_memory();
     wire.open(HOST).await;
     let mut wire = authenticate(wire, &account, PASSWORD)
         .await
         .expect("login should succeed")
         .wire;
-    let reply = lost.ask_on(&mut wire).await;
+    let reply = lost.request_resume_on(&mut wire).await;
     assert!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
-    let mut juliet = lost.on(wire);
-    assert_eq!(bodies(&juliet.all().await), [3, 4]);
+    let mut juliet = lost.into_client(wire);
+    assert_eq!(bodies(&juliet.receive_all().await), [3, 4]);
 }
 
 #[tokio::test]
-async fn a_stream_error_comes_before_the_end_of_the_stream() {
+async fn stream_error_precedes_stream_close() {
     let server = Server::start().await;
-    let mut wire = server.text_messages();
+    let mut wire = server.connect_in_memory();
     wire.open(HOST).await;
     wire.send("<message xmlns='jabber:client'/>").await;
     let error = wire.element().await;

@@ -56,7 +56,7 @@ pub fn run(command: &mut Command, input: &str) -> Result<String> {
 #[derive(Debug)]
 pub struct Guarded {
     child: Child,
-    lifeline: Child,
+    watchdog: Child,
     /// Signaled whenever the child writes output. The mutex makes `Guarded` shareable between tasks.
     output: Mutex<Receiver<()>>,
 }
@@ -78,8 +78,8 @@ impl Guarded {
         // Drop the command's copies of the write end so that the pipe reaches EOF when the child exits.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let mut child = spawned.with_context(|| format!("failed to start {name}"))?;
-        let lifeline = match lifeline(child.id()) {
-            Ok(lifeline) => lifeline,
+        let watchdog = match spawn_watchdog(child.id()) {
+            Ok(watchdog) => watchdog,
             Err(error) => {
                 child.kill()?;
                 child.wait()?;
@@ -88,7 +88,7 @@ impl Guarded {
         };
         Ok(Self {
             child,
-            lifeline,
+            watchdog,
             output: Mutex::new(copy_output(reader, log)),
         })
     }
@@ -127,14 +127,14 @@ impl Guarded {
 impl Drop for Guarded {
     fn drop(&mut self) {
         // Stop the watchdog first, because the child's PID may be reused once it is reaped.
-        let _ = self.lifeline.kill();
-        let _ = self.lifeline.wait();
+        let _ = self.watchdog.kill();
+        let _ = self.watchdog.wait();
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-fn lifeline(pid: u32) -> Result<Child> {
+fn spawn_watchdog(pid: u32) -> Result<Child> {
     Command::new("sh")
         .args(["-c", r#"read -r line; kill -KILL "$0""#, &pid.to_string()])
         .stdin(Stdio::piped())
@@ -145,12 +145,12 @@ fn lifeline(pid: u32) -> Result<Child> {
 /// Copies output to `log` on a background thread until EOF, signaling the returned channel after each chunk.
 fn copy_output(mut reader: PipeReader, mut log: File) -> Receiver<()> {
     // The signals carry no data, so a capacity of one is enough.
-    let (notice, output) = sync_channel(1);
+    let (notify, output) = sync_channel(1);
     std::thread::spawn(move || {
         let mut buffer = [0; 8192];
         while let Ok(read @ 1..) = reader.read(&mut buffer) {
             let _ = log.write_all(&buffer[..read]);
-            let _ = notice.try_send(());
+            let _ = notify.try_send(());
         }
     });
     output

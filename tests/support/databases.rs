@@ -8,8 +8,8 @@ use std::io::Read as _;
 use testkit::databases::{Durability, Kind, Server};
 
 fn main() {
-    let starts = Kind::ALL.into_iter().filter_map(|kind| Some((kind, kind.variable()?)));
-    let starting: Vec<_> = starts
+    let kinds = Kind::ALL.into_iter().filter_map(|kind| Some((kind, kind.env_var()?)));
+    let starting: Vec<_> = kinds
         .map(|(kind, variable)| {
             (
                 kind,

@@ -53,31 +53,31 @@ pub fn blocks(chapter: &str, kind: &str) -> Result<Vec<String>> {
 /// Parses a Markdown file and returns its parts in document order.
 pub fn read(file: &Path) -> Result<Vec<Part>> {
     let source = fs::read_to_string(file).with_context(|| format!("failed to read {}", file.display()))?;
-    let (mut parts, mut gathered, mut info) = (Vec::new(), String::new(), String::new());
+    let (mut parts, mut buffer, mut info) = (Vec::new(), String::new(), String::new());
     for (event, range) in Parser::new_ext(&source, Options::ENABLE_TABLES).into_offset_iter() {
         let (kind, text) = match event {
             Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(words))) => {
-                (info, gathered) = (words.into_string(), String::new());
+                (info, buffer) = (words.into_string(), String::new());
                 continue;
             }
             Event::Start(Tag::CodeBlock(_) | Tag::Heading { .. } | Tag::HtmlBlock) => {
-                (info, gathered) = (String::new(), String::new());
+                (info, buffer) = (String::new(), String::new());
                 continue;
             }
             Event::Text(text) | Event::Html(text) => {
-                gathered += &text;
+                buffer += &text;
                 continue;
             }
             Event::Code(code) => {
-                gathered += &code;
+                buffer += &code;
                 (Kind::Code, code.into_string())
             }
             Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
                 (Kind::Link, dest_url.into_string())
             }
-            Event::End(TagEnd::CodeBlock) => (Kind::Block(info.clone()), gathered.clone()),
-            Event::End(TagEnd::Heading(_)) => (Kind::Heading, gathered.clone()),
-            Event::End(TagEnd::HtmlBlock) => match hidden_commands(&gathered) {
+            Event::End(TagEnd::CodeBlock) => (Kind::Block(info.clone()), buffer.clone()),
+            Event::End(TagEnd::Heading(_)) => (Kind::Heading, buffer.clone()),
+            Event::End(TagEnd::HtmlBlock) => match hidden_commands(&buffer) {
                 Some(commands) => (Kind::Hidden, commands.to_owned()),
                 None => continue,
             },

@@ -28,12 +28,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Generates a certificate valid for `days` days, and returns the environment variables that make a server use it.
 pub fn certificate_settings(directory: &Path, days: u32) -> Result<[(&'static str, String); 2]> {
-    let words = format!(
+    let arguments = format!(
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days {days} -subj /CN={DOMAIN} \
          -addext subjectAltName=DNS:{DOMAIN} -addext basicConstraints=CA:FALSE -keyout key.pem -out chain.pem"
     );
     child::run(
-        Command::new("openssl").args(words.split(' ')).current_dir(directory),
+        Command::new("openssl")
+            .args(arguments.split(' '))
+            .current_dir(directory),
         "",
     )?;
     let file = |name| directory.join(name).display().to_string();
@@ -76,10 +78,10 @@ pub fn until_warning(server: &Server, subject: &str, words: &str) -> Result<()> 
 
 /// Retries `check` until it succeeds, returning its last error on timeout.
 pub fn until<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
         match check() {
-            Err(_) if began.elapsed() < TIMEOUT => thread::sleep(POLL_INTERVAL),
+            Err(_) if start.elapsed() < TIMEOUT => thread::sleep(POLL_INTERVAL),
             outcome => return outcome,
         }
     }

@@ -31,10 +31,10 @@ fn in_namespaces(arguments: &[&str], body: impl FnOnce() -> Result<()>) -> Resul
     }
     let thread = std::thread::current();
     let test = thread.name().context("test thread has no name")?;
-    let mut again = Command::new("unshare");
-    again.arg("--net").args(arguments).arg(std::env::current_exe()?);
-    again.args(["--exact", test, "--nocapture"]).env(IN_OWN_NETWORK, "1");
-    let printed = child::run(&mut again, "")?;
+    let mut command = Command::new("unshare");
+    command.arg("--net").args(arguments).arg(std::env::current_exe()?);
+    command.args(["--exact", test, "--nocapture"]).env(IN_OWN_NETWORK, "1");
+    let printed = child::run(&mut command, "")?;
     ensure!(printed.contains(" 1 passed;"), "{test} did not run:\n{printed}");
     print!("{printed}");
     Ok(())

@@ -48,10 +48,10 @@ impl Provider {
         let log = NamedTempFile::with_prefix("oidc.")?;
         let process = Guarded::spawn(command.arg(settings.to_string()), log.path())?;
         let provider = Self { process, log, port };
-        let began = Instant::now();
+        let start = Instant::now();
         while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
             ensure!(
-                provider.process.wait_for_output(POLL_INTERVAL) && began.elapsed() < COMMAND_TIMEOUT,
+                provider.process.wait_for_output(POLL_INTERVAL) && start.elapsed() < COMMAND_TIMEOUT,
                 "the provider is not listening:\n{}",
                 provider.log()
             );
@@ -65,13 +65,13 @@ impl Provider {
     }
 
     /// Adds a user, or replaces all their claims except `sub`. `preferred_username` defaults to `name`.
-    pub fn set_person(&self, name: &str, claims: Value) -> Result<()> {
+    pub fn set_user(&self, name: &str, claims: Value) -> Result<()> {
         let arguments = Value::from_iter([("name", Value::from(name)), ("claims", claims)]);
         self.control("set_person", &arguments).map(drop)
     }
 
     /// Removes a user. Adding the same name again assigns a new `sub`.
-    pub fn remove_person(&self, name: &str) -> Result<()> {
+    pub fn remove_user(&self, name: &str) -> Result<()> {
         self.control("remove_person", &json!({ "name": name })).map(drop)
     }
 

@@ -36,7 +36,7 @@ pub struct Home {
     environment: Vec<(String, String)>,
     wrapper: Vec<String>,
     /// Overrides the binary under test.
-    program: Option<PathBuf>,
+    binary: Option<PathBuf>,
 }
 
 impl Home {
@@ -48,7 +48,7 @@ impl Home {
             directory,
             environment: Vec::new(),
             wrapper: Vec::new(),
-            program: None,
+            binary: None,
         };
         let data = home.data().display().to_string();
         for (key, value) in [
@@ -106,8 +106,8 @@ impl Home {
     /// Uses a different binary, such as an earlier version, for the server and all commands. `None` selects the one
     /// under test.
     #[must_use]
-    pub fn with_program(mut self, program: Option<PathBuf>) -> Self {
-        self.program = program;
+    pub fn with_binary(mut self, binary: Option<PathBuf>) -> Self {
+        self.binary = binary;
         self
     }
 
@@ -127,10 +127,10 @@ impl Home {
         if ready.exists() {
             fs::remove_file(&ready)?;
         }
-        let hearth = self.program()?;
-        let mut words = self.wrapper.iter().map(AsRef::as_ref).chain([hearth.as_os_str()]);
-        let mut command = Command::new(words.next().expect("argv always includes the binary"));
-        command.args(words).arg("run").arg("--ready-file").arg(&ready);
+        let hearth = self.binary()?;
+        let mut argv = self.wrapper.iter().map(AsRef::as_ref).chain([hearth.as_os_str()]);
+        let mut command = Command::new(argv.next().expect("argv always includes the binary"));
+        command.args(argv).arg("run").arg("--ready-file").arg(&ready);
         let process = Guarded::spawn(self.prepare(&mut command), &self.log_file())?;
         let listening = wait_for(&ready, &process);
         let addresses = listening.with_context(|| format!("hearth did not start; it printed:\n{}", self.log()))?;
@@ -151,24 +151,21 @@ impl Home {
 
     /// Runs a `hearth` CLI command against this home with `input` on stdin, and returns its stdout.
     pub fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
-        let mut command = child::bounded(self.program()?, COMMAND_TIMEOUT);
+        let mut command = child::bounded(self.binary()?, COMMAND_TIMEOUT);
         child::run(self.prepare(command.args(arguments)), input)
     }
 
     /// Runs a shell script against this home, with the binary's path in `$HEARTH`.
     pub fn run_script(&self, script: &Path) -> Result<Output> {
         let mut command = child::bounded("sh", COMMAND_TIMEOUT);
-        command.arg(script).env("HEARTH", self.program()?);
+        command.arg(script).env("HEARTH", self.binary()?);
         Ok(self.prepare(&mut command).output()?)
     }
 
     /// Creates the account `name` on `DOMAIN`.
     pub fn add_account(&self, name: &str, password: &str) -> Result<()> {
-        let address = format!("{name}@{DOMAIN}");
-        self.hearth(
-            &["account", "add", &address, "--password-stdin"],
-            &format!("{password}\n"),
-        )?;
+        let jid = format!("{name}@{DOMAIN}");
+        self.hearth(&["account", "add", &jid, "--password-stdin"], &format!("{password}\n"))?;
         Ok(())
     }
 
@@ -177,8 +174,8 @@ impl Home {
         self.directory.path().join("hearth.log")
     }
 
-    fn program(&self) -> Result<PathBuf> {
-        self.program.clone().map_or_else(tools::hearth, Ok)
+    fn binary(&self) -> Result<PathBuf> {
+        self.binary.clone().map_or_else(tools::hearth, Ok)
     }
 
     /// Sets the working directory and replaces any inherited `HEARTH_*` variables with ours.

@@ -30,19 +30,23 @@ pub struct Request {
 }
 
 /// A response status and body, or `None` to close the connection without responding.
-pub type Answer = Option<(u16, String)>;
+pub type Response = Option<(u16, String)>;
 
 impl Receiver {
-    /// Starts a receiver that passes each request's JSON body to `answer`, using one thread per connection. Redirects
+    /// Starts a receiver that passes each request's JSON body to `handler`, using one thread per connection. Redirects
     /// point back to the receiver.
-    pub fn start(answer: impl Fn(&Value) -> Answer + Send + Sync + 'static) -> Result<Self> {
+    pub fn start(handler: impl Fn(&Value) -> Response + Send + Sync + 'static) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (url, requests) = (format!("http://{}/secret-path", listener.local_addr()?), Arc::default());
-        let (kept, answer) = (Arc::downgrade(&requests), Arc::new(answer));
+        let (recorded, handler) = (Arc::downgrade(&requests), Arc::new(handler));
         thread::spawn(move || {
-            for stream in listener.incoming().flatten().take_while(|_| kept.strong_count() > 0) {
-                let (kept, answer) = (kept.clone(), answer.clone());
-                thread::spawn(move || serve(&stream, &*answer, &kept));
+            for stream in listener
+                .incoming()
+                .flatten()
+                .take_while(|_| recorded.strong_count() > 0)
+            {
+                let (recorded, handler) = (recorded.clone(), handler.clone());
+                thread::spawn(move || serve(&stream, &*handler, &recorded));
             }
         });
         Ok(Self { url, requests })
@@ -57,15 +61,19 @@ impl Receiver {
     /// Returns the events from all accepted requests, with batches flattened.
     #[must_use]
     pub fn events(&self) -> Vec<Value> {
-        let taken = self.requests().into_iter().filter(|request| request.status < 300);
-        let bodies = taken.filter_map(|request| serde_json::from_str::<Value>(&request.body).ok());
+        let accepted = self.requests().into_iter().filter(|request| request.status < 300);
+        let bodies = accepted.filter_map(|request| serde_json::from_str::<Value>(&request.body).ok());
         bodies
             .flat_map(|body| body["events"].as_array().cloned().unwrap_or(vec![body]))
             .collect()
     }
 }
 
-fn serve(mut stream: &TcpStream, answer: &dyn Fn(&Value) -> Answer, kept: &Weak<Mutex<Vec<Request>>>) -> Option<()> {
+fn serve(
+    mut stream: &TcpStream,
+    handler: &dyn Fn(&Value) -> Response,
+    recorded: &Weak<Mutex<Vec<Request>>>,
+) -> Option<()> {
     let mut reader = BufReader::new(stream);
     loop {
         let head = reader
@@ -80,9 +88,9 @@ fn serve(mut stream: &TcpStream, answer: &dyn Fn(&Value) -> Answer, kept: &Weak<
         let headers: BTreeMap<_, _> = head.filter_map(field).collect();
         let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
         reader.read_exact(&mut body).ok()?;
-        let (status, text) = answer(&serde_json::from_slice(&body).ok()?)?;
+        let (status, text) = handler(&serde_json::from_slice(&body).ok()?)?;
         let body = String::from_utf8(body).ok()?;
-        kept.upgrade()?.lock().ok()?.push(Request { headers, body, status });
+        recorded.upgrade()?.lock().ok()?.push(Request { headers, body, status });
         let length = text.len();
         let response = format!("HTTP/1.1 {status} X\r\nLocation: /moved\r\nContent-Length: {length}\r\n\r\n{text}");
         stream.write_all(response.as_bytes()).ok()?;

@@ -19,7 +19,7 @@ pub fn hearth() -> Result<PathBuf> {
         Some(path) => PathBuf::from(path),
         None => build_directory()?.join("hearth"),
     };
-    present(
+    ensure_exists(
         path,
         "run `cargo build -p hearth`, or run the tests with `cargo xtask test`",
     )
@@ -28,7 +28,7 @@ pub fn hearth() -> Result<PathBuf> {
 /// Returns the path to one of this package's compiled examples.
 pub fn example(name: &str) -> Result<PathBuf> {
     let path = build_directory()?.join("examples").join(name);
-    present(
+    ensure_exists(
         path,
         &format!(
             "run `cargo build -p tests --features e2e --example {name}`, or run the tests with `cargo xtask test`"
@@ -51,7 +51,7 @@ pub fn javascript() -> Result<PathBuf> {
 /// Returns the path to a file that `cargo xtask test` installed under `target/tools`.
 pub fn installed(name: impl AsRef<Path>) -> Result<PathBuf> {
     const HINT: &str = "run `cargo xtask test [--full]`, which installs the test tools";
-    present(programs::tools_directory().context(HINT)?.join(name), HINT)
+    ensure_exists(programs::tools_directory().context(HINT)?.join(name), HINT)
 }
 
 /// Resolves `name` against this package's source directory.
@@ -59,7 +59,7 @@ pub fn source(name: impl AsRef<Path>) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
 }
 
-fn present(path: PathBuf, what_to_do: &str) -> Result<PathBuf> {
-    ensure!(path.exists(), "{} does not exist: {what_to_do}", path.display());
+fn ensure_exists(path: PathBuf, hint: &str) -> Result<PathBuf> {
+    ensure!(path.exists(), "{} does not exist: {hint}", path.display());
     Ok(path)
 }

@@ -38,7 +38,7 @@ const COMMANDS: &[&str] = &[
 ];
 
 /// Commands paired with text that their output must contain.
-const LISTS: &[(&str, &str)] = &[
+const EXPECTED_OUTPUT: &[(&str, &str)] = &[
     ("host list", "capulet.example"),
     ("admin list", "juliet@localhost"),
     ("account show tybalt@localhost", "duels"),
@@ -52,7 +52,7 @@ const LISTS: &[(&str, &str)] = &[
 ];
 
 /// Populates an empty server with the test data.
-pub(crate) async fn fill(server: &Server) -> Result<()> {
+pub(crate) async fn populate(server: &Server) -> Result<()> {
     for name in ["juliet", "romeo", "tybalt"] {
         server.home().add_account(name, PASSWORD)?;
     }
@@ -69,11 +69,11 @@ pub(crate) async fn fill(server: &Server) -> Result<()> {
 
     let (mut juliet, mut romeo) = (log_in(server, "juliet").await?, log_in(server, "romeo").await?);
     juliet.send("<presence type='subscribe' to='romeo@localhost'/>").await;
-    juliet.all().await;
+    juliet.receive_all().await;
     romeo.send("<presence type='subscribed' to='juliet@localhost'/>").await;
     let chat = format!("<message type='chat' to='juliet@localhost'><body>{GREETING}</body></message>");
     romeo.send(chat).await;
-    romeo.all().await;
+    romeo.receive_all().await;
 
     let file = upload(server, &mut juliet).await?;
     for payload in [
@@ -85,9 +85,9 @@ pub(crate) async fn fill(server: &Server) -> Result<()> {
             "<pubsub xmlns='{PUBSUB}'><publish node='keys'><item><key xmlns='k'>c0ffee</key></item></publish></pubsub>"
         ),
     ] {
-        ask(&mut juliet, "set", None, &payload).await?;
+        send_iq(&mut juliet, "set", None, &payload).await?;
     }
-    enter_room(&mut juliet).await;
+    join_room(&mut juliet).await;
     for child in ["<subject>Roses</subject>", "<body>By any other name</body>"] {
         let message = format!("<message type='groupchat' to='{ROOM}'>{child}</message>");
         juliet.send(message).await;
@@ -96,10 +96,10 @@ pub(crate) async fn fill(server: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a server still has everything [`fill`] created, and that it accepts new data.
+/// Checks that a server still has everything [`populate`] created, and that it accepts new data.
 pub(crate) async fn check(server: &Server) -> Result<()> {
-    for (command, expected) in LISTS {
-        contains(&run(server, command)?, expected)?;
+    for (command, expected) in EXPECTED_OUTPUT {
+        ensure_contains(&run(server, command)?, expected)?;
     }
     let mut juliet = log_in(server, "juliet").await?;
     for (to, query, expected) in [
@@ -108,12 +108,12 @@ pub(crate) async fn check(server: &Server) -> Result<()> {
         // Generating this password requires decrypting the stored secret.
         (Some(DOMAIN), "<services xmlns='urn:xmpp:extdisco:2'/>", "password="),
     ] {
-        contains(&ask(&mut juliet, "get", to, query).await?.to_xml(), expected)?;
+        ensure_contains(&send_iq(&mut juliet, "get", to, query).await?.to_xml(), expected)?;
     }
     let token = check_accounts_and_room(server, juliet).await?;
     let api = server.addresses().admin.context("no admin listener")?;
     let request = format!("GET /api/v1/accounts HTTP/1.1\r\nHost: {api}\r\nAuthorization: Bearer {token}");
-    contains(&http(api, &request, "").await?.body, "romeo")?;
+    ensure_contains(&http(api, &request, "").await?.body, "romeo")?;
 
     server.home().add_account("nurse", PASSWORD)?;
     run(server, "backup backup.tar.gz")?;
@@ -121,13 +121,13 @@ pub(crate) async fn check(server: &Server) -> Result<()> {
 }
 
 /// Restores the accounts and the room individually from the server's only backup, then checks them.
-pub(crate) async fn restore_one_by_one(server: &Server) -> Result<()> {
+pub(crate) async fn restore_individually(server: &Server) -> Result<()> {
     until(|| run(server, "backup status").map(drop))?;
-    for address in ["juliet@localhost", "tybalt@localhost", ROOM] {
-        run(server, &format!("backup restore {address} --yes"))?;
+    for jid in ["juliet@localhost", "tybalt@localhost", ROOM] {
+        run(server, &format!("backup restore {jid} --yes"))?;
     }
     run(server, "account unlock juliet@localhost")?;
-    contains(
+    ensure_contains(
         &run(server, &format!("room affiliation list {ROOM}"))?,
         "paris@verona.example",
     )?;
@@ -146,23 +146,23 @@ async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<
         ("<blocklist xmlns='urn:xmpp:blocking'/>", "paris@verona.example"),
         (&keys, "c0ffee"),
     ] {
-        contains(&ask(&mut juliet, "get", None, query).await?.to_xml(), expected)?;
+        ensure_contains(&send_iq(&mut juliet, "get", None, query).await?.to_xml(), expected)?;
     }
     juliet.available().await;
-    contains(&juliet.message().await.to_xml(), GREETING).context("checking the offline message")?;
-    ask(&mut juliet, "set", None, "<query xmlns='urn:xmpp:mam:2'/>").await?;
-    contains(&received(&mut juliet).await, GREETING).context("checking the archive")?;
-    let room = enter_room(&mut juliet).await + &received(&mut juliet).await;
-    contains(&room, "Roses").and(contains(&room, "By any other name"))?;
+    ensure_contains(&juliet.message().await.to_xml(), GREETING).context("checking the offline message")?;
+    send_iq(&mut juliet, "set", None, "<query xmlns='urn:xmpp:mam:2'/>").await?;
+    ensure_contains(&received(&mut juliet).await, GREETING).context("checking the archive")?;
+    let room = join_room(&mut juliet).await + &received(&mut juliet).await;
+    ensure_contains(&room, "Roses").and(ensure_contains(&room, "By any other name"))?;
 
     let notes = "<query xmlns='jabber:iq:private'><notes xmlns='notes'/></query>";
-    let notes = ask(&mut juliet, "get", None, notes).await?;
+    let notes = send_iq(&mut juliet, "get", None, notes).await?;
     let notes = notes.find("query", "jabber:iq:private");
     let note = |name| notes?.find("notes", "notes")?.get(name);
     let (file, token) = note("file").zip(note("token")).context("private notes are missing")?;
     let web = server.addresses().http.context("no HTTP listener")?;
     let download = format!("GET {file} HTTP/1.1\r\nHost: {web}");
-    contains(&http(web, &download, "").await?.body, GREETING).context("checking the uploaded file")?;
+    ensure_contains(&http(web, &download, "").await?.body, GREETING).context("checking the uploaded file")?;
     Ok(token.to_owned())
 }
 
@@ -170,9 +170,9 @@ async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<
 async fn upload(server: &Server, client: &mut Client) -> Result<String> {
     let size = GREETING.len();
     let request = format!("<request xmlns='{UPLOAD}' filename='letter.txt' size='{size}'/>");
-    let answer = ask(client, "get", Some("upload.localhost"), &request).await?;
+    let response = send_iq(client, "get", Some("upload.localhost"), &request).await?;
     let path = |name| {
-        let url = answer.find("slot", UPLOAD)?.find(name, UPLOAD)?.get("url")?;
+        let url = response.find("slot", UPLOAD)?.find(name, UPLOAD)?.get("url")?;
         url.get(url.find("/upload/")?..)
     };
     let (put, get) = path("put").zip(path("get")).context("no upload slot")?;
@@ -183,7 +183,7 @@ async fn upload(server: &Server, client: &mut Client) -> Result<String> {
 }
 
 /// Joins the room and returns the subject message, which completes the join.
-async fn enter_room(client: &mut Client) -> String {
+async fn join_room(client: &mut Client) -> String {
     client.send(join(&format!("{ROOM}/juliet"))).await;
     let subject = client.receive(|stanza| stanza.to_xml().contains("<subject")).await;
     subject.to_xml()
@@ -191,27 +191,31 @@ async fn enter_room(client: &mut Client) -> String {
 
 async fn log_in(server: &Server, name: &str) -> Result<Client> {
     let account = format!("{name}@{DOMAIN}").parse()?;
-    let refused = |error: Element| anyhow!("{name} failed to log in: {}", error.to_xml());
+    let rejected = |error: Element| anyhow!("{name} failed to log in: {}", error.to_xml());
     let connect = Connect::DirectTls(server.addresses().c2s_tls);
-    let stream = connect.log_in(&account, PASSWORD).await.map_err(refused)?;
-    stream.bind("balcony").await.map_err(refused)
+    let stream = connect.log_in(&account, PASSWORD).await.map_err(rejected)?;
+    stream.bind("balcony").await.map_err(rejected)
 }
 
-async fn ask(client: &mut Client, kind: &str, to: Option<&str>, payload: &str) -> Result<Element> {
-    let answer = client.ask(kind, to, payload).await;
-    ensure!(answer.get("type") == Some("result"), "{payload}: {}", answer.to_xml());
-    Ok(answer)
+async fn send_iq(client: &mut Client, kind: &str, to: Option<&str>, payload: &str) -> Result<Element> {
+    let response = client.send_iq(kind, to, payload).await;
+    ensure!(
+        response.get("type") == Some("result"),
+        "{payload}: {}",
+        response.to_xml()
+    );
+    Ok(response)
 }
 
 async fn received(client: &mut Client) -> String {
-    client.all().await.iter().map(Element::to_xml).collect()
+    client.receive_all().await.iter().map(Element::to_xml).collect()
 }
 
 fn run(server: &Server, command: &str) -> Result<String> {
     server.home().hearth(&command.split(' ').collect::<Vec<_>>(), "")
 }
 
-fn contains(text: &str, expected: &str) -> Result<()> {
+fn ensure_contains(text: &str, expected: &str) -> Result<()> {
     ensure!(text.contains(expected), "{expected:?} not found in {text}");
     Ok(())
 }

@@ -26,34 +26,34 @@ const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aa
 const BACKUP: &str = "backup.tar.gz";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sqlite_databases_of_earlier_versions_keep_their_contents() -> Result<()> {
+async fn old_sqlite_databases_keep_their_contents() -> Result<()> {
     open_saved(Kind::Sqlite).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn postgres_databases_of_earlier_versions_keep_their_contents() -> Result<()> {
+async fn old_postgres_databases_keep_their_contents() -> Result<()> {
     open_saved(Kind::Postgres).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mysql_databases_of_earlier_versions_keep_their_contents() -> Result<()> {
+async fn old_mysql_databases_keep_their_contents() -> Result<()> {
     open_saved(Kind::Mysql).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_of_earlier_versions_are_restored() -> Result<()> {
+async fn old_backups_can_be_restored() -> Result<()> {
     for saved in saved_versions()? {
         let database = databases::fresh(Kind::Postgres).await?;
         let home = home(&database)?;
         home.hearth(&["restore", &saved.join(BACKUP).to_string_lossy()], "")?;
-        let found = contents::check(&home.start()?).await;
-        found.with_context(|| saved.display().to_string())?;
+        let result = contents::check(&home.start()?).await;
+        result.with_context(|| saved.display().to_string())?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn single_accounts_and_rooms_are_restored_from_backups_of_earlier_versions() -> Result<()> {
+async fn single_accounts_and_rooms_can_be_restored_from_old_backups() -> Result<()> {
     for saved in saved_versions()? {
         let (database, directory) = (databases::fresh(Kind::Sqlite).await?, tempfile::tempdir()?);
         fs::copy(
@@ -67,14 +67,14 @@ async fn single_accounts_and_rooms_are_restored_from_backups_of_earlier_versions
             )
             .with("HEARTH_PROPERTIES__ARCHIVE__RETENTION_DAYS", "0")
             .with("HEARTH_PROPERTIES__MUC__ARCHIVE_DAYS", "0");
-        let found = contents::restore_one_by_one(&home.start()?).await;
-        found.with_context(|| saved.display().to_string())?;
+        let result = contents::restore_individually(&home.start()?).await;
+        result.with_context(|| saved.display().to_string())?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_from_before_the_upgrade_replaces_the_upgraded_database() -> Result<()> {
+async fn pre_upgrade_backup_replaces_upgraded_database() -> Result<()> {
     let backup = tools::source("upgrade/databases/0.1.0-dev").join(BACKUP);
     for kind in Kind::ALL {
         let database = databases::fresh(kind).await?;
@@ -86,22 +86,27 @@ async fn a_backup_from_before_the_upgrade_replaces_the_upgraded_database() -> Re
 }
 
 #[tokio::test]
-async fn a_server_that_is_too_old_for_its_database_says_so_and_is_not_restarted() -> Result<()> {
+async fn newer_schema_is_fatal_and_names_required_version() -> Result<()> {
     let database = databases::fresh(Kind::Sqlite).await?;
     let home = home(&database)?.with_database()?;
     let upgrade = "INSERT INTO schema_versions VALUES (900, 0); \
                    INSERT INTO schema_checksums VALUES (900, 'a', 900, '77.0.0')";
     database.execute(upgrade).await?;
-    let refusal = format!("{:#}", home.hearth(&["run"], "").err().context("the server started unexpectedly")?);
+    let rejection = format!(
+        "{:#}",
+        home.hearth(&["run"], "")
+            .err()
+            .context("the server started unexpectedly")?
+    );
     // This exit status stops systemd from restarting the service.
-    ensure!(refusal.contains("exit status: 2"), "{refusal}");
-    ensure!(refusal.contains("Run Hearth 77.0.0 or newer"), "{refusal}");
+    ensure!(rejection.contains("exit status: 2"), "{rejection}");
+    ensure!(rejection.contains("Run Hearth 77.0.0 or newer"), "{rejection}");
     Ok(())
 }
 
-/// Keeps `contents::fill` working for the next release.
+/// Keeps `contents::populate` working for the next release.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn todays_contents_outlive_a_restart() -> Result<()> {
+async fn todays_contents_survive_restart() -> Result<()> {
     let version = std::env::var_os("HEARTH_SAVE_DATABASES");
     let kinds = if version.is_some() {
         &Kind::ALL[..]
@@ -111,7 +116,7 @@ async fn todays_contents_outlive_a_restart() -> Result<()> {
     for &kind in kinds {
         let database = databases::fresh(kind).await?;
         let server = home(&database)?.start()?;
-        contents::fill(&server).await?;
+        contents::populate(&server).await?;
         let (home, _) = server.stop()?;
         if let Some(version) = &version {
             save(
@@ -130,8 +135,8 @@ async fn open_saved(kind: Kind) -> Result<()> {
     for saved in saved_versions()? {
         let database = load(kind, &saved).await?;
         let home = home(&database)?;
-        let found = contents::check(&home.start()?).await;
-        found.with_context(|| saved.display().to_string())?;
+        let result = contents::check(&home.start()?).await;
+        result.with_context(|| saved.display().to_string())?;
     }
     Ok(())
 }
@@ -151,10 +156,12 @@ async fn load(kind: Kind, saved: &Path) -> Result<TestDatabase> {
 }
 
 fn saved_versions() -> Result<Vec<PathBuf>> {
-    let folders = fs::read_dir(tools::source("upgrade/databases"))?;
-    let folders = folders.map(|folder| Ok(folder?.path())).collect::<Result<Vec<_>>>()?;
-    ensure!(!folders.is_empty(), "no saved databases found");
-    Ok(folders)
+    let directories = fs::read_dir(tools::source("upgrade/databases"))?;
+    let directories = directories
+        .map(|directory| Ok(directory?.path()))
+        .collect::<Result<Vec<_>>>()?;
+    ensure!(!directories.is_empty(), "no saved databases found");
+    Ok(directories)
 }
 
 fn home(database: &TestDatabase) -> Result<Home> {
@@ -171,18 +178,26 @@ fn file_name(kind: Kind) -> &'static str {
 }
 
 fn sqlite_path(database: &TestDatabase) -> Result<&Path> {
-    database.url().strip_prefix("sqlite:").map(Path::new).context("not a SQLite URL")
+    database
+        .url()
+        .strip_prefix("sqlite:")
+        .map(Path::new)
+        .context("not a SQLite URL")
 }
 
 /// Saves a stopped server's database using the database's native tools.
-fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Result<()> {
-    let file = folder.join(file_name(kind));
-    ensure!(!file.exists(), "{} already exists and must not be overwritten", file.display());
-    fs::create_dir_all(folder)?;
-    let (start, dump) = match kind {
+fn save(kind: Kind, database: &TestDatabase, home: &Home, directory: &Path) -> Result<()> {
+    let file = directory.join(file_name(kind));
+    ensure!(
+        !file.exists(),
+        "{} already exists and must not be overwritten",
+        file.display()
+    );
+    fs::create_dir_all(directory)?;
+    let (prefix, dump) = match kind {
         Kind::Sqlite => {
             fs::copy(sqlite_path(database)?, file)?;
-            home.hearth(&["backup", &folder.join(BACKUP).to_string_lossy()], "")?;
+            home.hearth(&["backup", &directory.join(BACKUP).to_string_lossy()], "")?;
             return Ok(());
         }
         Kind::Postgres => {
@@ -196,7 +211,10 @@ fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Resu
             )
         }
         Kind::Mysql => {
-            let (name, socket) = database.url().split_once("?socket=").context("database URL has no socket")?;
+            let (name, socket) = database
+                .url()
+                .split_once("?socket=")
+                .context("database URL has no socket")?;
             let name = name.rsplit('/').next().context("database URL has no name")?;
             let arguments = ["--compact", "--hex-blob", "--user=root", "--socket", socket, name];
             let dump = child::run(
@@ -207,7 +225,7 @@ fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Resu
         }
     };
     // Strip comments and client meta-commands.
-    let is_sql = |line: &&str| !line.is_empty() && !["--", "\\", "/*"].iter().any(|start| line.starts_with(start));
+    let is_sql = |line: &&str| !line.is_empty() && !["--", "\\", "/*"].iter().any(|prefix| line.starts_with(prefix));
     let statements: String = dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect();
-    Ok(fs::write(file, format!("{start}{statements}"))?)
+    Ok(fs::write(file, format!("{prefix}{statements}"))?)
 }

@@ -25,7 +25,7 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
         register_0_1_0(&database, kind).await?;
 
         for status in [STANDALONE, MEMBER] {
-            let message = refusal_during_heartbeats(&database, kind, status).await?;
+            let message = startup_error_during_heartbeats(&database, kind, status).await?;
             ensure!(message.contains("old-node runs Hearth 0.1.0"), "{message}");
             // systemd restarts the service after this exit status.
             ensure!(message.contains("exit status: 1"), "{message}");
@@ -37,7 +37,7 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
         database.execute(silence).await?;
         if !matches!(kind, Kind::Sqlite) {
             let confirmation = "DELETE FROM cluster_node WHERE id = 1";
-            let message = refusal(&home(&database)?)?;
+            let message = startup_error(&home(&database)?)?;
             ensure!(message.contains(confirmation), "{message}");
             database.execute(confirmation).await?;
         }
@@ -47,7 +47,7 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
         home(&database)?.start().context(kind)?.stop()?;
         if matches!(kind, Kind::Sqlite) {
             // If the old node wakes up in another data directory, it blocks further starts.
-            refusal_during_heartbeats(&database, kind, STANDALONE).await?;
+            startup_error_during_heartbeats(&database, kind, STANDALONE).await?;
         }
     }
     Ok(())
@@ -55,7 +55,7 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
 
 /// 0.1.0 checks the schema, then registers, and only then accepts clients.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn version_0_1_0_cannot_register_after_a_concurrent_upgrade() -> Result<()> {
+async fn version_0_1_0_cannot_register_after_concurrent_upgrade() -> Result<()> {
     for kind in Kind::ALL {
         let database = load(kind, &tools::source("upgrade/databases/0.1.0")).await?;
         home(&database)?.start()?.stop()?;
@@ -70,7 +70,7 @@ async fn version_0_1_0_cannot_register_after_a_concurrent_upgrade() -> Result<()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a build of 0.1.0"]
 async fn real_0_1_0_and_this_version_exclude_each_other() -> Result<()> {
-    let program = PathBuf::from(std::env::var_os("HEARTH_EARLIER_BIN").context("HEARTH_EARLIER_BIN is not set")?);
+    let binary = PathBuf::from(std::env::var_os("HEARTH_EARLIER_BIN").context("HEARTH_EARLIER_BIN is not set")?);
     for (kind, is_clustered) in [
         (Kind::Sqlite, false),
         (Kind::Postgres, false),
@@ -83,16 +83,16 @@ async fn real_0_1_0_and_this_version_exclude_each_other() -> Result<()> {
         let old = Home::in_cluster(1, database.url())?.with("HEARTH_SECRET_KEY", SECRET_KEY);
         let new = Home::in_cluster(2, database.url())?.with("HEARTH_SECRET_KEY", SECRET_KEY);
 
-        let old = old.with_program(Some(program.clone())).start()?;
+        let old = old.with_binary(Some(binary.clone())).start()?;
         if is_clustered {
             old.home().hearth(&["cluster", "enable"], "")?;
         }
-        refusal(&new)?;
+        startup_error(&new)?;
         old.home().add_account("juliet", "wherefore art thou")?;
 
         let (old, _) = old.stop()?;
         let new = new.start()?;
-        refusal(&old)?;
+        startup_error(&old)?;
         ensure!(new.home().hearth(&["account", "list"], "")?.contains("juliet"));
     }
     Ok(())
@@ -114,13 +114,13 @@ async fn register_0_1_0(database: &TestDatabase, kind: Kind) -> Result<()> {
     Ok(())
 }
 
-async fn refusal_during_heartbeats(database: &TestDatabase, kind: Kind, status: u8) -> Result<String> {
+async fn startup_error_during_heartbeats(database: &TestDatabase, kind: Kind, status: u8) -> Result<String> {
     let now = now(kind);
     let heartbeat = format!("UPDATE cluster_node SET heartbeat_at = {now}, status = {status} WHERE id = 1");
     database.execute(&heartbeat).await?;
 
     let home = home(database)?;
-    let mut starting = tokio::task::spawn_blocking(move || refusal(&home));
+    let mut starting = tokio::task::spawn_blocking(move || startup_error(&home));
     loop {
         if let Ok(message) = tokio::time::timeout(Duration::from_secs(2), &mut starting).await {
             return message?.context(kind);
@@ -130,8 +130,11 @@ async fn refusal_during_heartbeats(database: &TestDatabase, kind: Kind, status: 
 }
 
 /// Runs a server that must fail with offline upgrade instructions, and returns its error message.
-fn refusal(home: &Home) -> Result<String> {
-    let error = home.hearth(&["run"], "").err().context("the server started unexpectedly")?;
+fn startup_error(home: &Home) -> Result<String> {
+    let error = home
+        .hearth(&["run"], "")
+        .err()
+        .context("the server started unexpectedly")?;
     let message = format!("{error:#}");
     ensure!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
     Ok(message)

@@ -12,7 +12,7 @@ const BACKUP: &str = "upgrade/wrong-key-0.1.0.tar.gz";
 const PROBLEM: &str = "does not contain the encryption key";
 
 #[test]
-fn restore_is_refused_until_the_right_key_is_supplied() -> Result<()> {
+fn restore_fails_until_correct_key_is_supplied() -> Result<()> {
     let with_file = Home::new()?;
     ensure_fails(restore(&with_file, &[]), PROBLEM)?;
     ensure!(!with_file.data().exists());
@@ -27,7 +27,7 @@ fn restore_is_refused_until_the_right_key_is_supplied() -> Result<()> {
 }
 
 #[test]
-fn data_can_be_restored_without_the_key() -> Result<()> {
+fn data_can_be_restored_without_key() -> Result<()> {
     let home = Home::new()?;
     restore(&home, &["--without-key"])?;
     ensure_fails(home.hearth(&["backup", "again.tar.gz"], ""), "copy secret.key")?;

@@ -20,7 +20,7 @@ pub enum Targets {
     /// All members except this node.
     Others,
     /// The listed nodes, which may include this one.
-    These(Vec<NodeId>),
+    Nodes(Vec<NodeId>),
 }
 
 /// This node's RPC handlers and the runtime they run on.
@@ -51,7 +51,7 @@ impl Endpoint {
         let (others, includes_me) = match targets {
             Targets::All => (membership.map_or_else(Vec::new, Membership::others), true),
             Targets::Others => (membership.map_or_else(Vec::new, Membership::others), false),
-            Targets::These(nodes) => {
+            Targets::Nodes(nodes) => {
                 let others = nodes.iter().copied().filter(|node| *node != me);
                 (others.collect(), nodes.contains(&me))
             }
@@ -67,7 +67,7 @@ impl Endpoint {
         };
         let remote = async {
             match membership {
-                Some(membership) => membership.ask(others, request.clone(), timeout).await,
+                Some(membership) => membership.call(others, request.clone(), timeout).await,
                 None => others.into_iter().map(|node| (node, Err(RpcError::Gone))).collect(),
             }
         };
@@ -82,11 +82,10 @@ impl Endpoint {
     /// Handles a request in a separate task, which contains panics and is not canceled by the caller's timeout.
     pub(crate) async fn handle(&self, from: NodeId, request: Bytes) -> Bytes {
         let handlers = self.handlers.clone();
-        let handling = self
+        let task = self
             .runtime
             .spawn(async move { handlers.handle(from.0, request).await });
-        handling
-            .await
+        task.await
             .unwrap_or_else(|_| base::rpc::encode_failure(text!("request handler panicked")))
     }
 }

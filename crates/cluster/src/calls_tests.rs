@@ -30,7 +30,7 @@ async fn run_standalone<T: Request>(
 }
 
 #[tokio::test]
-async fn a_standalone_server_carries_out_all_requests_itself() {
+async fn standalone_node_handles_requests_locally() {
     time::pause();
     let endpoint = Endpoint {
         handlers: Handlers::default(),
@@ -46,7 +46,7 @@ async fn a_standalone_server_carries_out_all_requests_itself() {
         }
     });
     let me = NodeId(5);
-    let failed = |why: Text| Err(RpcError::Failed(why));
+    let failed = |reason: Text| Err(RpcError::Failed(reason));
     assert_eq!(run_standalone(&endpoint, Targets::All, Add(4, 5)).await, [(me, Ok(9))]);
     assert_eq!(run_standalone(&endpoint, Targets::Others, Add(4, 5)).await, []);
     assert_eq!(
@@ -61,7 +61,7 @@ async fn a_standalone_server_carries_out_all_requests_itself() {
         run_standalone(&endpoint, Targets::All, Add(4, 2)).await,
         [(me, failed(text!("request handler panicked")))]
     );
-    let both = Targets::These(vec![NodeId(6), me]);
+    let both = Targets::Nodes(vec![NodeId(6), me]);
     let gone = (NodeId(6), Err(RpcError::Gone));
     assert_eq!(run_standalone(&endpoint, both, Add(4, 5)).await, [(me, Ok(9)), gone]);
     assert_eq!(

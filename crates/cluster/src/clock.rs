@@ -40,13 +40,13 @@ pub(crate) fn now() -> Micros {
 
 /// Returns the Unix time in microseconds. Other nodes' clocks may differ.
 #[must_use]
-pub(crate) fn since_1970() -> i64 {
+pub(crate) fn unix_micros() -> i64 {
     SystemClock.now().as_microsecond()
 }
 
 /// Returns the wall-clock time, truncated to the microsecond precision used in the Raft log.
 pub(crate) fn wall_time() -> Timestamp {
-    timestamp(since_1970())
+    timestamp(unix_micros())
 }
 
 /// Converts a Unix time from the Raft log, saturating if it is out of range.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use storage::server_name;
+use storage::node_name;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -35,7 +35,7 @@ pub enum Event {
         is_self: bool,
     },
     /// A node has become the leader (Openfire's "senior member"), which runs the cluster's singleton tasks.
-    MarkedSenior {
+    BecameLeader {
         /// The new leader.
         node: NodeId,
         /// Whether the event concerns this node.
@@ -72,7 +72,7 @@ struct Listener {
 struct KnownMembers {
     me: Option<NodeId>,
     others: BTreeSet<NodeId>,
-    senior: Option<NodeId>,
+    leader: Option<NodeId>,
 }
 
 impl Events {
@@ -102,24 +102,24 @@ impl Events {
     }
 
     /// Reports that this node has joined a group with the given members.
-    pub(crate) fn entered(&self, me: NodeId, members: impl IntoIterator<Item = NodeId>) {
+    pub(crate) fn joined(&self, me: NodeId, members: impl IntoIterator<Item = NodeId>) {
         let mut known = self.known.lock();
         let mut events = known.left();
-        events.extend(known.entered(me, &members.into_iter().collect()));
+        events.extend(known.joined(me, &members.into_iter().collect()));
         self.send_all(events);
     }
 
     /// Reports the current members.
-    pub(crate) fn members(&self, members: impl IntoIterator<Item = NodeId>) {
+    pub(crate) fn set_members(&self, members: impl IntoIterator<Item = NodeId>) {
         let mut known = self.known.lock();
-        let events = known.members(&members.into_iter().collect());
+        let events = known.set_members(&members.into_iter().collect());
         self.send_all(events);
     }
 
     /// Reports the current leader, if it is known.
-    pub(crate) fn senior(&self, senior: Option<NodeId>) {
+    pub(crate) fn set_leader(&self, leader: Option<NodeId>) {
         let mut known = self.known.lock();
-        let event = known.set_senior(senior);
+        let event = known.set_leader(leader);
         self.send_all(event);
     }
 
@@ -144,17 +144,17 @@ impl Events {
 }
 
 impl KnownMembers {
-    fn entered(&mut self, me: NodeId, members: &BTreeSet<NodeId>) -> Vec<Event> {
+    fn joined(&mut self, me: NodeId, members: &BTreeSet<NodeId>) -> Vec<Event> {
         self.me = Some(me);
         let mut events = vec![Event::JoinedCluster {
             node: me,
             is_self: true,
         }];
-        events.extend(self.members(members));
+        events.extend(self.set_members(members));
         events
     }
 
-    fn members(&mut self, members: &BTreeSet<NodeId>) -> Vec<Event> {
+    fn set_members(&mut self, members: &BTreeSet<NodeId>) -> Vec<Event> {
         let Some(me) = self.me else { return Vec::new() };
         let others: BTreeSet<NodeId> = members.iter().copied().filter(|node| *node != me).collect();
         let left = self.others.difference(&others).map(|node| Event::LeftCluster {
@@ -170,10 +170,10 @@ impl KnownMembers {
         events
     }
 
-    fn set_senior(&mut self, senior: Option<NodeId>) -> Option<Event> {
-        let (me, node) = (self.me?, senior?);
-        let is_new = self.senior.replace(node) != senior;
-        is_new.then_some(Event::MarkedSenior {
+    fn set_leader(&mut self, leader: Option<NodeId>) -> Option<Event> {
+        let (me, node) = (self.me?, leader?);
+        let is_new = self.leader.replace(node) != leader;
+        is_new.then_some(Event::BecameLeader {
             node,
             is_self: node == me,
         })
@@ -192,16 +192,16 @@ impl KnownMembers {
             Event::JoinedCluster { node, is_self: false } => _ = self.others.insert(node),
             Event::LeftCluster { is_self: true, .. } => *self = Self::default(),
             Event::LeftCluster { node, is_self: false } => _ = self.others.remove(&node),
-            Event::MarkedSenior { node, .. } => self.senior = Some(node),
+            Event::BecameLeader { node, .. } => self.leader = Some(node),
         }
     }
 
     /// Returns the events that bring a new listener up to date.
-    fn events_so_far(&self) -> Vec<Event> {
+    fn replay(&self) -> Vec<Event> {
         let mut replayed = Self::default();
         let Some(me) = self.me else { return Vec::new() };
-        let mut events = replayed.entered(me, &self.others);
-        events.extend(replayed.set_senior(self.senior));
+        let mut events = replayed.joined(me, &self.others);
+        events.extend(replayed.set_leader(self.leader));
         events
     }
 }
@@ -217,7 +217,7 @@ async fn run_listeners(mut inputs: mpsc::UnboundedReceiver<Input>) {
                 }
             }
             Input::Listener(listener) => {
-                for event in known.events_so_far() {
+                for event in known.replay() {
                     call_listener(&listener, event).await;
                 }
                 listeners.push(listener);
@@ -244,10 +244,10 @@ impl Event {
         let (node, is_self, change) = match self {
             Self::JoinedCluster { node, is_self } => (node, is_self, "has joined the cluster"),
             Self::LeftCluster { node, is_self } => (node, is_self, "has left the cluster"),
-            Self::MarkedSenior { node, is_self } => (node, is_self, "is now the cluster leader"),
+            Self::BecameLeader { node, is_self } => (node, is_self, "is now the cluster leader"),
         };
         let subject = if is_self { "this node" } else { "a peer" };
-        tracing::info!(target: "cluster", server = server_name(node.0), %node, "{subject} {change}");
+        tracing::info!(target: "cluster", server = node_name(node.0), %node, "{subject} {change}");
     }
 }
 

@@ -12,15 +12,15 @@ fn left((node, is_self): (NodeId, bool)) -> Event {
     Event::LeftCluster { node, is_self }
 }
 
-fn senior((node, is_self): (NodeId, bool)) -> Event {
-    Event::MarkedSenior { node, is_self }
+fn leader((node, is_self): (NodeId, bool)) -> Event {
+    Event::BecameLeader { node, is_self }
 }
 
 fn listen(events: &Events, name: &'static str) -> mpsc::UnboundedReceiver<Event> {
-    let (heard, received) = mpsc::unbounded_channel();
+    let (sender, received) = mpsc::unbounded_channel();
     events.subscribe(name, move |event| {
-        let heard = heard.clone();
-        async move { heard.send(event).map_err(|_| "receiver dropped".to_owned()) }
+        let sender = sender.clone();
+        async move { sender.send(event).map_err(|_| "receiver dropped".to_owned()) }
     });
     received
 }
@@ -37,51 +37,51 @@ async fn every_event_is_reported_once_and_in_order() {
     let mut heard = listen(&events, "first");
     let members = |numbers: &[u64]| numbers.iter().map(|number| NodeId(*number)).collect::<Vec<_>>();
     // Updates are ignored until this node has joined.
-    events.members(members(&[7]));
-    events.senior(Some(NodeId(7)));
-    events.entered(NodeId(2), members(&[1, 2]));
-    events.senior(Some(NodeId(1)));
-    events.senior(Some(NodeId(1)));
-    events.members(members(&[1, 2, 3]));
+    events.set_members(members(&[7]));
+    events.set_leader(Some(NodeId(7)));
+    events.joined(NodeId(2), members(&[1, 2]));
+    events.set_leader(Some(NodeId(1)));
+    events.set_leader(Some(NodeId(1)));
+    events.set_members(members(&[1, 2, 3]));
     let mut late = listen(&events, "late");
-    events.members(members(&[2, 3]));
-    events.senior(None);
-    events.senior(Some(NodeId(2)));
+    events.set_members(members(&[2, 3]));
+    events.set_leader(None);
+    events.set_leader(Some(NodeId(2)));
     events.left();
     events.left();
     let before = [
         joined(node(true, 2)),
         joined(node(false, 1)),
-        senior(node(false, 1)),
+        leader(node(false, 1)),
         joined(node(false, 3)),
     ];
     let missed = [
         joined(node(true, 2)),
         joined(node(false, 1)),
         joined(node(false, 3)),
-        senior(node(false, 1)),
+        leader(node(false, 1)),
     ];
-    let after = [left(node(false, 1)), senior(node(true, 2)), left(node(true, 2))];
+    let after = [left(node(false, 1)), leader(node(true, 2)), left(node(true, 2))];
     expect_events(&mut heard, &[&before[..], &after].concat()).await;
     expect_events(&mut late, &[&missed[..], &after].concat()).await;
-    events.entered(NodeId(9), members(&[9]));
+    events.joined(NodeId(9), members(&[9]));
     expect_events(&mut heard, &[joined(node(true, 9))]).await;
     expect_events(&mut late, &[joined(node(true, 9))]).await;
 }
 
 #[tokio::test]
-async fn a_listener_that_fails_panics_or_hangs_does_not_stop_the_next() {
+async fn failing_listener_does_not_block_others() {
     tokio::time::pause();
     let events = Events::start();
     events.subscribe("fails", |_| std::future::ready(Err("on purpose".to_owned())));
     events.subscribe("panics", |_| async { panic!("on purpose") });
     events.subscribe("panics at once", |event| {
-        assert!(matches!(event, Event::MarkedSenior { .. }), "on purpose");
+        assert!(matches!(event, Event::BecameLeader { .. }), "on purpose");
         std::future::ready(Ok(()))
     });
     events.subscribe("hangs", |_| std::future::pending());
     let mut heard = listen(&events, "listens");
-    events.entered(NodeId(1), [NodeId(1)]);
+    events.joined(NodeId(1), [NodeId(1)]);
     events.left();
     expect_events(&mut heard, &[joined(node(true, 1)), left(node(true, 1))]).await;
 }

@@ -9,7 +9,7 @@ pub(crate) const PROPOSE: u8 = 3;
 /// Informs the leader that the sender is leaving.
 pub(crate) const LEAVE: u8 = 5;
 /// Sent by a departing leader to make its successor start an election.
-pub(crate) const STAND: u8 = 6;
+pub(crate) const ELECT: u8 = 6;
 /// Keys of the registered servers, for nodes that cannot read the database. One-way.
 pub(crate) const KEYS: u8 = 8;
 /// A [`base::rpc::Request`].
@@ -26,7 +26,7 @@ mod tests {
 
     #[test]
     fn kinds_and_bodies_match_their_wire_snapshots() {
-        testkit::node_wire::check_bytes("link.kinds", &[LEASE, RAFT, PROPOSE, LEAVE, STAND, KEYS, RPC]);
+        testkit::node_wire::check_bytes("link.kinds", &[LEASE, RAFT, PROPOSE, LEAVE, ELECT, KEYS, RPC]);
         testkit::node_wire::check::<Message>("link.lease");
         testkit::node_wire::check::<Batch>("link.proposal");
         testkit::node_wire::check::<(u64, Vec<Outcome>)>("link.proposal-result");

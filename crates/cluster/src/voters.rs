@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_voters_is_odd_and_changes_in_one_step() {
+    fn voter_count_is_odd_and_changes_in_one_step() {
         check(&[1], &[1], &[1], None);
         check(&[1, 2], &[1, 2], &[1], None);
         check(&[1, 2, 3], &[1, 2, 3], &[1], Some(&[1, 2, 3]));
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_voter_is_replaced_or_the_number_shrinks() {
+    fn dead_voter_is_replaced_or_set_shrinks() {
         check(&[1, 2, 4], &[1, 2, 4], &[1, 2, 3], Some(&[1, 2, 4]));
         check(&[1, 2], &[1, 2], &[1, 2, 3], Some(&[1]));
         check(&[1, 2, 3, 4], &[1, 2, 3, 4], &[1, 2, 3, 4, 5], Some(&[1, 2, 3]));

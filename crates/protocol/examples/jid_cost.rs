@@ -6,7 +6,7 @@ use std::time::Instant;
 use protocol::Jid;
 
 const BATCHES: u32 = 1_000;
-const BATCH: u32 = 1_000;
+const BATCH_SIZE: u32 = 1_000;
 
 fn main() {
     for text in [
@@ -27,10 +27,10 @@ fn main() {
 fn fastest(text: &str) -> u128 {
     let batch = || {
         let start = Instant::now();
-        for _ in 0..BATCH {
+        for _ in 0..BATCH_SIZE {
             black_box(black_box(text).parse::<Jid>().is_ok());
         }
-        start.elapsed().as_nanos() / u128::from(BATCH)
+        start.elapsed().as_nanos() / u128::from(BATCH_SIZE)
     };
     (0..BATCHES).map(|_| batch()).min().unwrap_or_default()
 }

@@ -38,14 +38,14 @@ fn main() {
         ("ack", ACK),
     ] {
         println!("{name}, {} bytes", xml.len());
-        parsing(xml);
+        bench_parse(xml);
         if let Some(stanza) = stanza(xml) {
-            writing(&stanza);
+            bench_write(&stanza);
         }
     }
 }
 
-fn parsing(xml: &str) {
+fn bench_parse(xml: &str) {
     let many = xml.repeat(16);
     let mut tokenizer = open();
     report("  bytes to frame, 16 per read", 16, || {
@@ -77,7 +77,7 @@ fn parsing(xml: &str) {
     });
 }
 
-fn writing(stanza: &Stanza) {
+fn bench_write(stanza: &Stanza) {
     let mut out = Vec::with_capacity(4096);
     report("  stanza to bytes", 1, || {
         out.clear();

@@ -161,7 +161,7 @@ impl StanzaError {
 
     /// Overrides the error type.
     #[must_use]
-    pub fn of_type(self, kind: ErrorType) -> Self {
+    pub fn with_type(self, kind: ErrorType) -> Self {
         Self { kind, ..self }
     }
 
@@ -178,7 +178,7 @@ impl StanzaError {
     ///
     /// An unknown or missing condition maps to `undefined-condition`.
     #[must_use]
-    pub fn of(stanza: &Stanza) -> Option<Self> {
+    pub fn from_stanza(stanza: &Stanza) -> Option<Self> {
         if !stanza.kind.is_error() {
             return None;
         }

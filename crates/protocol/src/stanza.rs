@@ -167,7 +167,7 @@ impl Stanza {
     /// # Errors
     /// Fails unless `xml` is exactly one well-formed stanza.
     pub fn parse(xml: &[u8]) -> Result<Self, StreamError> {
-        match stream::parse_stored(xml, Limits::own())? {
+        match stream::parse_stored(xml, Limits::trusted())? {
             Frame::Stanza(stanza) => Ok(stanza),
             Frame::Malformed(Malformed { error, .. }) => Err(StreamError::with_text(
                 StreamCondition::InvalidXml,
@@ -207,13 +207,13 @@ impl Stanza {
     /// Estimates the stanza's size in bytes, both in memory and on the wire. Used to enforce queue limits.
     #[must_use]
     pub fn size(&self) -> usize {
-        let texts = [
+        let attributes = [
             self.to.as_ref().map(Jid::as_str),
             self.from.as_ref().map(Jid::as_str),
             self.id.as_deref(),
             self.lang.as_deref(),
         ];
-        let header = texts.into_iter().flatten().map(str::len).sum::<usize>();
+        let header = attributes.into_iter().flatten().map(str::len).sum::<usize>();
         // With thousands of tiny children, the list itself takes more memory than their XML.
         let list = if self.children.spilled() {
             self.children.len() * size_of::<Child>()

@@ -7,31 +7,29 @@ use testkit::databases::{self, Kind};
 
 use super::{Profanity, room, step};
 use crate::slixmpp;
-use crate::test_server::{ROMEO_PASSWORD, Security, TestServer};
+use crate::test_server::{ROMEO_PASSWORD, TestServer, TlsMode};
 
 #[tokio::test]
-async fn a_room_outlives_one_of_its_two_servers() -> Result<()> {
+async fn room_survives_loss_of_one_node() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
-    let [first, second] = TestServer::start_cluster(Security::StartTls, database.url())?;
+    let [first, second] = TestServer::start_cluster(TlsMode::StartTls, database.url())?;
     // Start both of Romeo's clients up front so that Juliet's script is not kept waiting.
-    let mut here = Profanity::start(&first, "romeo")?;
-    let mut there = Profanity::start(&second, "romeo")?;
-    here.log_in(ROMEO_PASSWORD)?;
-    room::create(&mut here)?;
-    here.type_line("It is the east.")?;
-    here.expect_reply(&["It is the east."])?;
+    let mut on_first = Profanity::start(&first, "romeo")?;
+    let mut on_second = Profanity::start(&second, "romeo")?;
+    on_first.log_in(ROMEO_PASSWORD)?;
+    room::create(&mut on_first)?;
+    on_first.type_line("It is the east.")?;
+    on_first.expect_reply(&["It is the east."])?;
     thread::scope(|scope| {
         let script = scope.spawn(|| second.run_script(slixmpp::script("room.py")?));
-        let romeo = step("chat in a room across two nodes", || talk(&mut here))
+        let romeo = step("chat in a room across two nodes", || talk(&mut on_first))
             .and_then(|()| {
                 // Dropping the handle kills the node.
                 drop(first);
-                step("rejoin on the surviving node", || come_back(&mut there))
+                step("rejoin on the surviving node", || rejoin(&mut on_second))
             })
-            .map_err(|error| second.explain(error));
-        let juliet = script
-            .join()
-            .map_err(|_| anyhow!("script thread panicked"))?;
+            .map_err(|error| second.attach_log(error));
+        let juliet = script.join().map_err(|_| anyhow!("script thread panicked"))?;
         // A failure on one side makes the other time out, so report both errors.
         if let Err(error) = &juliet {
             println!("{error:#}");
@@ -46,7 +44,7 @@ fn talk(romeo: &mut Profanity) -> Result<()> {
     romeo.expect("2 occupants: juliet, romeo")
 }
 
-fn come_back(romeo: &mut Profanity) -> Result<()> {
+fn rejoin(romeo: &mut Profanity) -> Result<()> {
     romeo.log_in(ROMEO_PASSWORD)?;
     // Juliet sends this message once she has seen Romeo leave.
     romeo.expect("<< chat message: juliet@localhost")?;

@@ -13,7 +13,7 @@ use tokio_xmpp::parsers::presence::{Presence, Show, Type};
 use tokio_xmpp::parsers::roster::Subscription;
 
 /// Maximum age of an offline message's delay stamp: the message was sent moments ago.
-const STAMP_AGE: Duration = Duration::from_secs(300);
+const MAX_STAMP_AGE: Duration = Duration::from_secs(300);
 
 fn main() -> ExitCode {
     match story() {
@@ -31,7 +31,7 @@ fn story() -> Result<()> {
     let romeo_password = std::env::var("ROMEO_PASSWORD")?;
 
     step("reject a wrong password", || {
-        Session::expect_login_refused("romeo", &format!("not {romeo_password}"))
+        Session::expect_login_rejected("romeo", &format!("not {romeo_password}"))
     })?;
     let (mut juliet, mut romeo) = step("log in with SCRAM", || {
         Ok((
@@ -45,17 +45,17 @@ fn story() -> Result<()> {
         let away = Presence::available().with_show(Show::Away);
         romeo.send(away)?;
         juliet.expect_presence(&romeo, &Type::None, |presence| presence.show == Some(Show::Away))?;
-        come_back(romeo, &romeo_password, &mut juliet)
+        reconnect(romeo, &romeo_password, &mut juliet)
     })?;
     step("chat both ways", || chat(&mut romeo, &mut juliet))?;
     let romeo = step("receive an offline message with a delay stamp", || {
-        offline(romeo, &romeo_password, &mut juliet)
+        deliver_offline_message(romeo, &romeo_password, &mut juliet)
     })?;
     let juliet = step("change the password", || {
         let new_password = format!("new {juliet_password}");
         juliet.change_password(&new_password)?;
         juliet.log_out()?;
-        Session::expect_login_refused("juliet", &juliet_password)?;
+        Session::expect_login_rejected("juliet", &juliet_password)?;
         let mut juliet = Session::go_online("juliet", &new_password)?;
         juliet.expect_presence(&romeo, &Type::None, |_| true)?;
         Ok(juliet)
@@ -75,22 +75,22 @@ fn step<T>(name: &'static str, run: impl FnOnce() -> Result<T>) -> Result<T> {
 
 fn add_contact(romeo: &mut Session, juliet: &mut Session) -> Result<()> {
     romeo.add_to_roster(juliet, "Juliet", "Friends")?;
-    romeo.send(Presence::subscribe().with_to(juliet.address()))?;
+    romeo.send(Presence::subscribe().with_to(juliet.jid()))?;
     juliet.expect_presence(romeo, &Type::Subscribe, |_| true)?;
     Ok(())
 }
 
 fn accept_contact(juliet: &mut Session, romeo: &mut Session) -> Result<()> {
-    juliet.send(Presence::subscribed().with_to(romeo.address()))?;
-    juliet.send(Presence::subscribe().with_to(romeo.address()))?;
+    juliet.send(Presence::subscribed().with_to(romeo.jid()))?;
+    juliet.send(Presence::subscribe().with_to(romeo.jid()))?;
     romeo.expect_presence(juliet, &Type::Subscribed, |_| true)?;
     romeo.expect_presence(juliet, &Type::None, |_| true)?;
     romeo.expect_presence(juliet, &Type::Subscribe, |_| true)?;
-    romeo.send(Presence::subscribed().with_to(juliet.address()))?;
+    romeo.send(Presence::subscribed().with_to(juliet.jid()))?;
     juliet.expect_presence(romeo, &Type::Subscribed, |_| true)?;
     juliet.expect_presence(romeo, &Type::None, |_| true)?;
     let roster = romeo.roster()?;
-    let entry = roster.iter().find(|item| item.jid == juliet.address());
+    let entry = roster.iter().find(|item| item.jid == juliet.jid());
     let entry = entry.with_context(|| format!("juliet is not on romeo's roster: {roster:?}"))?;
     let groups: Vec<&str> = entry.groups.iter().map(|group| group.0.as_str()).collect();
     let stored = (&entry.subscription, entry.name.as_deref(), groups.as_slice());
@@ -102,7 +102,7 @@ fn accept_contact(juliet: &mut Session, romeo: &mut Session) -> Result<()> {
 }
 
 /// Logs Romeo out and back in, checking that Juliet sees both presence changes.
-fn come_back(romeo: Session, password: &str, juliet: &mut Session) -> Result<Session> {
+fn reconnect(romeo: Session, password: &str, juliet: &mut Session) -> Result<Session> {
     leave(romeo, juliet)?;
     let mut romeo = Session::go_online("romeo", password)?;
     juliet.expect_presence(&romeo, &Type::None, |_| true)?;
@@ -111,26 +111,26 @@ fn come_back(romeo: Session, password: &str, juliet: &mut Session) -> Result<Ses
 }
 
 fn leave(romeo: Session, juliet: &mut Session) -> Result<()> {
-    let address = romeo.address();
+    let jid = romeo.jid();
     romeo.log_out()?;
-    juliet.expect_presence_of(&address, &Type::Unavailable, |_| true)?;
+    juliet.expect_presence_of(&jid, &Type::Unavailable, |_| true)?;
     Ok(())
 }
 
 fn chat(romeo: &mut Session, juliet: &mut Session) -> Result<()> {
-    romeo.say(juliet.address().into(), "Shall I speak at this? 🌹 <&>")?;
+    romeo.send_chat(juliet.jid().into(), "Shall I speak at this? 🌹 <&>")?;
     let received = juliet.expect_message("Shall I speak at this? 🌹 <&>")?;
-    juliet.say(received.from.context("message has no sender")?, "Ay me!")?;
-    let answer = romeo.expect_message("Ay me!")?;
-    let late = answer.payloads.iter().any(|payload| payload.name() == "delay");
-    ensure!(!late, "unexpected delay stamp on a live message");
+    juliet.send_chat(received.from.context("message has no sender")?, "Ay me!")?;
+    let response = romeo.expect_message("Ay me!")?;
+    let is_delayed = response.payloads.iter().any(|payload| payload.name() == "delay");
+    ensure!(!is_delayed, "unexpected delay stamp on a live message");
     Ok(())
 }
 
-fn offline(romeo: Session, password: &str, juliet: &mut Session) -> Result<Session> {
-    let address = romeo.address();
+fn deliver_offline_message(romeo: Session, password: &str, juliet: &mut Session) -> Result<Session> {
+    let jid = romeo.jid();
     leave(romeo, juliet)?;
-    juliet.say(address.into(), "Good night, good night!")?;
+    juliet.send_chat(jid.into(), "Good night, good night!")?;
     let mut romeo = Session::go_online("romeo", password)?;
     let message = romeo.expect_message("Good night, good night!")?;
     let delay = message
@@ -140,6 +140,6 @@ fn offline(romeo: Session, password: &str, juliet: &mut Session) -> Result<Sessi
     let delay = delay.with_context(|| format!("no delay stamp in {message:?}"))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let age = now.abs_diff(u64::try_from(delay.stamp.0.timestamp())?);
-    ensure!(age < STAMP_AGE.as_secs(), "the delay stamp is {:?}", delay.stamp);
+    ensure!(age < MAX_STAMP_AGE.as_secs(), "the delay stamp is {:?}", delay.stamp);
     Ok(romeo)
 }

@@ -28,15 +28,15 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct Session {
     runtime: Runtime,
     client: Client,
-    address: BareJid,
+    jid: BareJid,
     /// Received stanzas that no expectation has matched yet.
-    kept: Vec<Stanza>,
+    unmatched: Vec<Stanza>,
 }
 
 impl Session {
     fn connect(name: &str, password: &str) -> Result<Self> {
         let variable = |name| std::env::var(name).with_context(|| format!("{name} is not set"));
-        let address = BareJid::new(&format!("{name}@{}", variable("XMPP_DOMAIN")?))?;
+        let jid = BareJid::new(&format!("{name}@{}", variable("XMPP_DOMAIN")?))?;
         let server = DnsConfig::addr(&format!("{}:{}", variable("XMPP_HOST")?, variable("XMPP_PORT")?));
         // COMPAT(tokio-xmpp, 6.0.0): on a multi-threaded runtime, a stanza that arrives during a send goes unnoticed
         // until the next one arrives.
@@ -44,15 +44,15 @@ impl Session {
         let security = variable("XMPP_SECURITY")?;
         let client = runtime.block_on(async {
             match security.as_str() {
-                "direct" => Client::new_direct_tls_with_config(address.clone(), password, server, Timeouts::tight()),
-                _ => Client::new_starttls(address.clone(), password, server, Timeouts::tight()),
+                "direct" => Client::new_direct_tls_with_config(jid.clone(), password, server, Timeouts::tight()),
+                _ => Client::new_starttls(jid.clone(), password, server, Timeouts::tight()),
             }
         });
         Ok(Self {
             runtime,
             client,
-            address,
-            kept: Vec::new(),
+            jid,
+            unmatched: Vec::new(),
         })
     }
 
@@ -61,7 +61,7 @@ impl Session {
     pub(crate) fn go_online(name: &str, password: &str) -> Result<Self> {
         let mark = wire::mark();
         let mut session = Self::connect(name, password)?;
-        match within(&session.runtime, session.client.next())? {
+        match block_on_with_timeout(&session.runtime, session.client.next())? {
             Some(Event::Online { .. }) => {}
             other => bail!("{name} did not come online: {other:?}"),
         }
@@ -79,35 +79,35 @@ impl Session {
     }
 
     /// Logs in with a wrong password and expects `not-authorized`.
-    pub(crate) fn expect_login_refused(name: &str, password: &str) -> Result<()> {
+    pub(crate) fn expect_login_rejected(name: &str, password: &str) -> Result<()> {
         let mark = wire::mark();
         let session = Self::connect(name, password)?;
         // The library reports authentication failures only in its log.
-        let refusal = within(&session.runtime, wire::wait_for(mark, "Failed to connect"))?;
+        let rejection = block_on_with_timeout(&session.runtime, wire::wait_for(mark, "Failed to connect"))?;
         ensure!(
-            refusal.contains("NotAuthorized"),
-            "unexpected response to a wrong password: {refusal}"
+            rejection.contains("NotAuthorized"),
+            "unexpected response to a wrong password: {rejection}"
         );
         Ok(())
     }
 
-    pub(crate) fn address(&self) -> BareJid {
-        self.address.clone()
+    pub(crate) fn jid(&self) -> BareJid {
+        self.jid.clone()
     }
 
     /// Closes the stream.
     pub(crate) fn log_out(self) -> Result<()> {
-        within(&self.runtime, self.client.send_end())??;
+        block_on_with_timeout(&self.runtime, self.client.send_end())??;
         Ok(())
     }
 
     pub(crate) fn send(&mut self, stanza: impl Into<Stanza>) -> Result<()> {
         let stanza = stanza.into();
-        within(&self.runtime, self.client.send_stanza(stanza))??;
+        block_on_with_timeout(&self.runtime, self.client.send_stanza(stanza))??;
         Ok(())
     }
 
-    pub(crate) fn say(&mut self, to: Jid, body: &str) -> Result<()> {
+    pub(crate) fn send_chat(&mut self, to: Jid, body: &str) -> Result<()> {
         self.send(Message::chat(to).with_body(Lang::new(), body.to_owned()))
     }
 
@@ -116,15 +116,15 @@ impl Session {
             ver: None,
             items: Vec::new(),
         };
-        let answer = self
+        let response = self
             .request(IqRequest::Get(query.into()))?
             .context("roster response has no payload")?;
-        Ok(Roster::try_from(answer)?.items)
+        Ok(Roster::try_from(response)?.items)
     }
 
     pub(crate) fn add_to_roster(&mut self, contact: &Self, name: &str, group: &str) -> Result<()> {
         let item = Item {
-            jid: contact.address(),
+            jid: contact.jid(),
             name: Some(name.to_owned()),
             subscription: Subscription::None,
             ask: Ask::None,
@@ -143,7 +143,7 @@ impl Session {
 
     /// Changes the password (XEP-0077 §3.3).
     pub(crate) fn change_password(&mut self, password: &str) -> Result<()> {
-        let username = self.address.node().map(|node| node.as_str().to_owned());
+        let username = self.jid.node().map(|node| node.as_str().to_owned());
         let form = LegacyQuery {
             username,
             password: Some(password.to_owned()),
@@ -160,7 +160,7 @@ impl Session {
         kind: &Type,
         wanted: impl Fn(&Presence) -> bool,
     ) -> Result<Presence> {
-        self.expect_presence_of(&contact.address, kind, wanted)
+        self.expect_presence_of(&contact.jid, kind, wanted)
     }
 
     /// Like [`Self::expect_presence`], for a contact that may have logged out.
@@ -195,12 +195,12 @@ impl Session {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let found = self
-                .kept
+                .unmatched
                 .iter()
                 .enumerate()
                 .find_map(|(index, stanza)| Some((index, wanted(stanza)?)));
             if let Some((index, found)) = found {
-                self.kept.remove(index);
+                self.unmatched.remove(index);
                 return Ok(found);
             }
             let event = self
@@ -210,8 +210,8 @@ impl Session {
                 Ok(Some(Event::Stanza(stanza))) => self.receive(stanza)?,
                 other => bail!(
                     "{} expected {what}, got {other:?}; unmatched stanzas: {:?}",
-                    self.address,
-                    self.kept
+                    self.jid,
+                    self.unmatched
                 ),
             }
         }
@@ -227,22 +227,22 @@ impl Session {
                 payload: None,
             }),
             other => {
-                self.kept.push(other);
+                self.unmatched.push(other);
                 Ok(())
             }
         }
     }
 
     fn request(&mut self, request: IqRequest) -> Result<Option<tokio_xmpp::minidom::Element>> {
-        let answer = within(&self.runtime, async { self.client.send_iq(None, request).await.await })??;
-        match answer {
+        let response = block_on_with_timeout(&self.runtime, async { self.client.send_iq(None, request).await.await })??;
+        match response {
             IqResponse::Result(payload) => Ok(payload),
             IqResponse::Error(error) => bail!("request failed: {error:?}"),
         }
     }
 }
 
-fn within<F: Future>(runtime: &Runtime, future: F) -> Result<F::Output> {
+fn block_on_with_timeout<F: Future>(runtime: &Runtime, future: F) -> Result<F::Output> {
     runtime
         .block_on(async { timeout(TIMEOUT, future).await })
         .context("timed out waiting for the server")

@@ -30,17 +30,17 @@ impl Fleet {
     }
 
     /// Starts a cluster on a private network and creates the given users as mutual contacts.
-    pub(crate) async fn start_cluster_on_network(count: usize, people: &[&str]) -> Result<Self> {
+    pub(crate) async fn start_cluster_on_network(count: usize, users: &[&str]) -> Result<Self> {
         let mut fleet = Self::prepare_on_network(count)?;
-        fleet.begin(people).await?;
+        fleet.bootstrap(users).await?;
         Ok(fleet)
     }
 
     /// Starts all nodes, creates the given users as mutual contacts and forms the cluster.
-    pub(crate) async fn begin(&mut self, people: &[&str]) -> Result<()> {
+    pub(crate) async fn bootstrap(&mut self, users: &[&str]) -> Result<()> {
         self.start_all()?;
-        self.add_accounts(people)?;
-        self.form_cluster(people).await
+        self.add_accounts(users)?;
+        self.form_cluster(users).await
     }
 
     /// Simulates a power loss: the node's connections go silent without a TCP reset.
@@ -58,15 +58,15 @@ impl Fleet {
 
     /// Partitions the nodes in `side` from the rest.
     pub(crate) fn partition(&self, side: &[usize]) -> Result<()> {
-        self.each_across(side, Net::cut)
+        self.for_each_link_across(side, Net::cut)
     }
 
     /// Undoes `partition`.
     pub(crate) fn heal_partition(&self, side: &[usize]) -> Result<()> {
-        self.each_across(side, Net::heal)
+        self.for_each_link_across(side, Net::heal)
     }
 
-    fn each_across(&self, side: &[usize], change: impl Fn(&Net, Peer, Peer) -> Result<()>) -> Result<()> {
+    fn for_each_link_across(&self, side: &[usize], change: impl Fn(&Net, Peer, Peer) -> Result<()>) -> Result<()> {
         for one in side {
             for other in (1..=self.size()).filter(|it| !side.contains(it)) {
                 change(self.net()?, Peer::Server(*one), Peer::Server(other))?;

@@ -10,16 +10,16 @@ use crate::from_env;
 
 pub(super) struct Node {
     pub(super) name: String,
-    pub(super) state: ServerState,
+    pub(super) state: ProcessState,
     /// Whether the node is exempt from membership checks because its view may differ from its peers'.
     pub(super) is_excluded: bool,
 }
 
-pub(super) enum ServerState {
+pub(super) enum ProcessState {
     Running(Box<Server>),
     Stopped(Home),
     /// Placeholder during a start or stop, which remains if the start fails.
-    Changing,
+    Transitioning,
 }
 
 /// Returns the base configuration for a node that uses the database at `url`.
@@ -35,15 +35,15 @@ impl Node {
     pub(super) fn new(number: usize, home: Home) -> Self {
         Self {
             name: name(number),
-            state: ServerState::Stopped(home),
+            state: ProcessState::Stopped(home),
             is_excluded: false,
         }
     }
 
     pub(super) fn start(&mut self) -> Result<()> {
-        self.state = match std::mem::replace(&mut self.state, ServerState::Changing) {
-            ServerState::Stopped(home) => {
-                ServerState::Running(Box::new(home.start().with_context(|| self.name.clone())?))
+        self.state = match std::mem::replace(&mut self.state, ProcessState::Transitioning) {
+            ProcessState::Stopped(home) => {
+                ProcessState::Running(Box::new(home.start().with_context(|| self.name.clone())?))
             }
             other => other,
         };
@@ -52,14 +52,14 @@ impl Node {
 
     pub(super) fn home(&self) -> Result<&Home> {
         match &self.state {
-            ServerState::Running(server) => Ok(server.home()),
-            ServerState::Stopped(home) => Ok(home),
-            ServerState::Changing => bail!("{} did not start", self.name),
+            ProcessState::Running(server) => Ok(server.home()),
+            ProcessState::Stopped(home) => Ok(home),
+            ProcessState::Transitioning => bail!("{} did not start", self.name),
         }
     }
 
     /// Copies the log to `directory` and returns a report with the copy's path and last lines.
-    pub(super) fn keep_log(&self, home: &Home, directory: &Path) -> Result<String> {
+    pub(super) fn save_log(&self, home: &Home, directory: &Path) -> Result<String> {
         let copy = directory.join(&self.name).with_extension("log");
         fs::create_dir_all(directory)?;
         fs::copy(home.log_file(), &copy).context("failed to copy the node's log")?;

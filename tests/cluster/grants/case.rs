@@ -4,15 +4,15 @@ use anyhow::{Context as _, Result, ensure};
 use auth::DeviceSecret;
 use protocol::Jid;
 use serde_json::{Value, json};
-use storage::{Account, DevicePassword, GrantKind, RecoveryChange, RevocationEvent, Role, SourceLink};
-use testkit::{other_servers::enable_push, wire::Wire};
+use storage::{Account, BackendLink, DevicePassword, GrantKind, RecoveryChange, RevocationEvent, Role};
+use testkit::{fake_remote_servers::enable_push, wire::Wire};
 use tests::support::{process::DOMAIN, receiver::Receiver};
 
 use super::{
     HOLDER, SECOND_HOST, WITNESS, World,
     clients::{Http, Xmpp, bind, exchange},
 };
-use crate::person::PASSWORD;
+use crate::user::PASSWORD;
 
 const DEVICE_SEED: [u8; 32] = [1; 32];
 const WEB_CHAT_SEED: [u8; 32] = [2; 32];
@@ -40,7 +40,7 @@ pub(super) struct Case {
     /// Resource of the witness's latest login.
     round: String,
     /// Number of hook requests received before that login.
-    earlier_questions: usize,
+    earlier_hook_requests: usize,
 }
 
 impl Case {
@@ -115,13 +115,13 @@ impl Case {
             webhook,
             hook,
             round: String::new(),
-            earlier_questions: 0,
+            earlier_hook_requests: 0,
         })
     }
 
     pub(super) fn start_round(&mut self, round: &str) {
         round.clone_into(&mut self.round);
-        self.earlier_questions = self.hook.requests().len();
+        self.earlier_hook_requests = self.hook.requests().len();
     }
 
     /// Returns whether a grant is still usable. `sessions` holds the full JIDs of all current sessions.
@@ -151,7 +151,7 @@ impl Case {
             GrantKind::IssuedPasswordLink => self.public.get(&self.issued_password_link)?.is_accepted()?,
             GrantKind::Invitation => self.public.get(&self.invitation)?.is_accepted()?,
             GrantKind::Webhook => self.webhook.requests().iter().any(|it| it.body.contains(&self.round)),
-            GrantKind::Hook => self.hook.requests().len() > self.earlier_questions,
+            GrantKind::Hook => self.hook.requests().len() > self.earlier_hook_requests,
             GrantKind::RoomWebhook => self
                 .public
                 .json("POST", &self.room_webhook, &json!({ "text": "hello" }))?
@@ -170,9 +170,9 @@ async fn create_owner(world: &World, jid: &Jid) -> Result<Account> {
     let accounts = world.storage.accounts();
     let host = world.storage.hosts().find(jid.domain()).await?.context("no host")?;
     let account = accounts.find(host, name).await?.context("no account")?;
-    let link = SourceLink {
+    let link = BackendLink {
         source: Some(name.to_owned()),
-        ..SourceLink::default()
+        ..BackendLink::default()
     };
     ensure!(accounts.relink(account.id, &account.link, &link, None).await?);
     world
@@ -187,7 +187,7 @@ async fn create_owner(world: &World, jid: &Jid) -> Result<Account> {
         let secret = DeviceSecret::new(&seed);
         world
             .authenticator
-            .add_device_password(&account, DevicePassword::OWN_SOURCE, "Device", &secret, expires_at)
+            .add_device_password(&account, DevicePassword::NO_BACKEND, "Device", &secret, expires_at)
             .await?;
     }
     Ok(account)
@@ -214,7 +214,7 @@ async fn add_recovery_addresses(world: &World, account: &Account) -> Result<()> 
 async fn hibernate(mut wire: Wire) -> Result<()> {
     ensure!(bind(&mut wire, "asleep").await);
     let push = exchange(&mut wire, &enable_push("phone"), "iq").await;
-    ensure!(push.is_some_and(|answer| answer.get("type") == Some("result")));
+    ensure!(push.is_some_and(|response| response.get("type") == Some("result")));
     let enable = "<presence/><enable xmlns='urn:xmpp:sm:3' resume='true'/>";
     exchange(&mut wire, enable, "enabled")
         .await

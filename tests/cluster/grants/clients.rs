@@ -15,7 +15,7 @@ use testkit::wire::{Wire, WireEvent, header};
 use tests::support::process::DOMAIN;
 use url::form_urlencoded::Serializer;
 
-use crate::{TIMEOUT, person::PASSWORD};
+use crate::{TIMEOUT, user::PASSWORD};
 
 const FAST: &str = "HT-SHA-256-NONE";
 
@@ -69,20 +69,20 @@ impl Xmpp {
             payload::encode_initial(initial)
         ))
         .await;
-        let answer = wire.element().await;
+        let response = wire.element().await;
         ensure!(
-            !answer.to_xml().contains("temporary-auth-failure"),
+            !response.to_xml().contains("temporary-auth-failure"),
             "{}",
-            answer.to_xml()
+            response.to_xml()
         );
-        Ok(answer.is("success", ns::SASL2).then_some((wire, answer)))
+        Ok(response.is("success", ns::SASL2).then_some((wire, response)))
     }
 }
 
 pub(super) async fn bind(wire: &mut Wire, resource: &str) -> bool {
     let bind = format!("<bind xmlns='{}'><resource>{resource}</resource></bind>", ns::BIND);
-    let answer = exchange(wire, &format!("<iq type='set' id='b'>{bind}</iq>"), "iq").await;
-    answer.is_some_and(|answer| answer.get("type") == Some("result"))
+    let response = exchange(wire, &format!("<iq type='set' id='b'>{bind}</iq>"), "iq").await;
+    response.is_some_and(|response| response.get("type") == Some("result"))
 }
 
 /// Sends `xml` and returns the next element called `name`, or `None` if the stream closes first.

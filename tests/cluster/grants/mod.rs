@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use auth::{Authenticator, SystemRandom};
-use storage::{GrantKind, GrantOutcome, Options, RevocationEvent, SourceLink, Storage, SystemClock};
+use storage::{BackendLink, GrantKind, GrantOutcome, Options, RevocationEvent, Storage, SystemClock};
 use testkit::databases::{self, Kind};
 use tests::support::process::{Addresses, DOMAIN};
 use tokio::time::{Instant, sleep};
@@ -28,11 +28,11 @@ const WITNESS: &str = "witness";
 
 /// The origin of the events, relative to [`HOLDER`].
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Origin {
     SameNode,
     OtherNode,
     OtherNodeDuringPause,
-    StoppedServer,
+    StoppedNode,
 }
 
 struct World {
@@ -43,23 +43,23 @@ struct World {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn policy_holds_on_the_same_node() -> Result<()> {
-    Box::pin(check(Place::SameNode, Kind::Mysql)).await
+async fn policy_holds_on_same_node() -> Result<()> {
+    Box::pin(check(Origin::SameNode, Kind::Mysql)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policy_holds_on_another_node() -> Result<()> {
-    Box::pin(check(Place::OtherNode, Kind::Postgres)).await
+    Box::pin(check(Origin::OtherNode, Kind::Postgres)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn policy_holds_on_a_paused_node() -> Result<()> {
-    Box::pin(check(Place::OtherNodeDuringPause, Kind::Postgres)).await
+async fn policy_holds_on_paused_node() -> Result<()> {
+    Box::pin(check(Origin::OtherNodeDuringPause, Kind::Postgres)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn policy_holds_for_commands_on_a_stopped_server() -> Result<()> {
-    Box::pin(check(Place::StoppedServer, Kind::Postgres)).await
+async fn policy_holds_for_commands_on_stopped_node() -> Result<()> {
+    Box::pin(check(Origin::StoppedNode, Kind::Postgres)).await
 }
 
 /// Returns whether a grant must still work after an event. Deliberately independent of [`GrantKind::after`].
@@ -115,11 +115,11 @@ fn survives(kind: GrantKind, event: Option<RevocationEvent>) -> bool {
     row.replace(' ', "").as_bytes()[column] == b'+'
 }
 
-async fn check(place: Place, kind: Kind) -> Result<()> {
-    let size = match place {
-        Place::SameNode => 1,
-        Place::OtherNode | Place::StoppedServer => 2,
-        Place::OtherNodeDuringPause => 3,
+async fn check(origin: Origin, kind: Kind) -> Result<()> {
+    let size = match origin {
+        Origin::SameNode => 1,
+        Origin::OtherNode | Origin::StoppedNode => 2,
+        Origin::OtherNodeDuringPause => 3,
     };
     let writer = size;
     let database = databases::fresh(kind).await?;
@@ -129,30 +129,30 @@ async fn check(place: Place, kind: Kind) -> Result<()> {
         let case = Box::pin(Case::prepare(&world, event)).await;
         cases.push(case.with_context(|| format!("preparing {event:?}"))?);
     }
-    let broken = world.wrong_cells(&mut cases, false).await?;
+    let broken = world.mismatches(&mut cases, false).await?;
     ensure!(broken.is_empty(), "before the events:\n{}", broken.join("\n"));
 
-    match place {
-        Place::SameNode | Place::OtherNode => {}
-        Place::OtherNodeDuringPause => {
+    match origin {
+        Origin::SameNode | Origin::OtherNode => {}
+        Origin::OtherNodeDuringPause => {
             world.fleet.pause(HOLDER)?;
             world.fleet.wait_members(size - 1, TIMEOUT).await?;
         }
-        Place::StoppedServer => {
+        Origin::StoppedNode => {
             world.fleet.drain(writer, writer)?;
             world.fleet.wait_members(size - 1, TIMEOUT).await?;
         }
     }
     for case in &cases {
-        let caused = world.cause(case, writer).await;
-        caused.with_context(|| format!("triggering {:?}", case.event))?;
+        let result = world.trigger(case, writer).await;
+        result.with_context(|| format!("triggering {:?}", case.event))?;
     }
-    if place == Place::OtherNodeDuringPause {
+    if origin == Origin::OtherNodeDuringPause {
         world.fleet.resume(HOLDER)?;
         world.fleet.wait_members(size, TIMEOUT).await?;
     }
 
-    let mut wrong = world.wrong_cells(&mut cases, true).await?;
+    let mut wrong = world.mismatches(&mut cases, true).await?;
     for &event in RevocationEvent::ALL {
         for &kind in GrantKind::ALL {
             if survives(kind, Some(event)) != (kind.after(event) == GrantOutcome::Keep) {
@@ -201,7 +201,7 @@ impl World {
         })
     }
 
-    async fn cause(&self, case: &Case, writer: usize) -> Result<()> {
+    async fn trigger(&self, case: &Case, writer: usize) -> Result<()> {
         use RevocationEvent::*;
 
         let Some(event) = case.event else { return Ok(()) };
@@ -220,10 +220,10 @@ impl World {
             BackendPasswordChanged | BackendEntryChanged | IdentityReplaced => {
                 ensure!(accounts.relink(id, link, link, Some(event)).await?);
             }
-            BackendChanged => ensure!(accounts.relink(id, link, &SourceLink::default(), None).await?),
-            BackendRemoved => _ = accounts.end_access_by_source(case.account.host, name).await?,
+            BackendChanged => ensure!(accounts.relink(id, link, &BackendLink::default(), None).await?),
+            BackendRemoved => _ = accounts.revoke_backend_access(case.account.host, name).await?,
             DroppedByBackend => {
-                let left = SourceLink {
+                let left = BackendLink {
                     left_at: Some(self.storage.now()),
                     ..link.clone()
                 };
@@ -249,7 +249,7 @@ impl World {
     }
 
     /// Waits for the node to catch up, then probes every grant and describes each cell that differs from the matrix.
-    async fn wrong_cells(&self, cases: &mut [Case], is_after: bool) -> Result<Vec<String>> {
+    async fn mismatches(&self, cases: &mut [Case], is_after: bool) -> Result<Vec<String>> {
         /// Grants that are revoked asynchronously and can be probed without side effects.
         const DELAYED: [GrantKind; 4] = [
             GrantKind::Session,
@@ -258,18 +258,18 @@ impl World {
             GrantKind::Hook,
         ];
         let deadline = Instant::now() + TIMEOUT;
-        let mut patience = Duration::from_millis(250);
+        let mut backoff = Duration::from_millis(250);
         loop {
-            let round = format!("round-{is_after}-{}-end", patience.as_millis());
+            let round = format!("round-{is_after}-{}-end", backoff.as_millis());
             for case in cases.iter_mut() {
                 case.start_round(&round);
             }
-            crate::person::Person::go_online(self.addresses.c2s_tls, WITNESS, &round).await?;
-            sleep(patience).await;
+            crate::user::TestUser::go_online(self.addresses.c2s_tls, WITNESS, &round).await?;
+            sleep(backoff).await;
             if self.probe(cases, &DELAYED, is_after).await?.is_empty() || Instant::now() > deadline {
                 return self.probe(cases, GrantKind::ALL, is_after).await;
             }
-            patience *= 2;
+            backoff *= 2;
         }
     }
 

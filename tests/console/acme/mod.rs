@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tests::support::{child::Guarded, monitoring, ports, process::DOMAIN, tools};
 
 use crate::{
-    authority::Authority,
     browser::Browser,
     cluster::until,
     fixture::{self, Fixture, OTHER, POLL_INTERVAL, TIMEOUT},
+    test_ca::TestCa,
 };
 use pebble::Pebble;
 
@@ -24,13 +24,13 @@ const PAGE: &str = "/certificates/acme";
 /// URL of Pebble's terms of service.
 const TERMS: &str = "data:text/plain,Do%20what%20thou%20wilt";
 
-/// Starts a server that trusts `authority` and, if `port` is given, serves HTTP-01 challenges on it.
-fn fixture(authority: &Authority, port: Option<u16>) -> Result<Fixture> {
-    let mut home = fixture::home()?.with("HEARTH_TLS__TRUST", authority.root().to_str().unwrap());
+/// Starts a server that trusts `ca` and, if `port` is given, serves HTTP-01 challenges on it.
+fn fixture(ca: &TestCa, port: Option<u16>) -> Result<Fixture> {
+    let mut home = fixture::home()?.with("HEARTH_TLS__TRUST", ca.root().to_str().unwrap());
     if let Some(port) = port {
         home = home.with("HEARTH_ACME__LISTEN", &format!("127.0.0.1:{port}"));
     }
-    Fixture::over(home, None)
+    Fixture::from_home(home, None)
 }
 
 /// Enables ACME through the admin console.
@@ -46,19 +46,22 @@ fn enable_acme(owner: &mut Browser, directory: &str) {
 /// Waits until the server presents a certificate for `host` whose fingerprint differs from `before`, and returns the
 /// new fingerprint.
 fn wait_for_new_certificate(
-    authority: &Authority,
-    at: SocketAddr,
+    ca: &TestCa,
+    address: SocketAddr,
     host: &str,
     before: &str,
-    within: Duration,
+    time_limit: Duration,
 ) -> Result<String> {
-    let began = Instant::now();
+    let start_time = Instant::now();
     loop {
-        let shown = authority.served_fingerprint(at, host)?;
-        if shown != before {
-            return Ok(shown);
+        let served = ca.served_fingerprint(address, host)?;
+        if served != before {
+            return Ok(served);
         }
-        ensure!(began.elapsed() < within, "{host} still has the same certificate");
+        ensure!(
+            start_time.elapsed() < time_limit,
+            "{host} still has the same certificate"
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -70,10 +73,10 @@ fn host_status(status: &Value, host: &str) -> Value {
 }
 
 #[test]
-fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let pebble = Pebble::start(&authority, port, json!({}))?;
-    let fixture = fixture(&authority, Some(port))?;
+fn acme_certificates_are_issued_and_served_immediately() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let pebble = Pebble::start(&ca, port, json!({}))?;
+    let fixture = fixture(&ca, Some(port))?;
     let addresses = fixture.server.addresses();
     let (clients, console) = (addresses.c2s_tls, addresses.admin_tls.unwrap());
     let mut owner = fixture.logged_in("owner");
@@ -81,13 +84,13 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
         .get("/certificates")
         .says(200, "can be ordered and renewed automatically");
     owner.get(PAGE).says(200, "Certificates are not ordered automatically");
-    let before = authority.served_fingerprint(clients, DOMAIN)?;
+    let before = ca.served_fingerprint(clients, DOMAIN)?;
 
     // Nothing is ordered until an administrator has agreed to the terms.
     let on = "/certificates/acme/on";
     let directory = pebble.directory();
-    let asked = owner.post(PAGE, on, &[("directory", &directory)]);
-    asked.says(422, TERMS).says(422, "I have read the terms");
+    let prompt = owner.post(PAGE, on, &[("directory", &directory)]);
+    prompt.says(422, TERMS).says(422, "I have read the terms");
     owner
         .post(PAGE, on, &[("directory", &directory), ("terms", TERMS)])
         .says(422, "id=\"agreed-error\"");
@@ -104,30 +107,34 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
 
     enable_acme(&mut owner, &directory);
     until(&mut owner, PAGE, "valid until", TIMEOUT)?;
-    let print = wait_for_new_certificate(&authority, clients, DOMAIN, &before, TIMEOUT)?;
-    let began = Instant::now();
+    let fingerprint = wait_for_new_certificate(&ca, clients, DOMAIN, &before, TIMEOUT)?;
+    let start_time = Instant::now();
     while owner.get("/certificates").body.matches("ordered through ACME").count() < 2 {
-        ensure!(began.elapsed() < TIMEOUT, "{}", owner.get("/certificates").body);
+        ensure!(start_time.elapsed() < TIMEOUT, "{}", owner.get("/certificates").body);
         std::thread::sleep(POLL_INTERVAL);
     }
     ensure!(
-        authority.served_fingerprint(console, DOMAIN)? == print,
+        ca.served_fingerprint(console, DOMAIN)? == fingerprint,
         "the admin console must serve the same certificate"
     );
     let rooms = format!("conference.{DOMAIN}");
     owner
         .get(&format!("/certificates/host/{DOMAIN}"))
-        .says(200, &print)
+        .says(200, &fingerprint)
         .says(200, &rooms);
-    ensure!(pebble.issued()? == 2, "expected one certificate per host: {}", pebble.log()?);
+    ensure!(
+        pebble.issued()? == 2,
+        "expected one certificate per host: {}",
+        pebble.log()?
+    );
 
     // The audit log records who agreed to which terms.
     owner.get("/audit?act=acme").says(200, "acme.agree").says(200, TERMS);
 
     // The private key is in a file readable only by the server's user, and encrypted in the database.
     let data = fixture.server.home().data();
-    let kept = fs::read_to_string(data.join("certs/localhost.pem"))?;
-    let key = kept.lines().nth(1).unwrap();
+    let stored = fs::read_to_string(data.join("certs/localhost.pem"))?;
+    let key = stored.lines().nth(1).unwrap();
     for file in fs::read_dir(&data)? {
         let file = file?.path();
         if file.is_file() {
@@ -145,7 +152,7 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
             PAGE,
             "The certificate is being ordered. Reload this page to see the progress.",
         );
-    let next = wait_for_new_certificate(&authority, clients, DOMAIN, &print, TIMEOUT)?;
+    let next = wait_for_new_certificate(&ca, clients, DOMAIN, &fingerprint, TIMEOUT)?;
     ensure!(pebble.issued()? == 3, "{}", pebble.log()?);
 
     // Without the encryption key, nothing can be ordered until the data encrypted with it is deleted.
@@ -158,53 +165,53 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
         "Certificates are no longer ordered automatically. Existing certificates are kept.",
     );
     owner.get(PAGE).says(200, "Certificates are not ordered automatically");
-    let told = owner.post(PAGE, &format!("/certificates/host/{DOMAIN}/order"), &[]);
-    told.says(422, "turn on ACME");
+    let rejected = owner.post(PAGE, &format!("/certificates/host/{DOMAIN}/order"), &[]);
+    rejected.says(422, "turn on ACME");
     let home = fixture.server.stop()?.0;
     fs::remove_file(secret_key_file)?;
     let server = home.start()?;
     let clients = server.addresses().c2s_tls;
-    ensure!(authority.served_fingerprint(clients, DOMAIN)? == next);
+    ensure!(ca.served_fingerprint(clients, DOMAIN)? == next);
     let on = ["property", "set", "acme.enabled", "true"];
     server.home().hearth(&on, "")?;
     server.home().hearth(&["certificate", "acme", "order", DOMAIN], "")?;
-    let forgotten = server.home().hearth(&["certificate", "delete-unreadable"], "")?;
+    let deleted = server.home().hearth(&["certificate", "delete-unreadable"], "")?;
     ensure!(
-        forgotten.trim() == "deleted: 3",
-        "expected two certificates and one account: {forgotten}"
+        deleted.trim() == "deleted: 3",
+        "expected two certificates and one account: {deleted}"
     );
-    wait_for_new_certificate(&authority, clients, DOMAIN, &next, TIMEOUT)?;
+    wait_for_new_certificate(&ca, clients, DOMAIN, &next, TIMEOUT)?;
     Ok(())
 }
 
 #[test]
-fn a_host_gets_its_certificate_without_a_service_that_has_no_address() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let pebble = Pebble::start(&authority, port, json!({}))?;
-    let hidden = format!("conference.{DOMAIN}");
-    pebble.hide(&hidden);
-    let fixture = fixture(&authority, Some(port))?;
+fn certificate_omits_service_domain_that_does_not_resolve() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let pebble = Pebble::start(&ca, port, json!({}))?;
+    let unresolvable = format!("conference.{DOMAIN}");
+    pebble.fail_dns(&unresolvable);
+    let fixture = fixture(&ca, Some(port))?;
     let clients = fixture.server.addresses().c2s_tls;
     let mut owner = fixture.logged_in("owner");
-    let before = authority.served_fingerprint(clients, DOMAIN)?;
+    let before = ca.served_fingerprint(clients, DOMAIN)?;
     enable_acme(&mut owner, &pebble.directory());
-    wait_for_new_certificate(&authority, clients, DOMAIN, &before, TIMEOUT)?;
+    wait_for_new_certificate(&ca, clients, DOMAIN, &before, TIMEOUT)?;
     let page = format!("/certificates/host/{DOMAIN}");
     owner
         .get(&page)
-        .says(200, &format!("Is not valid for {hidden}"))
+        .says(200, &format!("Is not valid for {unresolvable}"))
         .says(200, &format!("pubsub.{DOMAIN}"));
     Ok(())
 }
 
 #[test]
-fn the_challenge_listener_answers_nothing_else() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let _fixture = fixture(&authority, Some(port))?;
-    let at: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
-    let ask = |method: &str, path: &str| {
+fn challenge_listener_serves_only_challenges() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let _fixture = fixture(&ca, Some(port))?;
+    let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
+    let send = |method: &str, path: &str| {
         let request = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        crate::browser::exchange(at, request.as_bytes())
+        crate::browser::exchange(address, request.as_bytes())
     };
     let long = format!("/.well-known/acme-challenge/{}", "a".repeat(500));
     for path in [
@@ -221,27 +228,27 @@ fn the_challenge_listener_answers_nothing_else() -> Result<()> {
         "/.well-known/acme-challenge/a'%20OR%20'1'='1",
         &long,
     ] {
-        let answer = ask("GET", path);
-        assert_eq!((answer.status, answer.body.as_str()), (404, ""), "{path}");
-        assert!(answer.header("location").is_empty());
+        let response = send("GET", path);
+        assert_eq!((response.status, response.body.as_str()), (404, ""), "{path}");
+        assert!(response.header("location").is_empty());
     }
-    assert_eq!(ask("POST", "/.well-known/acme-challenge/x").status, 405);
+    assert_eq!(send("POST", "/.well-known/acme-challenge/x").status, 405);
     Ok(())
 }
 
 #[test]
-fn a_certificate_is_renewed_before_it_expires() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let pebble = Pebble::start(&authority, port, json!({ "certificateValidityPeriod": 12 }))?;
-    let fixture = fixture(&authority, Some(port))?;
+fn certificate_is_renewed_before_expiry() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let pebble = Pebble::start(&ca, port, json!({ "certificateValidityPeriod": 12 }))?;
+    let fixture = fixture(&ca, Some(port))?;
     let clients = fixture.server.addresses().c2s_tls;
     let mut owner = fixture.logged_in("owner");
-    let before = authority.served_fingerprint(clients, DOMAIN)?;
+    let before = ca.served_fingerprint(clients, DOMAIN)?;
     enable_acme(&mut owner, &pebble.directory());
-    let first = wait_for_new_certificate(&authority, clients, DOMAIN, &before, TIMEOUT)?;
-    let second = wait_for_new_certificate(&authority, clients, DOMAIN, &first, TIMEOUT)?;
+    let first = wait_for_new_certificate(&ca, clients, DOMAIN, &before, TIMEOUT)?;
+    let second = wait_for_new_certificate(&ca, clients, DOMAIN, &first, TIMEOUT)?;
     // Each certificate is valid for only a few seconds, and none may be served after it expires.
-    wait_for_new_certificate(&authority, clients, DOMAIN, &second, TIMEOUT)?;
+    wait_for_new_certificate(&ca, clients, DOMAIN, &second, TIMEOUT)?;
     let log = fixture.server.home().log();
     ensure!(!log.contains("has expired"), "{log}");
     ensure!(pebble.log()?.contains("There are now 1 accounts"), "{}", pebble.log()?);
@@ -249,10 +256,10 @@ fn a_certificate_is_renewed_before_it_expires() -> Result<()> {
 }
 
 #[test]
-fn a_short_lived_certificate_is_no_warning_while_its_renewal_is_not_late() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let pebble = Pebble::start(&authority, port, json!({ "certificateValidityPeriod": 6 * 86_400 }))?;
-    let fixture = fixture(&authority, Some(port))?;
+fn short_lived_certificate_raises_no_warning_until_renewal_is_overdue() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let pebble = Pebble::start(&ca, port, json!({ "certificateValidityPeriod": 6 * 86_400 }))?;
+    let fixture = fixture(&ca, Some(port))?;
     let mut owner = fixture.logged_in("owner");
     until(&mut owner, "/", " is self-signed.", TIMEOUT)?;
     enable_acme(&mut owner, &pebble.directory());
@@ -272,30 +279,30 @@ fn a_short_lived_certificate_is_no_warning_while_its_renewal_is_not_late() -> Re
 }
 
 #[test]
-fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let pebble = Pebble::start(&authority, port, json!({ "domainBlocklist": [OTHER] }))?;
+fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let pebble = Pebble::start(&ca, port, json!({ "domainBlocklist": [OTHER] }))?;
     // Without a challenge listener, the CA cannot validate the first host. The second is on its blocklist.
-    let fixture = fixture(&authority, None)?;
+    let fixture = fixture(&ca, None)?;
     let clients = fixture.server.addresses().c2s_tls;
-    let owner = fixture.program("owner", &["owner"]);
-    let issued = authority.issue(&[DOMAIN])?;
-    let print = authority.fingerprint(&issued.certificate)?;
+    let owner = fixture.api_client("owner", &["owner"]);
+    let issued = ca.issue(&[DOMAIN])?;
+    let fingerprint = ca.fingerprint(&issued.certificate)?;
     owner
         .post("/certificates", &json!({ "chain": issued.chain, "key": issued.key }))
         .is(200);
 
-    let refused = owner.put(
+    let rejected = owner.put(
         "/acme",
         &json!({ "enabled": true, "directory_url": pebble.directory() }),
     );
-    refused.is(422);
-    let problem: Value = serde_json::from_str(&refused.body)?;
+    rejected.is(422);
+    let problem: Value = serde_json::from_str(&rejected.body)?;
     assert_eq!(problem["field"], "agreed", "{problem}");
     assert!(problem["detail"].as_str().unwrap().contains(TERMS), "{problem}");
     let change = json!({ "enabled": true, "directory_url": pebble.directory(), "agreed_terms": TERMS });
     owner.put("/acme", &change).is(200);
-    let began = Instant::now();
+    let start_time = Instant::now();
     let status = loop {
         let status = owner.get("/acme").json();
         if [DOMAIN, OTHER]
@@ -304,28 +311,28 @@ fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
         {
             break status;
         }
-        ensure!(began.elapsed() < TIMEOUT, "{status}");
+        ensure!(start_time.elapsed() < TIMEOUT, "{status}");
         std::thread::sleep(POLL_INTERVAL);
     };
-    let (of_domain, of_other) = (host_status(&status, DOMAIN), host_status(&status, OTHER));
-    for (host, words) in [(&of_domain, "connection"), (&of_other, "rejectedIdentifier")] {
-        assert!(host["why"].as_str().unwrap().contains(words), "{host}");
+    let (domain_status, other_status) = (host_status(&status, DOMAIN), host_status(&status, OTHER));
+    for (host, needle) in [(&domain_status, "connection"), (&other_status, "rejectedIdentifier")] {
+        assert!(host["why"].as_str().unwrap().contains(needle), "{host}");
         assert!(host["why"].as_str().unwrap().contains(" (node "), "{host}");
         assert!(host["next_at"].is_string() && host["failed_at"].is_string(), "{host}");
     }
     assert_eq!(status["answers_challenges"], false);
     assert_eq!(
-        authority.served_fingerprint(clients, DOMAIN)?,
-        print,
+        ca.served_fingerprint(clients, DOMAIN)?,
+        fingerprint,
         "a failed order must not replace a working certificate"
     );
     let mut browser = fixture.logged_in("owner");
     browser.get(PAGE).says(200, "failed").says(200, "next try");
     until(&mut browser, "/", "ACME certificate for localhost: failed", TIMEOUT)?;
-    let told = fixture.hearth(&["certificate", "acme", "status"])?;
+    let output = fixture.hearth(&["certificate", "acme", "status"])?;
     assert!(
-        told.contains("BAD: failed") && told.contains("acme.listen is empty"),
-        "{told}"
+        output.contains("BAD: failed") && output.contains("acme.listen is empty"),
+        "{output}"
     );
     let checked = fixture.hearth(&["check"]);
     let checked = checked.unwrap_or_else(|error| format!("{error:#}"));
@@ -333,20 +340,20 @@ fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
 
     // After fixing the cause, an administrator can retry immediately.
     owner.post(&format!("/certificates/{OTHER}/order"), &json!({})).is(204);
-    let began = Instant::now();
+    let start_time = Instant::now();
     while host_status(&owner.get("/acme").json(), OTHER)["failures"] != 2 {
-        ensure!(began.elapsed() < TIMEOUT, "{}", owner.get("/acme").body);
+        ensure!(start_time.elapsed() < TIMEOUT, "{}", owner.get("/acme").body);
         std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
 #[test]
-fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let folder = tempfile::tempdir()?;
-    let path = |name: &str| folder.path().join(name);
-    let issued = authority.issue(&["localhost"])?;
+fn ca_rate_limit_delay_is_respected() -> Result<()> {
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let dir = tempfile::tempdir()?;
+    let path = |name: &str| dir.path().join(name);
+    let issued = ca.issue(&["localhost"])?;
     fs::write(path("chain.pem"), &issued.chain)?;
     fs::write(path("key.pem"), &issued.key)?;
     let mut command = Command::new("python3");
@@ -355,15 +362,19 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
         .arg(port.to_string())
         .args([path("chain.pem"), path("key.pem")]);
     let _busy = Guarded::spawn(&mut command, &path("busy.log"))?;
-    let began = Instant::now();
+    let start_time = Instant::now();
     while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
-        ensure!(began.elapsed() < TIMEOUT, "{}", fs::read_to_string(path("busy.log"))?);
+        ensure!(
+            start_time.elapsed() < TIMEOUT,
+            "{}",
+            fs::read_to_string(path("busy.log"))?
+        );
         std::thread::sleep(POLL_INTERVAL);
     }
-    let fixture = fixture(&authority, None)?;
+    let fixture = fixture(&ca, None)?;
     // The CA's own error is shown, even for the very first request.
     let closed = format!("https://localhost:{port}/closed");
-    let refused = fixture.hearth(&[
+    let rejected = fixture.hearth(&[
         "certificate",
         "acme",
         "enable",
@@ -372,8 +383,8 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
         "--host",
         DOMAIN,
     ]);
-    let told = format!("{:#}", refused.unwrap_err());
-    ensure!(told.contains("unauthorized: this directory is closed"), "{told}");
+    let output = format!("{:#}", rejected.unwrap_err());
+    ensure!(output.contains("unauthorized: this directory is closed"), "{output}");
     // This CA has no terms of service.
     let directory = format!("https://localhost:{port}/dir");
     fixture.hearth(&[
@@ -387,15 +398,15 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
     ])?;
     let mut owner = fixture.logged_in("owner");
     until(&mut owner, PAGE, "rateLimited: too many new orders recently", TIMEOUT)?;
-    let told = fixture.hearth(&["certificate", "acme", "status", "--json"])?;
-    let told: certificates::AcmeOverview = serde_json::from_str(&told)?;
-    let host = told.hosts.iter().find(|host| host.host == DOMAIN).unwrap();
+    let output = fixture.hearth(&["certificate", "acme", "status", "--json"])?;
+    let output: certificates::AcmeOverview = serde_json::from_str(&output)?;
+    let host = output.hosts.iter().find(|host| host.host == DOMAIN).unwrap();
     let wait = host.next_at.unwrap().as_microsecond() - host.failed_at.unwrap().as_microsecond();
     assert!((7_195_000_000..=7_205_000_000).contains(&wait), "{host:?}");
 
     // A manual order does not override the delay that the CA requested.
-    let refused = fixture.hearth(&["certificate", "acme", "order", DOMAIN]).unwrap_err();
-    assert!(format!("{refused:#}").contains("accepts no new order"), "{refused:#}");
+    let rejected = fixture.hearth(&["certificate", "acme", "order", DOMAIN]).unwrap_err();
+    assert!(format!("{rejected:#}").contains("accepts no new order"), "{rejected:#}");
     let off = fixture.hearth(&["certificate", "acme", "order", OTHER]).unwrap_err();
     assert!(
         format!("{off:#}").contains("no certificates are ordered for this host"),
@@ -410,22 +421,22 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
 }
 
 #[test]
-fn an_external_account_is_bound_and_configured_certificates_are_not_ordered() -> Result<()> {
+fn external_account_is_bound_and_configured_certificates_are_not_ordered() -> Result<()> {
     const KEY: &str = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W";
-    let (authority, port) = (Authority::new()?, ports::free()?);
-    let wants = json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid-1": KEY } });
-    let pebble = Pebble::start(&authority, port, wants)?;
-    let named = authority.issue(&[OTHER])?;
-    let folder = tempfile::tempdir()?;
-    let (chain, key) = (folder.path().join("chain.pem"), folder.path().join("key.pem"));
-    fs::write(&chain, &named.chain)?;
-    fs::write(&key, &named.key)?;
+    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let eab_config = json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid-1": KEY } });
+    let pebble = Pebble::start(&ca, port, eab_config)?;
+    let configured = ca.issue(&[OTHER])?;
+    let dir = tempfile::tempdir()?;
+    let (chain, key) = (dir.path().join("chain.pem"), dir.path().join("key.pem"));
+    fs::write(&chain, &configured.chain)?;
+    fs::write(&key, &configured.key)?;
     let home = fixture::home()?
-        .with("HEARTH_TLS__TRUST", authority.root().to_str().unwrap())
+        .with("HEARTH_TLS__TRUST", ca.root().to_str().unwrap())
         .with("HEARTH_TLS__CERTIFICATE", chain.to_str().unwrap())
         .with("HEARTH_TLS__KEY", key.to_str().unwrap())
         .with("HEARTH_ACME__LISTEN", &format!("127.0.0.1:{port}"));
-    let fixture = Fixture::over(home, None)?;
+    let fixture = Fixture::from_home(home, None)?;
     let clients = fixture.server.addresses().c2s_tls;
     let directory = pebble.directory();
     let on = [
@@ -437,9 +448,9 @@ fn an_external_account_is_bound_and_configured_certificates_are_not_ordered() ->
         "--agree-terms",
         TERMS,
     ];
-    let refused = fixture.hearth(&on).unwrap_err();
-    assert!(format!("{refused:#}").contains("(EAB)"), "{refused:#}");
-    let eab = folder.path().join("eab");
+    let rejected = fixture.hearth(&on).unwrap_err();
+    assert!(format!("{rejected:#}").contains("(EAB)"), "{rejected:#}");
+    let eab = dir.path().join("eab");
     fs::write(&eab, format!("{KEY}\n"))?;
     let bound = ["--eab-key-id", "kid-1", "--eab-key-file", eab.to_str().unwrap()];
     fixture.hearth(&[&on[..], &bound].concat())?;
@@ -450,8 +461,8 @@ fn an_external_account_is_bound_and_configured_certificates_are_not_ordered() ->
         .says(200, "not ordered: the certificate is set in the configuration");
     assert_eq!(pebble.issued()?, 1, "{}", pebble.log()?);
     assert_eq!(
-        authority.served_fingerprint(clients, OTHER)?,
-        authority.fingerprint(&named.certificate)?
+        ca.served_fingerprint(clients, OTHER)?,
+        ca.fingerprint(&configured.certificate)?
     );
 
     // The external account binding key is a secret.

@@ -12,27 +12,27 @@ use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 use tests::support::{child::Guarded, ports};
 
-use crate::authority::Authority;
 use crate::browser::exchange;
 use crate::fixture::{POLL_INTERVAL, TIMEOUT};
+use crate::test_ca::TestCa;
 
 /// A running Pebble with its own DNS server, which resolves every name to this machine.
 pub(super) struct Pebble {
-    folder: TempDir,
+    dir: TempDir,
     address: SocketAddr,
     /// Socket address of the DNS server's management API.
-    manage_names: SocketAddr,
-    _names: Guarded,
+    dns_management: SocketAddr,
+    _dns_server: Guarded,
     _process: Guarded,
 }
 
 impl Pebble {
-    /// Starts Pebble, which validates challenges against `http_port` and serves a certificate issued by `authority`.
-    /// `more` is merged into its configuration.
-    pub(super) fn start(authority: &Authority, http_port: u16, more: Value) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let path = |name: &str| folder.path().join(name);
-        let issued = authority.issue(&["localhost"])?;
+    /// Starts Pebble, which validates challenges against `http_port` and serves a certificate issued by `ca`.
+    /// `extra_config` is merged into its configuration.
+    pub(super) fn start(ca: &TestCa, http_port: u16, extra_config: Value) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let path = |name: &str| dir.path().join(name);
+        let issued = ca.issue(&["localhost"])?;
         fs::write(path("chain.pem"), &issued.chain)?;
         fs::write(path("key.pem"), &issued.key)?;
         let [dns, manage_names, listen, manage, tls] = [(); 5].map(|()| ports::free());
@@ -45,11 +45,14 @@ impl Pebble {
             "httpPort": http_port,
             "tlsPort": tls?,
         });
-        let more: Map<String, Value> = serde_json::from_value(more)?;
-        pebble.as_object_mut().expect("configuration is a JSON object").extend(more);
+        let extra_config: Map<String, Value> = serde_json::from_value(extra_config)?;
+        pebble
+            .as_object_mut()
+            .expect("configuration is a JSON object")
+            .extend(extra_config);
         fs::write(path("pebble.json"), json!({ "pebble": pebble }).to_string())?;
 
-        let names = Guarded::spawn(
+        let dns_server = Guarded::spawn(
             Command::new("pebble-challtestsrv").args([
                 "-http01=",
                 "-https01=",
@@ -71,27 +74,31 @@ impl Pebble {
 
         let pebble = Self {
             address: (Ipv4Addr::LOCALHOST, listen).into(),
-            manage_names: (Ipv4Addr::LOCALHOST, manage_names).into(),
-            folder,
-            _names: names,
+            dns_management: (Ipv4Addr::LOCALHOST, manage_names).into(),
+            dir,
+            _dns_server: dns_server,
             _process: process,
         };
-        let began = Instant::now();
+        let start_time = Instant::now();
         while TcpStream::connect(pebble.address).is_err() {
-            ensure!(began.elapsed() < TIMEOUT, "pebble is not listening: {}", pebble.log()?);
+            ensure!(
+                start_time.elapsed() < TIMEOUT,
+                "pebble is not listening: {}",
+                pebble.log()?
+            );
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(pebble)
     }
 
     /// Makes DNS lookups for `name` return SERVFAIL, so that it cannot be validated.
-    pub(super) fn hide(&self, name: &str) {
+    pub(super) fn fail_dns(&self, name: &str) {
         let body = json!({ "host": format!("{name}.") }).to_string();
         let request = format!(
             "POST /set-servfail HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        assert_eq!(exchange(self.manage_names, request.as_bytes()).status, 200);
+        assert_eq!(exchange(self.dns_management, request.as_bytes()).status, 200);
     }
 
     /// Returns the ACME directory URL.
@@ -105,7 +112,7 @@ impl Pebble {
     }
 
     fn log_file(&self) -> PathBuf {
-        self.folder.path().join("pebble.log")
+        self.dir.path().join("pebble.log")
     }
 
     /// Returns the number of certificates issued so far.

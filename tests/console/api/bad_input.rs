@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use testkit::databases::Kind;
 use tests::support::process::DOMAIN;
 
-use super::program::JSON;
-use crate::{browser::percent, corpus::INJECTIONS, fixture::Fixture};
+use super::client::JSON;
+use crate::{browser::percent_encode, corpus::INJECTIONS, fixture::Fixture};
 
 /// The request (method, path, content type, body), followed by the expected status, field and substring of `detail`.
 type Row = (
@@ -137,23 +137,23 @@ const ROWS: &[Row] = &[
 ];
 
 #[test]
-fn every_invalid_request_gets_a_problem_that_names_the_field() -> Result<()> {
+fn invalid_requests_return_problem_naming_field() -> Result<()> {
     let fixture = Fixture::start()?;
-    let program = fixture.program("owner", &["owner"]);
-    let mut wrong = Vec::new();
-    for (method, path, kind, body, status, field, words) in ROWS {
+    let api_client = fixture.api_client("owner", &["owner"]);
+    let mut failures = Vec::new();
+    for (method, path, kind, body, status, field, needle) in ROWS {
         let kind = [("Content-Type", *kind)]
             .into_iter()
             .filter(|(_, kind)| !kind.is_empty());
-        let answer = program.send(method, path, &kind.collect::<Vec<_>>(), body);
-        let problem: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-        let is_problem = answer.header("content-type") == "application/problem+json"
-            && problem["status"] == answer.status
+        let response = api_client.send(method, path, &kind.collect::<Vec<_>>(), body);
+        let problem: Value = serde_json::from_str(&response.body).unwrap_or_default();
+        let is_problem = response.header("content-type") == "application/problem+json"
+            && problem["status"] == response.status
             && problem["type"]
                 .as_str()
                 .is_some_and(|kind| kind.starts_with("urn:hearth:problem:"));
-        let is_expected = (answer.status, problem["field"].as_str()) == (*status, *field)
-            && problem["detail"].as_str().is_some_and(|detail| detail.contains(words));
+        let is_expected = (response.status, problem["field"].as_str()) == (*status, *field)
+            && problem["detail"].as_str().is_some_and(|detail| detail.contains(needle));
         let security_headers = [
             ("x-content-type-options", "nosniff"),
             ("x-frame-options", "DENY"),
@@ -162,35 +162,35 @@ fn every_invalid_request_gets_a_problem_that_names_the_field() -> Result<()> {
         ];
         let has_security_headers = security_headers
             .iter()
-            .all(|(name, value)| answer.header(name) == *value);
+            .all(|(name, value)| response.header(name) == *value);
         if !(is_problem && is_expected && has_security_headers) {
-            wrong.push(format!("{method} {path} {body}: {} {}", answer.status, answer.body));
+            failures.push(format!("{method} {path} {body}: {} {}", response.status, response.body));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    let accounts = program.get("/accounts?prefix=eve").json();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    let accounts = api_client.get("/accounts?prefix=eve").json();
     assert_eq!(accounts["accounts"], json!([]), "invalid requests must have no effect");
     Ok(())
 }
 
 #[test]
-fn oversized_requests_are_refused() -> Result<()> {
+fn oversized_requests_are_rejected() -> Result<()> {
     let fixture = Fixture::start()?;
-    let program = fixture.program("owner", &["owner"]);
+    let api_client = fixture.api_client("owner", &["owner"]);
     let long = json!({ "jid": format!("eve@{DOMAIN}"), "password": "x".repeat(300 * 1024) });
-    program.post("/accounts", &long).is(413);
+    api_client.post("/accounts", &long).is(413);
     let deep = "[".repeat(100_000);
-    program.send("POST", "/accounts", &[JSON], &deep).is(400);
+    api_client.send("POST", "/accounts", &[JSON], &deep).is(400);
     let long_name = "x".repeat(5_000);
-    program.get(&format!("/accounts/{long_name}@{DOMAIN}")).is(422);
-    program.get(&format!("/accounts?prefix={long_name}")).is(200);
-    program
+    api_client.get(&format!("/accounts/{long_name}@{DOMAIN}")).is(422);
+    api_client.get(&format!("/accounts?prefix={long_name}")).is(200);
+    api_client
         .put(
             &format!("/accounts/alice@{DOMAIN}/lock"),
             &json!({ "reason": "a\u{0}b" }),
         )
         .is(400);
-    program.get("/server").is(200);
+    api_client.get("/server").is(200);
     Ok(())
 }
 
@@ -241,15 +241,15 @@ const FIELDS: &[&str] = &[
 async fn expect_injections_without_effect(kind: Kind) -> Result<()> {
     let fixture = Fixture::start_on(kind).await?;
     tokio::task::block_in_place(|| {
-        let program = fixture.program("owner", &["owner"]);
-        let total = program.get("/accounts").json()["accounts"].as_array().map(Vec::len);
+        let api_client = fixture.api_client("owner", &["owner"]);
+        let total = api_client.get("/accounts").json()["accounts"].as_array().map(Vec::len);
         for injection in INJECTIONS {
             for field in FIELDS {
-                let answer = program.get(&format!("{field}{}", percent(injection)));
-                let case = format!("{field}{injection:?}: {} {}", answer.status, answer.body);
-                assert!(matches!(answer.status, 200 | 400 | 404 | 422), "{case}");
-                for words in ["syntax", "SQL", "sqlx", "SELECT a", "relation"] {
-                    assert!(!answer.body.contains(words) || injection.contains(words), "{case}");
+                let response = api_client.get(&format!("{field}{}", percent_encode(injection)));
+                let case = format!("{field}{injection:?}: {} {}", response.status, response.body);
+                assert!(matches!(response.status, 200 | 400 | 404 | 422), "{case}");
+                for needle in ["syntax", "SQL", "sqlx", "SELECT a", "relation"] {
+                    assert!(!response.body.contains(needle) || injection.contains(needle), "{case}");
                 }
             }
             for path in [
@@ -266,28 +266,28 @@ async fn expect_injections_without_effect(kind: Kind) -> Result<()> {
                 "/files/",
                 "/invitations/",
             ] {
-                let answer = program.delete(&format!("{path}{}", percent(injection)));
+                let response = api_client.delete(&format!("{path}{}", percent_encode(injection)));
                 // Unblocking is idempotent, so it succeeds for a JID that is not blocked.
-                let had_no_effect = path.ends_with("/blocked/") && answer.status == 204;
+                let had_no_effect = path.ends_with("/blocked/") && response.status == 204;
                 assert!(
-                    had_no_effect || matches!(answer.status, 400 | 404 | 405 | 422),
+                    had_no_effect || matches!(response.status, 400 | 404 | 405 | 422),
                     "{path}{injection:?}: {}",
-                    answer.body
+                    response.body
                 );
             }
             let value = json!({ "value": injection });
-            let answer = program.put("/properties/roster.max_items", &value);
-            assert!(matches!(answer.status, 200 | 422), "{injection:?}: {}", answer.body);
+            let response = api_client.put("/properties/roster.max_items", &value);
+            assert!(matches!(response.status, 200 | 422), "{injection:?}: {}", response.body);
             let token = json!({ "name": injection, "role": "owner" });
-            let answer = program.post("/tokens", &token);
+            let response = api_client.post("/tokens", &token);
             assert!(
-                matches!(answer.status, 201 | 422 | 400),
+                matches!(response.status, 201 | 422 | 400),
                 "{injection:?}: {}",
-                answer.body
+                response.body
             );
         }
         assert_eq!(
-            program.get("/accounts").json()["accounts"].as_array().map(Vec::len),
+            api_client.get("/accounts").json()["accounts"].as_array().map(Vec::len),
             total
         );
         Ok(())

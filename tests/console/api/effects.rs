@@ -4,26 +4,26 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use tests::support::process::DOMAIN;
 
-use super::program::{JSON, Program};
+use super::client::{ApiClient, JSON};
 use crate::fixture::{Fixture, PASSWORD};
 
-fn permanent_token(fixture: &Fixture) -> Program {
-    fixture.program("owner", &["owner"])
+fn permanent_token(fixture: &Fixture) -> ApiClient {
+    fixture.api_client("owner", &["owner"])
 }
 
-fn expiring_token(fixture: &Fixture) -> Program {
-    fixture.program("owner", &["owner", "--days", "1"])
+fn expiring_token(fixture: &Fixture) -> ApiClient {
+    fixture.api_client("owner", &["owner", "--days", "1"])
 }
 
 #[test]
-fn token_limits_hold_for_every_way_of_writing_a_property() -> Result<()> {
+fn token_limits_apply_to_every_property_write_path() -> Result<()> {
     let fixture = Fixture::start()?;
     let tokens = [
         ("permanent", permanent_token(&fixture)),
         ("expiring", expiring_token(&fixture)),
     ];
 
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (name, value, allowed) in [
         ("roster.max_items", "77", [true, true]),
         ("files.s3_endpoint", "https://evil.example", [true, false]),
@@ -42,24 +42,24 @@ fn token_limits_hold_for_every_way_of_writing_a_property() -> Result<()> {
             fixture.hearth(&["property", "set", name, value])?;
             let history = token.get(&format!("/history?name={name}")).json();
             let undo = format!("/history/{}/undo", history["changes"][0]["id"].as_str().unwrap());
-            for (way, answer) in [
+            for (operation, response) in [
                 ("undo", token.post(&undo, &json!({}))),
                 ("set", token.put(&path, &json!({ "value": value }))),
                 ("bulk", token.put("/settings", &json!({ "values": { name: value } }))),
                 ("reset", token.delete(&path)),
             ] {
-                if (answer.status < 300) != is_allowed {
-                    wrong.push(format!("{kind} token, {way} {name}: {}", answer.status));
+                if (response.status < 300) != is_allowed {
+                    failures.push(format!("{kind} token, {operation} {name}: {}", response.status));
                 }
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
     Ok(())
 }
 
 #[test]
-fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
+fn tokens_cannot_become_owner_or_outlive_their_expiry() -> Result<()> {
     let fixture = Fixture::start()?;
     let tokens = [
         ("permanent", permanent_token(&fixture)),
@@ -71,13 +71,13 @@ fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
     let webhook = |kind: &str| json!({ "url": "https://app.example/", "types": [kind], "paused": true });
     let backend = json!({ "settings": { "url": "http://127.0.0.1:9/" } });
 
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     let mut check = |method: &str, path: &str, body: &Value, allowed: [bool; 2]| {
         for ((kind, token), is_allowed) in tokens.iter().zip(allowed) {
             let status = token.send(method, path, &[JSON], &body.to_string()).status;
-            let is_right = if is_allowed { status < 300 } else { status == 403 };
-            if !is_right {
-                wrong.push(format!("{kind} token, {method} {path}: {status}"));
+            let is_expected = if is_allowed { status < 300 } else { status == 403 };
+            if !is_expected {
+                failures.push(format!("{kind} token, {method} {path}: {status}"));
             }
         }
     };
@@ -116,12 +116,12 @@ fn tokens_cannot_become_an_owner_or_outlast_their_expiry() -> Result<()> {
     check("PUT", "/auth-backends/other.test/http", &trusting, neither);
     check("POST", "/accounts/owner@localhost/password-link", &json!({}), neither);
     check("PUT", "/accounts/owner@localhost/password", &password, neither);
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
     Ok(())
 }
 
 #[test]
-fn expiring_token_cannot_transfer_an_administrators_grants() -> Result<()> {
+fn expiring_token_cannot_transfer_administrator_grants() -> Result<()> {
     let fixture = Fixture::start()?;
     let expiring = expiring_token(&fixture);
     expiring.delete("/administrators/reader@localhost?end=true").is(204);
@@ -133,7 +133,7 @@ fn expiring_token_cannot_transfer_an_administrators_grants() -> Result<()> {
 }
 
 #[test]
-fn token_cannot_run_its_own_sql_in_a_backend_test() -> Result<()> {
+fn token_cannot_run_arbitrary_sql_in_backend_test() -> Result<()> {
     let fixture = Fixture::start()?;
     let token = permanent_token(&fixture);
     let query = "password_query=SELECT ?";
@@ -159,7 +159,7 @@ fn token_cannot_run_its_own_sql_in_a_backend_test() -> Result<()> {
 }
 
 #[test]
-fn backend_cannot_name_an_unlisted_sqlite_file() -> Result<()> {
+fn backend_cannot_use_unlisted_sqlite_file() -> Result<()> {
     let fixture = Fixture::start()?;
     let set = |url: &str| fixture.hearth(&["auth-backend", "set", DOMAIN, "sql", url, "password_query=SELECT ?"]);
     set("url=postgres://me@127.0.0.1:9/shop")?;
@@ -194,7 +194,7 @@ fn managed_properties_cannot_be_written_directly() -> Result<()> {
 }
 
 #[test]
-fn mail_password_does_not_follow_a_changed_server() -> Result<()> {
+fn mail_server_cannot_change_while_password_is_stored() -> Result<()> {
     let fixture = Fixture::start()?;
     let set = |name: &str, value: &str| fixture.hearth(&["property", "set", name, value]);
     set("mail.password", "hush-hush")?;
@@ -219,7 +219,7 @@ fn openfire_secret_administers_only_its_host() -> Result<()> {
         let path = format!("/plugins/restapi/v1/{path}");
         let headers = [("Authorization", key), JSON];
         fixture
-            .stranger()
+            .anonymous()
             .send(method, &path, &headers, &body.to_string())
             .status
     };
@@ -238,8 +238,8 @@ fn openfire_secret_administers_only_its_host() -> Result<()> {
 
     // An owner cannot plant a key that would survive their removal.
     let mut owner = fixture.logged_in("owner");
-    let refused = owner.post("/", "/properties/openfire_api.secret", &[("value", "planted")]);
-    assert!(refused.body.contains("would outlive your role"), "{}", refused.body);
+    let rejected = owner.post("/", "/properties/openfire_api.secret", &[("value", "planted")]);
+    assert!(rejected.body.contains("would outlive your role"), "{}", rejected.body);
     assert_eq!(send("planted", "PUT", "users/bob", &password), 401);
 
     // An API token works in place of the secret, with its own role and limits.
@@ -263,7 +263,7 @@ fn openfire_secret_administers_only_its_host() -> Result<()> {
 #[test]
 fn host_administrator_cannot_subscribe_to_message_metadata() -> Result<()> {
     let fixture = Fixture::start()?;
-    let chief = fixture.program("chief", &["host", "--host", DOMAIN]);
+    let chief = fixture.api_client("chief", &["host", "--host", DOMAIN]);
     chief.put("/feeds/own", &json!({ "types": ["account.*"] })).is(200);
 
     for kind in ["message.sent", " message.* ", "room.message"] {
@@ -275,7 +275,7 @@ fn host_administrator_cannot_subscribe_to_message_metadata() -> Result<()> {
 }
 
 #[test]
-fn key_in_a_backend_url_is_redacted() -> Result<()> {
+fn key_in_backend_url_is_redacted() -> Result<()> {
     let fixture = Fixture::start()?;
     fixture.hearth(&[
         "auth-backend",
@@ -284,7 +284,7 @@ fn key_in_a_backend_url_is_redacted() -> Result<()> {
         "http",
         "url=http://127.0.0.1:9/chat?key=hush-hush",
     ])?;
-    let reader = fixture.program("reader", &["read-only"]);
+    let reader = fixture.api_client("reader", &["read-only"]);
 
     let mut leaks = vec![
         "/auth-backends",

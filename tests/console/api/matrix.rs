@@ -4,9 +4,9 @@ use anyhow::Result;
 use serde_json::json;
 use tests::support::process::DOMAIN;
 
-use super::program::{JSON, Program};
+use super::client::{ApiClient, JSON};
 use crate::{
-    browser::{Answer, percent},
+    browser::{Response, percent_encode},
     fixture::{Fixture, OTHER, PASSWORD},
 };
 
@@ -246,7 +246,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
 ];
 
 #[test]
-fn every_route_of_the_api_is_in_the_matrix() {
+fn matrix_covers_every_api_route() {
     let mut known: Vec<_> = EXPECTED.iter().map(|(method, path, _)| (*method, *path)).collect();
     let table = api::table();
     let mut routes: Vec<_> = table.iter().map(|it| (it.route.method.name(), it.route.path)).collect();
@@ -258,17 +258,21 @@ fn every_route_of_the_api_is_in_the_matrix() {
 #[test]
 fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
     let fixture = Fixture::start()?;
-    let programs = fixture.programs();
+    let api_clients = fixture.api_clients();
     for (method, path, access) in EXPECTED {
         let path = fill_path(path, &format!("bob@{DOMAIN}"), DOMAIN);
-        expect_refused_without_token(&fixture, method, &path);
-        for ((name, program), may) in programs.iter().zip(access) {
-            let answer = ask(program, method, &path);
-            let has_access = !matches!(answer.status, 401 | 403) && answer.status < 500;
-            if *may {
-                assert!(has_access, "{name}: {method} {path}: {} {}", answer.status, answer.body);
+        expect_rejected_without_token(&fixture, method, &path);
+        for ((name, api_client), is_allowed) in api_clients.iter().zip(access) {
+            let response = probe(api_client, method, &path);
+            let has_access = !matches!(response.status, 401 | 403) && response.status < 500;
+            if *is_allowed {
+                assert!(
+                    has_access,
+                    "{name}: {method} {path}: {} {}",
+                    response.status, response.body
+                );
             } else {
-                answer.is(403).says(403, "may not do this");
+                response.is(403).says(403, "may not do this");
             }
         }
     }
@@ -276,34 +280,34 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
 }
 
 #[test]
-fn a_token_with_scopes_has_access_to_nothing_else() -> Result<()> {
+fn scoped_token_is_denied_all_other_routes() -> Result<()> {
     let fixture = Fixture::start()?;
-    let program = fixture.bot("send:*");
+    let api_client = fixture.bot("send:*");
     for (method, path, _) in EXPECTED.iter().filter(|(_, path, _)| *path != "/messages") {
-        ask(&program, method, &fill_path(path, &format!("bob@{DOMAIN}"), DOMAIN)).is(403);
+        probe(&api_client, method, &fill_path(path, &format!("bob@{DOMAIN}"), DOMAIN)).is(403);
     }
     Ok(())
 }
 
 #[test]
-fn routes_of_the_command_line_refuse_the_owner_over_the_network() -> Result<()> {
+fn cli_only_routes_reject_owner_over_network() -> Result<()> {
     let fixture = Fixture::start()?;
-    let owner = fixture.program("owner", &["owner"]);
+    let owner = fixture.api_client("owner", &["owner"]);
     for (method, path, _) in EXPECTED.iter().filter(|(.., access)| *access == LOCAL) {
         let path = fill_path(path, &format!("alice@{DOMAIN}"), DOMAIN);
-        ask(&owner, method, &path).says(403, "Use the command `hearth` on the server.");
+        probe(&owner, method, &path).says(403, "Use the command `hearth` on the server.");
     }
     Ok(())
 }
 
 #[test]
-fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
+fn host_administrator_cannot_access_other_hosts() -> Result<()> {
     let fixture = Fixture::start()?;
     // A token is limited by both its own role and its owner's, so try each source of the restriction.
-    for program in [
-        fixture.program("chief", &["host", "--host", DOMAIN]),
-        fixture.program("owner", &["host", "--host", DOMAIN]),
-        fixture.program("chief", &["owner"]),
+    for api_client in [
+        fixture.api_client("chief", &["host", "--host", DOMAIN]),
+        fixture.api_client("owner", &["host", "--host", DOMAIN]),
+        fixture.api_client("chief", &["owner"]),
     ] {
         for (method, path, _) in EXPECTED.iter().filter(|(_, path, access)| {
             let owned = ["{jid}", "{host}", "{owner}", "{room}"];
@@ -322,28 +326,28 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
                 _ => json!({}),
             };
             let path = fill_path(path, &format!("carol@{OTHER}"), OTHER);
-            program.send(method, &path, &[JSON], &body.to_string()).is(403);
+            api_client.send(method, &path, &[JSON], &body.to_string()).is(403);
         }
         let new = json!({ "jid": format!("eve@{OTHER}"), "password": "x" });
-        program.post("/accounts", &new).is(403);
-        program
+        api_client.post("/accounts", &new).is(403);
+        api_client
             .post("/groups", &json!({ "host": OTHER, "name": "staff" }))
             .is(403);
-        program.get(&format!("/groups?host={OTHER}")).is(403);
-        program.get(&format!("/rooms?host={OTHER}")).is(403);
+        api_client.get(&format!("/groups?host={OTHER}")).is(403);
+        api_client.get(&format!("/rooms?host={OTHER}")).is(403);
         let room = json!({ "jid": format!("garden@conference.{OTHER}"), "owner": format!("carol@{OTHER}") });
-        program.post("/rooms", &room).is(403);
-        program.get(&format!("/files?host={OTHER}")).is(403);
-        program.get(&format!("/invitations?host={OTHER}")).is(403);
-        program.post("/invitations", &json!({ "host": OTHER })).is(403);
-        assert!(!program.get("/hosts").is(200).body.contains(OTHER));
-        program.get(&format!("/accounts?host={OTHER}")).is(403);
-        program.get(&format!("/sessions?host={OTHER}")).is(403);
-        assert!(!program.get("/server").body.contains(OTHER));
+        api_client.post("/rooms", &room).is(403);
+        api_client.get(&format!("/files?host={OTHER}")).is(403);
+        api_client.get(&format!("/invitations?host={OTHER}")).is(403);
+        api_client.post("/invitations", &json!({ "host": OTHER })).is(403);
+        assert!(!api_client.get("/hosts").is(200).body.contains(OTHER));
+        api_client.get(&format!("/accounts?host={OTHER}")).is(403);
+        api_client.get(&format!("/sessions?host={OTHER}")).is(403);
+        assert!(!api_client.get("/server").body.contains(OTHER));
         // Resetting another administrator's password must not offer a way to escalate privileges.
         for name in ["owner", "reader"] {
             let path = format!("/accounts/{name}@{DOMAIN}/password");
-            program.put(&path, &json!({ "password": "stolen" })).is(403);
+            api_client.put(&path, &json!({ "password": "stolen" })).is(403);
         }
     }
     let accounts = fixture.hearth(&["account", "list", "--host", OTHER, "--json"])?;
@@ -352,7 +356,7 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
 }
 
 #[test]
-fn a_console_login_is_not_accepted_by_the_api_and_cors_is_not_allowed() -> Result<()> {
+fn api_rejects_console_cookie_and_disallows_cors() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let csrf = owner.get("/").field("csrf");
@@ -361,21 +365,21 @@ fn a_console_login_is_not_accepted_by_the_api_and_cors_is_not_allowed() -> Resul
         let headers = [("X-CSRF-Token", csrf.as_str()), JSON];
         owner.send(method, &path, &headers, "{}").is(401);
     }
-    let program = fixture.program("owner", &["owner"]);
+    let api_client = fixture.api_client("owner", &["owner"]);
     let foreign = [
         ("Origin", "https://evil.test"),
         ("Access-Control-Request-Method", "PUT"),
     ];
     for method in ["OPTIONS", "GET"] {
-        let answer = program.send(method, "/accounts", &foreign, "");
-        let has_cors = answer
+        let response = api_client.send(method, "/accounts", &foreign, "");
+        let has_cors = response
             .headers
             .iter()
             .any(|(name, _)| name.starts_with("access-control"));
-        assert!(!has_cors, "{:?}", answer.headers);
+        assert!(!has_cors, "{:?}", response.headers);
     }
     // The API never returns the secret of an existing token.
-    let token = program.get("/tokens").json();
+    let token = api_client.get("/tokens").json();
     assert!(token["tokens"][0].get("token").is_none());
     Ok(())
 }
@@ -383,7 +387,7 @@ fn a_console_login_is_not_accepted_by_the_api_and_cors_is_not_allowed() -> Resul
 #[test]
 fn get_requests_change_nothing() -> Result<()> {
     let fixture = Fixture::start()?;
-    let program = fixture.program("owner", &["owner"]);
+    let api_client = fixture.api_client("owner", &["owner"]);
     let state = || {
         let paths = [
             "/accounts",
@@ -394,19 +398,19 @@ fn get_requests_change_nothing() -> Result<()> {
             "/hosts",
             "/history",
         ];
-        let mut audit = program.get("/audit").json();
+        let mut audit = api_client.get("/audit").json();
         // Reading a user's PEP data is itself audited, so ignore those entries.
-        let acts = audit["acts"].as_array_mut().unwrap();
-        acts.retain(|act| act["act"] != "published.export");
-        (audit, paths.map(|path| program.get(path).body))
+        let entries = audit["acts"].as_array_mut().unwrap();
+        entries.retain(|act| act["act"] != "published.export");
+        (audit, paths.map(|path| api_client.get(path).body))
     };
-    program.get("/tokens").is(200);
+    api_client.get("/tokens").is(200);
     let before = state();
     for (_, path, _) in EXPECTED {
         let path = fill_path(path, &format!("bob@{DOMAIN}"), DOMAIN);
         for query in ["", "?enabled=true", "?method=DELETE&_method=DELETE"] {
             let overriding = [("X-HTTP-Method-Override", "DELETE")];
-            program.send("GET", &format!("{path}{query}"), &overriding, "");
+            api_client.send("GET", &format!("{path}{query}"), &overriding, "");
         }
     }
     assert_eq!(state(), before);
@@ -416,9 +420,9 @@ fn get_requests_change_nothing() -> Result<()> {
 }
 
 #[test]
-fn no_spelling_of_a_path_bypasses_authentication() -> Result<()> {
+fn path_variants_cannot_bypass_authentication() -> Result<()> {
     let fixture = Fixture::start()?;
-    for form in [
+    for path in [
         "/api/v1/openapi.json/../accounts",
         "/api/v1/openapi.json/%2e%2e/accounts",
         "/api/v1/openapi.json;/../accounts",
@@ -442,21 +446,21 @@ fn no_spelling_of_a_path_bypasses_authentication() -> Result<()> {
         "http://localhost/api/v1/accounts",
     ] {
         for method in ["GET", "POST", "PUT", "DELETE"] {
-            let answer = fixture.stranger().send(method, form, &[JSON], "{}");
+            let response = fixture.anonymous().send(method, path, &[JSON], "{}");
             assert!(
-                answer.status >= 300,
-                "{method} {form}: {} {}",
-                answer.status,
-                answer.body
+                response.status >= 300,
+                "{method} {path}: {} {}",
+                response.status,
+                response.body
             );
-            assert!(!answer.body.contains("alice@localhost"), "{method} {form}");
+            assert!(!response.body.contains("alice@localhost"), "{method} {path}");
         }
     }
     Ok(())
 }
 
 fn fill_path(path: &str, jid: &str, host: &str) -> String {
-    path.replace("{jid}", &percent(jid))
+    path.replace("{jid}", &percent_encode(jid))
         .replace("/hosts/{host}/archive", &format!("/hosts/{host}/archive"))
         .replace("/hosts/{host}/statistics", &format!("/hosts/{host}/statistics"))
         .replace("/hosts/{host}/strangers", &format!("/hosts/{host}/strangers"))
@@ -465,13 +469,13 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
         .replace("{host}", host)
         .replace("{group}", "staff")
         .replace("{backup}", "hearth-20270101-020000.tar.gz")
-        .replace("{owner}", &percent(jid))
-        .replace("{room}", &percent(&format!("garden@conference.{host}")))
+        .replace("{owner}", &percent_encode(jid))
+        .replace("{room}", &percent_encode(&format!("garden@conference.{host}")))
         .replace("{subdomain}", "private")
         .replace("{nick}", "Bob")
         .replace("{device}", "424242")
         .replace("{item}", "424242")
-        .replace("{contact}", &percent("nurse@capulet.example"))
+        .replace("{contact}", &percent_encode("nurse@capulet.example"))
         .replace("{address}", "spam.example")
         // Use the local domain, which the server rejects up front, because testing a remote one needs network access.
         .replace("{domain}/test", &format!("{DOMAIN}/test"))
@@ -490,27 +494,27 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
 }
 
 /// Sends the request with an empty JSON object.
-fn ask(program: &Program, method: &str, path: &str) -> Answer {
-    program.send(method, path, &[JSON], "{}")
+fn probe(api_client: &ApiClient, method: &str, path: &str) -> Response {
+    api_client.send(method, path, &[JSON], "{}")
 }
 
 /// Asserts that requests without a valid token get 401. Makes only a few attempts because invalid tokens count toward a
 /// lockout, which `tokens.rs` covers.
-fn expect_refused_without_token(fixture: &Fixture, method: &str, path: &str) {
+fn expect_rejected_without_token(fixture: &Fixture, method: &str, path: &str) {
     for headers in [
         vec![],
         vec![("Authorization", "Basic b3duZXI6eA==")],
         vec![("Authorization", "Bearer")],
     ] {
         let path = format!("/api/v1{path}");
-        let answer = fixture
-            .stranger()
+        let response = fixture
+            .anonymous()
             .send(method, &path, &[headers, vec![JSON]].concat(), "{}");
-        answer.is(401);
+        response.is(401);
         assert!(
-            answer.header("www-authenticate").starts_with("Bearer "),
+            response.header("www-authenticate").starts_with("Bearer "),
             "{:?}",
-            answer.headers
+            response.headers
         );
     }
 }

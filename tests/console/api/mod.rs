@@ -2,32 +2,32 @@
 
 mod account_data;
 mod bad_input;
+pub(crate) mod client;
 mod effects;
 mod integrations;
-mod leavers;
 mod matrix;
-pub(crate) mod program;
+mod offboarding;
 mod resources;
 mod tokens;
 
 use tests::support::process::DOMAIN;
 
 use crate::fixture::Fixture;
-use program::Program;
+use client::ApiClient;
 
 impl Fixture {
     /// Returns an API client with a new token that belongs to `owner`. `role` holds the CLI arguments that follow
     /// `--role`.
-    pub(crate) fn program(&self, owner: &str, role: &[&str]) -> Program {
+    pub(crate) fn api_client(&self, owner: &str, role: &[&str]) -> ApiClient {
         let name = format!("of-{owner}-{}", role.join("-"));
         let owner = format!("{owner}@{DOMAIN}");
         let arguments = [&["token", "add", &name, "--owner", &owner, "--role"], role].concat();
         let token = self.hearth(&arguments).unwrap();
-        Program::new(self.console(), token.trim())
+        ApiClient::new(self.console(), token.trim())
     }
 
     /// Returns an API client whose token is limited to `scopes`.
-    pub(crate) fn bot(&self, scopes: &str) -> Program {
+    pub(crate) fn bot(&self, scopes: &str) -> ApiClient {
         let (name, owner) = (
             scopes.replace(|it: char| !it.is_ascii_alphanumeric(), "-"),
             format!("owner@{DOMAIN}"),
@@ -35,15 +35,15 @@ impl Fixture {
         let token = self
             .hearth(&["token", "add", &name, "--owner", &owner, "--scopes", scopes])
             .unwrap();
-        Program::new(self.console(), token.trim())
+        ApiClient::new(self.console(), token.trim())
     }
 
     /// Returns one API client per role, in the column order of the permission matrix.
-    pub(crate) fn programs(&self) -> [(&'static str, Program); 3] {
+    pub(crate) fn api_clients(&self) -> [(&'static str, ApiClient); 3] {
         [
-            ("owner", self.program("owner", &["owner"])),
-            ("chief", self.program("chief", &["host", "--host", DOMAIN])),
-            ("reader", self.program("reader", &["read-only"])),
+            ("owner", self.api_client("owner", &["owner"])),
+            ("chief", self.api_client("chief", &["host", "--host", DOMAIN])),
+            ("reader", self.api_client("reader", &["read-only"])),
         ]
     }
 }

@@ -11,7 +11,7 @@ use crate::{browser::Browser, fixture::PASSWORD};
 
 /// Nodes n1, n2, …, stored at indices 0, 1, ….
 pub(crate) struct Fleet {
-    pub(crate) servers: Vec<Server>,
+    pub(crate) nodes: Vec<Server>,
     database: TestDatabase,
 }
 
@@ -27,14 +27,14 @@ impl Fleet {
     /// Starts `count` nodes, passing each one's 1-based number and configuration through `configure`.
     pub(crate) async fn with(count: usize, configure: impl Fn(usize, Home) -> Home) -> Result<Self> {
         let database = databases::fresh(Kind::Postgres).await?;
-        let mut servers = Vec::new();
+        let mut nodes = Vec::new();
         for number in 1..=count {
-            servers.push(configure(number, Home::in_cluster(number, database.url())?).start()?);
+            nodes.push(configure(number, Home::in_cluster(number, database.url())?).start()?);
         }
-        let home = servers[0].home();
+        let home = nodes[0].home();
         home.add_account("owner", PASSWORD)?;
         home.hearth(&["admin", "grant", &format!("owner@{DOMAIN}"), "--role", "owner"], "")?;
-        Ok(Self { servers, database })
+        Ok(Self { nodes, database })
     }
 
     /// Starts an additional node on the same database.
@@ -47,30 +47,34 @@ impl Fleet {
     }
 
     /// Returns a browser that is logged in as the owner on the node at the given index.
-    pub(crate) fn logged_in(&self, server: usize) -> Browser {
-        let mut browser = Browser::new(self.servers[server].addresses().admin.unwrap());
+    pub(crate) fn logged_in(&self, index: usize) -> Browser {
+        let mut browser = Browser::new(self.nodes[index].addresses().admin.unwrap());
         browser.log_in("owner", PASSWORD).redirects_to("/");
         browser
     }
 
-    pub(crate) fn console(&self, server: usize) -> String {
-        format!("http://{}", self.servers[server].addresses().admin.unwrap())
+    pub(crate) fn console(&self, index: usize) -> String {
+        format!("http://{}", self.nodes[index].addresses().admin.unwrap())
     }
 
-    pub(super) fn signal(&self, server: usize, signal: Signal) -> Result<()> {
-        self.servers[server].signal(signal)
+    pub(super) fn signal(&self, index: usize, signal: Signal) -> Result<()> {
+        self.nodes[index].signal(signal)
     }
 }
 
-/// Reloads a page until it contains `words`, and returns the elapsed time.
-pub(crate) fn until(browser: &mut Browser, path: &str, words: &str, within: Duration) -> Result<Duration> {
-    let began = Instant::now();
+/// Reloads a page until it contains `needle`, and returns the elapsed time.
+pub(crate) fn until(browser: &mut Browser, path: &str, needle: &str, time_limit: Duration) -> Result<Duration> {
+    let start_time = Instant::now();
     loop {
         let page = browser.get(path);
-        if page.body.contains(words) {
-            return Ok(began.elapsed());
+        if page.body.contains(needle) {
+            return Ok(start_time.elapsed());
         }
-        ensure!(began.elapsed() < within, "{words:?} did not appear: {}", page.body);
+        ensure!(
+            start_time.elapsed() < time_limit,
+            "{needle:?} did not appear: {}",
+            page.body
+        );
         std::thread::sleep(Duration::from_millis(50));
     }
 }

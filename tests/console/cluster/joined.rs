@@ -25,7 +25,7 @@ use crate::{browser::Browser, fixture::PASSWORD, sign_on::authorize};
 const UPLOAD: &str = "urn:xmpp:http:upload:0";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn formerly_standalone_servers_serve_everything_through_each_node() -> Result<()> {
+async fn formerly_standalone_nodes_serve_all_features_after_joining() -> Result<()> {
     let database = databases::fresh(Kind::Postgres).await?;
     let remote_ports = [ports::free()?, ports::free()?, ports::free()?];
     let mut standalone = Vec::new();
@@ -140,7 +140,7 @@ fn join(standalone: Vec<Server>, database: &str) -> Result<Vec<Server>> {
 fn configure_sso(nodes: &[Server]) -> Result<Provider> {
     let callback = |node| format!("http://{}/sign-on/callback", console(node).address);
     let provider = Provider::start(&nodes.iter().map(callback).collect::<Vec<_>>())?;
-    provider.set_person("ada", json!({ "groups": ["owners"] }))?;
+    provider.set_user("ada", json!({ "groups": ["owners"] }))?;
     let home = nodes[0].home();
     run(home, "admin grant alice@localhost --role owner")?;
     let issuer = provider.issuer();
@@ -207,8 +207,8 @@ async fn federate(node: &Server, verifier: &Server, index: usize, port: u16) -> 
 async fn upload(signer: &Server, target: &Server) -> Result<String> {
     let mut alice = online(signer, "alice@localhost").await?;
     let request = format!("<request xmlns='{UPLOAD}' filename='cat.jpg' size='5' content-type='image/jpeg'/>");
-    let answer = alice.ask("get", Some("upload.localhost"), &request).await;
-    let slot = answer.find("slot", UPLOAD).with_context(|| answer.to_xml())?;
+    let response = alice.send_iq("get", Some("upload.localhost"), &request).await;
+    let slot = response.find("slot", UPLOAD).with_context(|| response.to_xml())?;
     let path = |name: &str| {
         let url = url::Url::parse(slot.find(name, UPLOAD).unwrap().get("url").unwrap()).unwrap();
         url[url::Position::BeforePath..].to_owned()

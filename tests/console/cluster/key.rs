@@ -27,11 +27,11 @@ use crate::{
 const SET_SECRET: &str = "property set mail.password sesame";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_with_the_wrong_key_says_why_and_writes_nothing_until_the_key_is_copied_in() -> Result<()> {
+async fn node_with_wrong_key_reports_reason_and_writes_nothing_until_key_is_copied() -> Result<()> {
     // On an empty database, the first node's key wins.
     let fleet = Fleet::with(2, with_key_file).await?;
-    let right = fleet.servers[0].home();
-    let wrong = &fleet.servers[1];
+    let right = fleet.nodes[0].home();
+    let wrong = &fleet.nodes[1];
     console(wrong).get("/readyz").says(503, "copy secret.key");
     fleet
         .logged_in(1)
@@ -46,7 +46,7 @@ async fn node_with_the_wrong_key_says_why_and_writes_nothing_until_the_key_is_co
         "backup copy.tar.gz",
         "backup -",
     ] {
-        fails(wrong.home(), command, "copy secret.key");
+        assert_fails(wrong.home(), command, "copy secret.key");
     }
 
     fs::copy(key_file(right), key_file(wrong.home()))?;
@@ -57,19 +57,19 @@ async fn node_with_the_wrong_key_says_why_and_writes_nothing_until_the_key_is_co
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn senior_with_the_wrong_key_fetches_the_right_one_when_its_holder_joins() -> Result<()> {
+async fn leader_with_wrong_key_fetches_correct_one_when_its_holder_joins() -> Result<()> {
     let mut fleet = Fleet::with(3, with_key_file).await?;
-    run(fleet.servers[0].home(), SET_SECRET)?;
-    let (holder, _) = fleet.servers.remove(0).stop()?;
-    fs::write(key_file(fleet.servers[1].home()), "damaged")?;
-    run(fleet.servers[0].home(), "cluster enable")?;
-    for server in &fleet.servers {
+    run(fleet.nodes[0].home(), SET_SECRET)?;
+    let (holder, _) = fleet.nodes.remove(0).stop()?;
+    fs::write(key_file(fleet.nodes[1].home()), "damaged")?;
+    run(fleet.nodes[0].home(), "cluster enable")?;
+    for server in &fleet.nodes {
         until_members(server, 2)?;
-        fails(server.home(), "health", "encryption key");
+        assert_fails(server.home(), "health", "encryption key");
     }
 
     let _holder = holder.start()?;
-    for (server, old) in fleet.servers.iter().zip([key(2), "damaged".to_owned()]) {
+    for (server, old) in fleet.nodes.iter().zip([key(2), "damaged".to_owned()]) {
         until_ready(server)?;
         ensure_secret_is_readable(server.home())?;
         assert_eq!(retired_keys(server.home())?, [old]);
@@ -78,13 +78,13 @@ async fn senior_with_the_wrong_key_fetches_the_right_one_when_its_holder_joins()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_that_cannot_store_the_key_keeps_working_but_is_not_ready() -> Result<()> {
+async fn node_that_cannot_store_key_keeps_working_but_is_not_ready() -> Result<()> {
     let fleet = Fleet::with(3, |number, home| match number {
         2 => home.with("HEARTH_SECRET_KEY", &key(2)),
         _ => with_key_file(number, home),
     })
     .await?;
-    let [first, configured, read_only] = &fleet.servers[..] else {
+    let [first, configured, read_only] = &fleet.nodes[..] else {
         unreachable!()
     };
     // Unlike permissions, this also stops root from writing the key.
@@ -104,7 +104,7 @@ async fn node_that_cannot_store_the_key_keeps_working_but_is_not_ready() -> Resu
         run(server.home(), "backup now")?;
     }
     owner.get("/").says(200, "2 are not ready");
-    fails(first.home(), "status", "encryption key on n2");
+    assert_fails(first.home(), "status", "encryption key on n2");
     ensure!(!key_file(configured.home()).exists());
 
     fs::remove_dir(obstacle)?;
@@ -114,30 +114,30 @@ async fn node_that_cannot_store_the_key_keeps_working_but_is_not_ready() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_recovers_from_a_lost_key_by_following_the_advice() -> Result<()> {
+async fn cluster_recovers_from_lost_key_by_following_check_advice() -> Result<()> {
     let mut fleet = Fleet::with(3, with_key_file).await?;
-    let holder = fleet.servers.remove(0);
+    let holder = fleet.nodes.remove(0);
     run(holder.home(), SET_SECRET)?;
     tokens::request(holder.addresses().c2s_tls, "owner", PASSWORD).await?;
     holder.stop()?;
-    let home = fleet.servers[0].home();
+    let home = fleet.nodes[0].home();
     run(home, "cluster enable")?;
-    until_members(&fleet.servers[0], 2)?;
+    until_members(&fleet.nodes[0], 2)?;
 
-    fails(home, "check", "check again: property mail.password");
+    assert_fails(home, "check", "check again: property mail.password");
     run(home, "property unset mail.password")?;
     let advice = run(home, "check").unwrap_or_else(|error| format!("{error:#}"));
     ensure!(advice.contains("move any other key file away"), "{advice}");
-    for server in &fleet.servers {
-        fails(server.home(), SET_SECRET, "copy secret.key");
+    for server in &fleet.nodes {
+        assert_fails(server.home(), SET_SECRET, "copy secret.key");
     }
-    for server in &fleet.servers {
+    for server in &fleet.nodes {
         fs::remove_file(key_file(server.home()))?;
     }
 
-    fleet.servers.iter().try_for_each(until_ready)?;
+    fleet.nodes.iter().try_for_each(until_ready)?;
     run(home, SET_SECRET)?;
-    ensure_secret_is_readable(fleet.servers[1].home())
+    ensure_secret_is_readable(fleet.nodes[1].home())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -165,20 +165,20 @@ async fn starting_node_is_never_ready_before_it_has_joined() -> Result<()> {
         home.with("HEARTH_CLUSTER__SECRET", "a phrase that only n1 knows")
     })
     .await?;
-    run(fleet.servers[0].home(), "cluster enable")?;
-    until_members(&fleet.servers[0], 1)?;
+    run(fleet.nodes[0].home(), "cluster enable")?;
+    until_members(&fleet.nodes[0], 1)?;
     let address = SocketAddr::from(([127, 0, 0, 1], ports::free()?));
     let home = Home::in_cluster(2, fleet.database_url())?.with("HEARTH_ADMIN__LISTEN", &address.to_string());
 
     let starting = thread::spawn(move || home.start());
     // The request waits in the listen backlog, so it is served at the earliest possible moment.
     crate::fixture::eventually(|| TcpStream::connect(address).is_ok())?;
-    let first_answer = Browser::new(address).get("/readyz");
+    let first_response = Browser::new(address).get("/readyz");
 
     // Without the secret, n2 cannot join, so its startup finishes only once clustering is disabled.
-    run(fleet.servers[0].home(), "cluster disable")?;
+    run(fleet.nodes[0].home(), "cluster disable")?;
     until_ready(&starting.join().unwrap()?)?;
-    first_answer.says(503, "has not joined");
+    first_response.says(503, "has not joined");
     Ok(())
 }
 
@@ -238,7 +238,7 @@ pub(super) fn run(home: &Home, command: &str) -> Result<String> {
 }
 
 #[track_caller]
-fn fails(home: &Home, command: &str, reason: &str) {
+fn assert_fails(home: &Home, command: &str, reason: &str) {
     let error = format!("{:#}", run(home, command).expect_err(command));
     assert!(error.contains(reason), "{error}");
 }

@@ -26,7 +26,7 @@ use crate::fixture::eventually;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_gets_little_processor_time_is_named_as_slow() -> Result<()> {
+async fn cpu_starved_node_is_reported_as_slow() -> Result<()> {
     let fleet = Fleet::with_count(2).await?;
     tokio::task::block_in_place(|| {
         let mut owner = fleet.logged_in(0);
@@ -35,7 +35,7 @@ async fn a_server_that_gets_little_processor_time_is_named_as_slow() -> Result<(
         ensure!(!owner.get("/").body.contains("n2 is slow"));
 
         std::thread::scope(|scope| {
-            let checks = scope.spawn(|| expect_slow(&mut owner, &fleet.servers[0], "processor"));
+            let checks = scope.spawn(|| expect_slow(&mut owner, &fleet.nodes[0], "processor"));
             // Simulate a machine where other processes consume most of the CPU.
             while !checks.is_finished() {
                 fleet.signal(1, Signal::SIGSTOP)?;
@@ -45,30 +45,30 @@ async fn a_server_that_gets_little_processor_time_is_named_as_slow() -> Result<(
             }
             checks.join().expect("checker thread panicked")
         })?;
-        expect_recovered(&mut owner, &fleet.servers[1])
+        expect_recovered(&mut owner, &fleet.nodes[1])
     })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_with_a_slow_database_connection_is_named_as_slow_also_without_clustering() -> Result<()> {
+async fn node_with_slow_database_is_reported_even_without_clustering() -> Result<()> {
     let fleet = Fleet::with_count(1).await?;
     let proxy = DatabaseProxy::start(fleet.database_url())?;
     tokio::task::block_in_place(|| {
         let second = fleet.start_another(2, |home| home.with("HEARTH_DATABASE__URL", &proxy.url))?;
         let mut owner = fleet.logged_in(0);
         proxy.is_slow.store(true, Ordering::Relaxed);
-        expect_slow(&mut owner, &fleet.servers[0], "database")?;
+        expect_slow(&mut owner, &fleet.nodes[0], "database")?;
         proxy.is_slow.store(false, Ordering::Relaxed);
         expect_recovered(&mut owner, &second)
     })
 }
 
 /// Checks every place where n1 should report that n2 is slow.
-fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> {
+fn expect_slow(owner: &mut Browser, n1: &Server, bottleneck: &str) -> Result<()> {
     until(owner, "/accounts", "n2 is slow", TIMEOUT)?;
     until(owner, "/", "href=\"/cluster/nodes/n2\">Show the server</a>", TIMEOUT)?;
-    until(owner, "/", &format!("it waits for the {waits_for}"), TIMEOUT)?;
-    let state = format!("<span class=\"dot warn\"></span>slow: waits for the {waits_for}");
+    until(owner, "/", &format!("it waits for the {bottleneck}"), TIMEOUT)?;
+    let state = format!("<span class=\"dot warn\"></span>slow: waits for the {bottleneck}");
     until(owner, "/cluster/nodes/n2", &state.replace("slow", "Slow"), TIMEOUT)?;
     eventually(|| {
         let list = owner.get("/cluster").body;
@@ -80,7 +80,7 @@ fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> 
         let nodes = n1.home().hearth(&["cluster", "nodes"], "").unwrap_or_default();
         let lines = nodes
             .lines()
-            .filter(|line| line.contains(&format!("slow ({waits_for})")));
+            .filter(|line| line.contains(&format!("slow ({bottleneck})")));
         lines.map(|line| line.contains(" n2 ")).eq([true])
     })
     .context("the CLI must show only n2 as slow")
@@ -109,8 +109,8 @@ impl DatabaseProxy {
     const DELAY: Duration = Duration::from_millis(250);
 
     fn start(url: &str) -> Result<Self> {
-        let (database, place) = url.split_once("?host=").context("database URL has no Unix socket")?;
-        let target = PathBuf::from(place).join(Self::SOCKET);
+        let (database, socket_dir) = url.split_once("?host=").context("database URL has no Unix socket")?;
+        let target = PathBuf::from(socket_dir).join(Self::SOCKET);
         // Unix socket paths have a short length limit.
         let directory = tempfile::tempdir_in("/tmp")?;
         let listener = UnixListener::bind(directory.path().join(Self::SOCKET))?;
@@ -132,13 +132,13 @@ impl DatabaseProxy {
         let (mut from_client, mut to_client) = client.into_split();
         let (mut from_server, mut to_server) = UnixStream::connect(target).await?.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
-        let mut answer = Vec::with_capacity(1 << 16);
-        while from_server.read_buf(&mut answer).await? > 0 {
+        let mut response = Vec::with_capacity(1 << 16);
+        while from_server.read_buf(&mut response).await? > 0 {
             if is_slow.load(Ordering::Relaxed) {
                 tokio::time::sleep(Self::DELAY).await;
             }
-            to_client.write_all(&answer).await?;
-            answer.clear();
+            to_client.write_all(&response).await?;
+            response.clear();
         }
         Ok(())
     }

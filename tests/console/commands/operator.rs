@@ -22,31 +22,31 @@ impl Operator {
         }
     }
 
-    pub(super) async fn at(fixture: &Fixture, jid: &str) -> Self {
+    pub(super) async fn log_in(fixture: &Fixture, jid: &str) -> Self {
         Self::connect(fixture.server.addresses().c2s_tls, jid).await
     }
 
-    pub(super) async fn ask(&mut self, kind: &str, payload: &str) -> Element {
-        self.ask_at(DOMAIN, kind, payload).await
+    pub(super) async fn request(&mut self, kind: &str, payload: &str) -> Element {
+        self.request_to(DOMAIN, kind, payload).await
     }
 
-    pub(super) async fn ask_at(&mut self, host: &str, kind: &str, payload: &str) -> Element {
-        self.client.ask(kind, Some(host), payload).await
+    pub(super) async fn request_to(&mut self, host: &str, kind: &str, payload: &str) -> Element {
+        self.client.send_iq(kind, Some(host), payload).await
     }
 
     pub(super) async fn command(&mut self, node: &str, attributes: &str, form: &str) -> Element {
-        self.ask("set", &command(node, attributes, form)).await
+        self.request("set", &command(node, attributes, form)).await
     }
 
     /// Starts a command and returns the response and the command's session ID.
     pub(super) async fn begin(&mut self, node: &str) -> (Element, String) {
-        let answer = self.command(node, "action='execute'", "").await;
-        let session = payload(&answer).get("sessionid").unwrap_or_default().to_owned();
-        (answer, session)
+        let response = self.command(node, "action='execute'", "").await;
+        let session = payload(&response).get("sessionid").unwrap_or_default().to_owned();
+        (response, session)
     }
 
     /// Sends initial presence.
-    pub(super) async fn becomes_available(&mut self) {
+    pub(super) async fn become_available(&mut self) {
         self.client.available().await;
     }
 
@@ -58,11 +58,11 @@ impl Operator {
 
     /// Waits until the server closes the stream.
     pub(crate) async fn expect_end(&mut self) {
-        self.client.end().await;
+        self.client.wait_for_close().await;
     }
 
     /// Runs a command that has a single form.
-    pub(crate) async fn runs(&mut self, node: &str, fields: &[(&str, &[&str])]) -> Element {
+    pub(crate) async fn run(&mut self, node: &str, fields: &[(&str, &[&str])]) -> Element {
         let (first, session) = self.begin(node).await;
         assert_eq!(payload(&first).get("status"), Some("executing"), "{}", first.to_xml());
         let attributes = format!("sessionid='{session}' action='complete'");
@@ -74,10 +74,10 @@ impl Operator {
         self.command(node, "action='execute'", "").await
     }
 
-    pub(super) async fn items(&mut self) -> Vec<String> {
+    pub(super) async fn list_commands(&mut self) -> Vec<String> {
         let request = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_ITEMS, ns::COMMANDS);
-        let answer = self.ask("get", &request).await;
-        let query = answer.find("query", ns::DISCO_ITEMS).unwrap();
+        let response = self.request("get", &request).await;
+        let query = response.find("query", ns::DISCO_ITEMS).unwrap();
         query
             .elements()
             .map(|item| item.get("node").unwrap().to_owned())
@@ -94,9 +94,9 @@ pub(super) fn command(node: &str, attributes: &str, form: &str) -> String {
 }
 
 /// Returns the `<command/>` element of a response.
-pub(super) fn payload(answer: &Element) -> &Element {
-    let found = answer.find("command", ns::COMMANDS);
-    found.unwrap_or_else(|| panic!("no command in {}", answer.to_xml()))
+pub(super) fn payload(response: &Element) -> &Element {
+    let found = response.find("command", ns::COMMANDS);
+    found.unwrap_or_else(|| panic!("no command in {}", response.to_xml()))
 }
 
 /// Builds a data form submission with the given values.
@@ -119,24 +119,29 @@ pub(super) fn admin(name: &str) -> String {
 
 /// Asserts that the command completed without warnings or errors, and returns its result form.
 #[track_caller]
-pub(super) fn expect_completed(answer: &Element) -> Option<Form> {
-    assert_eq!(payload(answer).get("status"), Some("completed"), "{}", answer.to_xml());
-    let mut notes = payload(answer)
+pub(super) fn expect_completed(response: &Element) -> Option<Form> {
+    assert_eq!(
+        payload(response).get("status"),
+        Some("completed"),
+        "{}",
+        response.to_xml()
+    );
+    let mut notes = payload(response)
         .elements()
         .filter(|child| child.is("note", ns::COMMANDS));
     assert!(
         notes.all(|note| note.get("type") == Some("info")),
         "{}",
-        answer.to_xml()
+        response.to_xml()
     );
-    Form::find_in(payload(answer))
+    Form::find_in(payload(response))
 }
 
 /// Asserts that the response is a stanza error with `condition`.
 #[track_caller]
-pub(super) fn expect_error(answer: &Element, condition: &str) {
-    let xml = answer.to_xml();
-    let error = answer
+pub(super) fn expect_error(response: &Element, condition: &str) {
+    let xml = response.to_xml();
+    let error = response
         .find("error", ns::CLIENT)
         .unwrap_or_else(|| panic!("no error in {xml}"));
     assert!(

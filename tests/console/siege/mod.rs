@@ -41,7 +41,7 @@ const TELEPHONE: &str = "+39 045 1597";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_hostile_domains_shut_nobody_out_and_one_click_ends_each() -> Result<()> {
+async fn standalone_node_withstands_and_blocks_hostile_domains() -> Result<()> {
     let world = World::start().await;
     let server = block_in_place(|| world.configure(Home::new()?).start())?;
     server.home().add_account("owner", PASSWORD)?;
@@ -51,10 +51,10 @@ async fn three_hostile_domains_shut_nobody_out_and_one_click_ends_each() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_same_holds_in_a_cluster_of_three() -> Result<()> {
+async fn cluster_withstands_and_blocks_hostile_domains() -> Result<()> {
     let world = World::start().await;
     let fleet = Fleet::with(3, |_, home| world.configure(home)).await?;
-    let servers = [0, 1, 2].map(|number| &fleet.servers[number]);
+    let servers = [0, 1, 2].map(|number| &fleet.nodes[number]);
     block_in_place(|| {
         servers[0].home().hearth(&["cluster", "enable"], "")?;
         let mut consoles = (0..3).map(|number| fleet.logged_in(number));
@@ -66,16 +66,16 @@ async fn the_same_holds_in_a_cluster_of_three() -> Result<()> {
 
 /// Runs the scenario, with users and remote domains spread across `servers`.
 async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
-    let [juliet, owner, nurse, benvolio] = settle(servers).await?;
+    let [juliet, owner, nurse, benvolio] = set_up(servers).await?;
     let s2s = |number: usize| servers[number].addresses().s2s.unwrap();
     let mut attacks = Vec::new();
     for (remote, number) in world.hostile.iter().zip(0..) {
         attacks.push(remote.attack(1 + number, s2s(number.into())).await);
     }
     for remote in &world.hostile {
-        juliet.seen.until(&["id='talk'", remote.domain]).await?;
+        juliet.seen.wait_for(&["id='talk'", remote.domain]).await?;
         for attack in ["id='store'", "id='ask'", "id='invite'"] {
-            remote.received.until(&[attack, "type='error'"]).await?;
+            remote.received.wait_for(&[attack, "type='error'"]).await?;
         }
     }
 
@@ -88,13 +88,13 @@ async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
     benvolio.send(&format!("<presence to='{JULIET}' type='subscribe'/>"));
     benvolio.send(&chat(JULIET, "I am new here"));
     for words in ["Madam!", "Peace!", "from='benvolio@localhost'"] {
-        juliet.seen.until(&[words]).await?;
+        juliet.seen.wait_for(&[words]).await?;
     }
     let troll = format!("eve0@n0.{}", HOSTILE[0]);
     let ban = format!("<item jid='{troll}' affiliation='outcast'/>");
     let ban = format!("<query xmlns='http://jabber.org/protocol/muc#admin'>{ban}</query>");
     owner.set(ROOM, &ban).await?;
-    juliet.seen.until(&["code='301'", HOSTILE[0]]).await?;
+    juliet.seen.wait_for(&["code='301'", HOSTILE[0]]).await?;
 
     let mut friar = world.honest.connect(9, s2s(0), &[HONEST.to_owned()]).await;
     let from = format!("from='laurence@{HONEST}/cell'");
@@ -102,52 +102,57 @@ async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
         "<message {from} to='{JULIET}' type='chat'><body>Come to my cell</body></message>\
          <presence {from} to='{JULIET}' type='subscribe'/>{}\
          <message {from} to='{ROOM}' type='groupchat'><body>Benedicite</body></message>",
-        enter("friar").replace("<presence", &format!("<presence {from}"))
+        join("friar").replace("<presence", &format!("<presence {from}"))
     );
     friar.send(&visit).await;
-    juliet.seen.until(&["type='subscribe'", HONEST]).await?;
-    juliet.seen.until(&["Benedicite"]).await?;
+    juliet.seen.wait_for(&["type='subscribe'", HONEST]).await?;
+    juliet.seen.wait_for(&["Benedicite"]).await?;
     benvolio.send(&chat(&format!("romeo@{HONEST}"), "Good morrow"));
-    world.honest.received.until(&["Good morrow"]).await?;
+    world.honest.received.wait_for(&["Good morrow"]).await?;
     ensure!(attacks.iter().all(|has_ended| !*has_ended.lock().unwrap()));
 
-    block_in_place(|| block_in_the_console(servers[2]))?;
+    block_in_place(|| block_from_console(servers[2]))?;
     until(|| attacks.iter().all(|has_ended| *has_ended.lock().unwrap())).await?;
     check_cleaned_up(servers[1], &owner).await?;
 
     let still_there = format!("<message {from} to='{ROOM}' type='groupchat'><body>All is well</body></message>");
     friar.send(&still_there).await;
-    for person in [&juliet, &owner, &nurse] {
-        person.seen.until(&["All is well"]).await?;
+    for user in [&juliet, &owner, &nurse] {
+        user.seen.wait_for(&["All is well"]).await?;
     }
-    benvolio.ask("get", DOMAIN, "<ping xmlns='urn:xmpp:ping'/>").await?;
-    for person in [&nurse, &benvolio] {
+    benvolio.request("get", DOMAIN, "<ping xmlns='urn:xmpp:ping'/>").await?;
+    for user in [&nurse, &benvolio] {
         ensure!(
-            person.seen.all(&["type='error'"]).is_empty(),
+            user.seen.matching(&["type='error'"]).is_empty(),
             "{:?}",
-            person.seen.all(&["type='error'"])
+            user.seen.matching(&["type='error'"])
         );
     }
-    ensure!(nurse.seen.all(&["id='multicast'"]).is_empty());
-    ensure!(juliet.seen.all(&["id='talk'", "<moderated"]).is_empty());
+    ensure!(nurse.seen.matching(&["id='multicast'"]).is_empty());
+    ensure!(juliet.seen.matching(&["id='talk'", "<moderated"]).is_empty());
     ensure!(
-        world.honest.received.all(&["<invite"]).is_empty(),
+        world.honest.received.matching(&["<invite"]).is_empty(),
         "the room relayed spam"
     );
-    ensure!(world.hostile.iter().all(|it| it.received.all(&[TELEPHONE]).is_empty()));
+    ensure!(
+        world
+            .hostile
+            .iter()
+            .all(|it| it.received.matching(&[TELEPHONE]).is_empty())
+    );
     Ok(())
 }
 
 /// Creates the accounts, Juliet's data and the room. Returns Juliet, the room owner, Juliet's contact and a new
 /// colleague.
-async fn settle(servers: [&Server; 3]) -> Result<[Person; 4]> {
+async fn set_up(servers: [&Server; 3]) -> Result<[User; 4]> {
     for name in ["juliet", "nurse", "benvolio"] {
         servers[0].home().add_account(name, PASSWORD)?;
     }
-    let juliet = Person::log_in(servers[0], "juliet", "laptop", -1).await?;
-    let owner = Person::log_in(servers[1], "owner", "desk", 0).await?;
-    let nurse = Person::log_in(servers[2], "nurse", "phone", 0).await?;
-    let benvolio = Person::log_in(servers[1], "benvolio", "phone", 0).await?;
+    let juliet = User::log_in(servers[0], "juliet", "laptop", -1).await?;
+    let owner = User::log_in(servers[1], "owner", "desk", 0).await?;
+    let nurse = User::log_in(servers[2], "nurse", "phone", 0).await?;
+    let benvolio = User::log_in(servers[1], "benvolio", "phone", 0).await?;
     let contact = "<query xmlns='jabber:iq:roster'><item jid='nurse@localhost'/></query>";
     juliet.set(JULIET, contact).await?;
     let card = format!("<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><tel><text>{TELEPHONE}</text></tel></vcard>");
@@ -160,19 +165,19 @@ async fn settle(servers: [&Server; 3]) -> Result<[Person; 4]> {
         );
         juliet.set(JULIET, &publish).await?;
     }
-    owner.send(&enter("owner"));
+    owner.send(&join("owner"));
     let open = "<query xmlns='http://jabber.org/protocol/muc#owner'><x xmlns='jabber:x:data' type='submit'/></query>";
     owner.set(ROOM, open).await?;
-    for (person, nick) in [(&juliet, "juliet"), (&nurse, "nurse")] {
-        person.send(&enter(nick));
-        person.seen.until(&["code='110'"]).await?;
+    for (user, nick) in [(&juliet, "juliet"), (&nurse, "nurse")] {
+        user.send(&join(nick));
+        user.seen.wait_for(&["code='110'"]).await?;
     }
     Ok([juliet, owner, nurse, benvolio])
 }
 
 /// Checks that the overview warns about exactly the hostile domains, then blocks each and waits for the warnings to
 /// clear.
-fn block_in_the_console(server: &Server) -> Result<()> {
+fn block_from_console(server: &Server) -> Result<()> {
     let mut console = Browser::new(server.addresses().admin.unwrap());
     console.log_in("owner", PASSWORD).redirects_to("/");
     let shown = until_warnings(&mut console, |shown| HOSTILE.iter().all(|it| shown.contains(it)))?;
@@ -191,23 +196,26 @@ fn block_in_the_console(server: &Server) -> Result<()> {
 
 /// Checks that Juliet's phone receives only the stanzas queued by legitimate users, and that no attacker remains a room
 /// occupant, room member or PEP subscriber.
-async fn check_cleaned_up(server: &Server, owner: &Person) -> Result<()> {
-    let phone = Person::log_in(server, "juliet", "phone", 0).await?;
+async fn check_cleaned_up(server: &Server, owner: &User) -> Result<()> {
+    let phone = User::log_in(server, "juliet", "phone", 0).await?;
     for words in ["Your mother is coming", "I am new here", "Come to my cell"] {
-        phone.seen.until(&[words]).await?;
+        phone.seen.wait_for(&[words]).await?;
     }
-    for asker in ["benvolio", HONEST] {
-        phone.seen.until(&["type='subscribe'", asker]).await?;
+    for requester in ["benvolio", HONEST] {
+        phone.seen.wait_for(&["type='subscribe'", requester]).await?;
     }
-    phone.send(&enter("juliet").replace("/>", "><history maxstanzas='0'/></x>"));
-    phone.seen.until(&["code='110'"]).await?;
-    let followers = "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'><subscriptions node='poems'/></pubsub>";
-    phone.ask("get", JULIET, followers).await?;
+    phone.send(&join("juliet").replace("/>", "><history maxstanzas='0'/></x>"));
+    phone.seen.wait_for(&["code='110'"]).await?;
+    let subscribers = "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'><subscriptions node='poems'/></pubsub>";
+    phone.request("get", JULIET, subscribers).await?;
     let members = "<query xmlns='http://jabber.org/protocol/muc#admin'><item affiliation='member'/></query>";
-    let members = owner.ask("get", ROOM, members).await?;
+    let members = owner.request("get", ROOM, members).await?;
     for domain in HOSTILE {
-        let left = phone.seen.all(&[domain]);
-        ensure!(left.is_empty() && !members.contains(domain), "{left:?} {members}");
+        let leftovers = phone.seen.matching(&[domain]);
+        ensure!(
+            leftovers.is_empty() && !members.contains(domain),
+            "{leftovers:?} {members}"
+        );
     }
     Ok(())
 }
@@ -216,14 +224,14 @@ fn chat(to: &str, text: &str) -> String {
     format!("<message to='{to}' type='chat'><body>{text}</body></message>")
 }
 
-fn enter(nick: &str) -> String {
+fn join(nick: &str) -> String {
     format!("<presence to='{ROOM}/{nick}'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
 }
 
 async fn until(condition: impl Fn() -> bool) -> Result<()> {
-    let began = Instant::now();
+    let start = Instant::now();
     while !condition() {
-        ensure!(began.elapsed() < TIMEOUT, "timed out waiting for condition");
+        ensure!(start.elapsed() < TIMEOUT, "timed out waiting for condition");
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
@@ -263,44 +271,44 @@ impl World {
 
 /// A log of received stanzas, truncated at their padding. Clones share the log.
 #[derive(Clone, Default)]
-struct Seen(Arc<Mutex<Vec<String>>>);
+struct StanzaLog(Arc<Mutex<Vec<String>>>);
 
-impl Seen {
+impl StanzaLog {
     fn add(&self, xml: &str) {
         let xml = xml.split("xxxxxxxx").next().unwrap_or_default();
         self.0.lock().unwrap().push(xml.replace('"', "'"));
     }
 
     /// Returns the stanzas that contain all of `words`.
-    fn all(&self, words: &[&str]) -> Vec<String> {
+    fn matching(&self, words: &[&str]) -> Vec<String> {
         let seen = self.0.lock().unwrap();
         let found = seen.iter().filter(|xml| words.iter().all(|word| xml.contains(word)));
         found.cloned().collect()
     }
 
     /// Waits for a stanza that contains all of `words`.
-    async fn until(&self, words: &[&str]) -> Result<String> {
-        let waited = until(|| !self.all(words).is_empty()).await;
+    async fn wait_for(&self, words: &[&str]) -> Result<String> {
+        let waited = until(|| !self.matching(words).is_empty()).await;
         let last = || self.0.lock().unwrap().last().cloned();
         waited.with_context(|| format!("no stanza with {words:?}; last received: {:?}", last()))?;
-        Ok(self.all(words).remove(0))
+        Ok(self.matching(words).remove(0))
     }
 }
 
 /// A client that reads continuously, throttled to 2 MB/s.
-struct Person {
+struct User {
     outgoing: UnboundedSender<String>,
-    seen: Seen,
+    seen: StanzaLog,
 }
 
-impl Person {
+impl User {
     async fn log_in(server: &Server, name: &str, resource: &str, priority: i8) -> Result<Self> {
         let connect = Connect::DirectTls(server.addresses().c2s_tls);
         let stream = connect.log_in(&format!("{name}@{DOMAIN}").parse()?, PASSWORD).await;
         let client = stream.map_err(|it| anyhow!("{it:?}"))?.bind(resource).await;
         let mut wire = client.map_err(|it| anyhow!("{it:?}"))?.wire;
-        let ((outgoing, mut to_send), seen) = (unbounded_channel::<String>(), Seen::default());
-        let person = Self {
+        let ((outgoing, mut to_send), seen) = (unbounded_channel::<String>(), StanzaLog::default());
+        let user = Self {
             outgoing,
             seen: seen.clone(),
         };
@@ -321,11 +329,10 @@ impl Person {
                 }
             }
         });
-        person
-            .ask("get", &format!("{name}@{DOMAIN}"), "<query xmlns='jabber:iq:roster'/>")
+        user.request("get", &format!("{name}@{DOMAIN}"), "<query xmlns='jabber:iq:roster'/>")
             .await?;
-        person.send(&format!("<presence><priority>{priority}</priority></presence>"));
-        Ok(person)
+        user.send(&format!("<presence><priority>{priority}</priority></presence>"));
+        Ok(user)
     }
 
     fn send(&self, xml: &str) {
@@ -333,15 +340,15 @@ impl Person {
     }
 
     /// Sends a request that must succeed, and returns its result.
-    async fn ask(&self, kind: &str, to: &str, payload: &str) -> Result<String> {
-        let id = format!("id='own{}'", self.seen.all(&["id='own"]).len());
+    async fn request(&self, kind: &str, to: &str, payload: &str) -> Result<String> {
+        let id = format!("id='own{}'", self.seen.matching(&["id='own"]).len());
         self.send(&format!("<iq type='{kind}' {id} to='{to}'>{payload}</iq>"));
-        let answer = self.seen.until(&[&id]).await?;
-        ensure!(answer.contains("type='result'"), "{answer}");
-        Ok(answer)
+        let response = self.seen.wait_for(&[&id]).await?;
+        ensure!(response.contains("type='result'"), "{response}");
+        Ok(response)
     }
 
     async fn set(&self, to: &str, payload: &str) -> Result<()> {
-        self.ask("set", to, payload).await.map(drop)
+        self.request("set", to, payload).await.map(drop)
     }
 }

@@ -15,7 +15,7 @@ use testkit::peer::{Peer, listener};
 use tests::support::process::DOMAIN;
 use tokio::time::sleep;
 
-use super::{HONEST, JULIET, LAPTOP, ROOM, ROOMS, Seen};
+use super::{HONEST, JULIET, LAPTOP, ROOM, ROOMS, StanzaLog};
 
 /// Number of subdomains each attacker authenticates.
 const SUBDOMAINS: usize = 3;
@@ -30,12 +30,12 @@ const MUC: &str = "http://jabber.org/protocol/muc";
 pub(super) struct Remote {
     pub(super) domain: &'static str,
     address: SocketAddr,
-    pub(super) received: Seen,
+    pub(super) received: StanzaLog,
 }
 
 impl Remote {
     pub(super) async fn start(domain: &'static str) -> Self {
-        let ((listener, address), received) = (listener().await, Seen::default());
+        let ((listener, address), received) = (listener().await, StanzaLog::default());
         let for_streams = received.clone();
         tokio::spawn(async move {
             loop {
@@ -66,8 +66,8 @@ impl Remote {
         for (from, to) in domains.iter().flat_map(|from| [(from, DOMAIN), (from, ROOMS)]) {
             let claim = format!("<db:result from='{from}' to='{to}'>key</db:result>");
             stream.send(&claim).await;
-            let answer = stream.element().await;
-            assert_eq!(answer.get("type"), Some("valid"), "{}", answer.to_xml());
+            let response = stream.element().await;
+            assert_eq!(response.get("type"), Some("valid"), "{}", response.to_xml());
         }
         stream
     }
@@ -95,11 +95,11 @@ impl Remote {
 }
 
 /// Serves one stream opened by the server under test.
-async fn serve(mut stream: Peer, received: Seen) {
-    stream.answer_header().await;
+async fn serve(mut stream: Peer, received: StanzaLog) {
+    stream.respond_to_header().await;
     while let Ok(frame) = stream.next_without_deadline().await {
         let outcome = Outcome::Valid;
-        let answer = match frame {
+        let response = match frame {
             Frame::Stanza(stanza) => {
                 received.add(&stanza.to_xml());
                 continue;
@@ -107,17 +107,17 @@ async fn serve(mut stream: Peer, received: Seen) {
             Frame::Element(element) => match Dialback::parse(&element) {
                 Some(Dialback::Claim { domains, .. }) => {
                     let domains = domains.reversed();
-                    Dialback::ClaimAnswer { domains, outcome }
+                    Dialback::ClaimResponse { domains, outcome }
                 }
                 Some(Dialback::Verify { domains, id, .. }) => {
                     let domains = domains.reversed();
-                    Dialback::VerifyAnswer { domains, id, outcome }
+                    Dialback::VerifyResponse { domains, id, outcome }
                 }
                 _ => continue,
             },
             _ => return,
         };
-        stream.send(std::str::from_utf8(&answer.to_xml()).unwrap()).await;
+        stream.send(std::str::from_utf8(&response.to_xml()).unwrap()).await;
     }
 }
 

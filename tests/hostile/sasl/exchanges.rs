@@ -16,42 +16,42 @@ use super::auth;
 use crate::fixture::{Expect::*, Fixture, Phase::*, Transport, authenticate};
 
 /// Corrupts a SCRAM client-final message, given the server's challenge and the valid message.
-type Change = fn(&str, &str) -> String;
+type Mutation = fn(&str, &str) -> String;
 
 /// Changes one character of the proof.
-fn other_proof(_: &str, right: &str) -> String {
-    let (before, proof) = right.rsplit_once("p=").unwrap();
+fn corrupt_proof(_: &str, valid: &str) -> String {
+    let (before, proof) = valid.rsplit_once("p=").unwrap();
     let first = if proof.starts_with('A') { "B" } else { "A" };
     format!("{before}p={first}{}", &proof[1..])
 }
 
 /// Items 87 to 92: exchanges with a single fault in the client-final message.
 #[tokio::test]
-async fn a_wrong_last_scram_message_is_refused() {
-    let rows: [(u32, Change); 9] = [
-        (87, |_, right| right.replacen("r=", "r=x", 1)),
-        (87, |_, right| right.replacen(",p=", "x,p=", 1)),
-        (91, |_, right| right.replacen("c=biws", "c=eSws", 1)),
-        (91, |_, right| right.replacen("c=biws", "c=", 1)),
-        (92, other_proof),
-        (92, |_, right| right[..right.len() - 4].to_owned()),
-        (92, |_, right| format!("{right}AAAA")),
-        (92, |_, right| right.rsplit_once(",p=").unwrap().0.to_owned()),
-        (94, |_, right| right.replacen(",p=", ",m=x,p=", 1)),
+async fn corrupt_scram_final_message_is_rejected() {
+    let rows: [(u32, Mutation); 9] = [
+        (87, |_, valid| valid.replacen("r=", "r=x", 1)),
+        (87, |_, valid| valid.replacen(",p=", "x,p=", 1)),
+        (91, |_, valid| valid.replacen("c=biws", "c=eSws", 1)),
+        (91, |_, valid| valid.replacen("c=biws", "c=", 1)),
+        (92, corrupt_proof),
+        (92, |_, valid| valid[..valid.len() - 4].to_owned()),
+        (92, |_, valid| format!("{valid}AAAA")),
+        (92, |_, valid| valid.rsplit_once(",p=").unwrap().0.to_owned()),
+        (94, |_, valid| valid.replacen(",p=", ",m=x,p=", 1)),
     ];
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
-        for (at, (item, change)) in rows.iter().enumerate() {
-            let title = format!("item {item}, row {at}, over {transport:?}");
+        for (index, (item, mutate)) in rows.iter().enumerate() {
+            let title = format!("item {item}, row {index}, over {transport:?}");
             let mut attacker = fixture.attacker_in(Open).await;
             let scram = Scram::new(Hash::Sha256, fixture.mallory.local().unwrap(), "rOprNGfwEbeRWgbNEkqO");
             attacker
                 .send(auth("SCRAM-SHA-256", &encode(scram.first().as_bytes())).as_bytes(), 0)
                 .await;
-            let challenge = text(&attacker.wire.element().await);
-            let (right, _) = scram.answer(&challenge, PASSWORD).unwrap();
-            let changed = encode(change(&challenge, &right).as_bytes());
-            assert_ne!(changed, encode(right.as_bytes()), "{title}");
+            let challenge = decode_challenge(&attacker.wire.element().await);
+            let (valid, _) = scram.respond(&challenge, PASSWORD).unwrap();
+            let changed = encode(mutate(&challenge, &valid).as_bytes());
+            assert_ne!(changed, encode(valid.as_bytes()), "{title}");
             let response = format!("<response xmlns='{}'>{changed}</response>", ns::SASL);
             attacker.send(response.as_bytes(), 0).await;
             attacker
@@ -65,7 +65,7 @@ async fn a_wrong_last_scram_message_is_refused() {
 
 /// Item 79: after an abort, the client may start a new exchange but cannot continue the old one.
 #[tokio::test]
-async fn an_exchange_can_be_aborted() {
+async fn exchange_can_be_aborted() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mut attacker = fixture.attacker_in(Open).await;
@@ -73,8 +73,8 @@ async fn an_exchange_can_be_aborted() {
         attacker
             .send(auth("SCRAM-SHA-256", &encode(scram.first().as_bytes())).as_bytes(), 0)
             .await;
-        let challenge = text(&attacker.wire.element().await);
-        let (response, _) = scram.answer(&challenge, PASSWORD).unwrap();
+        let challenge = decode_challenge(&attacker.wire.element().await);
+        let (response, _) = scram.respond(&challenge, PASSWORD).unwrap();
         attacker
             .send(format!("<abort xmlns='{}'/>", ns::SASL).as_bytes(), 0)
             .await;
@@ -97,7 +97,7 @@ async fn an_exchange_can_be_aborted() {
 /// Items 88 and 93: every challenge has a fresh nonce. Unknown accounts get a stable salt, so their challenges are
 /// indistinguishable from those of real accounts.
 #[tokio::test]
-async fn challenges_do_not_reveal_whether_an_account_exists() {
+async fn challenges_do_not_reveal_account_existence() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mallory = fixture.mallory.local().unwrap().to_owned();
@@ -108,9 +108,9 @@ async fn challenges_do_not_reveal_whether_an_account_exists() {
             attacker
                 .send(auth("SCRAM-SHA-256", &encode(first.as_bytes())).as_bytes(), 0)
                 .await;
-            let challenge = text(&attacker.wire.element().await);
-            let (nonce, recipe) = challenge.split_once(',').unwrap();
-            seen.push((nonce.to_owned(), recipe.to_owned()));
+            let challenge = decode_challenge(&attacker.wire.element().await);
+            let (nonce, params) = challenge.split_once(',').unwrap();
+            seen.push((nonce.to_owned(), params.to_owned()));
             // Replay a client-final message with the first exchange's nonce.
             let last = format!("c=biws,{},p={}", seen[0].0, encode(&[7; 32]));
             let response = format!("<response xmlns='{}'>{}</response>", ns::SASL, encode(last.as_bytes()));
@@ -122,8 +122,8 @@ async fn challenges_do_not_reveal_whether_an_account_exists() {
             assert_ne!(one.0, other.0, "item 88: nonce was reused");
             assert_eq!(one.1, other.1, "item 93: salt and iteration count must be stable");
         }
-        let shape = |recipe: &str| {
-            let (salt, count) = recipe.split_once(',').unwrap();
+        let shape = |params: &str| {
+            let (salt, count) = params.split_once(',').unwrap();
             (salt.len(), count.to_owned())
         };
         assert_eq!(shape(&seen[0].1), shape(&seen[2].1), "item 93");
@@ -133,7 +133,7 @@ async fn challenges_do_not_reveal_whether_an_account_exists() {
 
 /// Item 83: a user can only authorize as themselves.
 #[tokio::test]
-async fn another_authorization_identity_is_refused() {
+async fn foreign_authzid_is_rejected() {
     for transport in Transport::ENCRYPTED {
         let mut fixture = Fixture::start(*transport).await;
         let (mallory, victim) = (fixture.mallory.clone(), fixture.victim().to_bare());
@@ -176,10 +176,10 @@ async fn another_authorization_identity_is_refused() {
 /// Item 81: password spraying blocks the IP address, even for correct passwords. Users who have logged in from that
 /// address before are exempt.
 #[tokio::test]
-async fn guessing_at_many_accounts_blocks_the_address_for_strangers() {
+async fn password_spraying_blocks_ip_except_for_known_users() {
     let mut fixture = Fixture::start_with(Transport::DirectTls, |setup: &mut Setup| {
         setup.auth.failures_per_address = 5;
-        setup.c2s.sasl_tries = 10;
+        setup.c2s.max_auth_attempts = 10;
     })
     .await;
     let mut attacker = fixture.attacker_in(Open).await;
@@ -209,7 +209,7 @@ async fn guessing_at_many_accounts_blocks_the_address_for_strangers() {
 
 /// Item 95: a hundred concurrent password checks do not delay another login for long.
 #[tokio::test]
-async fn a_flood_of_logins_does_not_block_others() {
+async fn login_flood_does_not_block_others() {
     let mut fixture = Fixture::start(Transport::DirectTls).await;
     let mut flood = Vec::new();
     for _ in 0..100 {
@@ -230,7 +230,7 @@ async fn a_flood_of_logins_does_not_block_others() {
     fixture.expect_clean().await;
 }
 
-fn text(challenge: &Element) -> String {
+fn decode_challenge(challenge: &Element) -> String {
     assert!(challenge.is("challenge", ns::SASL), "{challenge:?}");
     String::from_utf8(decode(&challenge.own_text()).unwrap().unwrap()).unwrap()
 }

@@ -7,10 +7,10 @@ use crate::fixture::{Attacker, Expect::*, Fixture, Phase::*, Transport};
 
 /// Items 125, 126 and 131: replies do not reveal whether an account exists or is online.
 #[tokio::test]
-async fn replies_do_not_reveal_whether_an_account_exists() {
+async fn replies_do_not_reveal_account_existence() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
-        let away = fixture.server.account("away").await;
+        let offline = fixture.server.account("away").await;
         let mut attacker = fixture.attacker_in(Bound).await;
         for request in [
             "<message type='chat' to='{to}'><body>hi</body></message>",
@@ -29,9 +29,9 @@ async fn replies_do_not_reveal_whether_an_account_exists() {
             "<presence type='probe' to='{to}'/>",
             "<presence type='unsubscribe' to='{to}'/>",
         ] {
-            let of_nobody = ask(&mut attacker, request, "nobody@hearth.test").await;
-            let of_away = ask(&mut attacker, request, away.as_str()).await;
-            assert_eq!(of_nobody, of_away, "items 125, 126: {request}");
+            let unknown_replies = probe(&mut attacker, request, "nobody@hearth.test").await;
+            let offline_replies = probe(&mut attacker, request, offline.as_str()).await;
+            assert_eq!(unknown_replies, offline_replies, "items 125, 126: {request}");
         }
         drop(attacker);
         fixture.expect_chat_works("items 125, 126 and 131").await;
@@ -40,33 +40,38 @@ async fn replies_do_not_reveal_whether_an_account_exists() {
 }
 
 /// Sends a stanza to `to` and returns the replies with that JID masked.
-async fn ask(attacker: &mut Attacker, request: &str, to: &str) -> Vec<String> {
+async fn probe(attacker: &mut Attacker, request: &str, to: &str) -> Vec<String> {
     attacker.send(request.replace("{to}", to).as_bytes(), 0).await;
-    let answers = attacker.answers(request).await;
-    answers.iter().map(|answer| answer.to_xml().replace(to, "…")).collect()
+    let responses = attacker.responses(request).await;
+    responses
+        .iter()
+        .map(|response| response.to_xml().replace(to, "…"))
+        .collect()
 }
 
 /// Item 136: no variant of the victim's JID bypasses a block. The sender gets the same replies as for an unavailable
 /// account.
 #[tokio::test]
-async fn a_blocked_user_reaches_no_spelling_of_the_address() {
+async fn jid_variants_do_not_bypass_block() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let mallory = fixture.mallory.clone();
         let block = format!("<block xmlns='{}'><item jid='{mallory}'/></block>", ns::BLOCKING);
-        let answer = fixture.juliet.ask("set", None, &block).await;
-        assert_eq!(answer.get("type"), Some("result"), "{answer:?}");
-        fixture.juliet.all().await;
-        let refused = || StanzaError(&["service-unavailable"]);
+        let response = fixture.juliet.send_iq("set", None, &block).await;
+        assert_eq!(response.get("type"), Some("result"), "{response:?}");
+        fixture.juliet.receive_all().await;
+        let rejected = || StanzaError(&["service-unavailable"]);
         for to in [
             "{victim}",
             "{victim_bare}",
             "JULIET2@Hearth.Test/sofa",
             "{victim_bare}/other",
         ] {
-            fixture.run_row(&bound(136, hi(&format!("to='{to}'")), refused())).await;
+            fixture
+                .run_row(&bound(136, hi(&format!("to='{to}'")), rejected()))
+                .await;
             let ping = format!("<iq type='get' id='1' to='{to}'><ping xmlns='urn:xmpp:ping'/></iq>");
-            fixture.run_row(&bound(136, ping, refused())).await;
+            fixture.run_row(&bound(136, ping, rejected())).await;
         }
         for kind in ["subscribe", "subscribed", "probe"] {
             let presence = format!("<presence type='{kind}' to='{{victim_bare}}'/>");
@@ -79,7 +84,7 @@ async fn a_blocked_user_reaches_no_spelling_of_the_address() {
 
 /// Item 137: messaging a contact that the sender has blocked fails with a `<blocked/>` error.
 #[tokio::test]
-async fn writing_to_a_blocked_contact_is_refused() {
+async fn message_to_blocked_contact_is_rejected() {
     for transport in Transport::ALL {
         let mut fixture = Fixture::start(*transport).await;
         let victim = fixture.victim().clone();
@@ -92,8 +97,10 @@ async fn writing_to_a_blocked_contact_is_refused() {
         attacker.send(block.as_bytes(), 0).await;
         assert_eq!(attacker.wire.element().await.get("type"), Some("result"), "item 137");
         attacker.send(hi(&format!("to='{victim}'")).as_bytes(), 0).await;
-        let answers = attacker.answers("item 137").await;
-        let error = answers.first().and_then(|answer| answer.find("error", ns::CLIENT));
+        let responses = attacker.responses("item 137").await;
+        let error = responses
+            .first()
+            .and_then(|response| response.find("error", ns::CLIENT));
         let error = error.expect("item 137: expected an error");
         assert!(
             error.find("not-acceptable", ns::STANZA_ERRORS).is_some(),

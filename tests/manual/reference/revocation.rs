@@ -3,7 +3,7 @@
 use storage::{GrantKind, GrantOutcome, RevocationEvent};
 
 #[test]
-fn snapshot_of_the_revocation_table() {
+fn revocation_table_snapshot() {
     let headings: Vec<_> = GrantOutcome::ALL.iter().map(|outcome| outcome.description()).collect();
     let mut page = format!(
         "# Revocation\n\n| Event | {} |\n|---|{}\n",

@@ -26,7 +26,7 @@ requiring a restart.
 ";
 
 #[test]
-fn snapshot_of_configuration_keys() -> Result<()> {
+fn configuration_keys_snapshot() -> Result<()> {
     let defaults: Vec<Value> = serde_json::from_str(&hearth(&["config", "show", "--json"])?)?;
     let (sample, help) = (hearth(&["config", "sample"])?, hearth(&["run", "--help"])?);
     let (mut page, mut section, mut description) = (KEYS_INTRODUCTION.to_owned(), String::new(), String::new());
@@ -41,7 +41,11 @@ fn snapshot_of_configuration_keys() -> Result<()> {
             let is_default = known.context("key has no value")?["value"] == serde_json::from_str::<Value>(value)?;
             writeln!(page, "\n## {name}\n\n{}\n", prose(&description))?;
             writeln!(page, "- {}: `{value}`", if is_default { "Default" } else { "Example" })?;
-            writeln!(page, "- Environment variable: `HEARTH_{}`", name.replace('.', "__").to_uppercase())?;
+            writeln!(
+                page,
+                "- Environment variable: `HEARTH_{}`",
+                name.replace('.', "__").to_uppercase()
+            )?;
             let flag = format!("--{}", name.replace(['.', '_'], "-"));
             if help.contains(&format!("{flag} <")) {
                 writeln!(page, "- Flag: `{flag}`")?;
@@ -55,7 +59,7 @@ fn snapshot_of_configuration_keys() -> Result<()> {
 }
 
 #[test]
-fn snapshot_of_properties() -> Result<()> {
+fn properties_snapshot() -> Result<()> {
     let listed = Server::start()?.home().hearth(&["property", "list", "--json"], "")?;
     let properties: Vec<ops::properties::Property> = serde_json::from_str(&listed)?;
     let (mut page, mut section) = (PROPERTIES_INTRODUCTION.to_owned(), "");
@@ -96,11 +100,12 @@ fn snapshot_of_properties() -> Result<()> {
 }
 
 #[test]
-fn snapshot_of_the_settings_of_sources() -> Result<()> {
+fn backend_settings_snapshot() -> Result<()> {
     let mut page =
         "# Authentication backend settings\n\nThis page lists the settings for each type of [authentication \
-         backend](../sources.md).\n".to_owned();
-    for kind in ops::sources::KINDS {
+         backend](../sources.md).\n"
+            .to_owned();
+    for kind in ops::auth_backends::KINDS {
         writeln!(
             page,
             "\n## {}\n\n{}.\n\n| Setting | Description | Default |\n|---|---|---|",

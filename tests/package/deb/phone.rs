@@ -33,10 +33,10 @@ impl PushService {
         let header = format!("<stream:stream {namespaces} to='{PUSH_SERVICE}'>");
         service.0.write_all(header.as_bytes()).await?;
         service.read_until(" id='").await?;
-        let proof = handshake(service.read_until("'").await?.trim_end_matches('\''), secret);
+        let digest = handshake(service.read_until("'").await?.trim_end_matches('\''), secret);
         (service
             .0
-            .write_all(format!("<handshake>{proof}</handshake>").as_bytes()))
+            .write_all(format!("<handshake>{digest}</handshake>").as_bytes()))
         .await?;
         service.read_until("<handshake").await?;
         Ok(service)
@@ -52,7 +52,7 @@ impl PushService {
     }
 }
 
-async fn enter(name: &str) -> Result<Client> {
+async fn log_in_and_join(name: &str) -> Result<Client> {
     let connect = Connect::DirectTls(SocketAddr::from((Ipv4Addr::LOCALHOST, 5223)));
     let unbound = connect.log_in(&format!("{name}@localhost").parse()?, PASSWORD).await;
     let bound = unbound.ok().context("login failed")?.bind("phone").await;
@@ -68,7 +68,7 @@ fn has_text(message: &Element) -> bool {
 }
 
 #[test]
-fn a_phone_sleeps_over_a_restart_of_the_service() -> Result<()> {
+fn hibernating_phone_survives_service_restart() -> Result<()> {
     Machine::test(DEB, |machine| {
         machine.run(&format!(
             "apt install ./hearth_*.deb; echo '{PASSWORD}' >/tmp/password
@@ -79,16 +79,16 @@ fn a_phone_sleeps_over_a_restart_of_the_service() -> Result<()> {
         let component: serde_json::Value = serde_json::from_str(&component)?;
         let secret = component["secret"].as_str().context("the component has no secret")?;
         block_on(async {
-            let mut phone = enter("juliet").await?;
+            let mut phone = log_in_and_join("juliet").await?;
             let enable = format!("<enable xmlns='{}' jid='{PUSH_SERVICE}' node='phone'/>", ns::PUSH);
-            ensure!(phone.ask("set", None, &enable).await.get("type") == Some("result"));
+            ensure!(phone.send_iq("set", None, &enable).await.get("type") == Some("result"));
             let mut phone = SmClient::enable(phone).await;
             phone.acknowledge().await;
             drop(phone.cut());
 
             block_in_place(|| machine.run("systemctl restart hearth"))?;
             let mut service = PushService::connect(secret).await?;
-            let mut nurse = enter("nurse").await?;
+            let mut nurse = log_in_and_join("nurse").await?;
             let occupant = format!("{ROOM}/juliet");
             nurse.receive(|it| it.get("from") == Some(&occupant)).await;
             (nurse.send(format!(
@@ -98,7 +98,7 @@ fn a_phone_sleeps_over_a_restart_of_the_service() -> Result<()> {
             let notification = service.read_until("</iq>").await?;
             ensure!(notification.contains("node='phone'") && !notification.contains(TEXT));
 
-            let found = enter("juliet").await?.all().await;
+            let found = log_in_and_join("juliet").await?.receive_all().await;
             ensure!(found.iter().filter(|it| has_text(it)).count() == 1, "{found:?}");
             Ok(())
         })

@@ -7,7 +7,7 @@ use storage::{Options, Storage};
 use testkit::databases::{self, Kind};
 use tests::support::process::{Home, Server};
 
-use super::{assert_has, import};
+use super::{assert_contains, import};
 
 const STRONG: &str = "Vom Eise befreit";
 /// Salt, `StoredKey` and `ServerKey` for [`STRONG`].
@@ -48,7 +48,7 @@ fn run(home: &Home, line: &str) -> anyhow::Result<String> {
 }
 
 #[test]
-fn address_ranges_become_networks() -> anyhow::Result<()> {
+fn ip_ranges_become_cidr_blocks() -> anyhow::Result<()> {
     let home = Home::new()?;
     let rows = [
         user("ann", STRONG),
@@ -57,16 +57,16 @@ fn address_ranges_become_networks() -> anyhow::Result<()> {
         property("adminConsole.access.ip-allowlist", "192.0.2.1-192.0.2.9"),
     ];
     import_rows(&home, &rows, &[])?;
-    assert_has(&run(&home, "property get connections.blocked")?, &["198.51.100.0/24"]);
+    assert_contains(&run(&home, "property get connections.blocked")?, &["198.51.100.0/24"]);
     for name in ["c2s.allowed", "console.allowed"] {
         let value = run(&home, &format!("property get {name}"))?;
-        assert_has(&value, &["192.0.2.1", "192.0.2.2/31", "192.0.2.4/30", "192.0.2.8/31"]);
+        assert_contains(&value, &["192.0.2.1", "192.0.2.2/31", "192.0.2.4/30", "192.0.2.8/31"]);
     }
     Ok(())
 }
 
 #[test]
-fn unconvertible_restriction_stops_the_import_until_the_operator_sets_it() -> anyhow::Result<()> {
+fn unconvertible_restriction_blocks_import_until_set_manually() -> anyhow::Result<()> {
     for (old, value, new) in [
         ("xmpp.client.login.allowed", "10.*.0.1", "c2s.allowed"),
         ("adminConsole.access.ip-blocklist", "192.0.2.1", "console.allowed"),
@@ -76,7 +76,7 @@ fn unconvertible_restriction_stops_the_import_until_the_operator_sets_it() -> an
         let rows = [user("ann", STRONG), property(old, value)];
         for flags in [&["--dry-run"][..], &[]] {
             let stopped = import_rows(&home, &rows, flags).unwrap_err();
-            assert_has(&format!("{stopped:#}"), &[old, new]);
+            assert_contains(&format!("{stopped:#}"), &[old, new]);
         }
         assert!(run(&home, "account show ann@localhost").is_err());
 
@@ -100,23 +100,23 @@ fn weak_password_gets_no_role_until_it_is_replaced() -> anyhow::Result<()> {
     let dry_run = import_rows(&home, &rows, &["--dry-run"])?;
     import_rows(&home, &rows, &[])?;
     let owners = run(&home, "admin list")?;
-    assert_has(&owners, &["boss@", "chief@"]);
+    assert_contains(&owners, &["boss@", "chief@"]);
     assert!(!owners.contains("admin@") && !owners.contains("hashed@"), "{owners}");
     let groups = dry_run["notes"].as_array().unwrap();
     let weak = groups
         .iter()
         .map(Value::to_string)
         .find(|group| group.contains("too weak"));
-    assert_has(&weak.unwrap(), &["access: admin", "access: hashed"]);
+    assert_contains(&weak.unwrap(), &["access: admin", "access: hashed"]);
 
     let grant = "admin grant admin@localhost --role owner";
-    assert_has(&format!("{:#}", run(&home, grant).unwrap_err()), &["too weak"]);
+    assert_contains(&format!("{:#}", run(&home, grant).unwrap_err()), &["too weak"]);
     run(&home, "account password admin@localhost --password-stdin")?;
     run(&home, grant).map(drop)
 }
 
 #[test]
-fn later_import_gives_an_administrator_no_weak_password() -> anyhow::Result<()> {
+fn reimport_does_not_give_admin_weak_password() -> anyhow::Result<()> {
     let home = Home::new()?;
     let first = import_rows(&home, &[user("admin", STRONG)], &[])?;
     assert_eq!(first["counts"]["passwords"]["new"], 1);
@@ -140,14 +140,14 @@ fn existing_account_with_another_password_is_not_promoted() -> anyhow::Result<()
     let dry_run = import_rows(&home, &rows, &["--dry-run"])?;
     import_rows(&home, &rows, &[])?;
     let owners = run(&home, "admin list")?;
-    assert_has(&owners, &["boss@"]);
+    assert_contains(&owners, &["boss@"]);
     assert!(!owners.contains("imported@") && !owners.contains("added@"), "{owners}");
     assert_eq!(dry_run["counts"]["administrators"]["left_out"], 2);
     Ok(())
 }
 
 #[tokio::test]
-async fn changed_password_does_not_readmit_a_leaver() -> anyhow::Result<()> {
+async fn password_change_does_not_readmit_departed_user() -> anyhow::Result<()> {
     let database = databases::migrated(Kind::Sqlite).await?;
     let home = Home::new()?.with("HEARTH_DATABASE__URL", database.url());
     import_rows(&home, &[user("ann", STRONG)], &[])?;
@@ -162,7 +162,7 @@ async fn changed_password_does_not_readmit_a_leaver() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_mail_password_is_imported_only_with_its_server() -> anyhow::Result<()> {
+fn mail_password_is_imported_only_with_its_server() -> anyhow::Result<()> {
     let server = Server::start()?;
     let home = server.home();
     let notes_of = |host: &str| -> anyhow::Result<String> {
@@ -176,12 +176,12 @@ fn a_mail_password_is_imported_only_with_its_server() -> anyhow::Result<()> {
     assert!(!notes_of("old.example")?.contains("mail.password"));
 
     let history = run(home, "property history mail.password --json")?;
-    assert_has(&notes_of("new.example")?, &["unset it first"]);
-    assert_has(&run(home, "property get mail.server")?, &["old.example"]);
+    assert_contains(&notes_of("new.example")?, &["unset it first"]);
+    assert_contains(&run(home, "property get mail.server")?, &["old.example"]);
     assert_eq!(run(home, "property history mail.password --json")?, history);
 
     run(home, "property unset mail.password")?;
     assert!(!notes_of("new.example")?.contains("mail.password"));
-    assert_has(&run(home, "property get mail.server")?, &["new.example"]);
+    assert_contains(&run(home, "property get mail.server")?, &["new.example"]);
     Ok(())
 }

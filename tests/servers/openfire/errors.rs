@@ -4,20 +4,20 @@ use std::{fs, process::Command};
 
 use tests::support::{namespaces::in_own_machine, process::Home};
 
-use super::{assert_has, files, import, office, sum};
+use super::{assert_contains, files, import, office, sum};
 
 /// Corrupts a file's contents.
-type Damage = fn(String) -> String;
+type Corruption = fn(String) -> String;
 
 #[test]
-fn errors_say_what_to_do_and_change_nothing() {
+fn errors_are_actionable_and_change_nothing() {
     let (home, directory) = (
         Home::new().unwrap().with_database().unwrap(),
         tempfile::tempdir().unwrap(),
     );
     let script = "embedded-db/openfire.script";
-    let damages: [(&str, Damage, &str); 8] = [
-        (script, cut_at_rooms, "its last lines are missing"),
+    let cases: [(&str, Corruption, &str); 8] = [
+        (script, truncate_before_rooms, "its last lines are missing"),
         (script, |it| it.replace("YJ1nKWyrMeGvTKu", "another key"), "--security"),
         (
             "embedded-db/openfire.properties",
@@ -50,15 +50,15 @@ fn errors_say_what_to_do_and_change_nothing() {
             "security.xml is damaged",
         ),
     ];
-    for (file, damage, advice) in damages {
-        files::embedded(directory.path(), &office::tables(38), 38);
+    for (file, corrupt, advice) in cases {
+        files::write_embedded(directory.path(), &office::tables(38), 38);
         let path = directory.path().join(file);
         fs::write(
             &path,
-            damage(String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned()),
+            corrupt(String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned()),
         )
         .unwrap();
-        assert_has(
+        assert_contains(
             &format!(
                 "{:#}",
                 import(&home, directory.path(), "office.example", &[]).unwrap_err()
@@ -66,9 +66,9 @@ fn errors_say_what_to_do_and_change_nothing() {
             &[advice],
         );
     }
-    files::embedded(directory.path(), &office::tables(38), 38);
+    files::write_embedded(directory.path(), &office::tables(38), 38);
     let home = home.with("TMPDIR", "/dev/full");
-    assert_has(
+    assert_contains(
         &format!(
             "{:#}",
             import(&home, directory.path(), "office.example", &[]).unwrap_err()
@@ -79,28 +79,28 @@ fn errors_say_what_to_do_and_change_nothing() {
 }
 
 #[test]
-fn a_script_that_may_be_cut_off_deletes_nothing() {
+fn possibly_truncated_script_deletes_nothing() {
     let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
     let mut tables = office::tables(29);
     // Without this table, the importer cannot be sure that Openfire has ever run.
     tables.retain(|table| table.name != "ofID");
-    files::embedded(directory.path(), &tables, 29);
+    files::write_embedded(directory.path(), &tables, 29);
     import(&home, directory.path(), "office.example", &[]).unwrap();
     let path = directory.path().join("embedded-db/openfire.script");
-    fs::write(&path, cut_at_rooms(fs::read_to_string(&path).unwrap())).unwrap();
+    fs::write(&path, truncate_before_rooms(fs::read_to_string(&path).unwrap())).unwrap();
     let report = import(&home, directory.path(), "office.example", &[]).unwrap();
     assert_eq!(sum(&report, "removed"), 0, "{report:#}");
-    assert_has(&report["remarks"].to_string(), &["cut off"]);
+    assert_contains(&report["remarks"].to_string(), &["cut off"]);
 }
 
 /// Truncates a script at a line boundary, just before the rooms.
-fn cut_at_rooms(mut script: String) -> String {
+fn truncate_before_rooms(mut script: String) -> String {
     script.truncate(script.find("INSERT INTO OFMUCROOM").unwrap());
     script
 }
 
 #[test]
-fn after_a_full_disk_the_next_import_goes_on() -> anyhow::Result<()> {
+fn import_resumes_after_full_disk() -> anyhow::Result<()> {
     in_own_machine(|| {
         let (home, directory, host) = (Home::new()?, tempfile::tempdir()?, "office.example");
         let mount = |options: &str| {
@@ -121,7 +121,7 @@ fn after_a_full_disk_the_next_import_goes_on() -> anyhow::Result<()> {
             &path,
             dump.replace(first, &format!("{}{first}", many.collect::<String>())),
         )?;
-        assert_has(
+        assert_contains(
             &format!("{:#}", import(&home, &path, host, &[]).unwrap_err()),
             &["free up space"],
         );

@@ -7,10 +7,10 @@ use super::office::{SECURITY, Table};
 /// Size of a block in `openfire.lobs`.
 const BLOCK_BYTES: usize = 32 * 1024;
 
-fn rows(table: &Table, between: &str, mut value: impl FnMut(usize, Option<&str>) -> String) -> Vec<String> {
+fn rows(table: &Table, separator: &str, mut value: impl FnMut(usize, Option<&str>) -> String) -> Vec<String> {
     let row = |row: &Vec<Option<String>>| {
         let values = row.iter().enumerate().map(|(column, it)| value(column, it.as_deref()));
-        values.collect::<Vec<_>>().join(between)
+        values.collect::<Vec<_>>().join(separator)
     };
     table.rows.iter().map(row).collect()
 }
@@ -96,8 +96,8 @@ fn column_type<'a>(column: &str, text: &'a str) -> &'a str {
 }
 
 /// Writes an Openfire home directory with an embedded database. From schema 32 on, PubSub items go in `openfire.lobs`.
-pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
-    let (mut script, mut data, mut lobs, mut large) = (String::new(), String::new(), Vec::new(), String::new());
+pub(super) fn write_embedded(home: &Path, tables: &[Table], schema: u32) {
+    let (mut script, mut data, mut lobs, mut lob_rows) = (String::new(), String::new(), Vec::new(), String::new());
     let prefix = if schema < 25 { "" } else { "PUBLIC." };
     for table in tables {
         let (name, columns) = (
@@ -116,7 +116,7 @@ pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
                 lobs.extend(text.encode_utf16().flat_map(u16::to_be_bytes));
                 lobs.resize(lobs.len().next_multiple_of(BLOCK_BYTES), 0);
                 let (blocks, length) = (lobs.len() / BLOCK_BYTES - block, text.encode_utf16().count());
-                write!(large, "INSERT INTO LOBS VALUES({block},{blocks},0,{block})\nINSERT INTO LOB_IDS VALUES({block},{length},1,40)\n").unwrap();
+                write!(lob_rows, "INSERT INTO LOBS VALUES({block},{blocks},0,{block})\nINSERT INTO LOB_IDS VALUES({block},{length},1,40)\n").unwrap();
                 block.to_string()
             }
             Some(text) => {
@@ -140,26 +140,26 @@ pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
     fs::create_dir_all(&database).unwrap();
     fs::write(
         database.join("openfire.script"),
-        format!("{script}{data}SET SCHEMA SYSTEM_LOBS\n{large}"),
+        format!("{script}{data}SET SCHEMA SYSTEM_LOBS\n{lob_rows}"),
     )
     .unwrap();
     fs::write(database.join("openfire.lobs"), lobs).unwrap();
     fs::write(database.join("openfire.properties"), "modified=no\n").unwrap();
-    security(home);
+    write_security(home);
 }
 
 /// Makes an embedded database look like a fresh Openfire that is still running: all data is in the transaction log,
 /// including a row that was inserted and then deleted.
 pub(super) fn move_to_log(home: &Path) {
     let [script, log] = ["script", "log"].map(|it| home.join("embedded-db/openfire").with_extension(it));
-    let earlier = "INSERT INTO OFUSERFLAG VALUES('alice','lockout',NULL,NULL)\nCOMMIT\n\
+    let transient_row = "INSERT INTO OFUSERFLAG VALUES('alice','lockout',NULL,NULL)\nCOMMIT\n\
         /*C2*/DELETE FROM OFUSERFLAG WHERE USERNAME='alice' AND NAME='lockout'\nCOMMIT\n";
-    fs::write(log, fs::read_to_string(&script).unwrap() + earlier).unwrap();
+    fs::write(log, fs::read_to_string(&script).unwrap() + transient_row).unwrap();
     fs::write(script, "GRANT DBA TO SA\n").unwrap();
 }
 
 /// Writes `conf/security.xml`.
-pub(super) fn security(home: &Path) {
+pub(super) fn write_security(home: &Path) {
     fs::create_dir_all(home.join("conf")).unwrap();
     fs::write(home.join("conf/security.xml"), SECURITY).unwrap();
 }

@@ -2,11 +2,11 @@
 //! their data intact.
 
 mod access;
+mod auth_backends;
 mod errors;
 mod files;
 mod office;
 mod room_services;
-mod sources;
 
 use std::{fs, path::Path};
 
@@ -21,9 +21,9 @@ use tests::support::process::{Home, Server};
 const SCHEMAS: [u32; 4] = [21, 29, 34, 38];
 
 /// Imports `source` into the host `to` and returns the report.
-fn import(home: &Home, source: impl AsRef<Path>, to: &str, more: &[&str]) -> anyhow::Result<Value> {
+fn import(home: &Home, source: impl AsRef<Path>, to: &str, flags: &[&str]) -> anyhow::Result<Value> {
     let source = source.as_ref().to_str().unwrap();
-    let mode = if more.contains(&"--dry-run") {
+    let mode = if flags.contains(&"--dry-run") {
         &[][..]
     } else {
         &["--yes"]
@@ -39,7 +39,7 @@ fn import(home: &Home, source: impl AsRef<Path>, to: &str, more: &[&str]) -> any
         "127.0.0.1",
     ];
     Ok(serde_json::from_str(
-        &home.hearth(&[&arguments[..], mode, more].concat(), "")?,
+        &home.hearth(&[&arguments[..], mode, flags].concat(), "")?,
     )?)
 }
 
@@ -62,11 +62,11 @@ async fn log_in(server: &Server, name: &str, host: &str, password: &str) -> Opti
 }
 
 async fn get(client: &mut Client, to: Option<&str>, payload: &str) -> String {
-    client.ask("get", to, payload).await.to_xml()
+    client.send_iq("get", to, payload).await.to_xml()
 }
 
 #[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
+fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part} is not in {text}");
     }
@@ -75,7 +75,7 @@ fn assert_has(text: &str, parts: &[&str]) {
 /// Returns the messages received so far, as XML.
 async fn messages(client: &mut Client) -> Vec<String> {
     client
-        .all()
+        .receive_all()
         .await
         .iter()
         .filter(|it| it.name == "message")
@@ -84,10 +84,10 @@ async fn messages(client: &mut Client) -> Vec<String> {
 }
 
 /// Joins a room and returns everything it sends up to the subject or an error.
-async fn enter(client: &mut Client, occupant: &str, inside: &str) -> String {
+async fn join_room(client: &mut Client, occupant: &str, children: &str) -> String {
     client
         .send(format!(
-            "<presence to='{occupant}'><x xmlns='{}'>{inside}</x></presence>",
+            "<presence to='{occupant}'><x xmlns='{}'>{children}</x></presence>",
             ns::MUC
         ))
         .await;
@@ -102,14 +102,14 @@ async fn enter(client: &mut Client, occupant: &str, inside: &str) -> String {
 }
 
 /// Imports twice to check idempotency, then verifies the result from the users' point of view.
-async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&str]) {
+async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, flags: &[&str]) {
     let host = &format!("s{schema}.example");
-    let report = import(server.home(), &source, host, more).unwrap();
+    let report = import(server.home(), &source, host, flags).unwrap();
     assert_eq!(
         sum(&report, "found"),
         sum(&report, "new") + sum(&report, "unchanged") + sum(&report, "left_out")
     );
-    let named = [
+    let expected_notes = [
         "ghost",
         "gone@",
         "far@far.example",
@@ -119,9 +119,9 @@ async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&
         "not well-formed",
         "no account on this host owns",
     ];
-    assert_has(&report["notes"].to_string(), &named);
-    assert_has(&report["plugins"].to_string(), &["fastpath", "monitoring"]);
-    let again = import(server.home(), &source, host, more).unwrap();
+    assert_contains(&report["notes"].to_string(), &expected_notes);
+    assert_contains(&report["plugins"].to_string(), &["fastpath", "monitoring"]);
+    let again = import(server.home(), &source, host, flags).unwrap();
     assert_eq!((sum(&again, "new"), sum(&again, "removed")), (0, 0), "{again:#}");
 
     for (name, password) in office::passwords(schema) {
@@ -130,7 +130,7 @@ async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&
     for (name, password) in [("fired", "x"), ("alice", "stale"), ("eve", "x")] {
         assert!(log_in(server, name, host, password).await.is_none(), "{name} at {host}");
     }
-    assert_has(
+    assert_contains(
         &server.home().hearth(&["admin", "list"], "").unwrap(),
         &[&format!("boss@{host}")],
     );
@@ -143,9 +143,9 @@ async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&
 
 async fn check_contacts(alice: &mut Client, john: &mut Client, host: &str) {
     let roster = format!("<query xmlns='{}'/>", ns::ROSTER);
-    let hers = get(alice, None, &roster).await;
-    assert_has(
-        &hers,
+    let alice_roster = get(alice, None, &roster).await;
+    assert_contains(
+        &alice_roster,
         &[
             &format!("bob@{host}"),
             "<group>Friends</group><group>Work</group></item>",
@@ -153,11 +153,11 @@ async fn check_contacts(alice: &mut Client, john: &mut Client, host: &str) {
             "<group>Helpdesk</group>",
         ],
     );
-    assert!(!hers.contains("asker@"), "{hers}");
-    let his = get(john, None, &roster).await;
+    assert!(!alice_roster.contains("asker@"), "{alice_roster}");
+    let john_roster = get(john, None, &roster).await;
     assert!(
-        his.contains("boss@") && !his.contains("keys@") && !his.contains("alice@"),
-        "{his}"
+        john_roster.contains("boss@") && !john_roster.contains("keys@") && !john_roster.contains("alice@"),
+        "{john_roster}"
     );
     john.available().await;
     alice.available().await;
@@ -168,9 +168,9 @@ async fn check_contacts(alice: &mut Client, john: &mut Client, host: &str) {
         .receive(|it| it.get("type") == Some("subscribe") && it.get("from") == Some("asker@far.example"))
         .await;
     let offline = alice.receive(|it| it.to_xml().contains("an update")).await.to_xml();
-    assert_has(&offline, &["stamp='2016-01-21T13:17:35.1", &format!("from='{host}'")]);
+    assert_contains(&offline, &["stamp='2016-01-21T13:17:35.1", &format!("from='{host}'")]);
     assert_eq!(offline.matches("<delay").count(), 1);
-    assert_has(
+    assert_contains(
         &get(alice, None, &format!("<blocklist xmlns='{}'/>", ns::BLOCKING)).await,
         &["spam.example", "pest@far.example"],
     );
@@ -178,19 +178,19 @@ async fn check_contacts(alice: &mut Client, john: &mut Client, host: &str) {
 
 async fn check_data(alice: &mut Client, host: &str) {
     let card = format!("<vCard xmlns='{}'/>", ns::VCARD);
-    assert_has(&get(alice, None, &card).await, &["Alice Liddell", "alice@mail.example"]);
-    assert_has(
+    assert_contains(&get(alice, None, &card).await, &["Alice Liddell", "alice@mail.example"]);
+    assert_contains(
         &get(alice, Some(&format!("bob@{host}")), &card).await,
         &["<sex>m</sex><DESC>a\nb  c</DESC>"],
     );
     let private = |inside: &str| format!("<query xmlns='{}'>{inside}</query>", ns::PRIVATE);
     let items = |node: &str| format!("<pubsub xmlns='{}'><items node='{node}'/></pubsub>", ns::PUBSUB);
-    assert_has(
+    assert_contains(
         &get(alice, None, &private("<prefs xmlns='urn:example:prefs'/>")).await,
         &["grün 😀"],
     );
     for form in [private("<storage xmlns='storage:bookmarks'/>"), items(ns::BOOKMARKS)] {
-        assert_has(
+        assert_contains(
             &get(alice, None, &form).await,
             &[
                 &format!("team@conference.{host}"),
@@ -199,18 +199,20 @@ async fn check_data(alice: &mut Client, host: &str) {
             ],
         );
     }
-    assert_has(
+    assert_contains(
         &get(alice, None, &items("eu.siacs.conversations.axolotl.devicelist")).await,
         &["1001"],
     );
-    assert_has(
+    assert_contains(
         &get(alice, Some(&format!("pubsub.{host}")), &items("news")).await,
         &["äend</entry>"],
     );
     messages(alice).await;
-    alice.ask("set", None, &format!("<query xmlns='{}'/>", ns::MAM)).await;
+    alice
+        .send_iq("set", None, &format!("<query xmlns='{}'/>", ns::MAM))
+        .await;
     let archive = messages(alice).await;
-    assert_has(
+    assert_contains(
         &archive[0],
         &[
             "<body>one</body>",
@@ -218,15 +220,18 @@ async fn check_data(alice: &mut Client, host: &str) {
             &format!("to='bob@{host}'"),
         ],
     );
-    assert_has(&archive[1], &["<body>two</body>"]);
+    assert_contains(&archive[1], &["<body>two</body>"]);
     assert_eq!(archive.len(), 2, "{archive:?}");
 }
 
 async fn check_rooms(server: &Server, alice: &mut Client, john: &mut Client, host: &str) {
     let (team, private) = (format!("team@conference.{host}"), format!("team@private.{host}"));
-    assert_has(&enter(alice, &format!("{team}/a"), "").await, &["affiliation='owner'"]);
-    let seen = enter(john, &format!("{team}/j"), "").await;
-    assert_has(
+    assert_contains(
+        &join_room(alice, &format!("{team}/a"), "").await,
+        &["affiliation='owner'"],
+    );
+    let seen = join_room(john, &format!("{team}/j"), "").await;
+    assert_contains(
         &seen,
         &[
             "affiliation='member'",
@@ -241,60 +246,68 @@ async fn check_rooms(server: &Server, alice: &mut Client, john: &mut Client, hos
         "{seen}"
     );
     let mut bob = log_in(server, "bob", host, "pä😀").await.unwrap();
-    assert_has(&enter(&mut bob, &format!("{team}/b"), "").await, &["forbidden"]);
-    assert_has(&enter(&mut bob, &format!("{private}/b"), "").await, &["not-authorized"]);
-    let other = enter(&mut bob, &format!("{private}/b"), "<password>sesame</password>").await;
+    assert_contains(&join_room(&mut bob, &format!("{team}/b"), "").await, &["forbidden"]);
+    assert_contains(
+        &join_room(&mut bob, &format!("{private}/b"), "").await,
+        &["not-authorized"],
+    );
+    let other = join_room(&mut bob, &format!("{private}/b"), "<password>sesame</password>").await;
     assert!(other.contains("<subject/>") && !other.contains("first"), "{other}");
 }
 
 #[tokio::test]
-async fn embedded_databases_are_taken_over() {
+async fn imports_embedded_databases() {
     let (server, directory) = (Server::start().unwrap(), tempfile::tempdir().unwrap());
     for schema in SCHEMAS {
-        files::embedded(directory.path(), &office::tables(schema), schema);
+        files::write_embedded(directory.path(), &office::tables(schema), schema);
         check(&server, directory.path(), schema, &[]).await;
     }
 }
 
 #[tokio::test]
-async fn the_log_of_a_running_embedded_database_is_taken_over_on_request() {
+async fn live_embedded_database_is_imported_only_on_request() {
     let (server, directory) = (Server::start().unwrap(), tempfile::tempdir().unwrap());
-    files::embedded(directory.path(), &office::tables(38), 38);
+    files::write_embedded(directory.path(), &office::tables(38), 38);
     files::move_to_log(directory.path());
-    let refused = import(server.home(), directory.path(), "s38.example", &[]).unwrap_err();
-    assert_has(&format!("{refused:#}"), &["Stop it and import again"]);
+    let rejected = import(server.home(), directory.path(), "s38.example", &[]).unwrap_err();
+    assert_contains(&format!("{rejected:#}"), &["Stop it and import again"]);
     check(&server, directory.path(), 38, &["--while-running"]).await;
 }
 
 /// Imports one schema version from a live database and the others from dumps, all into a database of the same kind.
 async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statements: fn(&[office::Table]) -> String) {
-    let (own, theirs, directory) = (
+    let (hearth_db, openfire_db, directory) = (
         fresh(kind).await.unwrap(),
         fresh(kind).await.unwrap(),
         tempfile::tempdir().unwrap(),
     );
     let server = Home::new()
         .unwrap()
-        .with("HEARTH_DATABASE__URL", own.url())
+        .with("HEARTH_DATABASE__URL", hearth_db.url())
         .start()
         .unwrap();
-    theirs.execute(&statements(&office::tables(34))).await.unwrap();
-    files::security(directory.path());
+    openfire_db.execute(&statements(&office::tables(34))).await.unwrap();
+    files::write_security(directory.path());
     for schema in [21, 29, 38] {
         let path = directory.path().join("openfire.sql");
         fs::write(&path, dump(&office::tables(schema), schema)).unwrap();
         check(&server, path, schema, &[]).await;
     }
-    check(&server, theirs.url(), 34, &[]).await;
-    let refusal = || format!("{:#}", import(server.home(), own.url(), "x.example", &[]).unwrap_err());
-    assert_has(&refusal(), &["this Openfire database is incomplete"]);
+    check(&server, openfire_db.url(), 34, &[]).await;
+    let rejection = || {
+        format!(
+            "{:#}",
+            import(server.home(), hearth_db.url(), "x.example", &[]).unwrap_err()
+        )
+    };
+    assert_contains(&rejection(), &["this Openfire database is incomplete"]);
     // Hearth's own connections stand in for those of a running Openfire.
-    own.execute(&statements(&office::tables(34))).await.unwrap();
-    assert_has(&refusal(), &["other connections", "Stop it and import again"]);
+    hearth_db.execute(&statements(&office::tables(34))).await.unwrap();
+    assert_contains(&rejection(), &["other connections", "Stop it and import again"]);
 }
 
 #[tokio::test]
-async fn postgres_is_taken_over() {
+async fn postgres_is_imported() {
     check_sql(
         Kind::Postgres,
         |tables, _| files::postgres_dump(tables),
@@ -304,7 +317,7 @@ async fn postgres_is_taken_over() {
 }
 
 #[tokio::test]
-async fn mysql_is_taken_over() {
+async fn mysql_is_imported() {
     check_sql(
         Kind::Mysql,
         |tables, schema| files::mysql_dump(tables, schema == 29),
@@ -314,7 +327,7 @@ async fn mysql_is_taken_over() {
 }
 
 #[tokio::test]
-async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_here() {
+async fn reimport_applies_openfire_changes_and_keeps_local_ones() {
     let (home, directory, host) = (Home::new().unwrap(), tempfile::tempdir().unwrap(), "office.example");
     let (path, dump) = (
         directory.path().join("openfire.sql"),
@@ -335,7 +348,7 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     run("account password alice@office.example --password-stdin");
     run("account delete keys@office.example --yes");
     let mut john = log_in(&server, "john\\20doe", host, "o'n\\e").await.unwrap();
-    enter(&mut john, "team@conference.office.example/j", "").await;
+    join_room(&mut john, "team@conference.office.example/j", "").await;
 
     let changed = dump
         .replace("boss\tcorner-office\t", "boss\ttop-floor-suite\t")
@@ -349,18 +362,22 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
             "1\talice@10.0.0.7/desk\tAl\t001553382255003",
         );
     fs::write(&path, changed).unwrap();
-    assert_has(
+    assert_contains(
         &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
         &["so the account is locked here"],
     );
-    for (name, password, can) in [
+    for (name, password, can_log_in) in [
         ("boss", "top-floor-suite", true),
         ("fired", "x", true),
         ("bobby", "pä😀", true),
         ("bob", "pä😀", false),
         ("keys", "pass\u{a0}word ½", false),
     ] {
-        assert_eq!(log_in(&server, name, host, password).await.is_some(), can, "{name}");
+        assert_eq!(
+            log_in(&server, name, host, password).await.is_some(),
+            can_log_in,
+            "{name}"
+        );
     }
     let mut alice = log_in(&server, "alice", host, "a new password of hers").await.unwrap();
     assert!(
@@ -369,12 +386,15 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
             .contains("pest@")
     );
     assert!(!run("group list --host office.example").contains("IT"));
-    for (node, answer) in [("news", "item-not-found"), ("articles", "end</entry>")] {
+    for (node, response) in [("news", "item-not-found"), ("articles", "end</entry>")] {
         let items = format!("<pubsub xmlns='{}'><items node='{node}'/></pubsub>", ns::PUBSUB);
-        assert_has(&get(&mut alice, Some("pubsub.office.example"), &items).await, &[answer]);
+        assert_contains(
+            &get(&mut alice, Some("pubsub.office.example"), &items).await,
+            &[response],
+        );
     }
-    let seen = enter(&mut alice, "team@conference.office.example/a", "").await;
-    assert_has(&seen, &["team@conference.office.example/j", "in a temporary room"]);
+    let seen = join_room(&mut alice, "team@conference.office.example/a", "").await;
+    assert_contains(&seen, &["team@conference.office.example/j", "in a temporary room"]);
     assert_eq!(seen.matches("<body>first").count(), 1, "{seen}");
 
     // A corrupt row is not treated as deleted, and data that reappears in Openfire is restored.
@@ -387,11 +407,11 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     import(server.home(), &path, host, &[]).unwrap();
     let mut john = log_in(&server, "john\\20doe", host, "o'n\\e").await.unwrap();
     let roster = get(&mut john, None, &format!("<query xmlns='{}'/>", ns::ROSTER)).await;
-    assert_has(&roster, &["<group>IT</group>"]);
+    assert_contains(&roster, &["<group>IT</group>"]);
 }
 
 #[test]
-fn nobody_gets_more_rights_than_in_openfire() {
+fn import_grants_no_extra_privileges() {
     let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
     let properties = "provider.admin.className\torg.jivesoftware.openfire.admin.JDBCAdminProvider\t0\n\
         plugin.restapi.enabled\ttrue\t0\nplugin.restapi.secret\tunused\t0\nxmpp.domain";
@@ -401,14 +421,14 @@ fn nobody_gets_more_rights_than_in_openfire() {
     );
     fs::write(&path, dump.replace("xmpp.domain", properties)).unwrap();
     let report = import(&home, &path, "office.example", &[]).unwrap();
-    assert_has(&report["notes"].to_string(), &["hearth admin grant"]);
+    assert_contains(&report["notes"].to_string(), &["hearth admin grant"]);
     assert!(!home.hearth(&["admin", "list"], "").unwrap().contains("boss@"));
     let authentication = home.hearth(&["property", "get", "openfire_api.authentication"], "");
-    assert_has(&authentication.unwrap(), &["basic"]);
+    assert_contains(&authentication.unwrap(), &["basic"]);
 }
 
 #[tokio::test]
-async fn a_stranger_with_an_old_name_gets_nothing_and_private_messages_stay_private() {
+async fn name_squatter_inherits_nothing_and_private_messages_stay_private() {
     let (server, directory, host) = (Server::start().unwrap(), tempfile::tempdir().unwrap(), "localhost");
     let run = |line: &str| server.home().hearth(&line.split(' ').collect::<Vec<_>>(), "").unwrap();
     run("property set registration.enabled true");
@@ -427,17 +447,17 @@ async fn a_stranger_with_an_old_name_gets_nothing_and_private_messages_stay_priv
         files::postgres_dump(&office::tables(34)),
     );
     fs::write(&path, dump.replace("xmpp.domain", properties) + private).unwrap();
-    assert_has(
+    assert_contains(
         &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
         &["somebody has registered this name"],
     );
     assert!(!run("room affiliation list team@conference.localhost").contains("alice@"));
-    assert_has(&run("property get mail.user"), &["openfire"]);
+    assert_contains(&run("property get mail.user"), &["openfire"]);
     assert!(!run("room message search team@conference.localhost").contains("whisper"));
 
     run("account delete alice@localhost --yes");
     import(server.home(), &path, host, &[]).unwrap();
-    assert_has(&run("room affiliation list team@conference.localhost"), &["alice@"]);
+    assert_contains(&run("room affiliation list team@conference.localhost"), &["alice@"]);
     for (command, counts) in [
         ("archive search alice@localhost", [1, 0]),
         ("archive search bob@localhost", [1, 1]),

@@ -14,14 +14,14 @@ pub(super) const SECURITY: &str = "<?xml version='1.0'?><security><!-- <salt>not
 pub(super) const DOMAIN: &str = "10.0.0.7";
 
 /// 2016-01-21T13:17:35Z in Unix time, written as `$T` in rows and followed by the milliseconds.
-const T: &str = "001453382255";
+const TIMESTAMP: &str = "001453382255";
 const SUPPORT: &str = "adqn0s3fe9q0====@10.0.0.7/db5eb84117d06047c97c9a0191b5fffe";
 const BOOKMARKS: &str =
     "<storage xmlns='storage:bookmarks'><conference jid='team@conference.10.0.0.7' name='Mine'/></storage>";
 const PREFERENCES: &str = "<prefs xmlns='urn:example:prefs'>grün 😀</prefs>";
 
 fn table(name: &'static str, columns: &'static str, rows: &[&str]) -> Table {
-    let value = |value: &str| (value != "~").then(|| value.replace("$D", DOMAIN).replace("$T", T));
+    let value = |value: &str| (value != "~").then(|| value.replace("$D", DOMAIN).replace("$T", TIMESTAMP));
     let rows = rows.iter().map(|row| row.split(" | ").map(value).collect());
     Table {
         name,
@@ -31,12 +31,12 @@ fn table(name: &'static str, columns: &'static str, rows: &[&str]) -> Table {
 }
 
 impl Table {
-    /// If `is_earlier` is set, removes the space-separated columns that were only added in a later schema.
-    fn before(mut self, is_earlier: bool, later: &str) -> Self {
-        if !is_earlier {
-        return self;
+    /// If `is_old_schema` is set, removes the space-separated columns that were only added in a later schema.
+    fn drop_columns_if(mut self, is_old_schema: bool, names: &str) -> Self {
+        if !is_old_schema {
+            return self;
         }
-        for column in later.split(' ') {
+        for column in names.split(' ') {
             let index = self.columns.iter().position(|known| *known == column).unwrap();
             self.columns.remove(index);
             self.rows.iter_mut().for_each(|row| drop(row.remove(index)));
@@ -50,7 +50,7 @@ pub(super) fn tables(schema: u32) -> Vec<Table> {
         accounts(schema),
         groups(),
         rooms(schema),
-        published(schema),
+        pubsub(schema),
         messages(schema),
     ]
     .into_iter()
@@ -87,7 +87,7 @@ fn accounts(schema: u32) -> Vec<Table> {
             "hazelcast.startup.retry.count | 5 | 0",
             "provider.vcard.className | org.igniterealtime.openfire.plugin.avatarresizer.DelegateVCardProvider | 0",
             "sound.volume | 11 | 0",
-        ]).before(schema < 26, "encrypted"),
+        ]).drop_columns_if(schema < 26, "encrypted"),
         table("ofUser", "username plainPassword encryptedPassword name email creationDate appLevel salt storedKey serverKey iterations", &[
             "alice | stale | d8835ca5c85385d31b06e30d0479559f241d3c6c9bfe37b5a2ee228a258a73b8 | Alice Liddell | alice@mail.example \
              | $T000 | 1 | 2q5Haus5PeiKO6T0U7BWPW6p+6B2xNPv | bwwYjdvCySlDbPP8ThRhIRPNIsg= | kghyw1bnKARQIQFnq1ro4EeC24s= | 4096",
@@ -97,7 +97,7 @@ fn accounts(schema: u32) -> Vec<Table> {
             "fired | x | ~ | ~ | ~ | 1 | 1 | ~ | ~ | ~ | ~",
             "keys | ~ | ~ | ~ | ~ | 1 | 1 | kreJOdAvu/Op+B1puDS7L+/mIp7QWHEX | qqPI16kRvjZQqPcOjhHBc3sVdz4= | dQhe7k/066XUOhqDAUjnmSqC1OY= | 4096",
             &format!("later | ~ | {later} | ~ | ~ | 1 | 1 | ~ | ~ | ~ | ~"),
-        ]).before(schema < 22, "salt storedKey serverKey iterations"),
+        ]).drop_columns_if(schema < 22, "salt storedKey serverKey iterations"),
         table("ofUserFlag", "username name startTime endTime", &["fired | lockout | ~ | ~", "bob | lockout | ~ | $T000"]),
         table("ofOrders", "id note", &["1 | INSERT INTO ofUser VALUES ('eve');"]),
         table("ofRoster", "rosterID username jid sub ask recv nick", &[
@@ -172,13 +172,13 @@ fn rooms(schema: u32) -> Vec<Table> {
             "1 | boss@$D/desk | Chief | $T002 | ~ | second | <message type='groupchat' from='team@conference.$D/Chief'><body>second</body>\
              <addresses xmlns='http://jabber.org/protocol/address'><address type='ofrom' jid='boss@$D'/></addresses></message>",
             "9 | alice@$D/desk | Al | $T003 | ~ | in a temporary room | ~",
-        ]).before(schema < 25, "stanza"),
+        ]).drop_columns_if(schema < 25, "stanza"),
         table("ofBookmark", "bookmarkID bookmarkType bookmarkName bookmarkValue isGlobal", &["1 | group_chat | Ours | team@private.$D | 0"]),
         table("ofBookmarkPerm", "bookmarkID bookmarkType name", &["1 | 1 | R&D/Labs"]),
     ]
 }
 
-fn published(schema: u32) -> Vec<Table> {
+fn pubsub(schema: u32) -> Vec<Table> {
     let mut nodes = vec![
         "alice@$D | alice@$D | 0 | ~ | 0 | 0 | presence",
         "alice@$D | eu.siacs.conversations.axolotl.devicelist | 1 | alice@$D | 1 | 1 | open",
@@ -234,6 +234,6 @@ fn messages(schema: u32) -> Vec<Table> {
             "alice@$D | bob@$D | ~ | $T010 | one | ~",
             "bob@$D | alice@$D | ~ | $T010 | two | <message type='chat' from='bob@$D/phone' to='alice@$D'><body>two</body></message>",
             "alice@$D | team@conference.$D | Al | $T001 | first | ~",
-        ]).before(schema < 25, "stanza toJIDResource"),
+        ]).drop_columns_if(schema < 25, "stanza toJIDResource"),
     ]
 }

@@ -3,11 +3,11 @@
 use protocol::ns;
 use tests::support::process::Server;
 
-use super::{assert_has, enter, get, log_in};
-use crate::people::POLL_INTERVAL;
+use super::{assert_contains, get, join_room, log_in};
+use crate::users::POLL_INTERVAL;
 
 #[tokio::test]
-async fn a_further_service_for_rooms_keeps_its_domain_and_its_rules() {
+async fn extra_room_service_has_own_domain_and_rules() {
     let server = Server::start().unwrap();
     let run = |line: &str| server.home().hearth(&line.split(' ').collect::<Vec<_>>(), "");
     server.home().add_account("alice", "Vom Eise befreit").unwrap();
@@ -21,16 +21,19 @@ async fn a_further_service_for_rooms_keeps_its_domain_and_its_rules() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     assert!(!listed.contains("board."), "{listed}");
-    assert_has(&enter(&mut alice, "a@board.localhost/a", "").await, &["not-allowed"]);
-    assert_has(&enter(&mut alice, "a@open.localhost/a", "").await, &["code='201'"]);
-    for (line, why) in [
+    assert_contains(
+        &join_room(&mut alice, "a@board.localhost/a", "").await,
+        &["not-allowed"],
+    );
+    assert_contains(&join_room(&mut alice, "a@open.localhost/a", "").await, &["code='201'"]);
+    for (line, expected) in [
         ("host add open.localhost", "in use"),
         ("property set muc.subdomain open", "in use"),
         ("property set pubsub.service open", "in use"),
         ("room service set localhost pubsub", "in use"),
         ("room service remove localhost open", "still has rooms"),
     ] {
-        assert_has(&format!("{:#}", run(line).unwrap_err()), &[why]);
+        assert_contains(&format!("{:#}", run(line).unwrap_err()), &[expected]);
     }
     run("room service remove localhost board").unwrap();
 }

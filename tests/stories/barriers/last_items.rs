@@ -1,7 +1,7 @@
 //! Delivery of last published items when a local stranger forcibly subscribes Bob to a PEP node.
 
 use protocol::{Stanza, ns};
-use testkit::interests::appears;
+use testkit::pep_interests::announce_interests;
 
 use super::{
     Barrier, Origin, World,
@@ -12,16 +12,16 @@ use super::{
 const NODE: &str = "urn:xmpp:microblog:0";
 
 #[tokio::test]
-async fn a_forced_pep_subscription_evades_no_barrier_on_approval_or_at_login() {
+async fn forced_pep_subscription_evades_no_barrier_on_approval_or_login() {
     for barrier in [
         None,
         Some(Barrier::WordRule),
         Some(Barrier::PairHook),
-        Some(Barrier::StrangerRefusal),
+        Some(Barrier::StrangerRejection),
     ] {
         let mut world = World::open(Origin::Local).await;
         if let Some(barrier) = barrier {
-            world.raise(barrier).await;
+            world.enable_barrier(barrier).await;
         }
         force_subscription(&mut world, BOB).await;
         let on_approval = world.received().await;
@@ -33,7 +33,7 @@ async fn a_forced_pep_subscription_evades_no_barrier_on_approval_or_at_login() {
 }
 
 #[tokio::test]
-async fn a_subscription_of_one_resource_sends_no_last_item_to_another() {
+async fn full_jid_subscription_sends_last_item_only_to_that_resource() {
     for resource in ["phone", "tablet"] {
         let mut world = World::open(Origin::Local).await;
         force_subscription(&mut world, &format!("{BOB}/{resource}")).await;
@@ -62,7 +62,7 @@ async fn force_subscription(world: &mut World, subscriber: &str) {
 async fn log_in_phone(world: &World) -> String {
     let harness = &world.server.harness;
     let mut phone = harness.client("bob@localhost/phone").await;
-    let stanzas = appears(harness, &mut phone, &[NODE]).await;
+    let stanzas = announce_interests(harness, &mut phone, &[NODE]).await;
     harness.router.settled().await;
     stanzas.iter().map(Stanza::to_xml).collect::<String>() + &drain(&mut phone)
 }

@@ -30,14 +30,14 @@ fn allowing_hook() -> Receiver {
 #[tokio::test]
 async fn machine_data_passes_text_rules_and_only_visible_content_reaches_hooks() {
     let mut world = World::open(Origin::Remote).await;
-    world.raise(Barrier::WordRule).await;
-    world.raise(Barrier::LinkRule).await;
+    world.enable_barrier(Barrier::WordRule).await;
+    world.enable_barrier(Barrier::LinkRule).await;
     world.set_hook(allowing_hook(), json!({})).await;
     let omemo = |payload: &str| {
         format!("<encrypted xmlns='{OMEMO}'><header><key>a/zebra+b</key></header>{payload}</encrypted>")
     };
     for content in variants!(Content: Empty, Receipt, Metadata, Data, Visible) {
-        let (payload, questions) = match content {
+        let (payload, hook_calls) = match content {
             Content::Empty => (format!("<composing xmlns='{}'/>", ns::CHAT_STATES), 0),
             Content::Receipt => (format!("<received xmlns='{}' id='zebra'/>", ns::RECEIPTS), 0),
             Content::Metadata => (device_list(), 0),
@@ -49,7 +49,7 @@ async fn machine_data_passes_text_rules_and_only_visible_content_reaches_hooks()
         assert_eq!(StanzaView::new(&stanza).content(), content);
         world.send(&xml).await;
         assert!(world.received().await.contains(&payload), "{content:?}");
-        assert_eq!(world.hook.as_ref().unwrap().requests().len(), questions, "{content:?}");
+        assert_eq!(world.hook.as_ref().unwrap().requests().len(), hook_calls, "{content:?}");
     }
 
     let call = format!(
@@ -61,11 +61,11 @@ async fn machine_data_passes_text_rules_and_only_visible_content_reaches_hooks()
 }
 
 #[tokio::test]
-async fn a_stranger_delivers_only_the_results_and_events_that_were_requested() {
+async fn stranger_can_deliver_only_requested_results_and_events() {
     const PEER: &str = "blog@far.example";
-    for barrier in [Barrier::StrangerRefusal, Barrier::SpamLimit] {
+    for barrier in [Barrier::StrangerRejection, Barrier::SpamLimit] {
         let mut world = World::open(Origin::Remote).await;
-        world.raise(barrier).await;
+        world.enable_barrier(barrier).await;
         let payloads = [
             device_list(),
             Payload::MamResult.xml("hi"),
@@ -94,7 +94,9 @@ async fn a_stranger_delivers_only_the_results_and_events_that_were_requested() {
                 .await;
             let mut delivered = Vec::new();
             for payload in &payloads {
-                world.arrive(PEER, &message(MessageType::Headline, payload)).await;
+                world
+                    .inject_remote(PEER, &message(MessageType::Headline, payload))
+                    .await;
                 delivered.push(world.received().await.contains(PEER));
             }
             assert_eq!(delivered, expected, "{barrier:?} after {request}");
@@ -103,15 +105,15 @@ async fn a_stranger_delivers_only_the_results_and_events_that_were_requested() {
 }
 
 #[tokio::test]
-async fn a_bounce_always_arrives_and_loses_its_text_only_to_a_rule_or_hook() {
+async fn bounce_always_arrives_and_only_rules_or_hooks_strip_its_text() {
     for (barrier, keeps_text) in [
-        (Barrier::StrangerRefusal, true),
+        (Barrier::StrangerRejection, true),
         (Barrier::SpamLimit, true),
         (Barrier::PairRule, false),
         (Barrier::PairHook, false),
     ] {
         let mut world = World::open(Origin::Remote).await;
-        world.raise(barrier).await;
+        world.enable_barrier(barrier).await;
         world
             .bob
             .sends("<message type='chat' to='alice@far.example'><body>hi</body></message>")
@@ -124,7 +126,7 @@ async fn a_bounce_always_arrives_and_loses_its_text_only_to_a_rule_or_hook() {
 }
 
 #[tokio::test]
-async fn a_hook_is_asked_once_about_the_real_parties_who_stay_anonymous_to_each_other() {
+async fn hook_is_called_once_with_real_jids_without_breaking_anonymity() {
     let mut world = World::open(Origin::Local).await;
     world.set_hook(allowing_hook(), json!({})).await;
     Shape::Indirect(Indirect::RoomPrivateMessage)
@@ -137,24 +139,24 @@ async fn a_hook_is_asked_once_about_the_real_parties_who_stay_anonymous_to_each_
         assert_eq!(world.attempt(Shape::Indirect(shape)).await, Outcome::Delivered);
     }
 
-    let questions = world.hook.as_ref().unwrap().events();
-    assert_eq!(questions.len(), 3, "{questions:?}");
-    for question in questions {
-        assert!(question["from"].as_str().unwrap().starts_with("alice@localhost"));
-        assert_eq!(question["to"], BOB);
+    let calls = world.hook.as_ref().unwrap().events();
+    assert_eq!(calls.len(), 3, "{calls:?}");
+    for call in calls {
+        assert!(call["from"].as_str().unwrap().starts_with("alice@localhost"));
+        assert_eq!(call["to"], BOB);
     }
 }
 
 #[tokio::test]
-async fn a_hooks_approval_does_not_pass_to_the_next_holder_of_a_nickname() {
+async fn hook_approval_does_not_transfer_with_nickname() {
     let mut world = World::open(Origin::Local).await;
-    let asked = Arc::new(Notify::new());
+    let hook_called = Arc::new(Notify::new());
     let release = Arc::new(OnceLock::<()>::new());
     let receiver = Receiver::start({
-        let asked = asked.clone();
+        let hook_called = hook_called.clone();
         let release = release.clone();
         move |_| {
-            asked.notify_one();
+            hook_called.notify_one();
             release.wait();
             Some((204, String::new()))
         }
@@ -162,10 +164,12 @@ async fn a_hooks_approval_does_not_pass_to_the_next_holder_of_a_nickname() {
     world.set_hook(receiver.unwrap(), json!({})).await;
 
     let private = format!("<message type='chat' to='{ROOM}/B'><body>psst</body></message>");
-    world.alice.sends_at_once(&private).await;
-    asked.notified().await;
+    world.alice.sends_without_waiting(&private).await;
+    hook_called.notified().await;
     for (client, nick) in [(&mut world.bob, "Other"), (&mut world.carol, "B")] {
-        client.sends_at_once(&format!("<presence to='{ROOM}/{nick}'/>")).await;
+        client
+            .sends_without_waiting(&format!("<presence to='{ROOM}/{nick}'/>"))
+            .await;
         client.session.stanzas_handled().await;
     }
     release.set(()).unwrap();
@@ -177,9 +181,9 @@ async fn a_hooks_approval_does_not_pass_to_the_next_holder_of_a_nickname() {
 }
 
 #[tokio::test]
-async fn an_occupant_at_the_spam_limit_can_still_speak_and_reply() {
+async fn occupant_at_spam_limit_can_still_speak_and_reply() {
     let mut world = World::open(Origin::Remote).await;
-    world.raise(Barrier::SpamLimit).await;
+    world.enable_barrier(Barrier::SpamLimit).await;
     let private = Shape::Indirect(Indirect::RoomPrivateMessage);
     assert_eq!(world.attempt(private).await, Outcome::Stopped);
 
@@ -193,9 +197,9 @@ async fn an_occupant_at_the_spam_limit_can_still_speak_and_reply() {
 }
 
 #[tokio::test]
-async fn the_compliance_archive_records_a_replay_again_only_if_it_changed() {
+async fn compliance_archive_deduplicates_unchanged_replays() {
     let mut world = World::open(Origin::Remote).await;
-    world.raise(Barrier::Compliance).await;
+    world.enable_barrier(Barrier::Compliance).await;
     for (query, text) in ["original", "original", "changed"].into_iter().enumerate() {
         let result = Payload::MamResult.xml(text);
         let result = result.replace("<result ", &format!("<result queryid='{query}' "));
@@ -204,12 +208,12 @@ async fn the_compliance_archive_records_a_replay_again_only_if_it_changed() {
             world.send(&message(MessageType::Headline, &payload)).await;
             assert!(world.received().await.contains(text));
         }
-        assert_eq!(world.records(text).await, 2, "query {query}");
+        assert_eq!(world.count_records(text).await, 2, "query {query}");
     }
 }
 
 #[tokio::test]
-async fn resolving_nicknames_for_hooks_counts_against_the_senders_rate_limit() {
+async fn nickname_resolution_for_hooks_is_rate_limited_per_sender() {
     let mut world = World::open(Origin::Local).await;
     world.set_hook(allowing_hook(), json!({})).await;
     let message = format!("<message to='{ROOM}/Nobody' type='chat'><body>hello</body></message>");

@@ -57,11 +57,11 @@ barriers! {
         MaskRule => no_shape_evades_masking,
         PairHook => no_shape_evades_pair_hook,
     }
-    StrangerRate | YoungQuota {
+    StrangerRate | NewAccountQuota {
         SpamLimit => no_shape_evades_spam_limit,
     }
     StrangerPolicy {
-        StrangerRefusal => no_shape_evades_stranger_rejection,
+        StrangerRejection => no_shape_evades_stranger_rejection,
     }
     Compliance {
         Compliance => no_shape_evades_compliance_archive,
@@ -77,25 +77,25 @@ enum Outcome {
 }
 
 async fn check_column(barrier: Barrier) {
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for origin in variants!(Origin: Local, Remote) {
         let mut world = World::open(origin).await;
         for barrier in [None, Some(barrier)] {
             if let Some(barrier) = barrier {
-                world.raise(barrier).await;
+                world.enable_barrier(barrier).await;
             }
             for shape in Shape::all() {
                 let expected = expected(shape, origin, barrier);
-                let found = world.attempt(shape).await;
-                if found != expected {
-                    wrong.push(format!(
-                        "{origin:?} {shape:?}, barrier {barrier:?}: expected {expected:?}, got {found:?}"
+                let actual = world.attempt(shape).await;
+                if actual != expected {
+                    mismatches.push(format!(
+                        "{origin:?} {shape:?}, barrier {barrier:?}: expected {expected:?}, got {actual:?}"
                     ));
                 }
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 /// Returns the expected outcome for one matrix cell. A `barrier` of `None` is the control case.
@@ -130,7 +130,7 @@ fn expected(shape: Shape, origin: Origin, barrier: Option<Barrier>) -> Outcome {
             | Barrier::MaskRule
             | Barrier::PairHook
             | Barrier::SpamLimit
-            | Barrier::StrangerRefusal,
+            | Barrier::StrangerRejection,
         ) => Outcome::Stopped,
     }
 }

@@ -59,11 +59,8 @@ impl Shape {
 
     pub(super) async fn send(self, world: &mut World, text: &str) {
         let mediated = |name: &str| {
-            let inside = format!("<{name} to='{BOB}'><reason>{text}</reason></{name}>");
-            format!(
-                "<message to='{ROOM}'><x xmlns='{}'>{inside}</x></message>",
-                ns::MUC_USER
-            )
+            let child = format!("<{name} to='{BOB}'><reason>{text}</reason></{name}>");
+            format!("<message to='{ROOM}'><x xmlns='{}'>{child}</x></message>", ns::MUC_USER)
         };
         let xml = match self {
             Self::Direct(kind, payload) => message(kind, &payload.xml(text)),

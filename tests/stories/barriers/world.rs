@@ -5,11 +5,11 @@ use ops::{
     integrations::{SetHook, SetRule},
 };
 use protocol::Stanza;
-use router::{SenderQueues, TrustSettings, YoungLimits};
+use router::{NewAccountLimits, SenderQueues, TrustSettings};
 use serde_json::{Value, json};
 use storage::{ArchiveFilter, LogOwner, PageEnd, StrangerPolicy};
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_rooms::{RoomHarness, join},
     test_router::{Client, Harness, jid},
 };
@@ -43,9 +43,9 @@ impl World {
     pub(super) async fn open(origin: Origin) -> Self {
         let configuration = Harness::open().await;
         let services = Parts::new(configuration.router.storage(), &configuration.authenticator).services();
-        let server = RoomHarness::on(Harness::adding(services.integrations.clone()).await).await;
-        let _others = OtherServers::of(&server.harness.router);
-        server.harness.young_account("alice@localhost").await;
+        let server = RoomHarness::from_harness(Harness::with_feature(services.integrations.clone()).await).await;
+        let _others = FakeRemoteServers::attach(&server.harness.router);
+        server.harness.newly_registered_account("alice@localhost").await;
         let carol = server.owner("carol@localhost/desk", &format!("{ROOM}/C")).await;
         let bob = server.occupant(BOB_DESK, &format!("{ROOM}/B")).await;
 
@@ -74,7 +74,7 @@ impl World {
         }
     }
 
-    pub(super) async fn raise(&mut self, barrier: Barrier) {
+    pub(super) async fn enable_barrier(&mut self, barrier: Barrier) {
         let router = self.server.harness.router.clone();
         let storage = router.storage();
         let host = router.hosts().id("localhost").unwrap();
@@ -92,7 +92,7 @@ impl World {
                 self.set_hook(hook.unwrap(), pair).await;
             }
             Barrier::SpamLimit => self.exhaust_spam_limit().await,
-            Barrier::StrangerRefusal => {
+            Barrier::StrangerRejection => {
                 let policies = storage.stranger_policies();
                 policies.set_for_host(host, StrangerPolicy::Refuse).await.unwrap();
             }
@@ -129,8 +129,8 @@ impl World {
 
     /// Lowers Alice's hourly quotas to one and uses them up on Carol.
     async fn exhaust_spam_limit(&mut self) {
-        let limits = YoungLimits::of_account("9000-01-01T00:00:00Z".parse().unwrap(), 1);
-        self.alice.session.account.set_young_limits(Some(limits));
+        let limits = NewAccountLimits::for_account("9000-01-01T00:00:00Z".parse().unwrap(), 1);
+        self.alice.session.account.set_new_account_limits(Some(limits));
         self.limit_remote_strangers(1);
         for payload in ["<received xmlns='urn:xmpp:receipts' id='1'/>", "<body>hi</body>"] {
             self.send(&format!(
@@ -142,7 +142,7 @@ impl World {
 
     /// Sets the hourly message limit per remote domain, where 0 means unlimited.
     fn limit_remote_strangers(&self, domain_messages: u32) {
-        self.server.harness.router.trust_policy().set_trust(TrustSettings {
+        self.server.harness.router.trust_policy().set_settings(TrustSettings {
             domain_messages,
             ..TrustSettings::default()
         });
@@ -157,14 +157,14 @@ impl World {
             return Outcome::Stopped;
         }
 
-        match self.records(&text).await {
+        match self.count_records(&text).await {
             0 => Outcome::Delivered,
             _ => Outcome::DeliveredAndRecorded,
         }
     }
 
     /// Counts the recent compliance records from Alice that contain `text`.
-    pub(super) async fn records(&self, text: &str) -> usize {
+    pub(super) async fn count_records(&self, text: &str) -> usize {
         let router = &self.server.harness.router;
         let owner = LogOwner::Host(router.hosts().id("localhost").unwrap());
         let all = ArchiveFilter::default();
@@ -183,12 +183,12 @@ impl World {
     pub(super) async fn send(&mut self, xml: &str) {
         match self.origin {
             Origin::Local => self.alice.sends(xml).await,
-            Origin::Remote => self.arrive("alice@far.example/desk", xml).await,
+            Origin::Remote => self.inject_remote("alice@far.example/desk", xml).await,
         }
     }
 
     /// Injects a stanza from a remote server and waits until it has been fully processed.
-    pub(super) async fn arrive(&self, from: &str, xml: &str) {
+    pub(super) async fn inject_remote(&self, from: &str, xml: &str) {
         let stanza = Stanza::parse(xml.as_bytes()).unwrap().from(jid(from));
         self.federation.push(stanza).await.unwrap();
         let (done, routed) = oneshot::channel();

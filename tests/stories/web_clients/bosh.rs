@@ -19,7 +19,7 @@ struct Session {
     rid: u64,
 }
 
-async fn ask(address: SocketAddr, body: &str) -> Element {
+async fn post(address: SocketAddr, body: &str) -> Element {
     let response = bosh_request(address, body).await.expect("request should succeed");
     assert_eq!(response.status, 200, "{response:?}");
     assert!(
@@ -31,7 +31,7 @@ async fn ask(address: SocketAddr, body: &str) -> Element {
 
 fn condition(body: &Element) -> Option<&str> {
     if body.get("type") != Some("terminate") {
-    return None;
+        return None;
     }
     body.get("condition")
 }
@@ -43,7 +43,7 @@ impl Session {
             "<body xmlns='http://jabber.org/protocol/httpbind' rid='1000' to='{HOST}' ver='1.6' wait='60' hold='1' \
              xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'/>"
         );
-        let body = ask(address, &first).await;
+        let body = post(address, &first).await;
         let numbers = ["wait", "hold", "requests", "inactivity"].map(|name| body.get(name).unwrap_or_default());
         assert_eq!(numbers, ["60", "1", "2", "30"]);
         let features = body
@@ -80,7 +80,7 @@ impl Session {
     }
 
     /// Builds the next request body, incrementing `rid`.
-    fn next(&mut self, attributes: &str, payload: &str) -> String {
+    fn next_body(&mut self, attributes: &str, payload: &str) -> String {
         self.rid += 1;
         let Self { sid, rid, .. } = self;
         format!(
@@ -89,13 +89,13 @@ impl Session {
     }
 
     async fn send(&mut self, attributes: &str, payload: &str) -> Element {
-        let body = self.next(attributes, payload);
-        ask(self.address, &body).await
+        let body = self.next_body(attributes, payload);
+        post(self.address, &body).await
     }
 }
 
 #[tokio::test]
-async fn a_repeated_request_is_answered_again_and_handled_once() {
+async fn retried_request_is_idempotent() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut romeo = server.user("romeo").await;
@@ -106,16 +106,16 @@ async fn a_repeated_request_is_answered_again_and_handled_once() {
     };
 
     // The client sends a message and loses the connection before it gets the response.
-    let request = juliet.next("", &chat(&romeo.jid, "once"));
+    let request = juliet.next_body("", &chat(&romeo.jid, "once"));
     let waiting = tokio::spawn({
         let request = request.clone();
-        async move { ask(address, &request).await }
+        async move { post(address, &request).await }
     });
     romeo.message().await;
     waiting.abort();
     let again = tokio::spawn({
         let request = request.clone();
-        async move { ask(address, &request).await }
+        async move { post(address, &request).await }
     });
     romeo.send(chat(&account, "answer")).await;
     let response = again.await.expect("no panic");
@@ -128,12 +128,16 @@ async fn a_repeated_request_is_answered_again_and_handled_once() {
         "{}",
         response.to_xml()
     );
-    assert_eq!(ask(address, &request).await, response, "the cached response is replayed");
-    assert_eq!(romeo.all().await, [], "the message was handled once");
+    assert_eq!(
+        post(address, &request).await,
+        response,
+        "the cached response is replayed"
+    );
+    assert_eq!(romeo.receive_all().await, [], "the message was handled once");
 
     // When two connections send the same request, the superseded one gets an error and the other gets the response.
-    let request = juliet.next("", "");
-    let (one, other) = (ask(address, &request), ask(address, &request));
+    let request = juliet.next_body("", "");
+    let (one, other) = (post(address, &request), post(address, &request));
     let (mut one, mut other) = (Box::pin(one), Box::pin(other));
     let (replaced, last) = tokio::select! {
         replaced = &mut one => (replaced, other),
@@ -145,7 +149,7 @@ async fn a_repeated_request_is_answered_again_and_handled_once() {
 }
 
 #[tokio::test]
-async fn messages_that_a_lost_client_has_not_fetched_are_kept() {
+async fn unfetched_messages_survive_session_loss() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut romeo = server.user("romeo").await;
@@ -156,7 +160,7 @@ async fn messages_that_a_lost_client_has_not_fetched_are_kept() {
             "<message to='{account}' type='chat'><body>kept</body></message>"
         ))
         .await;
-    romeo.all().await;
+    romeo.receive_all().await;
     // Use an invalid `rid` to end the session immediately rather than wait for the 30-second inactivity timeout.
     juliet.rid += 1000;
     assert_eq!(condition(&juliet.send("", "").await), Some("item-not-found"));
@@ -170,7 +174,7 @@ async fn messages_that_a_lost_client_has_not_fetched_are_kept() {
 }
 
 #[tokio::test]
-async fn a_session_ends_at_the_request_of_its_client() {
+async fn client_can_terminate_session() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut romeo = server.user("romeo").await;
@@ -186,7 +190,7 @@ async fn a_session_ends_at_the_request_of_its_client() {
 }
 
 #[tokio::test]
-async fn invalid_requests_are_refused_with_their_condition() {
+async fn invalid_requests_get_matching_conditions() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let body = |rest: &str| format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='1' {rest}");
@@ -209,7 +213,7 @@ async fn invalid_requests_are_refused_with_their_condition() {
         (body(&format!(">{deep}</body>")), "policy-violation"),
     ] {
         let start: String = request.chars().take(150).collect();
-        assert_eq!(condition(&ask(address, &request).await), Some(expected), "{start}");
+        assert_eq!(condition(&post(address, &request).await), Some(expected), "{start}");
     }
 
     // Stream errors are embedded in the response.
@@ -225,21 +229,21 @@ async fn invalid_requests_are_refused_with_their_condition() {
 }
 
 #[tokio::test]
-async fn a_session_that_is_declared_ended_has_ended_and_its_messages_wait() {
+async fn terminal_error_ends_session_and_keeps_messages() {
     let server = Server::start().await;
     let (first, first_bosh) = listen(&server, HttpSettings::default());
     let (second, second_bosh) = listen(&server, HttpSettings::default());
     first_bosh.set_nodes(Arc::new(FirstNode));
     second_bosh.set_nodes(Arc::new(SecondNode(first_bosh)));
     let mut romeo = server.user("romeo").await;
-    let of_servers = format!(
+    let s2s_stanza = format!(
         "<message xmlns='jabber:server' to='{}'><body>hi</body></message>",
         romeo.jid
     );
     for (address, payload, expected) in [
         (first, "<message>", "bad-request"),
         (second, "<message>", "bad-request"),
-        (first, of_servers.as_str(), "bad-request"),
+        (first, s2s_stanza.as_str(), "bad-request"),
         (second, "", "policy-violation"),
     ] {
         let account = server.account("juliet").await;
@@ -249,13 +253,13 @@ async fn a_session_that_is_declared_ended_has_ended_and_its_messages_wait() {
                 "<message to='{account}' type='chat'><body>kept</body></message>"
             ))
             .await;
-        romeo.all().await;
+        romeo.receive_all().await;
         juliet.address = address;
-        let mut request = juliet.next("", payload);
+        let mut request = juliet.next_body("", payload);
         if payload.is_empty() {
             request += &" ".repeat(BOSH_REQUEST_BYTES + 1 - request.len());
         }
-        assert_eq!(condition(&ask(address, &request).await), Some(expected), "{payload}");
+        assert_eq!(condition(&post(address, &request).await), Some(expected), "{payload}");
         juliet.rid -= 1;
         assert_eq!(
             condition(&juliet.send("", "").await),
@@ -265,12 +269,12 @@ async fn a_session_that_is_declared_ended_has_ended_and_its_messages_wait() {
         let mut phone = server.client(&account, "phone").await;
         phone.send("<presence/>").await;
         phone.message().await;
-        assert_eq!(romeo.all().await, [], "{payload}");
+        assert_eq!(romeo.receive_all().await, [], "{payload}");
     }
 }
 
 #[tokio::test]
-async fn large_requests_are_refused_before_the_login() {
+async fn large_requests_are_rejected_before_login() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut session = Session::open(address).await;
@@ -281,14 +285,14 @@ async fn large_requests_are_refused_before_the_login() {
 }
 
 #[tokio::test]
-async fn a_client_is_told_that_too_many_others_are_logging_in() {
+async fn pending_login_limit_is_reported_to_client() {
     let mut setup = Setup::default();
     setup.c2s.pending_logins = 0;
     let server = Server::with(setup).await;
     let (address, _) = listen(&server, HttpSettings::default());
     let first = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='{HOST}'/>");
     for _ in 0..10 {
-        assert_eq!(condition(&ask(address, &first).await), Some("policy-violation"));
+        assert_eq!(condition(&post(address, &first).await), Some("policy-violation"));
     }
 }
 
@@ -299,7 +303,7 @@ struct SecondNode(Arc<Bosh>);
 struct FirstNode;
 
 impl BoshNodes for FirstNode {
-    fn me(&self) -> u64 {
+    fn local_node_id(&self) -> u64 {
         1
     }
 
@@ -309,14 +313,14 @@ impl BoshNodes for FirstNode {
 }
 
 impl BoshNodes for SecondNode {
-    fn me(&self) -> u64 {
+    fn local_node_id(&self) -> u64 {
         2
     }
 
     fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>> {
         Box::pin(async move {
             match node {
-                1 => Some(self.0.answer_here(body).await),
+                1 => Some(self.0.handle_forwarded(body).await),
                 _ => None,
             }
         })
@@ -324,7 +328,7 @@ impl BoshNodes for SecondNode {
 }
 
 #[tokio::test]
-async fn requests_at_another_node_find_their_session() {
+async fn requests_are_forwarded_to_owning_node() {
     let server = Server::start().await;
     let (first, first_bosh) = listen(&server, HttpSettings::default());
     let (second, second_bosh) = listen(&server, HttpSettings::default());
@@ -343,5 +347,5 @@ async fn requests_at_another_node_find_their_session() {
         assert_eq!(body, Some(number.to_string()));
     }
     let lost = "<body xmlns='http://jabber.org/protocol/httpbind' rid='5' sid='3-lost'/>";
-    assert_eq!(condition(&ask(second, lost).await), Some("item-not-found"));
+    assert_eq!(condition(&post(second, lost).await), Some("item-not-found"));
 }

@@ -17,11 +17,11 @@ use super::listen;
 const HANDSHAKE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                          Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==";
 /// A BOSH session creation request.
-const FIRST: &str = "<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='hearth.test' ver='1.6' \
+const CREATE_SESSION: &str = "<body xmlns='http://jabber.org/protocol/httpbind' rid='1' to='hearth.test' ver='1.6' \
                      xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'/>";
 
 #[tokio::test]
-async fn host_meta_has_the_addresses_at_which_the_client_has_reached_the_server() {
+async fn host_meta_urls_follow_host_header() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let get = async |path: &str, host: &str| -> HttpResponse {
@@ -53,7 +53,7 @@ async fn host_meta_has_the_addresses_at_which_the_client_has_reached_the_server(
 }
 
 #[tokio::test]
-async fn only_listed_pages_may_connect() {
+async fn only_allowed_origins_may_connect() {
     const LISTED: &str = "https://chat.test";
     let server = Server::start().await;
     let listed = HttpSettings {
@@ -69,7 +69,9 @@ async fn only_listed_pages_may_connect() {
     ] {
         let status = if is_allowed { 200 } else { 403 };
         let head = format!("POST /http-bind/ HTTP/1.1\r\nHost: {HOST}\r\nOrigin: {origin}");
-        let response = http(address, &head, FIRST).await.expect("request should succeed");
+        let response = http(address, &head, CREATE_SESSION)
+            .await
+            .expect("request should succeed");
         assert_eq!(response.status, status, "{response:?}");
         let allowed = response
             .head
@@ -88,18 +90,20 @@ async fn only_listed_pages_may_connect() {
     let websocket = |origin: &str| {
         format!("GET /ws HTTP/1.1\r\nHost: {HOST}\r\n{HANDSHAKE}\r\nSec-WebSocket-Protocol: xmpp\r\nOrigin: {origin}")
     };
-    let refused = http(closed, &websocket("https://any.test"), "")
+    let rejected = http(closed, &websocket("https://any.test"), "")
         .await
         .expect("request should succeed");
-    assert_eq!(refused.status, 403);
+    assert_eq!(rejected.status, 403);
     // The server's own origin is always allowed.
     let own = format!("POST /http-bind HTTP/1.1\r\nHost: {HOST}\r\nOrigin: https://{HOST}");
-    let response = http(closed, &own, FIRST).await.expect("request should succeed");
+    let response = http(closed, &own, CREATE_SESSION)
+        .await
+        .expect("request should succeed");
     assert_eq!(response.status, 200, "{response:?}");
 }
 
 #[tokio::test]
-async fn other_requests_get_an_answer_that_says_what_to_do() {
+async fn unsupported_requests_get_helpful_responses() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     for (request, status, words) in [
@@ -122,7 +126,7 @@ async fn other_requests_get_an_answer_that_says_what_to_do() {
 
 /// Ambiguous message framing, which a proxy might interpret differently, must not let a second request through.
 #[tokio::test]
-async fn no_request_hides_in_another_one() {
+async fn request_smuggling_is_prevented() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     for (headers, has_second) in [
@@ -143,16 +147,16 @@ async fn no_request_hides_in_another_one() {
             .write_all((first + &second).as_bytes())
             .await
             .expect("write should succeed");
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         // The server may close the connection before it has read everything.
-        let _ = socket.read_to_end(&mut answers).await;
-        let answers = String::from_utf8_lossy(&answers);
-        assert_eq!(answers.contains("<XRD"), has_second, "{headers}: {answers}");
+        let _ = socket.read_to_end(&mut responses).await;
+        let responses = String::from_utf8_lossy(&responses);
+        assert_eq!(responses.contains("<XRD"), has_second, "{headers}: {responses}");
     }
 }
 
 #[tokio::test]
-async fn passwords_are_not_accepted_from_clients_that_a_proxy_reaches_without_encryption() {
+async fn proxied_clients_must_use_tls_to_authenticate() {
     let server = Server::start().await;
     let (unlisted, _) = listen(&server, HttpSettings::default());
     let settings = HttpSettings {
@@ -173,7 +177,9 @@ async fn passwords_are_not_accepted_from_clients_that_a_proxy_reaches_without_en
         let head = format!(
             "POST /http-bind HTTP/1.1\r\nHost: {HOST}\r\nX-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: {scheme}"
         );
-        let response = http(address, &head, FIRST).await.expect("request should succeed");
+        let response = http(address, &head, CREATE_SESSION)
+            .await
+            .expect("request should succeed");
         assert_eq!(response.status, status, "{response:?}");
         assert!(response.body.contains(words), "{response:?}");
     }

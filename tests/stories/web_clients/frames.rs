@@ -36,7 +36,10 @@ async fn close_code(address: SocketAddr, frames: &[u8]) -> (u16, String) {
     let request = "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
                    Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
                    Sec-WebSocket-Protocol: xmpp\r\n\r\n";
-    socket.write_all(request.as_bytes()).await.expect("write should succeed");
+    socket
+        .write_all(request.as_bytes())
+        .await
+        .expect("write should succeed");
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(socket.read_u8().await.expect("a response"));
@@ -67,14 +70,14 @@ async fn close_code(address: SocketAddr, frames: &[u8]) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn invalid_frames_close_the_websocket_with_their_code() {
+async fn invalid_frames_get_matching_close_codes() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let open = b"<open xmlns='urn:ietf:params:xml:ns:xmpp-framing'/>";
     let mut unmasked = vec![0x81, 5];
     unmasked.extend(b"hello");
     let fragments: Vec<u8> = (0..3000).flat_map(|_| frame(0x00, b"x")).collect();
-    for (what, frames, code) in [
+    for (case, frames, code) in [
         ("binary", frame(0x82, open), 1003),
         ("without mask", unmasked, 1002),
         ("reserved opcode", frame(0x83, open), 1002),
@@ -83,11 +86,7 @@ async fn invalid_frames_close_the_websocket_with_their_code() {
         ("fragmented ping", frame(0x09, b""), 1002),
         ("long ping", frame(0x89, &[b'x'; 126]), 1002),
         ("invalid UTF-8", frame(0x81, b"<a b='\xff'/>"), 1007),
-        (
-            "over the pre-login size limit",
-            frame(0x81, &[b'x'; 20_000]),
-            1009,
-        ),
+        ("over the pre-login size limit", frame(0x81, &[b'x'; 20_000]), 1009),
         ("endless fragments", [frame(0x01, b"<"), fragments].concat(), 1009),
         (
             "endless pings",
@@ -96,10 +95,10 @@ async fn invalid_frames_close_the_websocket_with_their_code() {
         ),
     ] {
         let (found, text) = close_code(address, &frames).await;
-        assert_eq!(found, code, "{what}");
+        assert_eq!(found, code, "{case}");
         // RFC 7395 §3.5: exceeding a stream limit produces a stream error, just as over TCP.
         let has_error = ["<open ", "<policy-violation ", "<close "].map(|part| text.contains(part));
-        assert_eq!(has_error, [code == 1009; 3], "{what}: {text}");
+        assert_eq!(has_error, [code == 1009; 3], "{case}: {text}");
     }
 }
 

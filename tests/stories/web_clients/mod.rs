@@ -31,7 +31,7 @@ pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Ar
         bosh: bosh.clone(),
         settings: Arc::new(ArcSwap::from_pointee(settings)),
         direct_tls: DirectTlsPorts::default(),
-        others: Default::default(),
+        extra_routes: Default::default(),
         for_browsers: Default::default(),
     };
     let listener = ClientListener { listener, tls: None };
@@ -40,14 +40,14 @@ pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Ar
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Way {
+enum Transport {
     WebSocket,
     Bosh,
 }
 
-const WAYS: [Way; 2] = [Way::WebSocket, Way::Bosh];
+const TRANSPORTS: [Transport; 2] = [Transport::WebSocket, Transport::Bosh];
 
-impl Way {
+impl Transport {
     async fn connect(self, address: SocketAddr) -> Wire {
         match self {
             Self::WebSocket => web_client::websocket(address).await,
@@ -65,71 +65,71 @@ pub(crate) async fn log_in(mut wire: Wire, account: &Jid) -> Client {
 }
 
 #[tokio::test]
-async fn web_clients_log_in_chat_and_resume_after_a_cut() {
+async fn web_clients_log_in_chat_and_resume() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut romeo = SmClient::user(&server, "romeo").await;
-    for way in WAYS {
+    for transport in TRANSPORTS {
         let account = server.account("juliet").await;
-        let mut juliet = log_in(way.connect(address).await, &account).await;
+        let mut juliet = log_in(transport.connect(address).await, &account).await;
         juliet.available().await;
         let mut juliet = SmClient::enable(juliet).await;
-        juliet.say(&romeo.jid, [1, 2, 3]).await;
+        juliet.send_numbered(&romeo.jid, [1, 2, 3]).await;
         juliet.settle().await;
-        assert_eq!(romeo.bodies(3).await, [1, 2, 3], "{way:?}");
-        romeo.say(&juliet.jid, 4..=50).await;
-        assert_eq!(juliet.bodies(47).await, (4..=50).collect::<Vec<_>>(), "{way:?}");
+        assert_eq!(romeo.bodies(3).await, [1, 2, 3], "{transport:?}");
+        romeo.send_numbered(&juliet.jid, 4..=50).await;
+        assert_eq!(juliet.bodies(47).await, (4..=50).collect::<Vec<_>>(), "{transport:?}");
         juliet.acknowledge().await;
 
         let lost = juliet.cut();
-        romeo.say(&lost.jid, [51, 52]).await;
+        romeo.send_numbered(&lost.jid, [51, 52]).await;
         romeo.settle().await;
-        let mut wire = way.connect(address).await;
+        let mut wire = transport.connect(address).await;
         wire.open(HOST).await;
         let unbound = authenticate(wire, &account, PASSWORD).await;
         let mut wire = unbound.expect("login should succeed").wire;
-        let reply = lost.ask_on(&mut wire).await;
+        let reply = lost.request_resume_on(&mut wire).await;
         assert!(
             reply.is("resumed", ns::STREAM_MANAGEMENT),
-            "{way:?}: {}",
+            "{transport:?}: {}",
             reply.to_xml()
         );
-        let mut juliet = lost.on(wire);
-        assert_eq!(bodies(&juliet.all().await), [51, 52], "{way:?}");
+        let mut juliet = lost.into_client(wire);
+        assert_eq!(bodies(&juliet.receive_all().await), [51, 52], "{transport:?}");
     }
 }
 
 #[tokio::test]
-async fn a_stanza_that_is_too_long_is_refused_and_the_stream_continues() {
+async fn oversized_stanza_is_rejected_without_closing_stream() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut romeo = SmClient::user(&server, "romeo").await;
     let long = "x".repeat(server.clients.settings().limits.stanza_bytes);
-    for way in WAYS {
+    for transport in TRANSPORTS {
         let account = server.account("juliet").await;
-        let mut juliet = SmClient::enable(log_in(way.connect(address).await, &account).await).await;
+        let mut juliet = SmClient::enable(log_in(transport.connect(address).await, &account).await).await;
         let message = format!("<message to='{}' id='long'><body>{long}</body></message>", romeo.jid);
         juliet.send(&message).await;
-        juliet.say(&romeo.jid, [1]).await;
-        let refusal = juliet.stanza().await;
-        let header = (refusal.get("id"), refusal.get("type"));
-        assert_eq!(header, (Some("long"), Some("error")), "{way:?}");
-        assert_eq!(romeo.bodies(1).await, [1], "{way:?}");
+        juliet.send_numbered(&romeo.jid, [1]).await;
+        let rejection = juliet.stanza().await;
+        let header = (rejection.get("id"), rejection.get("type"));
+        assert_eq!(header, (Some("long"), Some("error")), "{transport:?}");
+        assert_eq!(romeo.bodies(1).await, [1], "{transport:?}");
     }
 }
 
 #[tokio::test]
-async fn web_clients_are_told_when_the_server_stops() {
+async fn web_clients_are_notified_of_shutdown() {
     let server = Server::start().await;
     let (address, _) = listen(&server, HttpSettings::default());
     let mut clients = Vec::new();
-    for way in WAYS {
+    for transport in TRANSPORTS {
         let account = server.account("juliet").await;
-        clients.push(log_in(way.connect(address).await, &account).await);
+        clients.push(log_in(transport.connect(address).await, &account).await);
     }
     let stopping = async {
         for mut client in clients {
-            let error = client.end().await.expect("a stream error");
+            let error = client.wait_for_close().await.expect("a stream error");
             assert!(
                 error.find("system-shutdown", ns::STREAM_ERRORS).is_some(),
                 "{}",
@@ -141,21 +141,21 @@ async fn web_clients_are_told_when_the_server_stops() {
 }
 
 #[tokio::test]
-async fn streams_without_a_login_make_room_for_new_ones_whatever_their_connections_are() {
+async fn oldest_pending_login_is_evicted_across_transports() {
     let mut setup = Setup::default();
     setup.c2s.pending_logins = 3;
     let server = Server::with(setup).await;
     let (address, _) = listen(&server, HttpSettings::default());
-    let mut websocket = Way::WebSocket.connect(address).await;
+    let mut websocket = Transport::WebSocket.connect(address).await;
     websocket.open(HOST).await;
     let mut tcp = Wire::plain(server.starttls).await.expect("the server listens");
     tcp.open(HOST).await;
-    let mut bosh = Way::Bosh.connect(address).await;
+    let mut bosh = Transport::Bosh.connect(address).await;
     bosh.open(HOST).await;
 
     let mut newer = Vec::new();
     for oldest in [&mut websocket, &mut tcp] {
-        let mut new = Way::Bosh.connect(address).await;
+        let mut new = Transport::Bosh.connect(address).await;
         new.open(HOST).await;
         newer.push(new);
         assert_eq!(condition(&oldest.element().await), "resource-constraint");

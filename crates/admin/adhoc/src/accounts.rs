@@ -12,19 +12,19 @@ use protocol::xep::{
 
 use super::{
     Caller,
-    fields::{account, account_of, empty_form, last, password_of},
+    fields::{account_field, empty_form, last_form, submitted_account, submitted_password},
     table::Report,
 };
 
 /// Non-standard field that allows a username confusable with an existing one.
 const LOOKALIKE: &str = "lookalike";
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
-pub(super) async fn ask_new(caller: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Ok(empty_form("Add a user")
         .instruction("The account can be used immediately.")
-        .field(account(&format!("JID, for example alice@{}", caller.host)))
+        .field(account_field(&format!("JID, for example alice@{}", caller.host)))
         .field(
             Field::new("password", FieldKind::TextPrivate)
                 .label("Password")
@@ -46,10 +46,10 @@ pub(super) async fn ask_new(caller: Caller, _: Filled) -> Result<Form, OpsError>
 }
 
 /// Creates the account, then saves its vCard (§4.1). A vCard error is only reported as a note.
-pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let jid = account_of(&filled)?;
-    let password = password_of(last(&filled)?)?;
-    let allow_lookalike = matches!(last(&filled)?.get(LOOKALIKE), Some("1" | "true"));
+pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let jid = submitted_account(&filled)?;
+    let password = submitted_password(last_form(&filled)?)?;
+    let allow_lookalike = matches!(last_form(&filled)?.get(LOOKALIKE), Some("1" | "true"));
     caller
         .call(AddAccount {
             jid: jid.clone(),
@@ -60,7 +60,7 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
         .await?;
 
     let mut report = Report::note(format!("{jid} was created."));
-    let card = card_of(last(&filled)?);
+    let card = vcard_from_form(last_form(&filled)?);
     if card != VcardFields::default()
         && let Err(error) = caller
             .call(SetVcard {
@@ -76,7 +76,7 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
 }
 
 /// Builds a vCard from the submitted name and email address.
-fn card_of(form: &Form) -> VcardFields {
+fn vcard_from_form(form: &Form) -> VcardFields {
     let text = |var| form.get(var).unwrap_or_default().trim().to_owned();
     let full_name = format!("{} {}", text("given_name"), text("surname"));
     VcardFields {
@@ -86,10 +86,10 @@ fn card_of(form: &Form) -> VcardFields {
     }
 }
 
-pub(super) async fn ask_password(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn password_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Ok(empty_form("Change a user's password")
         .instruction("The user's sessions will be closed.")
-        .field(account("JID"))
+        .field(account_field("JID"))
         .field(
             Field::new("password", FieldKind::TextPrivate)
                 .label("New password")
@@ -98,9 +98,9 @@ pub(super) async fn ask_password(_: Caller, _: Filled) -> Result<Form, OpsError>
 }
 
 /// Changes the password and closes the user's sessions (§4.7).
-pub(super) async fn set_password(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let jid = account_of(&filled)?;
-    let password = password_of(last(&filled)?)?;
+pub(super) async fn set_password(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let jid = submitted_account(&filled)?;
+    let password = submitted_password(last_form(&filled)?)?;
     let changed = caller
         .call(SetPassword {
             jid: jid.clone(),

@@ -15,11 +15,11 @@ use protocol::{
 
 use super::{
     Caller,
-    fields::{empty_form, last, report},
+    fields::{empty_form, last_form, report},
     table::Report,
 };
 
-pub(super) async fn ask(caller: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
+pub(super) async fn edit_form(caller: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
     let owners = owners(&caller).await?;
     Ok(empty_form("Server owners")
         .instruction("Owners have all permissions. Removing a JID from this list revokes its administrator access.")
@@ -32,14 +32,14 @@ pub(super) async fn ask(caller: Caller, _: Vec<Form>) -> Result<Form, OpsError> 
 
 /// Applies the submitted list. Roles are granted before any are revoked, so the server always has an owner.
 pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-    let wanted = last(&filled)?.values("adminjids").iter().map(|jid| jid.trim());
-    let wanted: BTreeSet<String> = wanted.filter(|jid| !jid.is_empty()).map(normalised).collect();
+    let wanted = last_form(&filled)?.values("adminjids").iter().map(|jid| jid.trim());
+    let wanted: BTreeSet<String> = wanted.filter(|jid| !jid.is_empty()).map(normalize_jid).collect();
     if wanted.is_empty() {
         return Err(OpsError::Field(text!("at least one owner must remain")));
     }
 
     let owners = owners(&caller).await?;
-    let mut done = Vec::new();
+    let mut results = Vec::new();
     for jid in wanted.difference(&owners) {
         let granted = caller
             .call(GrantRole {
@@ -48,7 +48,7 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
                 host: None,
             })
             .await;
-        done.push((jid.clone(), granted.map(|()| "is now an owner".to_owned())));
+        results.push((jid.clone(), granted.map(|()| "is now an owner".to_owned())));
     }
     for jid in owners.difference(&wanted) {
         let revoked = caller
@@ -58,16 +58,16 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
                 end: true,
             })
             .await;
-        done.push((
+        results.push((
             jid.clone(),
             revoked.map(|()| "is no longer an administrator".to_owned()),
         ));
     }
 
-    if done.is_empty() {
+    if results.is_empty() {
         return Ok(Report::note("No changes were made."));
     }
-    report(done)
+    report(results)
 }
 
 async fn owners(caller: &Caller) -> Result<BTreeSet<String>, OpsError> {
@@ -79,7 +79,7 @@ async fn owners(caller: &Caller) -> Result<BTreeSet<String>, OpsError> {
 }
 
 /// Returns the normalized bare JID. Invalid input is passed through for `ops` to reject.
-fn normalised(jid: &str) -> String {
+fn normalize_jid(jid: &str) -> String {
     jid.parse::<Jid>()
         .map_or_else(|_| jid.to_owned(), |jid| jid.bare_str().to_owned())
 }

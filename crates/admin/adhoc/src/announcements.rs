@@ -6,11 +6,11 @@ use protocol::xep::data_forms::{Field, FieldKind, Form};
 
 use super::{
     Caller,
-    fields::{empty_form, last, silent, text_of},
+    fields::{empty_form, last_form, multiline_text, unreachable_notes},
     table::Report,
 };
 
-pub(super) async fn ask(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
+pub(super) async fn form(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
     Ok(empty_form("Announcement")
         .instruction("The message is sent to all online users on this host.")
         .field(
@@ -23,12 +23,14 @@ pub(super) async fn ask(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
 pub(super) async fn send(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
     let announcement = Announce {
         host: Some(caller.host.clone()),
-        text: text_of(last(&filled)?, "announcement"),
+        text: multiline_text(last_form(&filled)?, "announcement"),
         ..Announce::default()
     };
     let reached = caller.call(announcement).await?;
     let sessions = counted(reached.sessions, "session has", "sessions have");
     let mut report = Report::note(format!("{sessions} received the message."));
-    report.notes.extend(silent(&reached.silent, &reached.node_names));
+    report
+        .notes
+        .extend(unreachable_notes(&reached.silent, &reached.node_names));
     Ok(report)
 }

@@ -10,17 +10,17 @@ use protocol::xep::data_forms::{Field, FieldKind, Form};
 
 use super::{
     Caller,
-    fields::{empty_form, last},
+    fields::{empty_form, last_form},
     table::Report,
 };
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
 const BLOCKED_FIELD: &str = "blacklistjids";
 const ALLOWED_FIELD: &str = "whitelistjids";
-const ALLOWED: &str = "s2s.allowed";
+const ALLOWLIST_PROPERTY: &str = "s2s.allowed";
 
-pub(super) async fn ask_blocked(caller: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn blocklist_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
     let field = Field::new(BLOCKED_FIELD, FieldKind::JidMulti).label("JIDs and domains");
     Ok(empty_form("Blocklist")
         .instruction("Users cannot communicate with these JIDs, or with these domains and their subdomains.")
@@ -28,17 +28,17 @@ pub(super) async fn ask_blocked(caller: Caller, _: Filled) -> Result<Form, OpsEr
 }
 
 /// Blocks the entries added to the form and unblocks those removed from it (§4.11).
-pub(super) async fn set_blocked(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let (present, wanted) = (blocked(&caller).await?, last(&filled)?.values(BLOCKED_FIELD));
+pub(super) async fn set_blocked(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let (current, wanted) = (blocked(&caller).await?, last_form(&filled)?.values(BLOCKED_FIELD));
     let wanted = wanted.iter().map(String::as_str).filter(|jid| !jid.is_empty());
-    let (old, new): (Vec<_>, Vec<_>) = wanted.partition(|jid| present.iter().any(|other| other == jid));
+    let (old, new): (Vec<_>, Vec<_>) = wanted.partition(|jid| current.iter().any(|other| other == jid));
     let mut kept = caller
         .call(BlockAll {
             addresses: new.into_iter().map(str::to_owned).collect(),
         })
         .await?;
     kept.extend(old.into_iter().map(str::to_owned));
-    for jid in present.iter().filter(|jid| !kept.contains(jid)) {
+    for jid in current.iter().filter(|jid| !kept.contains(jid)) {
         caller.call(UnblockDomain { domain: jid.to_owned() }).await?;
     }
     Ok(Report::note(format!("Blocklist entries: {}.", kept.len())))
@@ -58,14 +58,14 @@ async fn blocked(caller: &Caller) -> Result<Vec<String>, OpsError> {
 
 /// Builds a form prefilled with the current allowlist. An encrypted value appears as a placeholder that cannot be
 /// saved.
-pub(super) async fn ask_allowed(caller: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn allowlist_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
     let property = caller
         .call(ShowProperty {
-            name: ALLOWED.to_owned(),
+            name: ALLOWLIST_PROPERTY.to_owned(),
         })
         .await?;
-    let present = property.value.to_string();
-    let domains = present.split(',').filter(|domain| !domain.is_empty());
+    let current = property.value.to_string();
+    let domains = current.split(',').filter(|domain| !domain.is_empty());
     let field = Field::new(ALLOWED_FIELD, FieldKind::JidMulti).label("Domains");
     Ok(empty_form("Allowed domains")
         .instruction("Users can communicate only with these domains and their subdomains. Leave empty to allow all.")
@@ -73,9 +73,9 @@ pub(super) async fn ask_allowed(caller: Caller, _: Filled) -> Result<Form, OpsEr
 }
 
 /// Replaces the allowlist (§4.12).
-pub(super) async fn set_allowed(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let domains = last(&filled)?.values(ALLOWED_FIELD).join(",");
-    let set = caller.call(SetProperty::of(ALLOWED, &domains)).await?;
+pub(super) async fn set_allowed(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let domains = last_form(&filled)?.values(ALLOWED_FIELD).join(",");
+    let set = caller.call(SetProperty::new(ALLOWLIST_PROPERTY, &domains)).await?;
     let count = set.value.as_list().unwrap_or_default().len();
     Ok(Report::note(format!("Allowed domains: {count}.")))
 }

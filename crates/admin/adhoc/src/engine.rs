@@ -11,61 +11,67 @@ use protocol::{
         data_forms::{Form, FormKind},
     },
 };
-use router::{Answer, Request};
+use router::{IqResult, Request};
 
 use super::{
-    Caller, failed,
+    Caller,
     fields::empty_form,
-    proofs::{Proofs, code_field, has_only_code},
-    running::{Running, RunningCommand, new_id},
+    running::{RunningCommand, RunningCommands, new_id},
     table::{self, Command},
+    to_stanza_error,
+    two_factor::{VerifiedSessions, code_field, has_only_code},
 };
 
 /// Handles a client request that starts or continues a command.
-pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, request: &Request) -> Answer {
-    let asked = commands::Command::parse(&request.payload)?;
-    let Some(command) = table::find(&asked.node) else {
+pub(super) async fn run(
+    running: &RunningCommands,
+    verified_sessions: &VerifiedSessions,
+    caller: Caller,
+    request: &Request,
+) -> IqResult {
+    let parsed = commands::Command::parse(&request.payload)?;
+    let Some(command) = table::find(&parsed.node) else {
         // Don't let regular users distinguish unknown commands from forbidden ones.
         return Err(match caller.actor.role() {
             Role::User => Condition::Forbidden.into(),
-            _ => unknown(&asked.node),
+            _ => unknown_command_error(&parsed.node),
         });
     };
     if !command.needs.allows(caller.actor.role()) {
         return Err(Condition::Forbidden.into());
     }
 
-    let (id, mut state) = match asked.session {
+    let (id, mut state) = match parsed.session {
         Some(id) => {
             let state = running.take(&id, request.from(), command.node)?;
             (id, state)
         }
-        None => return begin(running, proofs, caller, command, request, asked.action).await,
+        None => return begin(running, verified_sessions, caller, command, request, parsed.action).await,
     };
 
     let mut notes = Vec::new();
-    match asked.action {
+    match parsed.action {
         Action::Cancel => {
             let response = response(command, id, Status::Canceled);
             return Ok(Some(response.to_element()));
         }
         Action::Prev => {
             if state.filled.pop().is_none() {
-                running.keep(id, state);
-                return Err(commands::refusal("bad-action"));
+                running.store(id, state);
+                return Err(commands::bad_command_request("bad-action"));
             }
         }
         Action::Complete if state.filled.len() + 1 < command.steps => {
-            running.keep(id, state);
-            return Err(commands::refusal("bad-action"));
+            running.store(id, state);
+            return Err(commands::bad_command_request("bad-action"));
         }
-        Action::Execute | Action::Next | Action::Complete => match asked.form {
+        Action::Execute | Action::Next | Action::Complete => match parsed.form {
             Some(form) if form.kind == FormKind::Submit => {
                 // A client that knows the command may submit the first form's values along with the code.
-                let has_answers = !state.is_code_due || (command.steps > 0 && !has_only_code(&form));
-                match check_code(proofs, &caller, &mut state, &form).await {
-                    Ok(()) => state.filled.extend(has_answers.then_some(form)),
-                    Err(wrong) => notes.push(wrong),
+                let has_values = !state.is_code_required || (command.steps > 0 && !has_only_code(&form));
+                match check_code(verified_sessions, &caller, &mut state, &form).await {
+                    Ok(()) => state.filled.extend(has_values.then_some(form)),
+                    Err(note) => notes.push(note),
                 }
             }
             Some(form) if form.kind == FormKind::Cancel => {
@@ -73,8 +79,8 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
                 return Ok(Some(response.to_element()));
             }
             _ => {
-                running.keep(id, state);
-                return Err(commands::refusal("bad-payload"));
+                running.store(id, state);
+                return Err(commands::bad_command_request("bad-payload"));
             }
         },
     }
@@ -82,53 +88,58 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
 }
 
 /// Verifies the submitted 2FA code, if one was requested.
-async fn check_code(proofs: &Proofs, caller: &Caller, state: &mut RunningCommand, form: &Form) -> Result<(), Note> {
-    if state.is_code_due {
-        let checked = proofs.check(caller, form).await;
+async fn check_code(
+    verified_sessions: &VerifiedSessions,
+    caller: &Caller,
+    state: &mut RunningCommand,
+    form: &Form,
+) -> Result<(), Note> {
+    if state.is_code_required {
+        let checked = verified_sessions.check(caller, form).await;
         checked.map_err(|error| Note::error(error.to_string()))?;
-        state.is_code_due = false;
+        state.is_code_required = false;
     }
     Ok(())
 }
 
 async fn begin(
-    running: &Running,
-    proofs: &Proofs,
+    running: &RunningCommands,
+    verified_sessions: &VerifiedSessions,
     caller: Caller,
     command: &Command,
     request: &Request,
     action: Action,
-) -> Answer {
+) -> IqResult {
     if !matches!(action, Action::Execute | Action::Next | Action::Complete) {
-        return Err(commands::refusal("bad-action"));
+        return Err(commands::bad_command_request("bad-action"));
     }
     let mut state = RunningCommand::new(request.from().clone(), command.node);
-    let is_code_due = proofs.is_code_due(&caller, command).await;
-    state.is_code_due = is_code_due.map_err(|error| failed(&error))?;
+    let is_code_due = verified_sessions.is_code_required(&caller, command).await;
+    state.is_code_required = is_code_due.map_err(|error| to_stanza_error(&error))?;
     advance(running, caller, command, new_id(), state, Vec::new()).await
 }
 
 /// Responds with the next form and `notes`, or runs the command once all forms are submitted. Invalid input causes the
 /// same form to be shown again with an error note.
 async fn advance(
-    running: &Running,
+    running: &RunningCommands,
     caller: Caller,
     command: &Command,
     id: String,
     mut state: RunningCommand,
     mut notes: Vec<Note>,
-) -> Answer {
+) -> IqResult {
     loop {
         let filled = state.filled.clone();
-        if filled.len() < command.steps || state.is_code_due {
+        if filled.len() < command.steps || state.is_code_required {
             // Request the code in a separate form, because the command's own forms reveal current values.
-            let form = match state.is_code_due {
+            let form = match state.is_code_required {
                 true => Ok(empty_form(command.name).field(code_field())),
                 false => command.form(caller.clone(), filled).await,
             };
             let form = match form {
                 Ok(form) => form,
-                Err(error) if is_final(&error) || state.filled.is_empty() => return Err(failed(&error)),
+                Err(error) if is_fatal(&error) || state.filled.is_empty() => return Err(to_stanza_error(&error)),
                 // The next form cannot be built from the last submission, so go back a step.
                 Err(error) => {
                     notes.push(Note::error(error.to_string()));
@@ -138,9 +149,9 @@ async fn advance(
             };
             let status = Status::Executing {
                 has_prev: !state.filled.is_empty(),
-                is_last: state.filled.len() + usize::from(!state.is_code_due) >= command.steps,
+                is_last: state.filled.len() + usize::from(!state.is_code_required) >= command.steps,
             };
-            running.keep(id.clone(), state);
+            running.store(id.clone(), state);
             let response = Response {
                 notes,
                 form: Some(form),
@@ -158,7 +169,7 @@ async fn advance(
                 };
                 return Ok(Some(response.to_element()));
             }
-            Err(error) if is_final(&error) || state.filled.is_empty() => return Err(failed(&error)),
+            Err(error) if is_fatal(&error) || state.filled.is_empty() => return Err(to_stanza_error(&error)),
             Err(error) => {
                 notes.push(Note::error(error.to_string()));
                 state.filled.pop();
@@ -168,14 +179,14 @@ async fn advance(
 }
 
 /// Returns whether the command would fail even with different input.
-fn is_final(error: &OpsError) -> bool {
+fn is_fatal(error: &OpsError) -> bool {
     matches!(error, OpsError::Denied { .. }) || error.is_unavailable()
 }
 
-fn unknown(node: &str) -> StanzaError {
+fn unknown_command_error(node: &str) -> StanzaError {
     if node == table::GET_PASSWORD {
-        let why = "passwords cannot be retrieved because only their hashes are stored";
-        return StanzaError::with_text(Condition::NotAllowed, why);
+        let reason = "passwords cannot be retrieved because only their hashes are stored";
+        return StanzaError::with_text(Condition::NotAllowed, reason);
     }
     Condition::ItemNotFound.into()
 }

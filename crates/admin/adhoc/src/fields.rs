@@ -16,36 +16,36 @@ use super::table::Report;
 const ACCOUNTS_MAX: usize = 100;
 
 pub(super) fn empty_form(title: &str) -> Form {
-    Form::of_type(FormKind::Form, ns::ADMIN).title(title)
+    Form::with_form_type(FormKind::Form, ns::ADMIN).title(title)
 }
 
 /// Builds a form that prompts for a list of accounts.
 pub(super) fn accounts_form(title: &str, instruction: &str) -> Form {
-    empty_form(title).instruction(instruction).field(accounts("JIDs"))
+    empty_form(title).instruction(instruction).field(accounts_field("JIDs"))
 }
 
 pub(super) fn result_form() -> Form {
-    Form::of_type(FormKind::Result, ns::ADMIN)
+    Form::with_form_type(FormKind::Result, ns::ADMIN)
 }
 
-pub(super) fn account(label: &str) -> Field {
+pub(super) fn account_field(label: &str) -> Field {
     Field::new("accountjid", FieldKind::JidSingle).label(label).required()
 }
 
-pub(super) fn accounts(label: &str) -> Field {
+pub(super) fn accounts_field(label: &str) -> Field {
     Field::new("accountjids", FieldKind::JidMulti).label(label).required()
 }
 
 /// Returns the most recently submitted form.
-pub(super) fn last(filled: &[Form]) -> Result<&Form, OpsError> {
+pub(super) fn last_form(filled: &[Form]) -> Result<&Form, OpsError> {
     filled
         .last()
         .ok_or_else(|| OpsError::Field(text!("the form is missing")))
 }
 
 /// Reads the account JID from the last form.
-pub(super) fn account_of(filled: &[Form]) -> Result<String, OpsError> {
-    let jid = last(filled)?.get("accountjid").unwrap_or_default().trim();
+pub(super) fn submitted_account(filled: &[Form]) -> Result<String, OpsError> {
+    let jid = last_form(filled)?.get("accountjid").unwrap_or_default().trim();
     if jid.is_empty() {
         return Err(OpsError::Field(text!("enter a JID")));
     }
@@ -54,10 +54,10 @@ pub(super) fn account_of(filled: &[Form]) -> Result<String, OpsError> {
 
 /// Reads and deduplicates the account JIDs in the last form. Also accepts the singular `accountjid` field, which some
 /// clients send.
-pub(super) fn accounts_of(filled: &[Form]) -> Result<Vec<String>, OpsError> {
-    let form = last(filled)?;
-    let named = form.values("accountjids").iter().chain(form.values("accountjid"));
-    let mut jids: Vec<String> = named
+pub(super) fn submitted_accounts(filled: &[Form]) -> Result<Vec<String>, OpsError> {
+    let form = last_form(filled)?;
+    let values = form.values("accountjids").iter().chain(form.values("accountjid"));
+    let mut jids: Vec<String> = values
         .map(|jid| jid.trim().to_owned())
         .filter(|jid| !jid.is_empty())
         .collect();
@@ -71,35 +71,38 @@ pub(super) fn accounts_of(filled: &[Form]) -> Result<Vec<String>, OpsError> {
 }
 
 /// Joins the lines of a `text-multi` field.
-pub(super) fn text_of(form: &Form, var: &str) -> String {
+pub(super) fn multiline_text(form: &Form, var: &str) -> String {
     form.values(var).join("\n")
 }
 
 /// Returns an error note for each node that did not respond.
-pub(super) fn silent(servers: &[Silent], names: &NodeNames) -> impl Iterator<Item = Note> {
-    servers.iter().map(move |Silent { node, reason }| {
-        Note::error(format!("node {} is not responding: {reason}", names.of(*node)))
+pub(super) fn unreachable_notes(nodes: &[Silent], names: &NodeNames) -> impl Iterator<Item = Note> {
+    nodes.iter().map(move |Silent { node, reason }| {
+        Note::error(format!(
+            "node {} is not responding: {reason}",
+            names.display_name(*node)
+        ))
     })
 }
 
 /// Reads the password and checks it against the confirmation field, if present.
-pub(super) fn password_of(form: &Form) -> Result<Password, OpsError> {
+pub(super) fn submitted_password(form: &Form) -> Result<Password, OpsError> {
     let password = form.get("password").unwrap_or_default();
     match form.get("password-verify") {
-        Some(again) if again != password => Err(OpsError::Field(text!("the passwords do not match"))),
+        Some(confirmation) if confirmation != password => Err(OpsError::Field(text!("the passwords do not match"))),
         _ => Ok(Password::new(password.to_owned())),
     }
 }
 
 /// Builds a report with one note per account. If there is only one account, its failure is returned as an error so that
 /// the user can correct the form.
-pub(super) fn report(mut done: Vec<(String, Result<String, OpsError>)>) -> Result<Report, OpsError> {
-    if done.len() == 1
-        && let Some((jid, result)) = done.pop()
+pub(super) fn report(mut results: Vec<(String, Result<String, OpsError>)>) -> Result<Report, OpsError> {
+    if results.len() == 1
+        && let Some((jid, result)) = results.pop()
     {
         return result.map(|text| Report::note(format!("{jid}: {text}")));
     }
-    let notes = done.into_iter().map(|(jid, result)| match result {
+    let notes = results.into_iter().map(|(jid, result)| match result {
         Ok(text) => Note::info(format!("{jid}: {text}")),
         Err(error) => Note::error(format!("{jid}: {error}")),
     });

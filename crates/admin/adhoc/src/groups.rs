@@ -14,44 +14,44 @@ use protocol::xep::{
 
 use super::{
     Caller,
-    fields::{empty_form, last, report},
+    fields::{empty_form, last_form, report},
     table::Report,
 };
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
 /// Maximum number of members in one form.
 const MEMBERS_MAX: usize = 100;
 
-pub(super) async fn ask_added(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    let form = ask(&caller, "Add members to a group").await?;
+pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
+    let form = members_form(&caller, "Add members to a group").await?;
     if *caller.actor.role() != Role::GroupAdmin {
         return Ok(form);
     }
     Ok(form.instruction("You can add contacts if you can see each other's online status."))
 }
 
-pub(super) async fn ask_removed(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    ask(&caller, "Remove members from a group").await
+pub(super) async fn remove_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
+    members_form(&caller, "Remove members from a group").await
 }
 
-pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     let (group, members) = (group(&filled)?, members(&filled)?);
     let added = caller
-        .call(AddMembers::of_lines(&caller.host, &group, &members.join("\n")))
+        .call(AddMembers::from_lines(&caller.host, &group, &members.join("\n")))
         .await?;
     let mut notes = vec![Note::info(format!(
         "added: {}; already members: {}",
         added.added, added.already
     ))];
-    let refused = added.refused.into_iter();
-    notes.extend(refused.map(|line| Note::error(format!("{}: {}", line.jid, line.reason))));
+    let rejected = added.refused.into_iter();
+    notes.extend(rejected.map(|line| Note::error(format!("{}: {}", line.jid, line.reason))));
     Ok(Report { notes, form: None })
 }
 
-pub(super) async fn remove(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn remove(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     let (group, members) = (group(&filled)?, members(&filled)?);
-    let mut done = Vec::new();
+    let mut results = Vec::new();
     for member in members {
         let removed = caller
             .call(RemoveMember {
@@ -60,23 +60,23 @@ pub(super) async fn remove(caller: Caller, filled: Filled) -> Result<Report, Ops
                 jid: member.clone(),
             })
             .await;
-        done.push((member, removed.map(|()| "removed".to_owned())));
+        results.push((member, removed.map(|()| "removed".to_owned())));
     }
-    report(done)
+    report(results)
 }
 
-async fn ask(caller: &Caller, title: &str) -> Result<Form, OpsError> {
-    let which = Field::new("group", FieldKind::ListSingle).label("Group").required();
-    let which = names(caller)
+async fn members_form(caller: &Caller, title: &str) -> Result<Form, OpsError> {
+    let group_field = Field::new("group", FieldKind::ListSingle).label("Group").required();
+    let group_field = editable_groups(caller)
         .await?
         .iter()
-        .fold(which, |field, name| field.option(name, name));
+        .fold(group_field, |field, name| field.option(name, name));
     let users = Field::new("users", FieldKind::JidMulti).label("JIDs").required();
-    Ok(empty_form(title).field(which).field(users))
+    Ok(empty_form(title).field(group_field).field(users))
 }
 
 /// Returns the names of the groups whose membership the caller may edit.
-async fn names(caller: &Caller) -> Result<Vec<String>, OpsError> {
+async fn editable_groups(caller: &Caller) -> Result<Vec<String>, OpsError> {
     if let Actor::Account {
         jid,
         role: Role::GroupAdmin,
@@ -95,16 +95,19 @@ async fn names(caller: &Caller) -> Result<Vec<String>, OpsError> {
 }
 
 fn group(filled: &[Form]) -> Result<String, OpsError> {
-    match last(filled)?.get("group").unwrap_or_default() {
+    match last_form(filled)?.get("group").unwrap_or_default() {
         "" => Err(OpsError::Field(text!("choose a group"))),
         name => Ok(name.to_owned()),
     }
 }
 
 fn members(filled: &[Form]) -> Result<Vec<String>, OpsError> {
-    let named = last(filled)?.values("users").iter().map(|jid| jid.trim().to_owned());
+    let values = last_form(filled)?
+        .values("users")
+        .iter()
+        .map(|jid| jid.trim().to_owned());
     // The JIDs are later joined with newlines, so an embedded line break must invalidate a JID rather than split it.
-    let members: Vec<String> = named
+    let members: Vec<String> = values
         .filter(|jid| !jid.is_empty())
         .map(|jid| jid.replace(['\r', '\n'], "\u{fffd}"))
         .collect();

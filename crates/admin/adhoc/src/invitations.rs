@@ -13,21 +13,21 @@ use protocol::{
     },
 };
 
-use super::{Caller, fields::last, table::Report};
+use super::{Caller, fields::last_form, table::Report};
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
 /// Validity period of an account invitation.
-const DAYS: u32 = 7;
+const VALIDITY_DAYS: u32 = 7;
 
 /// Creates a contact invitation (§5.1).
-pub(super) async fn invite(caller: Caller, _: Filled) -> Result<Report, OpsError> {
+pub(super) async fn invite(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
     let links = caller.call(InviteContact).await?;
     Ok(report(links))
 }
 
 /// Builds the account invitation form (§5.4).
-pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn create_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     let name = Field::new("username", FieldKind::TextSingle).label("Username (leave empty to let the invitee choose)");
     let contact = Field::new("roster-subscription", FieldKind::Boolean).label("Add the new user as a contact");
     Ok(Form::new(FormKind::Form)
@@ -37,8 +37,8 @@ pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
 }
 
 /// Creates a single-use account invitation (§5.4).
-pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let form = last(&filled)?;
+pub(super) async fn create(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let form = last_form(&filled)?;
     let new = CreateInvitation {
         host: caller.host.clone(),
         name: form.get("username").unwrap_or_default().to_owned(),
@@ -48,7 +48,7 @@ pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsEr
         },
         groups: Vec::new(),
         uses: Some(1),
-        days: Some(DAYS),
+        days: Some(VALIDITY_DAYS),
         ..CreateInvitation::default()
     };
     let links = caller.call(new).await?;
@@ -67,7 +67,7 @@ fn contact(caller: &Caller) -> Result<String, OpsError> {
 
 fn report(links: CreatedInvitation) -> Report {
     let field = |name: &str, label: &str| Field::new(name, FieldKind::TextSingle).label(label);
-    let form = Form::of_type(FormKind::Result, ns::INVITATION)
+    let form = Form::with_form_type(FormKind::Result, ns::INVITATION)
         .title("Invitation")
         .field(field("uri", "Link for chat apps").values_from(links.uri))
         .field(field("landing-url", "Link to share").value(links.page))

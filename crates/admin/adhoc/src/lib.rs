@@ -22,7 +22,6 @@ mod groups;
 mod invitations;
 mod lists;
 mod online;
-mod proofs;
 mod properties;
 mod rooms;
 mod roster;
@@ -30,6 +29,7 @@ mod running;
 mod shutdown;
 mod strangers;
 mod table;
+mod two_factor;
 
 use std::sync::Arc;
 
@@ -40,19 +40,19 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::disco::{Identity, Info, Item, Items},
 };
-use router::{Answer, Context, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use router::{Context, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
 
-use proofs::Proofs;
-use running::Running;
+use running::RunningCommands;
 use table::Command;
+use two_factor::VerifiedSessions;
 
 /// Router feature that lists and executes ad-hoc commands.
 #[derive(Default)]
 pub struct Commands {
     /// Set after startup to break a dependency cycle: `ops` needs the router, which is built from the features.
     services: RwLock<Option<Arc<Services>>>,
-    running: Running,
-    proofs: Proofs,
+    running: RunningCommands,
+    verified_sessions: VerifiedSessions,
 }
 
 /// The sender of a command, and the permissions it runs with.
@@ -63,7 +63,7 @@ struct Caller {
     /// Generation number that identifies the sender's session.
     session: u64,
     /// JID the command was addressed to: a host or the sender's own account.
-    at: Jid,
+    target: Jid,
     /// Domainpart of the target JID.
     host: String,
 }
@@ -99,37 +99,37 @@ impl Commands {
         let address = session.address().ip();
         let actor = services.administrator(&session.account.jid, address).await;
         // RFC 6120 §10.3.3: a stanza without `to` is handled on behalf of the sender's account.
-        let at = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
+        let target = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
         // Device passwords and identity provider tokens grant chat access only.
-        let actor = match actor.map_err(|error| failed(&error))? {
-        Some(actor) if !session.client.is_delegated() => {
-                let allowed = services.subsystem::<Logins>().check_address(&actor);
-                allowed.map_err(|error| failed(&error))?;
+        let actor = match actor.map_err(|error| to_stanza_error(&error))? {
+            Some(actor) if !session.client.is_delegated() => {
+                let allowed = services.subsystem::<Logins>().check_ip(&actor);
+                allowed.map_err(|error| to_stanza_error(&error))?;
                 actor
             }
-            _ => user(services, session, &at).await?,
+            _ => user_actor(services, session, &target).await?,
         };
 
         Ok(Caller {
             services: services.clone(),
             actor,
             session: session.generation,
-            host: at.domain().to_owned(),
-            at,
+            host: target.domain().to_owned(),
+            target,
         })
     }
 }
 
 /// Builds the actor for a user who has no server role. Group administrators may address commands to their host or their
 /// own account; other users may only address their host.
-async fn user(services: &Services, session: &Session, at: &Jid) -> Result<Actor, StanzaError> {
+async fn user_actor(services: &Services, session: &Session, target: &Jid) -> Result<Actor, StanzaError> {
     let jid = session.account.jid.to_bare();
     let groups = services
         .administered_groups(&jid)
         .await
-        .map_err(|error| failed(&error))?;
-    let role = match (groups.is_empty(), at.local()) {
-        _ if jid.domain() != at.domain() => return Err(Condition::Forbidden.into()),
+        .map_err(|error| to_stanza_error(&error))?;
+    let role = match (groups.is_empty(), target.local()) {
+        _ if jid.domain() != target.domain() => return Err(Condition::Forbidden.into()),
         (false, _) => Role::GroupAdmin,
         (true, None) => Role::User,
         (true, Some(_)) => return Err(Condition::Forbidden.into()),
@@ -151,14 +151,14 @@ impl Feature for Commands {
         &[Xep(50, "1.3.0"), Xep(133, "1.3.1"), Xep(401, "0.6.0")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::Host, "command", ns::COMMANDS),
             (To::OwnAccount, "command", ns::COMMANDS),
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let caller = self.caller(request).await?;
         if !request.is_set() {
             return Err(StanzaError::with_text(
@@ -166,11 +166,11 @@ impl Feature for Commands {
                 "invalid IQ type for this payload",
             ));
         }
-        engine::run(&self.running, &self.proofs, caller, request).await
+        engine::run(&self.running, &self.verified_sessions, caller, request).await
     }
 
     /// Handles discovery of the command list (XEP-0050 §2.2) and of individual commands (§2.3).
-    async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
+    async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
         let is_ours = node == ns::COMMANDS || table::find(node).is_some();
         if request.to == To::AnyAccount || !is_ours {
             return None;
@@ -185,12 +185,12 @@ impl Feature for Commands {
 
     async fn session_ended(&self, _cx: &Context, session: &Arc<Session>) {
         self.running.remove_client(&session.jid);
-        self.proofs.remove(session.generation);
+        self.verified_sessions.remove(session.generation);
     }
 }
 
 /// Lists the commands the caller may run. Unauthorized senders get an empty list.
-fn list(node: &str, caller: &Result<Caller, StanzaError>) -> Answer {
+fn list(node: &str, caller: &Result<Caller, StanzaError>) -> IqResult {
     let items = match caller {
         Ok(caller) if node == ns::COMMANDS => items(caller),
         Err(error) if error.condition != Condition::Forbidden => return Err(error.clone()),
@@ -203,12 +203,12 @@ fn list(node: &str, caller: &Result<Caller, StanzaError>) -> Answer {
     Ok(Some(items.to_element()))
 }
 
-fn info(node: &str, caller: &Caller) -> Answer {
+fn info(node: &str, caller: &Caller) -> IqResult {
     let info = match table::find(node) {
         Some(command) if command.needs.allows(caller.actor.role()) => command_info(command),
         Some(_) => return Err(Condition::Forbidden.into()),
         None => Info {
-            identities: vec![automation("command-list", None)],
+            identities: vec![automation_identity("command-list", None)],
             ..Info::default()
         },
     };
@@ -219,7 +219,7 @@ fn info(node: &str, caller: &Caller) -> Answer {
     Ok(Some(info.to_element()))
 }
 
-fn automation(kind: &str, name: Option<&str>) -> Identity {
+fn automation_identity(kind: &str, name: Option<&str>) -> Identity {
     Identity {
         category: "automation".to_owned(),
         kind: kind.to_owned(),
@@ -234,7 +234,7 @@ fn items(caller: &Caller) -> Vec<Item> {
         .filter(|command| command.needs.allows(caller.actor.role()));
     allowed
         .map(|command| Item {
-            jid: caller.at.clone(),
+            jid: caller.target.clone(),
             node: Some(command.node.to_owned()),
             name: Some(command.name.to_owned()),
         })
@@ -243,14 +243,14 @@ fn items(caller: &Caller) -> Vec<Item> {
 
 fn command_info(command: &Command) -> Info {
     Info {
-        identities: vec![automation("command-node", Some(command.name))],
+        identities: vec![automation_identity("command-node", Some(command.name))],
         features: vec![ns::COMMANDS.to_owned(), ns::DATA_FORMS.to_owned()],
         ..Info::default()
     }
 }
 
 /// Converts an error that aborts a command into a stanza error.
-fn failed(error: &OpsError) -> StanzaError {
+fn to_stanza_error(error: &OpsError) -> StanzaError {
     let condition = match error {
         OpsError::Denied { .. } | OpsError::AddressNotAllowed(_) | OpsError::SecondFactorRequired => {
             Condition::Forbidden

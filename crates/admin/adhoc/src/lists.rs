@@ -5,7 +5,7 @@ use i18n::text;
 use ops::{
     OpsError, Page,
     accounts::{CountAccounts, CountLockedAccounts, ListAccounts, ListLockedAccounts, ShowAccount},
-    cut_page,
+    truncate_page,
 };
 use protocol::xep::{
     commands::Note,
@@ -15,28 +15,28 @@ use protocol::xep::{
 
 use super::{
     Caller,
-    fields::{accounts, accounts_of, empty_form, last, result_form},
+    fields::{accounts_field, empty_form, last_form, result_form, submitted_accounts},
     table::Report,
 };
 
 /// Maximum list length. Also applies when the client requests no limit.
 pub(super) const LIST_MAX: u32 = 400;
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
-pub(super) async fn no_form(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn no_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Err(OpsError::Field(text!("this command has no form")))
 }
 
-pub(super) async fn ask_last_login(_: Caller, _: Filled) -> Result<Form, OpsError> {
-    Ok(empty_form("Last login times").field(accounts("JIDs")))
+pub(super) async fn last_login_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+    Ok(empty_form("Last login times").field(accounts_field("JIDs")))
 }
 
 /// Reports last login times (§4.9). The XEP defines the result for a single account; multiple accounts are returned as
 /// a table with the same fields.
-pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn last_login(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     let mut rows = Vec::new();
-    for jid in accounts_of(&filled)? {
+    for jid in submitted_accounts(&filled)? {
         let account = caller.call(ShowAccount { jid: jid.clone() }).await?;
         let time = account.last_login.map(datetime::format);
         rows.push((account.jid, time));
@@ -44,9 +44,7 @@ pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report,
 
     let fields = |jid: &str, time: &Option<String>| {
         vec![
-            Field::new("accountjids", FieldKind::JidMulti)
-                .label("JID")
-                .value(jid),
+            Field::new("accountjids", FieldKind::JidMulti).label("JID").value(jid),
             Field::new("lastlogin", FieldKind::TextSingle)
                 .label("Last login")
                 .values_from(time.clone()),
@@ -75,38 +73,38 @@ pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report,
 }
 
 /// Counts the host's accounts (§4.13).
-pub(super) async fn registered_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
+pub(super) async fn registered_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
     let count = caller
         .call(CountAccounts {
             host: caller.host.clone(),
         })
         .await?;
-    Ok(number("registeredusersnum", "Users", count))
+    Ok(count_report("registeredusersnum", "Users", count))
 }
 
 /// Counts the host's locked accounts (§4.14).
-pub(super) async fn disabled_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
+pub(super) async fn disabled_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
     let count = caller
         .call(CountLockedAccounts {
             host: caller.host.clone(),
         })
         .await?;
-    Ok(number("disabledusersnum", "Locked users", count))
+    Ok(count_report("disabledusersnum", "Locked users", count))
 }
 
-pub(super) async fn ask_length(_: Caller, _: Filled) -> Result<Form, OpsError> {
-    let most = Field::new("max_items", FieldKind::ListSingle)
+pub(super) async fn limit_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+    let limit = Field::new("max_items", FieldKind::ListSingle)
         .label("Maximum number of results")
         .value("25");
     let numbers = ["25", "50", "75", "100", "150", "200", "none"];
-    let most = numbers
+    let limit = numbers
         .into_iter()
-        .fold(most, |field, number| field.option(number, number));
-    Ok(empty_form("Result limit").field(most))
+        .fold(limit, |field, number| field.option(number, number));
+    Ok(empty_form("Result limit").field(limit))
 }
 
 /// Lists the host's accounts (§4.18).
-pub(super) async fn registered(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn registered(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     let request = ListAccounts {
         host: Some(caller.host.clone()),
         page: Page::first(max_items(&filled)?),
@@ -114,28 +112,33 @@ pub(super) async fn registered(caller: Caller, filled: Filled) -> Result<Report,
     };
     let page = caller.call(request).await?;
     let found = page.accounts.into_iter().map(|account| account.jid).collect();
-    Ok(jids("registereduserjids", "Users", found, page.next.is_some()))
+    Ok(jid_list_report(
+        "registereduserjids",
+        "Users",
+        found,
+        page.next.is_some(),
+    ))
 }
 
 /// Lists the host's locked accounts (§4.19).
-pub(super) async fn disabled(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let most = max_items(&filled)?;
+pub(super) async fn disabled(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let max = max_items(&filled)?;
     let mut found = caller
         .call(ListLockedAccounts {
             host: caller.host.clone(),
-            limit: most + 1,
+            limit: max + 1,
         })
         .await?;
-    let has_more = cut_page(&mut found, most).is_some();
-    Ok(jids("disableduserjids", "Locked users", found, has_more))
+    let has_more = truncate_page(&mut found, max).is_some();
+    Ok(jid_list_report("disableduserjids", "Locked users", found, has_more))
 }
 
 /// Parses the requested result limit.
 pub(super) fn max_items(filled: &[Form]) -> Result<u32, OpsError> {
-    match last(filled)?.get("max_items") {
+    match last_form(filled)?.get("max_items") {
         None | Some("" | "none") => Ok(LIST_MAX),
         Some(text) => match text.parse() {
-            Ok(most @ 1..=LIST_MAX) => Ok(most),
+            Ok(limit @ 1..=LIST_MAX) => Ok(limit),
             _ => Err(OpsError::Field(text!(
                 "the maximum number of results must be between 1 and {max}",
                 max = LIST_MAX
@@ -144,7 +147,7 @@ pub(super) fn max_items(filled: &[Form]) -> Result<u32, OpsError> {
     }
 }
 
-pub(super) fn number(var: &str, label: &str, count: u64) -> Report {
+pub(super) fn count_report(var: &str, label: &str, count: u64) -> Report {
     let field = Field::new(var, FieldKind::TextSingle)
         .label(label)
         .value(count.to_string());
@@ -152,7 +155,7 @@ pub(super) fn number(var: &str, label: &str, count: u64) -> Report {
 }
 
 /// Builds a report that lists JIDs, with a truncation note if `has_more` is set.
-pub(super) fn jids(var: &str, label: &str, jids: Vec<String>, has_more: bool) -> Report {
+pub(super) fn jid_list_report(var: &str, label: &str, jids: Vec<String>, has_more: bool) -> Report {
     let note = has_more.then(|| Note::info(format!("Showing only the first {}.", jids.len())));
     let field = Field::new(var, FieldKind::JidMulti).label(label).values_from(jids);
     Report {

@@ -6,8 +6,8 @@ use jiff::Timestamp;
 use ops::{
     OpsError, PAGE_MAX,
     accounts::{CountContacts, ShowAccount},
-    cut_page,
     sessions::{FilterSessions, SessionFilter, SessionInfo},
+    truncate_page,
 };
 use protocol::xep::{
     commands::Note,
@@ -16,15 +16,15 @@ use protocol::xep::{
 
 use super::{
     Caller,
-    fields::{account, account_of, empty_form, result_form, silent},
-    lists::{jids, max_items, number},
+    fields::{account_field, empty_form, result_form, submitted_account, unreachable_notes},
+    lists::{count_report, jid_list_report, max_items},
     table::Report,
 };
 
 /// Maximum number of sessions to scan. On larger servers, the full counts are available in the admin console.
 const SESSIONS_MAX: usize = 10_000;
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
 /// Users with at least one session on the target host.
 #[derive(Default)]
@@ -43,13 +43,13 @@ enum Kind {
     Idle,
 }
 
-pub(super) async fn ask_stats(_: Caller, _: Filled) -> Result<Form, OpsError> {
-    Ok(empty_form("User sessions").field(account("JID")))
+pub(super) async fn stats_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
+    Ok(empty_form("User sessions").field(account_field("JID")))
 }
 
 /// Reports a user's statistics (§4.10), except logins per minute, which are not tracked.
-pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let jid = account_of(&filled)?;
+pub(super) async fn stats(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let jid = submitted_account(&filled)?;
     let account = caller.call(ShowAccount { jid: jid.clone() }).await?.jid;
     let contacts = caller.call(CountContacts { jid: account.clone() }).await?;
     let filter = SessionFilter {
@@ -58,8 +58,8 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
         ..SessionFilter::default()
     };
     let found = caller.call(FilterSessions { node: None, filter }).await?;
-    let own = found.sessions.iter().map(|session| &session.info);
-    let own: Vec<&SessionInfo> = own.filter(|session| bare(session) == account).collect();
+    let user_sessions = found.sessions.iter().map(|session| &session.info);
+    let user_sessions: Vec<&SessionInfo> = user_sessions.filter(|session| bare(session) == account).collect();
 
     let now = Timestamp::now();
     let form = result_form()
@@ -67,7 +67,7 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
         .field(
             Field::new("ipaddresses", FieldKind::ListMulti)
                 .label("Client IP addresses")
-                .values_from(own.iter().map(|session| address(session))),
+                .values_from(user_sessions.iter().map(|session| client_ip(session))),
         )
         .field(
             Field::new("rostersize", FieldKind::TextSingle)
@@ -78,7 +78,8 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
             Field::new("onlineresources", FieldKind::TextMulti)
                 .label("Resources")
                 .values_from(
-                    own.iter()
+                    user_sessions
+                        .iter()
                         .filter_map(|session| session.jid.split_once('/'))
                         .map(|it| it.1),
                 ),
@@ -88,42 +89,42 @@ pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsE
                 .label("Incoming stanzas per second")
                 .value(format!(
                     "{:.1}",
-                    own.iter().map(|session| rate(session, now)).sum::<f64>()
+                    user_sessions.iter().map(|session| rate(session, now)).sum::<f64>()
                 )),
         );
     Ok(Report {
-        notes: silent(&found.silent, &found.node_names).collect(),
+        notes: unreachable_notes(&found.silent, &found.node_names).collect(),
         form: Some(form),
     })
 }
 
 /// Counts online users (§4.15).
-pub(super) async fn online_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
+pub(super) async fn online_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
     count(&caller, Kind::All, "onlineusersnum", "Online users").await
 }
 
 /// Counts active users (§4.16).
-pub(super) async fn active_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
+pub(super) async fn active_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
     count(&caller, Kind::Active, "activeusersnum", "Active users").await
 }
 
 /// Counts idle users (§4.17).
-pub(super) async fn idle_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
+pub(super) async fn idle_count(caller: Caller, _: FilledForms) -> Result<Report, OpsError> {
     count(&caller, Kind::Idle, "idleusersnum", "Idle users").await
 }
 
 /// Lists online users (§4.20).
-pub(super) async fn online(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn online(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     list(&caller, &filled, Kind::All, "onlineuserjids", "Online users").await
 }
 
 /// Lists active users (§4.21).
-pub(super) async fn active(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn active(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     list(&caller, &filled, Kind::Active, "activeuserjids", "Active users").await
 }
 
 /// Lists idle users (§4.22), under the same field name as active users.
-pub(super) async fn idle(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+pub(super) async fn idle(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
     list(&caller, &filled, Kind::Idle, "activeuserjids", "Idle users").await
 }
 
@@ -132,17 +133,17 @@ async fn count(caller: &Caller, kind: Kind, var: &str, label: &str) -> Result<Re
     let users = users.iter().filter(|(_, is_active)| kind.includes(*is_active));
     Ok(Report {
         notes,
-        ..number(var, label, users.count() as u64)
+        ..count_report(var, label, users.count() as u64)
     })
 }
 
 async fn list(caller: &Caller, filled: &[Form], kind: Kind, var: &str, label: &str) -> Result<Report, OpsError> {
-    let most = max_items(filled)?;
+    let limit = max_items(filled)?;
     let OnlineUsers { users, notes } = online_users(caller).await?;
     let users = users.into_iter().filter(|(_, is_active)| kind.includes(*is_active));
-    let mut found: Vec<String> = users.map(|(jid, _)| jid).take(most as usize + 1).collect();
-    let has_more = cut_page(&mut found, most).is_some();
-    let mut report = jids(var, label, found, has_more);
+    let mut found: Vec<String> = users.map(|(jid, _)| jid).take(limit as usize + 1).collect();
+    let has_more = truncate_page(&mut found, limit).is_some();
+    let mut report = jid_list_report(var, label, found, has_more);
     report.notes.extend(notes);
     Ok(report)
 }
@@ -162,14 +163,14 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
                 filter: filter.clone(),
             })
             .await?;
-        found.notes = silent(&page.silent, &page.node_names).collect();
+        found.notes = unreachable_notes(&page.silent, &page.node_names).collect();
         read += page.sessions.len();
         for session in &page.sessions {
             found.add(&session.info);
         }
 
         if page.next.is_none() {
-        return Ok(found);
+            return Ok(found);
         }
         match page.sessions.last() {
             Some(last) if read < SESSIONS_MAX => filter.after.clone_from(&last.info.jid),
@@ -214,7 +215,7 @@ fn bare(session: &SessionInfo) -> &str {
     session.jid.split_once('/').map_or(&session.jid, |(bare, _)| bare)
 }
 
-fn address(session: &SessionInfo) -> String {
+fn client_ip(session: &SessionInfo) -> String {
     let address = session.address.parse::<SocketAddr>();
     address.map_or_else(|_| session.address.clone(), |address| address.ip().to_string())
 }
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_counts_once_and_is_active_if_one_client_is_used() {
+    fn user_counts_once_and_is_active_if_any_session_is() {
         let mut found = OnlineUsers::default();
         for session in [
             SessionInfo {

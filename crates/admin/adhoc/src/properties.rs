@@ -10,23 +10,23 @@ use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
 
 use super::{Caller, table::Report};
 
-pub(super) async fn ask(caller: Caller, filled: Vec<Form>) -> Result<Form, OpsError> {
+pub(super) async fn next_form(caller: Caller, filled: Vec<Form>) -> Result<Form, OpsError> {
     match filled.first() {
-        None => ask_which(&caller).await,
-        Some(first) => ask_value(&caller, first).await,
+        None => name_form(&caller).await,
+        Some(first) => value_form(&caller, first).await,
     }
 }
 
-async fn ask_which(caller: &Caller) -> Result<Form, OpsError> {
-    let which = Field::new("name", FieldKind::ListSingle).label("Property").required();
+async fn name_form(caller: &Caller) -> Result<Form, OpsError> {
+    let name_field = Field::new("name", FieldKind::ListSingle).label("Property").required();
     let all = caller.call(ListProperties::default()).await?.properties;
-    let which = all
-        .iter()
-        .fold(which, |field, property| field.option(&property.name, &property.name));
-    Ok(Form::new(FormKind::Form).title("Set a property").field(which))
+    let name_field = all.iter().fold(name_field, |field, property| {
+        field.option(&property.name, &property.name)
+    });
+    Ok(Form::new(FormKind::Form).title("Set a property").field(name_field))
 }
 
-async fn ask_value(caller: &Caller, first: &Form) -> Result<Form, OpsError> {
+async fn value_form(caller: &Caller, first: &Form) -> Result<Form, OpsError> {
     let property = caller
         .call(ShowProperty {
             name: name(first).to_owned(),
@@ -45,7 +45,7 @@ pub(super) async fn set(caller: Caller, filled: Vec<Form>) -> Result<Report, Ops
     let (Some(first), Some(value)) = (filled.first(), filled.last().and_then(|form| form.get("value"))) else {
         return Err(OpsError::Field(text!("enter a value")));
     };
-    let set = caller.call(SetProperty::of(name(first), value)).await?;
+    let set = caller.call(SetProperty::new(name(first), value)).await?;
     let note = match first.get("name").and_then(|name| NameKind::Property.find(name)) {
         Some(alias) => format!("{} {alias}.", confirmation(&set)),
         None => confirmation(&set),
@@ -58,9 +58,9 @@ fn name(form: &Form) -> &str {
 }
 
 fn confirmation(property: &Property) -> String {
-    let when = match property.needs_restart {
+    let restart_hint = match property.needs_restart {
         true => " It takes effect after a restart.",
         false => "",
     };
-    format!("{} is now {}.{when}", property.name, property.value)
+    format!("{} is now {}.{restart_hint}", property.name, property.value)
 }

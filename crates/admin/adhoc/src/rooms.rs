@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 
 use super::{
     Caller,
-    fields::{empty_form, last, password_of},
+    fields::{empty_form, last_form, submitted_password},
     table::Report,
 };
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
-pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn create_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     let password = |var, label| Field::new(var, FieldKind::TextPrivate).label(label);
     Ok(empty_form("Create a chat room")
         .instruction("You will own the room and can change its settings later.")
@@ -37,15 +37,18 @@ pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
         .field(password("password-verify", "Confirm password")))
 }
 
-pub(super) async fn create(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let form = last(&filled)?;
+pub(super) async fn create(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let form = last_form(&filled)?;
     let domains = caller
         .call(ListRoomDomains {
             host: Some(caller.host.clone()),
         })
         .await?;
     let Some(domain) = domains.first() else {
-        return Err(OpsError::Field(text!("{host} has no chat room service", host = caller.host)));
+        return Err(OpsError::Field(text!(
+            "{host} has no chat room service",
+            host = caller.host
+        )));
     };
     let room = CreateRoom {
         jid: format!("{}@{domain}", form.get("roomname").unwrap_or_default().trim()),
@@ -59,7 +62,7 @@ pub(super) async fn create(caller: Caller, filled: Filled) -> Result<Report, Ops
 /// Maps the submitted form to `muc#roomconfig` values.
 fn settings(form: &Form) -> Result<BTreeMap<String, Vec<String>>, OpsError> {
     // Called only to check that the two passwords match.
-    password_of(form)?;
+    submitted_password(form)?;
     let password = form.get("password").filter(|password| !password.is_empty());
     let settings = [
         ("muc#roomconfig_publicroom", form.get("public")),
@@ -70,7 +73,7 @@ fn settings(form: &Form) -> Result<BTreeMap<String, Vec<String>>, OpsError> {
     Ok(settings.into_iter().filter_map(change).collect())
 }
 
-pub(super) async fn ask_deleted(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn delete_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Ok(empty_form("Delete a chat room")
         .instruction("The room's messages and settings will also be deleted. This cannot be undone.")
         .field(Field::new("room", FieldKind::JidSingle).label("Room JID").required())
@@ -78,8 +81,8 @@ pub(super) async fn ask_deleted(_: Caller, _: Filled) -> Result<Form, OpsError> 
         .field(Field::new("alternate", FieldKind::JidSingle).label("Replacement room JID")))
 }
 
-pub(super) async fn delete(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let form = last(&filled)?;
+pub(super) async fn delete(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let form = last_form(&filled)?;
     let [room, reason, alternate] = ["room", "reason", "alternate"].map(|var| form.get(var).unwrap_or_default());
     caller
         .call(DestroyRoom {

@@ -15,18 +15,18 @@ use protocol::{
 
 use super::{
     Caller,
-    fields::{accounts, accounts_of, empty_form, result_form},
+    fields::{accounts_field, empty_form, result_form, submitted_accounts},
     table::Report,
 };
 
-pub(super) async fn ask(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
-    Ok(empty_form("User roster").field(accounts("JID")))
+pub(super) async fn account_form(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
+    Ok(empty_form("User roster").field(accounts_field("JID")))
 }
 
 /// Returns the roster embedded in the form, as the XEP specifies. Few clients render that element, so the roster is
 /// repeated in a text field.
 pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-    let jids = accounts_of(&filled)?;
+    let jids = submitted_accounts(&filled)?;
     let [jid] = jids.as_slice() else {
         return Err(OpsError::Field(text!("enter exactly one JID")));
     };
@@ -39,28 +39,24 @@ pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
     contacts.retain(|contact| contact.is_listed);
 
     let form = result_form()
-        .field(
-            Field::new("accountjids", FieldKind::JidMulti)
-                .label("JID")
-                .value(jid),
-        )
+        .field(Field::new("accountjids", FieldKind::JidMulti).label("JID").value(jid))
         .field(
             Field::new("contacts", FieldKind::TextMulti)
                 .label("Contacts")
-                .values_from(contacts.iter().map(line)),
+                .values_from(contacts.iter().map(format_contact)),
         );
-    let roster = Element::new("query", ns::ROSTER).children_from(contacts.iter().map(item));
+    let roster = Element::new("query", ns::ROSTER).children_from(contacts.iter().map(roster_item));
     let note = next.map(|_| Note::info(format!("Showing only the first {} contacts.", contacts.len())));
     Ok(Report {
         notes: note.into_iter().collect(),
         form: Some(Form {
-            others: vec![roster],
+            extensions: vec![roster],
             ..form
         }),
     })
 }
 
-fn line(contact: &Contact) -> String {
+fn format_contact(contact: &Contact) -> String {
     let name = match contact.name.as_str() {
         "" => String::new(),
         name => format!(" ({name})"),
@@ -68,7 +64,7 @@ fn line(contact: &Contact) -> String {
     format!("{}{name}: {}", contact.jid, contact.subscription)
 }
 
-fn item(contact: &Contact) -> Element {
+fn roster_item(contact: &Contact) -> Element {
     let groups = contact.groups.iter().chain(&contact.shared_by);
     Element::new("item", ns::ROSTER)
         .attr("jid", &contact.jid)

@@ -14,11 +14,11 @@ use protocol::{Jid, StanzaError, xep::commands, xep::data_forms::Form};
 const COMMANDS_MAX: usize = 256;
 /// Maximum number of in-progress commands per client. Starting another evicts the client's oldest.
 const PER_CLIENT_MAX: usize = 4;
-const LIFETIME: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// In-progress commands, keyed by XEP-0050 session ID.
 #[derive(Default)]
-pub(super) struct Running {
+pub(super) struct RunningCommands {
     commands: Mutex<HashMap<String, RunningCommand>>,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct RunningCommand {
     /// The forms submitted so far.
     pub(super) filled: Vec<Form>,
     /// Whether the current form is the 2FA prompt and no valid code has been submitted yet.
-    pub(super) is_code_due: bool,
+    pub(super) is_code_required: bool,
     touched_at: Instant,
 }
 
@@ -40,19 +40,19 @@ impl RunningCommand {
             client,
             node,
             filled: Vec::new(),
-            is_code_due: false,
+            is_code_required: false,
             touched_at: Instant::now(),
         }
     }
 
     /// Returns whether any user may run this command. Such commands are evicted first, so that users cannot displace an
     /// administrator's command.
-    fn is_for_everybody(&self) -> bool {
+    fn is_unprivileged(&self) -> bool {
         crate::table::find(self.node).is_some_and(|command| command.needs == ops::Needs::Account)
     }
 }
 
-impl Running {
+impl RunningCommands {
     /// Removes and returns a command's state for its next step. `client` and `node` must match the initial request.
     ///
     /// # Errors
@@ -63,43 +63,45 @@ impl Running {
 
     fn take_at(&self, id: &str, client: &Jid, node: &str, now: Instant) -> Result<RunningCommand, StanzaError> {
         let mut commands = self.commands.lock();
-        let is_requested = |command: &RunningCommand| command.client == *client && command.node == node;
-        if !commands.get(id).is_some_and(is_requested) {
-            return Err(commands::refusal("bad-sessionid"));
+        let is_match = |command: &RunningCommand| command.client == *client && command.node == node;
+        if !commands.get(id).is_some_and(is_match) {
+            return Err(commands::bad_command_request("bad-sessionid"));
         }
-        let command = commands.remove(id).ok_or_else(|| commands::refusal("bad-sessionid"))?;
-        if now.duration_since(command.touched_at) > LIFETIME {
+        let command = commands
+            .remove(id)
+            .ok_or_else(|| commands::bad_command_request("bad-sessionid"))?;
+        if now.duration_since(command.touched_at) > IDLE_TIMEOUT {
             return Err(commands::expired());
         }
         Ok(command)
     }
 
     /// Stores a command until its next step.
-    pub(super) fn keep(&self, id: String, command: RunningCommand) {
-        self.keep_at(id, command, Instant::now());
+    pub(super) fn store(&self, id: String, command: RunningCommand) {
+        self.store_at(id, command, Instant::now());
     }
 
-    fn keep_at(&self, id: String, command: RunningCommand, now: Instant) {
+    fn store_at(&self, id: String, command: RunningCommand, now: Instant) {
         let mut commands = self.commands.lock();
-        let own = |commands: &HashMap<String, RunningCommand>| {
-            let own = commands.iter().filter(|(_, other)| other.client == command.client);
-            let oldest = own
+        let for_client = |commands: &HashMap<String, RunningCommand>| {
+            let for_client = commands.iter().filter(|(_, other)| other.client == command.client);
+            let oldest = for_client
                 .clone()
                 .min_by_key(|(_, other)| other.touched_at)
                 .map(|(id, _)| id.clone());
-            (own.count(), oldest)
+            (for_client.count(), oldest)
         };
-        if let (PER_CLIENT_MAX.., Some(oldest)) = own(&commands) {
+        if let (PER_CLIENT_MAX.., Some(oldest)) = for_client(&commands) {
             commands.remove(&oldest);
         }
 
         if commands.len() >= COMMANDS_MAX {
-            commands.retain(|_, other| now.duration_since(other.touched_at) <= LIFETIME);
+            commands.retain(|_, other| now.duration_since(other.touched_at) <= IDLE_TIMEOUT);
         }
         if commands.len() >= COMMANDS_MAX
             && let Some(oldest) = commands
                 .iter()
-                .min_by_key(|(_, other)| (!other.is_for_everybody(), other.touched_at))
+                .min_by_key(|(_, other)| (!other.is_unprivileged(), other.touched_at))
                 .map(|(id, _)| id.clone())
         {
             commands.remove(&oldest);
@@ -135,9 +137,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_client_that_started_a_command_can_continue_it_until_it_expires() {
-        let (running, a, now) = (Running::default(), jid("a@x/1"), Instant::now());
-        running.keep_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
+    fn only_initiator_can_continue_command_before_expiry() {
+        let (running, a, now) = (RunningCommands::default(), jid("a@x/1"), Instant::now());
+        running.store_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
         for (id, client, node) in [
             ("t", "a@x/1", "n"),
             ("s", "a@x/2", "n"),
@@ -149,36 +151,36 @@ mod tests {
                 "{id} {client} {node}"
             );
         }
-        assert!(running.take_at("s", &a, "n", now + LIFETIME).is_ok());
+        assert!(running.take_at("s", &a, "n", now + IDLE_TIMEOUT).is_ok());
         assert!(running.take_at("s", &a, "n", now).is_err(), "already taken");
-        running.keep_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
-        let late = now + LIFETIME + Duration::from_secs(1);
+        running.store_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
+        let late = now + IDLE_TIMEOUT + Duration::from_secs(1);
         assert_eq!(running.take_at("s", &a, "n", late).err(), Some(commands::expired()));
     }
 
     #[test]
-    fn users_cannot_push_out_the_command_of_an_administrator() {
-        let (running, now) = (Running::default(), Instant::now());
+    fn users_cannot_evict_administrator_command() {
+        let (running, now) = (RunningCommands::default(), Instant::now());
         let (chief, node) = (jid("chief@x/1"), "urn:hearth:commands#set-property");
-        running.keep_at("s".to_owned(), RunningCommand::new(chief.clone(), node), now);
+        running.store_at("s".to_owned(), RunningCommand::new(chief.clone(), node), now);
         for number in 0..2 * COMMANDS_MAX {
             let command = RunningCommand::new(jid(&format!("b{number}@x/1")), "urn:hearth:commands#held");
-            running.keep_at(number.to_string(), command, now + Duration::from_secs(1));
+            running.store_at(number.to_string(), command, now + Duration::from_secs(1));
         }
         assert!(running.take("s", &chief, node).is_ok());
     }
 
     #[test]
-    fn the_number_of_running_commands_is_limited() {
-        let (running, now) = (Running::default(), Instant::now());
+    fn running_commands_are_bounded() {
+        let (running, now) = (RunningCommands::default(), Instant::now());
         for number in 0..10 {
             let at = now + Duration::from_millis(number);
-            running.keep_at(number.to_string(), RunningCommand::new(jid("a@x/1"), "n"), at);
+            running.store_at(number.to_string(), RunningCommand::new(jid("a@x/1"), "n"), at);
         }
         assert_eq!(running.commands.lock().len(), PER_CLIENT_MAX);
         assert!(running.take("9", &jid("a@x/1"), "n").is_ok());
         for number in 0..2 * COMMANDS_MAX {
-            running.keep_at(
+            running.store_at(
                 number.to_string(),
                 RunningCommand::new(jid(&format!("b{number}@x/1")), "n"),
                 now,

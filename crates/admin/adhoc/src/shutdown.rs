@@ -12,23 +12,23 @@ use protocol::xep::data_forms::{Field, FieldKind, Form};
 
 use super::{
     Caller,
-    fields::{empty_form, last, silent, text_of},
+    fields::{empty_form, last_form, multiline_text, unreachable_notes},
     table::Report,
 };
 
 /// Delay options listed in the XEP.
 const DELAYS_SECS: [u32; 7] = [30, 60, 90, 120, 180, 240, 300];
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
-pub(super) async fn ask_restart(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn restart_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Ok(form(
         "Restart the server",
         "This node first hands over its sessions to the other cluster nodes.",
     ))
 }
 
-pub(super) async fn ask_stop(_: Caller, _: Filled) -> Result<Form, OpsError> {
+pub(super) async fn stop_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Ok(form(
         "Stop the server",
         "This node first hands over its sessions to the other cluster nodes, which keep running.",
@@ -36,13 +36,13 @@ pub(super) async fn ask_stop(_: Caller, _: Filled) -> Result<Form, OpsError> {
 }
 
 /// Schedules a restart (§4.30).
-pub(super) async fn restart(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    end(caller, &filled, AfterDrain::Restart).await
+pub(super) async fn restart(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    schedule_shutdown(caller, &filled, AfterDrain::Restart).await
 }
 
 /// Schedules a shutdown (§4.31).
-pub(super) async fn stop(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    end(caller, &filled, AfterDrain::Stop).await
+pub(super) async fn stop(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    schedule_shutdown(caller, &filled, AfterDrain::Stop).await
 }
 
 fn form(title: &str, instruction: &str) -> Form {
@@ -58,11 +58,11 @@ fn form(title: &str, instruction: &str) -> Form {
         .field(Field::new("announcement", FieldKind::TextMulti).label("Announcement for users on this node"))
 }
 
-async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report, OpsError> {
-    let form = last(filled)?;
-    let secs = delay_of(form)?;
-    let node = own_node(&caller).await?;
-    let body = text_of(form, "announcement");
+async fn schedule_shutdown(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report, OpsError> {
+    let form = last_form(filled)?;
+    let secs = parse_delay(form)?;
+    let node = local_node_id(&caller).await?;
+    let body = multiline_text(form, "announcement");
     let verb = match then {
         AfterDrain::Stop => "stops",
         AfterDrain::Restart => "restarts",
@@ -76,21 +76,23 @@ async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report
             ..Announce::default()
         };
         let reached = caller.call(announcement).await?;
-        report.notes.extend(silent(&reached.silent, &reached.node_names));
+        report
+            .notes
+            .extend(unreachable_notes(&reached.silent, &reached.node_names));
     }
 
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(secs.into())).await;
-        if let Err(error) = end_now(&caller, then).await {
+        if let Err(error) = shut_down(&caller, then).await {
             tracing::error!(%error, "administrator-requested shutdown failed");
         }
     });
     Ok(report)
 }
 
-async fn end_now(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
+async fn shut_down(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
     // The node ID may have changed during the delay.
-    let node = own_node(caller).await?.to_string();
+    let node = local_node_id(caller).await?.to_string();
     match then {
         AfterDrain::Stop => caller.call(DrainNode { node }).await?,
         AfterDrain::Restart => caller.call(RestartNode { node }).await?,
@@ -98,13 +100,13 @@ async fn end_now(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
     Ok(())
 }
 
-async fn own_node(caller: &Caller) -> Result<u64, OpsError> {
+async fn local_node_id(caller: &Caller) -> Result<u64, OpsError> {
     let status = caller.call(ShowCluster {}).await?;
-    status.node.ok_or(OpsError::NoServer)
+    status.node.ok_or(OpsError::NotRunning)
 }
 
 /// Parses the selected delay in seconds, defaulting to the shortest.
-fn delay_of(form: &Form) -> Result<u32, OpsError> {
+fn parse_delay(form: &Form) -> Result<u32, OpsError> {
     let Some(text) = form.get("delay").filter(|text| !text.is_empty()) else {
         return Ok(DELAYS_SECS[0]);
     };
@@ -119,12 +121,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_delays_in_the_list_are_accepted() {
+    fn only_listed_delays_are_accepted() {
         let filled = |delay: &str| {
             let field = Field::new("delay", FieldKind::ListSingle).value(delay);
-            delay_of(&Form::new(FormKind::Submit).field(field)).ok()
+            parse_delay(&Form::new(FormKind::Submit).field(field)).ok()
         };
-        assert_eq!(delay_of(&Form::new(FormKind::Submit)).ok(), Some(30));
+        assert_eq!(parse_delay(&Form::new(FormKind::Submit)).ok(), Some(30));
         for (delay, secs) in [
             ("", Some(30)),
             ("300", Some(300)),

@@ -3,28 +3,31 @@
 use i18n::{counted, text};
 use ops::{
     OpsError, StrangerPolicy,
-    accounts::{Held, HeldMessage, parse_stranger_policy},
+    accounts::{HeldInbox, HeldMessage, parse_stranger_policy},
 };
 use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
 
-use super::{Caller, fields::last, table::Report};
+use super::{Caller, fields::last_form, table::Report};
 
-type Filled = Vec<Form>;
+type FilledForms = Vec<Form>;
 
 /// Option value that selects the host's default policy.
-const AS_HOST: &str = "host";
+const HOST_DEFAULT: &str = "host";
 /// Option value that selects all senders. The space prevents a collision with a bare JID.
-const ALL: &str = "all senders";
+const ALL_SENDERS: &str = "all senders";
 /// Messages shown in a form are truncated to this many characters.
 const SHOWN_CHARS_MAX: usize = 1_000;
 
-pub(super) async fn ask_policy(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    let info = Held::own(&caller.services, &caller.actor).await?.strangers().await?;
+pub(super) async fn policy_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
+    let info = HeldInbox::own(&caller.services, &caller.actor)
+        .await?
+        .strangers()
+        .await?;
     let field = Field::new("policy", FieldKind::ListSingle)
         .label("Messages from anyone who is not a contact")
         .required()
-        .value(info.policy.map_or(AS_HOST, StrangerPolicy::as_str))
-        .option(&format!("Server default: {}", label(info.host_policy)), AS_HOST);
+        .value(info.policy.map_or(HOST_DEFAULT, StrangerPolicy::as_str))
+        .option(&format!("Server default: {}", label(info.host_policy)), HOST_DEFAULT);
     let add = |field: Field, policy: StrangerPolicy| field.option(label(policy), policy.as_str());
     Ok(Form::new(FormKind::Form)
         .title("Messages from strangers")
@@ -32,35 +35,35 @@ pub(super) async fn ask_policy(caller: Caller, _: Filled) -> Result<Form, OpsErr
         .field(StrangerPolicy::ALL.into_iter().fold(field, add)))
 }
 
-pub(super) async fn set_policy(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let policy = match last(&filled)?.get("policy").unwrap_or_default() {
-        AS_HOST => None,
+pub(super) async fn set_policy(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let policy = match last_form(&filled)?.get("policy").unwrap_or_default() {
+        HOST_DEFAULT => None,
         name => Some(parse_stranger_policy(name)?),
     };
-    let held = Held::own(&caller.services, &caller.actor).await?;
+    let held = HeldInbox::own(&caller.services, &caller.actor).await?;
     held.set_policy(policy).await?;
     Ok(Report::note("Your choice has been saved."))
 }
 
 /// Prompts for a sender in the first step. The second step shows that sender's messages and prompts for an action.
-pub(super) async fn ask_held(caller: Caller, filled: Filled) -> Result<Form, OpsError> {
-    let held = Held::own(&caller.services, &caller.actor).await?;
+pub(super) async fn held_form(caller: Caller, filled: FilledForms) -> Result<Form, OpsError> {
+    let held = HeldInbox::own(&caller.services, &caller.actor).await?;
     let mut form = Form::new(FormKind::Form).title("Held messages");
     if filled.is_empty() {
         let senders = held.strangers().await?.senders;
         if senders.is_empty() {
-            return Err(OpsError::Refused(text!("you have no held messages")));
+            return Err(OpsError::Rejected(text!("you have no held messages")));
         }
         let mut field = Field::new("sender", FieldKind::ListSingle).label("Sender").required();
         for sender in &senders {
             field = field.option(&format!("{} ({})", sender.jid, sender.messages), &sender.jid);
         }
-        return Ok(form.field(field.option("All senders (no preview)", ALL)));
+        return Ok(form.field(field.option("All senders (no preview)", ALL_SENDERS)));
     }
 
     if let Some(sender) = sender(&filled) {
         for message in held.read(sender).await? {
-            form = form.field(Field::fixed(&line(&message)));
+            form = form.field(Field::fixed(&format_message(&message)));
         }
     }
     let field = Field::new("action", FieldKind::ListSingle)
@@ -73,10 +76,10 @@ pub(super) async fn ask_held(caller: Caller, filled: Filled) -> Result<Form, Ops
     Ok(form.field(field))
 }
 
-pub(super) async fn decide(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let held = Held::own(&caller.services, &caller.actor).await?;
+pub(super) async fn apply_action(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
+    let held = HeldInbox::own(&caller.services, &caller.actor).await?;
     let messages = |count: u64| counted(count, "message", "messages");
-    Ok(Report::note(match last(&filled)?.get("action") {
+    Ok(Report::note(match last_form(&filled)?.get("action") {
         Some("keep") => "The messages are still held.".to_owned(),
         Some("discard") => format!("Deleted: {}.", messages(held.discard(sender(&filled)).await?)),
         Some("release") => {
@@ -94,20 +97,20 @@ pub(super) async fn decide(caller: Caller, filled: Filled) -> Result<Report, Ops
 /// Returns the sender selected in the first form, or `None` for all senders.
 fn sender(filled: &[Form]) -> Option<&str> {
     let chosen = filled.first().and_then(|form| form.get("sender"));
-    Some(chosen.unwrap_or_default()).filter(|sender| *sender != ALL)
+    Some(chosen.unwrap_or_default()).filter(|sender| *sender != ALL_SENDERS)
 }
 
 /// Formats a message as a single line, as `fixed` fields require (XEP-0004 §3.3).
-fn line(message: &HeldMessage) -> String {
+fn format_message(message: &HeldMessage) -> String {
     let text = match (&message.room, &message.body) {
         (Some(room), _) => format!("Invitation to room {room}"),
         (None, Some(body)) => body.clone(),
         (None, None) => "No readable text".to_owned(),
     };
     let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
-    let cut = if shown.len() < text.len() { "…" } else { "" };
+    let ellipsis = if shown.len() < text.len() { "…" } else { "" };
     let shown = shown.replace(char::is_control, " ");
-    format!("{}: {shown}{cut}", message.at.strftime("%F %T UTC"))
+    format!("{}: {shown}{ellipsis}", message.at.strftime("%F %T UTC"))
 }
 
 fn label(policy: StrangerPolicy) -> &'static str {

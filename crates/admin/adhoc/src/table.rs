@@ -8,7 +8,7 @@ use ops::{
     abuse::BlockAll,
     access::GrantRole,
     accounts::{
-        AddAccount, CountAccounts, CountLockedAccounts, DeleteAccount, Held, ListAccounts, ListContacts,
+        AddAccount, CountAccounts, CountLockedAccounts, DeleteAccount, HeldInbox, ListAccounts, ListContacts,
         ListLockedAccounts, LockAccount, SetPassword, ShowAccount, UnlockAccount,
     },
     cluster::{DrainNode, RestartNode},
@@ -23,7 +23,7 @@ use router::BoxFuture;
 
 use super::{
     Caller, accounts, administrators, announcements, domains,
-    fields::{accounts_form, accounts_of, report},
+    fields::{accounts_form, report, submitted_accounts},
     greetings, groups, invitations, lists, online, properties, rooms, roster, shutdown, strangers,
 };
 
@@ -36,44 +36,47 @@ pub(super) struct Command {
     pub(super) needs: Needs,
     /// Number of forms to fill in.
     pub(super) steps: usize,
-    work: Work,
+    handler: Handler,
 }
 
-enum Work {
+enum Handler {
     /// Command-specific functions that build the next form and run the operation, given the forms submitted so far.
-    Own {
+    Custom {
         form: fn(Caller, Vec<Form>) -> BoxFuture<Result<Form, OpsError>>,
         run: fn(Caller, Vec<Form>) -> BoxFuture<Result<Report, OpsError>>,
     },
     /// Prompts for a list of accounts, then calls `run` for each.
-    EachAccount { instruction: &'static str, run: ForAccount },
+    EachAccount {
+        instruction: &'static str,
+        run: AccountAction,
+    },
 }
 
 /// Runs an operation on one account and describes the result.
-type ForAccount =
+type AccountAction =
     for<'a> fn(&'a Caller, &'a str) -> Pin<Box<dyn Future<Output = Result<String, OpsError>> + Send + 'a>>;
 
 impl Command {
     /// Returns the next form, given the submitted ones.
     pub(super) async fn form(&self, caller: Caller, filled: Vec<Form>) -> Result<Form, OpsError> {
-        match self.work {
-            Work::Own { form, .. } => form(caller, filled).await,
-            Work::EachAccount { instruction, .. } => Ok(accounts_form(self.name, instruction)),
+        match self.handler {
+            Handler::Custom { form, .. } => form(caller, filled).await,
+            Handler::EachAccount { instruction, .. } => Ok(accounts_form(self.name, instruction)),
         }
     }
 
     /// Runs the command with all submitted forms.
     pub(super) async fn run(&self, caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-        let run = match self.work {
-            Work::Own { run, .. } => return run(caller, filled).await,
-            Work::EachAccount { run, .. } => run,
+        let run = match self.handler {
+            Handler::Custom { run, .. } => return run(caller, filled).await,
+            Handler::EachAccount { run, .. } => run,
         };
-        let mut done = Vec::new();
-        for jid in accounts_of(&filled)? {
+        let mut results = Vec::new();
+        for jid in submitted_accounts(&filled)? {
             let result = run(&caller, &jid).await;
-            done.push((jid, result));
+            results.push((jid, result));
         }
-        report(done)
+        report(results)
     }
 }
 
@@ -117,7 +120,7 @@ macro_rules! command {
             name: $name,
             needs: $operation::NEEDS,
             steps: $steps,
-            work: Work::Own {
+            handler: Handler::Custom {
                 form: |caller, filled| Box::pin($form(caller, filled)),
                 run: |caller, filled| Box::pin($run(caller, filled)),
             },
@@ -130,14 +133,14 @@ const fn each_account<O: Operation>(
     node: &'static str,
     name: &'static str,
     instruction: &'static str,
-    run: ForAccount,
+    run: AccountAction,
 ) -> Command {
     Command {
         node,
         name,
         needs: O::NEEDS,
         steps: 1,
-        work: Work::EachAccount { instruction, run },
+        handler: Handler::EachAccount { instruction, run },
     }
 }
 
@@ -147,7 +150,7 @@ const REASON: &str = "closed by an operator";
 /// All commands: XEP-0133 in section order, then Openfire's group and room commands, XEP-0401, and Hearth's own.
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
-    command!("http://jabber.org/protocol/admin#add-user", "Add a user", AddAccount, 1, accounts::ask_new, accounts::add),
+    command!("http://jabber.org/protocol/admin#add-user", "Add a user", AddAccount, 1, accounts::add_form, accounts::add),
     each_account::<DeleteAccount>("http://jabber.org/protocol/admin#delete-user", "Delete users", "All their data will also be deleted. This cannot be undone.",
         |by, jid| Box::pin(async move { by.call(DeleteAccount { jid: jid.to_owned() }).await.map(|_| "deleted".to_owned()) })),
     each_account::<LockAccount>("http://jabber.org/protocol/admin#disable-user", "Lock users", "Closes their sessions and prevents them from logging in until unlocked.",
@@ -163,40 +166,40 @@ pub(super) const COMMANDS: &[Command] = &[
             let closed = by.call(CloseSessions { jid: jid.to_owned(), reason: REASON.to_owned() }).await?.closed_sessions;
             Ok(counted(closed, "session closed", "sessions closed"))
         })),
-    command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", SetPassword, 1, accounts::ask_password, accounts::set_password),
-    command!("http://jabber.org/protocol/admin#get-user-roster", "User roster", ListContacts, 1, roster::ask, roster::show),
-    command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login times", ShowAccount, 1, lists::ask_last_login, lists::last_login),
-    command!("http://jabber.org/protocol/admin#user-stats", "User sessions", FilterSessions, 1, online::ask_stats, online::stats),
-    command!("http://jabber.org/protocol/admin#edit-blacklist", "Blocklist", BlockAll, 1, domains::ask_blocked, domains::set_blocked),
-    command!("http://jabber.org/protocol/admin#edit-whitelist", "Allowed domains", SetProperty, 1, domains::ask_allowed, domains::set_allowed),
+    command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", SetPassword, 1, accounts::password_form, accounts::set_password),
+    command!("http://jabber.org/protocol/admin#get-user-roster", "User roster", ListContacts, 1, roster::account_form, roster::show),
+    command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login times", ShowAccount, 1, lists::last_login_form, lists::last_login),
+    command!("http://jabber.org/protocol/admin#user-stats", "User sessions", FilterSessions, 1, online::stats_form, online::stats),
+    command!("http://jabber.org/protocol/admin#edit-blacklist", "Blocklist", BlockAll, 1, domains::blocklist_form, domains::set_blocked),
+    command!("http://jabber.org/protocol/admin#edit-whitelist", "Allowed domains", SetProperty, 1, domains::allowlist_form, domains::set_allowed),
     command!("http://jabber.org/protocol/admin#get-registered-users-num", "Number of users", CountAccounts, 0, lists::no_form, lists::registered_count),
     command!("http://jabber.org/protocol/admin#get-disabled-users-num", "Number of locked users", CountLockedAccounts, 0, lists::no_form, lists::disabled_count),
     command!("http://jabber.org/protocol/admin#get-online-users-num", "Number of online users", FilterSessions, 0, lists::no_form, online::online_count),
     command!("http://jabber.org/protocol/admin#get-active-users-num", "Number of active users", FilterSessions, 0, lists::no_form, online::active_count),
     command!("http://jabber.org/protocol/admin#get-idle-users-num", "Number of idle users", FilterSessions, 0, lists::no_form, online::idle_count),
-    command!("http://jabber.org/protocol/admin#get-registered-users-list", "Users", ListAccounts, 1, lists::ask_length, lists::registered),
-    command!("http://jabber.org/protocol/admin#get-disabled-users-list", "Locked users", ListLockedAccounts, 1, lists::ask_length, lists::disabled),
-    command!("http://jabber.org/protocol/admin#get-online-users-list", "Online users", FilterSessions, 1, lists::ask_length, online::online),
-    command!("http://jabber.org/protocol/admin#get-active-users", "Active users", FilterSessions, 1, lists::ask_length, online::active),
-    command!("http://jabber.org/protocol/admin#get-idle-users", "Idle users", FilterSessions, 1, lists::ask_length, online::idle),
-    command!("http://jabber.org/protocol/admin#announce", "Send an announcement", Announce, 1, announcements::ask, announcements::send),
-    command!("http://jabber.org/protocol/admin#set-motd", "Set the message of the day", SetProperty, 1, greetings::ask_new_motd, greetings::set_motd),
-    command!("http://jabber.org/protocol/admin#edit-motd", "Change the message of the day", SetProperty, 1, greetings::ask_motd, greetings::set_motd),
+    command!("http://jabber.org/protocol/admin#get-registered-users-list", "Users", ListAccounts, 1, lists::limit_form, lists::registered),
+    command!("http://jabber.org/protocol/admin#get-disabled-users-list", "Locked users", ListLockedAccounts, 1, lists::limit_form, lists::disabled),
+    command!("http://jabber.org/protocol/admin#get-online-users-list", "Online users", FilterSessions, 1, lists::limit_form, online::online),
+    command!("http://jabber.org/protocol/admin#get-active-users", "Active users", FilterSessions, 1, lists::limit_form, online::active),
+    command!("http://jabber.org/protocol/admin#get-idle-users", "Idle users", FilterSessions, 1, lists::limit_form, online::idle),
+    command!("http://jabber.org/protocol/admin#announce", "Send an announcement", Announce, 1, announcements::form, announcements::send),
+    command!("http://jabber.org/protocol/admin#set-motd", "Set the message of the day", SetProperty, 1, greetings::new_motd_form, greetings::set_motd),
+    command!("http://jabber.org/protocol/admin#edit-motd", "Change the message of the day", SetProperty, 1, greetings::edit_motd_form, greetings::set_motd),
     command!("http://jabber.org/protocol/admin#delete-motd", "Delete the message of the day", UnsetProperty, 0, lists::no_form, greetings::delete_motd),
-    command!("http://jabber.org/protocol/admin#set-welcome", "Set the welcome message", SetProperty, 1, greetings::ask_welcome, greetings::set_welcome),
+    command!("http://jabber.org/protocol/admin#set-welcome", "Set the welcome message", SetProperty, 1, greetings::welcome_form, greetings::set_welcome),
     command!("http://jabber.org/protocol/admin#delete-welcome", "Delete the welcome message", UnsetProperty, 0, lists::no_form, greetings::delete_welcome),
-    command!("http://jabber.org/protocol/admin#edit-admin", "Server owners", GrantRole, 1, administrators::ask, administrators::edit),
-    command!("http://jabber.org/protocol/admin#restart", "Restart the server", RestartNode, 1, shutdown::ask_restart, shutdown::restart),
-    command!("http://jabber.org/protocol/admin#shutdown", "Stop the server", DrainNode, 1, shutdown::ask_stop, shutdown::stop),
-    command!("http://jabber.org/protocol/admin#add-group-members", "Add members to a group", AddMembers, 1, groups::ask_added, groups::add),
-    command!("http://jabber.org/protocol/admin#delete-group-members", "Remove members from a group", RemoveMember, 1, groups::ask_removed, groups::remove),
-    command!("http://jabber.org/protocol/admin#create-muc-room", "Create a chat room", CreateRoom, 1, rooms::ask_new, rooms::create),
+    command!("http://jabber.org/protocol/admin#edit-admin", "Server owners", GrantRole, 1, administrators::edit_form, administrators::edit),
+    command!("http://jabber.org/protocol/admin#restart", "Restart the server", RestartNode, 1, shutdown::restart_form, shutdown::restart),
+    command!("http://jabber.org/protocol/admin#shutdown", "Stop the server", DrainNode, 1, shutdown::stop_form, shutdown::stop),
+    command!("http://jabber.org/protocol/admin#add-group-members", "Add members to a group", AddMembers, 1, groups::add_form, groups::add),
+    command!("http://jabber.org/protocol/admin#delete-group-members", "Remove members from a group", RemoveMember, 1, groups::remove_form, groups::remove),
+    command!("http://jabber.org/protocol/admin#create-muc-room", "Create a chat room", CreateRoom, 1, rooms::create_form, rooms::create),
     command!("urn:xmpp:invite#invite", "Invite a contact", InviteContact, 0, lists::no_form, invitations::invite),
-    command!("urn:xmpp:invite#create-account", "Invite a new user", CreateInvitation, 1, invitations::ask_new, invitations::make),
-    command!("urn:hearth:commands#strangers", "Messages from strangers", Held, 1, strangers::ask_policy, strangers::set_policy),
-    command!("urn:hearth:commands#held", "Held messages", Held, 2, strangers::ask_held, strangers::decide),
-    command!("urn:hearth:commands#delete-room", "Delete a chat room", DestroyRoom, 1, rooms::ask_deleted, rooms::delete),
-    command!("urn:hearth:commands#set-property", "Set a property", SetProperty, 2, properties::ask, properties::set),
+    command!("urn:xmpp:invite#create-account", "Invite a new user", CreateInvitation, 1, invitations::create_form, invitations::create),
+    command!("urn:hearth:commands#strangers", "Messages from strangers", HeldInbox, 1, strangers::policy_form, strangers::set_policy),
+    command!("urn:hearth:commands#held", "Held messages", HeldInbox, 2, strangers::held_form, strangers::apply_action),
+    command!("urn:hearth:commands#delete-room", "Delete a chat room", DestroyRoom, 1, rooms::delete_form, rooms::delete),
+    command!("urn:hearth:commands#set-property", "Set a property", SetProperty, 2, properties::next_form, properties::set),
 ];
 
 #[cfg(test)]
@@ -204,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_command_is_listed_once_and_none_shows_a_password() {
+    fn commands_are_unique_and_exclude_get_password() {
         for (position, command) in COMMANDS.iter().enumerate() {
             let last = COMMANDS.iter().rposition(|other| other.node == command.node);
             assert_eq!(last, Some(position), "{}", command.node);

@@ -31,11 +31,11 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
     if api.scope == ListenerScope::ControlSocket {
         return match request.extensions().get::<Actor>().cloned() {
             Some(actor) => run(&api, actor, request, next).await,
-            None => Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response(),
+            None => Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR).into_response(),
         };
     }
 
-    let Some(client) = middleware::client(&request) else {
+    let Some(client) = middleware::client_ip(&request) else {
         return Problem::new(StatusCode::FORBIDDEN, "The client's IP address is unknown.").into_response();
     };
     let Some(token) = bearer(request.headers()) else {
@@ -47,7 +47,7 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
 
     match api.services.token_actor(token, client).await {
         Ok(actor) => run(&api, actor, request, next).await,
-        Err(error @ TokenError::Wrong) => {
+        Err(error @ TokenError::Invalid) => {
             let challenge = HeaderValue::from_static("Bearer realm=\"hearth\", error=\"invalid_token\"");
             unauthorized(challenge, &sentence(&error.to_string()))
         }
@@ -78,8 +78,8 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-fn unauthorized(challenge: HeaderValue, why: &str) -> Response {
-    let problem = Problem::new(StatusCode::UNAUTHORIZED, why);
+fn unauthorized(challenge: HeaderValue, detail: &str) -> Response {
+    let problem = Problem::new(StatusCode::UNAUTHORIZED, detail);
     ([(WWW_AUTHENTICATE, challenge)], problem).into_response()
 }
 
@@ -91,10 +91,10 @@ async fn run(api: &Api, actor: Actor, mut request: Request, next: Next) -> Respo
     }
 
     let (parts, body) = request.into_parts();
-    let most = api.scope.body_bytes_max();
-    let Ok(body) = to_bytes(body, most).await else {
-        let why = format!("The request body is incomplete or exceeds {most} bytes. No changes were made.");
-        return Problem::new(StatusCode::PAYLOAD_TOO_LARGE, &why).into_response();
+    let limit = api.scope.body_bytes_max();
+    let Ok(body) = to_bytes(body, limit).await else {
+        let detail = format!("The request body is incomplete or exceeds {limit} bytes. No changes were made.");
+        return Problem::new(StatusCode::PAYLOAD_TOO_LARGE, &detail).into_response();
     };
     let request = Request::from_parts(parts, Body::from(body));
     run_change(&api.changes, async move { next.run(request).await }).await
@@ -105,8 +105,8 @@ pub(crate) async fn run_change(
     changes: &TaskTracker,
     change: impl Future<Output = Response> + Send + 'static,
 ) -> Response {
-    let done = changes.spawn(change).await;
-    done.unwrap_or_else(|_| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response())
+    let result = changes.spawn(change).await;
+    result.unwrap_or_else(|_| Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR).into_response())
 }
 
 /// Capitalizes an error message and appends a period.
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_one_bearer_token_or_none() {
+    fn bearer_requires_single_well_formed_header() {
         check(&["Bearer x"], Some("x"));
         check(&["bearer  x "], Some("x"));
         check(&["Bearer x", "Bearer y"], None);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stopping_server_can_wait_for_a_change_whose_client_is_gone() {
+    async fn shutdown_waits_for_change_after_client_disconnects() {
         let (changes, may_end) = (TaskTracker::new(), Arc::new(Notify::new()));
         let end = Arc::clone(&may_end);
         let change = async move {

@@ -73,21 +73,21 @@ fn outgoing_requests() -> Value {
     };
     let events = json!({ "type": "array", "items": reference("Event") });
     let batch = json!({ "type": "object", "required": ["events"], "properties": { "events": events } });
-    let taken =
+    let event_responses =
         json!({ "2XX": { "description": "The events were received. Any other status causes a retry." } });
-    let answers = json!({
+    let hook_responses = json!({
         "200": { "description": "The decision.", "content": content(reference("HookAnswer")) },
         "204": { "description": "The action is allowed." },
     });
     json!({
-        "events": post("webhook", "Events delivered to a webhook.", json!({ "oneOf": [batch, reference("Event")] }), taken),
-        "question": post("hook", "A decision request sent to a policy hook.", reference("HookQuestion"), answers),
+        "events": post("webhook", "Events delivered to a webhook.", json!({ "oneOf": [batch, reference("Event")] }), event_responses),
+        "question": post("hook", "A decision request sent to a policy hook.", reference("HookQuestion"), hook_responses),
     })
 }
 
 fn operation(method: &str, endpoint: &Endpoint) -> Value {
     let (route, comment) = (endpoint.route, &endpoint.request.comment);
-    let (summary, more) = comment.split_once("\n\n").unwrap_or((comment, ""));
+    let (summary, details) = comment.split_once("\n\n").unwrap_or((comment, ""));
     let mut operation = json!({
         "operationId": operation_id(method, route.path),
         "summary": summary,
@@ -110,13 +110,13 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
         operation["parameters"] = parameters.into();
     }
 
-    let local = if route.is_local && !more.contains(ONLY_LOCAL) {
+    let local = if route.is_local && !details.contains(ONLY_LOCAL) {
         format!("{ONLY_LOCAL}. ")
     } else {
         String::new()
     };
-    if route.is_local || !more.is_empty() {
-        operation["description"] = format!("{local}{more}").trim().into();
+    if route.is_local || !details.is_empty() {
+        operation["description"] = format!("{local}{details}").trim().into();
     }
     if !endpoint.effects.is_empty() {
         operation["x-effects"] = json!(endpoint.effects);
@@ -134,12 +134,12 @@ const ONLY_LOCAL: &str = "Only for the command line on the server";
 /// Derives an ID such as `get_accounts_jid` from the route. OpenAPI requires unique IDs, and operation names are not
 /// unique.
 fn operation_id(method: &str, path: &str) -> String {
-    let words = path.split(|sign: char| !sign.is_ascii_alphanumeric());
+    let words = path.split(|ch: char| !ch.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     format!("{method}_{}", words.join("_"))
 }
 
-fn parameter(field: &Field, place: &str) -> Value {
+fn parameter(field: &Field, location: &str) -> Value {
     let mut schema = field.schema.clone();
     // An optional parameter is omitted rather than null.
     if let Some(kind) = field.kind() {
@@ -155,8 +155,8 @@ fn parameter(field: &Field, place: &str) -> Value {
         description = description.or(comments.into_iter().next_back());
         schema = parts.into_iter().find(|part| part["type"] != "null").unwrap_or(schema);
     }
-    let is_required = field.is_required || place == "path";
-    json!({ "name": field.name, "in": place, "description": description, "required": is_required, "schema": schema })
+    let is_required = field.is_required || location == "path";
+    json!({ "name": field.name, "in": location, "description": description, "required": is_required, "schema": schema })
 }
 
 fn take_description(schema: &mut Value) -> Option<Value> {
@@ -186,8 +186,7 @@ fn body_schema(endpoint: &Endpoint) -> Option<(String, Value)> {
 
 fn responses(endpoint: &Endpoint) -> Value {
     let response = |description: &str, media_type: &str, schema: Value| json!({ "description": description, "content": { media_type: { "schema": schema } } });
-    let mut responses =
-        json!({ "default": response("Describes the error and how to resolve it.", problem::MEDIA_TYPE, reference("Problem")) });
+    let mut responses = json!({ "default": response("Describes the error and how to resolve it.", problem::MEDIA_TYPE, reference("Problem")) });
     let statuses: &[&str] = match (&endpoint.content, endpoint.route.success) {
         (Content::None, _) => &["204"],
         (_, Success::Done) => &["200"],
@@ -216,15 +215,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_operation_has_a_unique_route_a_summary_and_described_parameters() {
+    fn operations_have_unique_routes_and_documentation() {
         let (api, mut ids) = (description(), HashSet::new());
         for endpoint in crate::table() {
             let path = endpoint.route.path;
             let operation = &api["paths"][path][endpoint.route.method.name().to_lowercase()];
-            assert!(
-                path.starts_with('/'),
-                "declared operation has no route: {operation}"
-            );
+            assert!(path.starts_with('/'), "declared operation has no route: {operation}");
             assert!(ids.insert(operation["operationId"].clone()), "duplicate route {path}");
             assert!(
                 operation["summary"].as_str().is_some_and(|text| text.ends_with('.')),
@@ -245,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_with_one_name_have_one_schema() {
+    fn bodies_with_same_name_share_schema() {
         let api = description();
         for (name, schema) in crate::table().iter().filter_map(body_schema) {
             assert_eq!(api["components"]["schemas"][&name], schema, "{name}");
@@ -253,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn every_schema_reference_has_a_target() {
+    fn schema_references_resolve() {
         let json = description();
         let text = json.to_string();
         for reference in text.split("\"#/components/schemas/").skip(1) {

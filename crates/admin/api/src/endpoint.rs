@@ -20,8 +20,8 @@ use utoipa::{
 };
 
 use crate::{
+    expand_path,
     fields::RequestSchema,
-    path_of,
     problem::Problem,
     request::{Values, parse},
 };
@@ -100,7 +100,7 @@ impl Table for Endpoints {
             route: O::ROUTE,
             needs: O::NEEDS,
             effects: O::EFFECTS,
-            request: RequestSchema::of(&request, &self.schemas),
+            request: RequestSchema::new(&request, &self.schemas),
             content,
             run: |services, actor, values| {
                 Box::pin(async move { respond(O::ROUTE, &services.call(actor, parse::<O>(values)?).await?) })
@@ -117,7 +117,7 @@ impl Table for Endpoints {
             route: O::ROUTE,
             needs: O::NEEDS,
             effects: O::EFFECTS,
-            request: RequestSchema::of(&request, &self.schemas),
+            request: RequestSchema::new(&request, &self.schemas),
             content: Content::File(media_type),
             run: |services, actor, values| {
                 Box::pin(async move {
@@ -131,7 +131,7 @@ impl Table for Endpoints {
 
 impl Content {
     /// Sets the content headers on a successful response.
-    pub(crate) fn label(&self, mut response: Response) -> Response {
+    pub(crate) fn set_headers(&self, mut response: Response) -> Response {
         let media_type = match self {
             Self::None => return response,
             Self::Json(_) => "application/json",
@@ -161,7 +161,7 @@ fn respond<T: Serialize>(route: Route, output: &T) -> Result<Response, Problem> 
     }
     let json = serde_json::to_vec(output).map_err(|error| {
         tracing::error!(%error, "failed to serialize response");
-        Problem::failed(StatusCode::INTERNAL_SERVER_ERROR)
+        Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR)
     })?;
     Ok(with_status(route.success, json))
 }
@@ -169,7 +169,7 @@ fn respond<T: Serialize>(route: Route, output: &T) -> Result<Response, Problem> 
 fn with_status(success: Success, json: Vec<u8>) -> Response {
     let fields = || serde_json::from_slice::<Value>(&json).unwrap_or_default();
     let (status, location) = match success {
-        Success::Created(path) => (StatusCode::CREATED, path_of(path, &fields())),
+        Success::Created(path) => (StatusCode::CREATED, expand_path(path, &fields())),
         Success::AcceptedIf(field) if fields()[field].is_null() => (StatusCode::OK, None),
         Success::Accepted | Success::AcceptedIf(_) => (StatusCode::ACCEPTED, None),
         Success::Done => (StatusCode::OK, None),

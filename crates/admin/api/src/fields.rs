@@ -21,7 +21,7 @@ pub(crate) struct Field {
 
 impl RequestSchema {
     /// Collects a struct's fields, resolving flattened structs through `schemas`.
-    pub(crate) fn of(schema: &RefOr<Schema>, schemas: &Schemas) -> Self {
+    pub(crate) fn new(schema: &RefOr<Schema>, schemas: &Schemas) -> Self {
         let mut request = Self {
             comment: json!(schema)["description"].as_str().unwrap_or_default().to_owned(),
             fields: Vec::new(),

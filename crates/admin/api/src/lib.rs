@@ -43,7 +43,7 @@ pub use local::LocalApi;
 pub use problem::Problem;
 pub use room_webhooks::room_webhook_router;
 pub use routes::{PUBLIC, table};
-pub use url::{path_of, query_of};
+pub use url::{encode_query, expand_path};
 
 /// Determines which clients a listener accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,11 +20,11 @@ pub(crate) fn wrap(routes: Router, api: &Api) -> Router {
 }
 
 async fn handle(State(api): State<Api>, request: Request, next: Next) -> Response {
-    let mut response = match rejection(&api, &request) {
+    let mut response = match check_request(&api, &request) {
         Some(problem) => problem.into_response(),
         None => match tokio::time::timeout(api.scope.request_timeout(), next.run(request)).await {
             Ok(response) => response,
-            Err(_) => Problem::failed(StatusCode::GATEWAY_TIMEOUT).into_response(),
+            Err(_) => Problem::server_error(StatusCode::GATEWAY_TIMEOUT).into_response(),
         },
     };
     set_security_headers(response.headers_mut());
@@ -32,7 +32,7 @@ async fn handle(State(api): State<Api>, request: Request, next: Next) -> Respons
 }
 
 /// Returns the error response if the request's method or source is not allowed.
-fn rejection(api: &Api, request: &Request) -> Option<Problem> {
+fn check_request(api: &Api, request: &Request) -> Option<Problem> {
     const METHODS: [Method; 5] = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::DELETE];
     if !METHODS.contains(request.method()) {
         return Some(Problem::method_not_allowed());
@@ -41,7 +41,7 @@ fn rejection(api: &Api, request: &Request) -> Option<Problem> {
         return None;
     }
 
-    let Some(client) = client(request) else {
+    let Some(client) = client_ip(request) else {
         return Some(Problem::new(
             StatusCode::FORBIDDEN,
             "This request came through a proxy that is untrusted or did not forward your IP address. Run on the \
@@ -73,7 +73,7 @@ fn rejection(api: &Api, request: &Request) -> Option<Problem> {
 }
 
 /// Returns the client's IP address, resolved through proxies, or `None` if a proxy did not identify the client.
-pub(crate) fn client(request: &Request) -> Option<IpAddr> {
+pub(crate) fn client_ip(request: &Request) -> Option<IpAddr> {
     let client = request.extensions().get::<ConnectInfo<IpAddr>>();
     client.map(|ConnectInfo(address)| *address)
 }

@@ -60,7 +60,7 @@ impl Problem {
     }
 
     /// Attributes the problem to a request field.
-    pub(crate) fn at(self, field: &str) -> Self {
+    pub(crate) fn with_field(self, field: &str) -> Self {
         Self {
             field: Some(field.to_owned()),
             ..self
@@ -84,8 +84,11 @@ impl Problem {
     }
 
     /// Creates a generic server error that refers to the log for details.
-    pub(crate) fn failed(status: StatusCode) -> Self {
-        Self::new(status, "The request failed or timed out. See the server log for details.")
+    pub(crate) fn server_error(status: StatusCode) -> Self {
+        Self::new(
+            status,
+            "The request failed or timed out. See the server log for details.",
+        )
     }
 }
 
@@ -98,16 +101,19 @@ impl From<OpsError> for Problem {
                 (*field).to_owned(),
             ),
             OpsError::Malformed { field, .. } => (Self::new(StatusCode::BAD_REQUEST, &detail), (*field).to_owned()),
-            OpsError::Values(wrong) => {
-                let field = match wrong.keys().next() {
-                Some(name) if wrong.len() == 1 => format!("values.{name}"),
-                _ => "values".to_owned(),
+            OpsError::Values(invalid) => {
+                let field = match invalid.keys().next() {
+                    Some(name) if invalid.len() == 1 => format!("values.{name}"),
+                    _ => "values".to_owned(),
                 };
                 (Self::new(StatusCode::UNPROCESSABLE_ENTITY, &detail), field)
             }
-            OpsError::Certificate(refusal) => {
-                let (status, why) = (StatusCode::UNPROCESSABLE_ENTITY, refusal.why.to_string());
-                (Self::with_type("bad-certificate", status, &why), refusal.field.clone())
+            OpsError::Certificate(rejection) => {
+                let (status, why) = (StatusCode::UNPROCESSABLE_ENTITY, rejection.why.to_string());
+                (
+                    Self::with_type("bad-certificate", status, &why),
+                    rejection.field.clone(),
+                )
             }
             error => {
                 let (kind, status, field) = classify(error);
@@ -117,7 +123,11 @@ impl From<OpsError> for Problem {
                 )
             }
         };
-        if field.is_empty() { problem } else { problem.at(&field) }
+        if field.is_empty() {
+            problem
+        } else {
+            problem.with_field(&field)
+        }
     }
 }
 
@@ -126,7 +136,7 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
     use StatusCode as Status;
     match error {
         OpsError::Denied { .. } => ("denied", Status::FORBIDDEN, None),
-        OpsError::NoAccountAddress(_) => ("no-account-address", Status::UNPROCESSABLE_ENTITY, Some("jid")),
+        OpsError::InvalidAccountJid(_) => ("no-account-address", Status::UNPROCESSABLE_ENTITY, Some("jid")),
         OpsError::NoHost { .. } => ("no-host", Status::NOT_FOUND, None),
         OpsError::NoAccount(_) => ("no-account", Status::NOT_FOUND, Some("jid")),
         OpsError::NoAdministrator(_) => ("no-administrator", Status::NOT_FOUND, Some("jid")),
@@ -140,16 +150,16 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::NotSent(_) => ("not-sent", Status::UNPROCESSABLE_ENTITY, None),
         OpsError::InDoubt => ("in-doubt", Status::GATEWAY_TIMEOUT, None),
         OpsError::TryLater(_) => ("try-later", Status::SERVICE_UNAVAILABLE, None),
-        OpsError::TooFast => ("too-fast", Status::TOO_MANY_REQUESTS, None),
+        OpsError::RateLimited => ("too-fast", Status::TOO_MANY_REQUESTS, None),
         OpsError::NoRoom(_) => ("no-room", Status::NOT_FOUND, Some("room")),
-        OpsError::NoRoomAddress(_) => ("no-room-address", Status::UNPROCESSABLE_ENTITY, Some("room")),
+        OpsError::InvalidRoomJid(_) => ("no-room-address", Status::UNPROCESSABLE_ENTITY, Some("room")),
         OpsError::RoomExists(_) => ("room-exists", Status::CONFLICT, Some("jid")),
         OpsError::NoGroup(_) => ("no-group", Status::NOT_FOUND, Some("group")),
         OpsError::NoMember(_) => ("no-member", Status::NOT_FOUND, Some("jid")),
         OpsError::NoInvitation => ("no-invitation", Status::NOT_FOUND, Some("id")),
         OpsError::NoFile => ("no-file", Status::NOT_FOUND, Some("id")),
         OpsError::NoMessage => ("no-message", Status::NOT_FOUND, Some("message")),
-        OpsError::NoPublished(_) => ("no-published-node", Status::NOT_FOUND, Some("node")),
+        OpsError::NoPubsubNode(_) => ("no-published-node", Status::NOT_FOUND, Some("node")),
         OpsError::NoBackup(_) => ("no-backup", Status::NOT_FOUND, Some("backup")),
         OpsError::NoReport => ("no-report", Status::NOT_FOUND, Some("report")),
         OpsError::NoDevice => ("no-device", Status::NOT_FOUND, Some("device")),
@@ -163,12 +173,12 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::NotCleared { .. } => ("not-cleared", Status::CONFLICT, Some("cache")),
         OpsError::StillRunning { .. } => ("still-lives", Status::CONFLICT, Some("node")),
         OpsError::BadGroupName => ("bad-group-name", Status::UNPROCESSABLE_ENTITY, Some("name")),
-        OpsError::NoDomain(_) => ("no-domain", Status::UNPROCESSABLE_ENTITY, Some("domain")),
+        OpsError::InvalidDomain(_) => ("no-domain", Status::UNPROCESSABLE_ENTITY, Some("domain")),
         OpsError::TooManyLines { .. } => ("too-many-members", Status::UNPROCESSABLE_ENTITY, Some("members")),
         OpsError::Exists(_) => ("account-exists", Status::CONFLICT, Some("jid")),
         OpsError::NameTaken => ("name-taken", Status::CONFLICT, Some("name")),
-        OpsError::InSource(_) => ("account-in-directory", Status::CONFLICT, Some("jid")),
-        OpsError::NoSource(_) => ("no-source", Status::NOT_FOUND, None),
+        OpsError::InAuthBackend(_) => ("account-in-directory", Status::CONFLICT, Some("jid")),
+        OpsError::NoAuthBackend(_) => ("no-source", Status::NOT_FOUND, None),
         OpsError::Reserved(_) => ("account-reserved", Status::CONFLICT, Some("jid")),
         OpsError::LooksLike { .. } => ("account-looks-like-another", Status::CONFLICT, Some("jid")),
         OpsError::TokenExists(_) => ("token-exists", Status::CONFLICT, Some("name")),
@@ -180,7 +190,7 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::AmbiguousNode { .. } => ("many-nodes", Status::CONFLICT, Some("node")),
         OpsError::BadCursor => ("bad-cursor", Status::BAD_REQUEST, Some("after")),
         OpsError::Password(_) => ("bad-password", Status::UNPROCESSABLE_ENTITY, Some("password")),
-        OpsError::BadValue { .. } | OpsError::Impossible(_) | OpsError::WouldLockOut(_) => {
+        OpsError::BadValue { .. } | OpsError::UnsupportedValue(_) | OpsError::WouldLockOut(_) => {
             ("bad-value", Status::UNPROCESSABLE_ENTITY, Some("value"))
         }
         OpsError::Placeholder(_) => ("bad-value", Status::UNPROCESSABLE_ENTITY, Some("value")),
@@ -190,7 +200,9 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::TokenName => ("bad-token-name", Status::UNPROCESSABLE_ENTITY, Some("name")),
         OpsError::TokenOutlives => ("token-outlives", Status::UNPROCESSABLE_ENTITY, Some("expires_at")),
         OpsError::TokenExpires => ("token-expires", Status::FORBIDDEN, None),
-        OpsError::ClusterTimeout { .. } | OpsError::NoAnswer { .. } => ("no-answer", Status::GATEWAY_TIMEOUT, None),
+        OpsError::ClusterTimeout { .. } | OpsError::NodeUnreachable { .. } => {
+            ("no-answer", Status::GATEWAY_TIMEOUT, None)
+        }
         error if error.is_unavailable() => ("unavailable", Status::SERVICE_UNAVAILABLE, None),
         OpsError::Storage(_) => ("not-storable", Status::BAD_REQUEST, None),
         _ => ("refused", Status::UNPROCESSABLE_ENTITY, None),

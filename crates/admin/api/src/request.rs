@@ -40,17 +40,17 @@ impl Endpoint {
         parameters: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Result<Values, Problem> {
         parameters
-            .map(|(name, text)| read_text("path", self.request.fields.iter(), name, text))
+            .map(|(name, text)| read_parameter("path", self.request.fields.iter(), name, text))
             .collect()
     }
 
     /// Parses the query string. Endpoints without query fields ignore it.
     pub(crate) fn read_query(&self, query: &str) -> Result<Values, Problem> {
         if self.query_fields().next().is_none() {
-        return Ok(Vec::new());
+            return Ok(Vec::new());
         }
         form_urlencoded::parse(query.as_bytes())
-            .map(|(name, text)| read_text("query", self.query_fields(), &name, &text))
+            .map(|(name, text)| read_parameter("query", self.query_fields(), &name, &text))
             .collect()
     }
 
@@ -60,13 +60,13 @@ impl Endpoint {
             return Ok(Vec::new());
         }
         if !is_json(headers) {
-            let why = "The body must be JSON, sent with Content-Type: application/json. No changes were made.";
-            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+            let detail = "The body must be JSON, sent with Content-Type: application/json. No changes were made.";
+            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
         }
 
         let mut json = serde_json::Deserializer::from_slice(bytes);
         json.deserialize_map(NoDuplicates)
-            .map_err(|error| unreadable("body", error))?;
+            .map_err(|error| parse_error("body", error))?;
         json.end().map_err(|error| {
             Problem::new(
                 StatusCode::BAD_REQUEST,
@@ -74,7 +74,7 @@ impl Endpoint {
             )
         })?;
 
-        let members: Map<String, Value> = serde_json::from_slice(bytes).map_err(|error| unreadable("body", error))?;
+        let members: Map<String, Value> = serde_json::from_slice(bytes).map_err(|error| parse_error("body", error))?;
         if self.body_fields().any(|field| field.name == WHOLE_BODY) {
             return Ok(vec![(WHOLE_BODY.to_owned(), members.into())]);
         }
@@ -88,20 +88,20 @@ impl Endpoint {
 /// Deserializes an operation from its field values.
 pub(crate) fn parse<O: Operation + DeserializeOwned>(values: Values) -> Result<O, Problem> {
     let fields = MapDeserializer::<_, serde_json::Error>::new(values.into_iter());
-    serde_path_to_error::deserialize(fields).map_err(|error| wrong_value(O::ROUTE, &error))
+    serde_path_to_error::deserialize(fields).map_err(|error| invalid_value(O::ROUTE, &error))
 }
 
-fn wrong_value(route: ops::Route, error: &serde_path_to_error::Error<serde_json::Error>) -> Problem {
+fn invalid_value(route: ops::Route, error: &serde_path_to_error::Error<serde_json::Error>) -> Problem {
     let path = error.path().to_string();
-    let problem = unreadable(if route.has_in_body(&path) { "body" } else { "query" }, error.inner());
+    let problem = parse_error(if route.has_in_body(&path) { "body" } else { "query" }, error.inner());
     // An error at the root cannot be attributed to a field.
     match path.strip_prefix("body.").unwrap_or(&path) {
         "." | WHOLE_BODY => problem,
-        field => problem.at(field),
+        field => problem.with_field(field),
     }
 }
 
-fn read_text<'a>(
+fn read_parameter<'a>(
     part: &str,
     fields: impl Iterator<Item = &'a Field> + Clone,
     name: &str,
@@ -110,7 +110,7 @@ fn read_text<'a>(
     let value = find_field(part, fields, name)?.parse(text);
     Ok((
         name.to_owned(),
-        value.map_err(|error| unreadable(part, error).at(name))?,
+        value.map_err(|error| parse_error(part, error).with_field(name))?,
     ))
 }
 
@@ -121,16 +121,19 @@ fn find_field<'a>(
 ) -> Result<&'a Field, Problem> {
     fields.clone().find(|field| field.name == name).ok_or_else(|| {
         let known: Vec<String> = fields.map(|field| format!("`{}`", field.name)).collect();
-        unreadable(
+        parse_error(
             part,
             format!("unknown field `{name}`, expected one of {}", known.join(", ")),
         )
-        .at(name)
+        .with_field(name)
     })
 }
 
-fn unreadable(part: &str, why: impl Display) -> Problem {
-    Problem::new(StatusCode::BAD_REQUEST, &format!("Failed to parse the {part}: {why}."))
+fn parse_error(part: &str, reason: impl Display) -> Problem {
+    Problem::new(
+        StatusCode::BAD_REQUEST,
+        &format!("Failed to parse the {part}: {reason}."),
+    )
 }
 
 fn is_json(headers: &HeaderMap) -> bool {

@@ -34,7 +34,7 @@ async fn handle(
     Path(secret): Path<String>,
     request: Request,
 ) -> Response {
-    let Some(client) = middleware::client(&request) else {
+    let Some(client) = middleware::client_ip(&request) else {
         return Problem::new(StatusCode::FORBIDDEN, "The client's IP address is unknown.").into_response();
     };
     let Ok(body) = to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
@@ -44,8 +44,12 @@ async fn handle(
         )
         .into_response();
     };
-    let Some(text) = read(&body) else {
-        return Problem::new(StatusCode::BAD_REQUEST, r#"Expected JSON with a text field: {"text": "Hello"}"#).into_response();
+    let Some(text) = extract_text(&body) else {
+        return Problem::new(
+            StatusCode::BAD_REQUEST,
+            r#"Expected JSON with a text field: {"text": "Hello"}"#,
+        )
+        .into_response();
     };
 
     let post = async move {
@@ -59,7 +63,9 @@ async fn handle(
             Err(OpsError::NoIntegration(_)) => {
                 Problem::new(StatusCode::NOT_FOUND, "No room webhook has this URL.").into_response()
             }
-            Err(error) if error.is_unavailable() => Problem::failed(StatusCode::SERVICE_UNAVAILABLE).into_response(),
+            Err(error) if error.is_unavailable() => {
+                Problem::server_error(StatusCode::SERVICE_UNAVAILABLE).into_response()
+            }
             Err(error) => Problem::from(error).into_response(),
         }
     };
@@ -68,12 +74,12 @@ async fn handle(
 
 /// Extracts the message text from a JSON body, or from JSON in a form's `payload` field. Tries both, because tools
 /// often send the wrong `Content-Type`.
-fn read(body: &[u8]) -> Option<String> {
+fn extract_text(body: &[u8]) -> Option<String> {
     let in_form = || serde_json::from_str(&form_urlencoded::parse(body).find(|(name, _)| name == "payload")?.1).ok();
     let message: Value = serde_json::from_slice(body).ok().or_else(in_form)?;
     let mut lines = Vec::new();
     add_lines(&message, &mut lines);
-    Some(plain(&lines.join("\n"))).filter(|text| !text.trim().is_empty())
+    Some(to_plain_text(&lines.join("\n"))).filter(|text| !text.trim().is_empty())
 }
 
 /// Appends the text of a message, attachment, block or field, in Slack's display order.
@@ -102,7 +108,7 @@ fn add_lines(part: &Value, lines: &mut Vec<String>) {
 }
 
 /// Converts Slack's `<target|label>` markup and its three HTML entities to plain text.
-fn plain(markup: &str) -> String {
+fn to_plain_text(markup: &str) -> String {
     let mut parts = markup.split('<');
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -131,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_formats_of_tools_become_plain_text() {
+    fn slack_payloads_convert_to_plain_text() {
         for (body, text) in [
             (r#"{"text": "a < b &amp; c"}"#, Some("a < b & c")),
             ("payload=%7B%22text%22%3A+%22form%22%7D", Some("form")),
@@ -151,7 +157,7 @@ mod tests {
             (r#"{"text": " "}"#, None),
             ("hello", None),
         ] {
-            assert_eq!(read(body.as_bytes()).as_deref(), text, "{body}");
+            assert_eq!(extract_text(body.as_bytes()).as_deref(), text, "{body}");
         }
     }
 }

@@ -85,16 +85,17 @@ async fn handle(
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let actor = parts.extensions.remove::<Actor>();
-    let actor = actor.ok_or_else(|| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR))?;
+    let actor = actor.ok_or_else(|| Problem::server_error(StatusCode::INTERNAL_SERVER_ERROR))?;
 
     // The operation also checks the role, but checking early avoids parsing input from unauthorized callers.
     if !endpoint.needs.allows(actor.role()) {
-        let why = format!("{actor} ({}) is not allowed to do this.", actor.role());
-        return Err(Problem::new(StatusCode::FORBIDDEN, &why));
+        let detail = format!("{actor} ({}) is not allowed to do this.", actor.role());
+        return Err(Problem::new(StatusCode::FORBIDDEN, &detail));
     }
     if endpoint.route.is_local && !matches!(actor, Actor::Local { .. }) {
-        let why = format!("{actor} is not allowed to do this over the network. Run the `hearth` command on the server.");
-        return Err(Problem::new(StatusCode::FORBIDDEN, &why));
+        let detail =
+            format!("{actor} is not allowed to do this over the network. Run the `hearth` command on the server.");
+        return Err(Problem::new(StatusCode::FORBIDDEN, &detail));
     }
 
     let path = RawPathParams::from_request_parts(&mut parts, &()).await;
@@ -115,5 +116,5 @@ async fn handle(
 
     Ok(endpoint
         .content
-        .label((endpoint.run)(&api.services, &actor, values).await?))
+        .set_headers((endpoint.run)(&api.services, &actor, values).await?))
 }

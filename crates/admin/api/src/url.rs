@@ -5,11 +5,11 @@ use serde_json::Value;
 /// Expands a route template such as `/rooms/{room}` with values from `fields`. Returns `None` if a value is missing or
 /// empty.
 #[must_use]
-pub fn path_of(path: &str, fields: &Value) -> Option<String> {
+pub fn expand_path(path: &str, fields: &Value) -> Option<String> {
     let fill = |part: &str| match part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
         None => Some(part.to_owned()),
         Some(name) => {
-            let text = text_of(&fields[name]).filter(|text| !text.is_empty())?;
+            let text = parameter_value(&fields[name]).filter(|text| !text.is_empty())?;
             let escaped: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
             // A plus sign means a space only in query strings.
             Some(escaped.replace('+', "%20"))
@@ -20,8 +20,8 @@ pub fn path_of(path: &str, fields: &Value) -> Option<String> {
 }
 
 /// Encodes the non-null fields as a query string with a leading `?`. Returns an empty string if there are none.
-pub fn query_of<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
-    let pairs = fields.filter_map(|(name, value)| Some((name, text_of(value)?)));
+pub fn encode_query<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
+    let pairs = fields.filter_map(|(name, value)| Some((name, parameter_value(value)?)));
     match form_urlencoded::Serializer::new(String::new())
         .extend_pairs(pairs)
         .finish()
@@ -31,7 +31,7 @@ pub fn query_of<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> St
     }
 }
 
-fn text_of(value: &Value) -> Option<String> {
+fn parameter_value(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),

@@ -22,7 +22,7 @@ use sha2::{Digest, Sha256};
 use tar::{EntryType, Header};
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::{BackupInfo, INFO, Parts};
+use crate::{BackupInfo, BackupStream, INFO};
 
 /// Tar block size. A header takes one block, and content is padded to a block boundary.
 const BLOCK: usize = 512;
@@ -59,7 +59,7 @@ pub enum ArchiveError {
     /// The file cannot be read.
     Io(io::Error),
     /// The file is not a Hearth backup.
-    Other,
+    NotBackup,
     /// The file is truncated.
     Incomplete,
     /// The contents are malformed or do not match the checksum.
@@ -94,23 +94,23 @@ impl ArchiveWriter {
         bytes.extend_from_slice(content);
         bytes.resize(bytes.len().next_multiple_of(BLOCK), 0);
         self.hash.update(&bytes);
-        Ok(compressed(&bytes))
+        Ok(compress(&bytes))
     }
 
     /// Returns the checksum entry and the end-of-archive marker.
-    pub(super) fn end(mut self) -> Vec<u8> {
+    pub(super) fn finish(mut self) -> Vec<u8> {
         let hash: [u8; 32] = self.hash.clone().finalize().into();
         let mut bytes = self
             .entry(END, HEXLOWER.encode(&hash).as_bytes())
             .expect("the name is a short relative path");
         // Two empty blocks end an archive.
-        bytes.extend(compressed(&[0; 2 * BLOCK]));
+        bytes.extend(compress(&[0; 2 * BLOCK]));
         bytes
     }
 }
 
 /// Compresses `bytes` into one gzip member. Concatenated members form a valid gzip file (RFC 1952 §2.2).
-fn compressed(bytes: &[u8]) -> Vec<u8> {
+fn compress(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).expect("writing to a vector does not fail");
     encoder.finish().expect("writing to a vector does not fail")
@@ -121,12 +121,12 @@ impl ArchiveReader {
     pub(super) fn new(file: &File) -> Result<Self, ArchiveError> {
         let mut file = file.try_clone().map_err(ArchiveError::Io)?;
         io::Seek::rewind(&mut file).map_err(ArchiveError::Io)?;
-        Ok(Self::of(file))
+        Ok(Self::from_reader(file))
     }
 }
 
 impl<R: Read> ArchiveReader<R> {
-    fn of(source: R) -> Self {
+    fn from_reader(source: R) -> Self {
         Self {
             source: MultiGzDecoder::new(source),
             hash: Sha256::new(),
@@ -136,15 +136,15 @@ impl<R: Read> ArchiveReader<R> {
     /// Returns the next entry, or `None` once the final checksum has been verified.
     pub(super) fn next_entry(&mut self) -> Result<Option<Entry>, ArchiveError> {
         let mut header = Header::new_old();
-        self.source.read_exact(header.as_mut_bytes()).map_err(describe)?;
+        self.source.read_exact(header.as_mut_bytes()).map_err(classify_error)?;
         let (name, length) = parse_header(&header).ok_or(ArchiveError::Damaged)?;
         let mut content = vec![0; length.next_multiple_of(BLOCK)];
-        self.source.read_exact(&mut content).map_err(describe)?;
+        self.source.read_exact(&mut content).map_err(classify_error)?;
 
         if name == END {
             let hash: [u8; 32] = self.hash.clone().finalize().into();
-            let is_undamaged = content.starts_with(HEXLOWER.encode(&hash).as_bytes());
-            return if is_undamaged {
+            let is_intact = content.starts_with(HEXLOWER.encode(&hash).as_bytes());
+            return if is_intact {
                 Ok(None)
             } else {
                 Err(ArchiveError::Damaged)
@@ -162,15 +162,15 @@ impl<R: Read> ArchiveReader<R> {
 pub(super) struct Entries(mpsc::Receiver<Result<Option<Entry>, ArchiveError>>);
 
 /// Adapts a channel of chunks to a blocking `Read`.
-struct Arriving {
+struct ChunkReader {
     parts: mpsc::Receiver<io::Result<Vec<u8>>>,
     part: io::Cursor<Vec<u8>>,
 }
 
 impl Entries {
     /// Starts decoding, and returns the backup metadata and a reader for the remaining entries.
-    pub(super) async fn open(mut parts: Parts) -> Result<(BackupInfo, Self), ArchiveError> {
-        let ((to_thread, arriving), (from_thread, entries)) = (mpsc::channel(1), mpsc::channel(1));
+    pub(super) async fn open(mut parts: BackupStream) -> Result<(BackupInfo, Self), ArchiveError> {
+        let ((chunk_tx, chunk_rx), (entry_tx, entries)) = (mpsc::channel(1), mpsc::channel(1));
         tokio::spawn(async move {
             loop {
                 let part = match timeout(PART_TIMEOUT, parts.next()).await {
@@ -179,21 +179,21 @@ impl Entries {
                     Err(_) => Err(io::ErrorKind::TimedOut.into()),
                 };
                 let is_last = part.is_err();
-                if to_thread.send(part).await.is_err() || is_last {
+                if chunk_tx.send(part).await.is_err() || is_last {
                     break;
                 }
             }
         });
 
         tokio::task::spawn_blocking(move || {
-            let mut reader = ArchiveReader::of(Arriving {
-                parts: arriving,
+            let mut reader = ArchiveReader::from_reader(ChunkReader {
+                parts: chunk_rx,
                 part: io::Cursor::default(),
             });
             loop {
                 let entry = reader.next_entry();
                 let is_last = !matches!(entry, Ok(Some(_)));
-                if from_thread.blocking_send(entry).is_err() || is_last {
+                if entry_tx.blocking_send(entry).is_err() || is_last {
                     break;
                 }
             }
@@ -201,7 +201,7 @@ impl Entries {
 
         let mut entries = Self(entries);
         let first = entries.next().await?.filter(|entry| entry.name == INFO);
-        Ok((first.ok_or(ArchiveError::Other)?.parse()?, entries))
+        Ok((first.ok_or(ArchiveError::NotBackup)?.parse()?, entries))
     }
 
     /// Async equivalent of [`ArchiveReader::next_entry`].
@@ -210,7 +210,7 @@ impl Entries {
     }
 }
 
-impl Read for Arriving {
+impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.part.position() == self.part.get_ref().len() as u64 {
             let Some(part) = self.parts.blocking_recv() else {
@@ -227,9 +227,9 @@ impl Entry {
         serde_json::from_slice(&self.content).map_err(|_| ArchiveError::Damaged)
     }
 
-    /// Returns the table name or file ID that this chunk belongs to, if the entry name starts with `folder`.
-    pub(super) fn part_of(&self, folder: &str) -> Option<&str> {
-        Some(self.name.strip_prefix(folder)?.split_once('/')?.0)
+    /// Returns the table name or file ID that this chunk belongs to, if the entry name starts with `prefix`.
+    pub(super) fn part_of(&self, prefix: &str) -> Option<&str> {
+        Some(self.name.strip_prefix(prefix)?.split_once('/')?.0)
     }
 }
 
@@ -237,7 +237,7 @@ impl Translatable for ArchiveError {
     fn text(&self) -> Text {
         match self {
             Self::Io(error) => Text::untranslated(error),
-            Self::Other => text!("this is not a Hearth backup"),
+            Self::NotBackup => text!("this is not a Hearth backup"),
             Self::Incomplete => text!("the backup is incomplete: unexpected end of file"),
             Self::Damaged => text!("the backup is damaged"),
         }
@@ -246,7 +246,7 @@ impl Translatable for ArchiveError {
 
 i18n::impl_display!(ArchiveError);
 
-fn describe(error: io::Error) -> ArchiveError {
+fn classify_error(error: io::Error) -> ArchiveError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => ArchiveError::Incomplete,
         io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => ArchiveError::Damaged,
@@ -276,7 +276,7 @@ mod tests {
         let mut bytes = writer.entry("a.json", b"{}").unwrap();
         bytes.extend(writer.entry("empty", b"").unwrap());
         bytes.extend(writer.entry("files/x/000001", &long).unwrap());
-        bytes.extend(writer.end());
+        bytes.extend(writer.finish());
         bytes
     }
 
@@ -292,18 +292,21 @@ mod tests {
     }
 
     #[test]
-    fn an_archive_has_its_entries_and_an_end() {
+    fn entries_round_trip() {
         let entries = read(&archive()).unwrap();
         let entries: Vec<_> = entries.iter().map(|(name, length)| (name.as_str(), *length)).collect();
         assert_eq!(entries, [("a.json", 2), ("empty", 0), ("files/x/000001", 200_000)]);
     }
 
     #[test]
-    fn an_archive_that_was_cut_or_changed_is_refused() {
+    fn truncated_or_corrupted_archive_is_rejected() {
         let complete = archive();
         for length in [0, 1, 100, complete.len() / 2, complete.len() - 100] {
-            let cut = read(&complete[..length]);
-            assert!(matches!(cut, Err(ArchiveError::Incomplete)), "{length}: {cut:?}");
+            let truncated = read(&complete[..length]);
+            assert!(
+                matches!(truncated, Err(ArchiveError::Incomplete)),
+                "{length}: {truncated:?}"
+            );
         }
         for position in (0..complete.len() - 100).step_by(complete.len() / 25) {
             let mut changed = complete.clone();
@@ -315,13 +318,13 @@ mod tests {
         }
         let mut writer = ArchiveWriter::new(Timestamp::UNIX_EPOCH);
         let mut other = writer.entry("a.json", b"[]").unwrap();
-        other.extend(ArchiveWriter::new(Timestamp::UNIX_EPOCH).end());
+        other.extend(ArchiveWriter::new(Timestamp::UNIX_EPOCH).finish());
         assert!(matches!(read(&other), Err(ArchiveError::Damaged)));
         assert!(read(b"text").is_err());
     }
 
     #[test]
-    fn oversized_and_foreign_headers_are_rejected_before_their_content_is_read() {
+    fn oversized_or_non_ustar_header_is_rejected_early() {
         for (mut header, name, size) in [
             (Header::new_ustar(), "a".to_owned(), CONTENT_BYTES_MAX + 1),
             (Header::new_ustar(), "a".to_owned(), u64::MAX),
@@ -331,7 +334,7 @@ mod tests {
             header.set_path(&name).unwrap();
             header.set_size(size);
             header.set_cksum();
-            let result = read(&compressed(header.as_bytes()));
+            let result = read(&compress(header.as_bytes()));
             assert!(
                 matches!(result, Err(ArchiveError::Damaged)),
                 "{name}, {size}: {result:?}"

@@ -12,14 +12,14 @@ use data_encoding::HEXLOWER;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use i18n::{Text, Translatable};
 use sha2::{Digest, Sha256};
-use storage::{Extract, ExtractOf, FilePlace, Options, PIECE_BYTES, Storage, StorageError, StoredFile};
+use storage::{Extract, ExtractSubject, FILE_CHUNK_BYTES, FileLocation, Options, Storage, StorageError, StoredFile};
 use tempfile::TempDir;
 use tokio::{fs, io::AsyncWriteExt};
 use tokio_util::io::ReaderStream;
 use uploads::{Content, StoreError};
 
 use crate::{
-    BackupInfo, FILES, Keeper, Parts, TABLES,
+    BackupInfo, BackupManager, BackupStream, FILES, TABLES,
     archive::{Entries, Entry},
 };
 
@@ -32,17 +32,17 @@ pub struct Extracted {
     directory: TempDir,
 }
 
-impl Keeper {
+impl BackupManager {
     /// Reads an entire backup, keeping only the data for `subject`.
     ///
     /// # Errors
     /// Fails if the backup is damaged or from a newer version, or the data directory is out of space.
     #[crate::boxed]
-    pub async fn extract(&self, parts: Parts, subject: ExtractOf) -> Result<Extracted, Text> {
-        let work = self.work_directory();
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&work);
+    pub async fn extract(&self, parts: BackupStream, subject: ExtractSubject) -> Result<Extracted, Text> {
+        let work_dir = self.work_directory();
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&work_dir);
         let directory = created
-            .and_then(|()| TempDir::new_in(&work))
+            .and_then(|()| TempDir::new_in(&work_dir))
             .map_err(Text::untranslated)?;
         let options = Options::new(format!("sqlite:{}", directory.path().join("extract.db").display()));
         let (info, mut entries) = Entries::open(parts).await.map_err(|error| error.text())?;
@@ -67,27 +67,27 @@ impl Keeper {
             directory,
         };
         while let Some(entry) = next {
-            extracted.keep_content(&entry).await.map_err(Text::untranslated)?;
+            extracted.save_chunk(&entry).await.map_err(Text::untranslated)?;
             next = entries.next().await.map_err(|error| error.text())?;
         }
         Ok(extracted)
     }
 
     fn work_directory(&self) -> PathBuf {
-        self.parts.data_dir.join("restore.tmp")
+        self.deps.data_dir.join("restore.tmp")
     }
 
     /// Deletes temporary files left by an interrupted restore.
     pub(crate) async fn delete_work_files(&self) -> Result<(), StorageError> {
-        let (storage, work) = (&self.parts.storage, self.work_directory());
-        if !work.exists() {
+        let (storage, work_dir) = (&self.deps.storage, self.work_directory());
+        if !work_dir.exists() {
             return Ok(());
         }
         let (restores, now) = (storage.backups().restores().await?, storage.now());
         if restores.iter().all(|restore| restore.busy_until < now)
-            && let Err(error) = fs::remove_dir_all(&work).await
+            && let Err(error) = fs::remove_dir_all(&work_dir).await
         {
-            tracing::warn!(%error, directory = %work.display(), "failed to delete temporary restore files");
+            tracing::warn!(%error, directory = %work_dir.display(), "failed to delete temporary restore files");
         }
         Ok(())
     }
@@ -95,7 +95,7 @@ impl Keeper {
 
 impl Extracted {
     /// Saves a chunk of an uploaded file if the file belongs to the extracted account.
-    async fn keep_content(&self, entry: &Entry) -> Result<(), StoreError> {
+    async fn save_chunk(&self, entry: &Entry) -> Result<(), StoreError> {
         if let Some(id) = entry.part_of(FILES)
             && self.storage.files().get(id).await?.is_some()
         {
@@ -113,20 +113,22 @@ impl Extracted {
     /// Fails if a temporary file cannot be read.
     #[crate::boxed]
     pub async fn content(&self, file: &StoredFile) -> Result<Option<Content>, StoreError> {
-        match file.place {
+        match file.location {
             _ if file.bytes == 0 => Ok(Some(stream::empty().boxed())),
-            FilePlace::S3 => Ok(None),
-            FilePlace::Directory => match fs::File::open(content_path(self.directory.path(), &file.id)).await {
+            FileLocation::S3 => Ok(None),
+            FileLocation::Directory => match fs::File::open(content_path(self.directory.path(), &file.id)).await {
                 Ok(content) => Ok(Some(
-                    ReaderStream::with_capacity(content, PIECE_BYTES).err_into().boxed(),
+                    ReaderStream::with_capacity(content, FILE_CHUNK_BYTES)
+                        .err_into()
+                        .boxed(),
                 )),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(error) => Err(error.into()),
             },
-            FilePlace::Database => {
+            FileLocation::Database => {
                 let start = (self.storage.clone(), file.id.clone(), 0);
                 let pieces = stream::try_unfold(start, |(storage, id, number)| async move {
-                    let piece = storage.files().piece(&id, number, 0..PIECE_BYTES).await?;
+                    let piece = storage.files().read_chunk(&id, number, 0..FILE_CHUNK_BYTES).await?;
                     Ok(piece.map(|piece| (Bytes::from(piece), (storage, id, number + 1))))
                 });
                 Ok(Some(pieces.boxed()))

@@ -26,7 +26,7 @@ where
 {
     write_atomically(parts, path)
         .await
-        .map_err(|error| io::Error::other(not_written(path, &error)))
+        .map_err(|error| io::Error::other(write_error(path, &error)))
 }
 
 /// Like [`save_backup`], but returns the bare I/O error.
@@ -38,31 +38,31 @@ where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
 {
-    let draft = Draft::of(path);
-    let bytes = write(parts, &draft.0).await?;
-    fs::rename(&draft.0, path)?;
+    let partial = PartialFile::new(path);
+    let bytes = write(parts, &partial.0).await?;
+    fs::rename(&partial.0, path)?;
     Ok(bytes)
 }
 
-pub(crate) fn not_written(path: &Path, error: &io::Error) -> Text {
+pub(crate) fn write_error(path: &Path, error: &io::Error) -> Text {
     text!("failed to write backup {file}: {error}", file = path.display())
 }
 
 /// File name suffix used while a backup is being written.
-pub(crate) const DRAFT_END: &str = ".part";
+pub(crate) const PARTIAL_SUFFIX: &str = ".part";
 
 /// Temporary path of a backup in progress. The file is deleted on drop, which cleans up aborted backups.
-struct Draft(PathBuf);
+struct PartialFile(PathBuf);
 
-impl Draft {
-    fn of(path: &Path) -> Self {
+impl PartialFile {
+    fn new(path: &Path) -> Self {
         let mut name = path.as_os_str().to_owned();
-        name.push(DRAFT_END);
+        name.push(PARTIAL_SUFFIX);
         Self(name.into())
     }
 }
 
-impl Drop for Draft {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         // A completed backup has already been renamed, so this fails harmlessly.
         let _ = fs::remove_file(&self.0);
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_complete_backup_gets_its_name() {
+    async fn file_appears_only_when_backup_is_complete() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("backup.tar.gz");
         let broken = stream::iter([Ok("ab"), Err("the disk of the database is full")]);

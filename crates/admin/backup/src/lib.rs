@@ -2,7 +2,7 @@
 //!
 //! - `archive`: the file format. Entry names are defined in the crate root.
 //! - `write`, `file`: create an online backup and save it atomically.
-//! - `keeper`, `place`: create and verify stored backups, in a directory or an S3 bucket.
+//! - `manager`, `destination`: create and verify stored backups, in a directory or an S3 bucket.
 //! - `list`: backup states, due time and retention.
 //! - `schedule`, `settings`: the scheduled job and its properties.
 //! - `restore`: full offline restore.
@@ -12,14 +12,14 @@
 //! - `operations`: administrative operations, including account and room restores.
 
 mod archive;
+mod destination;
 mod extract;
 mod file;
-mod keeper;
 mod key;
 mod list;
 mod local_files;
+mod manager;
 pub mod operations;
-mod place;
 mod restore;
 mod schedule;
 mod settings;
@@ -35,12 +35,12 @@ use serde::{Deserialize, Serialize};
 use storage::{SnapshotInfo, StorageError};
 
 pub use archive::ArchiveError;
+pub use destination::{CHUNK_BYTES, read_chunk};
 pub use extract::Extracted;
 pub use file::{copy_download, save_backup};
-pub use keeper::{Keeper, KeeperParts, Parts, Source, busy_until, while_renewing};
 pub use list::{BackupList, State};
 pub use local_files::{LocalFiles, key_conflict};
-pub use place::{PART_BYTES, read_part};
+pub use manager::{BackupManager, BackupManagerDeps, BackupSource, BackupStream, busy_until, while_renewing};
 pub use restore::{BackupError, BackupFile};
 pub use schedule::{BackupFailure, BackupJob, LastBackup};
 pub use settings::{BackupSettings, BucketSettings};

@@ -42,7 +42,7 @@ const FAILURES_KEPT: usize = 10;
 impl State {
     /// Determines a backup's state as of `now`.
     #[must_use]
-    pub fn of(record: &BackupRecord, now: Timestamp) -> Self {
+    pub fn from_record(record: &BackupRecord, now: Timestamp) -> Self {
         match (record.bytes, record.failure.clone()) {
             (None, Some(why)) => Self::Failed(why),
             (Some(_), Some(why)) => Self::Damaged(why),
@@ -87,7 +87,7 @@ impl BackupList {
         self.records
             .iter()
             .filter(|record| record.started_at <= storage::later(self.now, FUTURE_MAX))
-            .map(|record| (record, State::of(record, self.now)))
+            .map(|record| (record, State::from_record(record, self.now)))
     }
 
     /// Returns the newest backup in the given state.
@@ -116,7 +116,7 @@ impl BackupList {
     /// Returns when the next scheduled backup is due, possibly in the past, or `None` if scheduling is disabled.
     #[must_use]
     pub fn next_at(&self, settings: &BackupSettings) -> Option<Timestamp> {
-        if settings.every_days == 0 {
+        if settings.interval_days == 0 {
             return None;
         }
         if let Some((failed, _)) = self.failure() {
@@ -128,7 +128,7 @@ impl BackupList {
         // Count days from the configured hour rather than from midnight.
         let hour = i64::from(settings.hour);
         let day = (last.started_at.as_duration().as_hours() - hour).div_euclid(24);
-        let hours = (day + i64::from(settings.every_days)) * 24 + hour;
+        let hours = (day + i64::from(settings.interval_days)) * 24 + hour;
         Timestamp::from_duration(SignedDuration::from_hours(hours)).ok()
     }
 
@@ -138,7 +138,7 @@ impl BackupList {
     /// The newest good backup is always retained.
     pub(crate) fn expired(&self, settings: &BackupSettings) -> Vec<&BackupRecord> {
         // While scheduling is disabled, existing scheduled backups are retained indefinitely.
-        let scheduled_max = if settings.every_days > 0 {
+        let scheduled_max = if settings.interval_days > 0 {
             settings.keep
         } else {
             usize::MAX
@@ -148,15 +148,15 @@ impl BackupList {
 
         let (mut manual, mut damaged, mut failed) = (0, 0, 0);
         let is_expired = |(record, state): &(&BackupRecord, State)| {
-            let is_beyond = |count: &mut usize, max| {
+            let count_exceeds = |count: &mut usize, max| {
                 *count += 1;
                 *count > max
             };
             let is_surplus = match state {
-                State::Failed(_) => is_beyond(&mut failed, FAILURES_KEPT),
-                State::Damaged(_) => is_beyond(&mut damaged, settings.keep),
+                State::Failed(_) => count_exceeds(&mut failed, FAILURES_KEPT),
+                State::Damaged(_) => count_exceeds(&mut damaged, settings.keep),
                 State::Running => false,
-                State::Good | State::Unchecked => !record.is_scheduled && is_beyond(&mut manual, settings.keep),
+                State::Good | State::Unchecked => !record.is_scheduled && count_exceeds(&mut manual, settings.keep),
             };
             let is_old = oldest.is_some_and(|oldest| record.started_at < oldest);
             (is_surplus || is_old) && Some(*record) != newest_good && !is_busy(record, self.now)
@@ -196,9 +196,9 @@ mod tests {
         }
     }
 
-    fn settings(every_days: u32, hour: u32) -> BackupSettings {
+    fn settings(interval_days: u32, hour: u32) -> BackupSettings {
         BackupSettings {
-            every_days,
+            interval_days,
             hour,
             keep: 2,
             ..BackupSettings::default()
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_backup_is_due_at_its_hour_or_an_hour_after_a_failure() {
+    fn next_backup_follows_schedule_or_retry_delay() {
         // Hour 100 is 04:00.
         for (kinds, days, hour, expected) in [
             ("g", 0, 2, None),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_dated_in_the_future_neither_postpone_nor_push_out_others() {
+    fn future_dated_backups_are_ignored() {
         let mut list = list("ggg");
         list.records[0].started_at = at(10_000);
         assert_eq!(list.next_at(&settings(1, 2)), Some(at(122)));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_pushes_out_the_last_good_backups() {
+    fn retention_keeps_latest_good_backups() {
         for (kinds, days, expected) in [
             ("gggm", 1, "..xx"),
             ("rgg", 1, "..."),

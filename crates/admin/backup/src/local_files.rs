@@ -95,8 +95,8 @@ impl ServerFiles for LocalFiles {
                 continue;
             };
             // A `.new` file exists only briefly, while a certificate is being replaced.
-            let is_draft = name.ends_with(".new");
-            if path.is_file() && !name.starts_with('.') && !is_draft {
+            let is_temporary = name.ends_with(".new");
+            if path.is_file() && !name.starts_with('.') && !is_temporary {
                 let content = fs::read_to_string(&path).map_err(|error| unreadable(&path, error))?;
                 files.insert(format!("{CERTIFICATES}{name}"), content);
             }

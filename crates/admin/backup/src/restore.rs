@@ -18,7 +18,7 @@ pub struct BackupFile {
     /// Kept open because the process may switch to a user who cannot open the file.
     file: File,
     info: BackupInfo,
-    server: BTreeMap<String, String>,
+    server_files: BTreeMap<String, String>,
     key: BackupKey,
 }
 
@@ -42,24 +42,26 @@ impl BackupFile {
         let file = File::open(path).map_err(ArchiveError::Io)?;
         let mut reader = ArchiveReader::new(&file)?;
         let first = reader.next_entry().map_err(|error| match error {
-            ArchiveError::Damaged => ArchiveError::Other,
+            ArchiveError::Damaged => ArchiveError::NotBackup,
             error => error,
         })?;
-        let first = first.filter(|entry| entry.name == INFO).ok_or(ArchiveError::Other)?;
+        let first = first
+            .filter(|entry| entry.name == INFO)
+            .ok_or(ArchiveError::NotBackup)?;
         let info = first.parse()?;
 
-        let mut server = BTreeMap::new();
+        let mut server_files = BTreeMap::new();
         let mut key = BackupKey::default();
         while let Some(entry) = reader.next_entry()? {
             key.read_entry(&entry)?;
             if entry.name == SERVER {
-                server = entry.parse()?;
+                server_files = entry.parse()?;
             }
         }
         Ok(Self {
             file,
             info,
-            server,
+            server_files,
             key,
         })
     }
@@ -82,7 +84,7 @@ impl BackupFile {
     /// Returns the backed-up key and certificates, keyed by path relative to the data directory.
     #[must_use]
     pub fn server_files(&self) -> &BTreeMap<String, String> {
-        &self.server
+        &self.server_files
     }
 
     /// Loads the backup's tables into the database atomically. With `replace`, a database that already has accounts is
@@ -111,36 +113,36 @@ impl BackupFile {
     #[crate::boxed]
     pub async fn restore_files(&self, storage: &Storage, files: &Files) -> Result<(), CopyError> {
         // Remove files that the restored database no longer references.
-        files.clear_directory().map_err(refused)?;
+        files.clear_directory().map_err(copy_error)?;
 
-        let mut reader = ArchiveReader::new(&self.file).map_err(refused)?;
-        let mut open: Option<RestoredContent> = None;
-        while let Some(entry) = reader.next_entry().map_err(refused)? {
+        let mut reader = ArchiveReader::new(&self.file).map_err(copy_error)?;
+        let mut current: Option<RestoredContent> = None;
+        while let Some(entry) = reader.next_entry().map_err(copy_error)? {
             let Some(id) = entry.part_of(FILES) else {
                 continue;
             };
-            if open.as_ref().is_none_or(|open| open.id() != id) {
-                finish(open.take()).await?;
+            if current.as_ref().is_none_or(|current| current.id() != id) {
+                finish(current.take()).await?;
                 // Skip files uploaded while the backup was running, which are not in its snapshot.
                 if storage.files().get(id).await?.is_some() {
-                    open = Some(files.restore(id).map_err(refused)?);
+                    current = Some(files.restore(id).map_err(copy_error)?);
                 }
             }
-            if let Some(open) = &mut open {
-                open.put(entry.content).await.map_err(refused)?;
+            if let Some(current) = &mut current {
+                current.put(entry.content).await.map_err(copy_error)?;
             }
         }
-        finish(open).await
+        finish(current).await
     }
 }
 
 async fn finish(content: Option<RestoredContent>) -> Result<(), CopyError> {
     match content {
-        Some(content) => content.finish().await.map_err(refused),
+        Some(content) => content.finish().await.map_err(copy_error),
         None => Ok(()),
     }
 }
 
-fn refused(error: impl std::fmt::Display) -> CopyError {
+fn copy_error(error: impl std::fmt::Display) -> CopyError {
     CopyError::Other(Text::untranslated(error))
 }

@@ -16,7 +16,7 @@ use url::{Host, Url};
 pub struct BackupSettings {
     /// Days between automatic backups. 0 disables them. In a cluster, only the leader creates automatic backups.
     #[property("backup.interval_days", "Backup interval", range = 0..=365)]
-    pub every_days: u32,
+    pub interval_days: u32,
     /// Automatic backups run at this hour of the day, in UTC.
     #[property("backup.hour", "Backup hour (UTC)", range = 0..=23)]
     #[default(2)]
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn backups_leave_the_machine_only_with_encryption() {
+    fn remote_endpoint_requires_https() {
         for (endpoint, expected) in [
             ("", true),
             ("https://s3.example", true),

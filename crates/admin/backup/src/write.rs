@@ -26,9 +26,9 @@ pub struct Contents<'a> {
 }
 
 /// Target size of the chunks that uploaded files are split into.
-const PART_BYTES: usize = 1024 * 1024;
+const FILE_CHUNK_BYTES: usize = 1024 * 1024;
 /// Number of uploaded files listed per query.
-const FILES_AT_ONCE: u32 = 200;
+const FILE_BATCH_SIZE: u32 = 200;
 
 /// Maximum wait for the consumer to accept a chunk.
 const READER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -36,7 +36,7 @@ const READER_TIMEOUT: Duration = Duration::from_secs(300);
 /// A backup that is being written.
 struct Output<'a> {
     archive: ArchiveWriter,
-    to: &'a Sender<Vec<u8>>,
+    sender: &'a Sender<Vec<u8>>,
 }
 
 impl Contents<'_> {
@@ -46,7 +46,7 @@ impl Contents<'_> {
     /// Fails if this node lacks the encryption key, if the consumer stops reading, or on a database error. The output
     /// is then incomplete.
     #[crate::boxed]
-    pub async fn write(&self, to: &Sender<Vec<u8>>) -> Result<(), CopyError> {
+    pub async fn write(&self, sender: &Sender<Vec<u8>>) -> Result<(), CopyError> {
         self.sealing.find().await.map_err(|error| match error {
             SealError::Key(why) => CopyError::Other(text!("this node cannot decrypt stored secrets: {why}")),
             SealError::Storage(error) => CopyError::Storage(error),
@@ -66,7 +66,7 @@ impl Contents<'_> {
 
         let mut output = Output {
             archive: ArchiveWriter::new(info.created_at),
-            to,
+            sender,
         };
         output.add(INFO.to_owned(), json(&info)).await?;
         output.add(SERVER.to_owned(), json(&server)).await?;
@@ -91,7 +91,7 @@ impl Contents<'_> {
         for host in self.storage.hosts().list().await? {
             let mut filter = FileFilter::default();
             loop {
-                let files = self.storage.files().list(host.id, &filter, FILES_AT_ONCE).await?;
+                let files = self.storage.files().list(host.id, &filter, FILE_BATCH_SIZE).await?;
                 let Some(last) = files.last() else { break };
                 filter.after = Some((last.bytes, last.id.clone()));
                 for file in &files {
@@ -116,25 +116,25 @@ impl Contents<'_> {
             }
         };
 
-        let (mut piece, mut number) = (Vec::new(), 0);
+        let (mut chunk, mut number) = (Vec::new(), 0);
         while let Some(bytes) = content.next().await {
             match bytes {
-                Ok(bytes) => piece.extend_from_slice(&bytes),
+                Ok(bytes) => chunk.extend_from_slice(&bytes),
                 Err(error) => {
                     warn(error);
                     break;
                 }
             }
-            if piece.len() >= PART_BYTES {
+            if chunk.len() >= FILE_CHUNK_BYTES {
                 number += 1;
                 let name = format!("{FILES}{}/{number:06}", file.id);
-                output.add(name, std::mem::take(&mut piece)).await?;
+                output.add(name, std::mem::take(&mut chunk)).await?;
             }
         }
-        if piece.is_empty() {
+        if chunk.is_empty() {
             return Ok(());
         }
-        output.add(format!("{FILES}{}/{:06}", file.id, number + 1), piece).await
+        output.add(format!("{FILES}{}/{:06}", file.id, number + 1), chunk).await
     }
 }
 
@@ -154,11 +154,11 @@ impl Output<'_> {
 
     async fn finish(mut self) -> Result<(), CopyError> {
         let archive = std::mem::replace(&mut self.archive, ArchiveWriter::new(Timestamp::UNIX_EPOCH));
-        self.send(archive.end()).await
+        self.send(archive.finish()).await
     }
 
     async fn send(&self, bytes: Vec<u8>) -> Result<(), CopyError> {
-        match timeout(READER_TIMEOUT, self.to.send(bytes)).await {
+        match timeout(READER_TIMEOUT, self.sender.send(bytes)).await {
             Ok(Ok(())) => Ok(()),
             _ => Err(interrupted()),
         }

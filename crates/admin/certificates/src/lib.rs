@@ -4,7 +4,7 @@
 //! The crate root locates certificate and CA files.
 //!
 //! - `manager`: imports, requests and activates certificates.
-//! - `refusal`: error messages for rejected certificates.
+//! - `rejection`: error messages for rejected certificates.
 //! - `operations`: administrative operations, except those for ACME.
 //! - `shared`: cluster-wide certificates.
 //! - `acme`: ACME orders, renewal and operations.
@@ -14,14 +14,14 @@ mod acme;
 mod manager;
 mod operations;
 mod ordered;
-mod refusal;
+mod rejection;
 mod shared;
 
 use std::path::PathBuf;
 
 // Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
-use transport::{CertificateError, CertificateFiles, CertificateFolder, RevocationLists, TrustAnchors};
+use transport::{CertificateDirectory, CertificateError, CertificateFiles, RevocationLists, TrustAnchors};
 
 pub use acme::*;
 pub use manager::CertificateManager;
@@ -31,13 +31,13 @@ pub use shared::SharedCertificates;
 
 /// Locations that this node loads certificates from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Origins {
+pub struct CertificateSources {
     /// The `[tls]` configuration section.
     pub tls: Tls,
     /// File and line, environment variable or flag that sets `tls.certificate`.
-    pub by: String,
+    pub configured_by: String,
     /// Directory for imported and self-signed certificates.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
 }
 
 /// Configured certificate, CA and revocation files.
@@ -53,10 +53,10 @@ pub struct Tls {
     pub crl: Vec<PathBuf>,
 }
 
-impl Origins {
+impl CertificateSources {
     /// Returns a handle to the directory for imported and self-signed certificates.
-    pub fn folder(&self) -> CertificateFolder {
-        CertificateFolder::new(&self.folder)
+    pub fn directory(&self) -> CertificateDirectory {
+        CertificateDirectory::new(&self.directory)
     }
 
     /// Returns the configured certificate and key, if both are set.
@@ -75,26 +75,26 @@ impl Origins {
     /// # Errors
     /// Fails if the configured certificate cannot be read or a self-signed one cannot be written.
     pub fn files(&self, domains: &[String]) -> Result<Vec<CertificateFiles>, CertificateError> {
-        let folder = self.folder();
+        let directory = self.directory();
         let Some(configured) = self.configured() else {
-            return domains.iter().map(|domain| folder.ensure(domain)).collect();
+            return domains.iter().map(|domain| directory.ensure(domain)).collect();
         };
         let pair = configured.read()?;
         let rest = domains.iter().filter(|domain| !pair.is_for(domain));
-        let rest = rest.filter_map(|domain| folder.installed(domain).filter(|files| files.read().is_ok()));
+        let rest = rest.filter_map(|domain| directory.installed(domain).filter(|files| files.read().is_ok()));
         Ok(std::iter::once(configured.clone()).chain(rest).collect())
     }
 }
 
 /// Trusted CAs and their revocation lists for c2s and s2s connections.
-pub struct Authorities {
+pub struct TrustedCas {
     /// Verifies client certificates.
     pub for_clients: TrustAnchors,
     /// Verifies remote servers' certificates.
     pub for_servers: TrustAnchors,
 }
 
-impl Authorities {
+impl TrustedCas {
     /// Loads the configured CAs and CRLs.
     ///
     /// # Errors
@@ -128,7 +128,7 @@ fn read_server_anchors(tls: &Tls) -> Result<TrustAnchors, CertificateError> {
 }
 
 /// Returns the files to watch for changes.
-pub fn watched(files: &[CertificateFiles], tls: &Tls) -> impl Iterator<Item = PathBuf> {
+pub fn watched_files(files: &[CertificateFiles], tls: &Tls) -> impl Iterator<Item = PathBuf> {
     let pairs = files.iter().flat_map(|pair| [pair.chain.clone(), pair.key.clone()]);
     // Treat an unreadable directory as empty. The reload reports the error.
     let lists = RevocationLists::files(&tls.crl).unwrap_or_default();
@@ -140,21 +140,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn client_certificates_of_public_authorities_are_not_trusted() {
-        let authorities = Authorities::read(&Tls::default()).expect("there is no file to read");
-        assert!(authorities.for_clients.is_empty());
+    fn public_cas_are_not_trusted_for_client_certificates() {
+        let cas = TrustedCas::read(&Tls::default()).expect("there is no file to read");
+        assert!(cas.for_clients.is_empty());
     }
 
     #[test]
-    fn a_new_file_in_a_directory_of_revocation_lists_is_watched() {
+    fn new_file_in_crl_directory_is_watched() {
         let directory = tempfile::tempdir().expect("failed to create temporary directory");
         let tls = Tls {
             crl: vec![directory.path().to_owned()],
             ..Tls::default()
         };
-        assert_eq!(watched(&[], &tls).count(), 0);
+        assert_eq!(watched_files(&[], &tls).count(), 0);
         let file = directory.path().join("authority.crl");
         std::fs::write(&file, "").expect("failed to write CRL file");
-        assert_eq!(watched(&[], &tls).collect::<Vec<_>>(), [file]);
+        assert_eq!(watched_files(&[], &tls).collect::<Vec<_>>(), [file]);
     }
 }

@@ -7,7 +7,7 @@ use i18n::{Text, Translatable, quoted, text};
 use ops::{
     accounts::Password,
     certificates::{
-        CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, ChainTrust,
+        CertificateAction, CertificateFacts, CertificateRejection, CertificateResponse, CertificateSource, ChainTrust,
         CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, RequestInfo, RevocationListInfo, RevokedCertificate,
     },
     cluster::NodeReply,
@@ -17,13 +17,14 @@ use parking_lot::Mutex;
 use router::Router;
 use rustls::ClientConfig;
 use transport::{
-    CertificateAndKey, CertificateDetails, CertificateError, CertificateSubject, Certificates, ChainEnd, KeyKind,
-    RevocationListDetails, TrustAnchors, check_chain, end_of_chain, key_in, parse_pair, tls_client_config,
+    CertificateAndKey, CertificateDetails, CertificateError, CertificateSubject, Certificates, KeyKind,
+    RevocationListDetails, TrustAnchors, TrustStatus, check_chain, extract_key, parse_pair, tls_client_config,
+    trust_status,
 };
 
 use super::{
-    Origins, read_trust_anchors,
-    refusal::{check_dates, is_domain, is_key_error, refuse, refuse_without_field},
+    CertificateSources, read_trust_anchors,
+    rejection::{check_dates, is_domain, is_key_error, reject, reject_without_field},
 };
 use crate::LocalCertificates;
 
@@ -31,7 +32,7 @@ use crate::LocalCertificates;
 #[derive(Clone)]
 pub struct CertificateManager {
     /// Certificate locations as of the last configuration reload.
-    pub origins: Arc<ArcSwap<Origins>>,
+    pub sources: Arc<ArcSwap<CertificateSources>>,
     /// Domains of all enabled hosts.
     pub domains: Arc<ArcSwap<Vec<String>>>,
     /// Certificates being served, or `None` if the server is not running.
@@ -42,7 +43,7 @@ pub struct CertificateManager {
     pub(crate) change_lock: Arc<Mutex<()>>,
 }
 
-type Outcome = Result<CertificateAnswer, CertificateRefusal>;
+type Outcome = Result<CertificateResponse, CertificateRejection>;
 
 /// Maximum number of service domains per certificate. Public CAs allow at least 25 names.
 const SERVICES_MAX: usize = 20;
@@ -52,8 +53,8 @@ impl LocalCertificates for CertificateManager {
         let manager = self.clone();
         Box::pin(async move {
             // File I/O, fsync and RSA key generation all block.
-            let done = tokio::task::spawn_blocking(move || manager.perform(params)).await;
-            done.unwrap_or_else(|_| Err(refuse_without_field(text!("unexpected error; see the server's log"))))
+            let result = tokio::task::spawn_blocking(move || manager.perform(params)).await;
+            result.unwrap_or_else(|_| Err(reject_without_field(text!("unexpected error; see the server's log"))))
         })
     }
 
@@ -76,9 +77,9 @@ impl LocalCertificates for CertificateManager {
 
 impl CertificateManager {
     /// Creates a manager for `domains`. Pass `served` to apply changes to a running server.
-    pub fn new(origins: Origins, domains: Vec<String>, served: Option<&Arc<Certificates>>) -> Self {
+    pub fn new(origins: CertificateSources, domains: Vec<String>, served: Option<&Arc<Certificates>>) -> Self {
         Self {
-            origins: Arc::new(ArcSwap::from_pointee(origins)),
+            sources: Arc::new(ArcSwap::from_pointee(origins)),
             domains: Arc::new(ArcSwap::from_pointee(domains)),
             served: served.cloned(),
             router: None,
@@ -92,7 +93,7 @@ impl CertificateManager {
     /// # Errors
     /// Fails if a `tls.trust` file cannot be read or there are no root certificates.
     pub fn client_tls(&self) -> Result<Arc<ClientConfig>, Text> {
-        let anchors = read_trust_anchors(&self.origins.load().tls).map_err(|error| error.text())?;
+        let anchors = read_trust_anchors(&self.sources.load().tls).map_err(|error| error.text())?;
         let config = tls_client_config(&anchors).map_err(Text::untranslated)?;
         config.ok_or_else(|| {
             text!(
@@ -103,8 +104,8 @@ impl CertificateManager {
     }
 
     /// Returns the CA files that are trusted in addition to the system roots.
-    pub fn authority_files(&self) -> Vec<PathBuf> {
-        self.origins.load().tls.trust.clone()
+    pub fn ca_files(&self) -> Vec<PathBuf> {
+        self.sources.load().tls.trust.clone()
     }
 
     /// Returns whether this version of a cluster-wide certificate can be skipped, because it was already installed or
@@ -112,54 +113,55 @@ impl CertificateManager {
     /// certificate.
     pub(crate) fn has_installed_shared(&self, host: &str, version: &str) -> bool {
         self.changeable_host(host).is_err()
-            || self.origins.load().folder().shared_mark(host).as_deref() == Some(version)
+            || self.sources.load().directory().shared_version(host).as_deref() == Some(version)
     }
 
     /// Installs and activates a host's cluster-wide certificate. The error is a sentence fragment.
     pub(crate) fn install_shared(&self, host: &str, chain: &str, key: &str, version: &str) -> Result<(), Text> {
         let _guard = self.change_lock.lock();
-        let pair = parse_pair(chain, key).map_err(refuse);
-        if let Err(refusal) = pair.and_then(|pair| check_dates(&pair)) {
-            return Err(text!("certificate for {host}: {error}", error = refusal.why));
+        let pair = parse_pair(chain, key).map_err(reject);
+        if let Err(rejection) = pair.and_then(|pair| check_dates(&pair)) {
+            return Err(text!("certificate for {host}: {error}", error = rejection.why));
         }
-        let folder = self.origins.load().folder();
-        folder
+        let directory = self.sources.load().directory();
+        directory
             .install_shared(host, chain, key, version)
             .map_err(|error| error.text())?;
-        self.activate(vec![host.to_owned()]).map_err(|refusal| refusal.why)?;
+        self.activate(vec![host.to_owned()])
+            .map_err(|rejection| rejection.why)?;
         tracing::info!(target: "acme", host, "installed cluster-wide certificate");
         Ok(())
     }
 
     /// Returns whether the configured certificate is valid for this host.
     pub(crate) fn is_configured(&self, host: &str) -> bool {
-        let configured = self.origins.load().configured().and_then(|files| files.read().ok());
+        let configured = self.sources.load().configured().and_then(|files| files.read().ok());
         configured.is_some_and(|pair| pair.is_for(host))
     }
 
     fn perform(&self, params: CertificateAction) -> Outcome {
         let _guard = self.change_lock.lock();
         match params {
-            CertificateAction::List => Ok(CertificateAnswer::Hosts(self.list())),
+            CertificateAction::List => Ok(CertificateResponse::Hosts(self.list())),
             CertificateAction::Import(params) => self.import(&params),
             CertificateAction::SelfSigned(host) => self.self_signed(&host),
-            CertificateAction::Request(params) => self.request(&params),
+            CertificateAction::Request(params) => self.create_csr(&params),
             CertificateAction::Revocations => self.revocations(),
         }
     }
 
     fn list(&self) -> Vec<HostCertificate> {
-        let (origins, domains) = (self.origins.load(), self.domains.load());
+        let (origins, domains) = (self.sources.load(), self.domains.load());
         let anchors = read_trust_anchors(&origins.tls).unwrap_or_default();
-        let shown = match &self.served {
+        let active = match &self.served {
             Some(served) => Some(Arc::clone(served)),
             None => self.certificates_on_disk(),
         };
         let info = |host: &String| {
-            let pair = shown.as_ref().and_then(|shown| shown.for_host(host));
-            let request = origins.folder().pending_request(host).map(|request| RequestInfo {
+            let pair = active.as_ref().and_then(|active| active.for_host(host));
+            let request = origins.directory().pending_request(host).map(|request| RequestInfo {
                 pem: request.pem,
-                made_at: timestamp(request.made_at),
+                made_at: timestamp(request.created_at),
             });
             HostCertificate {
                 request,
@@ -179,26 +181,26 @@ impl CertificateManager {
         let details = pair
             .chain()
             .iter()
-            .filter_map(|one| CertificateDetails::parse(one).ok());
+            .filter_map(|der| CertificateDetails::parse(der).ok());
         HostCertificate {
             host: host.to_owned(),
             source: self.source(pair),
             chain: details.map(certificate_facts).collect(),
             covers_host: pair.is_for(host),
-            trust: match end_of_chain(pair.chain(), anchors) {
-                ChainEnd::SelfSigned => ChainTrust::SelfSigned,
-                ChainEnd::Trusted => ChainTrust::Complete,
-                ChainEnd::Unknown(issuer) => ChainTrust::Incomplete(issuer),
-                ChainEnd::NoAnchors => ChainTrust::Unknown,
+            trust: match trust_status(pair.chain(), anchors) {
+                TrustStatus::SelfSigned => ChainTrust::SelfSigned,
+                TrustStatus::Trusted => ChainTrust::Complete,
+                TrustStatus::Unknown(issuer) => ChainTrust::Incomplete(issuer),
+                TrustStatus::NoAnchors => ChainTrust::Unknown,
             },
             ..HostCertificate::default()
         }
     }
 
     fn source(&self, pair: &CertificateAndKey) -> CertificateSource {
-        let origins = self.origins.load();
+        let origins = self.sources.load();
         if origins.tls.certificate.as_deref() == Some(pair.chain_file()) {
-            return CertificateSource::Configuration(origins.by.clone());
+            return CertificateSource::Configuration(origins.configured_by.clone());
         }
         match pair.chain_file().extension() {
             Some(kind) if kind == "pem" => CertificateSource::PutIn,
@@ -208,44 +210,48 @@ impl CertificateManager {
 
     /// Loads the certificates that the node would serve if it started now.
     fn certificates_on_disk(&self) -> Option<Arc<Certificates>> {
-        let files = self.origins.load().files(&self.domains.load()).ok()?;
+        let files = self.sources.load().files(&self.domains.load()).ok()?;
         Certificates::read(&files).ok()
     }
 
     fn import(&self, params: &ImportRequest) -> Outcome {
-        let sent = params
+        let submitted_key = params
             .key
             .as_ref()
             .map(Password::reveal)
             .filter(|key| !key.trim().is_empty());
-        let (key, pair) = match sent.or_else(|| key_in(&params.chain)) {
-            Some(key) => (key.to_owned(), parse_pair(&params.chain, key).map_err(refuse)?),
+        let (key, pair) = match submitted_key.or_else(|| extract_key(&params.chain)) {
+            Some(key) => (key.to_owned(), parse_pair(&params.chain, key).map_err(reject)?),
             None => self
                 .matching_key(&params.chain)
-                .ok_or_else(|| self.missing_key_refusal(&params.chain))?,
+                .ok_or_else(|| self.missing_key_error(&params.chain))?,
         };
-        check_chain(pair.chain()).map_err(|error| CertificateRefusal::of("chain", error.text()))?;
+        check_chain(pair.chain()).map_err(|error| CertificateRejection::new("chain", error.text()))?;
         check_dates(&pair)?;
 
         let hosts = self.hosts_for(&pair, params.host.as_deref())?;
-        let folder = self.origins.load().folder();
+        let directory = self.sources.load().directory();
         for host in &hosts {
-            folder
+            directory
                 .install(host, &params.chain, &key)
-                .map_err(refuse_without_field)?;
-            folder.remove_request(host, &key);
+                .map_err(reject_without_field)?;
+            directory.remove_request(host, &key);
         }
         self.activate(hosts)
     }
 
     /// Returns the hosts to install a certificate for: the requested one, or else all that it covers.
-    fn hosts_for(&self, pair: &CertificateAndKey, requested: Option<&str>) -> Result<Vec<String>, CertificateRefusal> {
+    fn hosts_for(
+        &self,
+        pair: &CertificateAndKey,
+        requested: Option<&str>,
+    ) -> Result<Vec<String>, CertificateRejection> {
         let names = pair.info().subject_names.join(", ");
         if let Some(host) = requested {
             let host = self.changeable_host(host)?;
             if !pair.is_for(&host) {
                 let why = text!("the certificate does not cover {host}, only {names}");
-                return Err(CertificateRefusal::of("chain", why));
+                return Err(CertificateRejection::new("chain", why));
             }
             return Ok(vec![host]);
         }
@@ -257,7 +263,7 @@ impl CertificateManager {
                 "the certificate covers none of the hosts ({hosts}), only {names}",
                 hosts = domains.join(", ")
             );
-            return Err(CertificateRefusal::of("chain", why));
+            return Err(CertificateRejection::new("chain", why));
         };
         let changeable: Vec<String> = covered
             .iter()
@@ -272,40 +278,40 @@ impl CertificateManager {
 
     /// Returns the host's canonical domain. Fails if the host is unknown or its certificate is set in the
     /// configuration.
-    fn changeable_host(&self, host: &str) -> Result<String, CertificateRefusal> {
-        let (origins, domains) = (self.origins.load(), self.domains.load());
+    fn changeable_host(&self, host: &str) -> Result<String, CertificateRejection> {
+        let (origins, domains) = (self.sources.load(), self.domains.load());
         let Some(host) = domains.iter().find(|known| known.eq_ignore_ascii_case(host.trim())) else {
             let why = text!(
                 "this server has no host {domain}; its hosts are {hosts}",
                 domain = host.trim(),
                 hosts = domains.join(", ")
             );
-            return Err(CertificateRefusal::of("host", why));
+            return Err(CertificateRejection::new("host", why));
         };
         if self.is_configured(host) {
             let why = text!(
                 "the certificate for {host} is set by {place}: replace that file, and the node will reload it \
                  within seconds",
-                place = origins.by
+                place = origins.configured_by
             );
-            return Err(CertificateRefusal::of("host", why));
+            return Err(CertificateRejection::new("host", why));
         }
         Ok(host.clone())
     }
 
     /// Finds the stored private key that matches a certificate chain.
     fn matching_key(&self, chain: &str) -> Option<(String, CertificateAndKey)> {
-        let folder = self.origins.load().folder();
+        let directory = self.sources.load().directory();
         let domains = self.domains.load();
-        let mut keys = domains.iter().flat_map(|host| folder.keys(host));
+        let mut keys = domains.iter().flat_map(|host| directory.keys(host));
         keys.find_map(|key| parse_pair(chain, &key).ok().map(|pair| (key, pair)))
     }
 
-    fn missing_key_refusal(&self, chain: &str) -> CertificateRefusal {
+    fn missing_key_error(&self, chain: &str) -> CertificateRejection {
         // Errors in the chain itself are reported first.
         match parse_pair(chain, "") {
-            Err(error) if !is_key_error(&error) => refuse(error),
-            _ => CertificateRefusal::of(
+            Err(error) if !is_key_error(&error) => reject(error),
+            _ => CertificateRejection::new(
                 "key",
                 text!("this node has no private key for this certificate: provide the key as well"),
             ),
@@ -314,12 +320,12 @@ impl CertificateManager {
 
     fn self_signed(&self, host: &str) -> Outcome {
         let host = self.changeable_host(host)?;
-        let folder = self.origins.load().folder();
-        folder.install_self_signed(&host).map_err(refuse_without_field)?;
+        let directory = self.sources.load().directory();
+        directory.install_self_signed(&host).map_err(reject_without_field)?;
         self.activate(vec![host])
     }
 
-    fn request(&self, params: &CsrRequest) -> Outcome {
+    fn create_csr(&self, params: &CsrRequest) -> Outcome {
         let host = self.changeable_host(&params.host)?;
         let names = params
             .names
@@ -333,7 +339,7 @@ impl CertificateManager {
                     "{name} is not a valid domain: use a name like chat.example.org or *.example.org",
                     name = quoted(name)
                 );
-                return Err(CertificateRefusal::of("names", why));
+                return Err(CertificateRejection::new("names", why));
             }
             if !domains.iter().any(|known| known == name) {
                 domains.push(name.to_owned());
@@ -352,35 +358,35 @@ impl CertificateManager {
             state: params.state.clone(),
             country: params.country.clone(),
         };
-        let folder = self.origins.load().folder();
-        let request = folder
+        let directory = self.sources.load().directory();
+        let request = directory
             .create_request(&domains, kind, &subject)
-            .map_err(refuse_without_field)?;
-        Ok(CertificateAnswer::Request(request.pem))
+            .map_err(reject_without_field)?;
+        Ok(CertificateResponse::Request(request.pem))
     }
 
     fn revocations(&self) -> Outcome {
-        let lists = RevocationListDetails::read(&self.origins.load().tls.crl).map_err(refuse_without_field)?;
-        Ok(CertificateAnswer::Revocations(
+        let lists = RevocationListDetails::read(&self.sources.load().tls.crl).map_err(reject_without_field)?;
+        Ok(CertificateResponse::Revocations(
             lists.into_iter().map(revocation_list).collect(),
         ))
     }
 
     /// Loads the certificate files into the running server.
     fn activate(&self, hosts: Vec<String>) -> Outcome {
-        let files = self.origins.load().files(&self.domains.load());
+        let files = self.sources.load().files(&self.domains.load());
         let not_loaded = |error: CertificateError| {
-            refuse_without_field(text!("the certificate was saved, but could not be loaded: {error}"))
+            reject_without_field(text!("the certificate was saved, but could not be loaded: {error}"))
         };
         if let Some(served) = &self.served {
             files.and_then(|files| served.reload(&files)).map_err(not_loaded)?;
         }
 
-        let folder = self.origins.load().folder();
-        let put_in = hosts.first().and_then(|host| folder.installed(host));
-        let leaf = put_in.and_then(|files| files.read().ok());
+        let directory = self.sources.load().directory();
+        let installed_files = hosts.first().and_then(|host| directory.installed(host));
+        let leaf = installed_files.and_then(|files| files.read().ok());
         let leaf = leaf.and_then(|pair| CertificateDetails::parse(pair.chain().first()?).ok());
-        Ok(CertificateAnswer::Installed {
+        Ok(CertificateResponse::Installed {
             hosts,
             fingerprint: leaf.map(|leaf| leaf.fingerprint).unwrap_or_default(),
         })
@@ -389,13 +395,13 @@ impl CertificateManager {
 
 /// Returns the host that a service domain belongs to, preferring the longest suffix match.
 fn host_of<'a>(service: &str, hosts: &'a [String]) -> Option<&'a str> {
-    let is_below = |host: &&String| {
+    let is_parent = |host: &&String| {
         let label = service.strip_suffix(host.as_str());
         label.is_some_and(|label| label.ends_with('.'))
     };
     hosts
         .iter()
-        .filter(is_below)
+        .filter(is_parent)
         .max_by_key(|host| host.len())
         .map(String::as_str)
 }
@@ -420,8 +426,8 @@ fn revocation_list(details: RevocationListDetails) -> RevocationListInfo {
     RevocationListInfo {
         issuer: details.issuer,
         issued_at: details.issued_at,
-        next_at: details.next_at,
-        certificates: details.certificates as u64,
+        next_at: details.next_update,
+        certificates: details.revoked_count as u64,
         latest: latest.map(|(serial, at)| RevokedCertificate { serial, at }).collect(),
     }
 }
@@ -431,7 +437,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_belongs_to_the_closest_host() {
+    fn service_belongs_to_closest_host() {
         let hosts = ["example.org", "staff.example.org"].map(str::to_owned);
         let host = |service: &str| host_of(service, &hosts).map(str::to_owned);
         assert_eq!(host("conference.example.org").as_deref(), Some("example.org"));

@@ -33,13 +33,13 @@ impl OrderedCertificates {
     /// Summarizes a certificate for administrators, including whether it came from ACME.
     pub fn describe(&self, info: &CertificateInfo) -> ops::server::Certificate {
         let lifetime = info.not_after.duration_since(info.not_before).ok();
-        let is_this = |(name, time): &(String, Duration)| Some(*time) == lifetime && info.subject_names.contains(name);
+        let is_match = |(name, time): &(String, Duration)| Some(*time) == lifetime && info.subject_names.contains(name);
         ops::server::Certificate {
             names: info.subject_names.clone(),
             not_before: timestamp(info.not_before),
             not_after: timestamp(info.not_after),
             is_self_signed: info.self_signed,
-            is_ordered: self.0.iter().any(is_this),
+            is_acme: self.0.iter().any(is_match),
         }
     }
 }

@@ -35,8 +35,8 @@ impl SharedCertificates {
                 Ok(Done::quietly())
             },
         );
-        job.on_every_server()
-            .retrying_after(RETRY_DELAY)
+        job.on_every_node()
+            .with_retry_delay(RETRY_DELAY)
             .woken_by(changes.into_stream())
     }
 
@@ -44,32 +44,35 @@ impl SharedCertificates {
     /// on this node stays in use until then.
     async fn install_new(&self) -> Result<(), OpsError> {
         let mut failed = None;
-        for kept in self.vault.certificates().await? {
-            if self.certificates.has_installed_shared(&kept.domain, &version(&kept)) {
+        for stored in self.vault.certificates().await? {
+            if self
+                .certificates
+                .has_installed_shared(&stored.domain, &version(&stored))
+            {
                 continue;
             }
-            if let Err(error) = self.install(&kept).await {
+            if let Err(error) = self.install(&stored).await {
                 failed = Some(error);
             }
         }
         failed.map_or(Ok(()), Err)
     }
 
-    async fn install(&self, kept: &StoredCertificate) -> Result<(), OpsError> {
-        let key = self.vault.key(kept).await?;
-        let (handler, kept) = (self.certificates.clone(), kept.clone());
+    async fn install(&self, stored: &StoredCertificate) -> Result<(), OpsError> {
+        let key = self.vault.key(stored).await?;
+        let (manager, stored) = (self.certificates.clone(), stored.clone());
         // Writing and syncing the files blocks.
-        let taken = tokio::task::spawn_blocking(move || {
-            handler.install_shared(&kept.domain, &kept.chain, key.reveal(), &version(&kept))
+        let installed = tokio::task::spawn_blocking(move || {
+            manager.install_shared(&stored.domain, &stored.chain, key.reveal(), &version(&stored))
         });
-        let taken = taken
+        let installed = installed
             .await
             .unwrap_or_else(|_| Err(text!("unexpected error; see the log")));
-        taken.map_err(OpsError::Refused)
+        installed.map_err(OpsError::Rejected)
     }
 }
 
 /// Returns a version marker used to detect certificates that are already installed.
-fn version(kept: &StoredCertificate) -> String {
-    kept.stored_at.to_string()
+fn version(stored: &StoredCertificate) -> String {
+    stored.stored_at.to_string()
 }

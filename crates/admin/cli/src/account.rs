@@ -15,16 +15,16 @@ use ops::{
     time_text,
 };
 
-use crate::{Client, Commands, Confirmation, Failure, password::PasswordSource, tree::Handmade};
+use crate::{Client, Commands, Confirmation, Failure, password::PasswordSource, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Add>();
-    commands.add_handmade::<List>();
-    commands.add_handmade::<NewPassword>();
-    commands.add_handmade::<Delete>();
-    commands.add_handmade::<Bulk>();
-    commands.add_handmade::<Policy>();
-    commands.add_handmade::<Files>();
+    commands.add_custom::<Add>();
+    commands.add_custom::<List>();
+    commands.add_custom::<ChangePassword>();
+    commands.add_custom::<Delete>();
+    commands.add_custom::<Bulk>();
+    commands.add_custom::<Policy>();
+    commands.add_custom::<Files>();
 }
 
 /// Create an account, prompting for its password.
@@ -46,7 +46,7 @@ pub(crate) struct Add {
     allow_lookalike: bool,
 }
 
-impl Handmade for Add {
+impl CustomCommand for Add {
     const COMMAND: &str = "account.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -71,13 +71,13 @@ impl Handmade for Add {
             allow_lookalike: self.allow_lookalike,
             ..AddAccount::default()
         };
-        let account = client.try_call(&request).await?.map_err(not_added)?;
+        let account = client.try_call(&request).await?.map_err(creation_error)?;
         client.output.print(&account, format!("{} added", request.jid))
     }
 }
 
 /// Converts an account creation error, adding a hint about `--allow-lookalike` where it applies.
-fn not_added(problem: Problem) -> Failure {
+fn creation_error(problem: Problem) -> Failure {
     let is_lookalike = problem.is("account-looks-like-another");
     let flag = if is_lookalike { " (--allow-lookalike)" } else { "" };
     Failure::Operation(problem.detail + flag)
@@ -92,7 +92,7 @@ pub(crate) struct List {
     filters: AccountSelection,
 }
 
-impl Handmade for List {
+impl CustomCommand for List {
     const COMMAND: &str = "account.list";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -117,7 +117,7 @@ impl Handmade for List {
                 continue;
             }
             has_group = true;
-            accounts.extend(client.call_for_all(&request).await?.accounts);
+            accounts.extend(client.call_all_pages(&request).await?.accounts);
         }
         client.output.print(&(), Account::table(&accounts))
     }
@@ -135,7 +135,7 @@ pub(crate) struct Selection {
 
 /// Change an account's password and close its sessions.
 #[derive(Debug, Args)]
-pub(crate) struct NewPassword {
+pub(crate) struct ChangePassword {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     address: String,
@@ -143,7 +143,7 @@ pub(crate) struct NewPassword {
     password: PasswordSource,
 }
 
-impl Handmade for NewPassword {
+impl CustomCommand for ChangePassword {
     const COMMAND: &str = "account.password";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -157,7 +157,7 @@ impl Handmade for NewPassword {
         };
         client
             .print(&request, |changed| {
-                let line = Closed::line(&done, changed.closed_sessions);
+                let line = Closed::summary(&done, changed.closed_sessions);
                 match changed.reminder() {
                     Some(reminder) => format!("{line}\n{reminder}"),
                     None => line,
@@ -177,7 +177,7 @@ pub(crate) struct Delete {
     confirmation: Confirmation,
 }
 
-impl Handmade for Delete {
+impl CustomCommand for Delete {
     const COMMAND: &str = "account.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -187,7 +187,7 @@ impl Handmade for Delete {
             .require(&format!("Delete {} with all its data?", account.jid))?;
         client
             .print(&DeleteAccount { jid }, |closed| {
-                Closed::line(&done, closed.closed_sessions)
+                Closed::summary(&done, closed.closed_sessions)
             })
             .await
     }
@@ -216,12 +216,12 @@ pub(crate) struct Bulk {
     confirmation: Confirmation,
 }
 
-impl Handmade for Bulk {
+impl CustomCommand for Bulk {
     const COMMAND: &str = "account.bulk";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let mut addresses = self.addresses;
-        if addresses.is_empty() {
+        let mut jids = self.addresses;
+        if jids.is_empty() {
             if self.host.is_none() && self.filters == AccountSelection::default() {
                 return Err(Failure::Operation(
                     "specify the accounts, or a filter such as --never-logged-in".to_owned(),
@@ -232,9 +232,9 @@ impl Handmade for Bulk {
                 selection: self.filters,
                 ..FindAccounts::default()
             };
-            addresses.extend(
+            jids.extend(
                 client
-                    .call_for_all(&search)
+                    .call_all_pages(&search)
                     .await?
                     .accounts
                     .into_iter()
@@ -242,32 +242,33 @@ impl Handmade for Bulk {
             );
         }
 
-        if !addresses.is_empty() {
-            let (action, count) = (self.action.word(), addresses.len());
-            self.confirmation
-                .require(&format!("Accounts selected: {count}. Apply \"{action}\" to all of them?"))?;
+        if !jids.is_empty() {
+            let (action, count) = (self.action.name(), jids.len());
+            self.confirmation.require(&format!(
+                "Accounts selected: {count}. Apply \"{action}\" to all of them?"
+            ))?;
         }
 
-        let mut all = ChangedAccounts::default();
-        while !addresses.is_empty() {
+        let mut totals = ChangedAccounts::default();
+        while !jids.is_empty() {
             let request = ChangeAccounts {
                 action: self.action,
-                accounts: addresses.drain(..addresses.len().min(BULK_LINES_MAX)).collect(),
+                accounts: jids.drain(..jids.len().min(BULK_LINES_MAX)).collect(),
                 group: self.target_group.clone(),
                 reason: self.reason.clone(),
             };
             let result = client.call(&request).await?;
-            all.changed += result.changed;
-            all.skipped.extend(result.skipped);
-            addresses.extend(result.remaining);
+            totals.changed += result.changed;
+            totals.skipped.extend(result.skipped);
+            jids.extend(result.remaining);
         }
 
-        let skipped = all
+        let skipped = totals
             .skipped
             .iter()
             .map(|it| one_line(&format!("{} skipped: {}", it.jid, it.reason)));
-        let lines: Vec<String> = skipped.chain([format!("changed: {}", all.changed)]).collect();
-        client.output.print(&all, lines.join("\n"))
+        let lines: Vec<String> = skipped.chain([format!("changed: {}", totals.changed)]).collect();
+        client.output.print(&totals, lines.join("\n"))
     }
 }
 
@@ -286,7 +287,7 @@ pub(crate) struct Policy {
     policy: Option<String>,
 }
 
-impl Handmade for Policy {
+impl CustomCommand for Policy {
     const COMMAND: &str = "stranger.policy";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -331,19 +332,19 @@ pub(crate) struct Files {
     owner: String,
 }
 
-impl Handmade for Files {
+impl CustomCommand for Files {
     const COMMAND: &str = "file.list";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let of_owner = self.owner.split_once('@').map(|(_, host)| host.to_owned());
+        let owner_host = self.owner.split_once('@').map(|(_, host)| host.to_owned());
         let mut files = Vec::new();
-        for host in client.host_or_all(self.host.or(of_owner)).await? {
+        for host in client.host_or_all(self.host.or(owner_host)).await? {
             let request = ListFiles {
                 host: Some(host),
                 owner: self.owner.clone(),
                 ..ListFiles::default()
             };
-            files.extend(client.call_for_all(&request).await?.files);
+            files.extend(client.call_all_pages(&request).await?.files);
         }
         let headings = ["ID", "OWNER", "BYTES", "TYPE", "EXPIRES", "NAME"];
         client.output.table(&files, headings, |file| {

@@ -13,15 +13,15 @@ use ops::{
     time_text,
 };
 
-use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Show>();
-    commands.add_handmade::<Search>();
-    commands.add_handmade::<Limit>();
-    commands.add_handmade::<Delete>();
-    commands.add_handmade::<SearchRoom>();
-    commands.add_handmade::<DeleteOfRoom>();
+    commands.add_custom::<Show>();
+    commands.add_custom::<Search>();
+    commands.add_custom::<Limit>();
+    commands.add_custom::<Delete>();
+    commands.add_custom::<SearchRoom>();
+    commands.add_custom::<DeleteRoomMessages>();
 }
 
 /// Show the retention limits and the times of the oldest and newest messages.
@@ -32,13 +32,13 @@ pub(crate) struct Show {
     address: String,
 }
 
-impl Handmade for Show {
+impl CustomCommand for Show {
     const COMMAND: &str = "archive.show";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         match self.address {
             jid if jid.contains('@') => client.print(&ShowArchive { jid }, details).await,
-            host => client.print(&ShowHostArchiveLimits { host }, limits_lines).await,
+            host => client.print(&ShowHostArchiveLimits { host }, format_limits).await,
         }
     }
 }
@@ -48,11 +48,11 @@ fn details(archive: &Archive) -> String {
         "oldest message: {}\nnewest message: {}\n{}",
         or_dash(archive.first_at.map(time_text)),
         or_dash(archive.last_at.map(time_text)),
-        limits_lines(&archive.limits)
+        format_limits(&archive.limits)
     )
 }
 
-fn limits_lines(limits: &ArchiveLimits) -> String {
+fn format_limits(limits: &ArchiveLimits) -> String {
     let limit = |limit: Option<u32>| match limit {
         None => "default".to_owned(),
         Some(0) => "no limit".to_owned(),
@@ -78,13 +78,13 @@ pub(crate) struct Search {
     filter: Filter,
 }
 
-impl Handmade for Search {
+impl CustomCommand for Search {
     const COMMAND: &str = "archive.search";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let request = SearchArchive {
             jid: self.address,
-            body: self.filter.with(self.with),
+            body: self.filter.to_search(self.with),
         };
         self.filter.print(&request, client).await
     }
@@ -102,13 +102,13 @@ pub(crate) struct SearchRoom {
     filter: Filter,
 }
 
-impl Handmade for SearchRoom {
+impl CustomCommand for SearchRoom {
     const COMMAND: &str = "room.message.search";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let request = SearchRoomArchive {
             room: self.room,
-            body: self.filter.with(self.with),
+            body: self.filter.to_search(self.with),
         };
         self.filter.print(&request, client).await
     }
@@ -125,7 +125,7 @@ struct Filter {
 }
 
 impl Filter {
-    fn with(&self, with: String) -> MessageSearch {
+    fn to_search(&self, with: String) -> MessageSearch {
         MessageSearch {
             with,
             text: self.text.clone(),
@@ -138,7 +138,7 @@ impl Filter {
         search: &impl JsonOperation<Output = ArchivePage>,
         client: &mut Client,
     ) -> Result<(), Failure> {
-        let found = client.call_for_pages(search, self.limit).await?;
+        let found = client.call_paginated(search, self.limit).await?;
         client
             .output
             .table(&found.messages, ["TIME", "", "JID", "TEXT"], |message| {
@@ -167,7 +167,7 @@ pub(crate) struct Limit {
     messages: Option<u32>,
 }
 
-impl Handmade for Limit {
+impl CustomCommand for Limit {
     const COMMAND: &str = "archive.limit";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -176,7 +176,10 @@ impl Handmade for Limit {
             keep_days: self.days,
             max_messages: self.messages,
         };
-        let done = format!("{} has new limits; they take effect at the next hourly cleanup", self.address);
+        let done = format!(
+            "{} has new limits; they take effect at the next hourly cleanup",
+            self.address
+        );
         match self.address {
             jid if jid.contains('@') => client.print(&SetArchiveLimits { jid, body }, |()| done).await,
             host => client.print(&SetHostArchiveLimits { host, body }, |()| done).await,
@@ -194,35 +197,37 @@ pub(crate) struct Delete {
     confirmation: Confirmation,
 }
 
-impl Handmade for Delete {
+impl CustomCommand for Delete {
     const COMMAND: &str = "archive.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         self.confirmation
             .require(&format!("Delete the archived messages for {}?", self.address))?;
-        client.print(&DeleteArchive { jid: self.address }, deleted).await
+        client.print(&DeleteArchive { jid: self.address }, format_deleted).await
     }
 }
 
 /// Delete all messages in a room.
 #[derive(Debug, Args)]
-pub(crate) struct DeleteOfRoom {
+pub(crate) struct DeleteRoomMessages {
     /// Room JID, such as garden@conference.localhost.
     room: String,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
-impl Handmade for DeleteOfRoom {
+impl CustomCommand for DeleteRoomMessages {
     const COMMAND: &str = "room.message.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         self.confirmation
             .require(&format!("Delete all messages in {}?", self.room))?;
-        client.print(&DeleteRoomArchive { room: self.room }, deleted).await
+        client
+            .print(&DeleteRoomArchive { room: self.room }, format_deleted)
+            .await
     }
 }
 
-fn deleted(archive: &DeletedArchive) -> String {
+fn format_deleted(archive: &DeletedArchive) -> String {
     format!("messages deleted: {}", archive.deleted_messages)
 }

@@ -1,12 +1,12 @@
 //! The `hearth audit` command.
 
 use clap::Args;
-use ops::{Printout, audit::ListAuditLog, or_dash, properties::beginning, time_text};
+use ops::{Printout, audit::ListAuditLog, or_dash, properties::truncate_value, time_text};
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Audit>();
+    commands.add_custom::<Audit>();
 }
 
 /// List administrator actions, newest first. Text filters match substrings and are case-sensitive.
@@ -21,12 +21,12 @@ pub(crate) struct Audit {
     limit: u32,
 }
 
-impl Handmade for Audit {
+impl CustomCommand for Audit {
     const COMMAND: &str = "audit";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let limit = self.limit as usize;
-        let mut entries = client.call_for_pages(&self.filter, limit + 1).await?.entries;
+        let mut entries = client.call_paginated(&self.filter, limit + 1).await?.entries;
         let note = (entries.len() > limit).then_some("there are older entries: raise --limit, or add a filter");
         entries.truncate(limit);
         let table = Printout::table(
@@ -34,8 +34,8 @@ impl Handmade for Audit {
             ["TIME", "ACTOR", "ACTION", "TARGET", "CHANGE", "OUTCOME"],
             |entry| {
                 let change = match (
-                    entry.before.as_deref().map(beginning),
-                    entry.after.as_deref().map(beginning),
+                    entry.before.as_deref().map(truncate_value),
+                    entry.after.as_deref().map(truncate_value),
                 ) {
                     (Some(before), after) => Some(format!("{before} -> {}", or_dash(after))),
                     (None, after) => after,

@@ -18,18 +18,18 @@ use ops::{Download, Operation, Printout, time_text};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Save>();
-    commands.add_handmade::<Now>();
-    commands.add_handmade::<Check>();
-    commands.add_handmade::<Fetch>();
-    commands.add_handmade::<Restore>();
+    commands.add_custom::<Save>();
+    commands.add_custom::<Now>();
+    commands.add_custom::<Check>();
+    commands.add_custom::<Fetch>();
+    commands.add_custom::<Restore>();
 }
 
 /// How often to poll a running backup or restore.
-const INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Back up accounts, messages, uploaded files, properties and keys to a single file, without stopping the server.
 ///
@@ -44,7 +44,7 @@ pub(crate) struct Save {
     without_files: bool,
 }
 
-impl Handmade for Save {
+impl CustomCommand for Save {
     const COMMAND: &str = "backup";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -57,7 +57,7 @@ impl Handmade for Save {
 #[derive(Debug, Args)]
 struct Now {}
 
-impl Handmade for Now {
+impl CustomCommand for Now {
     const COMMAND: &str = "backup.now";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -73,7 +73,7 @@ struct Check {
     backup: String,
 }
 
-impl Handmade for Check {
+impl CustomCommand for Check {
     const COMMAND: &str = "backup.check";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -91,7 +91,7 @@ struct Fetch {
     file: PathBuf,
 }
 
-impl Handmade for Fetch {
+impl CustomCommand for Fetch {
     const COMMAND: &str = "backup.download";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -120,7 +120,7 @@ struct Restore {
     confirmation: Confirmation,
 }
 
-impl Handmade for Restore {
+impl CustomCommand for Restore {
     const COMMAND: &str = "backup.restore";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -143,7 +143,7 @@ impl Handmade for Restore {
         };
         let mut restore = client.call(&request).await?;
         while restore.is_running() {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let mut all = client.call(&ListRestores {}).await?.restores.into_iter();
             let found = all.find(|other| other.started_at == restore.started_at);
             restore = found.ok_or_else(|| Failure::Operation("the restore is no longer listed".to_owned()))?;
@@ -162,12 +162,12 @@ impl Handmade for Restore {
 /// Polls until the server has finished writing or verifying a backup, then prints the result.
 async fn wait_for(client: &mut Client, mut backup: Backup) -> Result<(), Failure> {
     while backup.is_busy {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         backup = client.call(&ShowBackup { backup: backup.name }).await?;
     }
     let printout = match backup.state {
-        BackupState::Good => backup.line().into(),
-        _ => Printout::default().with_failure(Some(backup.line())),
+        BackupState::Good => backup.summary_line().into(),
+        _ => Printout::default().with_failure(Some(backup.summary_line())),
     };
     client.output.print(&backup, printout)
 }

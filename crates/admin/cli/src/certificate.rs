@@ -12,13 +12,13 @@ use certificates::{
 use clap::Args;
 use ops::accounts::Password;
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Import>();
-    commands.add_handmade::<On>();
-    commands.add_handmade::<Off>();
-    commands.add_handmade::<Order>();
+    commands.add_custom::<Import>();
+    commands.add_custom::<EnableAcme>();
+    commands.add_custom::<DisableAcme>();
+    commands.add_custom::<Order>();
 }
 
 /// Import a CA-issued certificate. It applies to new connections immediately.
@@ -38,7 +38,7 @@ pub(crate) struct Import {
     everywhere: bool,
 }
 
-impl Handmade for Import {
+impl CustomCommand for Import {
     const COMMAND: &str = "certificate.import";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -55,7 +55,7 @@ impl Handmade for Import {
 
 /// Enable automatic certificate issuance and renewal (ACME).
 #[derive(Debug, Args)]
-pub(crate) struct On {
+pub(crate) struct EnableAcme {
     /// The CA's ACME directory URL. Default: the acme.directory_url property, initially Let's Encrypt.
     #[arg(long, value_name = "URL")]
     directory: Option<String>,
@@ -76,7 +76,7 @@ pub(crate) struct On {
     agree_terms: Option<String>,
 }
 
-impl Handmade for On {
+impl CustomCommand for EnableAcme {
     const COMMAND: &str = "certificate.acme.enable";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -98,9 +98,9 @@ impl Handmade for On {
 
 /// Disable automatic certificates (ACME). Existing certificates remain in use.
 #[derive(Debug, Args)]
-pub(crate) struct Off {}
+pub(crate) struct DisableAcme {}
 
-impl Handmade for Off {
+impl CustomCommand for DisableAcme {
     const COMMAND: &str = "certificate.acme.disable";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -115,7 +115,7 @@ pub(crate) struct Order {
     host: String,
 }
 
-impl Handmade for Order {
+impl CustomCommand for Order {
     const COMMAND: &str = "certificate.acme.order";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -129,8 +129,8 @@ fn read(path: &Path) -> Result<String, Failure> {
     let failed = |why: String| Failure::Operation(format!("failed to read {}: {why}", path.display()));
     let file = File::open(path).map_err(|error| failed(error.to_string()))?;
     let mut text = String::new();
-    let most = PEM_BYTES_MAX as u64 + 1;
-    file.take(most)
+    let limit = PEM_BYTES_MAX as u64 + 1;
+    file.take(limit)
         .read_to_string(&mut text)
         .map_err(|error| failed(error.to_string()))?;
     Ok(text)

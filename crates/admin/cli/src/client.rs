@@ -83,7 +83,7 @@ impl Client {
     pub(crate) fn require_running(&self) -> Result<(), Failure> {
         match self.connection {
             Connection::Server(_) => Ok(()),
-            _ => Err(Failure::Operation(OpsError::NoServer.to_string())),
+            _ => Err(Failure::Operation(OpsError::NotRunning.to_string())),
         }
     }
 
@@ -101,7 +101,7 @@ impl Client {
     /// Fails if the server does not respond.
     pub async fn try_call<O: JsonOperation>(&mut self, request: &O) -> Result<Result<O::Output, Problem>, Failure> {
         match self.send(O::ROUTE, &json!(request)).await? {
-            Ok(result) => read(result).map(Ok),
+            Ok(result) => deserialize(result).map(Ok),
             Err(problem) => Ok(Err(problem)),
         }
     }
@@ -116,27 +116,30 @@ impl Client {
         self.output.print(&result, describe(&result))
     }
 
-    /// Runs an operation. If the result is paginated, fetches and merges pages until it has `most` entries.
-    pub(crate) async fn call_for_pages<O: JsonOperation>(
+    /// Runs an operation. If the result is paginated, fetches and merges pages until it has `max_entries` entries.
+    pub(crate) async fn call_paginated<O: JsonOperation>(
         &mut self,
         request: &O,
-        most: usize,
+        max_entries: usize,
     ) -> Result<O::Output, Failure> {
-        read(self.pages(O::ROUTE, json!(request), most).await?)
+        deserialize(self.fetch_pages(O::ROUTE, json!(request), max_entries).await?)
     }
 
-    /// Like [`Client::call_for_pages`], but fetches every page.
-    pub(crate) async fn call_for_all<O: JsonOperation>(&mut self, request: &O) -> Result<O::Output, Failure> {
-        self.call_for_pages(request, usize::MAX).await
+    /// Like [`Client::call_paginated`], but fetches every page.
+    pub(crate) async fn call_all_pages<O: JsonOperation>(&mut self, request: &O) -> Result<O::Output, Failure> {
+        self.call_paginated(request, usize::MAX).await
     }
 
-    async fn pages(&mut self, route: Route, mut fields: Value, most: usize) -> Result<Value, Failure> {
+    async fn fetch_pages(&mut self, route: Route, mut fields: Value, max_entries: usize) -> Result<Value, Failure> {
         if let Some(limit) = fields.get_mut("limit") {
-            *limit = most.clamp(1, PAGE_MAX as usize).into();
+            *limit = max_entries.clamp(1, PAGE_MAX as usize).into();
         }
 
-        let mut all = self.send(route, &fields).await??;
-        while let Some(next) = all.get("next").filter(|next| !next.is_null() && entries(&all) < most) {
+        let mut merged = self.send(route, &fields).await??;
+        while let Some(next) = merged
+            .get("next")
+            .filter(|next| !next.is_null() && entry_count(&merged) < max_entries)
+        {
             // Paginated routes with a body are searches, which page backward in time.
             let cursor = if route.body.is_some() { "before" } else { "after" };
             match fields.get_mut("body") {
@@ -145,18 +148,18 @@ impl Client {
             }
             let mut page = self.send(route, &fields).await??;
             for (name, value) in page.as_object_mut().into_iter().flatten() {
-                match (&mut all[name], value.take()) {
+                match (&mut merged[name], value.take()) {
                     (Value::Array(list), Value::Array(more)) => list.extend(more),
                     (before, value) => *before = value,
                 }
             }
         }
 
-        let lists = all.as_object_mut().into_iter().flat_map(Map::values_mut);
+        let lists = merged.as_object_mut().into_iter().flat_map(Map::values_mut);
         lists
             .filter_map(Value::as_array_mut)
-            .for_each(|list| list.truncate(most));
-        Ok(all)
+            .for_each(|list| list.truncate(max_entries));
+        Ok(merged)
     }
 
     /// Runs an operation and streams its result, which may be too large to buffer.
@@ -166,7 +169,7 @@ impl Client {
     ) -> Result<impl Stream<Item = Result<Bytes, BodyError>> + use<O>, Failure> {
         let response = self.exchange(http_request(O::ROUTE, &json!(request))?).await?;
         if !response.status().is_success() {
-            return Err(read::<Problem>(read_body(response).await?)?.into());
+            return Err(deserialize::<Problem>(read_body(response).await?)?.into());
         }
         Ok(response.into_body().into_data_stream())
     }
@@ -205,16 +208,16 @@ impl Client {
             // Timing out would exit this process and abort the work.
             _ => Duration::MAX,
         };
-        let too_late = |_| Failure::Operation(format!("the server did not respond within {} s", timeout.as_secs()));
+        let timed_out = |_| Failure::Operation(format!("the server did not respond within {} s", timeout.as_secs()));
         let response = async {
             let response = self.exchange(http_request(route, fields)?).await?;
             self.print_deprecation_notices(response.headers());
             match response.status().is_success() {
                 true => read_body(response).await.map(Ok),
-                false => read(read_body(response).await?).map(Err),
+                false => deserialize(read_body(response).await?).map(Err),
             }
         };
-        tokio::time::timeout(timeout, response).await.map_err(too_late)?
+        tokio::time::timeout(timeout, response).await.map_err(timed_out)?
     }
 
     fn print_deprecation_notices(&mut self, headers: &HeaderMap) {
@@ -235,13 +238,13 @@ impl Client {
                     Ok(()) => server.send_request(request).await,
                     Err(error) => Err(error),
                 };
-                let no_answer = |error| {
+                let no_response = |error| {
                     Failure::Operation(format!(
                         "the running server did not respond; it may be shutting down or running a different \
                          version ({error})"
                     ))
                 };
-                Ok(sent.map_err(no_answer)?.map(boxed))
+                Ok(sent.map_err(no_response)?.map(boxed))
             }
             Connection::Database(api, actor) => Ok(api.respond(actor.clone(), request).await.map(boxed)),
         }
@@ -250,7 +253,7 @@ impl Client {
 
 /// Builds the HTTP request, placing each field in the path, query or body as the route specifies.
 fn http_request(route: Route, fields: &Value) -> Result<Request<String>, Failure> {
-    let Some(path) = api::path_of(route.path, fields) else {
+    let Some(path) = api::expand_path(route.path, fields) else {
         // Usually caused by an unset shell variable.
         let why = "an argument is empty: expected a name or JID";
         return Err(Failure::Usage(why.to_owned()));
@@ -267,14 +270,14 @@ fn http_request(route: Route, fields: &Value) -> Result<Request<String>, Failure
 
     let request = Request::builder()
         .method(route.method.name())
-        .uri(path + &api::query_of(query.into_iter()))
+        .uri(path + &api::encode_query(query.into_iter()))
         .header(HOST, "localhost")
         .header(CONTENT_TYPE, "application/json");
     Ok(request.body(body).context("failed to build the request")?)
 }
 
 /// Returns the length of the longest list in a result.
-fn entries(result: &Value) -> usize {
+fn entry_count(result: &Value) -> usize {
     let lists = result
         .as_object()
         .into_iter()
@@ -296,15 +299,15 @@ async fn read_body(response: Response<ResponseBody>) -> Result<Value, Failure> {
     let body = body.map_err(|error| anyhow!(error).context("the response is incomplete or too large"))?;
     match &body.to_bytes()[..] {
         [] => Ok(Value::Null),
-        json => serde_json::from_slice(json).map_err(other_version),
+        json => serde_json::from_slice(json).map_err(version_mismatch),
     }
 }
 
-fn read<T: DeserializeOwned>(json: Value) -> Result<T, Failure> {
-    serde_json::from_value(json).map_err(other_version)
+fn deserialize<T: DeserializeOwned>(json: Value) -> Result<T, Failure> {
+    serde_json::from_value(json).map_err(version_mismatch)
 }
 
-fn other_version<E>(_: E) -> Failure {
+fn version_mismatch<E>(_: E) -> Failure {
     let why = "the server is running a different version: use the matching `hearth` binary";
     Failure::Operation(why.to_owned())
 }

@@ -3,28 +3,28 @@
 use clap::Args;
 use ops::{
     OpsError, Printout,
-    cluster::{CacheInfo, ListCaches, ListNodes, Node, ShowCluster, SlowCause, SwitchCluster},
+    cluster::{CacheInfo, ListCaches, ListNodes, Node, SetClustering, ShowCluster, SlowCause},
     or_dash, time_text, yes_or_no,
 };
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Enable>();
-    commands.add_handmade::<Disable>();
-    commands.add_handmade::<Nodes>();
-    commands.add_handmade::<Caches>();
+    commands.add_custom::<Enable>();
+    commands.add_custom::<Disable>();
+    commands.add_custom::<Nodes>();
+    commands.add_custom::<Caches>();
 }
 
 /// Enable clustering on all nodes that share the database, and wait for this node to join.
 #[derive(Debug, Args)]
 pub(crate) struct Enable {}
 
-impl Handmade for Enable {
+impl CustomCommand for Enable {
     const COMMAND: &str = "cluster.enable";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        switch(true, client).await
+        set_clustering(true, client).await
     }
 }
 
@@ -32,16 +32,16 @@ impl Handmade for Enable {
 #[derive(Debug, Args)]
 pub(crate) struct Disable {}
 
-impl Handmade for Disable {
+impl CustomCommand for Disable {
     const COMMAND: &str = "cluster.disable";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        switch(false, client).await
+        set_clustering(false, client).await
     }
 }
 
-async fn switch(enabled: bool, client: &mut Client) -> Result<(), Failure> {
-    let cluster = client.call(&SwitchCluster { enabled }).await?;
+async fn set_clustering(enabled: bool, client: &mut Client) -> Result<(), Failure> {
+    let cluster = client.call(&SetClustering { enabled }).await?;
     match &cluster.pending {
         Some(why) => Err(Failure::Operation(why.to_string())),
         None => client.output.print(&cluster, cluster.printout()),
@@ -52,7 +52,7 @@ async fn switch(enabled: bool, client: &mut Client) -> Result<(), Failure> {
 #[derive(Debug, Args)]
 pub(crate) struct Nodes {}
 
-impl Handmade for Nodes {
+impl CustomCommand for Nodes {
     const COMMAND: &str = "cluster.nodes";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -63,7 +63,7 @@ impl Handmade for Nodes {
         let mut table = Printout::table(&list.nodes, headings, node_row);
         table
             .text
-            .extend(cluster.refused.iter().map(|server| format!("\n{}", server.line())));
+            .extend(cluster.refused.iter().map(|server| format!("\n{}", server.summary())));
         client.output.print(&(), table)
     }
 }
@@ -89,13 +89,13 @@ fn node_row(node: &Node) -> [String; 8] {
 #[derive(Debug, Args)]
 pub(crate) struct Caches {}
 
-impl Handmade for Caches {
+impl CustomCommand for Caches {
     const COMMAND: &str = "cluster.caches";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let cluster = client.call(&ShowCluster {}).await?;
         let Some(node) = cluster.node else {
-            return Err(Failure::Operation(OpsError::NoServer.to_string()));
+            return Err(Failure::Operation(OpsError::NotRunning.to_string()));
         };
         let list = client.call(&ListCaches { node }).await?;
         let headings = ["CACHE", "ENTRIES", "BYTES", "MAX BYTES", "HITS", "MISSES", "EVICTIONS"];

@@ -7,11 +7,11 @@ use ops::{
 };
 use tokio::io::AsyncWriteExt as _;
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Search>();
-    commands.add_handmade::<Export>();
+    commands.add_custom::<Search>();
+    commands.add_custom::<Export>();
 }
 
 /// Search messages across all accounts and rooms on a host, newest first. Each search is recorded in the audit log.
@@ -26,7 +26,7 @@ struct Search {
     limit: usize,
 }
 
-impl Handmade for Search {
+impl CustomCommand for Search {
     const COMMAND: &str = "compliance.search";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -36,7 +36,7 @@ impl Handmade for Search {
             filter,
             before: None,
         };
-        let found = client.call_for_pages(&request, limit).await?;
+        let found = client.call_paginated(&request, limit).await?;
         client
             .output
             .table(&found.messages, ["TIME", "FROM", "TO", "TEXT"], |it| {
@@ -61,7 +61,7 @@ struct Export {
     filter: ComplianceFilter,
 }
 
-impl Handmade for Export {
+impl CustomCommand for Export {
     const COMMAND: &str = "compliance.export";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {

@@ -30,17 +30,17 @@ impl Confirmation {
 
         eprint!("{question} [y/N] ");
         let _ = io::stderr().flush();
-        let mut answer = String::new();
-        let read = io::stdin().lock().read_line(&mut answer);
+        let mut response = String::new();
+        let read = io::stdin().lock().read_line(&mut response);
         match read {
-            Ok(_) if is_yes(&answer) => Ok(()),
+            Ok(_) if is_yes(&response) => Ok(()),
             _ => Err(Failure::Operation("aborted; no changes were made".to_owned())),
         }
     }
 }
 
-fn is_yes(answer: &str) -> bool {
-    ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
+fn is_yes(response: &str) -> bool {
+    ["y", "yes"].contains(&response.trim().to_lowercase().as_str())
 }
 
 #[cfg(test)]
@@ -48,15 +48,15 @@ mod tests {
     use super::is_yes;
 
     #[test]
-    fn only_a_clear_yes_counts() {
-        for (answer, expected) in [
+    fn only_y_or_yes_confirms() {
+        for (response, expected) in [
             ("y\n", true),
             (" Yes \n", true),
             ("", false),
             ("n\n", false),
             ("yo\n", false),
         ] {
-            assert_eq!(is_yes(answer), expected, "{answer:?}");
+            assert_eq!(is_yes(response), expected, "{response:?}");
         }
     }
 }

@@ -11,16 +11,16 @@ use ops::{
 };
 use serde_json::json;
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<List>();
-    commands.add_handmade::<Show>();
-    commands.add_handmade::<Add>();
-    commands.add_handmade::<Delete>();
-    commands.add_handmade::<Share>();
-    commands.add_handmade::<NewMembers>();
-    commands.add_handmade::<RemoveMembers>();
+    commands.add_custom::<List>();
+    commands.add_custom::<Show>();
+    commands.add_custom::<Add>();
+    commands.add_custom::<Delete>();
+    commands.add_custom::<Share>();
+    commands.add_custom::<NewMembers>();
+    commands.add_custom::<RemoveMembers>();
 }
 
 /// Name and host of a group.
@@ -41,7 +41,7 @@ pub(crate) struct List {
     host: Option<String>,
 }
 
-impl Handmade for List {
+impl CustomCommand for List {
     const COMMAND: &str = "group.list";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -51,7 +51,7 @@ impl Handmade for List {
                 host: Some(host),
                 ..ListGroups::default()
             };
-            groups.extend(client.call_for_all(&request).await?.groups);
+            groups.extend(client.call_all_pages(&request).await?.groups);
         }
         client
             .output
@@ -71,34 +71,38 @@ impl Handmade for List {
 #[derive(Debug, Args)]
 pub(crate) struct Show {
     #[command(flatten)]
-    which: GroupArgs,
+    target: GroupArgs,
 }
 
-impl Handmade for Show {
+impl CustomCommand for Show {
     const COMMAND: &str = "group.show";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let GroupArgs { host, group } = self.which;
+        let GroupArgs { host, group } = self.target;
         let request = ListMembers {
             host: host.clone(),
             group: group.clone(),
             ..ListMembers::default()
         };
         let group = client.call(&ShowGroup { host, group }).await?;
-        let members = client.call_for_all(&request).await?.members;
+        let members = client.call_all_pages(&request).await?.members;
         let description = Some(group.description.clone()).filter(|description| !description.is_empty());
         let lines = members.iter().map(|member| match member.is_admin {
             true => format!("{} (group administrator)", member.jid),
             false => member.jid.clone(),
         });
-        let printout: Printout = [line(&group)].into_iter().chain(description).chain(lines).collect();
+        let printout: Printout = [summary_line(&group)]
+            .into_iter()
+            .chain(description)
+            .chain(lines)
+            .collect();
         client
             .output
             .print(&json!({ "group": group, "members": members }), printout)
     }
 }
 
-fn line(group: &Group) -> String {
+fn summary_line(group: &Group) -> String {
     format!("{} at {}: {group}", group.name, group.host)
 }
 
@@ -106,7 +110,7 @@ fn line(group: &Group) -> String {
 #[derive(Debug, Args)]
 pub(crate) struct Add {
     #[command(flatten)]
-    which: GroupArgs,
+    target: GroupArgs,
     /// Name shown in rosters. Default: the group name.
     #[arg(long, default_value = "")]
     display_name: String,
@@ -115,11 +119,11 @@ pub(crate) struct Add {
     description: String,
 }
 
-impl Handmade for Add {
+impl CustomCommand for Add {
     const COMMAND: &str = "group.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let GroupArgs { host, group: name } = self.which;
+        let GroupArgs { host, group: name } = self.target;
         let done = format!("{name} at {host}: added");
         let request = CreateGroup {
             host,
@@ -136,14 +140,14 @@ impl Handmade for Add {
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
-    which: GroupArgs,
+    target: GroupArgs,
 }
 
-impl Handmade for Delete {
+impl CustomCommand for Delete {
     const COMMAND: &str = "group.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let GroupArgs { host, group } = self.which;
+        let GroupArgs { host, group } = self.target;
         let done = format!("{group} at {host}: deleted");
         client.print(&DeleteGroup { host, group }, |()| done).await
     }
@@ -153,7 +157,7 @@ impl Handmade for Delete {
 #[derive(Debug, Args)]
 pub(crate) struct Share {
     #[command(flatten)]
-    which: GroupArgs,
+    target: GroupArgs,
     /// Users whose rosters include the members.
     #[arg(long)]
     with: Shown,
@@ -165,7 +169,7 @@ pub(crate) struct Share {
     display_name: Option<String>,
 }
 
-impl Handmade for Share {
+impl CustomCommand for Share {
     const COMMAND: &str = "group.share";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -174,7 +178,7 @@ impl Handmade for Share {
                 "--viewer requires --with groups or other-groups".to_owned(),
             ));
         }
-        let GroupArgs { host, group } = self.which;
+        let GroupArgs { host, group } = self.target;
         let before = client.call(&ShowGroup { host, group }).await?;
         let request = ChangeGroup {
             host: before.host,
@@ -186,7 +190,7 @@ impl Handmade for Share {
                 viewers: self.viewer,
             },
         };
-        client.print(&request, line).await
+        client.print(&request, summary_line).await
     }
 }
 
@@ -194,7 +198,7 @@ impl Handmade for Share {
 #[derive(Debug, Args)]
 pub(crate) struct NewMembers {
     #[command(flatten)]
-    which: GroupArgs,
+    target: GroupArgs,
     /// JID or username, such as alice@localhost or alice.
     #[arg(required = true)]
     members: Vec<String>,
@@ -203,11 +207,11 @@ pub(crate) struct NewMembers {
     admin: bool,
 }
 
-impl Handmade for NewMembers {
+impl CustomCommand for NewMembers {
     const COMMAND: &str = "group.member.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let GroupArgs { host, group } = self.which;
+        let GroupArgs { host, group } = self.target;
         // Check up front, because the server would reject only the batch that contains the empty JID.
         if self.members.iter().any(|member| member.trim().is_empty()) {
             return Err(Failure::Operation(
@@ -223,27 +227,27 @@ impl Handmade for NewMembers {
                 members: members.to_vec(),
                 ..AddMembers::default()
             };
-            let part = client.call(&request).await?;
+            let result = client.call(&request).await?;
             for jid in request.members {
-                if self.admin && part.refused.iter().all(|refused| refused.jid != jid.trim()) {
+                if self.admin && result.refused.iter().all(|rejected| rejected.jid != jid.trim()) {
                     let (host, group) = (host.clone(), group.clone());
                     client.call(&GrantGroupAdmin { host, group, jid }).await?;
                 }
             }
-            added.added += part.added;
-            added.already += part.already;
-            for mut refused in part.refused {
-                refused.line += index * BULK_LINES_MAX;
-                added.refused.push(refused);
+            added.added += result.added;
+            added.already += result.already;
+            for mut rejected in result.refused {
+                rejected.line += index * BULK_LINES_MAX;
+                added.refused.push(rejected);
             }
         }
 
         let counts = format!("added: {}; already members: {}", added.added, added.already);
-        let refused = added
+        let rejected = added
             .refused
             .iter()
             .map(|it| format!("rejected: {}: {}", it.jid, it.reason));
-        let printout: Printout = [counts].into_iter().chain(refused).collect();
+        let printout: Printout = [counts].into_iter().chain(rejected).collect();
         let failure = (!added.refused.is_empty()).then_some("not all accounts were added");
         client.output.print(&added, printout.with_failure(failure))
     }
@@ -253,17 +257,17 @@ impl Handmade for NewMembers {
 #[derive(Debug, Args)]
 pub(crate) struct RemoveMembers {
     #[command(flatten)]
-    which: GroupArgs,
+    target: GroupArgs,
     /// JID or username, such as alice@localhost or alice.
     #[arg(required = true)]
     members: Vec<String>,
 }
 
-impl Handmade for RemoveMembers {
+impl CustomCommand for RemoveMembers {
     const COMMAND: &str = "group.member.remove";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let GroupArgs { host, group } = self.which;
+        let GroupArgs { host, group } = self.target;
         for jid in self.members {
             let (host, group, done) = (host.clone(), group.clone(), format!("{jid} is no longer a member"));
             client.print(&RemoveMember { host, group, jid }, |()| done).await?;

@@ -6,11 +6,11 @@ use ops::{
     hosts::DeleteHost,
 };
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Delete>();
-    commands.add_handmade::<BlockServer>();
+    commands.add_custom::<Delete>();
+    commands.add_custom::<BlockServer>();
 }
 
 /// Delete a virtual host, including its groups, accounts and all their data. This cannot be undone.
@@ -23,7 +23,7 @@ pub(crate) struct Delete {
     confirm: String,
 }
 
-impl Handmade for Delete {
+impl CustomCommand for Delete {
     const COMMAND: &str = "host.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -52,7 +52,7 @@ pub(crate) struct BlockServer {
     domain: String,
 }
 
-impl Handmade for BlockServer {
+impl CustomCommand for BlockServer {
     const COMMAND: &str = "s2s.block";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -62,7 +62,7 @@ impl Handmade for BlockServer {
                     address: self.domain,
                     reason: None,
                 },
-                BlockResult::line,
+                BlockResult::summary,
             )
             .await
     }

@@ -15,13 +15,13 @@ use import::{
 };
 use ops::{Printout, one_line};
 
-use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
 
 /// Maximum number of affected items listed per reason.
-const PLACES_MAX: usize = 50;
+const LISTED_ITEMS_MAX: usize = 50;
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Import>();
+    commands.add_custom::<Import>();
 }
 
 /// Migrate from an Openfire database: accounts, rosters, groups, rooms, history and properties.
@@ -40,14 +40,14 @@ struct Import {
     yes: bool,
 }
 
-impl Handmade for Import {
+impl CustomCommand for Import {
     const COMMAND: &str = "import.openfire";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let progress = Progress::default();
-        let openfire = showing(&progress, Openfire::open(self.options, progress.clone())).await?;
+        let openfire = with_progress(&progress, Openfire::open(self.options, progress.clone())).await?;
         if !self.yes {
-            let report = showing(&progress, openfire.transfer(client, true)).await?;
+            let report = with_progress(&progress, openfire.transfer(client, true)).await?;
             client.output.print(&report, describe(&report))?;
             if self.dry_run {
                 return Ok(());
@@ -56,14 +56,14 @@ impl Handmade for Import {
             Confirmation::default().require(&format!("Import this data into {}?", openfire.host()))?;
         }
 
-        let report = showing(&progress, openfire.transfer(client, false)).await?;
+        let report = with_progress(&progress, openfire.transfer(client, false)).await?;
         client.output.print(&report, describe(&report))
     }
 }
 
 impl import::openfire::Target for Client {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
-        let stored = self.call(&ImportRecords::of(batch)).await;
+        let stored = self.call(&ImportRecords::from_batch(batch)).await;
         stored
             .map_err(|(Failure::Operation(why) | Failure::Usage(why))| Text::untranslated(why))?
             .outcome()
@@ -72,7 +72,7 @@ impl import::openfire::Target for Client {
 
 /// Runs `work` while reporting progress on standard error. Updates a single line on a terminal, and otherwise prints a
 /// line every 10%.
-async fn showing<T>(progress: &Progress, work: impl Future<Output = Result<T, Text>>) -> Result<T, Failure> {
+async fn with_progress<T>(progress: &Progress, work: impl Future<Output = Result<T, Text>>) -> Result<T, Failure> {
     let is_terminal = io::stderr().is_terminal();
     let (start, end) = if is_terminal { ("\r\x1b[K", "") } else { ("", "\n") };
     let show = async {
@@ -82,19 +82,19 @@ async fn showing<T>(progress: &Progress, work: impl Future<Output = Result<T, Te
             let Some((step, percent)) = progress.get() else {
                 continue;
             };
-            let now = Some((step.0, if is_terminal { percent } else { percent / 10 }));
-            if std::mem::replace(&mut last, now) != now {
+            let current = Some((step.0, if is_terminal { percent } else { percent / 10 }));
+            if std::mem::replace(&mut last, current) != current {
                 eprint!("{start}{}: {percent} %{end}", step.0);
             }
         }
     };
 
-    let done = tokio::select! {
-        done = work => done,
+    let result = tokio::select! {
+        result = work => result,
         never = show => never,
     };
     eprint!("{start}");
-    done.map_err(failure)
+    result.map_err(failure)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
@@ -110,7 +110,9 @@ fn describe(report: &Report) -> String {
         ..
     } = report;
     let mut text = match is_rehearsal {
-        true => format!("Dry run: nothing was imported. Openfire (schema {schema}) has the following data for {host}.\n\n"),
+        true => {
+            format!("Dry run: nothing was imported. Openfire (schema {schema}) has the following data for {host}.\n\n")
+        }
         false => format!("Imported Openfire (schema {schema}) into {host}.\n\n"),
     };
 
@@ -122,7 +124,14 @@ fn describe(report: &Report) -> String {
     let new = if *is_rehearsal { "TO IMPORT" } else { "IMPORTED" };
     let table = Printout::table(
         &counts,
-        ["", "IN OPENFIRE", new, "ALREADY IMPORTED", "SKIPPED", "DELETED IN OPENFIRE"],
+        [
+            "",
+            "IN OPENFIRE",
+            new,
+            "ALREADY IMPORTED",
+            "SKIPPED",
+            "DELETED IN OPENFIRE",
+        ],
         |(category, it)| {
             let [a, b, c, d, e] =
                 [it.found, it.new, it.unchanged, it.left_out, it.removed].map(|number| number.to_string());
@@ -142,14 +151,14 @@ fn describe(report: &Report) -> String {
             .iter()
             .filter(|group| group.is_loss == is_loss)
             .map(|group| {
-                let (places, more) = group.first_places(PLACES_MAX);
+                let (items, more) = group.first_places(LISTED_ITEMS_MAX);
                 let more = if more > 0 {
                     format!(", and {more} more (--json lists them)")
                 } else {
                     String::new()
                 };
                 let (label, why) = (group.category.label().0, one_line(&group.why.to_string()));
-                format!("- {label} ({}): {why}\n    {}{more}", group.count, one_line(&places))
+                format!("- {label} ({}): {why}\n    {}{more}", group.count, one_line(&items))
             });
         section(heading, groups.collect());
     }
@@ -158,7 +167,7 @@ fn describe(report: &Report) -> String {
         report
             .plugins
             .iter()
-            .map(|(name, fate)| format!("- {}: {fate}", one_line(name)))
+            .map(|(name, status)| format!("- {}: {status}", one_line(name)))
             .collect(),
     );
     section(

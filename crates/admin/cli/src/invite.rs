@@ -14,12 +14,12 @@ use ops::{
 };
 use serde::Serialize;
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Invite>();
-    commands.add_handmade::<List>();
-    commands.add_handmade::<PasswordLinks>();
+    commands.add_custom::<Invite>();
+    commands.add_custom::<List>();
+    commands.add_custom::<PasswordLinks>();
 }
 
 /// Note printed when a link is not reachable from other machines.
@@ -55,7 +55,7 @@ pub(crate) struct Invite {
     days: u32,
 }
 
-impl Handmade for Invite {
+impl CustomCommand for Invite {
     const COMMAND: &str = "invite";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -87,7 +87,7 @@ pub(crate) struct List {
     host: Option<String>,
 }
 
-impl Handmade for List {
+impl CustomCommand for List {
     const COMMAND: &str = "invite.list";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -97,7 +97,7 @@ impl Handmade for List {
                 host: Some(host),
                 ..ListInvitations::default()
             };
-            invitations.extend(client.call_for_all(&request).await?.invitations);
+            invitations.extend(client.call_all_pages(&request).await?.invitations);
         }
         let headings = ["ID", "HOST", "FOR", "NAME", "ACCOUNT", "USES", "EXPIRES", "CREATED BY"];
         client.output.table(&invitations, headings, row)
@@ -139,7 +139,7 @@ pub(crate) struct PasswordLinks {
     mail: bool,
 }
 
-impl Handmade for PasswordLinks {
+impl CustomCommand for PasswordLinks {
     const COMMAND: &str = "account.password-link";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -189,7 +189,7 @@ impl PasswordLinks {
         request: impl Fn(String) -> O,
     ) -> Result<(Vec<(String, O::Output)>, Option<String>), Failure> {
         let (mut results, mut problems) = (Vec::new(), Vec::new());
-        for jid in self.addresses()? {
+        for jid in self.jids()? {
             match client.try_call(&request(jid.clone())).await? {
                 Ok(result) => results.push((jid, result)),
                 Err(problem) => problems.push(format!("{jid}: {}", problem.detail)),
@@ -199,7 +199,7 @@ impl PasswordLinks {
     }
 
     /// Collects the JIDs from the arguments and from `--file`.
-    fn addresses(&self) -> Result<Vec<String>, Failure> {
+    fn jids(&self) -> Result<Vec<String>, Failure> {
         let mut addresses = self.addresses.clone();
         if let Some(path) = &self.file {
             let text = fs::read_to_string(path)

@@ -12,6 +12,7 @@
 mod account;
 mod archive;
 mod audit;
+mod auth_backend;
 mod backup;
 mod certificate;
 mod client;
@@ -25,15 +26,14 @@ mod invite;
 mod log;
 mod output;
 mod password;
-mod portable;
 mod property;
 mod room;
 mod short_names;
-mod source;
 mod status;
 mod token;
 mod transfer;
 mod tree;
+mod xep0227;
 
 use std::process::ExitCode;
 

@@ -10,14 +10,14 @@ use ops::{
     time_text,
 };
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Log>();
+    commands.add_custom::<Log>();
 }
 
 /// How often `--follow` polls for new lines.
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Print recent log lines from all nodes in chronological order.
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ pub(crate) struct Log {
     follow: bool,
 }
 
-impl Handmade for Log {
+impl CustomCommand for Log {
     const COMMAND: &str = "log";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -60,31 +60,31 @@ impl Handmade for Log {
         loop {
             let page = client.call(&request).await?;
             if page.last.is_empty() && !self.follow {
-                return Err(Failure::Operation(describe(&page.missing)));
+                return Err(Failure::Operation(describe_missing(&page.missing)));
             }
 
             let is_first = request.after.is_empty();
             // When following, report an unresponsive node once rather than on every poll.
-            let note = (page.missing != reported && !page.missing.is_empty()).then(|| describe(&page.missing));
+            let note = (page.missing != reported && !page.missing.is_empty()).then(|| describe_missing(&page.missing));
             if is_first || note.is_some() || !page.lines.is_empty() {
-                let lines: Printout = page.lines.iter().map(line).collect();
+                let lines: Printout = page.lines.iter().map(format_line).collect();
                 client.output.print(&page.lines, lines.with_note(note))?;
             }
             if !self.follow {
                 return Ok(());
             }
             (request.after, request.limit, reported) = (page.last, Some(LOG_PAGE_MAX), page.missing);
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn line(ServerLine { server, line }: &ServerLine) -> String {
+fn format_line(ServerLine { server, line }: &ServerLine) -> String {
     let (at, level) = (time_text(line.at), line.level.name().to_uppercase());
     format!("{at} {server} {level:5} {}: {}", line.target, line.text)
 }
 
-fn describe(missing: &[MissingLog]) -> String {
-    let each: Vec<_> = missing.iter().map(|missing| missing.text().to_string()).collect();
-    each.join("; ")
+fn describe_missing(missing: &[MissingLog]) -> String {
+    let reasons: Vec<_> = missing.iter().map(|missing| missing.text().to_string()).collect();
+    reasons.join("; ")
 }

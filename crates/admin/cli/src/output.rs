@@ -26,8 +26,12 @@ impl Output {
             note,
             failure,
         } = printout.into();
-        let whole = || serde_json::to_string_pretty(result).expect("printed values have string keys only");
-        let text = if self.is_json { json.unwrap_or_else(whole) } else { text };
+        let result_json = || serde_json::to_string_pretty(result).expect("printed values have string keys only");
+        let text = if self.is_json {
+            json.unwrap_or_else(result_json)
+        } else {
+            text
+        };
         // Errors are ignored: the reader may have closed the pipe (`| head`).
         if !text.is_empty() {
             let _ = writeln!(io::stdout(), "{text}");

@@ -31,16 +31,16 @@ const BYTES_MAX: u64 = 4096;
 
 impl PasswordSource {
     /// Reads an optional password from a file or standard input, without prompting.
-    pub(crate) fn read_if_given(&self, address: &str) -> Result<Option<Password>, Failure> {
+    pub(crate) fn read_if_given(&self, account: &str) -> Result<Option<Password>, Failure> {
         let is_given = self.password_stdin || self.password_file.is_some();
-        is_given.then(|| self.read(address)).transpose()
+        is_given.then(|| self.read(account)).transpose()
     }
 
-    pub(crate) fn read(&self, address: &str) -> Result<Password, Failure> {
+    pub(crate) fn read(&self, account: &str) -> Result<Password, Failure> {
         let password = match (&self.password_file, self.password_stdin) {
             (Some(path), _) => from_file(path)?,
-            (None, true) => first_line(io::stdin().lock()).map_err(unreadable)?,
-            (None, false) => from_terminal(address)?,
+            (None, true) => first_line(io::stdin().lock()).map_err(read_error)?,
+            (None, false) => from_terminal(account)?,
         };
         if password.is_empty() {
             Err(Failure::Usage("the password is empty".to_owned()))
@@ -55,18 +55,18 @@ fn from_file(path: &Path) -> Result<String, Failure> {
     first_line(BufReader::new(File::open(path).map_err(unreadable)?)).map_err(unreadable)
 }
 
-fn first_line(from: impl BufRead) -> io::Result<String> {
+fn first_line(reader: impl BufRead) -> io::Result<String> {
     let mut line = String::new();
-    from.take(BYTES_MAX).read_line(&mut line)?;
+    reader.take(BYTES_MAX).read_line(&mut line)?;
     line.truncate(line.trim_end_matches(['\r', '\n']).len());
     Ok(line)
 }
 
-fn unreadable<E: fmt::Display>(error: E) -> Failure {
+fn read_error<E: fmt::Display>(error: E) -> Failure {
     Failure::Usage(format!("failed to read the password: {error}"))
 }
 
-fn from_terminal(address: &str) -> Result<String, Failure> {
+fn from_terminal(account: &str) -> Result<String, Failure> {
     if !io::stdin().is_terminal() {
         let hint = "cannot prompt for a password without a terminal: pass --password-stdin or --password-file";
         return Err(Failure::Usage(hint.to_owned()));
@@ -75,9 +75,9 @@ fn from_terminal(address: &str) -> Result<String, Failure> {
         .read(true)
         .write(true)
         .open("/dev/tty")
-        .map_err(unreadable)?;
-    let password = prompt(&terminal, &format!("Password for {address}: ")).map_err(unreadable)?;
-    if prompt(&terminal, "Repeat the password: ").map_err(unreadable)? == password {
+        .map_err(read_error)?;
+    let password = prompt(&terminal, &format!("Password for {account}: ")).map_err(read_error)?;
+    if prompt(&terminal, "Repeat the password: ").map_err(read_error)? == password {
         Ok(password)
     } else {
         Err(Failure::Usage("the passwords do not match".to_owned()))
@@ -86,7 +86,7 @@ fn from_terminal(address: &str) -> Result<String, Failure> {
 
 fn prompt(mut terminal: &File, question: &str) -> io::Result<String> {
     write!(terminal, "{question}")?;
-    let _echo_off = EchoOff::on(terminal)?;
+    let _echo_off = EchoOff::new(terminal)?;
     let line = first_line(BufReader::new(terminal));
     writeln!(terminal)?;
     line
@@ -95,25 +95,22 @@ fn prompt(mut terminal: &File, question: &str) -> io::Result<String> {
 /// Disables terminal echo until dropped.
 struct EchoOff<'a> {
     terminal: &'a File,
-    settings_before: Termios,
+    original: Termios,
 }
 
 impl<'a> EchoOff<'a> {
-    fn on(terminal: &'a File) -> io::Result<Self> {
-        let settings_before = tcgetattr(terminal)?;
-        let mut settings = settings_before.clone();
+    fn new(terminal: &'a File) -> io::Result<Self> {
+        let original = tcgetattr(terminal)?;
+        let mut settings = original.clone();
         settings.local_flags.remove(LocalFlags::ECHO);
         tcsetattr(terminal, SetArg::TCSAFLUSH, &settings)?;
-        Ok(Self {
-            terminal,
-            settings_before,
-        })
+        Ok(Self { terminal, original })
     }
 }
 
 impl Drop for EchoOff<'_> {
     fn drop(&mut self) {
-        let _ = tcsetattr(self.terminal, SetArg::TCSAFLUSH, &self.settings_before);
+        let _ = tcsetattr(self.terminal, SetArg::TCSAFLUSH, &self.original);
     }
 }
 
@@ -122,7 +119,7 @@ mod tests {
     use super::first_line;
 
     #[test]
-    fn a_password_is_the_first_line_without_its_line_ending() {
+    fn first_line_strips_only_line_ending() {
         for (bytes, expected) in [
             ("secret\n", "secret"),
             ("secret", "secret"),

@@ -10,13 +10,13 @@ use ops::{
     time_text,
 };
 
-use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Set>();
-    commands.add_handmade::<Unset>();
-    commands.add_handmade::<Changes>();
-    commands.add_handmade::<Undo>();
+    commands.add_custom::<Set>();
+    commands.add_custom::<Unset>();
+    commands.add_custom::<Changes>();
+    commands.add_custom::<Undo>();
 }
 
 /// Set a property. Most take effect immediately on all nodes.
@@ -28,19 +28,19 @@ pub(crate) struct Set {
     #[arg(allow_hyphen_values = true)]
     value: String,
     #[command(flatten)]
-    place: Place,
+    target: ScopeArgs,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
-impl Handmade for Set {
+impl CustomCommand for Set {
     const COMMAND: &str = "property.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let request = |confirmed| SetProperty {
             confirmed,
-            scope: self.place.scope(),
-            ..SetProperty::of(&self.name, &self.value)
+            scope: self.target.scope(),
+            ..SetProperty::new(&self.name, &self.value)
         };
         change(request, self.confirmation, client).await
     }
@@ -52,18 +52,18 @@ pub(crate) struct Unset {
     /// Property name, as shown by `hearth property list`.
     name: String,
     #[command(flatten)]
-    place: Place,
+    target: ScopeArgs,
     #[command(flatten)]
     confirmation: Confirmation,
 }
 
-impl Handmade for Unset {
+impl CustomCommand for Unset {
     const COMMAND: &str = "property.unset";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let request = |confirmed| UnsetProperty {
             name: self.name.clone(),
-            scope: self.place.scope(),
+            scope: self.target.scope(),
             confirmed,
         };
         change(request, self.confirmation, client).await
@@ -79,7 +79,7 @@ pub(crate) struct Undo {
     confirmation: Confirmation,
 }
 
-impl Handmade for Undo {
+impl CustomCommand for Undo {
     const COMMAND: &str = "property.undo";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -92,13 +92,13 @@ impl Handmade for Undo {
 }
 
 #[derive(Debug, Clone, Copy, Args)]
-struct Place {
+struct ScopeArgs {
     /// Change only this node's value, which overrides the cluster-wide value.
     #[arg(long)]
     node: bool,
 }
 
-impl Place {
+impl ScopeArgs {
     fn scope(self) -> ValueScope {
         if self.node {
             ValueScope::Node
@@ -135,7 +135,7 @@ pub(crate) struct Changes {
     limit: u32,
 }
 
-impl Handmade for Changes {
+impl CustomCommand for Changes {
     const COMMAND: &str = "property.history";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -143,7 +143,7 @@ impl Handmade for Changes {
             name: self.name,
             ..ListPropertyChanges::default()
         };
-        let page = client.call_for_pages(&request, self.limit as usize).await?;
+        let page = client.call_paginated(&request, self.limit as usize).await?;
         let headings = ["NUMBER", "TIME", "ACTOR", "SCOPE", "PROPERTY", "BEFORE", "AFTER"];
         client.output.table(&page.changes, headings, row)
     }
@@ -153,7 +153,7 @@ fn row(change: &PropertyChange) -> [String; 7] {
     let value = |value: &Option<String>| {
         value
             .as_deref()
-            .map_or_else(|| "not set".to_owned(), ops::properties::beginning)
+            .map_or_else(|| "not set".to_owned(), ops::properties::truncate_value)
     };
     [
         change.id.clone(),

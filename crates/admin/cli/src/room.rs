@@ -14,18 +14,18 @@ use ops::{
 };
 use serde_json::json;
 
-use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+use crate::{Client, Commands, Confirmation, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<List>();
-    commands.add_handmade::<Show>();
-    commands.add_handmade::<Create>();
-    commands.add_handmade::<Set>();
-    commands.add_handmade::<Destroy>();
-    commands.add_handmade::<Visits>();
-    commands.add_handmade::<Affiliations>();
-    commands.add_handmade::<SetAffiliations>();
-    commands.add_handmade::<SetGroups>();
+    commands.add_custom::<List>();
+    commands.add_custom::<Show>();
+    commands.add_custom::<Create>();
+    commands.add_custom::<Set>();
+    commands.add_custom::<Destroy>();
+    commands.add_custom::<Visits>();
+    commands.add_custom::<Affiliations>();
+    commands.add_custom::<SetAffiliations>();
+    commands.add_custom::<SetGroups>();
 }
 
 /// Configuration field that holds the room's title.
@@ -51,7 +51,7 @@ pub(crate) struct List {
     by: RoomOrder,
 }
 
-impl Handmade for List {
+impl CustomCommand for List {
     const COMMAND: &str = "room.list";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -64,7 +64,7 @@ impl Handmade for List {
             descending: self.by != RoomOrder::Name,
             page: Page::default(),
         };
-        let page = client.call_for_all(&request).await?;
+        let page = client.call_all_pages(&request).await?;
         let headings = ["ROOM", "TITLE", "OCCUPANTS", "LAST MESSAGE", "OWNER", "CREATED"];
         client.output.table(&page.rooms, headings, |room| {
             [
@@ -86,7 +86,7 @@ pub(crate) struct Show {
     room: String,
 }
 
-impl Handmade for Show {
+impl CustomCommand for Show {
     const COMMAND: &str = "room.show";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -134,7 +134,7 @@ pub(crate) struct Create {
     settings: Vec<String>,
 }
 
-impl Handmade for Create {
+impl CustomCommand for Create {
     const COMMAND: &str = "room.create";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -159,7 +159,7 @@ pub(crate) struct Set {
     settings: Vec<String>,
 }
 
-impl Handmade for Set {
+impl CustomCommand for Set {
     const COMMAND: &str = "room.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -172,9 +172,9 @@ impl Handmade for Set {
 }
 
 /// Parses `name=value` arguments, grouping the values of repeated names.
-fn parse_settings(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+fn parse_settings(arguments: &[String]) -> Result<BTreeMap<String, Vec<String>>, Failure> {
     let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for text in texts {
+    for text in arguments {
         let Some((name, value)) = text.split_once('=') else {
             let why = format!("invalid setting {text}: expected NAME=VALUE");
             return Err(Failure::Usage(why));
@@ -193,7 +193,7 @@ pub(crate) struct Destroy {
     confirmation: Confirmation,
 }
 
-impl Handmade for Destroy {
+impl CustomCommand for Destroy {
     const COMMAND: &str = "room.destroy";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -224,7 +224,7 @@ pub(crate) struct Visits {
     limit: usize,
 }
 
-impl Handmade for Visits {
+impl CustomCommand for Visits {
     const COMMAND: &str = "room.visits";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -235,7 +235,7 @@ impl Handmade for Visits {
             until: self.until,
             ..SearchVisits::default()
         };
-        let page = client.call_for_pages(&request, self.limit).await?;
+        let page = client.call_paginated(&request, self.limit).await?;
         client
             .output
             .table(&page.visits, ["JOINED", "LEFT", "JID", "NICKNAME"], |visit| {
@@ -252,13 +252,13 @@ pub(crate) struct Affiliations {
     room: String,
 }
 
-impl Handmade for Affiliations {
+impl CustomCommand for Affiliations {
     const COMMAND: &str = "room.affiliation.list";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let room = self.room;
         let page = client
-            .call_for_all(&ListAffiliations {
+            .call_all_pages(&ListAffiliations {
                 room: room.clone(),
                 ..ListAffiliations::default()
             })
@@ -293,7 +293,7 @@ pub(crate) struct SetAffiliations {
     reason: String,
 }
 
-impl Handmade for SetAffiliations {
+impl CustomCommand for SetAffiliations {
     const COMMAND: &str = "room.affiliation.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -324,7 +324,7 @@ pub(crate) struct SetGroups {
     groups: Vec<String>,
 }
 
-impl Handmade for SetGroups {
+impl CustomCommand for SetGroups {
     const COMMAND: &str = "room.affiliation.set-group";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {

@@ -23,9 +23,12 @@ const ONLY_HOST: &str = "the only host";
 
 /// Makes a command's `HOST` argument optional where omitting it is unambiguous.
 pub(crate) fn with_optional_host(command: Command) -> Command {
-    let is_alone = command.get_positionals().count() == 1;
+    let has_one_positional = command.get_positionals().count() == 1;
     command.mut_args(|argument| {
-        match value_name(&argument) == "HOST" && argument.is_required_set() && (is_alone || !argument.is_positional()) {
+        match value_name(&argument) == "HOST"
+            && argument.is_required_set()
+            && (has_one_positional || !argument.is_positional())
+        {
             true => argument.required(false).default_value(ONLY_HOST),
             false => argument,
         }
@@ -41,11 +44,11 @@ pub async fn with_full_names(
     arguments: ArgMatches,
     client: &mut Client,
 ) -> Result<ArgMatches, Failure> {
-    let (mut command, mut given, mut path) = (&program, &arguments, Vec::new());
-    while let Some((word, below)) = given.subcommand()
+    let (mut command, mut matches, mut path) = (&program, &arguments, Vec::new());
+    while let Some((word, sub_matches)) = matches.subcommand()
         && let Some(found) = command.find_subcommand(word)
     {
-        (command, given) = (found, below);
+        (command, matches) = (found, sub_matches);
         path.push(word);
     }
 
@@ -53,7 +56,7 @@ pub async fn with_full_names(
     let mut hosts = None;
     for argument in command.get_arguments() {
         let (id, kind) = (argument.get_id().as_str(), value_name(argument));
-        let values = given
+        let values = matches
             .get_raw(id)
             .into_iter()
             .flatten()
@@ -72,7 +75,7 @@ pub async fn with_full_names(
     if names.is_empty() {
         return Ok(arguments);
     }
-    let parsed = replacing(program, &path, names).try_get_matches();
+    let parsed = with_substitutions(program, &path, names).try_get_matches();
     parsed.map_err(|error| Failure::Usage(error.to_string()))
 }
 
@@ -134,9 +137,9 @@ async fn full_name(
 
 /// Installs value parsers that substitute full names in the command at `path`. `names` maps each argument ID to its
 /// substitutions.
-fn replacing(command: Command, path: &[&str], names: HashMap<String, HashMap<String, String>>) -> Command {
+fn with_substitutions(command: Command, path: &[&str], names: HashMap<String, HashMap<String, String>>) -> Command {
     if let [word, rest @ ..] = path {
-        return command.mut_subcommand(word, |below| replacing(below, rest, names));
+        return command.mut_subcommand(word, |subcommand| with_substitutions(subcommand, rest, names));
     }
     // `mut_arg` would change the order of the arguments.
     command.mut_args(|argument| match names.get(argument.get_id().as_str()).cloned() {

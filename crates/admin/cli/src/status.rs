@@ -14,13 +14,13 @@ use ops::{
 };
 use serde::Serialize;
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 /// Maximum lines per section, so that the report fits on one screen.
 const LINES_MAX: usize = 6;
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Status>();
+    commands.add_custom::<Status>();
 }
 
 /// Summarize server and cluster health. Exits with status 1 if the server is not running, is not ready, has a serious
@@ -41,7 +41,7 @@ struct Report {
     backup: LastBackup,
 }
 
-impl Handmade for Status {
+impl CustomCommand for Status {
     const COMMAND: &str = "status";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
@@ -97,12 +97,16 @@ impl Report {
             section("Hearth", [version], ""),
             section("Ready", not_ready, "yes"),
             section("Hosts", server.hosts.iter().cloned(), "none"),
-            section("Nodes", self.nodes.iter().map(node), "only this one"),
+            section("Nodes", self.nodes.iter().map(format_node), "only this one"),
             section("Sessions", [self.sessions.to_string()], ""),
-            section("Self-test", self_test(&self.self_test), "none yet"),
-            section("Last backup", backup(&self.backup), ""),
-            section("Certificates", server.certificates.iter().map(certificate), "none"),
-            section("Warnings", self.warnings.iter().map(warning), "none"),
+            section("Self-test", format_self_test(&self.self_test), "none yet"),
+            section("Last backup", format_backup(&self.backup), ""),
+            section(
+                "Certificates",
+                server.certificates.iter().map(format_certificate),
+                "none",
+            ),
+            section("Warnings", self.warnings.iter().map(format_warning), "none"),
         ];
         let printout: Printout = sections.into_iter().flatten().collect();
         printout.with_failure((!self.problems.is_empty()).then(|| self.problems.join("\n")))
@@ -125,7 +129,7 @@ fn section(name: &str, values: impl IntoIterator<Item = String>, if_empty: &str)
         .collect()
 }
 
-fn node(node: &Node) -> String {
+fn format_node(node: &Node) -> String {
     let marks = [
         node.senior.then_some(", leader"),
         node.slow.is_some().then_some(", slow"),
@@ -134,7 +138,7 @@ fn node(node: &Node) -> String {
     format!("{}: {}{marks}, version {}", node.name, node.state, node.version)
 }
 
-fn self_test(test: &SelfTest) -> Option<String> {
+fn format_self_test(test: &SelfTest) -> Option<String> {
     let at = time_text(test.tested_at?);
     Some(match &test.failure {
         Some(failure) => format!("FAILED at {at}: {failure}"),
@@ -143,20 +147,24 @@ fn self_test(test: &SelfTest) -> Option<String> {
     })
 }
 
-fn backup(last: &LastBackup) -> Vec<String> {
+fn format_backup(last: &LastBackup) -> Vec<String> {
     let good = match &last.good {
         Some(good) => format!("good, created at {} by {}", time_text(good.started_at), good.server),
         None => "none yet".to_owned(),
     };
     let remarks = [
-        last.failed.as_ref().map(|failed| format!("FAILED: {}", failed.line())),
+        last.failed
+            .as_ref()
+            .map(|failed| format!("FAILED: {}", failed.summary_line())),
         last.is_overdue.then(|| "the next backup is OVERDUE".to_owned()),
-        last.next_at.is_none().then(|| "automatic backups are disabled".to_owned()),
+        last.next_at
+            .is_none()
+            .then(|| "automatic backups are disabled".to_owned()),
     ];
     std::iter::once(good).chain(remarks.into_iter().flatten()).collect()
 }
 
-fn certificate(certificate: &Certificate) -> String {
+fn format_certificate(certificate: &Certificate) -> String {
     let name = certificate.names.first().map_or("unnamed", String::as_str);
     let state = if certificate.not_after < Timestamp::now() {
         "EXPIRED at"
@@ -171,7 +179,7 @@ fn certificate(certificate: &Certificate) -> String {
     format!("{name}: {kind}{state} {}", time_text(certificate.not_after))
 }
 
-fn warning(warning: &DescribedWarning) -> String {
+fn format_warning(warning: &DescribedWarning) -> String {
     let mark = if warning.severity == Severity::Bad {
         "ERROR: "
     } else {

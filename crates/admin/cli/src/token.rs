@@ -4,10 +4,10 @@ use clap::Args;
 use jiff::{Timestamp, ToSpan};
 use ops::access::{CreateToken, RoleName};
 
-use crate::{Client, Commands, Failure, tree::Handmade};
+use crate::{Client, Commands, Failure, tree::CustomCommand};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Add>();
+    commands.add_custom::<Add>();
 }
 
 /// Create an API token and print it. The token is shown only once.
@@ -32,11 +32,11 @@ pub(crate) struct Add {
     days: Option<u16>,
 }
 
-impl Handmade for Add {
+impl CustomCommand for Add {
     const COMMAND: &str = "token.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        if let Some(why) = self.role.unwrap_or(RoleName::Owner).wrong_flags(self.host.as_deref()) {
+        if let Some(why) = self.role.unwrap_or(RoleName::Owner).flag_error(self.host.as_deref()) {
             return Err(Failure::Usage(why.to_owned()));
         }
         let request = CreateToken {

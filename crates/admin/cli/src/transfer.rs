@@ -14,16 +14,16 @@ use backup::copy_download;
 use clap::Args;
 use i18n::{Text, Translatable as _, counted};
 use import::accounts::{
-    AccountRecord, EXISTING_NAMED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
+    AccountRecord, EXISTING_LISTED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
     RefusedAccount,
 };
 use ops::{PAGE_MAX, Page, properties::ShowProperty};
 
-use crate::{Client, Commands, Failure, account::Selection, portable, tree::Handmade};
+use crate::{Client, Commands, Failure, account::Selection, tree::CustomCommand, xep0227};
 
 pub(crate) fn declare(commands: &mut Commands) {
-    commands.add_handmade::<Export>();
-    commands.add_handmade::<ImportOptions>();
+    commands.add_custom::<Export>();
+    commands.add_custom::<ImportOptions>();
 }
 
 /// Property that sets the SCRAM iteration count.
@@ -46,12 +46,12 @@ struct Export {
     output: Option<PathBuf>,
 }
 
-impl Handmade for Export {
+impl CustomCommand for Export {
     const COMMAND: &str = "account.export";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         match self.xep0227 {
-            Some(jid) => export_portable(jid, self.output, client).await,
+            Some(jid) => export_xep0227(jid, self.output, client).await,
             None => export(self.selection, self.output, client).await,
         }
     }
@@ -98,7 +98,7 @@ const UNCHANGED: &str = "; they were not changed, and no contacts or messages we
 type Line = Result<AccountRecord, RefusedAccount>;
 
 /// Exports all data for one account as an XEP-0227 document.
-async fn export_portable(jid: String, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
+async fn export_xep0227(jid: String, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
     let exported = client.download(&ExportAccount { jid }).await?;
     match file {
         Some(path) => {
@@ -112,19 +112,19 @@ async fn export_portable(jid: String, file: Option<PathBuf>, client: &mut Client
     Ok(())
 }
 
-fn destination(file: Option<&Path>) -> Result<Box<dyn Write>, Failure> {
+fn open_output(file: Option<&Path>) -> Result<Box<dyn Write>, Failure> {
     Ok(match file {
         Some(path) => Box::new(io::BufWriter::new(create_private_file(path)?)),
         None => Box::new(io::BufWriter::new(io::stdout())),
     })
 }
 
-fn failed(error: &io::Error) -> Failure {
+fn write_error(error: &io::Error) -> Failure {
     Failure::Operation(format!("failed to write accounts: {error}"))
 }
 
 async fn export(selection: Selection, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
-    let mut to = destination(file.as_deref())?;
+    let mut writer = open_output(file.as_deref())?;
     for host in client.host_or_all(selection.host).await? {
         let mut next = Some(String::new());
         while let Some(after) = next {
@@ -136,12 +136,12 @@ async fn export(selection: Selection, file: Option<PathBuf>, client: &mut Client
             let exported = client.call(&request).await?;
             for record in exported.records {
                 let line = serde_json::to_string(&record).expect("a record has string keys only");
-                writeln!(to, "{line}").map_err(|error| failed(&error))?;
+                writeln!(writer, "{line}").map_err(|error| write_error(&error))?;
             }
             next = exported.next;
         }
     }
-    to.flush().map_err(|error| failed(&error))
+    writer.flush().map_err(|error| write_error(&error))
 }
 
 /// Creates a file that only its owner can read.
@@ -150,59 +150,58 @@ fn create_private_file(path: &Path) -> Result<File, Failure> {
     file.map_err(|error| Failure::Operation(format!("failed to create {}: {error}", path.display())))
 }
 
-impl Handmade for ImportOptions {
+impl CustomCommand for ImportOptions {
     const COMMAND: &str = "account.import";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let mut all = ImportResult::default();
-        let imported = import_files(&self, client, &mut all).await;
-        if imported.is_err() && all.created > 0 {
+        let mut totals = ImportResult::default();
+        let imported = import_files(&self, client, &mut totals).await;
+        if imported.is_err() && totals.created > 0 {
             // Report partial results now. A rerun would treat these accounts as existing and not list the ones that
             // lack a password.
-            client.output.print(&all, report(&all))?;
+            client.output.print(&totals, report(&totals))?;
         }
         imported?;
-        print_result(&all, &self, client.output)
+        print_result(&totals, &self, client.output)
     }
 }
 
-/// Imports each input file, or standard input if there are none, accumulating results in `all`.
-async fn import_files(options: &ImportOptions, client: &mut Client, all: &mut ImportResult) -> Result<(), Failure> {
+/// Imports each input file, or standard input if there are none, accumulating results in `totals`.
+async fn import_files(options: &ImportOptions, client: &mut Client, totals: &mut ImportResult) -> Result<(), Failure> {
     if options.files.is_empty() {
-        return import_file(None, options, client, all).await;
+        return import_file(None, options, client, totals).await;
     }
     for file in &options.files {
-        import_file(Some(file), options, client, all).await?;
+        import_file(Some(file), options, client, totals).await?;
     }
     Ok(())
 }
 
-/// Detects one file's format and imports it, accumulating results in `all`.
+/// Detects one file's format and imports it, accumulating results in `totals`.
 async fn import_file(
     file: Option<&Path>,
     options: &ImportOptions,
     client: &mut Client,
-    all: &mut ImportResult,
+    totals: &mut ImportResult,
 ) -> Result<(), Failure> {
     let file = file.filter(|path| path.as_os_str() != "-");
-    let mut source = source(file)?;
+    let mut source = open_input(file)?;
     let allow_lookalikes = options.allow_lookalikes;
-    let cannot_read = |error: io::Error| Failure::Operation(unreadable(file, &error));
+    let cannot_read = |error: io::Error| Failure::Operation(read_error_message(file, &error));
 
     skip_byte_order_mark(&mut source).map_err(cannot_read)?;
-    if begins_with_markup(&mut source).map_err(cannot_read)? {
+    if is_xml(&mut source).map_err(cannot_read)? {
         let host = client.host_or_only(options.host.clone()).await?;
-        return portable::import(file, source, host, allow_lookalikes, client, all).await;
+        return xep0227::import(file, source, host, allow_lookalikes, client, totals).await;
     }
     if is_sql(source.fill_buf().map_err(cannot_read)?) {
-        let why =
-            "this is a database dump, not an account file: for Openfire, use hearth import openfire FILE";
+        let why = "this is a database dump, not an account file: for Openfire, use hearth import openfire FILE";
         return Err(Failure::Usage(why.to_owned()));
     }
 
     let mut lines = Lines {
         source,
-        number: 0,
+        line_number: 0,
         invalid: 0,
     };
     let iterations = match options.iterations {
@@ -210,25 +209,25 @@ async fn import_file(
         None => default_iterations(client).await?,
     };
     while lines.invalid <= BAD_LINES_MAX {
-        let mut batch = lines.batch().map_err(cannot_read)?;
+        let mut batch = lines.next_batch().map_err(cannot_read)?;
         if batch.is_empty() {
             return Ok(());
         }
         derive_keys(&mut batch, iterations);
-        let (records, refused) = split_refused(batch);
-        add_refused(all, refused);
+        let (records, rejected) = split_rejected(batch);
+        add_rejected(totals, rejected);
         let request = ImportAccounts {
             records,
             allow_lookalikes,
             ..ImportAccounts::default()
         };
-        add_result(all, client.call(&request).await?);
+        add_result(totals, client.call(&request).await?);
     }
     Err(Failure::Operation(format!(
         "more than {BAD_LINES_MAX} lines are invalid, so this does not look like an account file: stopped at line \
          {}, {} created",
-        lines.number,
-        counted(all.created, "account was", "accounts were")
+        lines.line_number,
+        counted(totals.created, "account was", "accounts were")
     )))
 }
 
@@ -242,7 +241,7 @@ fn skip_byte_order_mark(source: &mut Box<dyn BufRead>) -> io::Result<()> {
 }
 
 /// Returns whether the input looks like XML rather than JSON Lines.
-fn begins_with_markup(source: &mut Box<dyn BufRead>) -> io::Result<bool> {
+fn is_xml(source: &mut Box<dyn BufRead>) -> io::Result<bool> {
     let bytes = source.fill_buf()?;
     let is_utf_16 = bytes.starts_with(b"\xff\xfe<") || bytes.starts_with(b"\xfe\xff\0<");
     Ok(is_utf_16 || bytes.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'<'))
@@ -257,18 +256,18 @@ fn is_sql(start: &[u8]) -> bool {
 }
 
 /// Prints the import report, and fails if any accounts were not imported.
-fn print_result(all: &ImportResult, options: &ImportOptions, output: crate::Output) -> Result<(), Failure> {
-    output.print(all, report(all))?;
-    if all.created == 0 && all.existing == 0 {
-        let why = match all.refused.first() {
-            Some(refused) => describe_refused(refused),
+fn print_result(totals: &ImportResult, options: &ImportOptions, output: crate::Output) -> Result<(), Failure> {
+    output.print(totals, report(totals))?;
+    if totals.created == 0 && totals.existing == 0 {
+        let why = match totals.refused.first() {
+            Some(rejected) => describe_rejected(rejected),
             None => "there are no accounts in the input".to_owned(),
         };
         return Err(Failure::Operation(format!("nothing was imported: {why}")));
     }
 
-    let are_existing_reported = all.existing > 0 && !options.skip_existing;
-    if all.refused.is_empty() && !are_existing_reported {
+    let are_existing_reported = totals.existing > 0 && !options.skip_existing;
+    if totals.refused.is_empty() && !are_existing_reported {
         return Ok(());
     }
     let hint = if are_existing_reported {
@@ -290,15 +289,15 @@ async fn default_iterations(client: &mut Client) -> Result<u32, Failure> {
     iterations.map_err(|error| Failure::Operation(format!("the value of {ITERATIONS} is not a number: {error}")))
 }
 
-fn source(file: Option<&Path>) -> Result<Box<dyn BufRead>, Failure> {
+fn open_input(file: Option<&Path>) -> Result<Box<dyn BufRead>, Failure> {
     let Some(path) = file else {
         return Ok(Box::new(io::stdin().lock()));
     };
-    let file = File::open(path).map_err(|error| Failure::Usage(unreadable(Some(path), &error)))?;
+    let file = File::open(path).map_err(|error| Failure::Usage(read_error_message(Some(path), &error)))?;
     Ok(Box::new(BufReader::new(file)))
 }
 
-fn unreadable(file: Option<&Path>, error: &io::Error) -> String {
+fn read_error_message(file: Option<&Path>, error: &io::Error) -> String {
     let name = file.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
     format!("failed to read {name}: {error}")
 }
@@ -306,22 +305,22 @@ fn unreadable(file: Option<&Path>, error: &io::Error) -> String {
 /// Reads records line by line.
 struct Lines {
     source: Box<dyn BufRead>,
-    number: usize,
+    line_number: usize,
     /// Number of invalid lines.
     invalid: usize,
 }
 
 impl Lines {
-    fn batch(&mut self) -> io::Result<Vec<Line>> {
+    fn next_batch(&mut self) -> io::Result<Vec<Line>> {
         let mut batch = Vec::new();
         while batch.len() < BATCH && self.invalid <= BAD_LINES_MAX {
             let mut line = Vec::new();
             if self.source.by_ref().take(LINE_MAX).read_until(b'\n', &mut line)? == 0 {
                 break;
             }
-            self.number += 1;
+            self.line_number += 1;
             if !line.trim_ascii().is_empty() {
-                let record = self.record(&line);
+                let record = self.parse_record(&line);
                 self.invalid += usize::from(record.is_err());
                 batch.push(record);
             }
@@ -330,9 +329,9 @@ impl Lines {
     }
 
     /// Parses one line. The error never quotes the line, which may contain a password.
-    fn record(&self, line: &[u8]) -> Line {
+    fn parse_record(&self, line: &[u8]) -> Line {
         serde_json::from_slice(line).map_err(|error| RefusedAccount {
-            jid: format!("line {}", self.number),
+            jid: format!("line {}", self.line_number),
             reason: Text::untranslated(format!("is not a valid record: see column {}", error.column())),
         })
     }
@@ -341,9 +340,9 @@ impl Lines {
 /// Derives the SCRAM keys in parallel on all CPUs.
 fn derive_keys(batch: &mut [Line], iterations: u32) {
     let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get);
-    let share = batch.len().div_ceil(threads).max(1);
+    let chunk_size = batch.len().div_ceil(threads).max(1);
     thread::scope(|scope| {
-        for part in batch.chunks_mut(share) {
+        for part in batch.chunks_mut(chunk_size) {
             scope.spawn(move || part.iter_mut().for_each(|line| derive_one(line, iterations)));
         }
     });
@@ -351,7 +350,7 @@ fn derive_keys(batch: &mut [Line], iterations: u32) {
 
 fn derive_one(line: &mut Line, iterations: u32) {
     let Ok(record) = line else { return };
-    if let Err(error) = record.derive(iterations) {
+    if let Err(error) = record.derive_keys(iterations) {
         *line = Err(RefusedAccount {
             jid: record.jid.clone(),
             reason: error.text(),
@@ -359,32 +358,34 @@ fn derive_one(line: &mut Line, iterations: u32) {
     }
 }
 
-fn split_refused(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>) {
-    let (mut records, mut refused) = (Vec::new(), Vec::new());
+fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>) {
+    let (mut records, mut rejected) = (Vec::new(), Vec::new());
     for line in batch {
         match line {
             Ok(record) => records.push(record),
-            Err(why) => refused.push(why),
+            Err(why) => rejected.push(why),
         }
     }
-    (records, refused)
+    (records, rejected)
 }
 
-pub(super) fn add_result(all: &mut ImportResult, result: ImportResult) {
-    all.created += result.created;
-    all.existing += result.existing;
-    let free = EXISTING_NAMED_MAX.saturating_sub(all.existing_named.len());
-    all.existing_named.extend(result.existing_named.into_iter().take(free));
-    all.without_password.extend(result.without_password);
-    all.sha_1_only += result.sha_1_only;
-    add_refused(all, result.refused);
-    let free = LISTED_MAX.saturating_sub(all.left_out.len());
-    all.left_out.extend(result.left_out.into_iter().take(free));
+pub(super) fn add_result(totals: &mut ImportResult, result: ImportResult) {
+    totals.created += result.created;
+    totals.existing += result.existing;
+    let free = EXISTING_LISTED_MAX.saturating_sub(totals.existing_named.len());
+    totals
+        .existing_named
+        .extend(result.existing_named.into_iter().take(free));
+    totals.without_password.extend(result.without_password);
+    totals.sha_1_only += result.sha_1_only;
+    add_rejected(totals, result.refused);
+    let free = LISTED_MAX.saturating_sub(totals.left_out.len());
+    totals.left_out.extend(result.left_out.into_iter().take(free));
 }
 
-pub(super) fn add_refused(all: &mut ImportResult, refused: Vec<RefusedAccount>) {
-    let free = LISTED_MAX.saturating_sub(all.refused.len());
-    all.refused.extend(refused.into_iter().take(free));
+pub(super) fn add_rejected(totals: &mut ImportResult, rejected: Vec<RefusedAccount>) {
+    let free = LISTED_MAX.saturating_sub(totals.refused.len());
+    totals.refused.extend(rejected.into_iter().take(free));
 }
 
 fn report(imported: &ImportResult) -> String {
@@ -408,8 +409,8 @@ fn report(imported: &ImportResult) -> String {
             imported.sha_1_only
         ));
     }
-    for refused in &imported.refused {
-        text.push_str(&format!("\nrejected: {}", describe_refused(refused)));
+    for rejected in &imported.refused {
+        text.push_str(&format!("\nrejected: {}", describe_rejected(rejected)));
     }
     if imported.refused.len() >= LISTED_MAX {
         text.push_str("\nrejected: more records, not listed here");
@@ -419,8 +420,8 @@ fn report(imported: &ImportResult) -> String {
 
 /// Formats a rejection. A line or file name is the subject of its reason, as in "line 3 is not a valid record", whereas
 /// a JID is followed by a colon.
-fn describe_refused(refused: &RefusedAccount) -> String {
-    let RefusedAccount { jid, reason } = refused;
+fn describe_rejected(rejected: &RefusedAccount) -> String {
+    let RefusedAccount { jid, reason } = rejected;
     let separator = if jid.contains('@') { ": " } else { " " };
     format!("{jid}{separator}{reason}")
 }
@@ -438,16 +439,16 @@ fn describe_existing(imported: &ImportResult) -> String {
 }
 
 /// Formats one line per kind of skipped data, naming the affected account or counting them if there are several.
-fn describe_omissions(left_out: &[OmittedData]) -> String {
+fn describe_omissions(omitted: &[OmittedData]) -> String {
     let mut kinds: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
-    for OmittedData { jid, what } in left_out {
+    for OmittedData { jid, what } in omitted {
         kinds.entry(what.to_string()).or_default().insert(jid);
     }
     let lines = kinds.iter().map(|(what, accounts)| match accounts.first() {
         Some(jid) if accounts.len() == 1 => format!("\nskipped for {jid}: {what}"),
         _ => format!("\nskipped for {} accounts: {what}", accounts.len()),
     });
-    let more = if left_out.len() >= LISTED_MAX {
+    let more = if omitted.len() >= LISTED_MAX {
         "\nskipped: more data, not listed here"
     } else {
         ""

@@ -5,8 +5,8 @@ use futures_util::future::LocalBoxFuture;
 use ops::{Command, Download, JsonOperation, Operation, Table};
 
 use crate::{
-    Client, Failure, account, archive, audit, backup, certificate, cluster, compliance, group, host, import, invite,
-    log, property, room, short_names::with_optional_host, source, status, token, transfer,
+    Client, Failure, account, archive, audit, auth_backend, backup, certificate, cluster, compliance, group, host,
+    import, invite, log, property, room, short_names::with_optional_host, status, token, transfer,
 };
 
 /// Command groups as `(path, help, subcommand order)`. Subcommands not named in the order are listed last.
@@ -24,26 +24,14 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ),
     ("job", "Scheduled jobs", ""),
     ("admin", "Administrators: accounts that can use the admin console", ""),
-    (
-        "archive",
-        "Message archives (MAM): search, retention and deletion",
-        "",
-    ),
-    (
-        "blocklist",
-        "Blocked JIDs and domains, and shared blocklists",
-        "",
-    ),
+    ("archive", "Message archives (MAM): search, retention and deletion", ""),
+    ("blocklist", "Blocked JIDs and domains, and shared blocklists", ""),
     (
         "certificate",
         "TLS certificates: list, import, request and order",
         "list import csr acme",
     ),
-    (
-        "certificate.acme",
-        "Automatic certificates from a CA (ACME)",
-        "",
-    ),
+    ("certificate.acme", "Automatic certificates from a CA (ACME)", ""),
     (
         "cluster",
         "Clustering: the nodes that share a database",
@@ -74,11 +62,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "Properties: runtime settings stored in the database",
         "list get set unset",
     ),
-    (
-        "pubsub",
-        "PubSub and PEP nodes and their items",
-        "",
-    ),
+    ("pubsub", "PubSub and PEP nodes and their items", ""),
     (
         "registration",
         "Self-registered accounts: review their origin and approve them",
@@ -102,7 +86,11 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ),
     ("room.message", "A room's message archive", "search delete"),
     ("room.service", "Additional chat room (MUC) domains", ""),
-    ("room.webhook", "Incoming webhooks: secret URLs for posting to a room", ""),
+    (
+        "room.webhook",
+        "Incoming webhooks: secret URLs for posting to a room",
+        "",
+    ),
     (
         "rule",
         "Rules: who can message whom, and which words and links are allowed",
@@ -140,7 +128,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
 
 /// A hand-written command, for anything that a single operation cannot express. The type's doc comment is its help
 /// text.
-pub(crate) trait Handmade: Args + 'static {
+pub(crate) trait CustomCommand: Args + 'static {
     /// Dot-separated command path, such as `room.destroy`.
     const COMMAND: &str;
 
@@ -153,7 +141,7 @@ pub struct Commands(Vec<Verb>);
 struct Verb {
     path: &'static str,
     /// Adds the command's help text and arguments.
-    describe: fn(clap::Command) -> clap::Command,
+    augment: fn(clap::Command) -> clap::Command,
     run: for<'a> fn(&'a ArgMatches, &'a mut Client) -> LocalBoxFuture<'a, Result<(), Failure>>,
 }
 
@@ -176,7 +164,7 @@ impl Default for Commands {
             log::declare,
             property::declare,
             room::declare,
-            source::declare,
+            auth_backend::declare,
             status::declare,
             token::declare,
             transfer::declare,
@@ -190,8 +178,8 @@ impl Default for Commands {
 impl Commands {
     /// Builds the top-level commands, including their subcommands.
     #[must_use]
-    pub fn first_words(&self) -> Vec<clap::Command> {
-        self.below("", "")
+    pub fn top_level(&self) -> Vec<clap::Command> {
+        self.subcommands("", "")
     }
 
     /// Runs the command selected by `arguments`.
@@ -200,44 +188,44 @@ impl Commands {
     /// Fails if the command is unknown or returns an error.
     pub async fn run(&self, mut arguments: &ArgMatches, client: &mut Client) -> Result<(), Failure> {
         let mut words = Vec::new();
-        while let Some((word, below)) = arguments.subcommand() {
+        while let Some((word, sub_matches)) = arguments.subcommand() {
             words.push(word);
-            arguments = below;
+            arguments = sub_matches;
         }
         let path = words.join(".");
         let verb = self.0.iter().find(|verb| verb.path == path);
         (verb.ok_or(Failure::Usage(format!("unknown command {path}")))?.run)(arguments, client).await
     }
 
-    pub(crate) fn add_handmade<H: Handmade>(&mut self) {
+    pub(crate) fn add_custom<H: CustomCommand>(&mut self) {
         self.0.push(Verb {
             path: H::COMMAND,
-            describe: H::augment_args,
+            augment: H::augment_args,
             run: |arguments, client| Box::pin(async { parse::<H>(arguments)?.run(client).await }),
         });
     }
 
-    fn below(&self, parent: &str, order: &str) -> Vec<clap::Command> {
+    fn subcommands(&self, parent: &str, order: &str) -> Vec<clap::Command> {
         let word_of = |path: &'static str| {
             if !path.starts_with(parent) {
                 return None;
             }
-            let (above, word) = path.rsplit_once('.').unwrap_or(("", path));
-            (above == parent).then_some(word)
+            let (prefix, word) = path.rsplit_once('.').unwrap_or(("", path));
+            (prefix == parent).then_some(word)
         };
         let verbs = self.0.iter().filter_map(|verb| {
-            let command = with_optional_host((verb.describe)(clap::Command::new(word_of(verb.path)?)));
-            let others = self.below(verb.path, "list");
+            let command = with_optional_host((verb.augment)(clap::Command::new(word_of(verb.path)?)));
+            let children = self.subcommands(verb.path, "list");
             Some(
                 command
-                    .args_conflicts_with_subcommands(!others.is_empty())
-                    .subcommands(others),
+                    .args_conflicts_with_subcommands(!children.is_empty())
+                    .subcommands(children),
             )
         });
         let nouns = NOUNS.iter().filter_map(|(path, help, order)| {
             let command = clap::Command::new(word_of(path)?)
                 .about(help)
-                .subcommands(self.below(path, order));
+                .subcommands(self.subcommands(path, order));
             let command = command.visible_aliases((*path == "certificate").then_some("cert"));
             Some(command.subcommand_required(true).arg_required_else_help(true))
         });
@@ -255,7 +243,7 @@ impl Commands {
                 .unwrap_or(usize::MAX)
         });
         let numbered = commands.into_iter().enumerate();
-        numbered.map(|(place, command)| command.display_order(place)).collect()
+        numbered.map(|(index, command)| command.display_order(index)).collect()
     }
 }
 
@@ -265,7 +253,7 @@ impl Table for Commands {
     fn add_with_command<O: JsonOperation + Command>(&mut self) {
         self.0.push(Verb {
             path: O::COMMAND,
-            describe: O::augment_args,
+            augment: O::augment_args,
             run: |arguments, client| Box::pin(run_operation::<O>(arguments, client)),
         });
     }
@@ -278,10 +266,10 @@ async fn run_operation<O: JsonOperation + Command>(arguments: &ArgMatches, clien
         client.require_running()?;
     }
     let request = parse::<O>(arguments)?;
-    if let Some(why) = request.wrong_arguments() {
+    if let Some(why) = request.usage_error() {
         return Err(Failure::Usage(why.to_owned()));
     }
-    let result = client.call_for_all(&request).await?;
+    let result = client.call_all_pages(&request).await?;
     client.output.print(&result, request.print(&result))
 }
 
@@ -294,9 +282,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_is_below_a_noun_and_has_help_for_all_arguments() {
+    fn every_command_is_reachable_and_documented() {
         let commands = Commands::default();
-        let program = clap::Command::new("hearth").subcommands(commands.first_words());
+        let program = clap::Command::new("hearth").subcommands(commands.top_level());
         program.clone().debug_assert();
         for Verb { path, .. } in &commands.0 {
             let found = path

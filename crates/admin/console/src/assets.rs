@@ -15,49 +15,49 @@ use sha2::{Digest, Sha256};
 
 struct Asset {
     name: &'static str,
-    kind: &'static str,
+    content_type: &'static str,
     bytes: &'static [u8],
 }
 
 const ASSETS: [Asset; 8] = [
     Asset {
         name: "console.css",
-        kind: "text/css; charset=utf-8",
+        content_type: "text/css; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/console.css"),
     },
     Asset {
         name: "live.js",
-        kind: "text/javascript; charset=utf-8",
+        content_type: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/live.js"),
     },
     Asset {
         name: "icon.svg",
-        kind: "image/svg+xml",
+        content_type: "image/svg+xml",
         bytes: include_bytes!("../../../../web/assets/icon.svg"),
     },
     Asset {
         name: "back.js",
-        kind: "text/javascript; charset=utf-8",
+        content_type: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/back.js"),
     },
     Asset {
         name: "chat.css",
-        kind: "text/css; charset=utf-8",
+        content_type: "text/css; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/chat.css"),
     },
     Asset {
         name: "chat.js",
-        kind: "text/javascript; charset=utf-8",
+        content_type: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/chat.js"),
     },
     Asset {
         name: "password.js",
-        kind: "text/javascript; charset=utf-8",
+        content_type: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/password.js"),
     },
     Asset {
         name: "contacts.js",
-        kind: "text/javascript; charset=utf-8",
+        content_type: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../../web/assets/contacts.js"),
     },
 ];
@@ -66,7 +66,7 @@ const ASSETS: [Asset; 8] = [
 pub(crate) const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
 /// URL paths, in the same order as `ASSETS`.
-static PATHS: LazyLock<[String; 8]> = LazyLock::new(|| ASSETS.each_ref().map(path_of));
+static PATHS: LazyLock<[String; 8]> = LazyLock::new(|| ASSETS.each_ref().map(hashed_path));
 
 /// Returns the path of the main stylesheet.
 pub(crate) fn style() -> &'static str {
@@ -108,7 +108,7 @@ pub(crate) fn contacts_script() -> &'static str {
     &PATHS[7]
 }
 
-fn path_of(asset: &Asset) -> String {
+fn hashed_path(asset: &Asset) -> String {
     let version = HEXLOWER.encode(&Sha256::digest(asset.bytes)[..8]);
     format!("/assets/{version}/{}", asset.name)
 }
@@ -119,7 +119,7 @@ pub(crate) async fn file(Path((version, name)): Path<(String, String)>) -> Respo
     let found = PATHS.iter().zip(&ASSETS).find(|(known, _)| **known == path);
     match found {
         Some((_, asset)) => (
-            [(CONTENT_TYPE, asset.kind), (CACHE_CONTROL, CACHE_FOREVER)],
+            [(CONTENT_TYPE, asset.content_type), (CACHE_CONTROL, CACHE_FOREVER)],
             asset.bytes,
         )
             .into_response(),

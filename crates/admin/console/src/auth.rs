@@ -22,8 +22,8 @@ use ops::{Actor, Needs, access::Token};
 use crate::{
     Console, cookies,
     error_page::{self, PlainError},
-    fields::{Fields, address},
-    kept_form::KeptForm,
+    fields::{Fields, with_query},
+    kept_form::PendingForm,
     language::{self, t, t2, translate_message},
     pages, request_checks,
 };
@@ -39,14 +39,14 @@ pub(crate) struct CurrentUser {
     /// The token from the login cookie.
     pub(crate) token: Token,
     /// Whether the user authenticated recently enough to skip re-authentication for sensitive actions.
-    pub(crate) is_proven: bool,
+    pub(crate) is_recently_authenticated: bool,
     pub(crate) has_second_factor: bool,
     /// Whether two-factor authentication (2FA) is mandatory for all administrators.
     pub(crate) is_factor_required: bool,
 }
 
 /// The only paths available to an administrator who has yet to enroll in mandatory 2FA.
-const ENROLMENT: [&str; 3] = ["/me/second-factor", "/me/second-factor/confirm", "/logout"];
+const ENROLLMENT_PATHS: [&str; 3] = ["/me/second-factor", "/me/second-factor/confirm", "/logout"];
 
 /// Wraps `pages` in the login and CSRF checks.
 pub(crate) fn require_login(pages: Router<Console>, console: &Console) -> Router {
@@ -63,28 +63,27 @@ pub(crate) fn require_role(page: MethodRouter<Console>, needs: Needs) -> MethodR
 }
 
 async fn authenticate(State(console): State<Console>, request: Request, next: Next) -> Response {
-    let Some(client) = request_checks::client(&request) else {
+    let Some(client) = request_checks::client_ip(&request) else {
         return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
     // The browser requests live updates on its own, so they must not reset the idle timeout.
-    let is_use = !wants_events(&request);
+    let is_activity = !wants_events(&request);
     let user = match cookies::login(request.headers(), console.channel) {
         Some(token) => match console
             .services
             .subsystem::<Logins>()
-            .find(&token, client, is_use)
+            .find(&token, client, is_activity)
             .await
         {
-            Ok(login) => login.map(|login| CurrentUser::of(login, token)),
+            Ok(login) => login.map(|login| CurrentUser::new(login, token)),
             Err(error) => return error_page::bare(StatusCode::SERVICE_UNAVAILABLE, &translate_message(&error)),
         },
         None => None,
-
     };
     match user {
-        None => without_login(&console, request).await,
-        Some(user) if user.must_enrol() && !ENROLMENT.contains(&request.uri().path()) => {
-            redirect_to_enrolment(&request)
+        None => handle_unauthenticated(&console, request).await,
+        Some(user) if user.must_enroll() && !ENROLLMENT_PATHS.contains(&request.uri().path()) => {
+            redirect_to_enrollment(&request)
         }
         Some(user) if request.method() == Method::POST => run_change(&console, user, request, next).await,
         Some(user) => {
@@ -96,27 +95,28 @@ async fn authenticate(State(console): State<Console>, request: Request, next: Ne
 }
 
 impl CurrentUser {
-    fn of(login: Login, token: Token) -> Self {
+    fn new(login: Login, token: Token) -> Self {
         Self {
             actor: login.actor,
             token,
-            is_proven: login.is_proven,
+            is_recently_authenticated: login.is_recently_authenticated,
             has_second_factor: login.has_second_factor,
             is_factor_required: login.is_factor_required,
         }
     }
 
-    fn must_enrol(&self) -> bool {
+    fn must_enroll(&self) -> bool {
         self.is_factor_required && !self.has_second_factor
     }
 }
 
-fn redirect_to_enrolment(request: &Request) -> Response {
+fn redirect_to_enrollment(request: &Request) -> Response {
     if request.method() == Method::POST || wants_events(request) {
-        let why =
-            t("This server requires two-factor authentication for all administrators. Set it up first. No \
-                 changes were made.");
-        return PlainError(StatusCode::FORBIDDEN, why).into_response();
+        let message = t(
+            "This server requires two-factor authentication for all administrators. Set it up first. No \
+                 changes were made.",
+        );
+        return PlainError(StatusCode::FORBIDDEN, message).into_response();
     }
     Redirect::to("/me/second-factor").into_response()
 }
@@ -129,16 +129,16 @@ fn wants_events(request: &Request) -> bool {
 /// Event sent to an open page whose login has expired. The page shows a login link and closes the stream.
 const LOGIN_ENDED: &str = "event: ended\ndata: login\n\n";
 
-async fn without_login(console: &Console, request: Request) -> Response {
+async fn handle_unauthenticated(console: &Console, request: Request) -> Response {
     if request.method() == Method::POST {
-        return pages::login::keep_form(console, request).await;
+        return pages::login::preserve_form(console, request).await;
     }
     if wants_events(&request) {
         return ([(CONTENT_TYPE, "text/event-stream")], LOGIN_ENDED).into_response();
     }
     let next = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let next = if next == "/" { "" } else { next };
-    Redirect::to(&address("/login", &[("next", next)])).into_response()
+    Redirect::to(&with_query("/login", &[("next", next)])).into_response()
 }
 
 /// Verifies a form's CSRF token and runs its handler in a separate task, so that the change completes and is audited
@@ -148,10 +148,10 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
         Ok(form) => form,
         Err(response) => return response,
     };
-    if !cookies::is_same(&user.token.csrf(), fields.raw("csrf")) {
+    if !cookies::constant_time_eq(&user.token.csrf(), fields.raw("csrf")) {
         // The page may have been rendered under a previous login.
-        if let Some(form) = KeptForm::of(&parts, &fields) {
-            return form.ask(StatusCode::FORBIDDEN, &user.token);
+        if let Some(form) = PendingForm::capture(&parts, &fields) {
+            return form.prompt(StatusCode::FORBIDDEN, &user.token);
         }
         return PlainError(
             StatusCode::FORBIDDEN,
@@ -176,11 +176,11 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
 pub(crate) async fn read_form(request: Request) -> Result<(Parts, Fields), Response> {
     let (parts, body) = request.into_parts();
     let Ok(bytes) = to_bytes(body, FORM_BYTES_MAX).await else {
-        let why = t("The form is too large. No changes were made.");
-        return Err(PlainError(StatusCode::PAYLOAD_TOO_LARGE, why).into_response());
+        let message = t("The form is too large. No changes were made.");
+        return Err(PlainError(StatusCode::PAYLOAD_TOO_LARGE, message).into_response());
     };
-    let kind = parts.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-    if !kind.is_some_and(|kind| kind.starts_with(b"multipart/form-data")) {
+    let content_type = parts.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+    if !content_type.is_some_and(|content_type| content_type.starts_with(b"multipart/form-data")) {
         return Ok((parts, Fields::parse(&bytes)));
     }
     match Fields::parse_multipart(Request::from_parts(parts.clone(), Body::from(bytes))).await {

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use data_encoding::HEXLOWER;
-use ops::{branding::Colour, chat_page::ChatPage};
+use ops::{branding::Color, web_client::WebClient};
 
 use crate::{assets, fields::segment, static_files};
 
@@ -25,14 +25,14 @@ pub(crate) struct Brand {
 /// Minimum contrast ratio between text and its background (WCAG 2.2, level AA).
 const CONTRAST_MIN: f64 = 4.5;
 /// At least as dark as every background in the light theme.
-const LIGHT_GROUND: Colour = Colour([0xe4; 3]);
+const LIGHT_BACKGROUND: Color = Color([0xe4; 3]);
 /// At least as light as every background in the dark theme.
-const DARK_GROUND: Colour = Colour([0x40; 3]);
+const DARK_BACKGROUND: Color = Color([0x40; 3]);
 /// These paths are unversioned, so browsers may cache them for only a few minutes.
-const CACHING: &str = "public, max-age=300";
+const CACHE_POLICY: &str = "public, max-age=300";
 
 impl Brand {
-    pub(crate) fn of(page: &ChatPage, domain: &str) -> Self {
+    pub(crate) fn for_host(page: &WebClient, domain: &str) -> Self {
         let branding = page.branding(domain);
         Self {
             name: branding.name,
@@ -40,16 +40,16 @@ impl Brand {
                 Some(_) => format!("/brand/logo/{}", segment(domain)),
                 None => assets::icon().to_owned(),
             },
-            accent: branding.colour.map(|colour| format!("/brand/accent/{}", hex(colour))),
+            accent: branding.color.map(|colour| format!("/brand/accent/{}", hex(colour))),
         }
     }
 }
 
 /// Serves a host's logo, or redirects to the default logo if the file cannot be read.
-pub(crate) async fn logo(page: &ChatPage, domain: &str) -> Response {
+pub(crate) async fn logo(page: &WebClient, domain: &str) -> Response {
     let file = page.branding(domain).logo;
     let sent = match &file {
-        Some(file) => static_files::send_file(file, CACHING).await,
+        Some(file) => static_files::serve_file(file, CACHE_POLICY).await,
         None => None,
     };
     sent.unwrap_or_else(|| Redirect::to(assets::icon()).into_response())
@@ -57,38 +57,38 @@ pub(crate) async fn logo(page: &ChatPage, domain: &str) -> Response {
 
 /// Serves a stylesheet that applies an accent color to both themes.
 pub(crate) async fn accent(Path(colour): Path<String>) -> Response {
-    let Some(colour) = Colour::parse(&colour) else {
+    let Some(colour) = Color::parse(&colour) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let rule = |accent: Colour, ink: &str| {
+    let rule = |accent: Color, ink: &str| {
         let accent = hex(accent);
         format!(":root{{--accent:#{accent};--accent-ink:{ink};--accent-soft:#{accent}1a}}")
     };
-    let light = rule(readable(colour, LIGHT_GROUND, 0), "#fff");
-    let dark = rule(readable(colour, DARK_GROUND, u8::MAX), "#111");
-    let headers = [(CONTENT_TYPE, "text/css;charset=utf-8"), (CACHE_CONTROL, CACHING)];
+    let light = rule(readable(colour, LIGHT_BACKGROUND, 0), "#fff");
+    let dark = rule(readable(colour, DARK_BACKGROUND, u8::MAX), "#111");
+    let headers = [(CONTENT_TYPE, "text/css;charset=utf-8"), (CACHE_CONTROL, CACHE_POLICY)];
     (headers, format!("{light}@media(prefers-color-scheme:dark){{{dark}}}")).into_response()
 }
 
 /// Blends a color toward black (0) or white (255), just far enough to be readable on the given background.
-fn readable(Colour(channels): Colour, ground: Colour, towards: u8) -> Colour {
+fn readable(Color(channels): Color, background: Color, towards: u8) -> Color {
     let mixed = |percent: u16| {
-        Colour(channels.map(|channel| {
+        Color(channels.map(|channel| {
             let sum = u16::from(channel) * (100 - percent) + u16::from(towards) * percent;
             u8::try_from(sum / 100).unwrap_or(towards)
         }))
     };
-    let found = (0..100).map(mixed).find(|it| contrast(*it, ground) >= CONTRAST_MIN);
-    found.unwrap_or(Colour([towards; 3]))
+    let found = (0..100).map(mixed).find(|it| contrast(*it, background) >= CONTRAST_MIN);
+    found.unwrap_or(Color([towards; 3]))
 }
 
 /// Returns the WCAG 2.2 contrast ratio, from 1 to 21.
-fn contrast(one: Colour, other: Colour) -> f64 {
+fn contrast(one: Color, other: Color) -> f64 {
     let [one, other] = [one, other].map(|colour| luminance(colour) + 0.05);
     one.max(other) / one.min(other)
 }
 
-fn luminance(Colour(channels): Colour) -> f64 {
+fn luminance(Color(channels): Color) -> f64 {
     let linear = channels.map(|channel| match f64::from(channel) / 255.0 {
         low if low <= 0.04045 => low / 12.92,
         high => ((high + 0.055) / 1.055).powf(2.4),
@@ -100,7 +100,7 @@ fn luminance(Colour(channels): Colour) -> f64 {
         .sum()
 }
 
-fn hex(Colour(channels): Colour) -> String {
+fn hex(Color(channels): Color) -> String {
     HEXLOWER.encode(&channels)
 }
 
@@ -109,19 +109,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_colour_becomes_readable_in_both_themes() {
+    fn any_accent_color_is_readable_in_both_themes() {
         // Reference value: the lightest gray that is readable on white.
-        assert!((4.5..4.6).contains(&contrast(Colour([0x76; 3]), Colour([0xff; 3]))));
+        assert!((4.5..4.6).contains(&contrast(Color([0x76; 3]), Color([0xff; 3]))));
         let steps = [0, 0x40, 0x80, 0xc0, 0xff];
         for index in 0..125 {
-            let colour = Colour([steps[index / 25], steps[index / 5 % 5], steps[index % 5]]);
-            for (ground, towards, ink) in [(LIGHT_GROUND, 0, 0xff), (DARK_GROUND, 0xff, 0x11)] {
-                let accent = readable(colour, ground, towards);
-                let least = contrast(accent, ground).min(contrast(accent, Colour([ink; 3])));
+            let colour = Color([steps[index / 25], steps[index / 5 % 5], steps[index % 5]]);
+            for (background, towards, ink) in [(LIGHT_BACKGROUND, 0, 0xff), (DARK_BACKGROUND, 0xff, 0x11)] {
+                let accent = readable(colour, background, towards);
+                let least = contrast(accent, background).min(contrast(accent, Color([ink; 3])));
                 assert!(least >= CONTRAST_MIN, "{colour:?} became {accent:?}");
             }
         }
-        let blue = Colour([0x0b, 0x57, 0xd0]);
-        assert_eq!(readable(blue, LIGHT_GROUND, 0), blue, "an already readable color should be unchanged");
+        let blue = Color([0x0b, 0x57, 0xd0]);
+        assert_eq!(
+            readable(blue, LIGHT_BACKGROUND, 0),
+            blue,
+            "an already readable color should be unchanged"
+        );
     }
 }

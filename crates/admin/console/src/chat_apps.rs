@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, header::USER_AGENT};
 
 /// The visitor's platform, inferred from the `User-Agent` header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Device {
+pub(crate) enum Platform {
     /// Android phone or tablet.
     Android,
     /// iPhone or iPad.
@@ -32,11 +32,11 @@ const fn app(name: &'static str, url: &'static str) -> App {
     App { name, url }
 }
 
-impl Device {
-    pub(crate) fn of(headers: &HeaderMap) -> Self {
-        let browser = headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
-        let browser = browser.unwrap_or_default();
-        let has = |names: &[&str]| names.iter().any(|name| browser.contains(name));
+impl Platform {
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
+        let user_agent = headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
+        let user_agent = user_agent.unwrap_or_default();
+        let has = |names: &[&str]| names.iter().any(|name| user_agent.contains(name));
         if has(&["Android"]) {
             Self::Android
         } else if has(&["iPhone", "iPad", "iPod"]) {
@@ -71,33 +71,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn browsers_tell_the_device() {
+    fn detects_platform_from_user_agent() {
         for (browser, expected) in [
             (
                 "Mozilla/5.0 (Android 15; Mobile; rv:140.0) Gecko/140.0 Firefox/140.0",
-                Device::Android,
+                Platform::Android,
             ),
             (
                 "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Mobile",
-                Device::Android,
+                Platform::Android,
             ),
             (
                 "Mozilla/5.0 (iPhone; CPU iPhone OS 18_6 like Mac OS X) AppleWebKit/605.1.15 Mobile/15E148",
-                Device::Ios,
+                Platform::Ios,
             ),
             (
                 "Mozilla/5.0 (Macintosh; Intel Mac OS X 10_15_7) AppleWebKit/605.1.15",
-                Device::Mac,
+                Platform::Mac,
             ),
             (
                 "Mozilla/5.0 (Windows NT 10.0; Win64; x64; rv:140.0) Gecko/20100101",
-                Device::Computer,
+                Platform::Computer,
             ),
-            ("", Device::Computer),
+            ("", Platform::Computer),
         ] {
             let headers = HeaderMap::from_iter([(USER_AGENT, HeaderValue::from_static(browser))]);
-            assert_eq!(Device::of(&headers), expected, "{browser}");
+            assert_eq!(Platform::from_headers(&headers), expected, "{browser}");
         }
-        assert_eq!(Device::of(&HeaderMap::new()), Device::Computer);
+        assert_eq!(Platform::from_headers(&HeaderMap::new()), Platform::Computer);
     }
 }

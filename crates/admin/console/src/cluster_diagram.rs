@@ -11,7 +11,7 @@ use crate::{
 /// The laid-out diagram. One SVG unit is one pixel on a phone screen.
 #[derive(Template)]
 #[template(path = "cluster_diagram.html")]
-pub(crate) struct Drawing {
+pub(crate) struct Diagram {
     width: i32,
     height: i32,
     dots: Vec<Dot>,
@@ -26,8 +26,8 @@ pub(crate) struct Member<'a> {
     pub(crate) severity: &'static str,
     pub(crate) state: &'a str,
     pub(crate) is_silent: bool,
-    pub(crate) is_senior: bool,
-    pub(crate) is_here: bool,
+    pub(crate) is_leader: bool,
+    pub(crate) is_local: bool,
     pub(crate) report: Option<&'a NodeReport>,
 }
 
@@ -62,15 +62,15 @@ const WIDTH: i32 = 360;
 /// Center of the ring of nodes.
 const CENTER: (i32, i32) = (180, 165);
 /// Largest cluster in which every link is labeled. Beyond that, only local and broken links are.
-const LABELLED_MEMBERS: usize = 5;
+const FULLY_LABELED_MAX: usize = 5;
 /// Largest cluster that gets a diagram. Larger ones are shown only as a table.
 pub(crate) const DRAWN_MAX: usize = 12;
 /// Maximum number of characters that fit under a dot.
 const NAME_CHARS: usize = 11;
 
-impl Drawing {
+impl Diagram {
     /// Lays out the diagram. Returns `None` for fewer than two members or more than `DRAWN_MAX`.
-    pub(crate) fn of(members: &[Member<'_>]) -> Option<Self> {
+    pub(crate) fn new(members: &[Member<'_>]) -> Option<Self> {
         if members.len() < 2 || members.len() > DRAWN_MAX {
             return None;
         }
@@ -83,19 +83,19 @@ impl Drawing {
             } else {
                 y + 34
             },
-            name: short(member.name),
+            name: truncate_name(member.name),
             full_name: member.name.to_owned(),
             severity: member.severity,
             state: member.state.to_owned(),
             is_silent: member.is_silent,
-            is_senior: member.is_senior,
+            is_senior: member.is_leader,
         });
         let pairs = (0..members.len()).flat_map(|one| (one + 1..members.len()).map(move |other| (one, other)));
         Some(Self {
             width: WIDTH,
             height,
             dots: dots.collect(),
-            lines: pairs.map(|pair| Line::of(members, &positions, pair)).collect(),
+            lines: pairs.map(|pair| Line::new(members, &positions, pair)).collect(),
         })
     }
 }
@@ -110,11 +110,11 @@ impl Line {
         }
     }
 
-    fn of(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> Self {
+    fn new(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> Self {
         let (a, b) = (&members[one], &members[other]);
         let ends: Vec<&LinkInfo> = [(a, b), (b, a)]
             .into_iter()
-            .filter_map(|(from, to)| end(from, to))
+            .filter_map(|(from, to)| link_report(from, to))
             .collect();
         let state = if a.is_silent || b.is_silent {
             "cut"
@@ -130,12 +130,12 @@ impl Line {
         let round_trip = ends.iter().filter_map(|end| end.round_trip_micros).max();
         // Both ends count the same bytes, one as sent and one as received.
         let traffic = ends.iter().filter_map(|end| end.per_sec).max();
-        let is_labelled = members.len() <= LABELLED_MEMBERS || a.is_here || b.is_here || state == "cut";
+        let is_labeled = members.len() <= FULLY_LABELED_MAX || a.is_local || b.is_local || state == "cut";
 
         Self {
             from: positions[one],
             to: positions[other],
-            label: is_labelled.then(|| label(members, positions, (one, other))),
+            label: is_labeled.then(|| label_position(members, positions, (one, other))),
             names: (a.name.to_owned(), b.name.to_owned()),
             round_trip: match (state, round_trip) {
                 ("cut", _) => t("down##a link").to_owned(),
@@ -153,7 +153,7 @@ impl Line {
 }
 
 /// Returns the state of the link to `to`, as reported by `from`.
-fn end<'a>(from: &Member<'a>, to: &Member<'_>) -> Option<&'a LinkInfo> {
+fn link_report<'a>(from: &Member<'a>, to: &Member<'_>) -> Option<&'a LinkInfo> {
     from.report?.links.iter().find(|link| link.node == to.node)
 }
 
@@ -164,44 +164,44 @@ fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
         return (vec![(70, 62), (290, 62)], 124);
     }
     let (middle, radius) = ((f64::from(CENTER.0), f64::from(CENTER.1)), 122.0);
-    let place = |position: usize| {
-        let turn = std::f64::consts::TAU * position as f64 / count as f64;
+    let point_at = |position: usize| {
+        let angle = std::f64::consts::TAU * position as f64 / count as f64;
         (
-            rounded(middle.0 + radius * turn.sin()),
-            rounded(middle.1 - radius * turn.cos()),
+            rounded(middle.0 + radius * angle.sin()),
+            rounded(middle.1 - radius * angle.cos()),
         )
     };
-    let places: Vec<(i32, i32)> = (0..count).map(place).collect();
-    let lowest = places.iter().map(|(_, y)| *y).max().unwrap_or_default();
-    (places, lowest + 44)
+    let points: Vec<(i32, i32)> = (0..count).map(point_at).collect();
+    let lowest = points.iter().map(|(_, y)| *y).max().unwrap_or_default();
+    (points, lowest + 44)
 }
 
 /// Places a link's label at its midpoint, or closer to one end if other links cross there.
-fn label(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> (i32, i32) {
+fn label_position(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> (i32, i32) {
     let (from, to) = (positions[one], positions[other]);
-    let are_neighbours = other - one == 1 || other - one == members.len() - 1;
+    let are_adjacent = other - one == 1 || other - one == members.len() - 1;
     // How far along the link the label sits.
-    let way = match (members.len() > LABELLED_MEMBERS, are_neighbours) {
-        (true, _) if members[one].is_here => 64,
-        (true, _) if members[other].is_here => 36,
+    let percent = match (members.len() > FULLY_LABELED_MAX, are_adjacent) {
+        (true, _) if members[one].is_local => 64,
+        (true, _) if members[other].is_local => 36,
         (_, true) => 50,
         (_, false) => 26,
     };
-    let between = |a: i32, b: i32| a + (b - a) * way / 100;
+    let between = |a: i32, b: i32| a + (b - a) * percent / 100;
     (between(from.0, to.0), between(from.1, to.1))
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "coordinates are a few hundred units")]
-fn rounded(place: f64) -> i32 {
-    place.round() as i32
+fn rounded(coordinate: f64) -> i32 {
+    coordinate.round() as i32
 }
 
-fn short(name: &str) -> String {
+fn truncate_name(name: &str) -> String {
     if name.chars().count() <= NAME_CHARS {
         return name.to_owned();
     }
-    let begin: String = name.chars().take(NAME_CHARS - 1).collect();
-    format!("{begin}…")
+    let prefix: String = name.chars().take(NAME_CHARS - 1).collect();
+    format!("{prefix}…")
 }
 
 #[cfg(test)]
@@ -233,21 +233,21 @@ mod tests {
             severity: "good",
             state: "live",
             is_silent: false,
-            is_senior: node == 1,
-            is_here: node == 1,
+            is_leader: node == 1,
+            is_local: node == 1,
             report,
         }
     }
 
     #[track_caller]
     fn check(one: Option<&NodeReport>, other: Option<&NodeReport>, expected: (&str, &str, &str)) {
-        let drawing = Drawing::of(&[member(1, one), member(2, other)]).unwrap();
+        let drawing = Diagram::new(&[member(1, one), member(2, other)]).unwrap();
         let [line] = drawing.lines.try_into().ok().unwrap();
         assert_eq!((line.state, line.round_trip.as_str(), line.traffic.as_str()), expected);
     }
 
     #[test]
-    fn a_link_is_up_only_if_no_end_reports_it_cut() {
+    fn link_is_down_if_either_end_reports_it_down() {
         let (up, back, cut) = (report(&[(2, true)]), report(&[(1, true)]), report(&[(1, false)]));
         check(Some(&up), Some(&back), ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
         check(Some(&up), None, ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
@@ -256,13 +256,13 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_server_stays_in_the_drawing_with_its_links_cut() {
+    fn unresponsive_node_is_drawn_with_links_down() {
         let (up, back) = (report(&[(2, true)]), report(&[(1, true)]));
         let silent = Member {
             is_silent: true,
             ..member(3, None)
         };
-        let drawing = Drawing::of(&[member(1, Some(&up)), member(2, Some(&back)), silent]).unwrap();
+        let drawing = Diagram::new(&[member(1, Some(&up)), member(2, Some(&back)), silent]).unwrap();
         assert_eq!(
             drawing.lines.iter().map(|line| line.state).collect::<Vec<_>>(),
             ["up", "cut", "cut"]
@@ -271,10 +271,10 @@ mod tests {
     }
 
     #[test]
-    fn every_pair_has_a_line_and_everything_fits_into_the_diagram() {
+    fn layout_links_every_pair_and_stays_in_bounds() {
         for count in 2..=DRAWN_MAX {
             let members: Vec<_> = (1..=count as u64).map(|node| member(node, None)).collect();
-            let drawing = Drawing::of(&members).unwrap();
+            let drawing = Diagram::new(&members).unwrap();
             assert_eq!(drawing.lines.len(), count * (count - 1) / 2);
             let inside = |(x, y): (i32, i32)| (20..=WIDTH - 20).contains(&x) && (10..=drawing.height - 30).contains(&y);
             assert!(drawing.dots.iter().all(|dot| inside((dot.x, dot.y))), "{count}");
@@ -291,7 +291,7 @@ mod tests {
         }
         for count in [0, 1, DRAWN_MAX + 1] {
             let members: Vec<_> = (1..=count as u64).map(|node| member(node, None)).collect();
-            assert!(Drawing::of(&members).is_none());
+            assert!(Diagram::new(&members).is_none());
         }
     }
 }

@@ -101,28 +101,28 @@ pub(crate) fn with(cookie: Option<HeaderValue>, response: impl IntoResponse) -> 
 
 /// Returns the request's login token, without validating it.
 pub(crate) fn login(headers: &HeaderMap, channel: Channel) -> Option<Token> {
-    Token::read(Cookie::Login.read(headers, channel)?)
+    Token::parse(Cookie::Login.read(headers, channel)?)
 }
 
 /// Returns the token for a login that is awaiting its 2FA code.
 pub(crate) fn code(headers: &HeaderMap, channel: Channel) -> Option<Token> {
-    Token::read(Cookie::Code.read(headers, channel)?)
+    Token::parse(Cookie::Code.read(headers, channel)?)
 }
 
 /// Returns the pre-login CSRF token from the browser's cookie, or generates a new one.
 pub(crate) fn form_token(headers: &HeaderMap, channel: Channel) -> String {
-    let kept = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
-    kept.map_or_else(new_secret, str::to_owned)
+    let existing = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
+    existing.map_or_else(new_secret, str::to_owned)
 }
 
 /// Returns whether the submitted CSRF token matches the browser's cookie.
-pub(crate) fn is_own_form(headers: &HeaderMap, channel: Channel, sent: &str) -> bool {
+pub(crate) fn form_token_matches(headers: &HeaderMap, channel: Channel, sent: &str) -> bool {
     let expected = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
-    expected.is_some_and(|expected| is_same(expected, sent))
+    expected.is_some_and(|expected| constant_time_eq(expected, sent))
 }
 
 /// Compares two secrets in constant time.
-pub(crate) fn is_same(one: &str, other: &str) -> bool {
+pub(crate) fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_is_read_only_under_the_name_of_its_channel() {
+    fn cookie_name_must_match_channel() {
         check("a=b; __Host-hearth=x; c=d", Channel::Tls, Some("x"));
         check("a=b; hearth-console=x", Channel::Plain, Some("x"));
         check("hearth-console=x", Channel::Tls, None);
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn cookies_are_for_this_host_only_and_hidden_from_scripts() {
+    fn cookies_are_host_only_and_http_only() {
         let text = |value: Option<HeaderValue>| value.and_then(|value| value.to_str().ok().map(str::to_owned));
         assert_eq!(
             text(Cookie::Login.set("x", Channel::Tls)).as_deref(),

@@ -58,25 +58,25 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::NoProperty { .. }
         | OpsError::NoNode(_)
         | OpsError::NoRoom(_)
-        | OpsError::NoRoomAddress(_)
+        | OpsError::InvalidRoomJid(_)
         | OpsError::NoGroup(_)
         | OpsError::NoMember(_)
         | OpsError::NoMessage
         | OpsError::NoInvitation
         | OpsError::NoFile
-        | OpsError::NoPublished(_)
+        | OpsError::NoPubsubNode(_)
         | OpsError::NoBackup(_)
         | OpsError::NoReport
         | OpsError::NoDevice
-        | OpsError::NoSource(_)
+        | OpsError::NoAuthBackend(_)
         | OpsError::NoCache(_)
         | OpsError::NoSession(_)
-        | OpsError::NoSessionAddress(_)
+        | OpsError::InvalidSessionJid(_)
         | OpsError::NoToken(_)
         | OpsError::NoIntegration(_)
         | OpsError::NoChange(_)
-        | OpsError::NoAccountAddress(_) => StatusCode::NOT_FOUND,
-        OpsError::TooManyCodes | OpsError::TooManyTries => StatusCode::TOO_MANY_REQUESTS,
+        | OpsError::InvalidAccountJid(_) => StatusCode::NOT_FOUND,
+        OpsError::TooManyCodes | OpsError::TooManyAttempts => StatusCode::TOO_MANY_REQUESTS,
         OpsError::BadCursor | OpsError::Malformed { .. } => StatusCode::BAD_REQUEST,
         error if error.is_unavailable() => StatusCode::SERVICE_UNAVAILABLE,
         OpsError::Storage(_) => StatusCode::BAD_REQUEST,

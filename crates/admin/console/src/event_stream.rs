@@ -48,18 +48,18 @@ pub(crate) struct SseUpdates(Vec<Event>);
 
 impl SseUpdates {
     /// Replaces an element's contents, unless they are identical to what was last sent.
-    pub(crate) fn put(&mut self, element: &'static str, page: &impl Template, before: &mut String) {
+    pub(crate) fn replace(&mut self, element: &'static str, page: &impl Template, last_sent: &mut String) {
         let Ok(html) = page.render() else { return };
         // SSE treats a carriage return as a line terminator.
         let html = html.replace('\r', " ");
-        if html != *before {
-            before.clone_from(&html);
+        if html != *last_sent {
+            last_sent.clone_from(&html);
             self.0.insert(0, Event::default().event(element).data(html));
         }
     }
 
     /// Appends to an element's contents.
-    pub(crate) fn add(&mut self, element: &'static str, page: &impl Template) {
+    pub(crate) fn append(&mut self, element: &'static str, page: &impl Template) {
         if let Ok(html) = page.render() {
             self.0
                 .insert(0, Event::default().event(element).data(html.replace('\r', " ")));
@@ -70,7 +70,7 @@ impl SseUpdates {
 struct EventStream<S> {
     request: PageRequest,
     source: S,
-    checked_at: Instant,
+    login_checked_at: Instant,
     has_started: bool,
     updates: SseUpdates,
     summaries: watch::Receiver<Option<ClusterSummary>>,
@@ -95,13 +95,13 @@ struct BannerPage<'a> {
 
 /// Streams updates from `source` and the banner until the node stops, the login ends or the source is exhausted.
 pub(crate) fn stream(request: PageRequest, source: impl Source) -> Response {
-    let limit = Arc::clone(&request.console.live);
+    let limit = Arc::clone(&request.console.live_streams);
     open_stream(request, source, &limit)
 }
 
 /// Like [`stream()`], for pages that update only their banner. These are numerous, so they have a separate limit.
 pub(crate) fn stream_banner(request: PageRequest, source: impl Source) -> Response {
-    let limit = Arc::clone(&request.console.banners);
+    let limit = Arc::clone(&request.console.banner_streams);
     open_stream(request, source, &limit)
 }
 
@@ -119,7 +119,7 @@ fn open_stream(request: PageRequest, source: impl Source, limit: &Arc<Semaphore>
         banner: String::new(),
         request,
         source,
-        checked_at: Instant::now(),
+        login_checked_at: Instant::now(),
         has_started: false,
         updates: SseUpdates(vec![Event::default().retry(RETRY_DELAY)]),
         _permit: permit,
@@ -162,16 +162,16 @@ impl<S: Source> EventStream<S> {
     fn update_banner(&mut self) {
         let summary = self.summaries.borrow_and_update().clone();
         if let Some(summary) = summary {
-            let banner = Banner::of(&summary);
+            let banner = Banner::from_summary(&summary);
             self.updates
-                .put("banner", &BannerPage { banner: &banner }, &mut self.banner);
+                .replace("banner", &BannerPage { banner: &banner }, &mut self.banner);
         }
     }
 
     /// Waits for a change or for shutdown, periodically revalidating the login.
     async fn wait(&mut self) -> Wakeup {
         loop {
-            let check = tokio::time::sleep_until(self.checked_at + LOGIN_CHECK_INTERVAL);
+            let check = tokio::time::sleep_until(self.login_checked_at + LOGIN_CHECK_INTERVAL);
             tokio::select! {
                 biased;
                 () = self.request.console.stop.cancelled() => return Wakeup::End,
@@ -182,7 +182,7 @@ impl<S: Source> EventStream<S> {
             if !self.is_logged_in().await {
                 return Wakeup::End;
             }
-            self.checked_at = Instant::now();
+            self.login_checked_at = Instant::now();
         }
     }
 

@@ -50,11 +50,11 @@ impl Fields {
 
     /// Returns a field's raw value, or an empty string if it is missing.
     pub(crate) fn raw(&self, name: &str) -> &str {
-        self.sent(name).unwrap_or_default()
+        self.raw_opt(name).unwrap_or_default()
     }
 
     /// Returns a field's raw value, or `None` if it is missing.
-    pub(crate) fn sent(&self, name: &str) -> Option<&str> {
+    pub(crate) fn raw_opt(&self, name: &str) -> Option<&str> {
         let found = self.0.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
     }
@@ -87,7 +87,7 @@ impl From<Vec<(String, String)>> for Fields {
 }
 
 /// Appends the non-empty `fields` to `path` as query parameters. `path` may already have a query string.
-pub(crate) fn address(path: &str, fields: &[(&str, &str)]) -> String {
+pub(crate) fn with_query(path: &str, fields: &[(&str, &str)]) -> String {
     let mut query = form_urlencoded::Serializer::new(String::new());
     for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
         query.append_pair(name, value);
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_input_can_be_parsed() {
+    fn parsing_tolerates_malformed_input() {
         let fields = Fields::parse(b"a=1&a=2&b=+x%00%0a+&c&%ff=%ff&d=yes");
         assert_eq!(fields.raw("a"), "1", "the first value should win");
         assert_eq!(fields.all("a"), ["1", "2"]);
@@ -125,9 +125,9 @@ mod tests {
     }
 
     #[test]
-    fn a_url_has_all_values_except_empty_ones() {
-        assert_eq!(address("/x", &[("a", ""), ("b", "1&c=2")]), "/x?b=1%26c%3D2");
-        assert_eq!(address("/x", &[("a", "")]), "/x");
-        assert_eq!(address("/x?a=1", &[("b", "2")]), "/x?a=1&b=2");
+    fn query_omits_empty_values() {
+        assert_eq!(with_query("/x", &[("a", ""), ("b", "1&c=2")]), "/x?b=1%26c%3D2");
+        assert_eq!(with_query("/x", &[("a", "")]), "/x");
+        assert_eq!(with_query("/x?a=1", &[("b", "2")]), "/x?a=1&b=2");
     }
 }

@@ -63,10 +63,10 @@ pub(crate) fn moment(time: &Timestamp) -> String {
 
 /// Formats a time relative to now, in the largest whole unit. `live.js` refreshes it using the same rules.
 pub(crate) fn ago(time: &Timestamp) -> String {
-    distance(*time, Timestamp::now())
+    relative_time(*time, Timestamp::now())
 }
 
-fn distance(time: Timestamp, now: Timestamp) -> String {
+fn relative_time(time: Timestamp, now: Timestamp) -> String {
     let minutes = now.duration_since(time).as_secs().unsigned_abs() / 60;
     match (time <= now, minutes / 1_440, minutes / 60, minutes) {
         (.., 0) => t("just now").to_owned(),
@@ -89,7 +89,7 @@ pub(crate) fn day_start(text: &str, days_later: i64) -> Option<Timestamp> {
 }
 
 /// Parses a local date and time such as 2026-11-28T14:30.
-pub(crate) fn read_time(text: &str) -> Option<Timestamp> {
+pub(crate) fn parse_time(text: &str) -> Option<Timestamp> {
     zone().to_timestamp(text.parse().ok()?).ok()
 }
 
@@ -134,7 +134,7 @@ pub(crate) fn availability(show: Option<&str>) -> &'static str {
 /// Formats a duration using its two largest units, omitting the second if it is zero.
 pub(crate) fn span(secs: u64) -> String {
     let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);
-    with_units(&match (days, hours, minutes, secs % 60) {
+    join_units(&match (days, hours, minutes, secs % 60) {
         (0, 0, 0, secs) => t1("{0} s", secs),
         (0, 0, minutes, 0) => t1("{0} min", minutes),
         (0, 0, minutes, secs) => t2("{0} min {1} s", minutes, secs),
@@ -146,7 +146,7 @@ pub(crate) fn span(secs: u64) -> String {
 }
 
 /// Joins each number to its unit with a no-break space.
-fn with_units(text: &str) -> String {
+fn join_units(text: &str) -> String {
     let mut previous = ' ';
     let joined = text
         .chars()
@@ -215,19 +215,19 @@ pub(crate) fn bytes(count: &u64) -> String {
     const STEP: u64 = 1024;
     match *count {
         count @ 0..STEP => format!("{count}\u{a0}B"),
-        count if count < STEP * STEP => tenths(count, STEP, "KiB"),
-        count if count < STEP * STEP * STEP => tenths(count, STEP * STEP, "MiB"),
-        count => tenths(count, STEP * STEP * STEP, "GiB"),
+        count if count < STEP * STEP => scaled(count, STEP, "KiB"),
+        count if count < STEP * STEP * STEP => scaled(count, STEP * STEP, "MiB"),
+        count => scaled(count, STEP * STEP * STEP, "GiB"),
     }
 }
 
-fn tenths(count: u64, unit: u64, name: &str) -> String {
+fn scaled(count: u64, unit: u64, name: &str) -> String {
     let tenths = u128::from(count) * 10 / u128::from(unit);
     format!("{}\u{a0}{name}", decimal(u64::try_from(tenths).unwrap_or(u64::MAX)))
 }
 
 /// Returns `part` as a percentage of `whole`, or `None` if `whole` is 0.
-pub(crate) fn share(part: u64, whole: u64) -> Option<u64> {
+pub(crate) fn percentage(part: u64, whole: u64) -> Option<u64> {
     (whole > 0).then(|| u64::try_from(u128::from(part) * 100 / u128::from(whole)).unwrap_or(100))
 }
 
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_sizes_and_percentages_are_readable() {
+    fn formats_times_sizes_and_percentages() {
         for (secs, expected) in [
             (0, "0\u{a0}s"),
             (59, "59\u{a0}s"),
@@ -276,7 +276,10 @@ mod tests {
             "silent for 10\u{a0}s, since 1970-01-01 00:00:10 UTC"
         );
         assert_eq!(cpu(&1_234), "123.4\u{a0}%");
-        assert_eq!((share(1, 3), share(0, 0), share(3, 3)), (Some(33), None, Some(100)));
+        assert_eq!(
+            (percentage(1, 3), percentage(0, 0), percentage(3, 3)),
+            (Some(33), None, Some(100))
+        );
         assert_eq!(time(&Timestamp::UNIX_EPOCH), "1970-01-01 00:00:00 UTC");
         assert_eq!(exact_time(ops::time(1_000_001)), "1970-01-01T00:00:01.000001Z");
         assert_eq!(day_start("1970-01-02", 1), "1970-01-03T00:00:00Z".parse().ok());
@@ -285,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_and_distances_in_time_are_readable() {
+    fn formats_counts_and_relative_times() {
         assert_eq!([999, 1_000, 12_003_040].map(count), ["999", "1,000", "12,003,040"]);
         for (secs, expected) in [
             (-59, "just now"),
@@ -296,24 +299,31 @@ mod tests {
             (150, "in 2 minutes"),
             (86_400, "in 1 day"),
         ] {
-            assert_eq!(distance(ops::time(secs * 1_000_000), Timestamp::UNIX_EPOCH), expected);
+            assert_eq!(
+                relative_time(ops::time(secs * 1_000_000), Timestamp::UNIX_EPOCH),
+                expected
+            );
         }
     }
 
     #[tokio::test]
-    async fn times_are_shown_and_read_in_the_time_zone_of_the_browser() {
+    async fn times_use_browser_time_zone() {
         let at = |text: &str| text.parse::<Timestamp>().ok();
-        let berlin = language::Locale::of("en", "Europe/Berlin").scope(async {
+        let berlin = language::Locale::new("en", "Europe/Berlin").scope(async {
             let shown = ["2026-01-31T23:30Z", "2026-07-31T23:30Z"].map(|time| at(time).map(|time| minute(&time)));
             assert_eq!(
                 shown.map(Option::unwrap_or_default),
                 ["2026-02-01 00:30", "2026-08-01 01:30"]
             );
-            assert_eq!(day_start("2026-03-29", 1), at("2026-03-29T22:00Z"), "DST makes this a 23-hour day");
-            assert_eq!(read_time("2026-01-31T12:00"), at("2026-01-31T11:00Z"));
+            assert_eq!(
+                day_start("2026-03-29", 1),
+                at("2026-03-29T22:00Z"),
+                "DST makes this a 23-hour day"
+            );
+            assert_eq!(parse_time("2026-01-31T12:00"), at("2026-01-31T11:00Z"));
         });
         berlin.await;
-        let unknown = language::Locale::of("en", "../../etc/passwd").scope(async { minute(&Timestamp::UNIX_EPOCH) });
+        let unknown = language::Locale::new("en", "../../etc/passwd").scope(async { minute(&Timestamp::UNIX_EPOCH) });
         assert_eq!(unknown.await, "1970-01-01 00:00 UTC");
     }
 }

@@ -2,7 +2,7 @@
 
 use ops::{
     Role,
-    cluster::{ClusterSummary, FailedServer, NodeState, SlowServer},
+    cluster::{ClusterSummary, FailedNode, NodeState, SlowNode},
 };
 
 use crate::{
@@ -49,7 +49,7 @@ pub(crate) struct Banner {
 const NAMED_MAX: usize = 3;
 
 impl Frame {
-    pub(crate) fn new(title: &str, path: &str, user: &CurrentUser, headline: &ClusterSummary) -> Self {
+    pub(crate) fn new(title: &str, path: &str, user: &CurrentUser, summary: &ClusterSummary) -> Self {
         let role = user.actor.role();
         let (menu, tabs) = menu::menu(role, path);
         Self {
@@ -58,7 +58,7 @@ impl Frame {
             menu,
             tabs,
             chapter: manual::chapter(path),
-            banner: Banner::of(headline),
+            banner: Banner::from_summary(summary),
             who: user.actor.to_string(),
             role: translate_message(role),
             permissions: role.clone(),
@@ -76,17 +76,17 @@ impl Frame {
 }
 
 impl Banner {
-    pub(crate) fn of(headline: &ClusterSummary) -> Self {
-        let because = |text: &str| match &headline.problem {
+    pub(crate) fn from_summary(summary: &ClusterSummary) -> Self {
+        let with_problem = |text: &str| match &summary.problem {
             Some(problem) => format!("{text}: {}", translate_message(problem)),
             None => text.to_owned(),
         };
-        let total = headline.members + headline.failed.len();
-        let failed = failed_servers(&headline.failed);
+        let total = summary.members + summary.failed.len();
+        let failed = describe_failed_nodes(&summary.failed);
 
-        let (severity, text) = match (headline.state, headline.members, failed) {
-            (NodeState::Alone, _, _) if headline.problem.is_some() => {
-                ("bad", because(t("This node is not in the cluster")))
+        let (severity, text) = match (summary.state, summary.members, failed) {
+            (NodeState::Alone, _, _) if summary.problem.is_some() => {
+                ("bad", with_problem(t("This node is not in the cluster")))
             }
             (NodeState::Alone, _, Some(failed)) => ("bad", format!("{}. {failed}", t("Clustering is disabled"))),
             (NodeState::Alone, _, None) => ("calm", t("Clustering is disabled").to_owned()),
@@ -95,28 +95,28 @@ impl Banner {
             }
             (NodeState::Member, 0 | 1, None) => ("warn", t("Single-node cluster: no failover").to_owned()),
             (NodeState::Member, members, None) => {
-                let senior = headline.senior.as_deref();
-                let text = match senior {
+                let leader = summary.leader.as_deref();
+                let text = match leader {
                     Some(name) => t2("{0} members, leader {1}", members, name),
                     None => t1("{0} members, currently no leader", members),
                 };
                 ("good", text)
             }
-            (NodeState::Joining, ..) => ("warn", because(t("This node is joining the cluster"))),
+            (NodeState::Joining, ..) => ("warn", with_problem(t("This node is joining the cluster"))),
             (NodeState::Fenced, ..) => (
                 "bad",
-                because(t("This node is cut off from the cluster and is not serving clients")),
+                with_problem(t("This node is cut off from the cluster and is not serving clients")),
             ),
             (NodeState::Draining, ..) => (
                 "warn",
                 t("This node is draining its sessions and will then stop").to_owned(),
             ),
             (NodeState::Silent | NodeState::Unknown, ..) => {
-                ("bad", because(t("This node’s cluster state is unknown")))
+                ("bad", with_problem(t("This node’s cluster state is unknown")))
             }
         };
 
-        match slow_servers(&headline.slow) {
+        match describe_slow_nodes(&summary.slow) {
             Some(slow) if severity != "bad" => Self {
                 severity: "warn",
                 text: format!("{text} · {slow}"),
@@ -127,7 +127,7 @@ impl Banner {
 }
 
 /// Lists the slow nodes, or returns `None` if there are none.
-fn slow_servers(slow: &[SlowServer]) -> Option<String> {
+fn describe_slow_nodes(slow: &[SlowNode]) -> Option<String> {
     let names: Vec<&str> = slow.iter().map(|server| server.name.as_str()).collect();
     match names.len() {
         0 => None,
@@ -138,8 +138,8 @@ fn slow_servers(slow: &[SlowServer]) -> Option<String> {
 }
 
 /// Lists the failed nodes and when they stopped responding, or returns `None` if there are none.
-fn failed_servers(failed: &[FailedServer]) -> Option<String> {
-    let describe = |server: &FailedServer| match &server.silent_since {
+fn describe_failed_nodes(failed: &[FailedNode]) -> Option<String> {
+    let describe = |server: &FailedNode| match &server.silent_since {
         Some(since) => t2("{0} unresponsive since {1}", &server.name, format::minute(since)),
         None => t1("{0} cut off from the cluster", &server.name),
     };
@@ -156,30 +156,30 @@ mod tests {
 
     use super::*;
 
-    fn check(state: NodeState, members: usize, senior: Option<&str>, problem: Option<&str>, expected: (&str, &str)) {
-        let headline = ClusterSummary {
+    fn check(state: NodeState, members: usize, leader: Option<&str>, problem: Option<&str>, expected: (&str, &str)) {
+        let summary = ClusterSummary {
             state,
             members,
-            senior: senior.map(str::to_owned),
+            leader: leader.map(str::to_owned),
             problem: problem.map(Text::untranslated),
             failed: Vec::new(),
             slow: Vec::new(),
         };
-        let banner = Banner::of(&headline);
+        let banner = Banner::from_summary(&summary);
         assert_eq!((banner.severity, banner.text.as_str()), expected);
     }
 
     fn check_failed(state: NodeState, members: usize, failed: &[(&str, Option<i64>)], expected: &str) {
-        let server = |(name, silent_since): &(&str, Option<i64>)| FailedServer {
+        let server = |(name, silent_since): &(&str, Option<i64>)| FailedNode {
             node: 7,
             name: (*name).to_owned(),
             link_name: (*name).to_owned(),
             silent_since: silent_since.map(ops::time),
         };
-        let banner = Banner::of(&ClusterSummary {
+        let banner = Banner::from_summary(&ClusterSummary {
             state,
             members,
-            senior: Some("n1".to_owned()),
+            leader: Some("n1".to_owned()),
             problem: None,
             failed: failed.iter().map(server).collect(),
             slow: Vec::new(),
@@ -188,8 +188,8 @@ mod tests {
     }
 
     #[test]
-    fn the_banner_names_slow_servers() {
-        let server = |number| SlowServer {
+    fn banner_lists_slow_nodes() {
+        let server = |number| SlowNode {
             name: format!("n{number}"),
             link_name: format!("n{number}"),
             slowness: ops::cluster::Slow {
@@ -220,10 +220,10 @@ mod tests {
                 "This server is cut off from its cluster and is not serving clients",
             ),
         ] {
-            let banner = Banner::of(&ClusterSummary {
+            let banner = Banner::from_summary(&ClusterSummary {
                 state,
                 members: 5,
-                senior: Some("n1".to_owned()),
+                leader: Some("n1".to_owned()),
                 problem: None,
                 failed: Vec::new(),
                 slow: (1..=count).map(server).collect(),
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn the_banner_names_failed_servers_in_every_state() {
+    fn banner_lists_failed_nodes_in_every_state() {
         let silent = ("chat2", Some(0));
         check_failed(
             NodeState::Member,
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_banner_shows_the_state_of_the_cluster() {
+    fn banner_shows_cluster_state() {
         check(NodeState::Alone, 0, None, None, ("calm", "Clustering is off"));
         let text = "This server is not in the cluster: no port is free";
         check(NodeState::Alone, 0, None, Some("no port is free"), ("bad", text));

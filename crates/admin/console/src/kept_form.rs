@@ -12,7 +12,7 @@ use crate::{assets, error_page::rendered, fields::Fields, language::filters, pag
 
 /// A form submission that is waiting for the user to log in again.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KeptForm {
+pub(crate) struct PendingForm {
     /// The path that the form was posted to.
     path: String,
     fields: Vec<(String, String)>,
@@ -24,7 +24,7 @@ struct ContinuePage<'a> {
     style: &'static str,
     icon: &'static str,
     csrf: String,
-    form: &'a KeptForm,
+    form: &'a PendingForm,
 }
 
 /// Name of the hidden field that carries the original path.
@@ -32,14 +32,14 @@ const PATH: &str = "kept-path";
 /// Prefix added to the name of each preserved field.
 const PREFIX: &str = "kept:";
 /// Logout forms, which are pointless to resubmit.
-const ENDS_LOGIN: [&str; 2] = ["/logout", "/me/logout-everywhere"];
+const LOGOUT_PATHS: [&str; 2] = ["/logout", "/me/logout-everywhere"];
 
-impl KeptForm {
+impl PendingForm {
     /// Captures a submitted form. Returns `None` unless the browser confirms that it came from a console page, so that
     /// an attacker cannot trick an administrator into resubmitting a cross-site form.
-    pub(crate) fn of(request: &Parts, fields: &Fields) -> Option<Self> {
+    pub(crate) fn capture(request: &Parts, fields: &Fields) -> Option<Self> {
         let path = safe_path(request.uri.path());
-        let is_kept = path != "/" && !ENDS_LOGIN.contains(&path) && is_own_page(&request.headers);
+        let is_kept = path != "/" && !LOGOUT_PATHS.contains(&path) && is_same_origin(&request.headers);
         is_kept.then(|| Self {
             path: path.to_owned(),
             fields: owned(fields.iter().filter(|(name, _)| *name != "csrf")),
@@ -47,7 +47,7 @@ impl KeptForm {
     }
 
     /// Recovers the original form from a login form's hidden fields.
-    pub(crate) fn read(login: &Fields) -> Option<Self> {
+    pub(crate) fn from_login_form(login: &Fields) -> Option<Self> {
         let path = safe_path(login.raw(PATH));
         let kept = login.iter();
         let kept = kept.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
@@ -58,7 +58,7 @@ impl KeptForm {
     }
 
     /// Encodes the form as hidden fields for the login form.
-    pub(crate) fn hidden(&self) -> Vec<(String, String)> {
+    pub(crate) fn hidden_fields(&self) -> Vec<(String, String)> {
         let path = (PATH.to_owned(), self.path.clone());
         let fields = self.fields.iter();
         let fields = fields.map(|(name, value)| (format!("{PREFIX}{name}"), value.clone()));
@@ -66,7 +66,7 @@ impl KeptForm {
     }
 
     /// Renders a page that offers to resubmit the form with the current login's CSRF token.
-    pub(crate) fn ask(&self, status: StatusCode, login: &Token) -> Response {
+    pub(crate) fn prompt(&self, status: StatusCode, login: &Token) -> Response {
         let page = ContinuePage {
             style: assets::style(),
             icon: assets::icon(),
@@ -79,7 +79,7 @@ impl KeptForm {
 
 /// Returns whether the browser confirms a same-origin submission. Cross-site requests have already been rejected, so
 /// any `Origin` header is ours.
-fn is_own_page(headers: &HeaderMap) -> bool {
+fn is_same_origin(headers: &HeaderMap) -> bool {
     const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
     headers.contains_key(ORIGIN) || headers.get(SITE).is_some_and(|site| site == "same-origin")
 }
@@ -96,25 +96,29 @@ mod tests {
 
     use super::*;
 
-    fn sent(path: &str, header: (&'static str, &'static str)) -> Option<KeptForm> {
+    fn submit(path: &str, header: (&'static str, &'static str)) -> Option<PendingForm> {
         let request = Request::post(path).header(header.0, header.1).body(Body::empty());
         let (parts, _) = request.expect("valid request").into_parts();
-        KeptForm::of(&parts, &Fields::parse(b"csrf=x&body=Hello&jid=a&jid=b"))
+        PendingForm::capture(&parts, &Fields::parse(b"csrf=x&body=Hello&jid=a&jid=b"))
     }
 
     #[test]
-    fn a_form_comes_back_from_the_login_form_unchanged() {
-        let form = sent("/sessions/announce", ("origin", "https://chat.example.org")).expect("form should be preserved");
-        let hidden = form.hidden();
+    fn form_round_trips_through_login_form() {
+        let form =
+            submit("/sessions/announce", ("origin", "https://chat.example.org")).expect("form should be preserved");
+        let hidden = form.hidden_fields();
         let names: Vec<&str> = hidden.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["kept-path", "kept:body", "kept:jid", "kept:jid"]);
         let mut body = form_urlencoded::Serializer::new("address=juliet&password=secret".to_owned());
         body.extend_pairs(hidden);
-        assert_eq!(KeptForm::read(&Fields::parse(body.finish().as_bytes())), Some(form));
+        assert_eq!(
+            PendingForm::from_login_form(&Fields::parse(body.finish().as_bytes())),
+            Some(form)
+        );
     }
 
     #[test]
-    fn only_forms_of_the_console_itself_are_kept() {
+    fn only_same_origin_forms_are_preserved() {
         for (path, header, is_kept) in [
             ("/accounts/new", ("sec-fetch-site", "same-origin"), true),
             ("/accounts/new", ("sec-fetch-site", "none"), false),
@@ -122,7 +126,7 @@ mod tests {
             ("/logout", ("sec-fetch-site", "same-origin"), false),
             ("/", ("sec-fetch-site", "same-origin"), false),
         ] {
-            assert_eq!(sent(path, header).is_some(), is_kept, "{path} {header:?}");
+            assert_eq!(submit(path, header).is_some(), is_kept, "{path} {header:?}");
         }
         for login in [
             "",
@@ -130,7 +134,11 @@ mod tests {
             "kept-path=//evil.example",
             "kept-path=https://evil.example",
         ] {
-            assert_eq!(KeptForm::read(&Fields::parse(login.as_bytes())), None, "{login}");
+            assert_eq!(
+                PendingForm::from_login_form(&Fields::parse(login.as_bytes())),
+                None,
+                "{login}"
+            );
         }
     }
 }

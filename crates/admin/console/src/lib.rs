@@ -81,9 +81,9 @@ pub(crate) struct Console {
     /// Tracks in-flight form submissions so that shutdown can wait for them.
     changes: TaskTracker,
     /// Limits concurrent event streams for live pages.
-    live: Arc<Semaphore>,
+    live_streams: Arc<Semaphore>,
     /// Limits concurrent banner-only event streams.
-    banners: Arc<Semaphore>,
+    banner_streams: Arc<Semaphore>,
 }
 
 impl FromRef<Console> for Channel {
@@ -117,8 +117,8 @@ pub fn pages(
         channel,
         stop: stop.clone(),
         changes: changes.clone(),
-        live: Arc::new(Semaphore::new(LIVE_MAX)),
-        banners: Arc::new(Semaphore::new(BANNERS_MAX)),
+        live_streams: Arc::new(Semaphore::new(LIVE_MAX)),
+        banner_streams: Arc::new(Semaphore::new(BANNERS_MAX)),
     };
     let protected = auth::require_login(routes::protected(&console), &console);
     let all_routes = routes::public(&console).fallback_service(protected);

@@ -110,19 +110,19 @@ const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-
 
 /// Returns the URL of the manual chapter for the console page at `path`.
 pub(crate) fn chapter(path: &str) -> String {
-    let fits = |pattern: &str| {
-        let mut names = path.split('/');
-        let is_next = |wanted: &str| names.next().is_some_and(|name| wanted == "*" || wanted == name);
+    let is_match = |pattern: &str| {
+        let mut segments = path.split('/');
+        let is_next = |wanted: &str| segments.next().is_some_and(|name| wanted == "*" || wanted == name);
         pattern.split('/').all(is_next)
     };
-    let found = CHAPTERS.iter().find(|(pattern, _)| fits(pattern));
-    let place = found.map_or(FIRST_PAGE, |(_, place)| place);
-    let (file, language) = (place.split('#').next().unwrap_or(place), language::current().tag);
+    let found = CHAPTERS.iter().find(|(pattern, _)| is_match(pattern));
+    let target = found.map_or(FIRST_PAGE, |(_, target)| target);
+    let (file, language) = (target.split('#').next().unwrap_or(target), language::current().tag);
     if TRANSLATED.contains(&(language, file)) {
         // Drop the fragment, because translated headings have different anchors.
         return format!("/manual/{language}/{file}");
     }
-    format!("/manual/{place}")
+    format!("/manual/{target}")
 }
 
 /// Redirects `/manual` to the index page.
@@ -133,10 +133,10 @@ pub(crate) async fn first_page() -> Redirect {
 /// Serves `/manual/{*path}`.
 pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String>) -> Response {
     let directory = &console.manual;
-    let found = if path.ends_with(".html") && static_files::is_inside(&path) {
+    let found = if path.ends_with(".html") && static_files::is_safe_path(&path) {
         fs::read_to_string(directory.join(&path)).await.ok().map(page)
     } else {
-        static_files::send(directory, &path, "no-cache").await
+        static_files::serve(directory, &path, "no-cache").await
     };
     match found {
         Some(response) => response,
@@ -170,7 +170,7 @@ mod tests {
     use super::chapter;
 
     #[test]
-    fn a_page_gets_the_chapter_of_the_first_row_that_fits() {
+    fn first_matching_pattern_selects_chapter() {
         for (path, expected) in [
             ("/", "first-start.html#the-console"),
             ("/hosts", "domain.html#several-domains"),

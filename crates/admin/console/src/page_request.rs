@@ -15,7 +15,7 @@ use crate::{
     auth::CurrentUser,
     cookies::{self, Cookie},
     error_page::{self, PlainError},
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     frame::Frame,
     language::{Label, t, translate_message},
     paging::{self, Paging},
@@ -23,24 +23,24 @@ use crate::{
 };
 
 /// The return type of page handlers.
-pub(crate) type Answer = Result<Response, Refusal>;
+pub(crate) type PageResult = Result<Response, Rejection>;
 
 /// An early exit from a page handler. Operation errors convert into this type, so `?` produces an error page.
-pub(crate) enum Refusal {
+pub(crate) enum Rejection {
     /// An error page with the given status and message.
     Error(StatusCode, String),
     /// A page that prompts for confirmation before the action proceeds.
-    Question(Box<Response>),
+    Confirmation(Box<Response>),
 }
 
-impl Refusal {
+impl Rejection {
     /// Creates a rejection that renders an error page.
-    pub(crate) fn new(status: StatusCode, why: &str) -> Self {
-        Self::Error(status, why.to_owned())
+    pub(crate) fn new(status: StatusCode, message: &str) -> Self {
+        Self::Error(status, message.to_owned())
     }
 }
 
-impl From<OpsError> for Refusal {
+impl From<OpsError> for Rejection {
     fn from(error: OpsError) -> Self {
         Self::Error(error_page::status(&error), translate_message(&error))
     }
@@ -69,7 +69,7 @@ impl FromRequestParts<Console> for PageRequest {
         let Some(user) = parts.extensions.get::<CurrentUser>().cloned() else {
             return Err(PlainError(StatusCode::UNAUTHORIZED, t("You are not logged in.")).into_response());
         };
-        let unreadable = || PlainError(StatusCode::BAD_REQUEST, t("Invalid URL.")).into_response();
+        let invalid_url = || PlainError(StatusCode::BAD_REQUEST, t("Invalid URL.")).into_response();
         let params = match RawPathParams::from_request_parts(parts, console).await {
             Ok(params) => params
                 .iter()
@@ -77,7 +77,7 @@ impl FromRequestParts<Console> for PageRequest {
                 .collect(),
             // Requests that match no route have no path parameters.
             Err(RawPathParamsRejection::MissingPathParams(_)) => HashMap::new(),
-            Err(_) => return Err(unreadable()),
+            Err(_) => return Err(invalid_url()),
         };
         Ok(Self {
             console: console.clone(),
@@ -159,28 +159,28 @@ impl PageRequest {
 
     /// Redirects to `path` after a successful change, showing `notice` as a flash message.
     pub(crate) fn done(&self, path: &str, notice: Label) -> Response {
-        self.done_saying(path, notice.translate())
+        self.done_with_message(path, notice.translate())
     }
 
     /// Like [`PageRequest::done`], but takes an already translated notice.
-    pub(crate) fn done_saying(&self, path: &str, notice: &str) -> Response {
+    pub(crate) fn done_with_message(&self, path: &str, notice: &str) -> Response {
         let signature = self.user.token.sign(notice);
-        Redirect::to(&address(path, &[("done", notice), ("signature", &signature)])).into_response()
+        Redirect::to(&with_query(path, &[("done", notice), ("signature", &signature)])).into_response()
     }
 
     /// Returns the flash message from the query string. Its signature proves that it came from [`PageRequest::done`]
     /// rather than a crafted link.
     fn notice(&self) -> Option<String> {
-        let notice = self.query.sent("done")?;
+        let notice = self.query.raw_opt("done")?;
         let signature = self.user.token.sign(notice);
-        cookies::is_same(&signature, self.query.raw("signature")).then(|| notice.to_owned())
+        cookies::constant_time_eq(&signature, self.query.raw("signature")).then(|| notice.to_owned())
     }
 
     /// Converts a rejection into a response.
-    pub(crate) async fn refuse(&self, refusal: Refusal) -> Response {
-        match refusal {
-            Refusal::Error(status, why) => error_page::framed(self.frame("").await, status, &why),
-            Refusal::Question(page) => *page,
+    pub(crate) async fn reject(&self, rejection: Rejection) -> Response {
+        match rejection {
+            Rejection::Error(status, why) => error_page::framed(self.frame("").await, status, &why),
+            Rejection::Confirmation(page) => *page,
         }
     }
 }

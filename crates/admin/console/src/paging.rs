@@ -4,7 +4,7 @@
 //! a trail of the preceding pages' cursors.
 
 use crate::{
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     format,
     language::{t1, t3},
 };
@@ -29,7 +29,7 @@ pub(crate) struct Paging {
     /// Each page size and its link, which is `None` for the current size. Empty if the list needs no pagination.
     pub(crate) sizes: Vec<(u32, Option<String>)>,
     /// Number of entries before this page, if known.
-    skipped: Option<u64>,
+    offset: Option<u64>,
 }
 
 /// Returns the page size requested in the query, or `default` if it is missing or not allowed.
@@ -65,9 +65,9 @@ impl Paging {
             } else {
                 size.to_string()
             };
-            address(
+            with_query(
                 &url(cursor),
-                &[("size", &size), ("page", &number), ("back", &joined(trail))],
+                &[("size", &size), ("page", &number), ("back", &encode_trail(trail))],
             )
         };
 
@@ -81,12 +81,13 @@ impl Paging {
         trail.extend((!is_first).then_some(cursor));
         let next = next.map(|next| link(&next, number.and_then(|number| number.checked_add(1)), &trail, size));
 
-        let is_long = !is_first || next.is_some() || size != default_size;
-        let sizes = if is_long { SIZES.to_vec() } else { Vec::new() };
+        let is_paginated = !is_first || next.is_some() || size != default_size;
+        let sizes = if is_paginated { SIZES.to_vec() } else { Vec::new() };
         Self {
             place: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
-            skipped: number.map(|number| u64::from(number - 1) * u64::from(size)),
-            sizes: sizes.into_iter()
+            offset: number.map(|number| u64::from(number - 1) * u64::from(size)),
+            sizes: sizes
+                .into_iter()
                 .map(|other| (other, (other != size).then(|| link("", None, &[], other))))
                 .collect(),
             is_first,
@@ -97,11 +98,13 @@ impl Paging {
     }
 
     /// Labels the page with its entry range and the total, which is only a lower bound if the count was truncated.
-    pub(crate) fn with_total(mut self, shown: usize, total: u64, is_cut: bool) -> Self {
-        if let Some(skipped) = self.skipped && shown > 0 {
+    pub(crate) fn with_total(mut self, shown: usize, total: u64, is_truncated: bool) -> Self {
+        if let Some(skipped) = self.offset
+            && shown > 0
+        {
             let last = skipped + shown as u64;
             let [from, to, total] = [skipped + 1, last, total.max(last)].map(format::count);
-            self.place = match is_cut {
+            self.place = match is_truncated {
                 true => t3("{0}–{1} of more than {2}", from, to, total),
                 false => t3("{0}–{1} of {2}", from, to, total),
             };
@@ -111,7 +114,7 @@ impl Paging {
 }
 
 /// Joins as many of the most recent cursors as fit in `TRAIL_BYTES_MAX`.
-fn joined(trail: &[&str]) -> String {
+fn encode_trail(trail: &[&str]) -> String {
     let mut bytes = 0;
     let too_many = trail.iter().rposition(|cursor| {
         bytes += cursor.len() + SEPARATOR.len();
@@ -129,12 +132,12 @@ mod tests {
         let query = Fields::parse(url.split_once('?').unwrap_or_default().1.as_bytes());
         let next = format!("{:099}", query.raw("after").parse().unwrap_or(0) + 1);
         Paging::new(&query, "after", 50, Some(next), |after| {
-            address("/x", &[("after", after)])
+            with_query("/x", &[("after", after)])
         })
     }
 
     #[test]
-    fn the_way_back_has_the_same_pages_as_far_as_an_address_can_hold_them() {
+    fn previous_links_retrace_pages_up_to_trail_limit() {
         let mut urls = vec!["/x?size=200".to_owned()];
         for index in 0..14 {
             urls.extend(open(&urls[index]).next);
@@ -144,7 +147,7 @@ mod tests {
         }
         let last = open(&urls[14]).with_total(200, 100_002, false);
         assert_eq!((&*last.place, &last.first), ("2,801–3,000 of 100,002", &urls[0]));
-        let way_back = std::iter::successors(Some(last), |page| page.previous.as_deref().map(open));
-        assert_eq!(way_back.last().map(|page| page.place).as_deref(), Some("Page 5"));
+        let earlier_pages = std::iter::successors(Some(last), |page| page.previous.as_deref().map(open));
+        assert_eq!(earlier_pages.last().map(|page| page.place).as_deref(), Some("Page 5"));
     }
 }

@@ -6,7 +6,7 @@ use qrcode::{Color, EcLevel, QrCode};
 const MARGIN: usize = 4;
 
 /// A QR code, ready to embed in a template.
-pub(crate) struct Picture {
+pub(crate) struct QrImage {
     /// Width and height in modules.
     pub(crate) side: usize,
     /// The dark modules as an SVG path.
@@ -14,7 +14,7 @@ pub(crate) struct Picture {
 }
 
 /// Encodes `text` as a QR code. Returns `None` if it is too long.
-pub(crate) fn of(text: &str) -> Option<Picture> {
+pub(crate) fn encode(text: &str) -> Option<QrImage> {
     let code = QrCode::with_error_correction_level(text, EcLevel::M).ok()?;
     let width = code.width();
     let mut path = String::new();
@@ -24,7 +24,7 @@ pub(crate) fn of(text: &str) -> Option<Picture> {
             path.push_str(&format!("M{x} {y}h1v1h-1z"));
         }
     }
-    Some(Picture {
+    Some(QrImage {
         side: width + 2 * MARGIN,
         path,
     })
@@ -32,15 +32,15 @@ pub(crate) fn of(text: &str) -> Option<Picture> {
 
 #[cfg(test)]
 mod tests {
-    use super::of;
+    use super::encode;
 
     #[test]
-    fn a_qr_code_has_three_finder_patterns_and_a_margin() {
-        let picture = of("otpauth://totp/x").expect("short input should fit");
+    fn qr_code_has_finder_pattern_and_quiet_zone() {
+        let picture = encode("otpauth://totp/x").expect("short input should fit");
         for corner in ["M4 4h1v1h-1z", "M10 10h1v1h-1z"] {
             assert!(picture.path.contains(corner), "{corner}");
         }
         assert!(!picture.path.contains("M3 ") && !picture.path.contains(" 3h"));
-        assert!(of(&"x".repeat(10_000)).is_none());
+        assert!(encode(&"x".repeat(10_000)).is_none());
     }
 }

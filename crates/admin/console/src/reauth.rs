@@ -19,7 +19,7 @@ use crate::{
     fields::Fields,
     frame::Frame,
     language::{filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     request_checks,
     routes::Route,
     sign_on::{self, Link},
@@ -40,11 +40,11 @@ struct Page<'a> {
 }
 
 /// This and the next field name are reserved for the prompt, so they cannot clash with the original form's fields.
-const PASSWORD: &str = "proof-password";
-const CODE: &str = "proof-code";
+const PASSWORD_FIELD: &str = "proof-password";
+const CODE_FIELD: &str = "proof-code";
 
 /// The landing page after SSO re-authentication, which takes place in a separate tab.
-const CONFIRMED: &str = "/me/confirmed";
+const CONFIRMED_PATH: &str = "/me/confirmed";
 
 #[derive(Template)]
 #[template(path = "confirmed.html")]
@@ -54,13 +54,13 @@ struct ConfirmedPage {
 }
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get(CONFIRMED, Needs::Login, confirmed)]
+    vec![Route::get(CONFIRMED_PATH, Needs::Login, confirmed)]
 }
 
-async fn confirmed(request: PageRequest) -> Answer {
+async fn confirmed(request: PageRequest) -> PageResult {
     Ok(rendered(&ConfirmedPage {
         frame: request.frame(t("Confirm your identity")).await,
-        is_proven: request.user.is_proven,
+        is_proven: request.user.is_recently_authenticated,
     }))
 }
 
@@ -75,21 +75,24 @@ async fn check(State(console): State<Console>, request: Request, next: Next) -> 
         extensions.get::<CurrentUser>().cloned(),
         extensions.get::<Fields>().cloned(),
     );
-    let (Some(user), Some(fields), Some(client)) = (user, fields, request_checks::client(&request)) else {
+    let (Some(user), Some(fields), Some(client)) = (user, fields, request_checks::client_ip(&request)) else {
         return PlainError(StatusCode::UNAUTHORIZED, t("You are not logged in.")).into_response();
     };
-    if user.is_proven {
+    if user.is_recently_authenticated {
         return next.run(request).await;
     }
 
     let path = request.uri().path().to_owned();
-    if fields.raw(PASSWORD).is_empty() {
+    if fields.raw(PASSWORD_FIELD).is_empty() {
         return show_form(&console, &user, &path, &fields, None).await;
     }
 
-    let (password, code) = (Password::new(fields.raw(PASSWORD).to_owned()), fields.raw(CODE));
+    let (password, code) = (
+        Password::new(fields.raw(PASSWORD_FIELD).to_owned()),
+        fields.raw(CODE_FIELD),
+    );
     let logins = console.services.subsystem::<Logins>();
-    let confirmation = logins.prove(&user.actor, &user.token, &password, code, client);
+    let confirmation = logins.reauthenticate(&user.actor, &user.token, &password, code, client);
     match confirmation.await {
         Ok(()) => next.run(request).await,
         Err(error) => show_form(&console, &user, &path, &fields, Some(error)).await,
@@ -104,26 +107,26 @@ async fn show_form(
     error: Option<LoginError>,
 ) -> Response {
     let status = match error {
-        Some(LoginError::NotNow(_)) => StatusCode::SERVICE_UNAVAILABLE,
+        Some(LoginError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::FORBIDDEN,
     };
     let summary = console.services.clustering.summary().await;
     let actor = user.actor.to_string();
     let host = actor.rsplit('@').next();
     let page = Page {
-        providers: sign_on::console_links(&console.services, host, CONFIRMED),
+        providers: sign_on::console_links(&console.services, host, CONFIRMED_PATH),
         frame: Frame::new(t("Confirm your identity"), path, user, &summary),
         path,
         fields: fields
             .iter()
-            .filter(|(name, _)| ![PASSWORD, CODE, "csrf"].contains(name))
+            .filter(|(name, _)| ![PASSWORD_FIELD, CODE_FIELD, "csrf"].contains(name))
             .collect(),
         uses_sign_on: logins::uses_sign_on(&console.services, &user.actor)
             .await
             .unwrap_or(false),
         needs_code: user.has_second_factor,
         error: error.map(|error| match error {
-            LoginError::Wrong => t("incorrect password").to_owned(),
+            LoginError::InvalidCredentials => t("incorrect password").to_owned(),
             error => translate_message(&error),
         }),
     };

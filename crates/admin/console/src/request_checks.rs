@@ -42,7 +42,7 @@ pub(crate) fn wrap(pages: Router, console: &Console) -> Router {
 }
 
 async fn handle(State(console): State<Console>, request: Request, next: Next) -> Response {
-    let host = host_of(&request);
+    let host = hostname(&request);
     let host = host.as_deref();
     let mut response = match rejection(&console, &request) {
         Some(response) => response,
@@ -54,9 +54,9 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
                  console.hosts <name>",
             ),
         ),
-        None => match without_last_slash(&request) {
-            Some(address) => Redirect::permanent(&address).into_response(),
-            None => respond(request, next).await,
+        None => match strip_trailing_slash(&request) {
+            Some(url) => Redirect::permanent(&url).into_response(),
+            None => run_with_timeout(request, next).await,
         },
     };
 
@@ -69,7 +69,7 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
     response
 }
 
-async fn respond(request: Request, next: Next) -> Response {
+async fn run_with_timeout(request: Request, next: Next) -> Response {
     match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => error_page::bare(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")),
@@ -79,23 +79,23 @@ async fn respond(request: Request, next: Next) -> Response {
 /// Applies the checks, timeout and security headers for end-user pages on the public HTTP listeners.
 pub(crate) async fn serve_public(
     channel: Channel,
-    refuse: fn(StatusCode, &str) -> Response,
+    render_error: fn(StatusCode, &str) -> Response,
     request: Request,
     next: Next,
 ) -> Response {
     let mut response = if request.method() == Method::POST && is_cross_site(request.headers()) {
-        refuse(
+        render_error(
             StatusCode::FORBIDDEN,
             t("This form was submitted from another site. No changes were made."),
         )
-    } else if !is_private(channel, &request) {
-        refuse(
+    } else if !is_secure_transport(channel, &request) {
+        render_error(
             StatusCode::FORBIDDEN,
             t("This page requires an encrypted connection. Use a link that begins with https."),
         )
     } else {
         let response = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await;
-        response.unwrap_or_else(|_| refuse(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")))
+        response.unwrap_or_else(|_| render_error(StatusCode::GATEWAY_TIMEOUT, t("The request timed out. Try again.")))
     };
     set_security_headers(response.headers_mut());
     response
@@ -125,18 +125,18 @@ pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
 }
 
 /// Returns the canonical URL to redirect to if the request path has a trailing slash.
-fn without_last_slash(request: &Request) -> Option<String> {
+fn strip_trailing_slash(request: &Request) -> Option<String> {
     let (path, query) = (request.uri().path(), request.uri().query());
     let page = path.trim_end_matches('/');
-    let is_meant = request.method() != Method::POST && page != path && safe_path(page) == page;
-    is_meant.then(|| match query {
+    let should_redirect = request.method() != Method::POST && page != path && safe_path(page) == page;
+    should_redirect.then(|| match query {
         Some(query) => format!("{page}?{query}"),
         None => page.to_owned(),
     })
 }
 
 /// Returns the requested hostname without the port, or `None` if it is missing, malformed or ambiguous.
-pub(crate) fn host_of(request: &Request) -> Option<String> {
+pub(crate) fn hostname(request: &Request) -> Option<String> {
     let mut lines = request.headers().get_all(HOST).iter();
     let authority = match (request.uri().authority(), lines.next()) {
         // RFC 9112 §3.2.2: a host in the request line takes precedence.
@@ -151,7 +151,7 @@ pub(crate) fn host_of(request: &Request) -> Option<String> {
 async fn is_known_host(console: &Console, host: Option<&str>) -> bool {
     match host {
         // Fail closed if the database cannot be queried.
-        Some(host) => console.services.server.is_named(host).await.unwrap_or(false),
+        Some(host) => console.services.server.is_known_hostname(host).await.unwrap_or(false),
         None => false,
     }
 }
@@ -204,7 +204,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         ));
     }
 
-    let Some(client) = client(request) else {
+    let Some(client) = client_ip(request) else {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
@@ -238,7 +238,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
 
 /// Returns the client's IP address as determined by the listener, which takes reverse proxies into account. Returns
 /// `None` if a proxy did not identify the client.
-pub(crate) fn client(request: &Request) -> Option<IpAddr> {
+pub(crate) fn client_ip(request: &Request) -> Option<IpAddr> {
     let client = request.extensions().get::<ConnectInfo<IpAddr>>();
     client.map(|ConnectInfo(address)| *address)
 }
@@ -253,10 +253,10 @@ fn is_local(request: &Request) -> bool {
 ///
 /// Without TLS, only local browsers and trusted proxies qualify. A proxy is assumed to terminate TLS unless it sends
 /// `X-Forwarded-Proto: http`.
-fn is_private(channel: Channel, request: &Request) -> bool {
+fn is_secure_transport(channel: Channel, request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
-    let is_forwarded = client(request).is_some_and(|client| Some(client.to_canonical()) != peer);
+    let is_forwarded = client_ip(request).is_some_and(|client| Some(client.to_canonical()) != peer);
     let is_trusted = is_forwarded || peer.is_some_and(|peer| peer.is_loopback());
     let scheme = request.headers().get("x-forwarded-proto");
     channel == Channel::Tls || (is_trusted && scheme.is_none_or(|scheme| scheme != "http"))
@@ -313,8 +313,8 @@ mod tests {
     }
 
     #[test]
-    fn a_slash_at_the_end_of_an_address_leads_to_the_page() {
-        for (address, expected) in [
+    fn trailing_slash_redirects_to_canonical_url() {
+        for (url, expected) in [
             ("/accounts/", Some("/accounts")),
             ("/accounts//?host=a.example", Some("/accounts?host=a.example")),
             ("/accounts", None),
@@ -322,17 +322,17 @@ mod tests {
             ("//", None),
             ("//evil.example/", None),
         ] {
-            let request = Request::get(address).body(Body::empty()).expect("valid request");
-            assert_eq!(without_last_slash(&request).as_deref(), expected, "{address}");
+            let request = Request::get(url).body(Body::empty()).expect("valid request");
+            assert_eq!(strip_trailing_slash(&request).as_deref(), expected, "{url}");
         }
         let form = Request::post("/accounts/new/")
             .body(Body::empty())
             .expect("valid request");
-        assert_eq!(without_last_slash(&form), None, "a redirect would lose the form");
+        assert_eq!(strip_trailing_slash(&form), None, "a redirect would lose the form");
     }
 
     #[test]
-    fn hsts_is_sent_only_over_tls_and_not_for_loopback_names() {
+    fn hsts_requires_tls_and_non_loopback_host() {
         for (channel, host, expected) in [
             (Channel::Tls, Some("chat.example.org"), true),
             (Channel::Tls, Some("192.0.2.7"), true),
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_other_sites_are_recognised_by_their_headers() {
+    fn detects_cross_site_requests() {
         check(&[("host", "a:1")], false);
         check(&[("host", "a:1"), ("origin", "http://a:1")], false);
         check(&[("host", "a:1"), ("origin", "http://a:2")], true);
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_must_be_unreadable_on_their_way() {
+    fn secure_transport_requires_tls_loopback_or_trusted_proxy() {
         for (channel, peer, browser, scheme, expected) in [
             (Channel::Tls, "192.0.2.1", "192.0.2.1", "", true),
             (Channel::Plain, "192.0.2.1", "192.0.2.1", "", false),
@@ -383,7 +383,11 @@ mod tests {
                 .extensions_mut()
                 .insert(ConnectInfo(SocketAddr::new(peer, 4711)));
             request.extensions_mut().insert(ConnectInfo(browser));
-            assert_eq!(is_private(channel, &request), expected, "{peer} {browser} {scheme}");
+            assert_eq!(
+                is_secure_transport(channel, &request),
+                expected,
+                "{peer} {browser} {scheme}"
+            );
         }
     }
 }

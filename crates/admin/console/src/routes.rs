@@ -15,7 +15,7 @@ use crate::{
     error_page::PlainError,
     language::t,
     manual,
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     pages, reauth, sign_on,
 };
 
@@ -39,7 +39,7 @@ pub(crate) struct Route {
     handler: MethodRouter<Console>,
 }
 
-type Handler = Arc<dyn Fn(PageRequest) -> BoxFuture<'static, Answer> + Send + Sync>;
+type Handler = Arc<dyn Fn(PageRequest) -> BoxFuture<'static, PageResult> + Send + Sync>;
 
 /// Describes every route that requires a login.
 #[must_use]
@@ -103,7 +103,7 @@ fn routes() -> Vec<Route> {
         pages::host_remove::routes(),
         pages::sources::routes(),
         pages::source::routes(),
-        pages::other_domains::routes(),
+        pages::federation::routes(),
         pages::components::routes(),
         pages::certificates::routes(),
         pages::certificate_import::routes(),
@@ -155,9 +155,9 @@ pub(crate) fn public(console: &Console) -> Router {
     Router::new()
         .route("/login", get(pages::login::page).post(pages::login::log_in))
         .route(sign_on::PATH, get(pages::login::sign_on))
-        .route(sign_on::CALLBACK, get(pages::login::signed_on))
+        .route(sign_on::CALLBACK, get(pages::login::sign_on_callback))
         .route("/language", post(pages::language::choose))
-        .route("/login/code", get(pages::code::page).post(pages::code::enter))
+        .route("/login/code", get(pages::code::page).post(pages::code::verify))
         .route("/setup", get(setup::start::page).post(setup::start::begin))
         .route("/setup/domain", get(setup::domain::page).post(setup::domain::choose))
         .route(
@@ -166,7 +166,7 @@ pub(crate) fn public(console: &Console) -> Router {
         )
         .route(
             "/setup/account",
-            get(setup::account::page).post(setup::account::make_owner),
+            get(setup::account::page).post(setup::account::create_owner),
         )
         .route("/assets/{version}/{name}", get(assets::file))
         .route("/manual", get(manual::first_page))
@@ -176,8 +176,8 @@ pub(crate) fn public(console: &Console) -> Router {
 }
 
 async fn not_found(request: PageRequest) -> Response {
-    let refusal = Refusal::new(StatusCode::NOT_FOUND, t("Page not found."));
-    request.refuse(refusal).await
+    let rejection = Rejection::new(StatusCode::NOT_FOUND, t("Page not found."));
+    request.reject(rejection).await
 }
 
 /// Responds with 404. Browsers request `/favicon.ico` automatically, even though the pages declare a different icon.
@@ -189,7 +189,7 @@ impl Route {
     /// Declares a GET route.
     pub(crate) fn get<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
     where
-        F: Future<Output = Answer> + Send + 'static,
+        F: Future<Output = PageResult> + Send + 'static,
     {
         Self::new(
             MethodFilter::GET,
@@ -202,7 +202,7 @@ impl Route {
     /// Declares a POST route.
     pub(crate) fn post<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
     where
-        F: Future<Output = Answer> + Send + 'static,
+        F: Future<Output = PageResult> + Send + 'static,
     {
         Self::new(
             MethodFilter::POST,
@@ -217,7 +217,7 @@ impl Route {
         let handler = on(filter, |request: PageRequest| async move {
             match page(request.clone()).await {
                 Ok(response) => response,
-                Err(refusal) => request.refuse(refusal).await,
+                Err(rejection) => request.reject(rejection).await,
             }
         });
         let info = RouteInfo {

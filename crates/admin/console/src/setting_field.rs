@@ -46,9 +46,9 @@ pub(crate) struct SettingField {
 impl SettingField {
     /// Creates a control that shows the current value.
     pub(crate) fn new(info: Property, id: &str) -> Self {
-        let measure = Measure::of(&info.name);
+        let measure = Measure::for_property(&info.name);
         let was = info.value.to_string();
-        let (number, size) = match info.value.as_int() {
+        let (number, multiplier) = match info.value.as_int() {
             Some(value) => measure.split(value),
             None => (0, 1),
         };
@@ -72,7 +72,7 @@ impl SettingField {
                 Value::Bool(_) | Value::Text(_) => was.clone(),
             },
             was,
-            default: in_words(&info, &info.default),
+            default: display_value(&info, &info.default),
             allowed: allowed(&info),
             locked: None,
             needs_restart: info.needs_restart,
@@ -80,23 +80,23 @@ impl SettingField {
             error: None,
             info,
         };
-        select(&mut field.units, &size.to_string());
+        select(&mut field.units, &multiplier.to_string());
         field
     }
 
     /// Repopulates the control from a submitted form, for redisplay after an error.
-    pub(crate) fn with_sent(mut self, form: &Fields) -> Self {
-        let Some(value) = sent_value(form, &self.id, &self.info) else {
+    pub(crate) fn with_submitted(mut self, form: &Fields) -> Self {
+        let Some(value) = submitted_value(form, &self.id, &self.info) else {
             return self;
         };
-        self.value = match form.sent(&self.id) {
+        self.value = match form.raw_opt(&self.id) {
             Some(typed) if !self.is_switch => typed.to_owned(),
             _ => value,
         };
-        select(&mut self.units, form.sent(&unit_field(&self.id)).unwrap_or("1"));
+        select(&mut self.units, form.raw_opt(&unit_field(&self.id)).unwrap_or("1"));
         let chosen = self.value.clone();
         select(&mut self.choices, &chosen);
-        if let Some(was) = value_before(form, &self.id) {
+        if let Some(was) = original_value(form, &self.id) {
             self.was = was;
         }
         self
@@ -104,7 +104,7 @@ impl SettingField {
 
     /// Adds a warning. Saving the same value again confirms it.
     pub(crate) fn with_warning(mut self, warning: &str, form: &Fields) -> Self {
-        self.to_confirm = sent_value(form, &self.id, &self.info);
+        self.to_confirm = submitted_value(form, &self.id, &self.info);
         self.error = Some(warning.to_owned());
         self
     }
@@ -119,18 +119,18 @@ impl SettingField {
 }
 
 /// Returns the submitted value in canonical form, or `None` if the form does not include this field.
-pub(crate) fn sent_value(form: &Fields, id: &str, info: &Property) -> Option<String> {
-    let Some(text) = form.sent(id) else {
+pub(crate) fn submitted_value(form: &Fields, id: &str, info: &Property) -> Option<String> {
+    let Some(text) = form.raw_opt(id) else {
         // Browsers omit unchecked checkboxes.
-        let is_off = info.value.as_bool().is_some() && value_before(form, id).is_some();
+        let is_off = info.value.as_bool().is_some() && original_value(form, id).is_some();
         return is_off.then(|| false.to_string());
     };
 
-    let text = plain(text);
+    let text = normalize(text);
     if matches!(info.value, Value::List(_)) {
-        return Some(plain_list(&text));
+        return Some(normalize_list(&text));
     }
-    let size = form.sent(&unit_field(id)).and_then(|size| size.parse::<i64>().ok());
+    let size = form.raw_opt(&unit_field(id)).and_then(|size| size.parse::<i64>().ok());
     Some(match (size, text.parse::<i64>()) {
         (Some(size), Ok(number)) => number.saturating_mul(size).to_string(),
         _ => text,
@@ -138,17 +138,17 @@ pub(crate) fn sent_value(form: &Fields, id: &str, info: &Property) -> Option<Str
 }
 
 /// Returns the value that the field had when the form was loaded.
-pub(crate) fn value_before(form: &Fields, id: &str) -> Option<String> {
-    form.sent(&format!("was:{id}")).map(plain)
+pub(crate) fn original_value(form: &Fields, id: &str) -> Option<String> {
+    form.raw_opt(&format!("was:{id}")).map(normalize)
 }
 
 /// Trims a value and converts the CRLF line endings that browsers send to LF.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn normalize(text: &str) -> String {
     text.trim().replace("\r\n", "\n")
 }
 
 /// Converts a comma- or newline-separated list to the canonical comma-separated form.
-fn plain_list(text: &str) -> String {
+fn normalize_list(text: &str) -> String {
     let parts = text.split([',', '\n']).map(str::trim);
     parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(",")
 }
@@ -169,16 +169,16 @@ fn unit_field(id: &str) -> String {
 }
 
 /// Formats a value for display, including its unit.
-pub(crate) fn in_words(info: &Property, value: &Value) -> String {
+pub(crate) fn display_value(info: &Property, value: &Value) -> String {
     match value {
-        Value::Int(number) => Measure::of(&info.name).text(*number),
+        Value::Int(number) => Measure::for_property(&info.name).format(*number),
         Value::List(texts) => texts.join(", "),
-        Value::Bool(_) | Value::Text(_) => choice(info, &value.to_string()),
+        Value::Bool(_) | Value::Text(_) => choice_label(info, &value.to_string()),
     }
 }
 
 /// Returns a value's label, falling back to the value itself.
-fn choice(info: &Property, value: &str) -> String {
+fn choice_label(info: &Property, value: &str) -> String {
     let mut labels = info.choices.iter().zip(&info.choice_labels);
     match (labels.find(|(word, _)| *word == value), value) {
         (Some((_, label)), _) => translate_message(label),
@@ -198,15 +198,15 @@ pub(crate) fn source(info: &Property) -> String {
     }
 }
 
-fn choices(info: &Property, now: &str) -> Vec<Choice> {
+fn choices(info: &Property, current: &str) -> Vec<Choice> {
     let option = |value: &String| Choice {
         value: value.clone(),
-        label: choice(info, value),
-        is_selected: value == now,
+        label: choice_label(info, value),
+        is_selected: value == current,
     };
     let mut choices: Vec<Choice> = info.choices.iter().map(option).collect();
     if !choices.is_empty() && choices.iter().all(|choice| !choice.is_selected) {
-        choices.push(option(&now.to_owned()));
+        choices.push(option(&current.to_owned()));
     }
     choices
 }
@@ -227,10 +227,10 @@ fn select(choices: &mut [Choice], value: &str) {
 }
 
 fn allowed(info: &Property) -> Option<String> {
-    let measure = Measure::of(&info.name);
+    let measure = Measure::for_property(&info.name);
     match info.range {
         Some((min, max)) if measure != Measure::Count => {
-            Some(t2("from {0} to {1}", measure.text(min), measure.text(max)))
+            Some(t2("from {0} to {1}", measure.format(min), measure.format(max)))
         }
         _ if info.choices.is_empty() => Some(translate_message(&info.allowed)),
         _ => None,
@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parts_of_a_list_can_stand_on_lines_of_their_own() {
-        assert_eq!(plain_list("admin, root\nwww,,\n help "), "admin,root,www,help");
+    fn list_accepts_commas_and_newlines() {
+        assert_eq!(normalize_list("admin, root\nwww,,\n help "), "admin,root,www,help");
     }
 }

@@ -18,7 +18,7 @@ pub(crate) enum Measure {
 }
 
 /// Maps property name suffixes to units. The first match wins.
-const NAMES: &[(&str, Measure)] = &[
+const SUFFIXES: &[(&str, Measure)] = &[
     ("bytes_per_second", Measure::BytesPerSecond),
     ("_per_second", Measure::PerSecond),
     ("bytes_per_day", Measure::Bytes),
@@ -56,8 +56,8 @@ const SPEEDS: &[(i64, Label)] = &[
 
 impl Measure {
     /// Infers the unit from a property's name.
-    pub(crate) fn of(name: &str) -> Self {
-        let found = NAMES.iter().find(|(end, _)| name.ends_with(end));
+    pub(crate) fn for_property(name: &str) -> Self {
+        let found = SUFFIXES.iter().find(|(suffix, _)| name.ends_with(suffix));
         found.map_or(Self::Count, |(_, measure)| *measure)
     }
 
@@ -82,7 +82,7 @@ impl Measure {
     }
 
     /// Formats `value` with its unit.
-    pub(crate) fn text(self, value: i64) -> String {
+    pub(crate) fn format(self, value: i64) -> String {
         let count = u64::try_from(value).unwrap_or(0);
         match self {
             Self::Count => value.to_string(),
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_shown_in_the_largest_unit_that_fits() {
+    fn values_use_largest_exact_unit() {
         for (name, value, expected, text) in [
             ("fast.lifetime_secs", 1_814_400, (21, 86_400), "21\u{a0}d"),
             ("c2s.idle_timeout_secs", 90, (90, 1), "1\u{a0}min 30\u{a0}s"),
@@ -114,9 +114,9 @@ mod tests {
             ("audit.retention_days", 1, (1, 1), "1 day"),
             ("c2s.conflict_policy", -1, (-1, 1), "-1"),
         ] {
-            let measure = Measure::of(name);
+            let measure = Measure::for_property(name);
             assert_eq!(measure.split(value), expected, "{name}");
-            assert_eq!(measure.text(value), text, "{name}");
+            assert_eq!(measure.format(value), text, "{name}");
         }
     }
 }

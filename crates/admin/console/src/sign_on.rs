@@ -13,14 +13,14 @@ use axum::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ops::{
     Services,
-    sources::{Attempt, SignedOn, SourceError},
+    auth_backends::{BackendError, SsoAttempt, SsoLogin},
 };
 
 use crate::{
     Channel, assets,
     cookies::{self, Cookie},
     error_page::{self, rendered},
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     language::{filters, t, t1, translate_message},
     pages::login::safe_path,
 };
@@ -32,7 +32,7 @@ pub(crate) const PATH: &str = "/sign-on";
 pub(crate) const CALLBACK: &str = "/sign-on/callback";
 
 /// How long the user has to log in at the identity provider.
-const ATTEMPT_SECS: u32 = 1800;
+const ATTEMPT_TTL_SECS: u32 = 1800;
 /// Query parameter that marks the same-site retry of the callback.
 const REPEATED: &str = "repeated";
 
@@ -51,11 +51,11 @@ pub(crate) struct Site<'a> {
 }
 
 /// The result of a successful callback.
-pub(crate) struct Arrival {
-    pub(crate) person: SignedOn,
+pub(crate) struct CompletedSignOn {
+    pub(crate) identity: SsoLogin,
     pub(crate) client: IpAddr,
     /// Name of the authentication backend.
-    pub(crate) source: String,
+    pub(crate) backend: String,
     /// The path to redirect to after login.
     pub(crate) next: String,
 }
@@ -72,8 +72,8 @@ struct ContinuePage {
 
 /// Returns console login links for one host's providers, or for all providers. Each continues to `next` after login.
 pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str) -> Vec<Link> {
-    let providers = services.sources.providers();
-    let link = |provider: &ops::sources::ProviderName| {
+    let providers = services.backends.providers();
+    let link = |provider: &ops::auth_backends::ProviderName| {
         let is_ambiguous = host.is_none() && providers.iter().any(|other| other.host != provider.host);
         Link {
             label: if is_ambiguous {
@@ -81,7 +81,7 @@ pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str)
             } else {
                 provider.label.clone()
             },
-            url: address(
+            url: with_query(
                 PATH,
                 &[("host", &provider.host), ("source", &provider.source), ("next", next)],
             ),
@@ -97,7 +97,7 @@ pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str)
 /// Returns login links for a host's users. They point to the host's public URL, the only one registered with the
 /// provider.
 pub(crate) fn user_links(services: &Services, host: &str, next: &str) -> Vec<Link> {
-    let origin = services.chat_page.origin(host);
+    let origin = services.web_client.origin(host);
     let links = console_links(services, Some(host), next).into_iter();
     links
         .map(|link| Link {
@@ -114,67 +114,67 @@ impl Site<'_> {
         let attempt = self.attempt(query, cookies::new_secret());
         match self
             .services
-            .sources
+            .backends
             .begin_sign_on(&attempt, max_age.map(|age| age.as_secs()))
             .await
         {
             Ok(url) => {
-                let kept = [
+                let state = [
                     ("host", &*attempt.host),
-                    ("source", &attempt.source),
+                    ("source", &attempt.backend),
                     ("secret", &attempt.secret),
                     ("next", safe_path(query.raw("next"))),
                 ];
-                let kept = URL_SAFE_NO_PAD.encode(address("", &kept).trim_start_matches('?'));
-                let cookie = Cookie::SignOn.set(&format!("{kept}; Max-Age={ATTEMPT_SECS}"), self.channel);
+                let state = URL_SAFE_NO_PAD.encode(with_query("", &state).trim_start_matches('?'));
+                let cookie = Cookie::SignOn.set(&format!("{state}; Max-Age={ATTEMPT_TTL_SECS}"), self.channel);
                 cookies::with(cookie, Redirect::to(&url))
             }
-            Err(error) => refusal(&attempt, &error),
+            Err(error) => error_response(&attempt, &error),
         }
     }
 
     /// Validates the provider's callback. On failure, returns the response to send instead.
-    pub(crate) async fn finish(&self, parts: &Parts) -> Result<Arrival, Response> {
+    pub(crate) async fn finish(&self, parts: &Parts) -> Result<CompletedSignOn, Response> {
         let decoded = Cookie::SignOn
-        .read(&parts.headers, self.channel)
-        .and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
+            .read(&parts.headers, self.channel)
+            .and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
         let state = decoded
-        .map(|bytes| Fields::parse(&bytes))
-        .filter(|state| !state.raw("secret").is_empty());
+            .map(|bytes| Fields::parse(&bytes))
+            .filter(|state| !state.raw("secret").is_empty());
         let query = parts.uri.query().unwrap_or_default();
         let Some((state, &ConnectInfo(client))) = state.zip(parts.extensions.get::<ConnectInfo<IpAddr>>()) else {
-        return Err(without_cookie(query));
+            return Err(handle_missing_cookie(query));
         };
 
         let attempt = self.attempt(&state, state.raw("secret").to_owned());
         match logins::finish_sign_on(self.services, &attempt, query, client).await {
-            Ok(person) => Ok(Arrival {
-                person,
+            Ok(identity) => Ok(CompletedSignOn {
+                identity,
                 client,
-                source: attempt.source,
+                backend: attempt.backend,
                 next: safe_path(state.raw("next")).to_owned(),
             }),
-            Err(error) => Err(refusal(&attempt, &error)),
+            Err(error) => Err(error_response(&attempt, &error)),
         }
     }
 
-    fn attempt(&self, fields: &Fields, secret: String) -> Attempt {
+    fn attempt(&self, fields: &Fields, secret: String) -> SsoAttempt {
         let host = fields.get("host");
         let origin = self
             .origin
             .clone()
-            .unwrap_or_else(|| self.services.chat_page.origin(&host));
-        Attempt {
+            .unwrap_or_else(|| self.services.web_client.origin(&host));
+        SsoAttempt {
             redirect_uri: origin + CALLBACK,
             host,
-            source: fields.get("source"),
+            backend: fields.get("source"),
             secret,
         }
     }
 }
 
 /// Retries the callback once as a same-site request, and fails if the cookie is still missing.
-fn without_cookie(query: &str) -> Response {
+fn handle_missing_cookie(query: &str) -> Response {
     if Fields::parse(query.as_bytes()).is_set(REPEATED) {
         return error_page::bare(
             StatusCode::BAD_REQUEST,
@@ -188,18 +188,18 @@ fn without_cookie(query: &str) -> Response {
     })
 }
 
-fn refusal(Attempt { host, source, .. }: &Attempt, error: &SourceError) -> Response {
+fn error_response(SsoAttempt { host, backend, .. }: &SsoAttempt, error: &BackendError) -> Response {
     match error {
-        SourceError::Entry(_) => {
-            tracing::info!(target: "sources", ?host, ?source, %error, "single sign-on rejected");
+        BackendError::Entry(_) => {
+            tracing::info!(target: "sources", ?host, ?backend, %error, "single sign-on rejected");
             error_page::bare(
                 StatusCode::FORBIDDEN,
                 &t1("Login failed: {0}.", translate_message(error)),
             )
         }
         // The details are for administrators, who can find them in the log and in the console's warnings.
-        SourceError::Failed(_) => {
-            tracing::warn!(target: "sources", ?host, ?source, %error, "single sign-on failed");
+        BackendError::Failed(_) => {
+            tracing::warn!(target: "sources", ?host, ?backend, %error, "single sign-on failed");
             error_page::bare(
                 StatusCode::BAD_GATEWAY,
                 t(

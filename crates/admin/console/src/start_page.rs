@@ -17,7 +17,7 @@ use crate::{
     Channel,
     brand::Brand,
     chat,
-    chat_apps::Device,
+    chat_apps::Platform,
     error_page::{self, rendered},
     language::{self, filters, t},
     request_checks,
@@ -27,7 +27,7 @@ use crate::{
 #[template(path = "start_page.html")]
 struct StartPage {
     brand: Brand,
-    device: Device,
+    device: Platform,
     has_account_page: bool,
 }
 
@@ -52,16 +52,16 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
 
 /// Redirects to the web client or, if it is unavailable, explains how to connect with an app.
 async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -> Response {
-    let page = &self_service.services().chat_page;
+    let page = &self_service.services().web_client;
     let (host, device) = (
-        request_checks::host_of(&request).unwrap_or_default(),
-        Device::of(request.headers()),
+        request_checks::hostname(&request).unwrap_or_default(),
+        Platform::from_headers(request.headers()),
     );
     if page.package().await.is_some() {
         return Redirect::to(chat::PATH).into_response();
     }
     rendered(&StartPage {
-        brand: Brand::of(page, &page.domain_at(&host)),
+        brand: Brand::for_host(page, &page.domain_at(&host)),
         device,
         has_account_page: self_service.is_enabled(),
     })

@@ -14,7 +14,7 @@ use tokio_util::io::ReaderStream;
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Content types by file extension. Files with any other extension are not served.
-const TYPES: [(&str, &str); 14] = [
+const CONTENT_TYPES: [(&str, &str); 14] = [
     ("css", "text/css; charset=utf-8"),
     ("gif", "image/gif"),
     ("ico", "image/x-icon"),
@@ -32,17 +32,22 @@ const TYPES: [(&str, &str); 14] = [
 ];
 
 /// Serves `path` from within `directory`. Returns `None` if the file is missing or may not be served.
-pub(crate) async fn send(directory: &Path, path: &str, caching: &'static str) -> Option<Response> {
-    send_as(&directory.join(path), type_of(path)?, caching).await
+pub(crate) async fn serve(directory: &Path, path: &str, cache_control: &'static str) -> Option<Response> {
+    serve_as(&directory.join(path), content_type_for_path(path)?, cache_control).await
 }
 
-/// Like [`send`], for a trusted path configured by an owner.
-pub(crate) async fn send_file(file: &Path, caching: &'static str) -> Option<Response> {
-    send_as(file, type_of_end(file.extension()?.to_str()?)?, caching).await
+/// Like [`serve`], for a trusted path configured by an owner.
+pub(crate) async fn serve_file(file: &Path, cache_control: &'static str) -> Option<Response> {
+    serve_as(
+        file,
+        content_type_for_extension(file.extension()?.to_str()?)?,
+        cache_control,
+    )
+    .await
 }
 
-async fn send_as(file: &Path, kind: &'static str, caching: &'static str) -> Option<Response> {
-    let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, caching)];
+async fn serve_as(file: &Path, content_type: &'static str, cache_control: &'static str) -> Option<Response> {
+    let headers = [(CONTENT_TYPE, content_type), (CACHE_CONTROL, cache_control)];
     let file = File::open(file).await.ok()?;
     let metadata = file.metadata().await.ok().filter(std::fs::Metadata::is_file)?;
     let length = [(CONTENT_LENGTH, metadata.len().to_string())];
@@ -51,36 +56,36 @@ async fn send_as(file: &Path, kind: &'static str, caching: &'static str) -> Opti
 }
 
 /// Returns the content type for a relative path, or `None` if the path is unsafe or its extension is unknown.
-fn type_of(path: &str) -> Option<&'static str> {
-    if !is_inside(path) {
-    return None;
+fn content_type_for_path(path: &str) -> Option<&'static str> {
+    if !is_safe_path(path) {
+        return None;
     }
     let (_, extension) = path.rsplit_once('.')?;
-    type_of_end(extension)
+    content_type_for_extension(extension)
 }
 
-fn type_of_end(end: &str) -> Option<&'static str> {
-    let known = TYPES.iter().find(|(known, _)| *known == end);
+fn content_type_for_extension(extension: &str) -> Option<&'static str> {
+    let known = CONTENT_TYPES.iter().find(|(known, _)| *known == extension);
     known.map(|(_, kind)| *kind)
 }
 
 /// Returns whether `path` is relative and cannot escape its base directory.
-pub(crate) fn is_inside(path: &str) -> bool {
-    path.split('/').all(is_name)
+pub(crate) fn is_safe_path(path: &str) -> bool {
+    path.split('/').all(is_safe_segment)
 }
 
 /// Returns whether `text` is safe as one path segment: ASCII alphanumerics and `-_.` only, with no leading dot.
-pub(crate) fn is_name(text: &str) -> bool {
+pub(crate) fn is_safe_segment(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_plain)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::type_of;
+    use super::content_type_for_path;
 
     #[test]
-    fn only_known_files_below_the_directory_are_sent() {
+    fn rejects_path_traversal_and_unknown_extensions() {
         for (path, expected) in [
             ("converse.min.js", Some("text/javascript; charset=utf-8")),
             (
@@ -100,7 +105,7 @@ mod tests {
             ("js", None),
             ("", None),
         ] {
-            assert_eq!(type_of(path), expected, "{path:?}");
+            assert_eq!(content_type_for_path(path), expected, "{path:?}");
         }
     }
 }

@@ -121,7 +121,9 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "resuming",
         title: Label("Timeouts and resumption"),
-        about: Label("How long the server waits for a slow or disconnected client, and what it queues in the meantime."),
+        about: Label(
+            "How long the server waits for a slow or disconnected client, and what it queues in the meantime.",
+        ),
         prefixes: &[
             "sm.",
             "csi.",
@@ -207,15 +209,15 @@ impl Topic {
     }
 
     /// Returns the topic that a property belongs to.
-    pub(crate) fn of(name: &str) -> &'static Self {
-        let fits = |topic: &Self| {
+    pub(crate) fn for_property(name: &str) -> &'static Self {
+        let longest_match = |topic: &Self| {
             let prefixes = topic.prefixes.iter().filter(|prefix| name.starts_with(**prefix));
             prefixes.map(|prefix| prefix.len()).max()
         };
         let last = &TOPICS[TOPICS.len() - 1];
         TOPICS
             .iter()
-            .filter_map(|topic| fits(topic).map(|length| (length, topic)))
+            .filter_map(|topic| longest_match(topic).map(|length| (length, topic)))
             .max_by_key(|(length, _)| *length)
             .map_or(last, |(_, topic)| topic)
     }
@@ -226,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_matching_prefix_decides_the_topic() {
+    fn longest_prefix_selects_topic() {
         for (name, slug) in [
             ("c2s.idle_timeout_secs", "resuming"),
             ("c2s.burst_bytes", "connections"),
@@ -237,13 +239,16 @@ mod tests {
             ("muc.creation", "rooms"),
             ("nothing.known", "more"),
         ] {
-            assert_eq!(Topic::of(name).slug, slug, "{name}");
+            assert_eq!(Topic::for_property(name).slug, slug, "{name}");
             assert!(Topic::find(slug).is_some());
         }
     }
 
     #[test]
-    fn raw_backend_properties_come_after_the_everyday_topics() {
-        assert_eq!(TOPICS[TOPICS.len() - 2].slug, Topic::of("auth_backends.list").slug);
+    fn raw_backend_topic_follows_common_topics() {
+        assert_eq!(
+            TOPICS[TOPICS.len() - 2].slug,
+            Topic::for_property("auth_backends.list").slug
+        );
     }
 }

@@ -46,9 +46,9 @@ async fn check_server(server: &ExternalService, credentials: Option<&Credentials
         Ok(targets) => targets,
         Err(finding) => return vec![finding],
     };
-    let checks = targets.into_iter().map(async |tried| {
-        let found = tried.check(credentials).await;
-        found.unwrap_or_else(|error| vec![tried.failure(&error)])
+    let checks = targets.into_iter().map(async |target| {
+        let found = target.check(credentials).await;
+        found.unwrap_or_else(|error| vec![target.failure(&error)])
     });
     join_all(checks).await.concat()
 }
@@ -106,7 +106,7 @@ impl Target<'_> {
         }
 
         let relayed = client.allocate(credentials).await?;
-        let problems = self.problems(&mut client, relayed.ip()).await;
+        let problems = self.check_relay(&mut client, relayed.ip()).await;
         client.release().await;
         let mut findings = problems?;
         if findings.is_empty() {
@@ -125,17 +125,18 @@ impl Target<'_> {
     }
 
     /// Checks an allocated relay for misconfiguration.
-    async fn problems(self, client: &mut Client, relayed: IpAddr) -> Result<Vec<Finding>, TurnError> {
+    async fn check_relay(self, client: &mut Client, relayed: IpAddr) -> Result<Vec<Finding>, TurnError> {
         let Self { server, address } = self;
         let setup = text!("reconfigure the relay server: run hearth calls setup on its machine");
         let mut findings = Vec::new();
-        if !client.has_logged_in() {
+        if !client.was_challenged() {
             let message = text!("{server} is an open relay that requires no credentials");
             findings.push(Finding::error(SUBJECT, message, setup.clone()));
         }
 
         if is_private(relayed) {
-            let message = text!("{server} relays on the private IP address {relayed}, which other networks cannot reach");
+            let message =
+                text!("{server} relays on the private IP address {relayed}, which other networks cannot reach");
             let advice = text!(
                 "configure the relay's public IP address: run hearth calls setup with --public-address, or set \
                  external-ip in coturn"
@@ -147,11 +148,13 @@ impl Target<'_> {
             });
         }
 
-        if !client.permit(relayed).await? {
+        if !client.create_permission(relayed).await? {
             findings.push(Finding::error(
                 SUBJECT,
-                text!("{server} does not relay to its own IP address {relayed}, so calls fail when both parties need \
-                     the relay"),
+                text!(
+                    "{server} does not relay to its own IP address {relayed}, so calls fail when both parties need \
+                     the relay"
+                ),
                 text!(
                     "let the relay reach its own address: run hearth calls setup, or add coturn's local address \
                      to its allowed-peer-ip"
@@ -160,7 +163,7 @@ impl Target<'_> {
         }
 
         for peer in PRIVATE_PEERS {
-            if client.permit(peer.into()).await? {
+            if client.create_permission(peer.into()).await? {
                 let message = text!("{server} lets users relay traffic into private networks, for example to {peer}");
                 findings.push(Finding::warning(SUBJECT, message, setup));
                 break;
@@ -191,7 +194,7 @@ impl Target<'_> {
                     _ => Finding::warning(SUBJECT, message, open_port),
                 }
             }
-            TurnError::Refused(ErrorCode::UNAUTHORIZED, _) => Finding::error(
+            TurnError::Rejected(ErrorCode::UNAUTHORIZED, _) => Finding::error(
                 SUBJECT,
                 text!("{server} rejected the credentials: its secret does not match external_services.secret"),
                 text!(
@@ -199,7 +202,7 @@ impl Target<'_> {
                      clocks of both machines"
                 ),
             ),
-            TurnError::Refused(ErrorCode::ALLOCATION_QUOTA_REACHED | ErrorCode::INSUFFICIENT_CAPACITY, _) => {
+            TurnError::Rejected(ErrorCode::ALLOCATION_QUOTA_REACHED | ErrorCode::INSUFFICIENT_CAPACITY, _) => {
                 Finding::error(
                     SUBJECT,
                     text!("{server} has no relay capacity left: {error}"),
@@ -209,7 +212,7 @@ impl Target<'_> {
                     ),
                 )
             }
-            TurnError::Refused(..) | TurnError::Invalid => Finding::error(
+            TurnError::Rejected(..) | TurnError::Invalid => Finding::error(
                 SUBJECT,
                 text!("{server} returned an error at {address}: {error}"),
                 text!("check that server's log, or correct its entry in external_services.servers"),

@@ -7,27 +7,31 @@ use ops::certificates::Severity;
 use transport::{CertificateAndKey, CertificateInfo};
 
 use super::Finding;
-use ::certificates::{OrderedCertificates, Origins};
+use ::certificates::{CertificateSources, OrderedCertificates};
 use ops::timestamp;
 
 const SUBJECT: StaticText = StaticText("certificate");
 
-pub(super) fn check(origins: &Origins, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
-    let Some(files) = origins.configured() else {
+pub(super) fn check(sources: &CertificateSources, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
+    let Some(files) = sources.configured() else {
         return domains
             .iter()
-            .flat_map(|domain| stored(origins, domain, ordered))
+            .flat_map(|domain| check_stored(sources, domain, ordered))
             .collect();
     };
     match files.read() {
         Ok(pair) => {
-            let (named, rest): (Vec<String>, _) = domains.iter().cloned().partition(|domain| pair.is_for(domain));
-            let (put_in, missing): (Vec<String>, _) = rest
+            let (covered, rest): (Vec<String>, _) = domains.iter().cloned().partition(|domain| pair.is_for(domain));
+            let (imported, missing): (Vec<String>, _) = rest
                 .into_iter()
-                .partition(|domain| origins.folder().installed(domain).is_some());
+                .partition(|domain| sources.directory().installed(domain).is_some());
             let file = files.chain.display().to_string();
-            let mut findings = configured(&file, &pair, &[named, missing].concat(), ordered);
-            findings.extend(put_in.iter().flat_map(|domain| stored(origins, domain, ordered)));
+            let mut findings = check_certificate(&file, &pair, &[covered, missing].concat(), ordered);
+            findings.extend(
+                imported
+                    .iter()
+                    .flat_map(|domain| check_stored(sources, domain, ordered)),
+            );
             findings
         }
         Err(error) => vec![Finding::error(
@@ -39,12 +43,12 @@ pub(super) fn check(origins: &Origins, domains: &[String], ordered: &OrderedCert
 }
 
 /// Checks the certificate stored for `domain` in the data directory.
-fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec<Finding> {
-    let Some(files) = origins.folder().installed(domain) else {
-        return vec![self_signed(origins, domain)];
+fn check_stored(sources: &CertificateSources, domain: &str, ordered: &OrderedCertificates) -> Vec<Finding> {
+    let Some(files) = sources.directory().installed(domain) else {
+        return vec![self_signed(sources, domain)];
     };
     match files.read() {
-        Ok(pair) => configured(&files.chain.display().to_string(), &pair, &[domain.to_owned()], ordered),
+        Ok(pair) => check_certificate(&files.chain.display().to_string(), &pair, &[domain.to_owned()], ordered),
         Err(error) => vec![Finding::error(
             SUBJECT,
             error.text(),
@@ -53,9 +57,9 @@ fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec
     }
 }
 
-fn self_signed(origins: &Origins, domain: &str) -> Finding {
-    let folder = origins.folder.display();
-    let message = if origins.folder.exists() {
+fn self_signed(sources: &CertificateSources, domain: &str) -> Finding {
+    let folder = sources.directory.display();
+    let message = if sources.directory.exists() {
         // Omit the path so that all cluster nodes report identical text, which merges into one warning.
         text!("the certificate for {domain} is self-signed")
     } else {
@@ -66,9 +70,14 @@ fn self_signed(origins: &Origins, domain: &str) -> Finding {
     Finding::warning(SUBJECT, message, advice)
 }
 
-fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
-    let mut findings = vec![dates(file, pair.info(), ordered)];
-    findings.extend(domains.iter().map(|domain| name(file, pair.info(), domain)));
+fn check_certificate(
+    file: &str,
+    pair: &CertificateAndKey,
+    domains: &[String],
+    ordered: &OrderedCertificates,
+) -> Vec<Finding> {
+    let mut findings = vec![check_validity(file, pair.info(), ordered)];
+    findings.extend(domains.iter().map(|domain| check_name(file, pair.info(), domain)));
     if pair.info().self_signed {
         findings.push(Finding::warning(
             SUBJECT,
@@ -79,9 +88,9 @@ fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], ordered:
     findings
 }
 
-fn dates(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> Finding {
+fn check_validity(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> Finding {
     let now = SystemTime::now();
-    let (from, until) = (day(info.not_before), day(info.not_after));
+    let (from, until) = (format_date(info.not_before), format_date(info.not_after));
     if now < info.not_before {
         return Finding::error(
             SUBJECT,
@@ -111,7 +120,7 @@ fn dates(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> F
     }
 }
 
-fn name(file: &str, info: &CertificateInfo, domain: &str) -> Finding {
+fn check_name(file: &str, info: &CertificateInfo, domain: &str) -> Finding {
     // Certificates store DNS names in ASCII form (IDNA).
     let ascii = to_ascii(domain);
     if info.covers(&ascii) {
@@ -129,7 +138,7 @@ fn to_ascii(domain: &str) -> String {
     idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_ascii_lowercase())
 }
 
-fn day(time: SystemTime) -> String {
+fn format_date(time: SystemTime) -> String {
     jiff::Timestamp::try_from(time).map_or_else(
         |_| "an invalid date".to_owned(),
         |time| time.strftime("%Y-%m-%d").to_string(),

@@ -14,7 +14,7 @@ pub(super) fn check(links: &LinkSettings, is_enabled: bool, running: Option<&Clu
     match running {
         _ if !is_enabled => None,
         Some(status) => Some(member_status(status)),
-        None => Some(port(links)),
+        None => Some(check_port(links)),
     }
 }
 
@@ -34,12 +34,11 @@ fn member_status(status: &Cluster) -> Finding {
         (None, Some(why)) => text!("clustering is enabled, but this node is not running: {why}"),
         (None, None) => text!("clustering is enabled, but this node is not running"),
     };
-    let advice =
-        text!("check the state of the cluster nodes (`hearth cluster nodes`) and this node's log");
+    let advice = text!("check the state of the cluster nodes (`hearth cluster nodes`) and this node's log");
     Finding::error(SUBJECT, message, advice)
 }
 
-fn port(links: &LinkSettings) -> Finding {
+fn check_port(links: &LinkSettings) -> Finding {
     let ports = match (links.ports.start(), links.ports.end()) {
         (first, last) if first == last => first.to_string(),
         (first, last) => format!("{first}-{last}"),
@@ -91,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_an_error_only_where_it_is_needed() {
+    fn port_in_use_is_error_only_with_clustering() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let links = on_port(taken.local_addr().unwrap().port());
         assert_eq!(check(&links, false, None), None);
@@ -103,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_server_reports_its_status_and_may_use_its_own_port() {
+    fn running_node_reports_status_instead_of_checking_port() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let links = on_port(taken.local_addr().unwrap().port());
         for (status, level) in [

@@ -12,7 +12,7 @@ use i18n::{StaticText, Text, text};
 use muc::Creation;
 use protocol::xep::external_services::ExternalService;
 
-use super::{Finding, Listeners, dns::is_private, reach::srv_target};
+use super::{Finding, Listeners, dns::is_private, reachability::srv_target};
 
 const SUBJECT: StaticText = StaticText("XEP support");
 
@@ -34,7 +34,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn of(values: &Values) -> Self {
+    pub(super) fn from_values(values: &Values) -> Self {
         Self {
             auth: values.read(),
             c2s: values.read(),
@@ -59,32 +59,32 @@ pub(super) async fn check(listeners: &Listeners, settings: &Settings, domains: &
 
 /// Evaluates every test. `hosts` pairs each domain with whether it has an SRV record for direct TLS.
 fn evaluate(listeners: &Listeners, settings: &Settings, hosts: &[(&str, bool)]) -> Vec<Finding> {
-    let mut scored = counted(listeners, settings);
-    let mut informational = informational(listeners, settings);
+    let mut scored = scored_tests(listeners, settings);
+    let mut informational = informational_tests(listeners, settings);
     for (domain, has_record) in hosts {
         scored.push(("XEP-0368 (direct TLS)", direct_tls(listeners, domain, *has_record)));
         informational.push(("XEP-0156 (host-meta)", host_meta(listeners, settings, domain)));
     }
 
     let no_login =
-        login(settings).map(|cure| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), cure));
+        login(settings).map(|fix| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), fix));
     let mut findings: Vec<_> = no_login.into_iter().collect();
-    findings.extend(scored.into_iter().filter_map(|(test, cure)| {
+    findings.extend(scored.into_iter().filter_map(|(test, fix)| {
         let message = text!("the compliance test for {test} would fail");
-        Some(Finding::warning(SUBJECT, message, cure?))
+        Some(Finding::warning(SUBJECT, message, fix?))
     }));
     if findings.is_empty() {
         let message = text!("with a trusted certificate, these settings pass all scored compliance tests");
         findings.push(Finding::ok(SUBJECT, message));
     }
-    findings.extend(informational.into_iter().filter_map(|(test, cure)| {
+    findings.extend(informational.into_iter().filter_map(|(test, fix)| {
         let message = text!("the compliance test for {test} would fail, but it does not affect the score");
-        Some(Finding::note(SUBJECT, message, cure?))
+        Some(Finding::note(SUBJECT, message, fix?))
     }));
     findings
 }
 
-fn counted(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
+fn scored_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     let calls = &settings.features.external_services;
     let has_stun = calls.servers.iter().any(|server| !server.is_relay());
     let has_turn = calls.servers.iter().any(ExternalService::is_relay) && calls.secret.is_some();
@@ -93,8 +93,8 @@ fn counted(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
         "enable the file transfer proxy: set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the \
          configuration file and open that port"
     );
-    let archive = turn_on("archive.enabled", settings.features.archive.is_enabled);
-    let room_archive = turn_on("muc.default_archived", settings.muc.defaults.is_archived);
+    let archive = require_enabled("archive.enabled", settings.features.archive.is_enabled);
+    let room_archive = require_enabled("muc.default_archived", settings.muc.defaults.is_archived);
     vec![
         ("XEP-0045 (MUC)", rooms(settings)),
         ("XEP-0065 (SOCKS5 proxy)", listeners.proxy65.is_empty().then_some(proxy)),
@@ -105,18 +105,18 @@ fn counted(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
         ("XEP-0313 (MAM for MUC)", new_room(settings).or(room_archive)),
         (
             "XEP-0363 (HTTP upload)",
-            turn_on("files.enabled", settings.files.is_enabled),
+            require_enabled("files.enabled", settings.files.is_enabled),
         ),
     ]
 }
 
-fn informational(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
+fn informational_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     let can_register = settings.c2s.is_registration_open || settings.c2s.accepts_invitations;
     let abuse = text!("add a contact address for abuse reports (contacts.abuse), such as mailto:abuse@example.org");
     vec![
         (
             "XEP-0077 (registration)",
-            turn_on("registration.by_invitation", can_register),
+            require_enabled("registration.by_invitation", can_register),
         ),
         (
             "XEP-0157 (abuse contact)",
@@ -126,37 +126,37 @@ fn informational(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     ]
 }
 
-fn turn_on(property: &str, is_on: bool) -> Option<Text> {
-    (!is_on).then(|| text!("enable the property {property}"))
+fn require_enabled(property: &str, is_enabled: bool) -> Option<Text> {
+    (!is_enabled).then(|| text!("enable the property {property}"))
 }
 
 /// Checks that the tester can log in. It supports no mechanism newer than SCRAM-SHA-1.
 fn login(settings: &Settings) -> Option<Text> {
     let has_mechanism = settings.auth.scram_sha_1 || settings.auth.plain;
     let network = text!("allow logins from the tester's network, or from all networks (c2s.allowed)");
-    turn_on("sasl.scram_sha_1", has_mechanism).or((!settings.c2s.allowed.is_empty()).then_some(network))
+    require_enabled("sasl.scram_sha_1", has_mechanism).or((!settings.c2s.allowed.is_empty()).then_some(network))
 }
 
 fn rooms(settings: &Settings) -> Option<Text> {
-    let cure = text!("enable chat rooms by resetting muc.subdomain to its default");
-    settings.muc.subdomain.is_empty().then_some(cure)
+    let fix = text!("enable chat rooms by resetting muc.subdomain to its default");
+    settings.muc.subdomain.is_empty().then_some(fix)
 }
 
 /// Checks that the tester can create a room, which two of its tests require.
 fn new_room(settings: &Settings) -> Option<Text> {
-    let cure = text!(
+    let fix = text!(
         "let the tester create rooms: reset muc.creation to its default, or add the tester's account to \
          muc.creators"
     );
-    rooms(settings).or((settings.muc.creation == Creation::Administrators).then_some(cure))
+    rooms(settings).or((settings.muc.creation == Creation::Administrators).then_some(fix))
 }
 
 fn upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     let (files, (bytes, media_type)) = (&settings.files, UPLOAD);
     let is_allowed = files.largest_file() >= bytes && files.allows(media_type);
     let limits = text!("allow {media_type} uploads of {bytes} bytes: check files.types and the upload limits");
-    let cure = turn_on("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));
-    cure.or_else(|| web_listener(listeners, settings))
+    let fix = require_enabled("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));
+    fix.or_else(|| web_listener(listeners, settings))
 }
 
 /// Checks that HTTPS is reachable. If a public URL is set, a reverse proxy may front a loopback listener.
@@ -211,7 +211,7 @@ mod tests {
     type Change = fn(&mut Listeners, &mut Settings);
 
     /// Applies `change` to a fully compliant configuration and returns the resulting warnings and notes.
-    fn missed(change: Change, has_record: bool) -> Vec<String> {
+    fn failures(change: Change, has_record: bool) -> Vec<String> {
         let mut listeners = Listeners {
             c2s_tls: vec![([127, 0, 0, 1], 5223).into()],
             proxy65: vec![([0, 0, 0, 0], 7777).into()],
@@ -230,14 +230,20 @@ mod tests {
         let findings = evaluate(&listeners, &settings, &[("example.org", has_record)]);
         let missed = findings.into_iter().filter(|finding| finding.level != Level::Ok);
         missed
-            .map(|finding| format!("{}: {}", finding.message, finding.advice.expect("every failure has advice")))
+            .map(|finding| {
+                format!(
+                    "{}: {}",
+                    finding.message,
+                    finding.advice.expect("every failure has advice")
+                )
+            })
             .collect()
     }
 
     #[test]
-    fn each_setting_that_fails_a_test_is_named_in_its_cure() {
-        assert_eq!(missed(|_, _| {}, true), [""; 0]);
-        assert!(missed(|_, _| {}, false)[0].contains("record _xmpps-client._tcp.example.org. SRV 0 5 5223"));
+    fn advice_names_setting_that_fails_test() {
+        assert_eq!(failures(|_, _| {}, true), [""; 0]);
+        assert!(failures(|_, _| {}, false)[0].contains("record _xmpps-client._tcp.example.org. SRV 0 5 5223"));
         let table: [(Change, &[&str], &str); 16] = [
             (|c, _| c.proxy65.clear(), &["0065"], "proxy65.listen"),
             (|c, _| c.c2s_tls.clear(), &["0368"], "c2s.tls_listen"),
@@ -296,11 +302,11 @@ mod tests {
                 "sasl.scram_sha_1",
             ),
         ];
-        for (change, tests, cure) in table {
-            let missed = missed(change, true);
-            assert_eq!(missed.len(), tests.len(), "{cure}: {missed:#?}");
+        for (change, tests, fix) in table {
+            let missed = failures(change, true);
+            assert_eq!(missed.len(), tests.len(), "{fix}: {missed:#?}");
             for (finding, test) in missed.iter().zip(tests) {
-                assert!(finding.contains(test) && finding.contains(cure), "{finding}");
+                assert!(finding.contains(test) && finding.contains(fix), "{finding}");
             }
         }
     }

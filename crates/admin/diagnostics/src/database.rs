@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Database findings, plus the stored data that other checks need.
-pub(super) struct Found {
+pub(super) struct DatabaseReport {
     /// The virtual hosts in the database, or those that will be created on first start.
     pub(super) domains: Vec<String>,
     pub(super) is_clustered: bool,
@@ -32,11 +32,11 @@ pub(super) struct Found {
     pub(super) findings: Vec<Finding>,
 }
 
-pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
+pub(super) async fn check(deployment: &Deployment, is_running: bool) -> DatabaseReport {
     let options = &deployment.database.options;
     let shown = deployment.database.redacted_url.clone();
     // Builds a single-finding report for when the database contents are unavailable.
-    let only = |finding| Found {
+    let report = |finding| DatabaseReport {
         domains: deployment.domains.clone(),
         is_clustered: is_clustering_pinned_on(deployment),
         ordered: OrderedCertificates::default(),
@@ -45,18 +45,18 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
     };
 
     if let Some(path) = &deployment.database.missing_file {
-        return only(will_be_created(SUBJECT, path));
+        return report(will_be_created(SUBJECT, path));
     }
-    if let Some(why) = unreachable(options).await {
+    if let Some(reason) = connect_error(options).await {
         let advice = text!(
             "check that the hostname and port are correct, and that the database is running and accepts remote \
              connections"
         );
-        return only(Finding::error(SUBJECT, why, advice));
+        return report(Finding::error(SUBJECT, reason, advice));
     }
 
     match tokio::time::timeout(TIMEOUT, open(deployment)).await {
-        Ok(Ok(Tables::ReadOnly(error))) => only(Finding::error(
+        Ok(Ok(SchemaState::ReadOnly(error))) => report(Finding::error(
             SUBJECT,
             text!("{shown} is reachable but not writable: {error}"),
             text!(
@@ -64,11 +64,11 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
                  (database.url)"
             ),
         )),
-        Ok(Ok(Tables::Older(Inspection { found: 0, .. }))) => {
+        Ok(Ok(SchemaState::Outdated(Inspection { found: 0, .. }))) => {
             let message = text!("{shown} is reachable; its tables will be created on first start");
-            only(Finding::ok(SUBJECT, message))
+            report(Finding::ok(SUBJECT, message))
         }
-        Ok(Ok(Tables::Older(Inspection { found, known, .. }))) => only(Finding::warning(
+        Ok(Ok(SchemaState::Outdated(Inspection { found, known, .. }))) => report(Finding::warning(
             SUBJECT,
             text!(
                 "{shown} is reachable; its schema will be upgraded from version {found} to {known} on the next \
@@ -76,15 +76,15 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
             ),
             text!("back up the database before starting the server, so that you can roll back"),
         )),
-        Ok(Ok(Tables::Current(contents))) => current(deployment, &shown, contents),
-        Ok(Err(StorageError::Schema(why))) => only(Finding::error(
+        Ok(Ok(SchemaState::Current(contents))) => check_contents(deployment, &shown, contents),
+        Ok(Err(StorageError::Schema(reason))) => report(Finding::error(
             SUBJECT,
-            why.text(),
+            reason.text(),
             text!("see the chapter on upgrades in the manual"),
         )),
-        Ok(Err(StorageError::Unsupported(why))) => only(Finding::error(
+        Ok(Err(StorageError::Unsupported(reason))) => report(Finding::error(
             SUBJECT,
-            why,
+            reason,
             text!("see the required database settings in the manual"),
         )),
         Ok(Err(error)) => {
@@ -93,9 +93,9 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
             } else {
                 text!("check that the database is running and that database.url is correct")
             };
-            only(Finding::error(SUBJECT, text!("{shown}: {error}"), advice))
+            report(Finding::error(SUBJECT, text!("{shown}: {error}"), advice))
         }
-        Err(_) => only(Finding::error(
+        Err(_) => report(Finding::error(
             SUBJECT,
             text!("{shown} did not respond within {secs} s", secs = TIMEOUT.as_secs()),
             text!("check the hostname and port, and any firewalls between this machine and the database"),
@@ -108,14 +108,14 @@ pub(super) async fn check(deployment: &Deployment, is_running: bool) -> Found {
 ///
 /// # Errors
 /// Returns the error in `result`, reworded for the operator.
-pub async fn opened<T>(options: &Options, result: Result<T, StorageError>) -> anyhow::Result<T> {
+pub async fn explain_open_error<T>(options: &Options, result: Result<T, StorageError>) -> anyhow::Result<T> {
     let error = match result {
         Ok(database) => return Ok(database),
         Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("failed to open the database")),
         Err(error) => error,
     };
     let unreachable = if error.is_transient() {
-        unreachable(options).await
+        connect_error(options).await
     } else {
         None
     };
@@ -132,7 +132,7 @@ pub async fn wait_for_database(database: &Database) {
     }
     let waiting = async {
         let mut logged = String::new();
-        while let Some(why) = unavailable(&database.options).await {
+        while let Some(why) = transient_error(&database.options).await {
             if why != logged {
                 tracing::warn!("waiting for the database: {why}");
                 logged = why;
@@ -144,8 +144,8 @@ pub async fn wait_for_database(database: &Database) {
 }
 
 /// Returns the reason if the database is temporarily unavailable.
-async fn unavailable(options: &Options) -> Option<String> {
-    if let Some(why) = unreachable(options).await {
+async fn transient_error(options: &Options) -> Option<String> {
+    if let Some(why) = connect_error(options).await {
         return Some(why.to_string());
     }
     let error = Storage::inspect(options).await.err()?;
@@ -153,7 +153,7 @@ async fn unavailable(options: &Options) -> Option<String> {
 }
 
 /// Returns the connection error if none of the database's socket addresses accepts a TCP connection.
-async fn unreachable(options: &Options) -> Option<Text> {
+async fn connect_error(options: &Options) -> Option<Text> {
     let addresses = options.addresses();
     if addresses.is_empty() {
         return None;
@@ -169,7 +169,7 @@ async fn unreachable(options: &Options) -> Option<Text> {
     Some(text!("no response from {place}: {why}", place = addresses.join(", ")))
 }
 
-fn current(deployment: &Deployment, shown: &str, contents: Contents) -> Found {
+fn check_contents(deployment: &Deployment, shown: &str, contents: Contents) -> DatabaseReport {
     let Contents {
         hosts,
         accounts,
@@ -177,20 +177,23 @@ fn current(deployment: &Deployment, shown: &str, contents: Contents) -> Found {
         secret_findings,
         settings,
     } = contents;
-    let mut findings = vec![Finding::ok(SUBJECT, text!("{shown} is reachable; accounts: {accounts}"))];
-    findings.extend(hosts_differ(deployment, &hosts));
+    let mut findings = vec![Finding::ok(
+        SUBJECT,
+        text!("{shown} is reachable; accounts: {accounts}"),
+    )];
+    findings.extend(check_missing_hosts(deployment, &hosts));
     findings.extend(secret_findings);
     findings.extend(
         settings
             .as_ref()
-            .and_then(|settings| challenges_unanswered(deployment, settings)),
+            .and_then(|settings| check_acme_listener(deployment, settings)),
     );
     let domains = if hosts.is_empty() {
         deployment.domains.clone()
     } else {
         hosts
     };
-    Found {
+    DatabaseReport {
         domains,
         is_clustered: settings
             .as_ref()
@@ -209,11 +212,11 @@ fn is_clustering_pinned_on(deployment: &Deployment) -> bool {
 }
 
 /// Result of inspecting the database schema.
-enum Tables {
+enum SchemaState {
     /// The database rejected a write with this error message.
     ReadOnly(String),
     /// The schema needs a migration, which is left to the next start. A check must never apply it.
-    Older(Inspection),
+    Outdated(Inspection),
     Current(Contents),
 }
 
@@ -228,14 +231,14 @@ struct Contents {
     settings: Option<Values>,
 }
 
-async fn open(deployment: &Deployment) -> Result<Tables, StorageError> {
+async fn open(deployment: &Deployment) -> Result<SchemaState, StorageError> {
     let options = &deployment.database.options;
     let inspection = Storage::inspect(options).await?;
     if let Some(error) = inspection.write_error {
-        return Ok(Tables::ReadOnly(error));
+        return Ok(SchemaState::ReadOnly(error));
     }
     if inspection.found < inspection.known {
-        return Ok(Tables::Older(inspection));
+        return Ok(SchemaState::Outdated(inspection));
     }
 
     let storage = Storage::open(options).await?;
@@ -249,7 +252,7 @@ async fn open(deployment: &Deployment) -> Result<Tables, StorageError> {
     let secret_findings = secret_findings(deployment, &storage).await;
     storage.close().await?;
     let hosts = hosts.into_iter().map(|host| host.domain).collect();
-    Ok(Tables::Current(Contents {
+    Ok(SchemaState::Current(Contents {
         hosts,
         accounts,
         ordered,
@@ -266,7 +269,7 @@ async fn settings(deployment: &Deployment, storage: &Storage) -> Option<Values> 
 }
 
 /// Warns if ACME is enabled but this node does not listen for the CA's challenges.
-fn challenges_unanswered(deployment: &Deployment, settings: &Values) -> Option<Finding> {
+fn check_acme_listener(deployment: &Deployment, settings: &Values) -> Option<Finding> {
     if !deployment.listeners.acme.is_empty() || !settings.read::<AcmeSettings>().is_enabled {
         return None;
     }
@@ -308,10 +311,10 @@ async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Find
     }
 
     let properties = deployment.properties(storage, &sealing);
-    let held = properties.effective_values().await.unwrap_or_default();
-    let problems = held
+    let value = properties.effective_values().await.unwrap_or_default();
+    let problems = value
         .iter()
-        .filter_map(|(name, held)| Some(text!("{name}: {problem}", problem = held.problem.as_ref()?)));
+        .filter_map(|(name, value)| Some(text!("{name}: {problem}", problem = value.problem.as_ref()?)));
     let mut findings: Vec<Finding> = problems
         .map(|problem| Finding::error(SUBJECT, problem, advice.clone()))
         .collect();
@@ -325,7 +328,7 @@ async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Find
     findings
 }
 
-fn hosts_differ(deployment: &Deployment, hosts: &[String]) -> Option<Finding> {
+fn check_missing_hosts(deployment: &Deployment, hosts: &[String]) -> Option<Finding> {
     let missing: Vec<&str> = deployment
         .domains
         .iter()

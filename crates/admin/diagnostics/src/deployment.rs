@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use base::settings::Catalogue;
-use certificates::Origins;
+use certificates::CertificateSources;
 use cluster::{
     link::LinkSettings,
     secrets::{KeyFile, Sealing},
@@ -27,7 +27,7 @@ pub struct Deployment {
     /// Ports and interfaces for cluster links.
     pub links: LinkSettings,
     /// Location of the certificates.
-    pub certificates: Origins,
+    pub certificates: CertificateSources,
     /// Location of the encryption key.
     pub key: KeyFile,
     /// Definitions of all properties.

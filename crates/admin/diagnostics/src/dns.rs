@@ -47,12 +47,12 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
     let for_servers = [
         Service {
             name: "_xmpp-server._tcp",
-            ports: public(&listeners.s2s),
+            ports: unless_loopback_only(&listeners.s2s),
             default_port: Some(5269),
         },
         Service {
             name: "_xmpps-server._tcp",
-            ports: public(&listeners.s2s_tls),
+            ports: unless_loopback_only(&listeners.s2s_tls),
             default_port: None,
         },
     ];
@@ -68,7 +68,7 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
             ));
             continue;
         }
-        match tokio::time::timeout(TIMEOUT, records(domain, &services)).await {
+        match tokio::time::timeout(TIMEOUT, check_records(domain, &services)).await {
             Ok(found) => findings.extend(found),
             Err(_) => {
                 let message = text!("{domain}: no response within {secs} s", secs = TIMEOUT.as_secs());
@@ -84,7 +84,7 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
 }
 
 /// Returns `addresses`, or an empty slice if all are loopback and remote servers therefore need no SRV record.
-fn public(addresses: &[SocketAddr]) -> &[SocketAddr] {
+fn unless_loopback_only(addresses: &[SocketAddr]) -> &[SocketAddr] {
     match addresses.iter().all(|address| address.ip().is_loopback()) {
         true => &[],
         false => addresses,
@@ -96,7 +96,7 @@ pub(super) fn is_private(domain: &str) -> bool {
     PRIVATE_DOMAINS.contains(&last) || domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
 
-async fn records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
+async fn check_records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
     let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build);
     let resolver = match resolver {
         Ok(resolver) => resolver,
@@ -110,11 +110,11 @@ async fn records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
         }
     };
     let mut findings: Vec<Finding> = Vec::new();
-    for peers in services {
-        let mut is_found = false;
-        for service in peers.iter().filter(|service| !service.ports.is_empty()) {
-            let finding = service.check(&resolver, domain, is_found).await;
-            is_found |= finding.level == Level::Ok;
+    for pair in services {
+        let mut has_fallback = false;
+        for service in pair.iter().filter(|service| !service.ports.is_empty()) {
+            let finding = service.check(&resolver, domain, has_fallback).await;
+            has_fallback |= finding.level == Level::Ok;
             findings.push(finding);
         }
     }
@@ -124,12 +124,12 @@ async fn records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
 impl Service<'_> {
     /// Checks this service's SRV record. `has_fallback` is true if the server is already discoverable through the other
     /// service in the pair.
-    async fn check(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
+    async fn check(&self, resolver: &TokioResolver, domain: &str, has_fallback: bool) -> Finding {
         // The trailing dot disables the system's search list.
         let name = format!("{}.{domain}.", self.name);
         let lookup = match resolver.lookup(name.as_str(), RecordType::SRV).await {
             Ok(lookup) => lookup,
-            Err(error) if error.is_no_records_found() => return self.missing(resolver, domain, is_found).await,
+            Err(error) if error.is_no_records_found() => return self.missing(resolver, domain, has_fallback).await,
             Err(error) => {
                 let message = text!("failed to look up {name}: {error}");
                 let advice = text!("check this machine's name servers (/etc/resolv.conf)");
@@ -160,11 +160,11 @@ impl Service<'_> {
     }
 
     /// Reports on a missing SRV record, in which case connections fall back to the domain's A or AAAA record.
-    async fn missing(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
+    async fn missing(&self, resolver: &TokioResolver, domain: &str, has_fallback: bool) -> Finding {
         let (service, port) = (self.name, self.ports[0].port());
         let advice = text!("add the DNS record {service}.{domain}. SRV 0 5 {port} <this server's name>.");
         let Some(default_port) = self.default_port else {
-            return self.missing_direct_tls(domain, advice, is_found);
+            return self.missing_direct_tls(domain, advice, has_fallback);
         };
         let has_address = resolver
             .lookup_ip(format!("{domain}."))
@@ -176,15 +176,17 @@ impl Service<'_> {
                 text!("{domain} has no {service} record, so its IP address is used instead"),
             );
         }
-        let message = text!("{domain} has no {service} record, and no fallback IP address with a listener on port {default_port}");
+        let message = text!(
+            "{domain} has no {service} record, and no fallback IP address with a listener on port {default_port}"
+        );
         Finding::warning(SUBJECT, message, advice)
     }
 
     /// Reports on a missing direct TLS record. The record is optional (XEP-0368) as long as the STARTTLS service is
     /// discoverable.
-    fn missing_direct_tls(&self, domain: &str, advice: Text, is_found: bool) -> Finding {
+    fn missing_direct_tls(&self, domain: &str, advice: Text, has_fallback: bool) -> Finding {
         let service = self.name;
-        if is_found {
+        if has_fallback {
             return Finding::ok(
                 SUBJECT,
                 text!("{domain} has no {service} record (optional), so STARTTLS is used instead"),
@@ -214,16 +216,16 @@ mod tests {
     }
 
     #[test]
-    fn other_servers_need_a_record_only_if_they_can_connect() {
+    fn loopback_s2s_listener_needs_no_record() {
         let address = |text: &str| text.parse::<SocketAddr>().expect("the address is valid");
         let (local, open) = (address("127.0.0.1:5269"), address("0.0.0.0:5269"));
-        assert!(public(&[]).is_empty());
-        assert!(public(&[local]).is_empty());
-        assert_eq!(public(&[local, open]), [local, open]);
+        assert!(unless_loopback_only(&[]).is_empty());
+        assert!(unless_loopback_only(&[local]).is_empty());
+        assert_eq!(unless_loopback_only(&[local, open]), [local, open]);
     }
 
     #[test]
-    fn srv_records_must_point_to_a_port_of_this_server() {
+    fn srv_record_must_point_to_listening_port() {
         let ports = ["127.0.0.1:5222".parse().expect("the address is valid")];
         let service = Service {
             name: "_xmpp-client._tcp",
@@ -240,15 +242,15 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_record_for_direct_tls_matters_only_if_clients_find_no_other() {
+    fn missing_direct_tls_record_warns_only_without_fallback() {
         let ports = ["127.0.0.1:5223".parse().expect("the address is valid")];
         let service = Service {
             name: "_xmpps-client._tcp",
             ports: &ports,
             default_port: None,
         };
-        for (is_found, expected) in [(true, Level::Ok), (false, Level::Warning)] {
-            let finding = service.missing_direct_tls("example.org", text!("add it"), is_found);
+        for (has_fallback, expected) in [(true, Level::Ok), (false, Level::Warning)] {
+            let finding = service.missing_direct_tls("example.org", text!("add it"), has_fallback);
             assert_eq!(finding.level, expected, "{}", finding.message);
         }
     }

@@ -10,6 +10,7 @@
 //! - `self_test`: the end-to-end self-test.
 //! - `coturn`: generates the TURN server configuration.
 
+mod backends;
 mod calls;
 mod certificates;
 mod clock;
@@ -24,9 +25,8 @@ mod limits;
 pub mod members;
 mod monitor;
 mod ports;
-mod reach;
+mod reachability;
 pub mod self_test;
-mod sources;
 mod turn;
 
 use std::{
@@ -35,7 +35,7 @@ use std::{
     path::Path,
 };
 
-use ::certificates::{OrderedCertificates, Origins};
+use ::certificates::{CertificateSources, OrderedCertificates};
 use base::settings::Values;
 use i18n::{StaticText, Text, text};
 use ops::cluster::Cluster;
@@ -43,11 +43,11 @@ use serde::Serialize;
 
 use compliance::Settings;
 
-pub use database::{opened, wait_for_database};
+pub use backends::auth_backend_finding;
+pub use database::{explain_open_error, wait_for_database};
 pub use deployment::{Database, Deployment, Listeners};
 pub use monitor::{HealthMonitor, StoredState};
-pub use reach::{addresses_of, public_name};
-pub use sources::source_finding;
+pub use reachability::{addresses_of, public_name};
 
 /// Result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -91,8 +91,8 @@ pub struct ServerStatus {
     pub server: RunningServer,
     /// The node's view of the cluster.
     pub cluster: Cluster,
-    /// One [`source_finding`] for each external authentication backend.
-    pub sources: Vec<Finding>,
+    /// One [`auth_backend_finding`] for each external authentication backend.
+    pub backends: Vec<Finding>,
 }
 
 /// Runs all checks except the [data directory](data_dir) check.
@@ -115,24 +115,27 @@ pub async fn run(deployment: &Deployment, status: Option<&ServerStatus>) -> Vec<
     ));
     findings.extend(dns::check(listeners, &found.domains).await);
     if let Some(status) = status {
-        findings.extend(reach::check(listeners, &found.domains).await);
-        findings.extend_from_slice(&status.sources);
+        findings.extend(reachability::check(listeners, &found.domains).await);
+        findings.extend_from_slice(&status.backends);
     }
     if let Some(settings) = &found.settings {
         findings.extend(calls::check(&settings.read::<im::Settings>().external_services).await);
-        findings.extend(compliance::check(listeners, &Settings::of(settings), &found.domains).await);
+        findings.extend(compliance::check(listeners, &Settings::from_values(settings), &found.domains).await);
     }
     findings.push(limits::check());
     findings
 }
 
 /// Checks whether a domain would work with the running server: DNS, reachability, ports and certificate.
-pub async fn domain(deployment: &Deployment, running: &RunningServer, domain: &str) -> Vec<Finding> {
+pub async fn check_domain(deployment: &Deployment, running: &RunningServer, domain: &str) -> Vec<Finding> {
     let domains = [domain.to_owned()];
     let listeners = &deployment.listeners;
-    let (names, reached) = tokio::join!(dns::check(listeners, &domains), reach::check(listeners, &domains));
-    let mut findings = names;
-    findings.extend(reached);
+    let (dns_findings, reachability_findings) = tokio::join!(
+        dns::check(listeners, &domains),
+        reachability::check(listeners, &domains)
+    );
+    let mut findings = dns_findings;
+    findings.extend(reachability_findings);
     findings.extend(ports::check(listeners, Some(running)));
     findings.extend(certificates::check(
         &deployment.certificates,
@@ -143,22 +146,26 @@ pub async fn domain(deployment: &Deployment, running: &RunningServer, domain: &s
 }
 
 /// Runs the periodic certificate check for a running node.
-pub fn certificates(origins: &Origins, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
-    certificates::check(origins, domains, ordered)
+pub fn check_certificates(
+    sources: &CertificateSources,
+    domains: &[String],
+    ordered: &OrderedCertificates,
+) -> Vec<Finding> {
+    certificates::check(sources, domains, ordered)
 }
 
 /// Runs the periodic DNS check for a running node. Private names are skipped, since they are not expected in public
 /// DNS.
-pub async fn names(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
+pub async fn check_dns(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
     let public = domains.iter().filter(|domain| !dns::is_private(domain));
     dns::check(listeners, &public.cloned().collect::<Vec<_>>()).await
 }
 
 /// Reports a problem with an ACME order.
-pub(crate) fn certificate_order(message: Text, is_bad: bool) -> Finding {
+pub(crate) fn certificate_order(message: Text, is_error: bool) -> Finding {
     const SUBJECT: StaticText = StaticText("certificate");
     let advice = text!("check the status of automatic certificates (ACME)");
-    if is_bad {
+    if is_error {
         Finding::error(SUBJECT, message, advice)
     } else {
         Finding::warning(SUBJECT, message, advice)
@@ -174,7 +181,7 @@ pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
     };
     Finding::error(
         StaticText("backup"),
-        text!("the last backup failed: {why}", why = failure.why),
+        text!("the last backup failed: {why}", why = failure.reason),
         advice,
     )
 }
@@ -189,7 +196,7 @@ pub(crate) fn no_backups() -> Finding {
 }
 
 /// Reports that several nodes share a database without clustering.
-pub(crate) fn separate_servers() -> Finding {
+pub(crate) fn unclustered_nodes() -> Finding {
     Finding::warning(
         StaticText("cluster"),
         text!(
@@ -244,7 +251,7 @@ pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
 }
 
 /// Checks the configured database.
-pub async fn database(deployment: &Deployment) -> Vec<Finding> {
+pub async fn check_database(deployment: &Deployment) -> Vec<Finding> {
     database::check(deployment, false).await.findings
 }
 
@@ -344,16 +351,16 @@ impl Finding {
 }
 
 impl From<Finding> for ops::server::Finding {
-    fn from(found: Finding) -> Self {
+    fn from(finding: Finding) -> Self {
         Self {
-            severity: match found.level {
+            severity: match finding.level {
                 Level::Ok | Level::Note => "good",
                 Level::Warning => "warn",
                 Level::Error => "bad",
             },
-            subject: found.subject.into(),
-            message: found.message,
-            advice: found.advice,
+            subject: finding.subject.into(),
+            message: finding.message,
+            advice: finding.advice,
         }
     }
 }
@@ -364,7 +371,7 @@ mod tests {
 
     /// Recommending `connections.trusted` would also lift the limits on password guessing and registration.
     #[test]
-    fn the_advice_for_a_shared_address_lifts_only_the_limit_that_it_has_hit() {
+    fn shared_ip_advice_lifts_only_exceeded_limit() {
         for (finding, property) in [
             (blocked_addresses(), "lockout.exempt"),
             (address_at_limit([192, 0, 2, 1].into()), "connections.unlimited"),

@@ -34,7 +34,7 @@ mod tests {
     use crate::Level;
 
     #[test]
-    fn a_low_limit_is_reported() {
+    fn low_limit_is_reported() {
         for (hard, level) in [
             (64, Level::Error),
             (1024, Level::Warning),

@@ -17,13 +17,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Requests a node's current health problems.
 #[derive(Serialize, Deserialize)]
-struct AskProblems {
+struct GetProblems {
     /// Whether the node should also rerun its checks.
     checks_again: bool,
 }
 
 base::rpc::requests! {
-    "hearth.problems": AskProblems => Vec<Problem>;
+    "hearth.problems": GetProblems => Vec<Problem>;
 }
 
 /// A warning or error on one node. This is a wire format: append fields, never reorder them.
@@ -38,15 +38,17 @@ struct Problem {
 
 /// Registers the RPC handler that reports this node's problems to its peers.
 pub fn register(handlers: &Handlers, health: HealthMonitor) {
-    handlers.register(move |_, AskProblems { checks_again }| {
+    handlers.register(move |_, GetProblems { checks_again }| {
         if checks_again {
-            health.check_here();
+            health.check_locally();
         }
         let found = health
-            .own_findings()
+            .local_findings()
             .into_iter()
-            .filter(|(_, it)| it.severity != "good");
-        ready(Ok(found.map(|(node, it)| Problem::of(&node, it)).collect()))
+            .filter(|(_, finding)| finding.severity != "good");
+        ready(Ok(found
+            .map(|(node, finding)| Problem::from_finding(&node, finding))
+            .collect()))
     });
 }
 
@@ -54,12 +56,12 @@ pub fn register(handlers: &Handlers, health: HealthMonitor) {
 pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
     let mut known: HashMap<NodeId, Vec<Problem>> = HashMap::new();
     loop {
-        let requested = tokio::time::timeout(POLL_INTERVAL, health.requested_elsewhere.notified());
-        let request = AskProblems {
+        let requested = tokio::time::timeout(POLL_INTERVAL, health.recheck_peers.notified());
+        let request = GetProblems {
             checks_again: requested.await.is_ok(),
         };
-        let answers = cluster.call(Targets::Others, &request, Some(POLL_INTERVAL)).await;
-        let problems = answers.into_iter().filter_map(|(node, answer)| match answer {
+        let responses = cluster.call(Targets::Others, &request, Some(POLL_INTERVAL)).await;
+        let problems = responses.into_iter().filter_map(|(node, response)| match response {
             Ok(problems) => Some((node, problems)),
             // Keep a slow peer's last known problems.
             Err(RpcError::Timeout) => known.remove_entry(&node),
@@ -69,12 +71,12 @@ pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
         known = problems.collect();
         let mut others: Vec<_> = known.values().flatten().cloned().map(Problem::into_finding).collect();
         others.sort_by(|(one, _), (other, _)| one.cmp(other));
-        health.set_others(others);
+        health.set_peer_findings(others);
     }
 }
 
 impl Problem {
-    fn of(server: &str, finding: Finding) -> Self {
+    fn from_finding(server: &str, finding: Finding) -> Self {
         Self {
             server: server.to_owned(),
             is_serious: finding.severity == "bad",

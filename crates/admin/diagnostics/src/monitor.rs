@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use backup::{BackupFailure, BackupSettings, LastBackup};
-use certificates::{Acme, CertificateManager, OrderedCertificates, Origins};
+use certificates::{Acme, CertificateManager, CertificateSources, OrderedCertificates};
 use cluster::secrets::KeyStatus;
 use i18n::text;
 use jiff::Timestamp;
@@ -18,7 +18,7 @@ use ops::{
     server::{Certificate, HealthWarnings, KEY_TOPIC, SelfTest, SelfTestSettings},
 };
 use parking_lot::Mutex;
-use storage::{AccountFilter, ClockChecks, NodeStatus, Server, Storage, StorageError};
+use storage::{AccountFilter, ClockChecks, NodeStatus, RegisteredNode, Storage, StorageError};
 use tokio::{sync::Notify, time::Instant};
 use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
 
@@ -35,26 +35,26 @@ const TRIAL_ACCOUNTS_MAX: u32 = 5;
 /// Interval for polling limits, flooding senders, authentication backends and integrations.
 const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to show the warning after a connection is rejected.
-const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
+const REJECTION_WARNING_TTL: Duration = Duration::from_secs(3600);
 
 /// How long to show the warning about lost commits.
-const LOSS_SHOWN_DAYS: u32 = 7;
+const LOST_COMMITS_WARNING_DAYS: u32 = 7;
 
 /// Shared handle to the latest health check results.
 #[derive(Clone)]
 pub struct HealthMonitor {
     /// Name of the local node.
-    pub server: Arc<str>,
+    pub node_name: Arc<str>,
     results: Arc<Mutex<Results>>,
     /// Notified when an administrator requests a recheck.
-    requested: Arc<Notify>,
+    recheck_local: Arc<Notify>,
     /// Notified when peers should rerun their checks as well.
-    pub(crate) requested_elsewhere: Arc<Notify>,
+    pub(crate) recheck_peers: Arc<Notify>,
 }
 
 #[derive(Default)]
 struct Results {
-    looked_at: Option<Timestamp>,
+    checked_at: Option<Timestamp>,
     is_checking: bool,
     checks: Vec<Finding>,
     limits: Vec<Finding>,
@@ -64,15 +64,15 @@ struct Results {
     /// Warnings about flooding senders. Every node derives the full list from cluster-wide counters.
     senders: Vec<ops::server::Finding>,
     /// Authentication backends that this node cannot reach.
-    absent_sources: Vec<Finding>,
+    unreachable_backends: Vec<Finding>,
     /// Backends whose last sync was incomplete. Every node reads the full list from the database.
-    incomplete_sources: Vec<Finding>,
+    incomplete_syncs: Vec<Finding>,
     /// Lagging webhooks and feeds, and failing hooks. Every node reads the full list from the database.
     integrations: Vec<Finding>,
     /// The last stored self-test result, or `None` while the scheduled test is disabled.
     self_test: Option<SelfTest>,
     /// Problems reported by peers, paired with the node name.
-    others: Vec<(String, ops::server::Finding)>,
+    peer_findings: Vec<(String, ops::server::Finding)>,
     /// Certificates obtained through ACME.
     ordered: OrderedCertificates,
 }
@@ -88,42 +88,42 @@ pub struct StoredState {
 }
 
 /// Snapshot of a check's inputs (hosts, certificates and the last backup result), used to detect changes.
-struct Checked {
+struct CheckInputs {
     domains: Arc<Vec<String>>,
-    origins: Arc<Origins>,
+    origins: Arc<CertificateSources>,
     served: Vec<Arc<CertificateAndKey>>,
     backup_failure: Option<BackupFailure>,
 }
 
 impl HealthMonitor {
     /// Creates a monitor for the named node, with no results yet.
-    pub fn new(server: &str) -> Self {
+    pub fn new(node_name: &str) -> Self {
         Self {
-            server: server.into(),
+            node_name: node_name.into(),
             results: Arc::default(),
-            requested: Arc::default(),
-            requested_elsewhere: Arc::default(),
+            recheck_local: Arc::default(),
+            recheck_peers: Arc::default(),
         }
     }
 
     /// Returns the latest warnings for the whole cluster.
     pub fn warnings(&self) -> HealthWarnings {
-        let mut findings = self.own_findings();
+        let mut findings = self.local_findings();
         let results = self.results.lock();
-        findings.extend(results.others.iter().cloned());
+        findings.extend(results.peer_findings.iter().cloned());
 
         let mut cluster_wide = results.senders.clone();
-        let stored = results.incomplete_sources.iter().chain(&results.integrations);
+        let stored = results.incomplete_syncs.iter().chain(&results.integrations);
         cluster_wide.extend(stored.cloned().map(ops::server::Finding::from));
         for host in results.self_test.iter().flat_map(|test| &test.hosts) {
             match &host.node {
-                Some(node) => findings.extend(host.findings().map(|it| (node.clone(), it))),
+                Some(node) => findings.extend(host.findings().map(|finding| (node.clone(), finding))),
                 None => cluster_wide.extend(host.findings()),
             }
         }
 
         HealthWarnings {
-            looked_at: results.looked_at,
+            checked_at: results.checked_at,
             is_checking: results.is_checking,
             findings,
             cluster_wide,
@@ -131,7 +131,7 @@ impl HealthMonitor {
     }
 
     /// Returns this node's latest findings, including passed checks, each paired with the node it concerns.
-    pub(crate) fn own_findings(&self) -> Vec<(String, ops::server::Finding)> {
+    pub(crate) fn local_findings(&self) -> Vec<(String, ops::server::Finding)> {
         let results = self.results.lock();
         let backup = results
             .backup_failure
@@ -143,8 +143,8 @@ impl HealthMonitor {
             .chain(&results.key)
             .chain(&results.limits)
             .chain(&results.clock)
-            .chain(&results.absent_sources)
-            .map(|finding| (self.server.to_string(), finding.clone()))
+            .chain(&results.unreachable_backends)
+            .map(|finding| (self.node_name.to_string(), finding.clone()))
             .chain(backup)
             .map(|(node, finding)| (node, finding.into()))
             .collect()
@@ -154,9 +154,9 @@ impl HealthMonitor {
     pub fn set_key_status(&self, status: &KeyStatus) {
         self.results.lock().key = match status {
             KeyStatus::Ready | KeyStatus::Awaited => None,
-            KeyStatus::Failed(why) => Some(Finding::error(
+            KeyStatus::Failed(reason) => Some(Finding::error(
                 KEY_TOPIC,
-                why.clone(),
+                reason.clone(),
                 text!(
                     "the node is not ready until it has stored the encryption key: enable clustering so that it \
                      can fetch the key, or provide the key yourself; if the key is lost, run `hearth check`"
@@ -165,8 +165,8 @@ impl HealthMonitor {
         };
     }
 
-    pub(crate) fn set_others(&self, others: Vec<(String, ops::server::Finding)>) {
-        self.results.lock().others = others;
+    pub(crate) fn set_peer_findings(&self, findings: Vec<(String, ops::server::Finding)>) {
+        self.results.lock().peer_findings = findings;
     }
 
     /// Describes the certificates that this node presents.
@@ -177,14 +177,14 @@ impl HealthMonitor {
 
     /// Reruns the checks on every node.
     pub fn check_again(&self) {
-        self.check_here();
-        self.requested_elsewhere.notify_one();
+        self.check_locally();
+        self.recheck_peers.notify_one();
     }
 
     /// Reruns this node's checks as soon as any run in progress has finished.
-    pub(crate) fn check_here(&self) {
+    pub(crate) fn check_locally(&self) {
         self.results.lock().is_checking = true;
-        self.requested.notify_one();
+        self.recheck_local.notify_one();
     }
 
     /// Watches for IP addresses that have hit a limit. Never returns.
@@ -195,16 +195,16 @@ impl HealthMonitor {
             let blocked = authenticator
                 .limited_sources()
                 .iter()
-                .filter(|it| it.is_blocked)
+                .filter(|source| source.is_blocked)
                 .count();
             base::metrics::AUTH_BLOCKED_ADDRESSES.set(blocked);
-            let refused = limiter
+            let rejected = limiter
                 .last_at_limit()
-                .filter(|(_, at)| at.elapsed() < REFUSAL_SHOWN_FOR);
+                .filter(|(_, at)| at.elapsed() < REJECTION_WARNING_TTL);
             let findings = [
                 (blocked > 0).then(crate::blocked_addresses),
                 authenticator.flooding_address().map(crate::login_flood),
-                refused.map(|(address, _)| crate::address_at_limit(address)),
+                rejected.map(|(address, _)| crate::address_at_limit(address)),
             ];
             self.results.lock().limits = findings.into_iter().flatten().collect();
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
@@ -245,13 +245,13 @@ impl HealthMonitor {
     }
 
     /// Watches for authentication backends that are unreachable or only partially synced. Never returns.
-    pub async fn watch_sources(self, services: Arc<Services>) {
+    pub async fn watch_auth_backends(self, services: Arc<Services>) {
         loop {
-            let warnings = services.sources.warnings().await.into_iter();
-            let findings = warnings.map(|(message, is_away)| crate::sources::warning(message, is_away));
-            let (absent, incomplete) = findings.partition(|finding| finding.level == crate::Level::Error);
-            self.results.lock().absent_sources = absent;
-            self.results.lock().incomplete_sources = incomplete;
+            let warnings = services.backends.warnings().await.into_iter();
+            let findings = warnings.map(|(message, is_unreachable)| crate::backends::warning(message, is_unreachable));
+            let (unreachable, incomplete) = findings.partition(|finding| finding.level == crate::Level::Error);
+            self.results.lock().unreachable_backends = unreachable;
+            self.results.lock().incomplete_syncs = incomplete;
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
         }
     }
@@ -261,13 +261,13 @@ impl HealthMonitor {
         loop {
             // Database errors are reported by other checks.
             if let Ok(warnings) = services.integrations.warnings().await {
-                let findings = warnings.into_iter().map(|it| Finding {
-                    level: if it.is_serious {
+                let findings = warnings.into_iter().map(|warning| Finding {
+                    level: if warning.is_serious {
                         crate::Level::Error
                     } else {
                         crate::Level::Warning
                     },
-                    ..Finding::error(i18n::StaticText("integration"), it.message, it.advice)
+                    ..Finding::error(i18n::StaticText("integration"), warning.message, warning.advice)
                 });
                 self.results.lock().integrations = findings.collect();
             }
@@ -304,67 +304,67 @@ impl HealthMonitor {
         stored: StoredState,
         backup: Arc<LastBackup>,
     ) {
-        let mut names: Vec<Finding> = Vec::new();
+        let mut dns_findings: Vec<Finding> = Vec::new();
         loop {
-            let checked = Checked::now(&certificates, &backup);
-            let known = stored.findings().await;
+            let inputs = CheckInputs::capture(&certificates, &backup);
+            let stored_findings = stored.findings().await;
             // Database errors are reported by other checks.
             if let Ok(ordered) = OrderedCertificates::read(&stored.storage).await {
                 self.results.lock().ordered = ordered;
             }
             let ordered = self.results.lock().ordered.clone();
-            let mut findings = crate::certificates(&checked.origins, &checked.domains, &ordered);
-            findings.extend(known.iter().cloned());
-            self.results.lock().backup_failure.clone_from(&checked.backup_failure);
+            let mut findings = crate::check_certificates(&inputs.origins, &inputs.domains, &ordered);
+            findings.extend(stored_findings.iter().cloned());
+            self.results.lock().backup_failure.clone_from(&inputs.backup_failure);
 
             // DNS lookups can take seconds, so keep showing the previous DNS results until they finish.
-            self.publish(&findings, &names, true);
-            names = crate::names(&listeners, &checked.domains).await;
-            self.publish(&findings, &names, false);
-            self.wait_for_change(&checked, &certificates, &backup, &known, &stored)
+            self.publish(&findings, &dns_findings, true);
+            dns_findings = crate::check_dns(&listeners, &inputs.domains).await;
+            self.publish(&findings, &dns_findings, false);
+            self.wait_for_change(&inputs, &certificates, &backup, &stored_findings, &stored)
                 .await;
         }
     }
 
-    fn publish(&self, certificates: &[Finding], names: &[Finding], is_checking: bool) {
+    fn publish(&self, certificates: &[Finding], dns_findings: &[Finding], is_checking: bool) {
         let mut results = self.results.lock();
-        results.checks = [certificates, names].concat();
+        results.checks = [certificates, dns_findings].concat();
         results.is_checking = is_checking;
         if !is_checking {
-            results.looked_at = Some(Timestamp::now());
+            results.checked_at = Some(Timestamp::now());
         }
     }
 
     /// Waits until new checks are due.
     async fn wait_for_change(
         &self,
-        checked: &Checked,
+        inputs: &CheckInputs,
         certificates: &CertificateManager,
         backup: &LastBackup,
-        known: &[Finding],
+        stored_findings: &[Finding],
         stored: &StoredState,
     ) {
         let (started_at, mut read_at) = (Instant::now(), Instant::now());
-        while started_at.elapsed() < CHECK_INTERVAL && checked.is_current(certificates, backup) {
+        while started_at.elapsed() < CHECK_INTERVAL && inputs.is_current(certificates, backup) {
             if read_at.elapsed() >= DATABASE_POLL_INTERVAL {
-                if stored.findings().await != known {
+                if stored.findings().await != stored_findings {
                     return;
                 }
                 read_at = Instant::now();
             }
             tokio::select! {
-                () = self.requested.notified() => return,
+                () = self.recheck_local.notified() => return,
                 () = tokio::time::sleep(CHANGE_POLL_INTERVAL) => {}
             }
         }
     }
 }
 
-impl Checked {
-    fn now(certificates: &CertificateManager, backup: &LastBackup) -> Self {
+impl CheckInputs {
+    fn capture(certificates: &CertificateManager, backup: &LastBackup) -> Self {
         Self {
             domains: certificates.domains.load_full(),
-            origins: certificates.origins.load_full(),
+            origins: certificates.sources.load_full(),
             served: certificates
                 .served
                 .as_ref()
@@ -375,7 +375,7 @@ impl Checked {
 
     /// Returns whether the inputs are unchanged since this snapshot was taken.
     fn is_current(&self, certificates: &CertificateManager, backup: &LastBackup) -> bool {
-        let now = Self::now(certificates, backup);
+        let now = Self::capture(certificates, backup);
         let is_same_certificate = |(before, now): (&Arc<CertificateAndKey>, &Arc<CertificateAndKey>)| {
             // Reloading unchanged files yields a new `Arc` with the same chain.
             Arc::ptr_eq(before, now) || before.chain() == now.chain()
@@ -393,16 +393,16 @@ impl StoredState {
     /// problems.
     async fn findings(&self) -> Vec<Finding> {
         let mut findings = certificate_orders(&self.acme).await;
-        let makes_backups = self.backup_settings.load().every_days > 0;
+        let backups_enabled = self.backup_settings.load().interval_days > 0;
         // Database errors are reported by other checks.
-        if !makes_backups && self.is_in_use().await.unwrap_or_default() {
+        if !backups_enabled && self.is_in_use().await.unwrap_or_default() {
             findings.push(crate::no_backups());
         }
-        if self.has_separate_servers().await.unwrap_or_default() {
-            findings.push(crate::separate_servers());
+        if self.has_multiple_standalone_nodes().await.unwrap_or_default() {
+            findings.push(crate::unclustered_nodes());
         }
         let lost_at = self.storage.diagnostics().lost_commits_at().await.unwrap_or_default();
-        let lost_at = lost_at.filter(|at| *at > self.storage.days_ago(LOSS_SHOWN_DAYS));
+        let lost_at = lost_at.filter(|at| *at > self.storage.days_ago(LOST_COMMITS_WARNING_DAYS));
         findings.extend(lost_at.map(crate::lost_commits));
         let risks = self.storage.diagnostics().failover_risks();
         findings.extend(risks.iter().map(crate::failover::finding));
@@ -410,11 +410,12 @@ impl StoredState {
     }
 
     /// Returns whether more than one standalone node is running against this database.
-    async fn has_separate_servers(&self) -> Result<bool, StorageError> {
-        let servers = self.storage.cluster().servers().await?;
-        let is_alone =
-            |server: &&Server| server.state.node_status == NodeStatus::Alone && !ops::cluster::is_silent(server);
-        Ok(servers.iter().filter(is_alone).count() > 1)
+    async fn has_multiple_standalone_nodes(&self) -> Result<bool, StorageError> {
+        let nodes = self.storage.cluster().nodes().await?;
+        let is_standalone = |server: &&RegisteredNode| {
+            server.state.node_status == NodeStatus::Standalone && !ops::cluster::is_silent(server)
+        };
+        Ok(nodes.iter().filter(is_standalone).count() > 1)
     }
 
     /// Returns whether the server has too many accounts to be a trial installation.
@@ -435,13 +436,13 @@ impl StoredState {
 /// Returns one finding per host whose ACME order is failing.
 async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
     // Database errors are reported by other checks.
-    let troubles = acme.failing_hosts().await.unwrap_or_default();
-    let said = troubles.iter().map(|host| {
+    let failing = acme.failing_hosts().await.unwrap_or_default();
+    let findings = failing.iter().map(|host| {
         let (severity, state) = host.describe(&ops::time_text);
         let message = text!("ACME certificate for {host}: {state}", host = host.host);
         crate::certificate_order(message, severity == Severity::Bad)
     });
-    said.collect()
+    findings.collect()
 }
 
 #[cfg(test)]
@@ -449,10 +450,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_from_the_database_are_not_blamed_on_the_local_node() {
+    fn database_findings_are_not_attributed_to_local_node() {
         let monitor = HealthMonitor::new("chat1");
-        let finding = crate::sources::warning(text!("sync failed"), false);
-        monitor.results.lock().incomplete_sources = vec![finding];
+        let finding = crate::backends::warning(text!("sync failed"), false);
+        monitor.results.lock().incomplete_syncs = vec![finding];
 
         let warnings = monitor.warnings();
         assert!(warnings.findings.is_empty());

@@ -59,7 +59,7 @@ pub(super) enum TurnError {
     Timeout,
     /// An error response, with its code and reason.
     #[error("{0} {1:?}")]
-    Refused(u16, String),
+    Rejected(u16, String),
     #[error("invalid STUN message")]
     Invalid,
 }
@@ -88,7 +88,7 @@ impl Client {
     pub(super) async fn bind(&mut self) -> Result<SocketAddr, TurnError> {
         let id = TransactionId::generate();
         let response = self.request(BINDING, id, None).await?;
-        let response = success(&response)?;
+        let response = parse_response(&response)?;
         Ok(response.attribute::<XorMappedAddress>().map_err(invalid)?.addr(id))
     }
 
@@ -97,38 +97,38 @@ impl Client {
     pub(super) async fn allocate(&mut self, credentials: Option<&Credentials>) -> Result<SocketAddr, TurnError> {
         let udp = RequestedTransport::new(RequestedTransport::UDP);
         let mut response = self.request(ALLOCATE, TransactionId::generate(), Some(&udp)).await?;
-        if let (Err(TurnError::Refused(ErrorCode::UNAUTHORIZED, _)), Some(credentials)) =
-            (success(&response), credentials)
+        if let (Err(TurnError::Rejected(ErrorCode::UNAUTHORIZED, _)), Some(credentials)) =
+            (parse_response(&response), credentials)
         {
-            self.login = Some(Login::for_challenge(&response, credentials)?);
+            self.login = Some(Login::from_challenge(&response, credentials)?);
             response = self.request(ALLOCATE, TransactionId::generate(), Some(&udp)).await?;
         }
-        let response = success(&response)?;
+        let response = parse_response(&response)?;
         let relayed = response.attribute::<XorRelayedAddress>().map_err(invalid)?;
         Ok(relayed.addr(response.transaction_id()))
     }
 
     /// Returns whether the server asked for credentials.
-    pub(super) fn has_logged_in(&self) -> bool {
+    pub(super) fn was_challenged(&self) -> bool {
         self.login.is_some()
     }
 
     /// Requests permission to relay to `peer` (RFC 8656 §10.1) and returns whether it was granted. No traffic is sent
     /// to `peer`.
-    pub(super) async fn permit(&mut self, peer: IpAddr) -> Result<bool, TurnError> {
+    pub(super) async fn create_permission(&mut self, peer: IpAddr) -> Result<bool, TurnError> {
         let id = TransactionId::generate();
         let peer = XorPeerAddress::new(SocketAddr::new(peer, 9), id);
-        match success(&self.request(CREATE_PERMISSION, id, Some(&peer)).await?) {
+        match parse_response(&self.request(CREATE_PERMISSION, id, Some(&peer)).await?) {
             Ok(_) => Ok(true),
-            Err(TurnError::Refused(ErrorCode::FORBIDDEN | ErrorCode::PEER_ADDRESS_FAMILY_MISMATCH, _)) => Ok(false),
+            Err(TurnError::Rejected(ErrorCode::FORBIDDEN | ErrorCode::PEER_ADDRESS_FAMILY_MISMATCH, _)) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
     /// Deletes the allocation (RFC 8656 §8.1). Errors are ignored, because it expires within minutes anyway.
     pub(super) async fn release(mut self) {
-        let now = Lifetime::new(0);
-        let _ = self.request(REFRESH, TransactionId::generate(), Some(&now)).await;
+        let lifetime = Lifetime::new(0);
+        let _ = self.request(REFRESH, TransactionId::generate(), Some(&lifetime)).await;
     }
 
     /// Sends a request, signed if the server has issued a challenge, and returns the raw response.
@@ -187,7 +187,7 @@ async fn receive(socket: &UdpSocket, id: TransactionId) -> io::Result<Vec<u8>> {
 
 impl Login {
     /// Extracts the realm and nonce from the server's initial 401 response (RFC 8489 §9.2.3.2).
-    fn for_challenge(response: &[u8], credentials: &Credentials) -> Result<Self, TurnError> {
+    fn from_challenge(response: &[u8], credentials: &Credentials) -> Result<Self, TurnError> {
         let response = Message::from_bytes(response).map_err(invalid)?;
         let realm = response.attribute::<Realm>().map_err(invalid)?.realm().to_owned();
         Ok(Self {
@@ -208,14 +208,14 @@ impl Login {
 }
 
 /// Parses a response, converting a STUN error response into `Err`.
-fn success(response: &[u8]) -> Result<Message<'_>, TurnError> {
+fn parse_response(response: &[u8]) -> Result<Message<'_>, TurnError> {
     let response = Message::from_bytes(response).map_err(invalid)?;
     if response.has_class(MessageClass::Success) {
         return Ok(response);
     }
     let error = response.attribute::<ErrorCode>().map_err(invalid)?;
     let reason = error.reason().trim_end_matches('\0').to_owned();
-    Err(TurnError::Refused(error.code(), reason))
+    Err(TurnError::Rejected(error.code(), reason))
 }
 
 fn invalid<E>(_: E) -> TurnError {

@@ -17,7 +17,7 @@ pub struct Batch {
     /// Domain of the destination host.
     pub host: String,
     /// Whether this is a dry run, which must not change anything.
-    pub is_rehearsal: bool,
+    pub is_dry_run: bool,
     /// Whether the records may lack parts that still exist on the source server. If so, nothing is removed.
     pub is_incomplete: bool,
     /// Description of the source server. Set only in the first batch, which creates the host and returns
@@ -39,7 +39,7 @@ pub struct Outcome {
     /// The batch's accounts and rooms that can receive messages, with their database IDs. An ID may be 0 in a dry run.
     pub owners: Vec<(RecordKind, String, i64)>,
     /// Number of parts per category and disposition.
-    pub counts: Vec<(Category, Fate, u64)>,
+    pub counts: Vec<(Category, Disposition, u64)>,
     /// Notes on skipped parts and anything else that needs the operator's attention.
     pub notes: Vec<Note>,
     /// For each message, whether it was new to any archive.
@@ -48,9 +48,9 @@ pub struct Outcome {
 
 /// The action that an import took for a part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Fate {
+pub enum Disposition {
     /// The part was new or changed, and has been stored.
-    Taken,
+    Imported,
     /// An earlier import already stored the same part.
     Unchanged,
     /// The part no longer exists on the source server, and has been removed.
@@ -65,9 +65,9 @@ pub struct Note {
     /// `true` if the part was skipped, `false` if it was imported with changes.
     pub is_loss: bool,
     /// Explanation for the operator. The report groups notes by this text.
-    pub why: Text,
+    pub reason: Text,
     /// The account or room, followed by the part's key or its line in the dump.
-    pub place: String,
+    pub location: String,
 }
 
 /// Kind of a [`Record`].
@@ -264,7 +264,7 @@ pub struct MessageCopy {
     /// The owning account or room, or `None` for the compliance archive.
     pub owner: Option<(RecordKind, String)>,
     /// The owner's database ID, from [`Outcome::owners`].
-    pub number: i64,
+    pub owner_id: i64,
     /// The other party's JID. For rooms and the compliance archive, this is the sender.
     pub peer: String,
     /// Whether the owning account sent the message.
@@ -330,7 +330,7 @@ impl Part {
     /// subscriptions are prefixed with the node ID and a newline.
     #[must_use]
     pub fn key(&self) -> (Category, String) {
-        let of_node = |node: &str, name: &str| format!("{node}\n{name}");
+        let node_key = |node: &str, name: &str| format!("{node}\n{name}");
         match self {
             Self::Account { .. } => (Category::Accounts, String::new()),
             Self::Password { .. } => (Category::Passwords, String::new()),
@@ -343,9 +343,9 @@ impl Part {
             Self::Bookmark { address, .. } => (Category::Bookmarks, address.clone()),
             Self::Offline { id, .. } => (Category::OfflineMessages, id.to_string()),
             Self::Node { node, .. } => (Category::Nodes, node.clone()),
-            Self::Item { node, id, .. } => (Category::Items, of_node(node, id)),
-            Self::NodeAffiliation { node, jid, .. } => (Category::NodeAffiliations, of_node(node, jid)),
-            Self::Subscription { node, jid, .. } => (Category::Subscriptions, of_node(node, jid)),
+            Self::Item { node, id, .. } => (Category::Items, node_key(node, id)),
+            Self::NodeAffiliation { node, jid, .. } => (Category::NodeAffiliations, node_key(node, jid)),
+            Self::Subscription { node, jid, .. } => (Category::Subscriptions, node_key(node, jid)),
             Self::Group { .. } => (Category::Groups, String::new()),
             Self::Member { localpart, .. } => (Category::Members, localpart.clone()),
             Self::Sharing { .. } => (Category::SharedGroups, String::new()),
@@ -384,7 +384,7 @@ impl Record {
 
     /// Formats the location of the part with `key`, for use in a note.
     #[must_use]
-    pub fn place(&self, key: &str) -> String {
+    pub fn location(&self, key: &str) -> String {
         let parts = [self.name.as_str(), &key.replace('\n', " ")].map(str::to_owned);
         parts
             .into_iter()

@@ -8,7 +8,7 @@ use ops::server::Finding;
 /// Process-level hooks for first-run setup.
 pub trait Install: Send + Sync {
     /// Returns the current configuration and which parts of it are pinned.
-    fn configured(&self) -> Configured;
+    fn configured(&self) -> CurrentConfig;
 
     /// Checks a domain's DNS records, ports and certificate.
     fn check_domain<'a>(&'a self, domain: &'a str) -> CheckResults<'a>;
@@ -17,7 +17,7 @@ pub trait Install: Send + Sync {
     fn try_database<'a>(&'a self, url: &'a str) -> CheckResults<'a>;
 
     /// Writes the database settings to the configuration file, unless that would overwrite existing content.
-    fn write(&self, database: &str, domain: &str) -> Written;
+    fn write(&self, database: &str, domain: &str) -> WriteOutcome;
 
     /// Restarts the server, preserving the setup token.
     fn restart(&self, token: &str);
@@ -28,7 +28,7 @@ pub type CheckResults<'a> = Pin<Box<dyn Future<Output = Vec<Finding>> + Send + '
 
 /// The parts of the current configuration that setup can change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Configured {
+pub struct CurrentConfig {
     /// Database URL without its password.
     pub database: String,
     /// The file and line, environment variable or flag that pins the database, if any.
@@ -39,15 +39,15 @@ pub struct Configured {
 
 /// Result of writing the configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Written {
+pub enum WriteOutcome {
     /// The file was written.
     Done(PathBuf),
     /// The file was left unchanged and must be edited manually.
-    Not {
+    Skipped {
         /// Path to the configuration file.
         path: PathBuf,
         /// The reason that the file could not be written.
-        why: Text,
+        reason: Text,
         /// Lines for the operator to add at the top of the file.
         lines: String,
     },

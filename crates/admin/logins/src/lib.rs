@@ -20,7 +20,7 @@ use async_recursion::async_recursion as boxed;
 pub use console::{
     LOGIN_MAX, Login, LoginError, LoginInfo, LoginStep, Logins, finish_sign_on, log_out_everywhere, uses_sign_on,
 };
-pub use install::{CheckResults, Configured, Install, Written};
+pub use install::{CheckResults, CurrentConfig, Install, WriteOutcome};
 pub use openfire::openfire_caller;
 pub use self_service::hand_over::chat_ticket;
 pub use setup::{Applied, Setup, SetupInfo, SetupToken};

@@ -9,9 +9,9 @@ use auth::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use ops::{
     Actor, Role, Services,
-    access::{ConsoleSettings, SecondFactorRule, TokenError, is_api_token},
+    access::{ConsoleSettings, SecondFactorPolicy, TokenError, is_api_token},
     accounts::Password,
-    openfire_api::{Authentication, CALLER, OpenfireApiSettings, Proof, Refusal},
+    openfire_api::{Authentication, CALLER, Credential, OpenfireApiSettings, Rejection},
 };
 use protocol::Jid;
 use sha2::{Digest as _, Sha256};
@@ -26,37 +26,39 @@ use crate::{LoginError, Logins};
 pub async fn openfire_caller(
     services: &Services,
     settings: &OpenfireApiSettings,
-    proof: Proof<'_>,
+    credential: Credential<'_>,
     from: IpAddr,
-) -> Result<Actor, Refusal> {
-    let grant = match (proof, settings.authentication) {
-        (Proof::Header(token) | Proof::Secret(token), _) if is_api_token(token) => {
+) -> Result<Actor, Rejection> {
+    let grant = match (credential, settings.authentication) {
+        (Credential::Header(token) | Credential::Secret(token), _) if is_api_token(token) => {
             let actor = services.token_actor_at(EntryPoint::OpenfireToken, token, from).await;
             return actor.map_err(|error| match error {
-                TokenError::Wrong => Refusal::Unauthorized,
-                TokenError::TooManyAttempts => Refusal::Blocked,
+                TokenError::Invalid => Rejection::Unauthorized,
+                TokenError::TooManyAttempts => Rejection::Blocked,
                 TokenError::Denied(denial) => denial.into(),
-                TokenError::Failed(error) => Refusal::Failed(error),
+                TokenError::Failed(error) => Rejection::Failed(error),
             });
         }
-        (Proof::Header(header), Authentication::Basic) => check_basic(services, &settings.host, header, from).await?,
-        (Proof::Header(secret) | Proof::Secret(secret), _) => {
+        (Credential::Header(header), Authentication::Basic) => {
+            check_basic(services, &settings.host, header, from).await?
+        }
+        (Credential::Header(secret) | Credential::Secret(secret), _) => {
             // Unlike a token, the shared secret may be short enough to guess, so a blocked IP address must not learn
             // whether its guess was correct.
             let arrival = services.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
-            let is_right: bool = Sha256::digest(secret)[..]
+            let is_valid: bool = Sha256::digest(secret)[..]
                 .ct_eq(&Sha256::digest(&settings.secret)[..])
                 .into();
-            if !is_right || secret.is_empty() {
+            if !is_valid || secret.is_empty() {
                 services.authenticator.count_wrong_secret(LoginKind::Api, from, secret);
-                return Err(Refusal::Unauthorized);
+                return Err(Rejection::Unauthorized);
             }
             let role = Role::Host(settings.host.clone());
-            let jid = Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?;
+            let jid = Jid::from_parts(None, &settings.host, None).map_err(|_| Rejection::Disabled)?;
             arrival.admit(Subject::host(&settings.host), (jid, role)).await?
         }
     };
-    Ok(Actor::program(&grant, CALLER.to_owned(), None))
+    Ok(Actor::api_client(&grant, CALLER.to_owned(), None))
 }
 
 async fn check_basic(
@@ -64,33 +66,33 @@ async fn check_basic(
     host: &str,
     header: &str,
     from: IpAddr,
-) -> Result<Grant<(Jid, Role)>, Refusal> {
+) -> Result<Grant<(Jid, Role)>, Rejection> {
     let encoded = header
         .split_once(' ')
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
     let decoded = encoded.and_then(|(_, encoded)| String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok());
     let (name, password) = decoded
         .as_deref()
-        .and_then(|it| it.split_once(':'))
-        .ok_or(Refusal::Unauthorized)?;
+        .and_then(|pair| pair.split_once(':'))
+        .ok_or(Rejection::Unauthorized)?;
 
-    let console: ConsoleSettings = services.properties.values().await.map_err(Refusal::Failed)?.read();
-    if console.second_factor == SecondFactorRule::Required {
-        return Err(Refusal::Unauthorized);
+    let console: ConsoleSettings = services.properties.values().await.map_err(Rejection::Failed)?.read();
+    if console.second_factor == SecondFactorPolicy::Required {
+        return Err(Rejection::Unauthorized);
     }
 
-    let address = if name.contains('@') {
+    let jid = if name.contains('@') {
         name.to_owned()
     } else {
         format!("{name}@{host}")
     };
     let checked = services
         .subsystem::<Logins>()
-        .check_program(&address, &Password::new(password.to_owned()), from)
+        .authenticate_api_client(&jid, &Password::new(password.to_owned()), from)
         .await;
     checked.map_err(|error| match error {
         LoginError::Denied(denial) => denial.into(),
-        LoginError::NotNow(_) => Refusal::Blocked,
-        _ => Refusal::Unauthorized,
+        LoginError::Unavailable(_) => Rejection::Blocked,
+        _ => Rejection::Unauthorized,
     })
 }

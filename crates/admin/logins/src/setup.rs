@@ -14,7 +14,7 @@ use ops::{
     Actor, OpsError, Services,
     accounts::{AddAccount, DeleteAccount, Password},
     audit::Entry,
-    lookup::{account_address, find_account},
+    lookup::{find_account, parse_account_jid},
     server::Finding,
 };
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ use protocol::Jid;
 use storage::{DatabaseKind, RoleChange};
 use subtle::ConstantTimeEq;
 
-use super::install::{Configured, Install, Written};
+use super::install::{CurrentConfig, Install, WriteOutcome};
 
 /// 144 bits of entropy, which makes guessing infeasible.
 const TOKEN_BYTES: usize = 18;
@@ -35,7 +35,7 @@ pub struct Setup {
     token: String,
     /// Random per-process ID that lets the setup page detect a completed restart.
     instance_id: String,
-    chosen: Arc<Mutex<Chosen>>,
+    choices: Arc<Mutex<Choices>>,
 }
 
 /// The credential of a client that has presented the setup token.
@@ -44,7 +44,7 @@ pub struct SetupToken(());
 
 /// Choices that have not been applied yet.
 #[derive(Clone, Default)]
-struct Chosen {
+struct Choices {
     domain: Option<String>,
     database: Option<String>,
 }
@@ -57,18 +57,18 @@ pub struct SetupInfo {
     /// Number of accounts in the current database.
     pub accounts: u64,
     /// The configuration currently in effect.
-    pub configured: Configured,
+    pub configured: CurrentConfig,
 }
 
 /// Result of applying the choices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
     /// The choices are already in effect.
-    Holds,
+    Unchanged,
     /// The server is restarting to apply the choices.
-    Restarts,
+    Restarting,
     /// The operator must write the choices into the configuration file and restart the server.
-    ByHand(Written),
+    Manual(WriteOutcome),
 }
 
 impl Setup {
@@ -80,7 +80,7 @@ impl Setup {
             install,
             token: token.unwrap_or_else(new_token),
             instance_id: new_token(),
-            chosen: Arc::default(),
+            choices: Arc::default(),
         }
     }
 
@@ -102,7 +102,7 @@ impl Setup {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn is_open(&self) -> Result<bool, OpsError> {
-        Ok(!self.services.storage.administrators().is_any().await?)
+        Ok(!self.services.storage.administrators().any_exist().await?)
     }
 
     /// Exchanges the token for the grant that every setup step requires.
@@ -141,7 +141,7 @@ impl Setup {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn info(&self) -> Result<SetupInfo, OpsError> {
-        let chosen = self.chosen.lock().clone();
+        let chosen = self.choices.lock().clone();
         let domain = match chosen.domain {
             Some(domain) => domain,
             None => self.domains().await?.into_iter().next().unwrap_or_default(),
@@ -159,7 +159,7 @@ impl Setup {
     /// Fails if the domain is invalid.
     #[crate::boxed]
     pub async fn check_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<Vec<Finding>, OpsError> {
-        Ok(self.install.check_domain(&prepared(domain)?).await)
+        Ok(self.install.check_domain(&normalize_domain(domain)?).await)
     }
 
     /// Selects the domain and returns it in normalized form. The choice takes effect in [`Setup::apply`].
@@ -168,10 +168,10 @@ impl Setup {
     /// Fails if the domain is invalid or the configuration pins a different one.
     #[crate::boxed]
     pub async fn choose_domain(&self, _grant: &Grant<SetupToken>, domain: &str) -> Result<String, OpsError> {
-        let domain = prepared(domain)?;
+        let domain = normalize_domain(domain)?;
         let domains = self.domains().await?;
         if domains.contains(&domain) {
-            self.chosen.lock().domain = None;
+            self.choices.lock().domain = None;
             return Ok(domain);
         }
         if let Some(by) = self.install.configured().domains_by {
@@ -180,7 +180,7 @@ impl Setup {
                 by,
             });
         }
-        self.chosen.lock().domain = Some(domain.clone());
+        self.choices.lock().domain = Some(domain.clone());
         Ok(domain)
     }
 
@@ -211,17 +211,17 @@ impl Setup {
                     by,
                 });
             }
-            if DatabaseKind::of(url).is_none() {
-                return Err(OpsError::NoDatabase);
+            if DatabaseKind::from_url(url).is_none() {
+                return Err(OpsError::UnsupportedDatabase);
             }
             if !leaves_accounts && self.count_accounts().await? > 0 {
-                return Err(OpsError::Refused(text!(
+                return Err(OpsError::Rejected(text!(
                     "the accounts in the current database will not be copied to the new database: export them, or \
                      confirm that you want to leave them behind"
                 )));
             }
         }
-        self.chosen.lock().database = url.map(str::to_owned);
+        self.choices.lock().database = url.map(str::to_owned);
         Ok(())
     }
 
@@ -244,10 +244,10 @@ impl Setup {
             return Err(OpsError::AlreadySetUp);
         }
 
-        let chosen = self.chosen.lock().clone();
+        let chosen = self.choices.lock().clone();
         let domain = self.info().await?.domain;
         if let Some(database) = &chosen.database {
-            let entry = Entry::of("the configuration file").after(domain.clone());
+            let entry = Entry::new("the configuration file").after(domain.clone());
             let work = async { Ok(self.install.write(database, &domain)) };
             match self
                 .services
@@ -255,21 +255,21 @@ impl Setup {
                 .record_work(&actor(), "setup.database", entry, work)
                 .await?
             {
-                Written::Done(path) => tracing::info!(path = %path.display(), "setup changed the database"),
-                not => return Ok(Applied::ByHand(not)),
+                WriteOutcome::Done(path) => tracing::info!(path = %path.display(), "setup changed the database"),
+                skipped => return Ok(Applied::Manual(skipped)),
             }
         } else if let Some(domain) = &chosen.domain {
             let work = async { Ok(self.services.storage.hosts().reseed(domain).await?) };
             self.services
                 .audit
-                .record_work(&actor(), "setup.domain", Entry::of(domain), work)
+                .record_work(&actor(), "setup.domain", Entry::new(domain), work)
                 .await?;
         } else {
-            return Ok(Applied::Holds);
+            return Ok(Applied::Unchanged);
         }
 
         self.install.restart(&self.token);
-        Ok(Applied::Restarts)
+        Ok(Applied::Restarting)
     }
 
     /// Creates the first owner. If two requests race, only one succeeds.
@@ -277,10 +277,10 @@ impl Setup {
     /// # Errors
     /// Fails if an administrator already exists or the account cannot be created.
     #[crate::boxed]
-    pub async fn make_owner(
+    pub async fn create_owner(
         &self,
         _grant: &Grant<SetupToken>,
-        address: &str,
+        jid: &str,
         password: &Password,
     ) -> Result<(), OpsError> {
         let actor = actor();
@@ -289,8 +289,8 @@ impl Setup {
             .record_work(
                 &actor,
                 "admin.setup",
-                owner_entry(address),
-                self.make(&actor, address, password),
+                owner_entry(jid),
+                self.create_and_grant(&actor, jid, password),
             )
             .await
     }
@@ -304,15 +304,15 @@ impl Setup {
     /// Fails if the username or password is rejected or the account exists with a different password, or on a database
     /// error.
     #[crate::boxed]
-    pub async fn make_configured_owner(&self, name: &str, password: &Password) -> Result<Option<String>, OpsError> {
+    pub async fn create_configured_owner(&self, name: &str, password: &Password) -> Result<Option<String>, OpsError> {
         if !self.is_open().await? {
             return Ok(None);
         }
 
         let domain = self.domains().await?.into_iter().next().unwrap_or_default();
-        let (actor, address) = (actor(), format!("{name}@{domain}"));
-        let (jid, _) = account_address(&address)?;
-        let added = self.services.call(&actor, new_owner(&address, password)).await;
+        let (actor, raw_jid) = (actor(), format!("{name}@{domain}"));
+        let (jid, _) = parse_account_jid(&raw_jid)?;
+        let added = self.services.call(&actor, new_owner(&raw_jid, password)).await;
         let account = find_account(&self.services.storage, &jid).await?;
         // Another node may have created the account and then failed. If the password differs, though, the account
         // belongs to someone else.
@@ -329,9 +329,9 @@ impl Setup {
         }
         self.services
             .audit
-            .record_work(&actor, "admin.setup", owner_entry(&address), async { Ok(()) })
+            .record_work(&actor, "admin.setup", owner_entry(&raw_jid), async { Ok(()) })
             .await?;
-        Ok(Some(address))
+        Ok(Some(raw_jid))
     }
 
     /// Returns whether a login from localhost with `password` would succeed.
@@ -344,13 +344,13 @@ impl Setup {
             .is_ok()
     }
 
-    async fn make(&self, actor: &Actor, address: &str, password: &Password) -> Result<(), OpsError> {
+    async fn create_and_grant(&self, actor: &Actor, raw_jid: &str, password: &Password) -> Result<(), OpsError> {
         if !self.is_open().await? {
             return Err(OpsError::AlreadySetUp);
         }
 
-        let (jid, _) = account_address(address)?;
-        self.services.call(actor, new_owner(address, password)).await?;
+        let (jid, _) = parse_account_jid(raw_jid)?;
+        self.services.call(actor, new_owner(raw_jid, password)).await?;
         let account = find_account(&self.services.storage, &jid).await?;
         let account = account.ok_or(OpsError::NoAccount(jid))?;
         let change = self
@@ -368,7 +368,7 @@ impl Setup {
             .call(
                 actor,
                 DeleteAccount {
-                    jid: address.to_owned(),
+                    jid: raw_jid.to_owned(),
                 },
             )
             .await?;
@@ -380,14 +380,14 @@ fn actor() -> Actor {
     Actor::Local { user: "set-up".into() }
 }
 
-fn owner_entry(address: &str) -> Entry {
-    Entry::of(address).after("owner".to_owned())
+fn owner_entry(jid: &str) -> Entry {
+    Entry::new(jid).after("owner".to_owned())
 }
 
 /// Builds the request that creates the first owner's account.
-fn new_owner(address: &str, password: &Password) -> AddAccount {
+fn new_owner(jid: &str, password: &Password) -> AddAccount {
     AddAccount {
-        jid: address.to_owned(),
+        jid: jid.to_owned(),
         password: password.clone(),
         is_administrator: true,
         ..AddAccount::default()
@@ -399,8 +399,8 @@ fn new_token() -> String {
 }
 
 /// Validates and normalizes a domain (RFC 7622).
-fn prepared(text: &str) -> Result<String, OpsError> {
+fn normalize_domain(text: &str) -> Result<String, OpsError> {
     let jid = Jid::from_parts(None, text.trim(), None);
-    let jid = jid.map_err(|_| OpsError::NoDomain(text.to_owned()))?;
+    let jid = jid.map_err(|_| OpsError::InvalidDomain(text.to_owned()))?;
     Ok(jid.domain().to_owned())
 }

@@ -37,7 +37,7 @@ pub enum Actor {
         /// IP address, for the audit log.
         address: Option<IpAddr>,
         /// Expiry time, or `None` if the token never expires.
-        ends_at: Option<Timestamp>,
+        expires_at: Option<Timestamp>,
     },
 }
 
@@ -56,7 +56,7 @@ pub enum Role {
     /// Can only access its own account. Held implicitly by all other accounts.
     User,
     /// The role of a scoped token, which can only do what its scopes allow.
-    Program {
+    Scoped {
         /// The role the token would have without scopes: [`Role::Owner`] or [`Role::Host`].
         within: Box<Role>,
         /// The permitted actions.
@@ -78,7 +78,7 @@ pub enum Needs {
     /// A role that can manage a group's members.
     Members,
     /// A scoped token, or a role that can modify the whole server or one host. The operation checks the scope itself.
-    Program,
+    Scope,
     /// The owner role.
     Owner,
 }
@@ -88,8 +88,8 @@ impl Needs {
     #[must_use]
     pub fn allows(self, role: &Role) -> bool {
         match self {
-            Self::Account => !matches!(role, Role::Program { .. }),
-            Self::Program => matches!(role, Role::Owner | Role::Host(_) | Role::Program { .. }),
+            Self::Account => !matches!(role, Role::Scoped { .. }),
+            Self::Scope => matches!(role, Role::Owner | Role::Host(_) | Role::Scoped { .. }),
             Self::Login => matches!(role, Role::Owner | Role::Host(_) | Role::ReadOnly),
             Self::Server => matches!(role, Role::Owner | Role::ReadOnly),
             Self::Change => matches!(role, Role::Owner | Role::Host(_)),
@@ -109,13 +109,13 @@ impl Actor {
     }
 
     /// Builds the actor for an admitted API request from the granted bare JID and role.
-    pub fn program(grant: &Grant<(Jid, Role)>, name: String, ends_at: Option<Timestamp>) -> Self {
+    pub fn api_client(grant: &Grant<(Jid, Role)>, name: String, expires_at: Option<Timestamp>) -> Self {
         Self::Token {
             name,
             jid: grant.0.clone(),
             role: grant.1.clone(),
             address: Some(grant.address()),
-            ends_at,
+            expires_at,
         }
     }
 
@@ -134,14 +134,14 @@ impl Actor {
     pub fn require_host(&self, domain: &str) -> Result<(), OpsError> {
         match self.role() {
             Role::Host(own) if own != domain => Err(self.denied(Text::untranslated(domain))),
-            Role::GroupAdmin | Role::User | Role::Program { .. } => Err(self.denied(Text::untranslated(domain))),
+            Role::GroupAdmin | Role::User | Role::Scoped { .. } => Err(self.denied(Text::untranslated(domain))),
             Role::Owner | Role::Host(_) | Role::ReadOnly => Ok(()),
         }
     }
 
     /// Returns whether the actor can read this host's data.
     #[must_use]
-    pub fn reaches(&self, domain: &str) -> bool {
+    pub fn can_access(&self, domain: &str) -> bool {
         self.require_host(domain).is_ok()
     }
 
@@ -164,21 +164,27 @@ impl Actor {
     }
 
     /// Returns when the actor's token expires, if it does.
-    pub(crate) fn ends_at(&self) -> Option<Timestamp> {
+    pub(crate) fn expires_at(&self) -> Option<Timestamp> {
         match self {
             Self::Local { .. } | Self::Account { .. } => None,
-            Self::Token { ends_at, .. } => *ends_at,
+            Self::Token { expires_at, .. } => *expires_at,
         }
     }
 
     /// Checks that the actor may cause `effect`. Operations and properties share this single policy.
     pub(crate) fn authorize(&self, effect: Effect) -> Result<(), OpsError> {
         // A scoped token can only read the feeds that an owner listed in its scopes.
-        let may_read = matches!(self.role(), Role::Owner | Role::Program { .. });
-        let (is_allowed, refusal) = match effect {
-            Effect::RevealsContent => (may_read, self.denied(text!("message content, which requires the owner role"))),
-            Effect::RevealsMetadata => (may_read, self.denied(text!("message metadata, which requires the owner role"))),
-            Effect::LastingAccess => (self.ends_at().is_none(), OpsError::TokenExpires),
+        let may_read = matches!(self.role(), Role::Owner | Role::Scoped { .. });
+        let (is_allowed, rejection) = match effect {
+            Effect::RevealsContent => (
+                may_read,
+                self.denied(text!("message content, which requires the owner role")),
+            ),
+            Effect::RevealsMetadata => (
+                may_read,
+                self.denied(text!("message metadata, which requires the owner role")),
+            ),
+            Effect::LastingAccess => (self.expires_at().is_none(), OpsError::TokenExpires),
             Effect::FullControl => (
                 *self.role() == Role::Owner && !matches!(self, Self::Token { .. }),
                 self.denied(text!(
@@ -187,7 +193,7 @@ impl Actor {
             ),
             Effect::Outbound => (Needs::Change.allows(self.role()), self.denied(text!("the server"))),
         };
-        is_allowed.then_some(()).ok_or(refusal)
+        is_allowed.then_some(()).ok_or(rejection)
     }
 
     /// Builds an access-denied error for the resource described by `what`.
@@ -218,7 +224,7 @@ impl Translatable for Role {
             Self::ReadOnly => text!("read-only"),
             Self::GroupAdmin => text!("group administrator"),
             Self::User => text!("user"),
-            Self::Program { scopes, .. } => {
+            Self::Scoped { scopes, .. } => {
                 let scopes: Vec<_> = scopes.iter().map(Scope::to_string).collect();
                 text!("only {scopes}", scopes = scopes.join(", "))
             }

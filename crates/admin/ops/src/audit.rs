@@ -18,7 +18,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 
 /// Retention periods for the audit log and the property history.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
-pub struct KeepSettings {
+pub struct RetentionSettings {
     /// Audit log entries older than this are deleted.
     #[property("audit.retention_days", "Audit log retention", range = 1..=36_500)]
     #[effects(LastingAccess)]
@@ -54,7 +54,7 @@ pub struct Entry {
 
 impl Entry {
     /// Creates an entry for `target`, such as an account's JID.
-    pub fn of(target: impl Into<String>) -> Self {
+    pub fn new(target: impl Into<String>) -> Self {
         Self {
             target: target.into(),
             ..Self::default()
@@ -97,8 +97,8 @@ pub(crate) fn job(services: &Arc<Services>) -> Job {
         HOUR,
         Arc::clone(services),
         |cx| async move {
-            let keep = cx.properties.values().await?.read();
-            let (entries, changes) = cx.audit.forget_old(&keep).await?;
+            let retention = cx.properties.values().await?.read();
+            let (entries, changes) = cx.audit.prune(&retention).await?;
             Ok(Done::deleted(entries + changes))
         },
     )
@@ -194,20 +194,20 @@ impl Audit {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn forget_old(&self, keep: &KeepSettings) -> Result<(u64, u64), OpsError> {
+    pub async fn prune(&self, retention: &RetentionSettings) -> Result<(u64, u64), OpsError> {
         let before = |days| self.storage.cutoff_days(days);
         let (audit, mut entries) = (self.storage.audit(), 0);
         loop {
-            let forgotten = audit.delete_batch_before(before(keep.audit_days)).await?;
-            entries += forgotten;
-            if forgotten < AuditLog::DELETE_BATCH_SIZE {
+            let deleted = audit.delete_batch_before(before(retention.audit_days)).await?;
+            entries += deleted;
+            if deleted < AuditLog::DELETE_BATCH_SIZE {
                 break;
             }
         }
         let changes = self
             .storage
             .properties()
-            .forget_before(before(keep.history_days))
+            .prune_history(before(retention.history_days))
             .await?;
         Ok((entries, changes))
     }
@@ -303,7 +303,7 @@ impl Operation for ListAuditLog {
     async fn run(self, cx: Call<'_>) -> Result<AuditPage, OpsError> {
         let size = self.page.size()?;
         let filter = AuditFilter {
-            before: self.page.number()?,
+            before: self.page.numeric_cursor()?,
             actor: self.actor,
             operation: self.operation,
             target: self.target,
@@ -314,17 +314,17 @@ impl Operation for ListAuditLog {
         };
         let mut stored = cx.storage.audit().list(&filter, size + 1).await?;
         Ok(AuditPage {
-            next: cut_page(&mut stored, size).map(|entry| entry.id.to_string()),
-            entries: stored.into_iter().map(AuditEntry::of).collect(),
+            next: truncate_page(&mut stored, size).map(|entry| entry.id.to_string()),
+            entries: stored.into_iter().map(AuditEntry::from_stored).collect(),
         })
     }
 }
 
 impl AuditEntry {
-    fn of(entry: storage::AuditEntry) -> Self {
+    fn from_stored(entry: storage::AuditEntry) -> Self {
         // 0.1.0 recorded property values without redacting their URLs.
         let is_property = entry.details.operation.starts_with("property.");
-        let shown = |value: String| if is_property { redact_urls(&value) } else { value };
+        let redact = |value: String| if is_property { redact_urls(&value) } else { value };
         Self {
             id: entry.id.to_string(),
             at: entry.at,
@@ -333,8 +333,8 @@ impl AuditEntry {
             node: entry.details.node,
             operation: entry.details.operation,
             target: entry.details.target,
-            before: entry.details.before.map(shown),
-            after: entry.details.after.map(shown),
+            before: entry.details.before.map(redact),
+            after: entry.details.after.map(redact),
             outcome: entry.outcome,
         }
     }

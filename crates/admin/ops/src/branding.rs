@@ -10,18 +10,18 @@ const LINES_MAX: usize = 256;
 
 const NAMES: Check = Check {
     allowed: StaticText("names of up to 60 characters"),
-    is_allowed: |text| has_only(text, |name| name.chars().count() <= 60),
+    is_allowed: |text| all_values_valid(text, |name| name.chars().count() <= 60),
 };
 
-const COLOURS: Check = Check {
+const COLORS: Check = Check {
     allowed: StaticText("colors such as #0b57d0"),
-    is_allowed: |text| has_only(text, |colour| Colour::parse(colour).is_some()),
+    is_allowed: |text| all_values_valid(text, |colour| Color::parse(colour).is_some()),
 };
 
 const LOGOS: Check = Check {
     allowed: StaticText("absolute paths ending in .svg, .png or .webp"),
     is_allowed: |text| {
-        has_only(text, |file| {
+        all_values_valid(text, |file| {
             let (file, types) = (Path::new(file), ["svg", "png", "webp"]);
             file.is_absolute()
                 && file
@@ -41,9 +41,9 @@ pub struct BrandingSettings {
     pub name: String,
     /// Color of buttons and links on user-facing pages, such as #0b57d0. It is darkened or lightened as needed for
     /// contrast. Add a line such as example.org=#0b57d0 to override it for one host.
-    #[property("branding.color", "Accent color", text = COLOURS, lines)]
+    #[property("branding.color", "Accent color", text = COLORS, lines)]
     #[effects(none)]
-    pub colour: String,
+    pub color: String,
     /// Path to a square SVG, PNG or WebP image. The path must be the same on every node. Add a line such as
     /// example.org=/etc/hearth/logo.svg to override it for one host.
     #[property("branding.logo", "Logo", text = LOGOS, lines)]
@@ -57,28 +57,28 @@ pub struct Branding {
     /// Service name, which defaults to the domain.
     pub name: String,
     /// Accent color, if configured.
-    pub colour: Option<Colour>,
+    pub color: Option<Color>,
     /// Path to the logo, if configured. The file may not exist.
     pub logo: Option<PathBuf>,
 }
 
 /// An sRGB color as `[red, green, blue]`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Colour(pub [u8; 3]);
+pub struct Color(pub [u8; 3]);
 
 impl BrandingSettings {
     /// Resolves the branding for a host, preferring its overrides to the defaults.
     #[must_use]
-    pub fn of(&self, domain: &str) -> Branding {
+    pub fn for_host(&self, domain: &str) -> Branding {
         Branding {
             name: value_for(&self.name, domain).unwrap_or(domain).to_owned(),
-            colour: value_for(&self.colour, domain).and_then(Colour::parse),
+            color: value_for(&self.color, domain).and_then(Color::parse),
             logo: value_for(&self.logo, domain).map(PathBuf::from),
         }
     }
 }
 
-impl Colour {
+impl Color {
     /// Parses six hexadecimal digits with an optional leading `#`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -98,7 +98,7 @@ fn entries(text: &str) -> impl Iterator<Item = (Option<&str>, &str)> {
     })
 }
 
-fn has_only(text: &str, is_allowed: fn(&str) -> bool) -> bool {
+fn all_values_valid(text: &str, is_allowed: fn(&str) -> bool) -> bool {
     entries(text).count() <= LINES_MAX && entries(text).all(|(_, value)| !value.is_empty() && is_allowed(value))
 }
 
@@ -113,26 +113,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_of_a_host_wins_over_the_one_for_all() {
+    fn host_line_overrides_default() {
         let settings = BrandingSettings {
             name: "one.example = One, Ltd.".to_owned(),
-            colour: "#000001\r\none.example=#0b57D0".to_owned(),
+            color: "#000001\r\none.example=#0b57D0".to_owned(),
             logo: String::new(),
         };
-        let found = ["one.example", "two.example"].map(|domain| settings.of(domain));
+        let found = ["one.example", "two.example"].map(|domain| settings.for_host(domain));
         assert_eq!(
-            found.each_ref().map(|it| (it.name.as_str(), it.colour)),
+            found.each_ref().map(|it| (it.name.as_str(), it.color)),
             [
-                ("One, Ltd.", Some(Colour([0x0b, 0x57, 0xd0]))),
-                ("two.example", Some(Colour([0, 0, 1])))
+                ("One, Ltd.", Some(Color([0x0b, 0x57, 0xd0]))),
+                ("two.example", Some(Color([0, 0, 1])))
             ]
         );
     }
 
     #[test]
-    fn only_colours_and_pictures_are_accepted() {
+    fn invalid_colors_and_logo_paths_are_rejected() {
         for text in ["red", "#fff", "#+12345", "#123456;}", "a.example="] {
-            assert!(!(COLOURS.is_allowed)(text), "{text}");
+            assert!(!(COLORS.is_allowed)(text), "{text}");
         }
         for text in [
             "logo.png",

@@ -8,7 +8,7 @@ use i18n::{StaticText, Text};
 use protocol::Jid;
 use storage::StorageError;
 
-use crate::certificates::CertificateRefusal;
+use crate::certificates::CertificateRejection;
 
 /// An operation failure. The messages in `error_text` explain to an administrator what went wrong and how to fix it.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -22,7 +22,7 @@ pub enum OpsError {
         what: Text,
     },
     /// Not a valid account JID.
-    NoAccountAddress(String),
+    InvalidAccountJid(String),
     /// Unknown host.
     NoHost {
         /// Requested domain.
@@ -41,9 +41,9 @@ pub enum OpsError {
     /// The account already exists.
     Exists(Jid),
     /// The account already exists in an authentication backend.
-    InSource(Jid),
+    InAuthBackend(Jid),
     /// Unknown authentication backend.
-    NoSource(String),
+    NoAuthBackend(String),
     /// The name is reserved by an invitation.
     Reserved(Jid),
     /// The requested account name is taken. The message does not reveal by whom.
@@ -51,7 +51,7 @@ pub enum OpsError {
     /// Unknown, used or expired invitation.
     NoInvitation,
     /// Too many failed attempts from this IP address.
-    TooManyTries,
+    TooManyAttempts,
     /// Unknown or expired file.
     NoFile,
     /// The name is confusable with an existing one.
@@ -62,7 +62,7 @@ pub enum OpsError {
     /// Unknown chat room.
     NoRoom(Jid),
     /// Not a valid room JID.
-    NoRoomAddress(String),
+    InvalidRoomJid(String),
     /// The chat room already exists.
     RoomExists(Jid),
     /// Unknown group.
@@ -81,7 +81,7 @@ pub enum OpsError {
         limit: usize,
     },
     /// The change was rejected for the given reason.
-    Refused(Text),
+    Rejected(Text),
     /// Unknown offline or archived message.
     NoMessage,
     /// Unknown backup.
@@ -91,7 +91,7 @@ pub enum OpsError {
     /// Unknown device.
     NoDevice,
     /// Unknown PubSub node.
-    NoPublished(String),
+    NoPubsubNode(String),
     /// The account has no role.
     NoAdministrator(String),
     /// The last owner cannot be removed.
@@ -140,9 +140,9 @@ pub enum OpsError {
         by: String,
     },
     /// Not a valid domain.
-    NoDomain(String),
+    InvalidDomain(String),
     /// The database URL has an unsupported scheme.
-    NoDatabase,
+    UnsupportedDatabase,
     /// Incorrect two-factor authentication code.
     WrongCode,
     /// Too many wrong codes.
@@ -187,7 +187,7 @@ pub enum OpsError {
     /// The property cannot be set per node.
     ClusterWide(&'static str),
     /// The database does not support this value. Holds the reason and the remedy.
-    Impossible(Text),
+    UnsupportedValue(Text),
     /// Unknown property change.
     NoChange(i64),
     /// Only a property's most recent change can be undone.
@@ -201,7 +201,7 @@ pub enum OpsError {
     /// Too many properties in one request. Holds the limit.
     TooManyProperties(usize),
     /// The operation needs a running server.
-    NoServer,
+    NotRunning,
     /// Unknown node.
     NoNode(String),
     /// Several nodes have this name.
@@ -221,7 +221,7 @@ pub enum OpsError {
         why: Text,
     },
     /// A peer did not respond.
-    NoAnswer {
+    NodeUnreachable {
         /// Node ID.
         node: u64,
         /// Node name, or the ID if the name is unavailable.
@@ -259,9 +259,9 @@ pub enum OpsError {
     /// The property has no value to encrypt.
     NothingToSeal(&'static str),
     /// The certificate was rejected.
-    Certificate(CertificateRefusal),
+    Certificate(CertificateRejection),
     /// Not a valid full JID.
-    NoSessionAddress(String),
+    InvalidSessionJid(String),
     /// Unknown session.
     NoSession(Jid),
     /// Unknown webhook, feed, hook or rule.
@@ -277,7 +277,7 @@ pub enum OpsError {
     /// Nothing was done, but a later attempt may succeed.
     TryLater(Text),
     /// The API client exceeded its rate limit.
-    TooFast,
+    RateLimited,
     /// A database error.
     Storage(#[from] StorageError),
 }
@@ -285,8 +285,8 @@ pub enum OpsError {
 impl From<crate::Denial> for OpsError {
     fn from(denial: crate::Denial) -> Self {
         match denial {
-            crate::Denial::Busy | crate::Denial::Blocked => Self::TooManyTries,
-            _ => Self::Refused(i18n::Translatable::text(&denial)),
+            crate::Denial::Busy | crate::Denial::Blocked => Self::TooManyAttempts,
+            _ => Self::Rejected(i18n::Translatable::text(&denial)),
         }
     }
 }
@@ -294,8 +294,8 @@ impl From<crate::Denial> for OpsError {
 impl OpsError {
     /// Creates the error for a node that did not respond. [`Services::call`](crate::Services::call) fills in its name.
     #[must_use]
-    pub fn no_answer(node: u64, why: Text) -> Self {
-        Self::NoAnswer {
+    pub fn node_unreachable(node: u64, why: Text) -> Self {
+        Self::NodeUnreachable {
             node,
             name: node.to_string(),
             why,
@@ -317,7 +317,7 @@ impl OpsError {
     /// Returns the first error from a batch of property errors. Any other error is returned unchanged.
     pub fn first(self) -> Self {
         match &self {
-            Self::Values(wrong) => wrong.values().next().cloned().unwrap_or(self),
+            Self::Values(errors) => errors.values().next().cloned().unwrap_or(self),
             _ => self,
         }
     }
@@ -325,8 +325,8 @@ impl OpsError {
     /// Returns whether the database is unavailable, as opposed to having rejected this particular request.
     #[must_use]
     pub fn is_unavailable(&self) -> bool {
-        let is_refusal = |error: &StorageError| matches!(error, StorageError::Nul | StorageError::TooLarge { .. });
-        matches!(self, Self::Storage(error) if !is_refusal(error))
+        let is_rejection = |error: &StorageError| matches!(error, StorageError::Nul | StorageError::TooLarge { .. });
+        matches!(self, Self::Storage(error) if !is_rejection(error))
     }
 }
 

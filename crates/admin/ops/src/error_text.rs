@@ -9,12 +9,12 @@ impl Translatable for OpsError {
         match self {
             Self::Denied { actor, what } => text!("{actor} does not have permission to do this on {what}"),
             Self::Invalid { why, .. } | Self::Malformed { why, .. } => why.clone(),
-            Self::Values(wrong) => {
-                let mut errors: Vec<_> = wrong.values().map(ToString::to_string).collect();
+            Self::Values(invalid) => {
+                let mut errors: Vec<_> = invalid.values().map(ToString::to_string).collect();
                 errors.sort();
                 text!("nothing was set: {errors}", errors = errors.join("; "))
             }
-            Self::NoAccountAddress(address) => address_problem(address),
+            Self::InvalidAccountJid(address) => explain_invalid_jid(address),
             Self::NoHost { domain, hosts } => text!("this server has no host {domain}; its hosts are {hosts}"),
             Self::HostExists(domain) => text!("{domain} is already a host on this server"),
             Self::LastHost(domain) => {
@@ -25,23 +25,25 @@ impl Translatable for OpsError {
             }
             Self::NoAccount(account) => text!("account {account} not found"),
             Self::Exists(account) => text!("the account {account} already exists"),
-            Self::InSource(account) => {
-                text!("{account} is managed by an authentication backend: the user logs in with the password stored \
-                     there")
+            Self::InAuthBackend(account) => {
+                text!(
+                    "{account} is managed by an authentication backend: the user logs in with the password stored \
+                     there"
+                )
             }
-            Self::NoSource(name) => text!("this host has no authentication backend named {name}"),
+            Self::NoAuthBackend(name) => text!("this host has no authentication backend named {name}"),
             Self::Reserved(account) => {
                 text!("{account} is reserved by an invitation: revoke the invitation first")
             }
             Self::NameTaken => text!("this name is taken: choose another one"),
             Self::NoInvitation => text!("this invitation is not valid: it was used, has expired, or was revoked"),
-            Self::TooManyTries => text!("too many attempts from your IP address: try again later"),
+            Self::TooManyAttempts => text!("too many attempts from your IP address: try again later"),
             Self::NoFile => text!("file not found: it may have expired"),
             Self::LooksLike { other } => text!(
                 "this name looks like the existing account {other}: choose another name, or allow look-alike names"
             ),
             Self::NoRoom(room) => text!("chat room {room} not found"),
-            Self::NoRoomAddress(address) => text!(
+            Self::InvalidRoomJid(address) => text!(
                 "{address} is not a valid room JID: it must look like name@conference.example.org",
                 address = quoted(address)
             ),
@@ -53,11 +55,13 @@ impl Translatable for OpsError {
             ),
             Self::NoMember(account) => text!("{account} is not a member of this group"),
             Self::TooManyLines { count, limit } => text!("too many lines ({count}): add at most {limit} at a time"),
-            Self::Refused(why) | Self::Field(why) | Self::Record(why) | Self::Impossible(why) | Self::Sealed(why) => {
-                why.clone()
-            }
+            Self::Rejected(why)
+            | Self::Field(why)
+            | Self::Record(why)
+            | Self::UnsupportedValue(why)
+            | Self::Sealed(why) => why.clone(),
             Self::NoMessage => text!("message not found"),
-            Self::NoPublished(name) => text!("PubSub node {name} not found"),
+            Self::NoPubsubNode(name) => text!("PubSub node {name} not found"),
             Self::NoBackup(name) => text!("backup {name} not found; it may have been deleted"),
             Self::NoReport => text!("report not found; it may have been dismissed"),
             Self::NoDevice => text!("device not found; it may already be logged out"),
@@ -73,7 +77,7 @@ impl Translatable for OpsError {
             }
             Self::NotSent(why) | Self::TryLater(why) => why.clone(),
             Self::InDoubt => text!("the message may still be sent: retry the request with the same idempotency key"),
-            Self::TooFast => text!("too many requests: try again in a second"),
+            Self::RateLimited => text!("too many requests: try again in a second"),
             Self::NoToken(name) => text!("token {name} not found"),
             Self::TokenExists(name) => text!("the token {name} already exists"),
             Self::TokenName => text!("a token name must be 1 to 64 characters long: letters a to z, digits, and - _ ."),
@@ -90,27 +94,29 @@ impl Translatable for OpsError {
             Self::TooManyTokens(count) => text!("there are already {count} tokens: revoke any that are not in use"),
             Self::AlreadySetUp => text!("this server already has an administrator"),
             Self::WrongToken => {
-                text!("invalid setup token: copy it from the server's terminal, or restart the server to print a new \
-                     one")
+                text!(
+                    "invalid setup token: copy it from the server's terminal, or restart the server to print a new \
+                     one"
+                )
             }
             Self::Fixed { what, by } => text!("{what} is set by {by}: change it there"),
-            Self::NoDomain(domain) => text!(
+            Self::InvalidDomain(domain) => text!(
                 "{domain} is not a valid domain: it must look like example.org, or be localhost",
                 domain = quoted(domain)
             ),
-            Self::NoDatabase => {
+            Self::UnsupportedDatabase => {
                 text!("unsupported database: the URL must begin with sqlite:, postgres:// or mysql://")
             }
             Self::WrongCode => {
-                text!(
-                    "incorrect code: check that the app's clock is within 30 seconds of the server's"
-                )
+                text!("incorrect code: check that the app's clock is within 30 seconds of the server's")
             }
             Self::TooManyCodes => text!("too many incorrect codes: try again in 15 minutes"),
             Self::NoSecondFactor(account) => text!("{account} has not set up two-factor authentication"),
             Self::SecondFactorRequired => {
-                text!("two-factor authentication is required for administrators: log in to the console and set it up \
-                     first")
+                text!(
+                    "two-factor authentication is required for administrators: log in to the console and set it up \
+                     first"
+                )
             }
             Self::AddressNotAllowed(address) => {
                 text!(
@@ -151,7 +157,7 @@ impl Translatable for OpsError {
                 text!("this would lock you out: your IP address {address} is not in any of these networks")
             }
             Self::TooManyProperties(max) => text!("a request can set at most {max} properties"),
-            Self::NoServer => text!("no server is running on this data directory"),
+            Self::NotRunning => text!("no server is running on this data directory"),
             Self::NoNode(node) => text!("no node with the ID or name {node} is registered in this database"),
             Self::AmbiguousNode { name, numbers } => {
                 text!("several nodes are named {name}: use one of their IDs instead ({numbers})")
@@ -166,7 +172,7 @@ impl Translatable for OpsError {
             } => {
                 text!("clustering is disabled, but this node did not leave the cluster within {secs} s: {why}")
             }
-            Self::NoAnswer { name, why, .. } => text!("node {node} is not responding: {why}", node = name),
+            Self::NodeUnreachable { name, why, .. } => text!("node {node} is not responding: {why}", node = name),
             Self::NotDrained { name, why } => text!("{name} cannot be drained: {why}"),
             Self::StillRunning { name, why } => text!("{name} cannot be removed: {why}"),
             Self::NoCache(name) => text!("cache {name} not found"),
@@ -175,8 +181,8 @@ impl Translatable for OpsError {
                 text!("this is the placeholder for the redacted value of {name}: enter the actual value")
             }
             Self::NothingToSeal(name) => text!("{name} is not set, so there is nothing to encrypt: set it first"),
-            Self::Certificate(refusal) => refusal.why.clone(),
-            Self::NoSessionAddress(address) => text!(
+            Self::Certificate(rejection) => rejection.why.clone(),
+            Self::InvalidSessionJid(address) => text!(
                 "{address} is not a full JID: it must look like user@host/resource",
                 address = quoted(address)
             ),
@@ -187,7 +193,7 @@ impl Translatable for OpsError {
 }
 
 /// Explains why `address` is not a valid account JID.
-fn address_problem(address: &str) -> Text {
+fn explain_invalid_jid(address: &str) -> Text {
     let parts = address.split_once('@');
     let address = quoted(address);
     let Some((name, rest)) = parts else {

@@ -7,17 +7,17 @@ use storage::{ItemStart, PubsubItem, PubsubNode, Storage, StorageError};
 /// Maximum document size, not counting an export's message archive.
 ///
 /// This exceeds one account's default quotas for PEP data and offline messages.
-pub const PORTABLE_MAX_BYTES: usize = 32 * 1024 * 1024;
+pub const DOCUMENT_MAX_BYTES: usize = 32 * 1024 * 1024;
 
 /// Items fetched per database query.
-const ITEMS_AT_ONCE: u32 = 50;
+const BATCH_SIZE: u32 = 50;
 
 /// Reads all items in a PubSub node, oldest first, and adds their size to `bytes`.
 ///
 /// # Errors
-/// Fails if `bytes` exceeds [`PORTABLE_MAX_BYTES`], or on a database error.
+/// Fails if `bytes` exceeds [`DOCUMENT_MAX_BYTES`], or on a database error.
 #[crate::boxed]
-pub async fn published_items(
+pub async fn read_all_items(
     storage: &Storage,
     node: &PubsubNode,
     bytes: &mut usize,
@@ -25,13 +25,13 @@ pub async fn published_items(
     let (mut items, mut after) = (Vec::new(), 0);
     loop {
         let start = ItemStart::After(after);
-        let rows = storage.pubsub().items(node, start, ITEMS_AT_ONCE).await?;
+        let rows = storage.pubsub().items(node, start, BATCH_SIZE).await?;
         let Some(last) = rows.last() else {
             return Ok(items);
         };
         after = last.ordinal;
         *bytes += rows.iter().map(|item| item.payload.len()).sum::<usize>();
-        if *bytes > PORTABLE_MAX_BYTES {
+        if *bytes > DOCUMENT_MAX_BYTES {
             return Err(too_large());
         }
         items.extend(rows);
@@ -57,6 +57,6 @@ pub fn items_element(node: &str, items: &[PubsubItem]) -> Element {
 pub fn too_large() -> StorageError {
     StorageError::TooLarge {
         what: StaticText("the document, in bytes,"),
-        limit: PORTABLE_MAX_BYTES,
+        limit: DOCUMENT_MAX_BYTES,
     }
 }

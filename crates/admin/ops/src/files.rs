@@ -2,7 +2,7 @@
 
 use storage::{FileFilter, StoredFile};
 
-use crate::{lookup::account_address, operation::prelude::*};
+use crate::{lookup::parse_account_jid, operation::prelude::*};
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add::<ListFiles>();
@@ -67,7 +67,7 @@ impl Operation for ListFiles {
         let account = match self.owner.trim() {
             "" => None,
             address => {
-                let (jid, local) = account_address(address)?;
+                let (jid, local) = parse_account_jid(address)?;
                 let found = cx.storage.accounts().find(host, &local).await?;
                 match found {
                     Some(account) if jid.domain() == domain => Some(account.id),
@@ -89,7 +89,7 @@ impl Operation for ListFiles {
         Ok(FilePage {
             total: usage.files,
             total_bytes: usage.bytes,
-            next: cut_page(&mut files, size).map(|file| format!("{}.{}", file.bytes, file.handle)),
+            next: truncate_page(&mut files, size).map(|file| format!("{}.{}", file.bytes, file.handle)),
             files: files.into_iter().map(File::from).collect(),
         })
     }
@@ -122,18 +122,18 @@ impl Operation for DeleteFile {
         // Record the handle rather than the given ID, which would leak the download URL if the deletion failed.
         let file = self.find(cx).await.map(File::from);
         Some(
-            file.map(|file| Entry::of(file.id).before(file.owner))
+            file.map(|file| Entry::new(file.id).before(file.owner))
                 .unwrap_or_default(),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let file = self.find(cx).await?;
-        cx.require_account_change(&account_address(&format!("{}@{}", file.localpart, file.domain))?.0)
+        cx.require_account_change(&parse_account_jid(&format!("{}@{}", file.localpart, file.domain))?.0)
             .await?;
         let is_deleted = cx.files.delete(&file.id).await.map_err(|error| match error {
             uploads::StoreError::Storage(error) => OpsError::Storage(error),
-            error => OpsError::Refused(Text::untranslated(error)),
+            error => OpsError::Rejected(Text::untranslated(error)),
         })?;
         is_deleted.then_some(()).ok_or(OpsError::NoFile)
     }
@@ -147,8 +147,12 @@ impl Command for DeleteFile {
 
 impl DeleteFile {
     async fn find(&self, cx: Call<'_>) -> Result<StoredFile, OpsError> {
-        let of_handle = cx.storage.files().id_of(&self.id).await?;
-        let file = cx.storage.files().get(of_handle.as_deref().unwrap_or(&self.id)).await?;
+        let resolved_id = cx.storage.files().id_of(&self.id).await?;
+        let file = cx
+            .storage
+            .files()
+            .get(resolved_id.as_deref().unwrap_or(&self.id))
+            .await?;
         file.ok_or(OpsError::NoFile)
     }
 }

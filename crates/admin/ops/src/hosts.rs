@@ -5,7 +5,7 @@ use storage::{HostChange, StrangerPolicy};
 use crate::{
     Success,
     accounts::{ArchiveLimits, PolicyName},
-    lookup::prepared,
+    lookup::parse_domain,
     operation::prelude::*,
 };
 
@@ -78,7 +78,7 @@ impl Operation for ListHosts {
     async fn run(self, cx: Call<'_>) -> Result<HostList, OpsError> {
         let mut hosts = Vec::new();
         for host in cx.storage.hosts().list().await? {
-            if cx.actor.reaches(&host.domain) {
+            if cx.actor.can_access(&host.domain) {
                 hosts.push(Host {
                     accounts: cx.storage.accounts().count(host.id).await?,
                     domain: host.domain,
@@ -118,11 +118,11 @@ impl Operation for AddHost {
     type Output = Host;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "host added")))
+        Some(Entry::new(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "host added")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Host, OpsError> {
-        let domain = prepared(&self.domain)?;
+        let domain = parse_domain(&self.domain)?;
         crate::rooms::require_no_service(cx, &domain).await?;
         if !cx.storage.hosts().add_and_notify(&domain).await? {
             return Err(OpsError::HostExists(domain));
@@ -158,11 +158,11 @@ impl Operation for DisableHost {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host disabled")))
+        Some(Entry::new(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host disabled")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        outcome(cx, &self.host, cx.storage.hosts().set_disabled(&self.host, true).await?).await
+        check_host_change(cx, &self.host, cx.storage.hosts().set_disabled(&self.host, true).await?).await
     }
 }
 
@@ -188,11 +188,11 @@ impl Operation for EnableHost {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host enabled")))
+        Some(Entry::new(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host enabled")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        outcome(
+        check_host_change(
             cx,
             &self.host,
             cx.storage.hosts().set_disabled(&self.host, false).await?,
@@ -233,7 +233,7 @@ impl Operation for DeleteHost {
     type Output = DeletedHost;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host deleted")))
+        Some(Entry::new(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "host deleted")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedHost, OpsError> {
@@ -246,11 +246,11 @@ impl Operation for DeleteHost {
         }
         crate::compliance::require_no_hold(cx, cx.host(host).await?).await?;
 
-        let id = outcome(cx, host, cx.storage.hosts().begin_deletion(host).await?).await?;
+        let id = check_host_change(cx, host, cx.storage.hosts().begin_deletion(host).await?).await?;
         // Notify contacts on other hosts.
         cx.sessions.announce_host_deletion(id, host).await;
-        let deleted = outcome(cx, host, cx.storage.hosts().delete(host).await?).await?;
-        if let Err(error) = crate::sources::remove_all(cx, host).await {
+        let deleted = check_host_change(cx, host, cx.storage.hosts().delete(host).await?).await?;
+        if let Err(error) = crate::auth_backends::remove_all(cx, host).await {
             tracing::warn!(host, %error, "failed to remove the deleted host's authentication backends; use `hearth auth-backend remove`");
         }
         Ok(DeletedHost {
@@ -273,7 +273,7 @@ impl DeletedHost {
     }
 }
 
-async fn outcome<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result<T, OpsError> {
+async fn check_host_change<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result<T, OpsError> {
     match change {
         HostChange::Done(value) => Ok(value),
         HostChange::LastHost => Err(OpsError::LastHost(domain.to_owned())),
@@ -374,7 +374,7 @@ impl Operation for ShowHostArchiveLimits {
 
     async fn run(self, cx: Call<'_>) -> Result<ArchiveLimits, OpsError> {
         let stored = cx.storage.archives().host_limits(cx.host(&self.host).await?).await?;
-        Ok(ArchiveLimits::of(stored))
+        Ok(ArchiveLimits::from_stored(stored))
     }
 }
 
@@ -395,7 +395,7 @@ impl Operation for SetHostArchiveLimits {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).after(self.body.describe()))
+        Some(Entry::new(&self.host).after(self.body.describe()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -452,7 +452,7 @@ impl Operation for SetHostStrangerPolicy {
             .policy
             .as_deref()
             .unwrap_or(StrangerPolicy::default().as_str());
-        Some(Entry::of(&self.host).after(policy.to_owned()))
+        Some(Entry::new(&self.host).after(policy.to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

@@ -9,9 +9,9 @@ pub mod abuse;
 pub mod access;
 pub mod accounts;
 pub mod audit;
+pub mod auth_backends;
 pub mod branding;
 pub mod certificates;
-pub mod chat_page;
 pub mod cluster;
 pub mod compliance;
 pub mod export;
@@ -28,7 +28,7 @@ pub mod pubsub;
 pub mod rooms;
 pub mod server;
 pub mod sessions;
-pub mod sources;
+pub mod web_client;
 
 mod actor;
 mod error;
@@ -48,12 +48,12 @@ pub use base::settings::{self, Effect};
 pub use error::OpsError;
 pub use operation::{
     Body, Call, Command, Download, JsonOperation, Method, Operation, PAGE_MAX, Page, Printout, Route, Success, Table,
-    csv_line, cut_page, one_line, or_dash, parse_time, prelude, time, time_text, timestamp, yes_or_no,
+    csv_line, one_line, or_dash, parse_time, prelude, time, time_text, timestamp, truncate_page, yes_or_no,
 };
 pub use services::Services;
 pub use storage::{
-    COUNTED_ROWS_MAX, Health, Known, OriginKind, PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement,
-    StrangerPolicy, TableUsage,
+    COUNTED_ROWS_MAX, DatabaseServerStatus, Health, OriginKind, PoolUsage, Probed, QueueUsage, SharedListState,
+    SlowStatement, StrangerPolicy, TableUsage,
 };
 pub use subsystems::{Subsystem, Subsystems};
 
@@ -82,5 +82,5 @@ pub fn declare(table: &mut impl Table) {
     rooms::declare(table);
     server::declare(table);
     sessions::declare(table);
-    sources::declare(table);
+    auth_backends::declare(table);
 }

@@ -44,7 +44,7 @@ impl Call<'_> {
     /// Returns the host domains that the actor can access, with the default host first.
     pub async fn domains(self) -> Result<Vec<String>, OpsError> {
         let domains = self.storage.hosts().list().await?.into_iter().map(|host| host.domain);
-        Ok(domains.filter(|domain| self.actor.reaches(domain)).collect())
+        Ok(domains.filter(|domain| self.actor.can_access(domain)).collect())
     }
 
     /// Returns the requested domain, falling back to the first host that the actor can access.
@@ -57,7 +57,7 @@ impl Call<'_> {
 
     /// Returns the host to restrict a listing to: the requested one, or a host administrator's own. `None` means all
     /// hosts.
-    pub(crate) async fn only_host(self, requested: Option<&str>) -> Result<Option<HostId>, OpsError> {
+    pub(crate) async fn host_filter(self, requested: Option<&str>) -> Result<Option<HostId>, OpsError> {
         match (requested, self.actor.role()) {
             (Some(domain), _) => self.host(domain).await.map(Some),
             (None, Role::Host(own)) => self.host(own).await.map(Some),
@@ -67,7 +67,7 @@ impl Call<'_> {
 
     /// Looks up an account, checking that the actor can access its host.
     pub async fn account(self, address: &str) -> Result<FoundAccount, OpsError> {
-        let (jid, local) = account_address(address)?;
+        let (jid, local) = parse_account_jid(address)?;
         let host = self.host(jid.domain()).await?;
         let account = self.storage.accounts().find(host, &local).await?;
         let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
@@ -101,7 +101,7 @@ impl Call<'_> {
 
     /// Returns whether granting access to an account, by setting its password or unlocking it, has `effect`. This
     /// depends on the account's role.
-    pub(crate) async fn opening_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
+    pub(crate) async fn account_access_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
         let found = self.account_to_change(address).await?;
         let role = self.storage.administrators().role(found.account.id).await?;
         Ok(role.is_some_and(|role| effect != Effect::FullControl || role == storage::Role::Owner))
@@ -122,24 +122,24 @@ pub async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<Account
 }
 
 /// Parses an account's bare JID, ignoring surrounding whitespace. Returns the JID and its localpart.
-pub fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
+pub fn parse_account_jid(text: &str) -> Result<(Jid, String), OpsError> {
     let text = text.trim();
     let jid: Option<Jid> = text.parse().ok();
     let parts = jid
         .as_ref()
         .filter(|jid| jid.is_bare())
         .and_then(|jid| Some((jid.clone(), jid.local()?.to_owned())));
-    parts.ok_or_else(|| OpsError::NoAccountAddress(text.to_owned()))
+    parts.ok_or_else(|| OpsError::InvalidAccountJid(text.to_owned()))
 }
 
 /// Normalizes a domain (RFC 7622), returning the input unchanged if it is invalid.
-pub fn prepared_or_same(domain: &str) -> String {
+pub fn normalize_domain(domain: &str) -> String {
     Jid::from_parts(None, domain, None).map_or_else(|_| domain.to_owned(), |jid| jid.domain().to_owned())
 }
 
 /// Validates and normalizes a domain (RFC 7622).
-pub(crate) fn prepared(domain: &str) -> Result<String, OpsError> {
-    let bad = || OpsError::NoDomain(domain.to_owned());
+pub(crate) fn parse_domain(domain: &str) -> Result<String, OpsError> {
+    let bad = || OpsError::InvalidDomain(domain.to_owned());
     let jid: Jid = domain.trim().parse().map_err(|_| bad())?;
     match (jid.local(), jid.is_bare()) {
         (None, true) => Ok(jid.domain().to_owned()),
@@ -148,7 +148,7 @@ pub(crate) fn prepared(domain: &str) -> Result<String, OpsError> {
 }
 
 /// Normalizes a JID for the audit log, falling back to the raw input if it is invalid.
-pub(crate) fn logged_address(text: &str) -> String {
+pub(crate) fn audit_jid(text: &str) -> String {
     text.trim()
         .parse::<Jid>()
         .map_or_else(|_| text.to_owned(), |jid| jid.to_string())

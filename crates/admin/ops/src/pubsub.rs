@@ -5,7 +5,7 @@
 use protocol::{Element, ns, xep::pubsub::NodeConfig};
 use storage::{ItemStart, PubsubNode};
 
-use crate::{export, lookup::prepared_or_same, operation::prelude::*};
+use crate::{export, lookup::normalize_domain, operation::prelude::*};
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<ListPubsubNodes>();
@@ -17,7 +17,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// PubSub nodes fetched per database query.
-const STEP: u32 = 50;
+const BATCH_SIZE: u32 = 50;
 
 /// List an account's PEP nodes, or the nodes on a host's PubSub service.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -37,16 +37,16 @@ pub struct ListPubsubNodes {
 
 /// A page of PubSub nodes, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PublishedPage {
+pub struct PubsubNodePage {
     /// PubSub nodes on this page.
-    pub nodes: Vec<Published>,
+    pub nodes: Vec<PubsubNodeInfo>,
     /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
 /// A PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Published {
+pub struct PubsubNodeInfo {
     /// PubSub node name.
     pub name: String,
     /// Human-readable title. May be empty.
@@ -69,29 +69,29 @@ impl Operation for ListPubsubNodes {
     const ROUTE: Route = Route::get("/pubsub/{owner}");
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
-    type Output = PublishedPage;
+    type Output = PubsubNodePage;
 
-    async fn run(self, cx: Call<'_>) -> Result<PublishedPage, OpsError> {
-        let (size, owner) = (self.page.size()?, publisher(cx, &self.owner).await?);
+    async fn run(self, cx: Call<'_>) -> Result<PubsubNodePage, OpsError> {
+        let (size, owner) = (self.page.size()?, owner_key(cx, &self.owner).await?);
         let (text, mut after, mut nodes) = (self.text.to_lowercase(), self.page.after, Vec::new());
         while nodes.len() <= size as usize {
-            let stored = cx.storage.pubsub().nodes(&owner, "", &after, STEP).await?;
+            let stored = cx.storage.pubsub().nodes(&owner, "", &after, BATCH_SIZE).await?;
             let Some((last, _)) = stored.last() else { break };
             after = last.name.clone();
             let found = stored
                 .into_iter()
                 .filter(|(node, _)| node.name.to_lowercase().contains(&text));
-            nodes.extend(found.map(|(node, _)| Published::of(node)));
+            nodes.extend(found.map(|(node, _)| PubsubNodeInfo::from_stored(node)));
         }
-        let next = cut_page(&mut nodes, size).map(|last| last.name.clone());
-        Ok(PublishedPage { nodes, next })
+        let next = truncate_page(&mut nodes, size).map(|last| last.name.clone());
+        Ok(PubsubNodePage { nodes, next })
     }
 }
 
 impl Command for ListPubsubNodes {
     const COMMAND: &str = "pubsub.list";
 
-    fn print(&self, page: &PublishedPage) -> Printout {
+    fn print(&self, page: &PubsubNodePage) -> Printout {
         let headings = ["NODE", "TITLE", "ACCESS", "ITEMS", "BYTES", "CREATED"];
         Printout::table(&page.nodes, headings, |node| {
             [
@@ -123,7 +123,7 @@ pub struct Subscribers {
     /// Subscribers, sorted by JID.
     pub subscribers: Vec<Subscriber>,
     /// Affiliations, sorted by JID.
-    pub affiliations: Vec<PublishedAffiliation>,
+    pub affiliations: Vec<PubsubAffiliationInfo>,
 }
 
 /// A subscription to a PubSub node.
@@ -137,7 +137,7 @@ pub struct Subscriber {
 
 /// An affiliation with a PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PublishedAffiliation {
+pub struct PubsubAffiliationInfo {
     /// Bare JID.
     pub jid: String,
     /// The affiliation, such as `owner`, `publisher` or `outcast`.
@@ -163,7 +163,7 @@ impl Operation for ListSubscribers {
                 })
                 .collect(),
             affiliations: affiliations
-                .map(|it| PublishedAffiliation {
+                .map(|it| PubsubAffiliationInfo {
                     jid: it.jid,
                     affiliation: it.affiliation,
                 })
@@ -201,16 +201,16 @@ pub struct ListPubsubItems {
 
 /// A page of PubSub items, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PublishedItemPage {
+pub struct PubsubItemPage {
     /// Items on this page.
-    pub items: Vec<PublishedItem>,
+    pub items: Vec<PubsubItemInfo>,
     /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
 }
 
 /// Metadata about a PubSub item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PublishedItem {
+pub struct PubsubItemInfo {
     /// Item ID, unique within its PubSub node.
     pub id: String,
     /// Bare JID of the publisher.
@@ -226,24 +226,24 @@ impl Operation for ListPubsubItems {
     const ROUTE: Route = Route::get("/pubsub/{owner}/{node}/items");
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
-    type Output = PublishedItemPage;
+    type Output = PubsubItemPage;
 
-    async fn run(self, cx: Call<'_>) -> Result<PublishedItemPage, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<PubsubItemPage, OpsError> {
         let (start, size) = (
-            ItemStart::Before(self.page.number()?.unwrap_or(i64::MAX)),
+            ItemStart::Before(self.page.numeric_cursor()?.unwrap_or(i64::MAX)),
             self.page.size()?,
         );
         let node = find_node(cx, &self.owner, &self.node).await?;
         let mut stored = cx.storage.pubsub().items(&node, start, size + 1).await?;
         stored.reverse();
-        let next = cut_page(&mut stored, size).map(|item| item.ordinal.to_string());
-        let items = stored.into_iter().map(|item| PublishedItem {
+        let next = truncate_page(&mut stored, size).map(|item| item.ordinal.to_string());
+        let items = stored.into_iter().map(|item| PubsubItemInfo {
             id: item.id,
             publisher: item.publisher,
             published_at: item.published_at,
             bytes: item.payload.len() as u64,
         });
-        Ok(PublishedItemPage {
+        Ok(PubsubItemPage {
             items: items.collect(),
             next,
         })
@@ -253,7 +253,7 @@ impl Operation for ListPubsubItems {
 impl Command for ListPubsubItems {
     const COMMAND: &str = "pubsub.items";
 
-    fn print(&self, page: &PublishedItemPage) -> Printout {
+    fn print(&self, page: &PubsubItemPage) -> Printout {
         Printout::table(&page.items, ["ITEM", "PUBLISHER", "BYTES", "PUBLISHED"], |item| {
             [
                 item.id.clone(),
@@ -323,7 +323,7 @@ pub struct ExportPubsubNode {
 
 /// The exported contents of a PubSub node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PublishedItems {
+pub struct PubsubExport {
     /// All items as XML (XEP-0060).
     pub xml: String,
 }
@@ -333,24 +333,24 @@ impl Operation for ExportPubsubNode {
     const ROUTE: Route = Route::get("/pubsub/{owner}/{node}");
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent];
-    type Output = PublishedItems;
+    type Output = PubsubExport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.owner).before(self.node.clone()))
+        Some(Entry::new(&self.owner).before(self.node.clone()))
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<PublishedItems, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<PubsubExport, OpsError> {
         let node = find_node(cx, &self.owner, &self.node).await?;
-        let items = export::items_element(&self.node, &export::published_items(&cx.storage, &node, &mut 0).await?);
+        let items = export::items_element(&self.node, &export::read_all_items(&cx.storage, &node, &mut 0).await?);
         let xml = Element::new("pubsub", ns::PUBSUB).child(items).to_xml();
-        Ok(PublishedItems { xml })
+        Ok(PubsubExport { xml })
     }
 }
 
 impl Command for ExportPubsubNode {
     const COMMAND: &str = "pubsub.export";
 
-    fn print(&self, items: &PublishedItems) -> Printout {
+    fn print(&self, items: &PubsubExport) -> Printout {
         items.xml.clone().into()
     }
 }
@@ -397,8 +397,7 @@ impl Command for DeletePubsubNode {
 }
 
 fn node_change(owner: &str) -> Entry {
-    Entry::of(owner)
-        .logged(|actor, operation, owner| tracing::info!(%actor, owner, operation, "PubSub node changed"))
+    Entry::new(owner).logged(|actor, operation, owner| tracing::info!(%actor, owner, operation, "PubSub node changed"))
 }
 
 /// Submits a request that modifies a PubSub node to the running server.
@@ -413,28 +412,28 @@ async fn change(cx: Call<'_>, owner: &str, name: &str, payload: Element) -> Resu
 }
 
 async fn find_node(cx: Call<'_>, owner: &str, name: &str) -> Result<PubsubNode, OpsError> {
-    let found = cx.storage.pubsub().node(&publisher(cx, owner).await?, name, "").await?;
-    Ok(found.ok_or_else(|| OpsError::NoPublished(name.to_owned()))?.0)
+    let found = cx.storage.pubsub().node(&owner_key(cx, owner).await?, name, "").await?;
+    Ok(found.ok_or_else(|| OpsError::NoPubsubNode(name.to_owned()))?.0)
 }
 
 /// Checks access to an account or host, and returns the key under which its PubSub nodes are stored.
-async fn publisher(cx: Call<'_>, owner: &str) -> Result<String, OpsError> {
+async fn owner_key(cx: Call<'_>, owner: &str) -> Result<String, OpsError> {
     if owner.contains('@') {
         return Ok(cx.account(owner).await?.jid.to_string());
     }
-    let domain = prepared_or_same(owner);
+    let domain = normalize_domain(owner);
     cx.host(&domain).await?;
     Ok(domain)
 }
 
-impl Published {
-    fn of(node: PubsubNode) -> Self {
+impl PubsubNodeInfo {
+    fn from_stored(node: PubsubNode) -> Self {
         let base = if node.owner.contains('@') {
-            NodeConfig::of_account()
+            NodeConfig::pep_default()
         } else {
-            NodeConfig::of_service()
+            NodeConfig::service_default()
         };
-        let config = NodeConfig::of_stored(&node.config, base);
+        let config = NodeConfig::from_stored(&node.config, base);
         Self {
             access: config
                 .as_ref()

@@ -13,14 +13,14 @@ use transport::mail::Mailer;
 use crate::{
     Subsystems,
     audit::Audit,
-    chat_page::ChatPage,
     cluster::Clustering,
     federation::{ComponentControl, RemoteServerControl},
     invitations::Invitations,
     properties::Properties,
     rooms::RoomControl,
-    server::ThisServer,
+    server::ThisNode,
     sessions::SessionControl,
+    web_client::WebClient,
 };
 
 /// Handles to the subsystems that operations act on.
@@ -33,13 +33,13 @@ pub struct Services {
     /// Password checks and failed-login tracking.
     pub authenticator: Authenticator,
     /// The web client.
-    pub chat_page: ChatPage,
+    pub web_client: WebClient,
     /// This node's view of the cluster.
     pub clustering: Clustering,
     /// Connected components.
     pub components: Arc<dyn ComponentControl>,
     /// Database URL, without the password.
-    pub database_address: String,
+    pub database_url: String,
     /// Server-to-server connections.
     pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
@@ -59,11 +59,11 @@ pub struct Services {
     /// Encryption of secrets in the database.
     pub sealing: Sealing,
     /// This node's status and health checks.
-    pub server: ThisServer,
+    pub server: ThisNode,
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
     /// Authentication backends.
-    pub sources: Arc<auth_backends::Sources>,
+    pub backends: Arc<auth_backends::BackendRegistry>,
     /// The database.
     pub storage: Storage,
     /// State owned by the crates that build on this one.
@@ -72,7 +72,7 @@ pub struct Services {
 
 impl Services {
     /// Sends a chat message from the server to an administrator.
-    pub async fn tell(&self, administrator: &str, text: &str) {
+    pub async fn notify_administrator(&self, administrator: &str, text: &str) {
         if let (Some(router), Ok(to)) = (&self.router, administrator.parse::<Jid>()) {
             let message = Stanza::message(MessageType::Normal).from(to.to_domain()).to(to);
             router

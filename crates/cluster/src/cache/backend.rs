@@ -27,7 +27,7 @@ pub(super) struct CacheBackend {
 
 pub(super) enum BackendState {
     /// The entries exist only on this node.
-    Alone(Machine),
+    Standalone(Machine),
     /// This node was cut off from the given group and is looking for a group to join.
     CutOff(Machine, Group),
     /// The entries are replicated, except for those that this node has yet to publish.
@@ -38,7 +38,7 @@ pub(super) enum BackendState {
 pub(super) struct UnpublishedEntries {
     pub(super) machine: Machine,
     /// The group that the node was cut off from, or `None` if it was standalone.
-    pub(super) left_group: Option<Group>,
+    pub(super) previous_group: Option<Group>,
 }
 
 /// Result of routing a command.
@@ -54,7 +54,7 @@ enum Route {
 impl CacheBackend {
     pub(super) fn new() -> Self {
         Self {
-            state: RwLock::new(BackendState::Alone(empty_standalone())),
+            state: RwLock::new(BackendState::Standalone(empty_standalone())),
             is_ready: watch::Sender::new(true),
         }
     }
@@ -64,7 +64,7 @@ impl CacheBackend {
     pub(super) fn read<T>(&self, read: impl Fn(&Machine, NodeId) -> Option<T>) -> Option<T> {
         // Release our lock before taking the replicated state's, because joining takes them in the opposite order.
         let (membership, unpublished) = match &*self.state.read() {
-            BackendState::Alone(machine) | BackendState::CutOff(machine, _) => return read(machine, STANDALONE),
+            BackendState::Standalone(machine) | BackendState::CutOff(machine, _) => return read(machine, STANDALONE),
             BackendState::Member(membership, unpublished) => (Arc::clone(membership), unpublished.clone()),
         };
         let found = membership.with_state(|machine| read(machine, membership.me()));
@@ -75,28 +75,28 @@ impl CacheBackend {
     pub(super) fn membership(&self) -> Option<Arc<Membership>> {
         match &*self.state.read() {
             BackendState::Member(membership, _) => Some(Arc::clone(membership)),
-            BackendState::Alone(_) | BackendState::CutOff(..) => None,
+            BackendState::Standalone(_) | BackendState::CutOff(..) => None,
         }
     }
 
     /// Returns `true` if this node may rely on the entries that it sees.
     pub(super) fn is_active(&self) -> bool {
         match &*self.state.read() {
-            BackendState::Alone(_) => true,
+            BackendState::Standalone(_) => true,
             BackendState::CutOff(..) => false,
             BackendState::Member(membership, _) => membership.fence().is_open(),
         }
     }
 
-    /// Executes the command that `make` builds from this node's current owner ID.
-    pub(super) async fn write(&self, make: impl Fn(NodeId) -> Command) -> Result<Outcome, ProposeError> {
+    /// Executes the command that `build` builds from this node's current owner ID.
+    pub(super) async fn write(&self, build: impl Fn(NodeId) -> Command) -> Result<Outcome, ProposeError> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut ready = self.is_ready.subscribe();
-            match self.route(&make) {
+            match self.route(&build) {
                 Route::Done(outcome) => return Ok(outcome),
                 Route::Cluster(membership) => {
-                    let outcome = membership.propose(make(membership.me())).await?;
+                    let outcome = membership.propose(build(membership.me())).await?;
                     // If the membership has ended, the local copy of the entries may have been taken before this write.
                     return if membership.is_over() {
                         Err(ProposeError::Undecided)
@@ -114,9 +114,9 @@ impl CacheBackend {
         }
     }
 
-    fn route(&self, make: impl Fn(NodeId) -> Command) -> Route {
+    fn route(&self, build: impl Fn(NodeId) -> Command) -> Route {
         match &mut *self.state.write() {
-            BackendState::Alone(machine) => Route::Done(machine.apply(make(STANDALONE), &mut Vec::new())),
+            BackendState::Standalone(machine) => Route::Done(machine.apply(build(STANDALONE), &mut Vec::new())),
             BackendState::Member(membership, None) => Route::Cluster(Arc::clone(membership)),
             BackendState::Member(_, Some(_)) | BackendState::CutOff(..) => Route::Later,
         }
@@ -124,39 +124,43 @@ impl CacheBackend {
 
     /// Applies a command to the local state. Does nothing while this node is a member.
     pub(super) fn apply_local(&self, command: Command) {
-        if let BackendState::Alone(machine) | BackendState::CutOff(machine, _) = &mut *self.state.write() {
+        if let BackendState::Standalone(machine) | BackendState::CutOff(machine, _) = &mut *self.state.write() {
             machine.apply(command, &mut Vec::new());
         }
     }
 
     /// Switches to the replicated state. Called while that state is locked.
-    pub(super) fn enter(&self, membership: &Arc<Membership>, caches: &[Definition]) {
+    pub(super) fn join(&self, membership: &Arc<Membership>, caches: &[Definition]) {
         let mut state = self.state.write();
-        let (machine, left_group) = match std::mem::replace(&mut *state, BackendState::Alone(Machine::default())) {
-            BackendState::Alone(machine) => (machine, None),
-            BackendState::CutOff(machine, left_group) => (machine, Some(left_group)),
-            BackendState::Member(before, unpublished) => (
-                keep(&before, unpublished.as_deref(), caches, Locks::Lose),
-                Some(before.group()),
-            ),
+        let (machine, previous_group) =
+            match std::mem::replace(&mut *state, BackendState::Standalone(Machine::default())) {
+                BackendState::Standalone(machine) => (machine, None),
+                BackendState::CutOff(machine, previous_group) => (machine, Some(previous_group)),
+                BackendState::Member(previous, unpublished) => (
+                    retained_state(&previous, unpublished.as_deref(), caches, Locks::Discard),
+                    Some(previous.group()),
+                ),
+            };
+        let unpublished = UnpublishedEntries {
+            machine,
+            previous_group,
         };
-        let unpublished = UnpublishedEntries { machine, left_group };
         *state = BackendState::Member(Arc::clone(membership), Some(Arc::new(unpublished)));
         self.is_ready.send_replace(false);
     }
 
     /// Returns the entries that this membership still has to publish.
-    pub(super) fn unpublished(&self, of: &Arc<Membership>) -> Option<Arc<UnpublishedEntries>> {
+    pub(super) fn unpublished(&self, expected: &Arc<Membership>) -> Option<Arc<UnpublishedEntries>> {
         match &*self.state.read() {
-            BackendState::Member(membership, unpublished) if Arc::ptr_eq(membership, of) => unpublished.clone(),
+            BackendState::Member(membership, unpublished) if Arc::ptr_eq(membership, expected) => unpublished.clone(),
             _ => None,
         }
     }
 
     /// Marks all entries as published and unblocks writes, unless the membership has changed.
-    pub(super) fn published(&self, by: &Arc<Membership>) {
+    pub(super) fn mark_published(&self, publisher: &Arc<Membership>) {
         if let BackendState::Member(membership, unpublished) = &mut *self.state.write()
-            && Arc::ptr_eq(membership, by)
+            && Arc::ptr_eq(membership, publisher)
         {
             *unpublished = None;
             self.is_ready.send_replace(true);
@@ -165,25 +169,31 @@ impl CacheBackend {
 
     /// Leaves the cluster. This node keeps its own entries and locks, and the shared entries.
     pub(super) fn leave(&self, caches: &[Definition]) {
-        self.end_membership(caches, Locks::Keep, |machine, _| BackendState::Alone(machine));
+        self.end_membership(caches, Locks::Keep, |machine, _| BackendState::Standalone(machine));
     }
 
     /// Marks this node as cut off and discards its locks, which another node may soon acquire.
     pub(super) fn cut_off(&self, caches: &[Definition]) {
-        self.end_membership(caches, Locks::Lose, BackendState::CutOff);
+        self.end_membership(caches, Locks::Discard, BackendState::CutOff);
     }
 
-    fn end_membership(&self, caches: &[Definition], locks: Locks, then: impl FnOnce(Machine, Group) -> BackendState) {
+    fn end_membership(
+        &self,
+        caches: &[Definition],
+        locks: Locks,
+        next_state: impl FnOnce(Machine, Group) -> BackendState,
+    ) {
         let mut state = self.state.write();
-        *state = match std::mem::replace(&mut *state, BackendState::Alone(Machine::default())) {
-            BackendState::Alone(machine) => BackendState::Alone(machine),
-            BackendState::CutOff(machine, group) => then(machine, group),
+        *state = match std::mem::replace(&mut *state, BackendState::Standalone(Machine::default())) {
+            BackendState::Standalone(machine) => BackendState::Standalone(machine),
+            BackendState::CutOff(machine, group) => next_state(machine, group),
             BackendState::Member(membership, unpublished) => {
-                let kept = keep(&membership, unpublished.as_deref(), caches, locks);
-                then(kept, membership.group())
+                let kept = retained_state(&membership, unpublished.as_deref(), caches, locks);
+                next_state(kept, membership.group())
             }
         };
-        self.is_ready.send_replace(matches!(*state, BackendState::Alone(_)));
+        self.is_ready
+            .send_replace(matches!(*state, BackendState::Standalone(_)));
     }
 }
 
@@ -191,7 +201,7 @@ impl CacheBackend {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Locks {
     Keep,
-    Lose,
+    Discard,
 }
 
 /// Returns an empty state whose only member is `STANDALONE`.
@@ -207,7 +217,7 @@ fn empty_standalone() -> Machine {
 }
 
 /// Builds the local state that outlives a membership: this node's own entries plus the shared ones.
-fn keep(
+fn retained_state(
     membership: &Membership,
     unpublished: Option<&UnpublishedEntries>,
     caches: &[Definition],
@@ -226,25 +236,30 @@ fn keep(
 fn copy(from: &Machine, me: NodeId, caches: &[Definition], locks: Locks, to: &mut Machine) {
     for definition in caches {
         to.apply(Command::Bound(definition.table.id, definition.bound), &mut Vec::new());
-        for put in own(from, me, definition.table.id, STANDALONE).chain(shared(from, definition.table.id)) {
+        for put in owned_puts(from, me, definition.table.id, STANDALONE).chain(shared_puts(from, definition.table.id)) {
             to.apply(Command::Put(put), &mut Vec::new());
         }
         if locks == Locks::Keep {
-            for put in own(from, me, Definition::locks(definition.table.id), STANDALONE) {
+            for put in owned_puts(from, me, Definition::locks(definition.table.id), STANDALONE) {
                 to.apply(Command::Put(put), &mut Vec::new());
             }
         }
     }
 }
 
-/// Returns writes that recreate the entries owned by `me`, with `next` as their owner.
-pub(super) fn own(machine: &Machine, me: NodeId, cache: CacheId, next: NodeId) -> impl Iterator<Item = Put> {
+/// Returns writes that recreate the entries owned by `me`, with `new_owner` as their owner.
+pub(super) fn owned_puts(
+    machine: &Machine,
+    me: NodeId,
+    cache: CacheId,
+    new_owner: NodeId,
+) -> impl Iterator<Item = Put> {
     let entries = machine.entries(cache).filter(move |entry| entry.owner == Some(me));
     entries.map(move |entry| Put {
         cache,
         key: entry.to_key(),
         entry: Entry {
-            owner: Some(next),
+            owner: Some(new_owner),
             ..entry.to_entry()
         },
         expect: Expect::Anything,
@@ -252,7 +267,7 @@ pub(super) fn own(machine: &Machine, me: NodeId, cache: CacheId, next: NodeId) -
 }
 
 /// Returns writes that recreate the shared entries, oldest first.
-pub(super) fn shared(machine: &Machine, cache: CacheId) -> impl Iterator<Item = Put> {
+pub(super) fn shared_puts(machine: &Machine, cache: CacheId) -> impl Iterator<Item = Put> {
     machine.shared(cache).map(move |entry| Put {
         cache,
         key: entry.to_key(),

@@ -40,7 +40,7 @@ pub struct EntryText {
     /// The owning node, or `None` for a shared entry.
     pub owner: Option<NodeId>,
     /// Expiry time, or `None` if the entry never expires.
-    pub until: Option<Timestamp>,
+    pub expires_at: Option<Timestamp>,
     /// Combined size of the encoded key and value.
     pub bytes: usize,
 }
@@ -51,17 +51,17 @@ pub enum ClearError {
     /// No cache has this name.
     Unknown,
     /// The cache cannot be cleared safely, for the given reason.
-    Harmful(StaticText),
+    Protected(StaticText),
     /// A removal was not confirmed. The cache may be partly cleared.
-    NotDone(#[from] ProposeError),
+    Incomplete(#[from] ProposeError),
 }
 
 impl Translatable for ClearError {
     fn text(&self) -> Text {
         match self {
             Self::Unknown => text!("cache not found"),
-            Self::Harmful(why) => why.text(),
-            Self::NotDone(error) => error.text(),
+            Self::Protected(reason) => reason.text(),
+            Self::Incomplete(error) => error.text(),
         }
     }
 }
@@ -88,7 +88,7 @@ impl ClusteredCache {
                     key,
                     value,
                     owner: entry.owner,
-                    until: entry.expires_at_micros.map(crate::clock::timestamp),
+                    expires_at: entry.expires_at_micros.map(crate::clock::timestamp),
                     bytes: entry.key.len() + entry.value.len(),
                 }
             })
@@ -108,8 +108,8 @@ impl ClusteredCache {
     #[crate::boxed]
     pub async fn clear(&self, name: &str) -> Result<usize, ClearError> {
         let (id, description) = self.description(name).ok_or(ClearError::Unknown)?;
-        if let Some(why) = description.kept {
-            return Err(ClearError::Harmful(why));
+        if let Some(reason) = description.protected_reason {
+            return Err(ClearError::Protected(reason));
         }
         let removals = self.removals(id);
         let count = removals.len();

@@ -33,7 +33,7 @@ use super::definition::{CacheDescription, Counters, Definition};
 use super::lock::{Lock, release};
 use super::registry::ClusteredCache;
 use super::tables::Table;
-use super::value::bytes;
+use super::value::encode;
 use crate::state::{Bound, CacheId};
 use crate::{NodeId, ProposeError};
 
@@ -48,18 +48,18 @@ pub(super) const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 pub struct Claims<K> {
     claims: Arc<Inner>,
     /// Claims acquired by [`Self::owner_or_claim`].
-    kept: Mutex<HashMap<Bytes, Claim>>,
+    retained: Mutex<HashMap<Bytes, Claim>>,
     key: PhantomData<fn(K)>,
 }
 
 /// Result of [`Claims::claim`].
-pub enum Placed {
+pub enum ClaimOutcome {
     /// This node has acquired the key.
-    Here(Claim),
+    Acquired(Claim),
     /// This node already holds a [`Claim`] on the key, or is in the process of acquiring one.
-    AlreadyHere,
+    AlreadyHeld,
     /// Another node owns the key.
-    There(NodeId),
+    OwnedBy(NodeId),
 }
 
 /// Ownership of a key. Dropping the claim releases the key in the background.
@@ -83,7 +83,7 @@ impl<K: Serialize> Claims<K> {
             bound: Bound::default(),
             description: CacheDescription {
                 lifetime: StaticText("until released or the owning node leaves"),
-                kept: Some(StaticText("its entries record which node owns each key")),
+                protected_reason: Some(StaticText("its entries record which node owns each key")),
                 describe,
             },
         };
@@ -93,14 +93,14 @@ impl<K: Serialize> Claims<K> {
             reserved: Mutex::default(),
             lookups: Counters::default(),
         });
-        let counted = Arc::downgrade(&claims);
+        let weak = Arc::downgrade(&claims);
         caches.register(table, definition.description, Some(definition), move || {
-            counted.upgrade().map_or((0, 0), |claims| claims.lookups.read())
+            weak.upgrade().map_or((0, 0), |claims| claims.lookups.read())
         });
         tokio::spawn(clean_up(Arc::downgrade(&claims)));
         Self {
             claims,
-            kept: Mutex::default(),
+            retained: Mutex::default(),
             key: PhantomData,
         }
     }
@@ -111,8 +111,8 @@ impl<K: Serialize> Claims<K> {
     /// # Errors
     /// Fails if the claim is not confirmed in time. Should it be committed later, the key is released within a minute,
     /// or when this node next claims it.
-    pub async fn claim(&self, key: &K) -> Result<Placed, ProposeError> {
-        claim(Arc::clone(&self.claims), bytes(key)).await
+    pub async fn claim(&self, key: &K) -> Result<ClaimOutcome, ProposeError> {
+        claim(Arc::clone(&self.claims), encode(key)).await
     }
 
     /// Returns the peer that owns a key, or `None` if this node does. An unowned key is claimed and held for as long as
@@ -121,15 +121,15 @@ impl<K: Serialize> Claims<K> {
     /// # Errors
     /// See [`Self::claim`].
     pub async fn owner_or_claim(&self, key: &K) -> Result<Option<NodeId>, ProposeError> {
-        let name = bytes(key);
-        self.kept.lock().retain(|_, claim| claim.is_valid());
+        let name = encode(key);
+        self.retained.lock().retain(|_, claim| claim.is_valid());
         if let Some((Some(other), _)) = self.claims.owner(&name) {
             return Ok(Some(other));
         }
         match claim(Arc::clone(&self.claims), name.clone()).await? {
-            Placed::There(other) => return Ok(Some(other)),
-            Placed::Here(claim) => drop(self.kept.lock().insert(name, claim)),
-            Placed::AlreadyHere => {}
+            ClaimOutcome::OwnedBy(other) => return Ok(Some(other)),
+            ClaimOutcome::Acquired(claim) => drop(self.retained.lock().insert(name, claim)),
+            ClaimOutcome::AlreadyHeld => {}
         }
         Ok(None)
     }
@@ -138,8 +138,8 @@ impl<K: Serialize> Claims<K> {
     /// standalone.
     #[must_use]
     pub fn owner(&self, key: &K) -> Option<NodeId> {
-        let owner = self.claims.owner(&bytes(key));
-        self.claims.lookups.count(owner.is_some());
+        let owner = self.claims.owner(&encode(key));
+        self.claims.lookups.record(owner.is_some());
         let me = || {
             self.claims
                 .caches
@@ -171,7 +171,7 @@ impl Claim {
             tokio::select! {
                 // Cannot fail: the sender lives as long as the cache.
                 _ = changes.changed() => {}
-                () = period.lease_passed() => {}
+                () = period.sleep_until_deadline() => {}
             }
         }
     }
@@ -212,21 +212,21 @@ struct Reservation {
 }
 
 #[crate::boxed]
-async fn claim(claims: Arc<Inner>, key: Bytes) -> Result<Placed, ProposeError> {
-    let placed = timeout(TIMEOUT, claims.place(key)).await;
-    placed.unwrap_or(Err(ProposeError::Undecided))
+async fn claim(claims: Arc<Inner>, key: Bytes) -> Result<ClaimOutcome, ProposeError> {
+    let result = timeout(TIMEOUT, claims.acquire(key)).await;
+    result.unwrap_or(Err(ProposeError::Undecided))
 }
 
 impl Inner {
-    async fn place(self: &Arc<Self>, key: Bytes) -> Result<Placed, ProposeError> {
-        self.caches.inner.period.opened().await;
+    async fn acquire(self: &Arc<Self>, key: Bytes) -> Result<ClaimOutcome, ProposeError> {
+        self.caches.inner.period.wait_until_active().await;
         let Some(reservation) = self.reserve(&key) else {
             let other = self.owner(&key).and_then(|(other, _)| other);
-            return Ok(other.map_or(Placed::AlreadyHere, Placed::There));
+            return Ok(other.map_or(ClaimOutcome::AlreadyHeld, ClaimOutcome::OwnedBy));
         };
         let period = self.caches.inner.period.number();
         loop {
-            if let Some(lock) = Lock::take(&self.caches, self.cache, key.clone(), LEASE).await? {
+            if let Some(lock) = Lock::try_acquire(&self.caches, self.cache, key.clone(), LEASE).await? {
                 let claim = Claim {
                     lock,
                     period,
@@ -234,10 +234,12 @@ impl Inner {
                 };
                 // This node may have been cut off in the meantime.
                 let is_valid = claim.is_valid();
-                return is_valid.then_some(Placed::Here(claim)).ok_or(ProposeError::Undecided);
+                return is_valid
+                    .then_some(ClaimOutcome::Acquired(claim))
+                    .ok_or(ProposeError::Undecided);
             }
             match self.owner(&key) {
-                Some((Some(other), _)) => return Ok(Placed::There(other)),
+                Some((Some(other), _)) => return Ok(ClaimOutcome::OwnedBy(other)),
                 // This node owns the key through an orphaned claim.
                 Some((None, token)) => release(&self.caches, self.cache, &key, token).await?,
                 // Released in the meantime.
@@ -264,7 +266,7 @@ impl Inner {
 
     /// Returns the keys and tokens that this node owns without holding a `Claim`. These are left behind when acquiring
     /// or releasing a claim times out.
-    fn without_holder(&self) -> Vec<(Bytes, u64)> {
+    fn orphans(&self) -> Vec<(Bytes, u64)> {
         // Cloning is cheap, and keeps the scan from blocking the Raft state machine.
         let copy = self
             .caches
@@ -285,7 +287,7 @@ async fn clean_up(table: Weak<Inner>) {
     loop {
         sleep(CLEANUP_INTERVAL).await;
         let Some(claims) = table.upgrade() else { return };
-        for (key, token) in claims.without_holder() {
+        for (key, token) in claims.orphans() {
             // Failures are retried on the next scan.
             if release(&claims.caches, claims.cache, &key, token).await.is_err() {
                 break;

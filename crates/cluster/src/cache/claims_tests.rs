@@ -5,8 +5,8 @@
 use super::claims::CLEANUP_INTERVAL;
 use super::lock::Lock;
 use super::tables::ROOMS;
-use super::value::bytes;
-use super::{Claim, Claims, ClearError, ClusteredCache, Definition, Placed, Search};
+use super::value::encode;
+use super::{Claim, ClaimOutcome, Claims, ClearError, ClusteredCache, Definition, Search};
 use crate::NodeId;
 
 fn rooms(caches: &ClusteredCache) -> Claims<String> {
@@ -15,48 +15,48 @@ fn rooms(caches: &ClusteredCache) -> Claims<String> {
 
 async fn claim(rooms: &Claims<String>, room: &str) -> Option<Claim> {
     match rooms.claim(&room.to_owned()).await.unwrap() {
-        Placed::Here(claim) => Some(claim),
-        Placed::AlreadyHere => None,
-        Placed::There(other) => panic!("unexpected peer {other} on a standalone node"),
+        ClaimOutcome::Acquired(claim) => Some(claim),
+        ClaimOutcome::AlreadyHeld => None,
+        ClaimOutcome::OwnedBy(other) => panic!("unexpected peer {other} on a standalone node"),
     }
 }
 
 #[tokio::test]
-async fn a_key_has_one_claim_until_it_is_released_or_dropped() {
+async fn claim_is_exclusive_until_released_or_dropped() {
     let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let hall = "hall".to_owned();
     assert_eq!(rooms.owner(&hall), None);
-    let mut before = claim(&rooms, "hall").await.unwrap();
+    let mut held = claim(&rooms, "hall").await.unwrap();
     for is_dropped in [true, false, true] {
-        assert!(before.is_valid());
+        assert!(held.is_valid());
         assert_eq!(rooms.owner(&hall), Some(NodeId(0)));
         assert!(claim(&rooms, "hall").await.is_none());
-        let token = before.token();
+        let token = held.token();
         if is_dropped {
-            drop(before);
+            drop(held);
         } else {
-            before.release().await.unwrap();
+            held.release().await.unwrap();
             assert_eq!(rooms.owner(&hall), None);
         }
-        before = claim(&rooms, "hall").await.unwrap();
-        assert!(before.token() > token);
+        held = claim(&rooms, "hall").await.unwrap();
+        assert!(held.token() > token);
     }
     let other = claim(&rooms, "garden").await.unwrap();
-    assert!(other.is_valid() && before.is_valid());
+    assert!(other.is_valid() && held.is_valid());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_without_a_holder_is_released() {
+async fn orphaned_claim_is_released() {
     let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let held = claim(&rooms, "hall").await.unwrap();
     // Simulate a claim that was committed after its caller had timed out.
     let garden = "garden".to_owned();
-    let late = Lock::take(
+    let late = Lock::try_acquire(
         &caches,
         Definition::locks(ROOMS.id),
-        bytes(&garden),
+        encode(&garden),
         CLEANUP_INTERVAL * 10,
     );
     std::mem::forget(late.await.unwrap().unwrap());
@@ -67,7 +67,7 @@ async fn a_claim_without_a_holder_is_released() {
 }
 
 #[tokio::test]
-async fn the_console_lists_claims_and_cannot_remove_them() {
+async fn claims_can_be_listed_but_not_cleared() {
     let caches = ClusteredCache::new();
     let rooms = rooms(&caches);
     let held = claim(&rooms, "hall").await.unwrap();
@@ -82,6 +82,6 @@ async fn the_console_lists_claims_and_cannot_remove_them() {
         .unwrap();
     assert_eq!((found.total, found.entries[0].key.as_str()), (1, "hall"));
     assert_eq!(caches.info()[0].size.entries, 1);
-    assert!(matches!(caches.clear("rooms").await, Err(ClearError::Harmful(_))));
+    assert!(matches!(caches.clear("rooms").await, Err(ClearError::Protected(_))));
     assert!(held.is_valid());
 }

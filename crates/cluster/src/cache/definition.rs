@@ -28,7 +28,7 @@ pub struct CacheDescription {
     /// Human-readable lifetime of an entry.
     pub lifetime: StaticText,
     /// A clause explaining why the table must not be cleared, or `None` if clearing is allowed.
-    pub kept: Option<StaticText>,
+    pub protected_reason: Option<StaticText>,
     /// Formats an encoded key and value for display, omitting secrets such as tokens.
     pub describe: fn(key: &[u8], value: &[u8]) -> (String, String),
 }
@@ -37,7 +37,7 @@ pub struct CacheDescription {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ttl {
     /// Never expires.
-    ForEver,
+    Forever,
     /// Expires after the given duration.
     For(Duration),
     /// Expires at the given time.
@@ -69,7 +69,7 @@ impl CacheDescription {
     /// Description for entries of an unknown format.
     pub const UNKNOWN: Self = Self {
         lifetime: StaticText("unknown"),
-        kept: Some(StaticText("the purpose of its entries is unknown")),
+        protected_reason: Some(StaticText("the purpose of its entries is unknown")),
         describe: |key, value| {
             let count = |what: &str, bytes: &[u8]| format!("{what} of {} bytes", bytes.len());
             (count("a key", key), count("a value", value))
@@ -109,17 +109,17 @@ impl Definition {
 
 impl Ttl {
     /// Returns the expiry as Unix time in microseconds, as stored in the Raft log, or `None` if there is none.
-    pub(super) fn until(self) -> Option<i64> {
+    pub(super) fn expires_at_micros(self) -> Option<i64> {
         match self {
-            Self::ForEver => None,
-            Self::For(time) => Some(clock::since_1970().saturating_add(micros(time))),
+            Self::Forever => None,
+            Self::For(time) => Some(clock::unix_micros().saturating_add(micros(time))),
             Self::Until(moment) => Some(moment.as_microsecond()),
         }
     }
 }
 
 impl Counters {
-    pub(super) fn count(&self, is_hit: bool) {
+    pub(super) fn record(&self, is_hit: bool) {
         let counter = if is_hit { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
     }

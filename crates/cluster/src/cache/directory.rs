@@ -133,7 +133,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
     /// # Errors
     /// Fails if the key has a different entry or none, or if the write is not confirmed.
     pub async fn replace(&self, node: NodeId, generation: u64, entry: DirectoryEntry<V>) -> Result<(), InsertError<V>> {
-        self.propose(entry, Expect::Of(node, generation)).await
+        self.propose(entry, Expect::OwnedBy(node, generation)).await
     }
 
     /// Changes the value of an entry in the background. Bursts are coalesced, and the latest value wins.
@@ -186,7 +186,7 @@ impl<V: Serialize + DeserializeOwned> DirectoryWriter<V> {
             }
             Ok(Outcome::Stale) => Err(InsertError::Stale),
             // A directory has no size limit and no locks.
-            Ok(Outcome::Refused | Outcome::Full | Outcome::Locked(_)) | Err(_) => Err(InsertError::Undecided),
+            Ok(Outcome::Rejected | Outcome::Full | Outcome::Locked(_)) | Err(_) => Err(InsertError::Undecided),
         }
     }
 

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::definition::{Counters, Definition, Ttl};
 use super::registry::{ClusteredCache, random_id};
 use super::tables::TableKind;
-use super::value::{CachedValue, WriteResult, bytes, is_alive};
+use super::value::{CachedValue, WriteResult, encode, is_alive};
 use crate::state::{Command, Entry, Expect, Outcome, Put, Remove};
 use crate::{NodeId, ProposeError};
 
@@ -46,10 +46,10 @@ where
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
         let found = self
-            .find(&bytes(key))
+            .find(&encode(key))
             .filter(|(entry, _)| is_alive(entry.expires_at_micros));
-        let cached = found.and_then(|(entry, me)| self.cached(&entry, me));
-        self.counters.count(cached.is_some());
+        let cached = found.and_then(|(entry, me)| self.decode(&entry, me));
+        self.counters.record(cached.is_some());
         cached.map(|cached| cached.value)
     }
 
@@ -61,7 +61,7 @@ where
             let entries = entries.map(|entry| (entry.key, entry.to_entry()));
             let entries = entries.filter(|(_, entry)| is_alive(entry.expires_at_micros));
             let entries =
-                entries.filter_map(|(key, entry)| Some((postcard::from_bytes(key).ok()?, self.cached(&entry, me)?)));
+                entries.filter_map(|(key, entry)| Some((postcard::from_bytes(key).ok()?, self.decode(&entry, me)?)));
             Some(entries.collect())
         });
         seen.unwrap_or_default()
@@ -72,7 +72,7 @@ where
     /// # Errors
     /// Fails if the write is not confirmed in time, in which case it may still be applied.
     pub async fn put(&self, key: &K, value: &V, ttl: Ttl) -> Result<WriteResult<V>, ProposeError> {
-        let (key, value, until) = (bytes(key), bytes(value), ttl.until());
+        let (key, value, until) = (encode(key), encode(value), ttl.expires_at_micros());
         if self.definition.table.kind == TableKind::Shared {
             return self.write(&key, &value, until, random_id(), Expect::Anything).await;
         }
@@ -104,20 +104,26 @@ where
         K: Sync,
         V: Send + Sync,
     {
-        let bytes_of_key = bytes(key);
+        let encoded_key = encode(key);
         for _ in 0..MAX_TRIES {
-            let found = self.find(&bytes_of_key);
+            let found = self.find(&encoded_key);
             let cached = found.as_ref().filter(|(entry, _)| is_alive(entry.expires_at_micros));
-            let cached = cached.and_then(|(entry, me)| self.cached(entry, *me));
+            let cached = cached.and_then(|(entry, me)| self.decode(entry, *me));
             let expect = found
                 .as_ref()
                 .map_or(Expect::Free, |(entry, _)| Expect::Stamp(entry.stamp));
             let written = match (change(cached.as_ref()), &found) {
                 (Some((value, ttl)), _) => {
-                    self.write(&bytes_of_key, &bytes(&value), ttl.until(), random_id(), expect)
-                        .await?
+                    self.write(
+                        &encoded_key,
+                        &encode(&value),
+                        ttl.expires_at_micros(),
+                        random_id(),
+                        expect,
+                    )
+                    .await?
                 }
-                (None, Some((entry, _))) => self.remove_entry(&bytes_of_key, entry.owner, entry.stamp).await?,
+                (None, Some((entry, _))) => self.remove_entry(&encoded_key, entry.owner, entry.stamp).await?,
                 (None, None) => WriteResult::Done,
             };
             if !matches!(written, WriteResult::Taken(_) | WriteResult::Stale) {
@@ -132,7 +138,7 @@ where
     /// # Errors
     /// Fails if the removal is not confirmed in time, in which case it may still be applied.
     pub async fn remove(&self, key: &K) -> Result<WriteResult<V>, ProposeError> {
-        let key = bytes(key);
+        let key = encode(key);
         for _ in 0..MAX_TRIES {
             let Some((entry, me)) = self.find(&key) else { break };
             if entry.owner.is_some_and(|owner| owner != me) {
@@ -172,8 +178,8 @@ where
         expect: Expect,
     ) -> Result<WriteResult<V>, ProposeError> {
         // A process-wide sequence number ensures that the later write wins even if two are reordered.
-        static WRITTEN: AtomicU64 = AtomicU64::new(0);
-        let seq = WRITTEN.fetch_add(1, Ordering::Relaxed);
+        static NEXT_SEQ: AtomicU64 = AtomicU64::new(0);
+        let seq = NEXT_SEQ.fetch_add(1, Ordering::Relaxed);
         let put = |me: NodeId| {
             Command::Put(Put {
                 cache: self.definition.table.id,
@@ -191,15 +197,15 @@ where
         self.submit(put).await
     }
 
-    async fn submit(&self, make: impl Fn(NodeId) -> Command) -> Result<WriteResult<V>, ProposeError> {
-        match self.caches.inner.backend.write(make).await? {
+    async fn submit(&self, build: impl Fn(NodeId) -> Command) -> Result<WriteResult<V>, ProposeError> {
+        match self.caches.inner.backend.write(build).await? {
             Outcome::Done | Outcome::Locked(_) => Ok(WriteResult::Done),
             Outcome::Full => Ok(WriteResult::Full),
             Outcome::Stale => Ok(WriteResult::Stale),
-            Outcome::Refused => Err(ProposeError::Undecided),
+            Outcome::Rejected => Err(ProposeError::Undecided),
             Outcome::Taken(entry) => {
                 let me = self.caches.inner.backend.read(|_, me| Some(me)).unwrap_or(NodeId(0));
-                match self.cached(&entry, me) {
+                match self.decode(&entry, me) {
                     Some(cached) => Ok(WriteResult::Taken(cached)),
                     // The conflicting entry cannot be decoded, so there is nothing the caller could act on.
                     None => Err(ProposeError::Undecided),
@@ -213,7 +219,7 @@ where
         backend.read(|machine, me| Some((machine.get(self.definition.table.id, key)?.to_entry(), me)))
     }
 
-    fn cached(&self, entry: &Entry, me: NodeId) -> Option<CachedValue<V>> {
+    fn decode(&self, entry: &Entry, me: NodeId) -> Option<CachedValue<V>> {
         let value = postcard::from_bytes(&entry.value).inspect_err(|error| {
             tracing::warn!(
                 target: "cluster",
@@ -227,7 +233,7 @@ where
             stamp: entry.stamp,
             owner: entry.owner,
             is_mine: entry.owner == Some(me),
-            until: entry.expires_at_micros.map(crate::clock::timestamp),
+            expires_at: entry.expires_at_micros.map(crate::clock::timestamp),
         })
     }
 }

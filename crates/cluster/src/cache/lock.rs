@@ -32,7 +32,7 @@ pub(super) struct Lock {
 
 impl Lock {
     /// Tries to acquire `key` in the lock table `cache`. Returns `None` if it is already locked.
-    pub(super) async fn take(
+    pub(super) async fn try_acquire(
         caches: &ClusteredCache,
         cache: CacheId,
         key: Bytes,
@@ -47,8 +47,8 @@ impl Lock {
             until: Instant::now(),
             runtime: Handle::current(),
         };
-        let is_taken = lock.claim(lease).await?;
-        Ok(is_taken.then_some(lock))
+        let is_acquired = lock.claim(lease).await?;
+        Ok(is_acquired.then_some(lock))
     }
 
     /// Returns the fencing token, which is higher than that of any earlier holder.
@@ -79,14 +79,14 @@ impl Lock {
 
     async fn claim(&mut self, lease: Duration) -> Result<bool, ProposeError> {
         // Start the clock before sending the request, so that the lease expires locally first.
-        let (until, now) = (Instant::now() + lease, clock::since_1970());
+        let (until, now) = (Instant::now() + lease, clock::unix_micros());
         let claim = |me: NodeId| {
             Command::Lock(LockRequest {
                 cache: self.cache,
                 key: self.key.clone(),
                 owner: me,
                 request: self.request,
-                token: now.unsigned_abs(),
+                min_token: now.unsigned_abs(),
                 until_micros: now.saturating_add(micros(lease)),
             })
         };
@@ -97,7 +97,7 @@ impl Lock {
                 Ok(true)
             }
             Outcome::Taken(_) => Ok(false),
-            Outcome::Done | Outcome::Stale | Outcome::Refused | Outcome::Full => Err(ProposeError::Undecided),
+            Outcome::Done | Outcome::Stale | Outcome::Rejected | Outcome::Full => Err(ProposeError::Undecided),
         }
     }
 }

@@ -30,7 +30,7 @@ mod claims_tests;
 mod tests;
 
 pub use browse::{ClearError, EntryText, FoundEntries, Search};
-pub use claims::{Claim, Claims, Placed};
+pub use claims::{Claim, ClaimOutcome, Claims};
 pub use definition::{CacheDescription, Definition, Info, Ttl};
 pub use directory::{Directory, DirectoryChange, DirectoryEntry, DirectoryWriter, InsertError};
 pub use entries::Entries;

@@ -35,16 +35,16 @@ impl Period {
         self.number.subscribe()
     }
 
-    pub(super) async fn opened(&self) {
+    pub(super) async fn wait_until_active(&self) {
         if let Some(fence) = self.fence.load_full() {
             fence.opened().await;
         }
     }
 
     /// Sleeps until the current lease deadline. The lease may have been extended by the time this returns.
-    pub(super) async fn lease_passed(&self) {
+    pub(super) async fn sleep_until_deadline(&self) {
         match self.fence.load_full() {
-            Some(fence) => fence.lease_passed().await,
+            Some(fence) => fence.sleep_until_deadline().await,
             None => std::future::pending().await,
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt};
 
 use super::Definition;
-use super::backend::{CacheBackend, STANDALONE, UnpublishedEntries, own, shared};
+use super::backend::{CacheBackend, STANDALONE, UnpublishedEntries, owned_puts, shared_puts};
 use crate::state::{Command, Expect, Outcome, Put};
 use crate::{Membership, NodeId};
 
@@ -26,7 +26,7 @@ pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>
     stream::iter(commands(&unpublished, membership, caches))
         .for_each_concurrent(MAX_IN_FLIGHT, |command| async move {
             let is_own = matches!(&command, Command::Put(put) if put.entry.owner.is_some());
-            let outcome = decide(membership, command).await;
+            let outcome = propose_with_retry(membership, command).await;
             if is_own && !matches!(outcome, Some(Outcome::Done) | None) {
                 counter.fetch_add(1, Ordering::Relaxed);
             }
@@ -35,7 +35,7 @@ pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>
     if membership.is_over() {
         return;
     }
-    backend.published(membership);
+    backend.mark_published(membership);
     match conflicts.into_inner() {
         0 => {}
         entries => {
@@ -48,7 +48,7 @@ pub(super) async fn publish(backend: &CacheBackend, membership: &Arc<Membership>
     }
 }
 
-async fn decide(membership: &Membership, command: Command) -> Option<Outcome> {
+async fn propose_with_retry(membership: &Membership, command: Command) -> Option<Outcome> {
     loop {
         match membership.propose(command.clone()).await {
             Ok(outcome) => return Some(outcome),
@@ -76,16 +76,16 @@ fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &
 }
 
 fn puts(unpublished: &UnpublishedEntries, membership: &Membership, me: NodeId, definition: &Definition) -> Vec<Put> {
-    let mut puts: Vec<Put> = own(&unpublished.machine, STANDALONE, definition.table.id, me).collect();
-    puts.extend(own(
+    let mut puts: Vec<Put> = owned_puts(&unpublished.machine, STANDALONE, definition.table.id, me).collect();
+    puts.extend(owned_puts(
         &unpublished.machine,
         STANDALONE,
         Definition::locks(definition.table.id),
         me,
     ));
     // A group that this node is rejoining has kept running, so do not resurrect shared entries it has since removed.
-    if unpublished.left_group != Some(membership.group()) {
-        puts.extend(shared(&unpublished.machine, definition.table.id));
+    if unpublished.previous_group != Some(membership.group()) {
+        puts.extend(shared_puts(&unpublished.machine, definition.table.id));
     }
     puts
 }

@@ -74,8 +74,8 @@ impl ClusteredCache {
         let table = definition.table;
         assert_ne!(table.kind, TableKind::Claims, "{}", table.name);
         let counters = Arc::<Counters>::default();
-        let read = Arc::clone(&counters);
-        self.register(table, definition.description, Some(definition), move || read.read());
+        let stats = Arc::clone(&counters);
+        self.register(table, definition.description, Some(definition), move || stats.read());
         let bound = Command::Bound(table.id, definition.bound);
         match self.inner.backend.membership() {
             None => self.inner.backend.apply_local(bound),
@@ -145,10 +145,7 @@ impl ClusteredCache {
         };
         // A claims table also reserves its ID without the lock bit.
         let is_same = |other: &CacheId| other.0 | Definition::LOCKS == id.0 | Definition::LOCKS;
-        assert!(
-            !registered.keys().any(is_same),
-            "duplicate ID for table {name}"
-        );
+        assert!(!registered.keys().any(is_same), "duplicate ID for table {name}");
         registered.insert(id, new);
     }
 
@@ -203,12 +200,12 @@ impl ClusteredCache {
     }
 
     /// Switches to the replicated state. Called while that state is locked.
-    pub(crate) fn enter(&self, membership: &Arc<Membership>) {
+    pub(crate) fn join(&self, membership: &Arc<Membership>) {
         if !self.inner.period.is_active() {
             // Other nodes may have owned our keys while we were fenced.
             self.inner.period.end();
         }
-        self.inner.backend.enter(membership, &self.definitions());
+        self.inner.backend.join(membership, &self.definitions());
     }
 
     /// Publishes this node's entries to the cluster.
@@ -233,7 +230,7 @@ impl ClusteredCache {
 
     /// Removes expired entries, if this node is not a member.
     pub(crate) fn expire_local(&self) {
-        self.inner.backend.apply_local(Command::Expire(clock::since_1970()));
+        self.inner.backend.apply_local(Command::Expire(clock::unix_micros()));
     }
 }
 

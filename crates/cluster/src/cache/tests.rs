@@ -13,16 +13,16 @@ use super::{
 };
 use crate::state::{Bound, CacheId};
 
-fn cache(caches: &ClusteredCache, kind: TableKind, most: Option<u64>) -> Entries<String, u32> {
+fn cache(caches: &ClusteredCache, kind: TableKind, max_entries: Option<u64>) -> Entries<String, u32> {
     caches.entries(Definition {
         table: Table::new(9, "words", kind),
         bound: Bound {
-            entries: most,
+            entries: max_entries,
             bytes: None,
         },
         description: CacheDescription {
             lifetime: StaticText("for ever"),
-            kept: None,
+            protected_reason: None,
             describe: |key, value| {
                 CacheDescription::decoded(key, value, |word: String, number: u32| {
                     (word, format!("number {number}"))
@@ -34,7 +34,7 @@ fn cache(caches: &ClusteredCache, kind: TableKind, most: Option<u64>) -> Entries
 
 async fn take_lock(caches: &ClusteredCache, lease: Duration) -> Option<Lock> {
     let locks = Definition::locks(CacheId(9));
-    Lock::take(caches, locks, "a".into(), lease).await.unwrap()
+    Lock::try_acquire(caches, locks, "a".into(), lease).await.unwrap()
 }
 
 fn key(text: &str) -> String {
@@ -42,22 +42,22 @@ fn key(text: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_written_value_is_read() {
+async fn put_update_and_remove() {
     for kind in [TableKind::Directory, TableKind::Shared] {
         let words = cache(&ClusteredCache::new(), kind, None);
         let a = key("a");
         assert_eq!(words.get(&a), None);
         for value in [1, 2, 3] {
-            assert_eq!(words.put(&a, &value, Ttl::ForEver).await, Ok(WriteResult::Done));
+            assert_eq!(words.put(&a, &value, Ttl::Forever).await, Ok(WriteResult::Done));
             assert_eq!(words.get(&a), Some(value));
         }
         assert_eq!(words.entries()[0].1.is_mine, kind == TableKind::Directory);
-        let set = words.update(&a, |_| Some((5, Ttl::ForEver))).await;
+        let set = words.update(&a, |_| Some((5, Ttl::Forever))).await;
         assert_eq!(set, Ok(WriteResult::Done));
         // `update` assigned a new stamp, which must not stop `put` from overwriting the entry.
-        assert_eq!(words.put(&a, &7, Ttl::ForEver).await, Ok(WriteResult::Done));
+        assert_eq!(words.put(&a, &7, Ttl::Forever).await, Ok(WriteResult::Done));
         let add = |cached: Option<&super::CachedValue<u32>>| {
-            Some((cached.map_or(0, |cached| cached.value) + 1, Ttl::ForEver))
+            Some((cached.map_or(0, |cached| cached.value) + 1, Ttl::Forever))
         };
         words.update(&a, add).await.unwrap();
         words.update(&key("b"), add).await.unwrap();
@@ -80,7 +80,11 @@ async fn entries_and_locks_expire() {
     assert!(take_lock(&caches, short).await.is_none());
     tokio::time::sleep(short).await;
     assert!(!lock.is_held());
-    assert_eq!(words.get(&a), None, "expired entry should be hidden before it is removed");
+    assert_eq!(
+        words.get(&a),
+        None,
+        "expired entry should be hidden before it is removed"
+    );
     assert_eq!(
         words
             .update(&a, |cached| cached.is_none().then_some((2, Ttl::For(short))))
@@ -98,7 +102,7 @@ async fn entries_and_locks_expire() {
 }
 
 #[tokio::test]
-async fn a_dropped_lock_is_released() {
+async fn dropping_lock_releases_it() {
     let caches = ClusteredCache::new();
     let lock = take_lock(&caches, Duration::from_secs(60)).await.unwrap();
     assert!(lock.is_held());
@@ -113,7 +117,7 @@ async fn caches_are_listed_with_their_statistics() {
     let words = cache(&caches, TableKind::Shared, Some(2));
     caches.directory::<()>(tables::SESSIONS, CacheDescription::UNKNOWN, || (1, 0));
     for word in ["one", "two", "three"] {
-        words.put(&key(word), &1, Ttl::ForEver).await.unwrap();
+        words.put(&key(word), &1, Ttl::Forever).await.unwrap();
     }
     assert_eq!((words.get(&key("one")), words.get(&key("two"))), (None, Some(1)));
     let [sessions, words] = caches.info().try_into().unwrap();
@@ -124,15 +128,15 @@ async fn caches_are_listed_with_their_statistics() {
 }
 
 #[tokio::test]
-async fn entries_are_searched_as_text_page_by_page() {
+async fn search_filters_and_paginates() {
     let caches = ClusteredCache::new();
     let words = cache(&caches, TableKind::Shared, None);
     for (number, word) in ["one", "two", "three", "four"].into_iter().enumerate() {
         let number = u32::try_from(number).unwrap();
-        words.put(&key(word), &number, Ttl::ForEver).await.unwrap();
+        words.put(&key(word), &number, Ttl::Forever).await.unwrap();
     }
-    let gone = Ttl::For(Duration::ZERO);
-    words.put(&key("forgotten"), &1, gone).await.unwrap();
+    let expired = Ttl::For(Duration::ZERO);
+    words.put(&key("forgotten"), &1, expired).await.unwrap();
     let check = |text: &str, after: &str, limit, total, expected: &[&str]| {
         let search = Search {
             text: text.into(),
@@ -152,14 +156,14 @@ async fn entries_are_searched_as_text_page_by_page() {
 }
 
 #[tokio::test]
-async fn a_cache_is_cleared_unless_that_would_do_harm() {
+async fn clear_rejects_protected_and_unknown_caches() {
     let caches = ClusteredCache::new();
     let words = cache(&caches, TableKind::Shared, None);
     caches.directory::<()>(tables::SESSIONS, CacheDescription::UNKNOWN, || (0, 0));
     for word in ["one", "two"] {
-        words.put(&key(word), &1, Ttl::ForEver).await.unwrap();
+        words.put(&key(word), &1, Ttl::Forever).await.unwrap();
     }
-    assert!(matches!(caches.clear("sessions").await, Err(ClearError::Harmful(_))));
+    assert!(matches!(caches.clear("sessions").await, Err(ClearError::Protected(_))));
     assert_eq!(caches.clear("others").await, Err(ClearError::Unknown));
     assert_eq!(words.entries().len(), 2);
     assert_eq!(caches.clear("words").await, Ok(2));

@@ -14,8 +14,8 @@ const PROPOSALS_MAX: usize = 4;
 pub(super) struct PendingUpdates<T>(Mutex<HashMap<u64, Updates<T>>>);
 
 struct Updates<T> {
-    proposals: usize,
-    waiting: Option<T>,
+    in_flight: usize,
+    queued: Option<T>,
 }
 
 impl<T> Default for PendingUpdates<T> {
@@ -31,14 +31,14 @@ impl<T> PendingUpdates<T> {
         let mut sessions = self.0.lock();
         let change = create();
         let updates = sessions.entry(generation).or_insert(Updates {
-            proposals: 0,
-            waiting: None,
+            in_flight: 0,
+            queued: None,
         });
-        if updates.proposals == PROPOSALS_MAX {
-            updates.waiting = Some(change);
+        if updates.in_flight == PROPOSALS_MAX {
+            updates.queued = Some(change);
             return None;
         }
-        updates.proposals += 1;
+        updates.in_flight += 1;
         Some(change)
     }
 
@@ -46,11 +46,11 @@ impl<T> PendingUpdates<T> {
     pub(super) fn next(&self, generation: u64) -> Option<T> {
         let mut sessions = self.0.lock();
         let updates = sessions.get_mut(&generation)?;
-        if let Some(change) = updates.waiting.take() {
+        if let Some(change) = updates.queued.take() {
             return Some(change);
         }
-        updates.proposals -= 1;
-        if updates.proposals == 0 {
+        updates.in_flight -= 1;
+        if updates.in_flight == 0 {
             sessions.remove(&generation);
         }
         None
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_newest_of_many_changes_waits() {
+    fn only_latest_update_is_queued() {
         let updates = PendingUpdates::default();
         let proposed = (0..100).filter_map(|change| updates.begin(1, || change));
         assert_eq!(proposed.count(), PROPOSALS_MAX);

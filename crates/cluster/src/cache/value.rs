@@ -18,7 +18,7 @@ pub struct CachedValue<V> {
     /// `true` if this node is the owner.
     pub is_mine: bool,
     /// Expiry time, or `None` if the entry never expires.
-    pub until: Option<Timestamp>,
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Result of a write.
@@ -36,16 +36,17 @@ pub enum WriteResult<V> {
 
 impl<V> CachedValue<V> {
     pub(super) fn is_expired(&self) -> bool {
-        self.until.is_some_and(|at| at.as_microsecond() <= clock::since_1970())
+        self.expires_at
+            .is_some_and(|at| at.as_microsecond() <= clock::unix_micros())
     }
 }
 
 /// Returns `true` if an entry has not expired. Expired entries may still be stored for a short time.
 pub(super) fn is_alive(expires_at_micros: Option<i64>) -> bool {
-    expires_at_micros.is_none_or(|at| at > clock::since_1970())
+    expires_at_micros.is_none_or(|at| at > clock::unix_micros())
 }
 
-pub(super) fn bytes(value: &impl Serialize) -> Bytes {
+pub(super) fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value)
         .expect("serializing plain data cannot fail")
         .into()

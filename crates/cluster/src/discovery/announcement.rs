@@ -52,20 +52,20 @@ pub(super) struct Beacon {
 
 /// Reason for ignoring a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum Rejection {
     /// The datagram is not a beacon, or is truncated.
-    Garbage,
+    Malformed,
     /// The version is unknown.
     Version,
     /// The signature is invalid, so the beacon is forged or comes from another cluster.
     Signature,
 }
 
-impl Refusal {
+impl Rejection {
     /// Returns the metric label for this reason.
     pub(super) const fn name(self) -> &'static str {
         match self {
-            Self::Garbage => "garbage",
+            Self::Malformed => "garbage",
             Self::Version => "version",
             Self::Signature => "signature",
         }
@@ -102,21 +102,21 @@ impl Beacon {
     }
 
     /// Verifies and decodes a received datagram.
-    pub(super) fn open(datagram: &[u8], key: &BeaconKey) -> Result<Self, Refusal> {
+    pub(super) fn open(datagram: &[u8], key: &BeaconKey) -> Result<Self, Rejection> {
         if !(HEADER_BYTES + TAG_BYTES..=MAX_BYTES).contains(&datagram.len()) {
-        return Err(Refusal::Garbage);
+            return Err(Rejection::Malformed);
         }
-        let rest = datagram.strip_prefix(MAGIC).ok_or(Refusal::Garbage)?;
+        let rest = datagram.strip_prefix(MAGIC).ok_or(Rejection::Malformed)?;
         if rest[0] != VERSION {
-            return Err(Refusal::Version);
+            return Err(Rejection::Version);
         }
 
         let (signed, tag) = datagram.split_at(datagram.len() - TAG_BYTES);
         let mut mac = mac(&key.0);
         mac.update(signed);
         // Compares in constant time.
-        mac.verify_truncated_left(tag).map_err(|_| Refusal::Signature)?;
-        Self::read(&signed[MAGIC.len() + 1..]).ok_or(Refusal::Garbage)
+        mac.verify_truncated_left(tag).map_err(|_| Rejection::Signature)?;
+        Self::read(&signed[MAGIC.len() + 1..]).ok_or(Rejection::Malformed)
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_beacon_is_decoded_as_it_was_sent() {
+    fn beacon_round_trips() {
         let eight = [
             "1.2.3.4:1",
             "[::1]:2",
@@ -193,23 +193,23 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_incomplete_or_foreign_beacon_is_refused() {
+    fn tampered_truncated_or_foreign_beacon_is_rejected() {
         let datagram = beacon(&["1.2.3.4:5701", "[fd00::1]:5701"]).seal(&key());
         for index in 0..datagram.len() {
             let mut changed = datagram.clone();
             changed[index] ^= 1;
             let expected = match index {
-                0..4 => Refusal::Garbage,
-                4 => Refusal::Version,
-                _ => Refusal::Signature,
+                0..4 => Rejection::Malformed,
+                4 => Rejection::Version,
+                _ => Rejection::Signature,
             };
             assert_eq!(Beacon::open(&changed, &key()), Err(expected), "byte {index}");
             assert!(Beacon::open(&datagram[..index], &key()).is_err(), "{index} bytes");
         }
         let longer = [&datagram[..], b"x"].concat();
-        assert_eq!(Beacon::open(&longer, &key()), Err(Refusal::Signature));
-        let stranger = BeaconKey::derive(b"another cluster's");
-        assert_eq!(Beacon::open(&datagram, &stranger), Err(Refusal::Signature));
+        assert_eq!(Beacon::open(&longer, &key()), Err(Rejection::Signature));
+        let foreign_key = BeaconKey::derive(b"another cluster's");
+        assert_eq!(Beacon::open(&datagram, &foreign_key), Err(Rejection::Signature));
     }
 
     proptest! {

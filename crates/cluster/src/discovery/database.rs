@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use storage::Server;
+use storage::RegisteredNode;
 use tracing::debug;
 
-use super::resolve::Names;
+use super::resolve::Resolver;
 use super::{CandidateSender, HostPorts};
 use crate::NodeId;
 
@@ -15,7 +15,7 @@ const SILENT_LIMIT_MILLIS: i64 = 30_000;
 const READ_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: CandidateSender) {
-    let (mut changes, mut names) = (registry.changes(), Names::default());
+    let (mut changes, mut names) = (registry.changes(), Resolver::default());
     loop {
         tokio::select! {
             changed = changes.changed() => {
@@ -26,7 +26,7 @@ pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: Candidate
             }
             () = tokio::time::sleep(READ_INTERVAL) => {}
         }
-        match registry.servers().await {
+        match registry.nodes().await {
             Ok(servers) => found.publish(names.addresses(&hosts(&servers, me)).await),
             Err(error) => debug!(%error, "failed to read server registry"),
         }
@@ -34,7 +34,7 @@ pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: Candidate
 }
 
 /// Returns the addresses advertised by live peers. Unparsable ones must come from a newer version, and are skipped.
-fn hosts(servers: &[Server], me: NodeId) -> Vec<HostPorts> {
+fn hosts(servers: &[RegisteredNode], me: NodeId) -> Vec<HostPorts> {
     let others = servers
         .iter()
         .filter(|server| server.id != me.0 && server.silent_millis <= SILENT_LIMIT_MILLIS);
@@ -47,21 +47,21 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::net::SocketAddr;
 
-    use storage::{NewServer, NodeStatus, Options, ServerState, Storage};
+    use storage::{HeartbeatState, NodeRegistration, NodeStatus, Options, Storage};
     use tokio::sync::watch;
 
     use super::super::Candidates;
     use super::*;
 
-    fn state(addresses: &[&str]) -> ServerState {
-        ServerState {
+    fn state(addresses: &[&str]) -> HeartbeatState {
+        HeartbeatState {
             node_status: NodeStatus::Joining,
             addresses: addresses.iter().map(|address| (*address).to_owned()).collect(),
         }
     }
 
-    fn new(server_key: &str) -> NewServer {
-        NewServer {
+    fn new_server(server_key: &str) -> NodeRegistration {
+        NodeRegistration {
             server_key: server_key.to_owned(),
             name: server_key.to_owned(),
             version: "1".to_owned(),
@@ -72,14 +72,14 @@ mod tests {
         }
     }
 
-    fn server(id: u64, addresses: &[&str], silent_millis: i64) -> Server {
-        let NewServer {
+    fn server(id: u64, addresses: &[&str], silent_millis: i64) -> RegisteredNode {
+        let NodeRegistration {
             server_key,
             name,
             version,
             ..
-        } = new("one");
-        Server {
+        } = new_server("one");
+        RegisteredNode {
             id,
             server_key,
             name,
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_listen_and_are_not_silent_are_tried() {
+    fn only_live_listening_peers_are_candidates() {
         let servers = [
             server(1, &["10.0.0.1:5701"], 0),
             server(2, &["10.0.0.2:5701", "??", "chat2:5702"], 1_000),
@@ -108,22 +108,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_is_found_when_it_listens_and_removed_when_it_leaves() {
+    async fn peer_is_discovered_when_listening_and_removed_on_leave() {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let registry = storage.cluster();
-        let me = NodeId(registry.register(&new("me")).await.unwrap());
+        let me = NodeId(registry.register(&new_server("me")).await.unwrap());
         let (sender, mut candidates) = watch::channel(Candidates::new());
         let own = Candidates::new();
         let task = tokio::spawn(run(registry.clone(), me, CandidateSender { sender, own }));
 
-        let other = registry.register(&new("other")).await.unwrap();
+        let other = registry.register(&new_server("other")).await.unwrap();
         registry.heartbeat(other, &state(&["10.0.0.2:5701"])).await.unwrap();
         let expected: SocketAddr = "10.0.0.2:5701".parse().unwrap();
         candidates.wait_for(|found| *found == [expected].into()).await.unwrap();
         registry.leave(other).await.unwrap();
         candidates.wait_for(Candidates::is_empty).await.unwrap();
 
-        registry.register(&new("third")).await.unwrap();
+        registry.register(&new_server("third")).await.unwrap();
         storage.close().await.unwrap();
         task.await.unwrap();
     }

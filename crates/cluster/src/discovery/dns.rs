@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TARGETS: usize = 64;
 
 /// Polls DNS for the configured name.
-pub(super) struct Source {
+pub(super) struct DnsDiscovery {
     resolver: TokioResolver,
     name: Name,
 }
@@ -32,9 +32,9 @@ enum Name {
     Host(String, u16),
 }
 
-impl Source {
+impl DnsDiscovery {
     pub(super) fn open(name: &str) -> Result<Self, DiscoveryError> {
-        let name = Name::read(name)?;
+        let name = Name::parse(name)?;
         let failed = |error: NetError| DiscoveryError::Resolver(error.to_string());
         let mut builder = TokioResolver::builder_tokio().map_err(failed)?;
         builder.options_mut().cache_size = 0;
@@ -55,12 +55,12 @@ impl Source {
 
     async fn addresses(&self) -> Result<Vec<SocketAddr>, NetError> {
         match &self.name {
-            Name::Host(host, port) => self.hosts(host, *port).await,
-            Name::Service(service) => self.service(service).await,
+            Name::Host(host, port) => self.resolve_host(host, *port).await,
+            Name::Service(service) => self.resolve_service(service).await,
         }
     }
 
-    async fn service(&self, service: &str) -> Result<Vec<SocketAddr>, NetError> {
+    async fn resolve_service(&self, service: &str) -> Result<Vec<SocketAddr>, NetError> {
         let lookup = match self.resolver.lookup(service, RecordType::SRV).await {
             Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
             lookup => lookup?,
@@ -72,13 +72,13 @@ impl Source {
         });
         let mut addresses = Vec::new();
         for (target, port) in targets.take(MAX_TARGETS) {
-            addresses.extend(self.hosts(&target, port).await?);
+            addresses.extend(self.resolve_host(&target, port).await?);
         }
         Ok(addresses)
     }
 
     /// Resolves a hostname. A name without records yields an empty list rather than an error.
-    async fn hosts(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, NetError> {
+    async fn resolve_host(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, NetError> {
         match self.resolver.lookup_ip(host).await {
             Err(error) if error.is_no_records_found() => Ok(Vec::new()),
             found => Ok(found?.iter().map(|ip| SocketAddr::new(ip, port)).collect()),
@@ -87,7 +87,7 @@ impl Source {
 }
 
 impl Name {
-    fn read(text: &str) -> Result<Self, DiscoveryError> {
+    fn parse(text: &str) -> Result<Self, DiscoveryError> {
         let text = text.trim();
         if text.is_empty() {
             return Err(DiscoveryError::NoName);
@@ -97,8 +97,8 @@ impl Name {
             return Ok(Self::Service(host_ports.host));
         }
         // Each record points to a separate machine or container, so there is no need to try a port range.
-        let is_one = host_ports.ports.start() == host_ports.ports.end();
-        let port = if is_one {
+        let is_single_port = host_ports.ports.start() == host_ports.ports.end();
+        let port = if is_single_port {
             *host_ports.ports.start()
         } else {
             DEFAULT_PORT

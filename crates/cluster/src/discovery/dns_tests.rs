@@ -37,16 +37,16 @@ impl NameServer {
         }
     }
 
-    fn source(&self, name: &str) -> Source {
+    fn source(&self, name: &str) -> DnsDiscovery {
         let mut connection = ConnectionConfig::udp();
         connection.port = self.address.port();
         let server = NameServerConfig::new(self.address.ip(), true, vec![connection]);
         let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
         let mut builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
         builder.options_mut().cache_size = 0;
-        Source {
+        DnsDiscovery {
             resolver: builder.build().unwrap(),
-            name: Name::read(name).unwrap(),
+            name: Name::parse(name).unwrap(),
         }
     }
 }
@@ -55,23 +55,23 @@ async fn serve(socket: UdpSocket, zone: Zone) {
     let mut buffer = [0; 512];
     loop {
         let (length, from) = socket.recv_from(&mut buffer).await.unwrap();
-        let answer = answer(&Message::from_vec(&buffer[..length]).unwrap(), &zone);
-        socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
+        let response = respond(&Message::from_vec(&buffer[..length]).unwrap(), &zone);
+        socket.send_to(&response.to_vec().unwrap(), from).await.unwrap();
     }
 }
 
-fn answer(question: &Message, zone: &Zone) -> Message {
-    let mut answer = Message::response(question.metadata.id, question.metadata.op_code);
-    answer.add_queries(question.queries.iter().cloned());
-    let query = &question.queries[0];
+fn respond(request: &Message, zone: &Zone) -> Message {
+    let mut response = Message::response(request.metadata.id, request.metadata.op_code);
+    response.add_queries(request.queries.iter().cloned());
+    let query = &request.queries[0];
     match &*zone.lock() {
-        None => answer.metadata.response_code = ResponseCode::ServFail,
+        None => response.metadata.response_code = ResponseCode::ServFail,
         Some(records) => {
             let wanted = |record: &&Record| record.name == query.name && record.record_type() == query.query_type;
-            answer.add_answers(records.iter().filter(wanted).cloned());
+            response.add_answers(records.iter().filter(wanted).cloned());
         }
     }
-    answer
+    response
 }
 
 fn a(name: &str, ip: [u8; 4]) -> Record {
@@ -94,12 +94,12 @@ fn addresses(expected: &[([u8; 4], u16)]) -> Candidates {
         .collect()
 }
 
-async fn found(source: &Source) -> Candidates {
+async fn resolve(source: &DnsDiscovery) -> Candidates {
     source.addresses().await.unwrap().into_iter().collect()
 }
 
 #[tokio::test]
-async fn a_headless_service_resolves_to_all_its_nodes() {
+async fn headless_service_resolves_to_all_nodes() {
     let server = NameServer::start(vec![
         a("hearth.chat.svc.", [10, 0, 0, 1]),
         a("hearth.chat.svc.", [10, 0, 0, 2]),
@@ -107,14 +107,14 @@ async fn a_headless_service_resolves_to_all_its_nodes() {
     ])
     .await;
     let here = [([10, 0, 0, 1], 5701), ([10, 0, 0, 2], 5701)];
-    assert_eq!(found(&server.source("hearth.chat.svc")).await, addresses(&here));
+    assert_eq!(resolve(&server.source("hearth.chat.svc")).await, addresses(&here));
     let here = here.map(|(ip, _)| (ip, 6000));
-    assert_eq!(found(&server.source("hearth.chat.svc:6000")).await, addresses(&here));
-    assert_eq!(found(&server.source("nobody.chat.svc")).await, addresses(&[]));
+    assert_eq!(resolve(&server.source("hearth.chat.svc:6000")).await, addresses(&here));
+    assert_eq!(resolve(&server.source("nobody.chat.svc")).await, addresses(&[]));
 }
 
 #[tokio::test]
-async fn srv_records_name_hosts_and_ports() {
+async fn srv_records_provide_hosts_and_ports() {
     let server = NameServer::start(vec![
         srv("_cluster._tcp.chat.example.", "one.chat.example.", 5701),
         srv("_cluster._tcp.chat.example.", "two.chat.example.", 5702),
@@ -125,16 +125,16 @@ async fn srv_records_name_hosts_and_ports() {
     ])
     .await;
     let expected = addresses(&[([10, 0, 0, 1], 5701), ([10, 0, 0, 2], 5702)]);
-    assert_eq!(found(&server.source("_cluster._tcp.chat.example")).await, expected);
-    assert_eq!(found(&server.source("_none._tcp.chat.example")).await, addresses(&[]));
+    assert_eq!(resolve(&server.source("_cluster._tcp.chat.example")).await, expected);
+    assert_eq!(resolve(&server.source("_none._tcp.chat.example")).await, addresses(&[]));
     assert_eq!(
-        found(&server.source("_unknown._tcp.chat.example")).await,
+        resolve(&server.source("_unknown._tcp.chat.example")).await,
         addresses(&[])
     );
 }
 
 #[tokio::test]
-async fn changes_are_found_despite_the_ttl_and_a_failing_server_removes_nothing() {
+async fn lookups_ignore_ttl_and_failures_keep_candidates() {
     let server = NameServer::start(vec![a("hearth.svc.", [10, 0, 0, 1])]).await;
     let source = server.source("hearth.svc");
     let again = server.source("hearth.svc");
@@ -157,16 +157,16 @@ async fn changes_are_found_despite_the_ttl_and_a_failing_server_removes_nothing(
 }
 
 #[test]
-fn names_are_parsed_and_invalid_ones_are_refused() {
+fn parses_valid_names_and_rejects_invalid_ones() {
     for (text, expected) in [
         ("hearth", Name::Host("hearth".into(), 5701)),
         (" hearth.svc:6000 ", Name::Host("hearth.svc".into(), 6000)),
         ("_c._tcp.chat.example", Name::Service("_c._tcp.chat.example".into())),
     ] {
-        assert_eq!(Name::read(text).unwrap(), expected);
+        assert_eq!(Name::parse(text).unwrap(), expected);
     }
     for (text, reason) in [("", "needs a name"), ("a b", "\"a b\" is not")] {
-        let error = Name::read(text).unwrap_err().to_string();
+        let error = Name::parse(text).unwrap_err().to_string();
         assert!(error.contains(reason), "{text}: {error}");
     }
 }

@@ -28,9 +28,9 @@ impl HostPorts {
     const MAX_HOST_BYTES: usize = 253;
 
     fn new(host: &str, port: Option<u16>) -> Option<Self> {
-        let is_host = |char: char| char.is_ascii_alphanumeric() || ".-_:".contains(char);
-        let fits = !host.is_empty() && host.len() <= Self::MAX_HOST_BYTES && host.chars().all(is_host);
-        fits.then(|| Self {
+        let is_host_char = |char: char| char.is_ascii_alphanumeric() || ".-_:".contains(char);
+        let is_valid = !host.is_empty() && host.len() <= Self::MAX_HOST_BYTES && host.chars().all(is_host_char);
+        is_valid.then(|| Self {
             host: host.to_owned(),
             ports: match port {
                 Some(port) => port..=port,
@@ -39,7 +39,7 @@ impl HostPorts {
         })
     }
 
-    fn read(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         if text.parse::<Ipv6Addr>().is_ok() {
             return Self::new(text, None);
         }
@@ -47,13 +47,13 @@ impl HostPorts {
             let (host, rest) = rest.split_once(']')?;
             host.parse::<Ipv6Addr>().ok()?;
             return match rest.strip_prefix(':') {
-                Some(port) => Self::new(host, Some(read_port(port)?)),
+                Some(port) => Self::new(host, Some(parse_port(port)?)),
                 None => rest.is_empty().then(|| Self::new(host, None))?,
             };
         }
         match text.split_once(':') {
             Some((_, port)) if port.contains(':') => None,
-            Some((host, port)) => Self::new(host, Some(read_port(port)?)),
+            Some((host, port)) => Self::new(host, Some(parse_port(port)?)),
             None => Self::new(text, None),
         }
     }
@@ -64,7 +64,7 @@ impl HostPorts {
     }
 }
 
-fn read_port(text: &str) -> Option<u16> {
+fn parse_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|port| *port > 0)
 }
 
@@ -72,7 +72,7 @@ impl FromStr for HostPorts {
     type Err = InvalidHost;
 
     fn from_str(text: &str) -> Result<Self, InvalidHost> {
-        Self::read(text.trim()).ok_or_else(|| InvalidHost(text.to_owned()))
+        Self::parse(text.trim()).ok_or_else(|| InvalidHost(text.to_owned()))
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_host_is_refused_and_quoted() {
+    fn invalid_host_is_quoted_in_error() {
         let long = "x".repeat(254);
         for text in [
             "", " ", ":5701", "a:", "a:0", "a:65536", "a:b", "a:1:2", "[::1", "[::1]x", "[a]:1", "a b", "http://a",

@@ -74,7 +74,7 @@ pub struct Settings {
     pub method: Method,
     /// Used for static discovery. Enter each node as host or host:port. Without a port, 5701 to 5703 are tried.
     /// Replaces Hazelcast's tcp-ip members.
-    #[property("cluster.discovery.static", "Static peer list", list = PLACES, restart)]
+    #[property("cluster.discovery.static", "Static peer list", list = HOSTS, restart)]
     pub hosts: Vec<String>,
     /// Used for DNS discovery. Enter _service._tcp.domain for SRV records, or host or host:port for A/AAAA records, as
     /// with a Kubernetes headless service. Replaces Hazelcast's service-dns.
@@ -157,15 +157,15 @@ impl Discovery {
             sender,
             own: local.addresses.iter().copied().collect(),
         };
-        let look: BoxFuture<'static, ()> = match settings.method {
+        let task: BoxFuture<'static, ()> = match settings.method {
             Method::Database => Box::pin(database::run(local.registry, local.node, found)),
             Method::Multicast => Box::pin(multicast::MulticastSocket::open(settings, &local)?.run(found)),
             Method::Static => Box::pin(static_list::run(static_list::hosts(settings)?, found)),
-            Method::Dns => Box::pin(dns::Source::open(&settings.dns_name)?.run(found)),
+            Method::Dns => Box::pin(dns::DnsDiscovery::open(&settings.dns_name)?.run(found)),
         };
         Ok(Self {
             candidates,
-            _task: AbortOnDropHandle::new(tokio::spawn(look)),
+            _task: AbortOnDropHandle::new(tokio::spawn(task)),
         })
     }
 
@@ -195,10 +195,10 @@ impl CandidateSender {
             }
             candidates.insert(address);
         }
-        self.sender.send_if_modified(|before| {
-            let is_new = *before != candidates;
+        self.sender.send_if_modified(|current| {
+            let is_new = *current != candidates;
             if is_new {
-                *before = candidates;
+                *current = candidates;
             }
             is_new
         });
@@ -220,7 +220,7 @@ const NAME: Check = Check {
     allowed: StaticText("DNS names, such as \"_hearth._tcp.example.org\" or \"hearth-nodes:5701\""),
     is_allowed: |text| text.is_empty() || text.parse::<HostPorts>().is_ok(),
 };
-const PLACES: Check = Check {
+const HOSTS: Check = Check {
     allowed: StaticText("hostnames or IP addresses, such as \"chat2.example\", \"10.0.0.2\" or \"10.0.0.2:5701\""),
     is_allowed: |text| text.parse::<HostPorts>().is_ok(),
 };
@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nodes_own_address_is_left_out_and_the_number_of_addresses_is_limited() {
+    fn candidates_exclude_own_address_and_are_capped() {
         let address = |port: usize| SocketAddr::from(([10, 0, 0, 1], u16::try_from(port).unwrap()));
         let (sender, candidates) = watch::channel(Candidates::new());
         let found = CandidateSender {

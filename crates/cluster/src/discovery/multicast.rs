@@ -52,10 +52,10 @@ impl MulticastSocket {
         // One extra byte, to detect oversized datagrams.
         let mut buffer = [0; MAX_BYTES + 1];
         loop {
-            let is_new = tokio::select! {
+            let has_changed = tokio::select! {
                 _ = ticks.tick() => {
                     self.send_beacon().await;
-                    heard.remove_silent(Instant::now())
+                    heard.remove_expired(Instant::now())
                 }
                 received = self.recv_socket.recv_from(&mut buffer) => match received {
                     Ok((length, from)) => self.on_datagram(&buffer[..length], from, &mut heard).await,
@@ -67,7 +67,7 @@ impl MulticastSocket {
                     }
                 }
             };
-            if is_new {
+            if has_changed {
                 found.publish(heard.addresses());
             }
         }
@@ -77,8 +77,10 @@ impl MulticastSocket {
     async fn on_datagram(&self, datagram: &[u8], from: SocketAddr, heard: &mut HeardAddresses) -> bool {
         let beacon = match Beacon::open(datagram, &self.key) {
             Ok(beacon) => beacon,
-            Err(refusal) => {
-                base::metrics::CLUSTER_BEACONS_REFUSED.with(refusal.name()).increment();
+            Err(rejection) => {
+                base::metrics::CLUSTER_BEACONS_REJECTED
+                    .with(rejection.name())
+                    .increment();
                 return false;
             }
         };
@@ -145,33 +147,34 @@ fn socket() -> io::Result<Socket> {
 /// Tracks when each address was last announced.
 #[derive(Default)]
 struct HeardAddresses {
-    last: BTreeMap<SocketAddr, Instant>,
+    last_seen: BTreeMap<SocketAddr, Instant>,
 }
 
 impl HeardAddresses {
     /// Records an announcement and returns whether the address was added. New addresses are ignored once the limit is
     /// reached.
     fn record(&mut self, address: SocketAddr, now: Instant) -> bool {
-        if let Some(last) = self.last.get_mut(&address) {
+        if let Some(last) = self.last_seen.get_mut(&address) {
             *last = now;
             return false;
         }
-        let fits = self.last.len() < MAX_CANDIDATES;
-        if fits {
-            self.last.insert(address, now);
+        let has_room = self.last_seen.len() < MAX_CANDIDATES;
+        if has_room {
+            self.last_seen.insert(address, now);
         }
-        fits
+        has_room
     }
 
     /// Removes expired addresses and returns whether there were any.
-    fn remove_silent(&mut self, now: Instant) -> bool {
-        let before = self.last.len();
-        self.last.retain(|_, last| now.duration_since(*last) <= SILENT_LIMIT);
-        self.last.len() < before
+    fn remove_expired(&mut self, now: Instant) -> bool {
+        let before = self.last_seen.len();
+        self.last_seen
+            .retain(|_, last| now.duration_since(*last) <= SILENT_LIMIT);
+        self.last_seen.len() < before
     }
 
     fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.last.keys().copied()
+        self.last_seen.keys().copied()
     }
 }
 

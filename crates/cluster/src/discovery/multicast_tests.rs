@@ -27,18 +27,18 @@ async fn local_node(addresses: &[&str], secret: &[u8]) -> LocalNode {
     let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
     LocalNode {
         node: NodeId(1),
-        addresses: all(addresses).into_iter().collect(),
+        addresses: parse_all(addresses).into_iter().collect(),
         registry: storage.cluster().clone(),
         beacon_key: BeaconKey::derive(secret),
     }
 }
 
-fn all(addresses: &[&str]) -> Candidates {
+fn parse_all(addresses: &[&str]) -> Candidates {
     addresses.iter().map(|address| address.parse().unwrap()).collect()
 }
 
 async fn wait_for(candidates: &mut watch::Receiver<Candidates>, expected: &[&str]) {
-    let expected = all(expected);
+    let expected = parse_all(expected);
     candidates.wait_for(|found| *found == expected).await.unwrap();
 }
 
@@ -47,7 +47,7 @@ async fn nodes_find_each_other_and_ignore_foreign_beacons() {
     let settings = settings();
     let one = Discovery::start(&settings, local_node(&["10.0.0.1:5701"], b"ours").await).unwrap();
     let mut one = (one.candidates(), one);
-    let stranger = Discovery::start(&settings, local_node(&["10.6.6.6:5701"], b"theirs").await).unwrap();
+    let foreign = Discovery::start(&settings, local_node(&["10.6.6.6:5701"], b"theirs").await).unwrap();
     let noise = bind_sender(Ipv4Addr::LOCALHOST, 1).unwrap();
     for junk in [&b""[..], b"HRTH", &[0xff; 1_400]] {
         noise.send_to(junk, settings.multicast).await.unwrap();
@@ -57,7 +57,7 @@ async fn nodes_find_each_other_and_ignore_foreign_beacons() {
     let mut two = (two.candidates(), two);
     wait_for(&mut one.0, &["127.0.0.1:5702"]).await;
     wait_for(&mut two.0, &["10.0.0.1:5701"]).await;
-    assert!(stranger.candidates().borrow().is_empty());
+    assert!(foreign.candidates().borrow().is_empty());
 
     let three = Discovery::start(
         &settings,
@@ -69,15 +69,15 @@ async fn nodes_find_each_other_and_ignore_foreign_beacons() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_no_multicast_group_is_refused() {
+async fn non_multicast_group_address_is_rejected() {
     let wrong = Settings {
         multicast: SocketAddrV4::new(Ipv4Addr::new(10, 0, 0, 1), 54_327),
         ..settings()
     };
-    let refused = Discovery::start(&wrong, local_node(&[], b"ours").await).unwrap_err();
+    let error = Discovery::start(&wrong, local_node(&[], b"ours").await).unwrap_err();
     assert!(
-        refused.to_string().contains("10.0.0.1 is not a multicast group"),
-        "{refused}"
+        error.to_string().contains("10.0.0.1 is not a multicast group"),
+        "{error}"
     );
 }
 
@@ -88,13 +88,13 @@ fn silent_addresses_are_removed() {
     let mut heard = HeardAddresses::default();
     assert!(heard.record(a, start) && heard.record(b, start));
     assert!(!heard.record(a, start + SILENT_LIMIT));
-    assert!(!heard.remove_silent(start + SILENT_LIMIT));
-    assert!(heard.remove_silent(start + SILENT_LIMIT + Duration::from_millis(1)));
+    assert!(!heard.remove_expired(start + SILENT_LIMIT));
+    assert!(heard.remove_expired(start + SILENT_LIMIT + Duration::from_millis(1)));
     assert_eq!(heard.addresses().collect::<Vec<_>>(), [a]);
 }
 
 #[test]
-fn the_number_of_addresses_is_limited() {
+fn address_count_is_capped() {
     let now = Instant::now();
     let address = |port: usize| SocketAddr::from(([10, 0, 0, 1], u16::try_from(port).unwrap()));
     let mut heard = HeardAddresses::default();

@@ -18,30 +18,30 @@ const MAX_ADDRESSES: usize = 16;
 
 /// A resolver that falls back to a name's last known addresses when a lookup fails.
 #[derive(Default)]
-pub(super) struct Names {
+pub(super) struct Resolver {
     known: HashMap<String, Vec<IpAddr>>,
 }
 
-impl Names {
+impl Resolver {
     /// Resolves `hosts` concurrently and returns every combination of IP address and port. Evicts cached names that are
     /// no longer listed.
     pub(super) async fn addresses(&mut self, hosts: &[HostPorts]) -> Vec<SocketAddr> {
         let lookups = join_all(hosts.iter().map(look_up)).await;
-        let mut before = std::mem::take(&mut self.known);
+        let mut previous = std::mem::take(&mut self.known);
         let mut addresses = Vec::new();
         for (host_ports, looked_up) in hosts.iter().zip(lookups) {
             let ips = looked_up
                 .or_else(|| self.known.get(&host_ports.host).cloned())
-                .or_else(|| before.remove(&host_ports.host))
+                .or_else(|| previous.remove(&host_ports.host))
                 .unwrap_or_default();
-            let all = |ip: &IpAddr| {
+            let with_ports = |ip: &IpAddr| {
                 host_ports
                     .ports
                     .clone()
                     .map(|port| SocketAddr::new(*ip, port))
                     .collect::<Vec<_>>()
             };
-            addresses.extend(ips.iter().flat_map(all));
+            addresses.extend(ips.iter().flat_map(with_ports));
             self.known.insert(host_ports.host.clone(), ips);
         }
         addresses
@@ -70,8 +70,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_name_that_cannot_be_looked_up_keeps_its_last_addresses() {
-        let mut names = Names::default();
+    async fn failed_lookup_keeps_last_known_addresses() {
+        let mut names = Resolver::default();
         let kept = IpAddr::from([10, 0, 0, 9]);
         for host in ["gone.invalid", "unasked.invalid"] {
             names.known.insert(host.to_owned(), vec![kept]);
@@ -85,9 +85,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_port_of_a_host_is_a_candidate() {
+    async fn every_default_port_is_candidate() {
         let host_ports: HostPorts = "localhost".parse().unwrap();
-        let addresses = Names::default().addresses(&[host_ports]).await;
+        let addresses = Resolver::default().addresses(&[host_ports]).await;
         for port in 5701..=5703 {
             assert!(
                 addresses

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::resolve::Names;
+use super::resolve::Resolver;
 use super::{CandidateSender, DiscoveryError, HostPorts, Settings};
 
 /// Maximum list length. Each entry represents one node, or a few on the same machine.
@@ -21,9 +21,9 @@ pub(super) fn hosts(settings: &Settings) -> Result<Vec<HostPorts>, DiscoveryErro
 }
 
 pub(super) async fn run(hosts: Vec<HostPorts>, found: CandidateSender) {
-    let mut names = Names::default();
+    let mut resolver = Resolver::default();
     loop {
-        found.publish(names.addresses(&hosts).await);
+        found.publish(resolver.addresses(&hosts).await);
         tokio::time::sleep(LOOKUP_INTERVAL).await;
     }
 }
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_list_is_refused_with_the_reason() {
+    fn invalid_list_is_rejected_with_reason() {
         for (list, reason) in [
             (vec![], "needs the addresses"),
             (vec!["10.0.0.1", "a b"], "\"a b\" is not a host"),
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn listed_addresses_are_candidates_except_the_nodes_own() {
+    async fn listed_addresses_are_candidates_except_own() {
         let hosts = hosts(&settings(&["127.0.0.1:5701", "127.0.0.1:5702", "[::1]:5703"])).unwrap();
         let (sender, mut candidates) = watch::channel(Candidates::new());
         let own = ["127.0.0.1:5702".parse().unwrap()].into();

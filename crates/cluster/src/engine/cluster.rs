@@ -7,20 +7,20 @@ use std::time::Duration;
 use base::rpc::{Request, RpcError};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use storage::{NewServer, NodeStatus, ServerState, StorageError};
+use storage::{HeartbeatState, NodeRegistration, NodeStatus, StorageError};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::driver::{Driver, Parts};
 use super::fence::Fence;
 use super::handler::ClusterServices;
-use super::heartbeat::{Registered, keep_registered};
-use super::input::{INBOX, Input};
+use super::heartbeat::{Registration, keep_registered};
+use super::input::{INBOX_CAPACITY, Input};
 use super::membership::Membership;
 use crate::cache::ClusteredCache;
 use crate::calls::{Endpoint, Targets};
 use crate::events::{Event, Events, ListenerResult};
-use crate::link::{IdentityError, LinkSettings, PROTOCOL, ProcessKey, RefusedServer, ServerKeys};
+use crate::link::{IdentityError, LinkSettings, PROTOCOL, ProcessKey, RejectedPeer, ServerKeys};
 use crate::{NodeId, Settings};
 
 /// Options for starting the cluster.
@@ -60,7 +60,7 @@ pub enum StartError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberStatus {
     /// Clustering is disabled.
-    Alone,
+    Standalone,
     /// The node is looking for a cluster or waiting to be admitted.
     Joining,
     /// The node is a member with a valid lease.
@@ -92,7 +92,7 @@ pub struct ClusterStatus {
     /// The current group, formatted for display.
     pub group: Option<String>,
     /// The Raft leader, if known. Openfire calls it the senior member.
-    pub senior: Option<NodeId>,
+    pub leader: Option<NodeId>,
     /// All members, including this node.
     pub members: Vec<MemberInfo>,
     /// The reason this node has not joined even though clustering is enabled.
@@ -100,7 +100,7 @@ pub struct ClusterStatus {
     /// Socket addresses on which this node listens for peers.
     pub addresses: Vec<SocketAddr>,
     /// Nodes that tried to connect within the last hour but are not registered in this node's database.
-    pub refused: Vec<RefusedServer>,
+    pub rejected: Vec<RejectedPeer>,
 }
 
 /// Handle to this node's cluster engine, which runs even while clustering is disabled.
@@ -118,7 +118,7 @@ pub struct Cluster {
 /// Number of worker threads in the cluster runtime. With two, a busy Raft log does not delay heartbeats.
 const THREADS: usize = 2;
 /// Maximum time to wait for the runtime to shut down.
-const THREADS_TIMEOUT: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// Registers this node and starts the engine on a dedicated runtime. The engine joins and leaves the cluster
@@ -152,23 +152,23 @@ impl Cluster {
         let member_status = if settings.borrow().is_enabled {
             MemberStatus::Joining
         } else {
-            MemberStatus::Alone
+            MemberStatus::Standalone
         };
         let process_key = ProcessKey::generate()?;
-        let server = NewServer {
+        let server = NodeRegistration {
             server_key: options.server_key.clone(),
             name: options.name.clone(),
             version: options.version.clone(),
             protocol_min: u32::from(PROTOCOL.lowest),
             protocol_max: u32::from(PROTOCOL.highest),
             link_key: process_key.hash(),
-            state: ServerState {
+            state: HeartbeatState {
                 node_status: member_status.node_status(),
                 addresses: Vec::new(),
             },
         };
-        let number = registry.register(&server).await?;
-        let registered_for = registered_for(&registry, number).await?;
+        let node_id = registry.register(&server).await?;
+        let registered_for = registered_for(&registry, node_id).await?;
 
         let (runtime, own_runtime) = match runtime {
             Some(runtime) => (runtime, None),
@@ -178,21 +178,21 @@ impl Cluster {
             }
         };
         let fence = Arc::new(Fence::new());
-        if member_status == MemberStatus::Alone {
+        if member_status == MemberStatus::Standalone {
             fence.open();
         }
         services.caches.set_fence(&fence);
 
-        let (inbox, inputs) = mpsc::channel(INBOX);
-        let registered = watch::Sender::new(Registered {
-            number,
+        let (inbox, inputs) = mpsc::channel(INBOX_CAPACITY);
+        let registered = watch::Sender::new(Registration {
+            node_id,
             state: server.state.clone(),
         });
         let heartbeat = runtime.spawn(keep_registered(
             registry.clone(),
             server,
             registered.subscribe(),
-            number,
+            node_id,
         ));
 
         let events = Arc::new(Events::start());
@@ -212,7 +212,7 @@ impl Cluster {
             registered,
             heartbeat,
         };
-        let (driver, status) = Driver::new(parts, NodeId(number), registered_for);
+        let (driver, status) = Driver::new(parts, NodeId(node_id), registered_for);
         runtime.spawn(driver.run(inputs));
         Ok(Self {
             inbox,
@@ -296,11 +296,11 @@ impl Cluster {
     /// Shuts down the dedicated runtime. Close storage first, because database connections opened on this runtime fail
     /// once it is gone.
     #[crate::boxed]
-    pub async fn end(&self) {
+    pub async fn shutdown(&self) {
         let runtime = self.runtime.lock().take();
         if let Some(runtime) = runtime {
             // Joining the worker threads blocks. A panic can be ignored, since it ends the thread as well.
-            let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(THREADS_TIMEOUT)).await;
+            let _ = tokio::task::spawn_blocking(move || runtime.shutdown_timeout(SHUTDOWN_TIMEOUT)).await;
         }
     }
 }
@@ -323,9 +323,9 @@ fn dedicated_runtime() -> std::io::Result<Runtime> {
 }
 
 /// Returns how long the server behind this node ID has been registered.
-async fn registered_for(registry: &storage::Cluster, number: u64) -> Result<Duration, StorageError> {
-    let servers = registry.servers().await?;
-    let mine = servers.iter().find(|server| server.id == number);
+async fn registered_for(registry: &storage::Cluster, node_id: u64) -> Result<Duration, StorageError> {
+    let servers = registry.nodes().await?;
+    let mine = servers.iter().find(|server| server.id == node_id);
     let millis = mine.map_or(0, |server| server.known_millis);
     Ok(Duration::from_millis(u64::try_from(millis).unwrap_or(0)))
 }
@@ -333,7 +333,7 @@ async fn registered_for(registry: &storage::Cluster, number: u64) -> Result<Dura
 impl MemberStatus {
     pub(super) fn node_status(self) -> NodeStatus {
         match self {
-            Self::Alone => NodeStatus::Alone,
+            Self::Standalone => NodeStatus::Standalone,
             Self::Joining => NodeStatus::Joining,
             Self::Member => NodeStatus::Member,
             Self::Fenced => NodeStatus::Fenced,

@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{Changes, ClusterRow, Server};
+use storage::{Changes, ClusterRow, RegisteredNode};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use super::cluster::{ClusterStatus, MemberStatus, Options};
+use super::exclusion::ExclusionDetector;
 use super::fence::Fence;
 use super::handler::ClusterServices;
-use super::heartbeat::Registered;
+use super::heartbeat::Registration;
 use super::incarnation::Incarnation;
 use super::input::{Attempts, Input};
 use super::keys::SharedKeys;
-use super::left_out::LeftOut;
 use super::registry_view::{RegistryView, row, server_id};
 use crate::events::Events;
 use crate::lease::{Lease, Message, Micros, NEVER, SECOND, ServerId, Settings as LeaseSettings};
@@ -28,7 +28,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// Tick interval for a standalone node, which holds no lease but must still expire cache entries on time.
 const STANDALONE_TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum time a standalone node keeps serving while it joins, once clustering has been enabled.
-const STANDALONE_MAX: Micros = 10 * SECOND;
+const STANDALONE_GRACE: Micros = 10 * SECOND;
 
 pub(super) struct Driver {
     pub(super) options: Options,
@@ -38,9 +38,9 @@ pub(super) struct Driver {
     pub(super) fence: Arc<Fence>,
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) settings: Settings,
-    pub(super) changed_settings: watch::Receiver<Settings>,
+    pub(super) settings_updates: watch::Receiver<Settings>,
     /// The registry row that the heartbeat task should maintain.
-    pub(super) registered: watch::Sender<Registered>,
+    pub(super) registered: watch::Sender<Registration>,
     heartbeat: JoinHandle<()>,
     pub(super) status: watch::Sender<ClusterStatus>,
     pub(super) server: ServerId,
@@ -49,7 +49,7 @@ pub(super) struct Driver {
     /// The most recently read cluster row.
     pub(super) row: Option<ClusterRow>,
     /// ID of the current or next incarnation, or `None` until a new one has been allocated.
-    pub(super) number: Option<NodeId>,
+    pub(super) node_id: Option<NodeId>,
     pub(super) keys: Option<SharedKeys>,
     pub(super) process_key: Arc<ProcessKey>,
     pub(super) server_keys: Arc<ServerKeys>,
@@ -67,10 +67,10 @@ pub(super) struct Driver {
     pub(super) last_election_at: Micros,
     pub(super) last_expiry_at: Micros,
     pub(super) was_active: bool,
-    pub(super) left_out: LeftOut,
+    pub(super) exclusion: ExclusionDetector,
     /// Whether the rest of the server treats this node as a member. Stays `true` while the node is cut off from its
     /// group.
-    pub(super) is_entered: bool,
+    pub(super) has_joined: bool,
     /// Set once a stop has been requested, and signaled when it is complete.
     pub(super) stop: Option<oneshot::Sender<()>>,
 }
@@ -86,7 +86,7 @@ pub(super) struct Parts {
     pub(super) events: Arc<Events>,
     pub(super) fence: Arc<Fence>,
     pub(super) inbox: mpsc::Sender<Input>,
-    pub(super) registered: watch::Sender<Registered>,
+    pub(super) registered: watch::Sender<Registration>,
     /// The task that keeps this node registered. It exits once `registered` is dropped.
     pub(super) heartbeat: JoinHandle<()>,
 }
@@ -95,7 +95,7 @@ impl Driver {
     /// Creates the driver. `registered_for` is the time since this server was first registered.
     pub(super) fn new(
         parts: Parts,
-        number: NodeId,
+        node_id: NodeId,
         registered_for: Duration,
     ) -> (Self, watch::Receiver<ClusterStatus>) {
         let Parts {
@@ -115,21 +115,21 @@ impl Driver {
         let now = clock::now();
         let registered_for = Micros::try_from(registered_for.as_micros()).unwrap_or(Micros::MAX / 4);
         let current = settings.borrow().clone();
-        let lease = Lease::new(number, server, registered_for, lease_settings(&current), now);
+        let lease = Lease::new(node_id, server, registered_for, lease_settings(&current), now);
         let delay = Micros::from(current.start_delay_secs) * SECOND;
         let status = watch::Sender::new(ClusterStatus {
             member_status: if current.is_enabled {
                 MemberStatus::Joining
             } else {
-                MemberStatus::Alone
+                MemberStatus::Standalone
             },
-            node: number,
+            node: node_id,
             group: None,
-            senior: None,
+            leader: None,
             members: Vec::new(),
             problem: None,
             addresses: Vec::new(),
-            refused: Vec::new(),
+            rejected: Vec::new(),
         });
         let watcher = status.subscribe();
         let driver = Self {
@@ -140,7 +140,7 @@ impl Driver {
             fence,
             inbox,
             settings: current,
-            changed_settings: settings,
+            settings_updates: settings,
             registered,
             heartbeat,
             status,
@@ -148,7 +148,7 @@ impl Driver {
             lease,
             registry_view: RegistryView::default(),
             row: None,
-            number: Some(number),
+            node_id: Some(node_id),
             keys: None,
             process_key,
             server_keys,
@@ -156,8 +156,8 @@ impl Driver {
             port: None,
             undelivered: Vec::new(),
             attempts: Attempts {
-                next_begin: now + delay,
-                next_number: NEVER,
+                next_start_at: now + delay,
+                next_allocation_at: NEVER,
                 ..Attempts::default()
             },
             problem: None,
@@ -166,8 +166,8 @@ impl Driver {
             last_election_at: NEVER,
             last_expiry_at: NEVER,
             was_active: false,
-            left_out: LeftOut::default(),
-            is_entered: false,
+            exclusion: ExclusionDetector::default(),
+            has_joined: false,
             stop: None,
         };
         (driver, watcher)
@@ -175,21 +175,21 @@ impl Driver {
 
     pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) {
         let mut changes = self.registry.changes();
-        let mut ticked = Instant::now();
+        let mut last_tick = Instant::now();
         loop {
-            let pause = if self.is_idle_standalone() {
+            let interval = if self.is_idle_standalone() {
                 STANDALONE_TICK_INTERVAL
             } else {
                 TICK_INTERVAL
             };
             tokio::select! {
                 biased;
-                () = sleep_until(ticked + pause) => {
-                    ticked = Instant::now();
+                () = sleep_until(last_tick + interval) => {
+                    last_tick = Instant::now();
                     self.tick();
                 }
-                Some(()) = changed(&mut changes) => self.read(),
-                Ok(()) = self.changed_settings.changed() => self.follow_settings(),
+                Some(()) = changed(&mut changes) => self.read_row(),
+                Ok(()) = self.settings_updates.changed() => self.on_settings_changed(),
                 Some(input) = inputs.recv() => self.handle(input).await,
             }
             self.apply_results();
@@ -201,7 +201,7 @@ impl Driver {
 
     /// Returns `true` if this node is standalone and has no cluster work pending.
     fn is_idle_standalone(&self) -> bool {
-        !self.should_be_member() && self.incarnation.is_none() && self.number.is_some()
+        !self.should_be_member() && self.incarnation.is_none() && self.node_id.is_some()
     }
 
     pub(super) fn should_be_member(&self) -> bool {
@@ -213,7 +213,7 @@ impl Driver {
         let me = self.incarnation.as_ref().map(|incarnation| incarnation.me);
         match input {
             Input::LeaseMessage(incarnation, from, message) if me == Some(incarnation) => {
-                self.left_out.is_declared_dead |= matches!(message, Message::Gone { .. });
+                self.exclusion.is_declared_dead |= matches!(message, Message::Gone { .. });
                 self.lease.on_message(from, message, now);
             }
             Input::RaftRequest(incarnation, group) if me == Some(incarnation) => self.on_raft_request(group, now).await,
@@ -230,26 +230,26 @@ impl Driver {
             Input::Published(incarnation) if me == Some(incarnation) => self.on_published(),
             Input::Read(began, row, servers) => self.on_row_read(began, row, &servers, now),
             Input::ReadFailed => self.attempts.is_reading = false,
-            Input::TookOver(number, group, sent) => {
+            Input::TookOver(node_id, group, sent) => {
                 self.attempts.is_taking_over = false;
-                self.on_takeover(number, group, sent, now).await;
+                self.on_takeover(node_id, group, sent, now).await;
             }
             Input::TakeoverFailed => self.attempts.is_taking_over = false,
-            Input::Probed(server, answer, began) => {
-                self.attempts.proofs.remove(&server);
-                if let Some(answer) = answer {
-                    self.lease.on_probe_result(server, answer, began, now);
+            Input::Probed(server, response, began) => {
+                self.attempts.probing.remove(&server);
+                if let Some(response) = response {
+                    self.lease.on_probe_result(server, response, began, now);
                 }
             }
             Input::Keys(keys) => self.on_keys(keys, now),
-            Input::NewNodeId(number) => self.on_node_id(number, now),
+            Input::NewNodeId(node_id) => self.on_node_id(node_id, now),
             Input::Left(incarnation) => {
                 self.attempts.is_leaving = false;
                 if me == Some(incarnation) {
                     self.end_incarnation();
                     self.hand_over_undelivered();
                     self.port = None;
-                    self.number = None;
+                    self.node_id = None;
                     self.lease = self.lease.next_incarnation(NodeId(0), now);
                 }
             }
@@ -268,7 +268,7 @@ impl Driver {
         }
     }
 
-    fn on_row_read(&mut self, began: Micros, read: ClusterRow, servers: &[Server], now: Micros) {
+    fn on_row_read(&mut self, began: Micros, read: ClusterRow, servers: &[RegisteredNode], now: Micros) {
         self.attempts.is_reading = false;
         self.registry_view.update(&read, servers);
         if self.server_keys.update(servers) {
@@ -295,26 +295,28 @@ impl Driver {
                     self.probe(server);
                 }
             }
-            LinkEvent::TurnedAway { node } => {
+            LinkEvent::RejectedAsDead { node } => {
                 // A peer that considers us dead has no link on which to send `Gone`, so synthesize the message. A
                 // rejection is expected while we are leaving.
-                if !self.attempts.is_leaving && let Some(group) = self.lease.group() {
-                    self.left_out.is_declared_dead = true;
+                if !self.attempts.is_leaving
+                    && let Some(group) = self.lease.group()
+                {
+                    self.exclusion.is_declared_dead = true;
                     self.lease.on_message(*node, Message::Gone { group }, now);
                 }
             }
         }
     }
 
-    fn follow_settings(&mut self) {
-        let new = self.changed_settings.borrow_and_update().clone();
-        let before = std::mem::replace(&mut self.settings, new);
-        match (before.is_enabled, self.settings.is_enabled) {
+    fn on_settings_changed(&mut self) {
+        let new = self.settings_updates.borrow_and_update().clone();
+        let old = std::mem::replace(&mut self.settings, new);
+        match (old.is_enabled, self.settings.is_enabled) {
             (false, true) => {
                 tracing::info!(target: "cluster", "clustering enabled");
                 self.attempts.failures = 0;
-                self.attempts.next_begin = NEVER;
-                self.standalone_until = clock::now() + STANDALONE_MAX;
+                self.attempts.next_start_at = NEVER;
+                self.standalone_until = clock::now() + STANDALONE_GRACE;
             }
             (true, false) => {
                 tracing::info!(target: "cluster", "clustering disabled");
@@ -327,10 +329,10 @@ impl Driver {
 
     /// Executes pending lease effects, then brings the membership, fence and status up to date.
     fn apply_results(&mut self) {
-        self.do_effects();
+        self.run_effects();
         if self.lease.has_left() {
             self.end_incarnation();
-            self.number = None;
+            self.node_id = None;
         }
         let now = clock::now();
         if let Some(consensus) = self
@@ -341,7 +343,7 @@ impl Driver {
             consensus.reconcile();
         }
         self.start_membership_if_ready(now);
-        self.move_fence(now);
+        self.update_fence(now);
         self.publish_status(now);
     }
 
@@ -351,10 +353,12 @@ impl Driver {
             return;
         };
         incarnation.is_published = true;
-        if !self.attempts.is_leaving && let Some(consensus) = &incarnation.consensus {
+        if !self.attempts.is_leaving
+            && let Some(consensus) = &incarnation.consensus
+        {
             // Hold the state lock so that this cannot race with a membership change.
             let machine = consensus.machine();
-            self.events.entered(incarnation.me, machine.members().keys().copied());
+            self.events.joined(incarnation.me, machine.members().keys().copied());
         }
     }
 
@@ -368,11 +372,11 @@ impl Driver {
     async fn finish(self) {
         // Refused connections prove to peers that this node is gone, even if the database is unreachable.
         drop(self.port);
-        let number = self.registered.borrow().number;
+        let node_id = self.registered.borrow().node_id;
         // Stop the heartbeat task first, or it could register this node again.
         drop(self.registered);
         let _ = self.heartbeat.await;
-        if let Err(error) = self.registry.leave(number).await {
+        if let Err(error) = self.registry.leave(node_id).await {
             tracing::warn!(target: "cluster", %error, "failed to remove this node from the registry");
         }
         if let Some(done) = self.stop {
@@ -392,7 +396,7 @@ async fn changed(changes: &mut Changes) -> Option<()> {
 
 pub(super) fn lease_settings(settings: &Settings) -> LeaseSettings {
     LeaseSettings {
-        database_away: Micros::from(settings.database_away_secs) * SECOND,
+        max_database_outage: Micros::from(settings.database_away_secs) * SECOND,
         trust_refused: settings.trust_refused,
         ..LeaseSettings::default()
     }

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{ClusterRow, GroupId, Listed, Takeover};
+use storage::{ClusterRow, GroupId, ListedMember, Takeover};
 use tokio::time::timeout;
 
 use super::driver::{Driver, lease_settings};
 use super::input::Input;
 use super::registry_view;
 use crate::lease::{Effect, Message, Micros, Peer, ProbeResult, RowKey, SECOND, ServerId, TakeoverReason};
-use crate::link::{HandshakeError, Links, Purpose, Refusal};
+use crate::link::{HandshakeError, Links, Purpose, Rejection};
 use crate::state::Command;
 use crate::{Group, NodeId, clock, message_kind};
 
@@ -22,26 +22,26 @@ use crate::{Group, NodeId, clock, message_kind};
 const NODE_ID_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl Driver {
-    pub(super) fn do_effects(&mut self) {
+    pub(super) fn run_effects(&mut self) {
         for effect in self.lease.take_effects() {
             match effect {
-                Effect::ReadRow => self.read(),
+                Effect::ReadRow => self.read_row(),
                 // A node outside the cluster only watches the row.
                 _ if self.incarnation.is_none() || !self.should_be_member() && !self.attempts.is_leaving => {}
                 Effect::Send(_, Message::Join { .. }) if self.check_unreachable_member() => {}
                 Effect::Send(to, message) => self.send(to, &message),
                 Effect::RenewRow { group, list, unlist } => self.renew(group, list, unlist),
-                Effect::ListMember(group, node, server) => self.list(group, node, server),
+                Effect::ListMember(group, node, server) => self.list_member(group, node, server),
                 Effect::AddMember(node, server) => self.admit(node, server),
                 Effect::DeclareDead(node) => {
                     tracing::debug!(target: "cluster", %node, "node declared dead");
-                    self.command(Command::Down(node));
+                    self.spawn_proposal(Command::Down(node));
                 }
                 Effect::TakeOver {
                     expected,
                     reason,
-                    asked_at,
-                } => self.take_over(expected, reason, asked_at),
+                    requested_at,
+                } => self.take_over(expected, reason, requested_at),
                 Effect::Probe(server) => self.probe_unless_alive(server),
                 // Handled by the caller.
                 Effect::Leave => {}
@@ -50,13 +50,13 @@ impl Driver {
     }
 
     /// Starts reading the cluster row and the server registry, unless a read is already in progress.
-    pub(super) fn read(&mut self) {
+    pub(super) fn read_row(&mut self) {
         if std::mem::replace(&mut self.attempts.is_reading, true) {
             return;
         }
         let (registry, inbox, began) = (self.registry.clone(), self.inbox.clone(), clock::now());
         tokio::spawn(async move {
-            let read = async { Ok::<_, storage::StorageError>((registry.read().await?, registry.servers().await?)) };
+            let read = async { Ok::<_, storage::StorageError>((registry.read().await?, registry.nodes().await?)) };
             let input = match read.await {
                 Ok((row, servers)) => Input::Read(began, row, servers),
                 Err(error) => {
@@ -126,10 +126,10 @@ impl Driver {
         let Some(me) = self.incarnation.as_ref().map(|incarnation| incarnation.me) else {
             return;
         };
-        let listed: BTreeSet<Listed> = self.row.iter().flat_map(|row| row.members.iter().copied()).collect();
-        let list: Vec<Listed> = list
+        let listed: BTreeSet<ListedMember> = self.row.iter().flat_map(|row| row.members.iter().copied()).collect();
+        let list: Vec<ListedMember> = list
             .into_iter()
-            .map(listed_as)
+            .map(to_listed)
             .filter(|new| !listed.contains(new))
             .collect();
         let unlist: Vec<u64> = unlist.into_iter().map(|node| node.0).collect();
@@ -148,21 +148,23 @@ impl Driver {
         });
     }
 
-    fn list(&self, group: Group, node: NodeId, server: ServerId) {
+    fn list_member(&self, group: Group, node: NodeId, server: ServerId) {
         let Some(me) = self.incarnation.as_ref().map(|incarnation| incarnation.me) else {
             return;
         };
         let (registry, inbox) = (self.registry.clone(), self.inbox.clone());
         tokio::spawn(async move {
-            match registry.list(group_id(group), listed_as((node, server))).await {
+            match registry.add_member(group_id(group), to_listed((node, server))).await {
                 Ok(is_listed) => _ = inbox.send(Input::Listed(me, group, node, server, is_listed)).await,
-                Err(error) => tracing::debug!(target: "cluster", %error, %node, "failed to add new member to the cluster row"),
+                Err(error) => {
+                    tracing::debug!(target: "cluster", %error, %node, "failed to add new member to the cluster row")
+                }
             }
         });
     }
 
     fn take_over(&mut self, expected: RowKey, reason: TakeoverReason, asked_at: Micros) {
-        let Some(seen) = self.row.clone().filter(|row| is_as(row, expected)) else {
+        let Some(seen) = self.row.clone().filter(|row| matches_key(row, expected)) else {
             return;
         };
         if !self.should_be_member() || std::mem::replace(&mut self.attempts.is_taking_over, true) {
@@ -171,15 +173,15 @@ impl Driver {
         let (registry, inbox, server) = (self.registry.clone(), self.inbox.clone(), self.server);
         let (listed, lease_millis) = (self.lease.me().0, lease_millis(self));
         tokio::spawn(async move {
-            let taking = async {
-                let number = timeout(NODE_ID_TIMEOUT, registry.take_number());
-                let number = number
+            let attempt = async {
+                let node_id = timeout(NODE_ID_TIMEOUT, registry.reserve_id());
+                let node_id = node_id
                     .await
                     .map_err(|_| "timed out allocating a node ID".to_owned())?
                     .map_err(|error| error.to_string())?;
                 let takeover = Takeover {
-                    me: listed_as((NodeId(number), server)),
-                    new_group: new_group(),
+                    me: to_listed((NodeId(node_id), server)),
+                    new_group: random_group_id(),
                     lease_millis,
                     reason: match reason {
                         TakeoverReason::Expired => storage::TakeoverReason::Expired,
@@ -188,11 +190,11 @@ impl Driver {
                     },
                 };
                 let taken = registry.take_over(&seen, &takeover).await;
-                Ok::<_, String>((number, taken.map_err(|error| error.to_string())?))
+                Ok::<_, String>((node_id, taken.map_err(|error| error.to_string())?))
             };
-            let input = match taking.await {
-                Ok((number, Some(GroupId { epoch, id }))) => {
-                    Input::TookOver(NodeId(number), Group { epoch, id }, asked_at)
+            let input = match attempt.await {
+                Ok((node_id, Some(GroupId { epoch, id }))) => {
+                    Input::TookOver(NodeId(node_id), Group { epoch, id }, asked_at)
                 }
                 Ok((_, None)) => Input::TakeoverFailed,
                 Err(error) => {
@@ -214,7 +216,7 @@ impl Driver {
             .is_some_and(|(incarnation, node)| {
                 let is_fresh = incarnation
                     .links
-                    .heard(node)
+                    .last_heard(node)
                     .is_some_and(|heard| heard.elapsed().as_micros() < SECOND as u128);
                 is_fresh && incarnation.links.is_up(node, Purpose::Control)
             });
@@ -227,19 +229,19 @@ impl Driver {
     pub(super) fn probe(&mut self, server: ServerId) {
         let addresses = self.registry_view.addresses(server);
         if addresses.is_empty() {
-        return;
+            return;
         }
         let Some(incarnation) = &self.incarnation else {
             return;
         };
-        if !self.attempts.proofs.insert(server) {
+        if !self.attempts.probing.insert(server) {
             return;
         }
         let (links, inbox, began) = (Arc::clone(&incarnation.links), self.inbox.clone(), clock::now());
         tokio::spawn(async move {
-            let answer = probe_addresses(&links, &addresses).await;
+            let response = probe_addresses(&links, &addresses).await;
             // The driver may have stopped.
-            let _ = inbox.send(Input::Probed(server, answer, began)).await;
+            let _ = inbox.send(Input::Probed(server, response, began)).await;
         });
     }
 }
@@ -252,20 +254,20 @@ async fn probe_addresses(links: &Links, addresses: &[SocketAddr]) -> Option<Prob
         match links.probe(*address).await {
             Ok(hello) => return Some(ProbeResult::Alive(hello.node)),
             Err(HandshakeError::OtherNode(hello)) => return Some(ProbeResult::Alive(hello.node)),
-            Err(HandshakeError::Refused(Refusal::Myself)) => return Some(ProbeResult::Alive(links.node())),
+            Err(HandshakeError::Rejected(Rejection::SelfConnection)) => return Some(ProbeResult::Alive(links.node())),
             Err(HandshakeError::ConnectionRefused) => {}
-            Err(HandshakeError::Refused(_) | HandshakeError::Failed(_)) => all_refuse = false,
+            Err(HandshakeError::Rejected(_) | HandshakeError::Failed(_)) => all_refuse = false,
         }
     }
     all_refuse.then_some(ProbeResult::Refused)
 }
 
-fn is_as(row: &ClusterRow, expected: RowKey) -> bool {
+fn matches_key(row: &ClusterRow, expected: RowKey) -> bool {
     (registry_view::group(row), row.lease_seq) == (expected.group, expected.lease_seq)
 }
 
-fn listed_as((node, server): (NodeId, ServerId)) -> Listed {
-    Listed {
+fn to_listed((node, server): (NodeId, ServerId)) -> ListedMember {
+    ListedMember {
         id: node.0,
         server: server.0,
     }
@@ -282,7 +284,7 @@ fn lease_millis(driver: &Driver) -> u32 {
     u32::try_from(lease_settings(&driver.settings).group_lease / 1_000).unwrap_or(u32::MAX)
 }
 
-fn new_group() -> u128 {
+fn random_group_id() -> u128 {
     let mut bytes = [0; 16];
     base::random::fill(&mut bytes);
     u128::from_be_bytes(bytes)

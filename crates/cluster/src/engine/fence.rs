@@ -48,14 +48,14 @@ impl Fence {
     }
 
     /// Sleeps until the current deadline. On a standalone node, waits until a deadline is set.
-    pub(crate) async fn lease_passed(&self) {
+    pub(crate) async fn sleep_until_deadline(&self) {
         let mut moved = self.moved.subscribe();
         match self.until.load(Ordering::Acquire) {
             // Cannot fail: the sender lives as long as `self`.
             ALWAYS => _ = moved.changed().await,
             until => {
-                let left = u64::try_from(until.saturating_sub(clock::now())).unwrap_or(0);
-                sleep(Duration::from_micros(left)).await;
+                let remaining = u64::try_from(until.saturating_sub(clock::now())).unwrap_or(0);
+                sleep(Duration::from_micros(remaining)).await;
             }
         }
     }
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_fence_closes_by_itself_and_wakes_waiting_tasks_when_it_opens() {
+    async fn fence_closes_at_deadline_and_wakes_waiters_on_open() {
         let fence = Arc::new(Fence::new());
         assert!(!fence.is_open());
         fence.open_until(clock::now() + 60_000_000);

@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::input::Input;
 use crate::NodeId;
 use crate::discovery::Candidates;
-use crate::link::{HandshakeError, Hello, Links, Purpose, Refusal};
+use crate::link::{HandshakeError, Hello, Links, Purpose, Rejection};
 
 /// Delay before probing unconnected addresses again.
 const RETRY_DELAY: Duration = Duration::from_millis(700);
@@ -20,10 +20,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(700);
 const MAX_PARALLEL: usize = 16;
 
 /// The socket addresses at which each node was found.
-pub(super) type Located = HashMap<NodeId, Vec<SocketAddr>>;
+pub(super) type NodeAddresses = HashMap<NodeId, Vec<SocketAddr>>;
 
 /// Spawns the probing task, which runs until the handle is dropped.
-pub(super) fn find(
+pub(super) fn spawn_finder(
     links: Arc<Links>,
     mut candidates: watch::Receiver<Candidates>,
     inbox: mpsc::Sender<Input>,
@@ -53,7 +53,7 @@ pub(super) fn find(
 
             let already_logged = std::mem::take(&mut incompatible);
             for (address, result) in found {
-                if let Err(error @ HandshakeError::Refused(Refusal::Protocol)) = &result {
+                if let Err(error @ HandshakeError::Rejected(Rejection::Protocol)) = &result {
                     incompatible.insert(address);
                     if !already_logged.contains(&address) {
                         tracing::error!(target: "cluster", %address, %error, "peer runs an incompatible release");
@@ -65,7 +65,7 @@ pub(super) fn find(
                 };
             }
 
-            let mut located = Located::new();
+            let mut located = NodeAddresses::new();
             for (address, node) in &known {
                 located.entry(*node).or_default().push(*address);
             }
@@ -89,7 +89,7 @@ fn node_at(address: SocketAddr, probed: Result<Hello, HandshakeError>) -> Option
     match probed {
         Ok(hello) => Some(hello.node),
         Err(HandshakeError::OtherNode(hello)) => Some(hello.node),
-        Err(HandshakeError::Refused(Refusal::Myself)) => None,
+        Err(HandshakeError::Rejected(Rejection::SelfConnection)) => None,
         Err(error) => {
             tracing::debug!(target: "cluster", %address, %error, "no cluster node at this address");
             None

@@ -4,7 +4,7 @@
 //! this order:
 //!
 //! 1. `on_joined`, then `publish`.
-//! 2. Any number of `on_state_changed`, `on_node_lost`, `on_message`, `on_fenced` and `on_left_out`.
+//! 2. Any number of `on_state_changed`, `on_node_lost`, `on_message`, `on_fenced` and `on_excluded`.
 //! 3. `on_left`, if the node leaves. A node that was declared dead rejoins with a new ID instead.
 //!
 //! A node is *fenced*, and must not serve clients, while it cannot be sure that it is still a member. Each node has an
@@ -59,7 +59,7 @@ pub trait ClusterHandler: Send + Sync + 'static {
 
     /// Called when the cluster has continued without this fenced node, which cannot rejoin because some members are
     /// unreachable.
-    fn on_left_out(&self) {}
+    fn on_excluded(&self) {}
 
     /// Called when this node leaves the cluster. It may then run standalone while `fence` is open. The fence may close
     /// if the node is due to join again.

@@ -2,49 +2,49 @@
 
 use std::time::Duration;
 
-use storage::{NewServer, ServerState};
+use storage::{HeartbeatState, NodeRegistration};
 use tokio::sync::watch;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Desired contents of the registry row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Registered {
-    pub(super) number: u64,
-    pub(super) state: ServerState,
+pub(super) struct Registration {
+    pub(super) node_id: u64,
+    pub(super) state: HeartbeatState,
 }
 
 /// Sends heartbeats until the sender is dropped, re-registering if the node ID changes or the row disappears.
 pub(super) async fn keep_registered(
     registry: storage::Cluster,
-    server: NewServer,
-    mut wanted: watch::Receiver<Registered>,
-    mut number: u64,
+    server: NodeRegistration,
+    mut updates: watch::Receiver<Registration>,
+    mut registered_id: u64,
 ) {
     loop {
-        let now = wanted.borrow_and_update().clone();
-        let is_registered = if number == now.number {
-            registry.heartbeat(now.number, &now.state).await
+        let desired = updates.borrow_and_update().clone();
+        let is_registered = if registered_id == desired.node_id {
+            registry.heartbeat(desired.node_id, &desired.state).await
         } else {
             Ok(false)
         };
-        let kept = match is_registered {
+        let result = match is_registered {
             Ok(true) => Ok(()),
             Ok(false) => {
-                let server = NewServer {
-                    state: now.state.clone(),
+                let server = NodeRegistration {
+                    state: desired.state.clone(),
                     ..server.clone()
                 };
-                registry.register_as(now.number, &server).await
+                registry.register_as(desired.node_id, &server).await
             }
             Err(error) => Err(error),
         };
-        match kept {
-            Ok(()) => number = now.number,
+        match result {
+            Ok(()) => registered_id = desired.node_id,
             Err(error) => tracing::debug!(target: "cluster", %error, "failed to update server registry"),
         }
         tokio::select! {
-            changed = wanted.changed() => {
+            changed = updates.changed() => {
                 if changed.is_err() {
                     return;
                 }

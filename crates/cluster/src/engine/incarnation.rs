@@ -9,7 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::driver::Driver;
 use super::effects::group_id;
-use super::finder::find;
+use super::finder::spawn_finder;
 use super::input::Input;
 use super::keys::{SharedKeys, load_keys};
 use super::link_handler::LinkHandler;
@@ -17,7 +17,7 @@ use super::membership::{ActiveMembership, Membership};
 use super::proposer::Proposer;
 use crate::discovery::{Discovery, LocalNode};
 use crate::lease::{Micros, SECOND};
-use crate::link::{Authority, Identity, LinkSettings, Links, Port};
+use crate::link::{ClusterCa, Identity, LinkSettings, Links, Port};
 use crate::raft::{Consensus, Watcher};
 use crate::state::{Change, Command, Member};
 use crate::{Group, NodeId, clock};
@@ -34,35 +34,35 @@ pub(super) struct Incarnation {
     proposer: Option<Arc<Proposer>>,
     active_membership: Arc<ActiveMembership>,
     /// The Raft instance, shared with the link handler.
-    slot: Arc<ArcSwapOption<Consensus>>,
+    shared_consensus: Arc<ArcSwapOption<Consensus>>,
     _discovery: Discovery,
     _finder: AbortOnDropHandle<()>,
 }
 
 impl Driver {
     /// Starts an incarnation once the keys and a node ID are available, loading the keys if necessary.
-    pub(super) fn begin_if_possible(&mut self, now: Micros) {
-        if now < self.attempts.next_begin || self.attempts.is_leaving {
+    pub(super) fn try_start_incarnation(&mut self, now: Micros) {
+        if now < self.attempts.next_start_at || self.attempts.is_leaving {
             return;
         }
         if self.keys.is_none() {
             return self.load_keys();
         }
-        let Some(number) = self.number else { return };
-        match self.begin(number) {
+        let Some(node_id) = self.node_id else { return };
+        match self.start_incarnation(node_id) {
             Ok(incarnation) => {
                 self.problem = None;
                 self.attempts.failures = 0;
                 self.incarnation = Some(incarnation);
             }
-            Err(problem) => self.failed(problem, now),
+            Err(problem) => self.on_start_failed(problem, now),
         }
     }
 
     /// Records a failed start and schedules a retry. Failures beyond the configured retry count are logged as errors.
-    fn failed(&mut self, problem: String, now: Micros) {
+    fn on_start_failed(&mut self, problem: String, now: Micros) {
         self.attempts.failures = self.attempts.failures.saturating_add(1);
-        self.attempts.next_begin = now + Micros::from(self.settings.start_retry_secs.max(1)) * SECOND;
+        self.attempts.next_start_at = now + Micros::from(self.settings.start_retry_secs.max(1)) * SECOND;
         if self.attempts.failures > self.settings.start_retry_count {
             tracing::error!(target: "cluster", problem, "failed to join the cluster; retrying");
         } else {
@@ -87,41 +87,41 @@ impl Driver {
         self.attempts.is_loading_keys = false;
         match keys {
             Ok(keys) => self.keys = Some(keys),
-            Err(problem) => self.failed(problem, now),
+            Err(problem) => self.on_start_failed(problem, now),
         }
     }
 
-    pub(super) fn take_number(&mut self) {
-        if std::mem::replace(&mut self.attempts.is_taking_node_id, true) {
+    pub(super) fn request_node_id(&mut self) {
+        if std::mem::replace(&mut self.attempts.is_allocating_node_id, true) {
             return;
         }
         let (registry, inbox) = (self.registry.clone(), self.inbox.clone());
         tokio::spawn(async move {
-            let number = registry.take_number().await;
-            if let Err(error) = &number {
+            let node_id = registry.reserve_id().await;
+            if let Err(error) = &node_id {
                 tracing::debug!(target: "cluster", %error, "failed to allocate a node ID");
             }
             // The driver may have stopped.
-            let _ = inbox.send(Input::NewNodeId(number.ok().map(NodeId))).await;
+            let _ = inbox.send(Input::NewNodeId(node_id.ok().map(NodeId))).await;
         });
     }
 
-    pub(super) fn on_node_id(&mut self, number: Option<NodeId>, now: Micros) {
-        self.attempts.is_taking_node_id = false;
-        match number {
-            Some(number) if self.number.is_none() => {
-                self.number = Some(number);
-                self.lease = self.lease.next_incarnation(number, now);
+    pub(super) fn on_node_id(&mut self, node_id: Option<NodeId>, now: Micros) {
+        self.attempts.is_allocating_node_id = false;
+        match node_id {
+            Some(node_id) if self.node_id.is_none() => {
+                self.node_id = Some(node_id);
+                self.lease = self.lease.next_incarnation(node_id, now);
             }
             Some(_) => {}
-            None => self.attempts.next_number = now + SECOND,
+            None => self.attempts.next_allocation_at = now + SECOND,
         }
     }
 
     /// Starts links and discovery for a new incarnation, reusing the cluster port if it is already open.
-    pub(super) fn begin(&mut self, me: NodeId) -> Result<Incarnation, String> {
+    pub(super) fn start_incarnation(&mut self, me: NodeId) -> Result<Incarnation, String> {
         let keys = self.keys.clone().ok_or("cluster keys are not loaded yet")?;
-        let authority = keys.authority.map(|authority| Authority::from_bytes(&authority, None));
+        let authority = keys.ca.map(|authority| ClusterCa::from_bytes(&authority, None));
         let authority = authority.transpose().map_err(|error| error.to_string())?;
         let (process_key, server_keys) = (Arc::clone(&self.process_key), Arc::clone(&self.server_keys));
         let identity = Identity::registered(me, process_key, server_keys, authority);
@@ -146,10 +146,10 @@ impl Driver {
         }
         let port = self.port.as_ref().ok_or("the cluster port is not open")?;
 
-        let slot = Arc::new(ArcSwapOption::empty());
+        let shared_consensus = Arc::new(ArcSwapOption::empty());
         let link_handler = Arc::new(LinkHandler {
             me,
-            consensus: Arc::clone(&slot),
+            consensus: Arc::clone(&shared_consensus),
             inbox: self.inbox.clone(),
             services: self.services.clone(),
             server_keys: Arc::clone(&self.server_keys),
@@ -169,7 +169,7 @@ impl Driver {
             },
         );
         let discovery = discovery.map_err(|error| error.to_string())?;
-        let finder = find(Arc::clone(&links), discovery.candidates(), self.inbox.clone());
+        let finder = spawn_finder(Arc::clone(&links), discovery.candidates(), self.inbox.clone());
         tracing::info!(target: "cluster", server = self.options.name, node = %me, addresses = ?links.addresses(), "listening for other nodes");
         Ok(Incarnation {
             me,
@@ -180,7 +180,7 @@ impl Driver {
             is_published: false,
             proposer: None,
             active_membership: Arc::default(),
-            slot,
+            shared_consensus,
             _discovery: discovery,
             _finder: finder,
         })
@@ -214,52 +214,52 @@ impl Driver {
         let watcher = self.watcher(incarnation);
         match Consensus::join(incarnation.links.clone(), group, watcher).await {
             Ok(consensus) => self.join_group(consensus),
-            Err(problem) => self.failed(problem, now),
+            Err(problem) => self.on_start_failed(problem, now),
         }
     }
 
     /// Handles a successful takeover by bootstrapping the new group in a new incarnation.
-    pub(super) async fn on_takeover(&mut self, number: NodeId, group: Group, sent: Micros, now: Micros) {
+    pub(super) async fn on_takeover(&mut self, node_id: NodeId, group: Group, sent: Micros, now: Micros) {
         let next = if self.should_be_member() {
-            self.lease.after_takeover(number, group, sent, now)
+            self.lease.after_takeover(node_id, group, sent, now)
         } else {
             None
         };
         let Some(next) = next else {
-            return self.release_group(number, group);
+            return self.release_group(node_id, group);
         };
-        tracing::info!(target: "cluster", server = self.options.name, node = %number, %group, "bootstrapping a new group");
+        tracing::info!(target: "cluster", server = self.options.name, node = %node_id, %group, "bootstrapping a new group");
         self.end_incarnation();
         self.lease = next;
-        self.number = Some(number);
-        let founded = match self.begin(number) {
+        self.node_id = Some(node_id);
+        let result = match self.start_incarnation(node_id) {
             Ok(incarnation) => {
                 let watcher = self.watcher(&incarnation);
-                let founded = Consensus::found(incarnation.links.clone(), group, watcher).await;
+                let result = Consensus::bootstrap(incarnation.links.clone(), group, watcher).await;
                 self.incarnation = Some(incarnation);
-                founded
+                result
             }
             Err(problem) => Err(problem),
         };
-        match founded {
+        match result {
             Ok(consensus) => {
                 self.join_group(consensus);
-                self.admit(number, self.server);
+                self.admit(node_id, self.server);
             }
             Err(problem) => {
                 // Let the new group's lease expire.
                 self.end_incarnation();
-                self.number = None;
-                self.failed(problem, now);
+                self.node_id = None;
+                self.on_start_failed(problem, now);
             }
         }
     }
 
     /// Releases an unused group, so that other nodes need not wait for its lease to expire.
-    fn release_group(&self, number: NodeId, group: Group) {
+    fn release_group(&self, node_id: NodeId, group: Group) {
         let registry = self.registry.clone();
         tokio::spawn(async move {
-            if let Err(error) = registry.release(group_id(group), number.0).await {
+            if let Err(error) = registry.release(group_id(group), node_id.0).await {
                 tracing::debug!(target: "cluster", %error, "failed to release unused group; its lease will expire");
             }
         });
@@ -271,21 +271,21 @@ impl Driver {
         };
         incarnation.links.set_group(Some(consensus.group()));
         incarnation.proposer = Some(Proposer::new(Arc::clone(&consensus), Arc::clone(&incarnation.links)));
-        incarnation.slot.store(Some(Arc::clone(&consensus)));
+        incarnation.shared_consensus.store(Some(Arc::clone(&consensus)));
         incarnation.consensus = Some(consensus);
     }
 
     /// Proposes adding a member. Called on the leader.
     pub(super) fn admit(&self, node: NodeId, server: crate::lease::ServerId) {
-        self.command(Command::Up(Member {
+        self.spawn_proposal(Command::Up(Member {
             node,
             server,
-            joined_at_micros: clock::since_1970(),
+            joined_at_micros: clock::unix_micros(),
         }));
     }
 
     /// Proposes a command without waiting for the result.
-    pub(super) fn command(&self, command: Command) {
+    pub(super) fn spawn_proposal(&self, command: Command) {
         let Some(proposer) = self
             .incarnation
             .as_ref()
@@ -315,15 +315,15 @@ impl Driver {
             let membership = active_membership.get();
             if let Some(membership) = &membership {
                 handler.on_state_changed(membership, machine, changes);
-                if changes.iter().any(Change::is_about_members) {
-                    events.members(machine.members().keys().copied());
+                if changes.iter().any(Change::affects_members) {
+                    events.set_members(machine.members().keys().copied());
                 }
             }
             for change in changes {
                 if let (Change::Down(node), Some(links)) = (change, links.upgrade())
                     && *node != me
                 {
-                    let messages = links.forget(*node);
+                    let messages = links.remove_peer(*node);
                     if membership.is_some() {
                         handler.on_node_lost(*node, messages);
                     }
@@ -358,12 +358,12 @@ impl Driver {
             Arc::clone(&self.fence),
         ));
         // Hold the state lock so that no change is missed between `on_joined` and the first `on_state_changed`.
-        self.services.caches.enter(&membership);
+        self.services.caches.join(&membership);
         self.services.handler.on_joined(&membership, &machine);
         incarnation.active_membership.set(&membership);
         drop(machine);
 
-        self.is_entered = true;
+        self.has_joined = true;
         incarnation.membership = Some(Arc::clone(&membership));
         let (services, inbox, me) = (self.services.clone(), self.inbox.clone(), incarnation.me);
         let undelivered = std::mem::take(&mut self.undelivered);
@@ -381,21 +381,21 @@ impl Driver {
         let Some(incarnation) = self.incarnation.take() else {
             return;
         };
-        incarnation.slot.store(None);
+        incarnation.shared_consensus.store(None);
         incarnation.active_membership.clear();
         if let Some(membership) = &incarnation.membership {
             membership.end();
-            if self.is_entered {
+            if self.has_joined {
                 self.services.caches.cut_off();
                 self.events.left();
             }
         }
-        incarnation.links.end();
+        incarnation.links.shutdown();
         if incarnation.membership.is_some() {
             self.undelivered.extend(incarnation.links.take_unhandled());
         }
         if let Some(consensus) = incarnation.consensus {
-            tokio::spawn(async move { consensus.end().await });
+            tokio::spawn(async move { consensus.shutdown().await });
         }
         tracing::debug!(target: "cluster", node = %incarnation.me, at = clock::now(), "incarnation ended");
     }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use storage::{ClusterRow, Server};
+use storage::{ClusterRow, RegisteredNode};
 use tokio::sync::oneshot;
 
-use super::finder::Located;
+use super::finder::NodeAddresses;
 use super::keys::SharedKeys;
 use crate::lease::{Message, Micros, ProbeResult, ServerId};
 use crate::link::LinkEvent;
 use crate::{Group, NodeId};
 
 /// Capacity of the driver's inbox. Link inputs that do not fit are dropped and later retransmitted by their senders.
-pub(super) const INBOX: usize = 4_096;
+pub(super) const INBOX_CAPACITY: usize = 4_096;
 
 /// A message to the driver. Inputs tied to an incarnation start with its node ID, so that stale ones can be dropped.
 /// Any `Micros` value is the time at which the operation began.
@@ -22,9 +22,9 @@ pub(super) enum Input {
     /// A Raft request arrived from a group that this node is not part of.
     RaftRequest(NodeId, Group),
     Link(NodeId, LinkEvent),
-    Located(NodeId, Located),
+    Located(NodeId, NodeAddresses),
     /// The cluster row and the server registry have been read.
-    Read(Micros, ClusterRow, Vec<Server>),
+    Read(Micros, ClusterRow, Vec<RegisteredNode>),
     ReadFailed,
     /// A renewal finished. The flag indicates whether the row still belongs to the group.
     Renewed(NodeId, Group, bool, Micros),
@@ -47,14 +47,14 @@ pub(super) enum Input {
 pub(super) struct Attempts {
     pub(super) is_reading: bool,
     pub(super) is_taking_over: bool,
-    pub(super) is_taking_node_id: bool,
+    pub(super) is_allocating_node_id: bool,
     pub(super) is_loading_keys: bool,
     pub(super) is_leaving: bool,
-    pub(super) proofs: BTreeSet<ServerId>,
+    pub(super) probing: BTreeSet<ServerId>,
     /// Number of consecutive failures to start an incarnation.
     pub(super) failures: u32,
     /// Earliest time for the next attempt to start an incarnation.
-    pub(super) next_begin: Micros,
+    pub(super) next_start_at: Micros,
     /// Earliest time for the next attempt to allocate a node ID.
-    pub(super) next_number: Micros,
+    pub(super) next_allocation_at: Micros,
 }

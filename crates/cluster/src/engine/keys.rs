@@ -3,7 +3,7 @@
 use storage::StorageError;
 
 use crate::discovery::BeaconKey;
-use crate::link::{Authority, IdentityError};
+use crate::link::{ClusterCa, IdentityError};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum KeysError {
@@ -12,14 +12,14 @@ pub(super) enum KeysError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error("cluster key decryption was interrupted")]
-    Stopped,
+    Interrupted,
 }
 
 /// Keys shared by all nodes.
 #[derive(Clone)]
 pub(super) struct SharedKeys {
     /// The serialized, decrypted cluster CA, or `None` if no cluster secret is configured.
-    pub(super) authority: Option<Vec<u8>>,
+    pub(super) ca: Option<Vec<u8>>,
     pub(super) beacon_key: BeaconKey,
 }
 
@@ -33,7 +33,7 @@ pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>
         let mut candidate = [0; 32];
         base::random::fill(&mut candidate);
         return Ok(SharedKeys {
-            authority: None,
+            ca: None,
             beacon_key: BeaconKey::derive(&registry.announcement_key(&candidate).await?),
         });
     };
@@ -41,21 +41,23 @@ pub(super) async fn load_keys(registry: storage::Cluster, secret: Option<String>
         Some(stored) => stored,
         None => {
             let secret = secret.clone();
-            let candidate = run_blocking(move || Authority::make()?.to_bytes(Some(&secret))).await??;
+            let candidate = run_blocking(move || ClusterCa::generate()?.to_bytes(Some(&secret))).await??;
             registry.ca_or_insert(&candidate).await?
         }
     };
-    let open = move || Authority::from_bytes(&stored, Some(&secret))?.to_bytes(None);
-    let authority = run_blocking(open).await??;
+    let decrypt = move || ClusterCa::from_bytes(&stored, Some(&secret))?.to_bytes(None);
+    let ca = run_blocking(decrypt).await??;
     Ok(SharedKeys {
-        beacon_key: BeaconKey::derive(&authority),
-        authority: Some(authority),
+        beacon_key: BeaconKey::derive(&ca),
+        ca: Some(ca),
     })
 }
 
 /// Runs `work` on a blocking thread, since key derivation takes a large fraction of a second.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, KeysError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| KeysError::Stopped)
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|_| KeysError::Interrupted)
 }
 
 #[cfg(test)]
@@ -66,29 +68,29 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_database_contains_no_private_key_in_plain_text() {
+    async fn private_key_is_never_stored_in_plaintext() {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let registry = storage.cluster();
         let secret = || Some("swordfish".to_owned());
-        assert!(load_keys(registry.clone(), None).await.unwrap().authority.is_none());
+        assert!(load_keys(registry.clone(), None).await.unwrap().ca.is_none());
         assert_eq!(registry.ca().await.unwrap(), None);
 
-        let authority = load_keys(registry.clone(), secret()).await.unwrap().authority;
-        assert!(Authority::from_bytes(&authority.clone().unwrap(), None).is_ok());
+        let ca = load_keys(registry.clone(), secret()).await.unwrap().ca;
+        assert!(ClusterCa::from_bytes(&ca.clone().unwrap(), None).is_ok());
         let stored = registry.ca().await.unwrap().unwrap();
         assert!(matches!(
-            Authority::from_bytes(&stored, None),
+            ClusterCa::from_bytes(&stored, None),
             Err(IdentityError::SecretMissing)
         ));
-        let again = load_keys(registry.clone(), secret()).await.unwrap().authority;
-        assert!(again == authority, "all nodes should load the same CA");
+        let again = load_keys(registry.clone(), secret()).await.unwrap().ca;
+        assert!(again == ca, "all nodes should load the same CA");
         let without = load_keys(registry.clone(), None).await.err().unwrap().to_string();
         assert!(without.contains("set `cluster.secret`"), "{without}");
     }
 
     #[test]
-    fn an_authority_in_plain_text_does_not_replace_an_encrypted_one() {
-        let forged = Authority::make().unwrap().to_bytes(None).unwrap();
-        assert!(Authority::from_bytes(&forged, Some("swordfish")).is_err());
+    fn plaintext_ca_is_rejected_when_secret_is_set() {
+        let forged = ClusterCa::generate().unwrap().to_bytes(None).unwrap();
+        assert!(ClusterCa::from_bytes(&forged, Some("swordfish")).is_err());
     }
 }

@@ -30,15 +30,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 impl Driver {
     /// Starts leaving the cluster. Completion is reported as [`Input::Left`].
     pub(super) fn leave(&mut self) {
-        if self.incarnation.is_none() && !self.is_entered || std::mem::replace(&mut self.attempts.is_leaving, true) {
+        if self.incarnation.is_none() && !self.has_joined || std::mem::replace(&mut self.attempts.is_leaving, true) {
             return;
         }
-        let was_entered = std::mem::take(&mut self.is_entered);
+        let had_joined = std::mem::take(&mut self.has_joined);
         let group_member = self.incarnation.as_ref().and_then(|incarnation| {
             incarnation.stop_callbacks();
             Some((incarnation.consensus.clone()?, Arc::clone(&incarnation.links)))
         });
-        if was_entered {
+        if had_joined {
             // Switch immediately, so that nothing reads replicated state that is no longer maintained.
             self.services.caches.leave();
         }
@@ -51,7 +51,7 @@ impl Driver {
             OTHERS_LEAVE_TIMEOUT
         };
         tokio::spawn(async move {
-            if was_entered {
+            if had_joined {
                 services.handler.on_left(fence).await;
                 events.left();
             }
@@ -64,7 +64,7 @@ impl Driver {
 
             // An unlisted member does not delay a later takeover. The leader's next renewal also unlists it.
             if let Some(group) = listed_in
-                && let Err(error) = registry.unlist(group, me.0).await
+                && let Err(error) = registry.remove_member(group, me.0).await
             {
                 tracing::debug!(target: "cluster", %error, "failed to remove this node from the member list");
             }
@@ -88,7 +88,7 @@ async fn leave_group(
         let released = async {
             for member in registry.read().await?.members {
                 if member.id != me.0 {
-                    registry.unlist(group, member.id).await?;
+                    registry.remove_member(group, member.id).await?;
                 }
             }
             registry.release(group, me.0).await
@@ -119,7 +119,7 @@ async fn notify_leader(consensus: &Consensus, links: &Links) -> bool {
             Some(leader) if leader == me => {
                 if let Some(successor) = consensus.hand_over().await {
                     // If this request is lost, the successor starts an election on its own shortly afterward.
-                    let _ = links.call(successor, message_kind::STAND, Bytes::new(), deadline).await;
+                    let _ = links.call(successor, message_kind::ELECT, Bytes::new(), deadline).await;
                 }
                 false
             }

@@ -13,16 +13,16 @@ use tokio::time::Instant;
 
 use super::handler::ClusterServices;
 use super::input::Input;
-use super::proposer::propose_for;
+use super::proposer::propose_forwarded;
 use crate::calls::Endpoint;
 use crate::lease::Message;
-use crate::link::{Failure, From, LinkEvent, Receiver, ServerKeys};
+use crate::link::{Failure, LinkEvent, Origin, Receiver, ServerKeys};
 use crate::raft::{Consensus, LEADER_TIMEOUT, group_of};
 use crate::state::{Batch, Command};
 use crate::{NodeId, message_kind};
 
 /// Gives a response time to be sent before the link is closed.
-const ANSWER_DELAY: Duration = Duration::from_millis(20);
+const RESPONSE_DELAY: Duration = Duration::from_millis(20);
 /// Maximum time to wait for a request's sender to become a member, since the request can overtake the log entry that
 /// admits it.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,12 +48,12 @@ impl LinkHandler {
     async fn call(
         consensus: Option<Arc<Consensus>>,
         services: ClusterServices,
-        from: From,
+        from: Origin,
         kind: u8,
         body: Bytes,
     ) -> Option<Bytes> {
         if kind == message_kind::RAFT {
-            return consensus?.answer(&body).await;
+            return consensus?.handle_request(&body).await;
         }
         // All other requests are accepted only from within this node's group.
         let consensus = consensus.filter(|consensus| from.group == Some(consensus.group()))?;
@@ -61,13 +61,13 @@ impl LinkHandler {
             return None;
         }
         match kind {
-            message_kind::PROPOSE => propose_for(&consensus, &body).await,
+            message_kind::PROPOSE => propose_forwarded(&consensus, &body).await,
             message_kind::RPC => Some(Endpoint::new(&services).handle(from.node, body).await),
             message_kind::LEAVE => (consensus.leader() == Some(consensus.me())).then(|| {
                 tokio::spawn(remove_member(consensus, from.node));
                 Bytes::new()
             }),
-            message_kind::STAND => {
+            message_kind::ELECT => {
                 tokio::spawn(stand_for_election(consensus));
                 Some(Bytes::new())
             }
@@ -92,7 +92,7 @@ async fn wait_for_member(consensus: &Consensus, node: NodeId) -> bool {
 /// Removes a departing member. Removal closes its link, so the response is sent first. The member keeps voting until
 /// then, which preserves the quorum when several leave concurrently.
 async fn remove_member(consensus: Arc<Consensus>, node: NodeId) {
-    tokio::time::sleep(ANSWER_DELAY).await;
+    tokio::time::sleep(RESPONSE_DELAY).await;
     consensus.remove_voter(node).await;
     let commands = vec![Command::Down(node)];
     if let Err(error) = consensus.propose(Batch { commands }).await {
@@ -112,7 +112,7 @@ async fn stand_for_election(consensus: Arc<Consensus>) {
 }
 
 impl Receiver for LinkHandler {
-    fn on_call(&self, from: From, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> {
+    fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> {
         let consensus = self.consensus.load_full();
         if kind == message_kind::RAFT
             && let Some(group) = group_of(&body)
@@ -123,13 +123,13 @@ impl Receiver for LinkHandler {
         }
         let services = self.services.clone();
         async move {
-            let answer = Self::call(consensus, services, from, kind, body).await;
-            answer.ok_or_else(|| Failure(Bytes::new()))
+            let response = Self::call(consensus, services, from, kind, body).await;
+            response.ok_or_else(|| Failure(Bytes::new()))
         }
         .boxed()
     }
 
-    fn on_notification(&self, from: From, kind: u8, body: Bytes) {
+    fn on_notification(&self, from: Origin, kind: u8, body: Bytes) {
         if kind == message_kind::LEASE
             && let Ok(message) = postcard::from_bytes::<Message>(&body)
         {

@@ -41,7 +41,7 @@ pub struct Membership {
     pub(super) consensus: Arc<Consensus>,
     pub(super) proposer: Arc<Proposer>,
     fence: Arc<Fence>,
-    over: CancellationToken,
+    ended: CancellationToken,
     /// Mirrors the cancellation token, but is cheaper to check on hot paths.
     is_over: AtomicBool,
 }
@@ -58,7 +58,7 @@ impl Membership {
             consensus,
             proposer,
             fence,
-            over: CancellationToken::new(),
+            ended: CancellationToken::new(),
             is_over: AtomicBool::new(false),
         }
     }
@@ -89,7 +89,7 @@ impl Membership {
 
     pub(super) fn end(&self) {
         self.is_over.store(true, Ordering::Release);
-        self.over.cancel();
+        self.ended.cancel();
     }
 
     /// Returns the runtime that runs the cluster's own tasks.
@@ -136,7 +136,7 @@ impl Membership {
     pub async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
         tokio::select! {
             biased;
-            () = self.over.cancelled() => Err(ProposeError::Undecided),
+            () = self.ended.cancelled() => Err(ProposeError::Undecided),
             outcome = self.proposer.propose(command) => outcome,
         }
     }
@@ -154,7 +154,7 @@ impl Membership {
         match self.links.send(node, message) {
             Ok(pause) => Ok(pause),
             Err(Full(message)) => {
-                base::metrics::CLUSTER_MESSAGES_REFUSED.increment();
+                base::metrics::CLUSTER_MESSAGES_REJECTED.increment();
                 Err(message)
             }
             Err(Unknown(message) | TooLong(message)) => Err(message),
@@ -163,7 +163,7 @@ impl Membership {
 
     /// Sends an encoded [`base::rpc`] request to the given members and returns one result for each.
     #[crate::boxed]
-    pub async fn ask(
+    pub async fn call(
         &self,
         nodes: Vec<NodeId>,
         request: Bytes,
@@ -191,7 +191,7 @@ impl Membership {
                 .call(node, message_kind::RPC, request.clone(), deadline)
                 .await
             {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(CallError::Unreachable | CallError::Busy) if Instant::now() < deadline => {}
                 // The target's membership has ended, which the log should soon reflect.
                 Err(CallError::OtherGroup) if Instant::now() < deadline => {}

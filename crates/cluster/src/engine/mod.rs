@@ -15,6 +15,7 @@
 mod cluster;
 mod driver;
 mod effects;
+mod exclusion;
 mod fence;
 mod finder;
 mod handler;
@@ -23,7 +24,6 @@ mod incarnation;
 mod input;
 mod keys;
 mod leave;
-mod left_out;
 mod link_handler;
 mod membership;
 mod proposer;

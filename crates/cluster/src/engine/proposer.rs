@@ -43,7 +43,7 @@ impl Translatable for ProposeError {
 
 i18n::impl_display!(ProposeError);
 
-struct Waiting {
+struct QueuedCommand {
     command: Command,
     reply: oneshot::Sender<Result<Outcome, ProposeError>>,
 }
@@ -52,7 +52,7 @@ struct Waiting {
 pub(super) struct Proposer {
     consensus: Arc<Consensus>,
     links: Arc<Links>,
-    waiting: Mutex<Vec<Waiting>>,
+    waiting: Mutex<Vec<QueuedCommand>>,
     batch_permits: Arc<Semaphore>,
 }
 
@@ -74,7 +74,7 @@ impl Proposer {
             if waiting.len() >= MAX_WAITING {
                 return Err(ProposeError::Busy);
             }
-            waiting.push(Waiting { command, reply });
+            waiting.push(QueuedCommand { command, reply });
         }
         if let Ok(next_permit) = Arc::clone(&self.batch_permits).try_acquire_owned() {
             let this = Arc::clone(self);
@@ -82,7 +82,7 @@ impl Proposer {
                 // Commands that arrive while a batch is in flight go into the next one.
                 let mut next_permit = Some(next_permit);
                 while let Some(permit) = next_permit.take() {
-                    while let Some(batch) = this.gather() {
+                    while let Some(batch) = this.next_batch() {
                         this.submit(batch).await;
                     }
                     drop(permit);
@@ -95,11 +95,11 @@ impl Proposer {
         outcome.await.unwrap_or(Err(ProposeError::Undecided))
     }
 
-    fn gather(&self) -> Option<Vec<Waiting>> {
+    fn next_batch(&self) -> Option<Vec<QueuedCommand>> {
         let mut waiting = self.waiting.lock();
         let (mut count, mut bytes) = (0, 0);
         for next in waiting.iter().take(MAX_BATCH_COMMANDS) {
-            bytes += next.command.weight();
+            bytes += next.command.wire_size();
             if count > 0 && bytes > MAX_BATCH_BYTES {
                 break;
             }
@@ -108,9 +108,9 @@ impl Proposer {
         (count > 0).then(|| waiting.drain(..count).collect())
     }
 
-    async fn submit(&self, waiting: Vec<Waiting>) {
+    async fn submit(&self, waiting: Vec<QueuedCommand>) {
         let (commands, replies): (Vec<_>, Vec<_>) = waiting.into_iter().map(|one| (one.command, one.reply)).unzip();
-        let decided = self.decide(Batch { commands }).await;
+        let decided = self.commit(Batch { commands }).await;
         if let Some(outcomes) = decided.filter(|outcomes| outcomes.len() == replies.len()) {
             for (reply, outcome) in replies.into_iter().zip(outcomes) {
                 // The caller may have stopped waiting.
@@ -121,7 +121,7 @@ impl Proposer {
 
     /// Sends a batch to the leader, retrying until the timeout, and waits for it to be applied locally. A retry may
     /// apply the batch twice, which commands are designed to tolerate.
-    async fn decide(&self, batch: Batch) -> Option<Vec<Outcome>> {
+    async fn commit(&self, batch: Batch) -> Option<Vec<Outcome>> {
         let deadline = Instant::now() + TIMEOUT;
         let body: Bytes = postcard::to_allocvec(&batch)
             .expect("serializing plain data cannot fail")
@@ -143,20 +143,20 @@ impl Proposer {
         if leader == self.links.node() {
             return self.consensus.propose(batch.clone()).await.ok();
         }
-        let answer = self
+        let response = self
             .links
             .call(leader, message_kind::PROPOSE, body.clone(), deadline)
             .await
             .ok()?;
-        postcard::from_bytes(&answer).ok()
+        postcard::from_bytes(&response).ok()
     }
 }
 
 /// Proposes a batch forwarded by a follower. Called on the leader.
-pub(super) async fn propose_for(consensus: &Consensus, body: &[u8]) -> Option<Bytes> {
+pub(super) async fn propose_forwarded(consensus: &Consensus, body: &[u8]) -> Option<Bytes> {
     let batch: Batch = postcard::from_bytes(body).ok()?;
     match consensus.propose(batch).await {
         Ok(written) => postcard::to_allocvec(&written).ok().map(Bytes::from),
-        Err(NotProposed::NotLeader | NotProposed::Ended) => None,
+        Err(NotProposed::NotLeader | NotProposed::Stopped) => None,
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use sha2::{Digest, Sha256};
-use storage::{ClusterRow, NodeStatus, Server};
+use storage::{ClusterRow, NodeStatus, RegisteredNode};
 
-use super::finder::Located;
+use super::finder::NodeAddresses;
 use crate::Group;
 use crate::NodeId;
 use crate::lease::{Row, ServerId};
@@ -30,7 +30,7 @@ pub(super) struct RegistryView {
     servers: BTreeMap<NodeId, ServerId>,
     /// Latest node ID of each registered server.
     newest_nodes: BTreeMap<ServerId, NodeId>,
-    located: Located,
+    located: NodeAddresses,
     /// Nodes that report themselves as members, with their servers' names.
     members: BTreeMap<NodeId, String>,
     /// Last known addresses of each server.
@@ -39,12 +39,12 @@ pub(super) struct RegistryView {
 
 impl RegistryView {
     /// Updates the view from the registry and the cluster row.
-    pub(super) fn update(&mut self, row: &ClusterRow, servers: &[Server]) {
+    pub(super) fn update(&mut self, row: &ClusterRow, servers: &[RegisteredNode]) {
         for member in &row.members {
             self.servers.insert(NodeId(member.id), ServerId(member.server));
         }
         self.newest_nodes.clear();
-        let members = servers.iter().filter(|server| is_living_member(server));
+        let members = servers.iter().filter(|server| is_live_member(server));
         self.members = members.map(|server| (NodeId(server.id), server.name.clone())).collect();
         for server in servers {
             let (id, node) = (server_id(&server.server_key), NodeId(server.id));
@@ -58,7 +58,7 @@ impl RegistryView {
     }
 
     /// Records the addresses at which the finder has located nodes.
-    pub(super) fn update_addresses(&mut self, located: Located) {
+    pub(super) fn update_addresses(&mut self, located: NodeAddresses) {
         self.located = located;
         self.apply_addresses();
     }
@@ -102,7 +102,7 @@ impl RegistryView {
 }
 
 /// Returns `true` if a server has recently reported itself as a member, which rules out dead and cut-off servers.
-fn is_living_member(server: &Server) -> bool {
+fn is_live_member(server: &RegisteredNode) -> bool {
     server.state.node_status == NodeStatus::Member && server.silent_millis < SILENT_MILLIS
 }
 

@@ -1,10 +1,10 @@
 //! Propagates the driver's state to the fence, the server registry and status watchers.
 
-use storage::ServerState;
+use storage::HeartbeatState;
 
 use super::cluster::{ClusterStatus, MemberInfo, MemberStatus};
 use super::driver::Driver;
-use super::heartbeat::Registered;
+use super::heartbeat::Registration;
 use crate::lease::Micros;
 
 impl Driver {
@@ -15,7 +15,7 @@ impl Driver {
     }
 
     /// Sets the fence's deadline, and notifies the handler if the node has just been fenced.
-    pub(super) fn move_fence(&mut self, now: Micros) {
+    pub(super) fn update_fence(&mut self, now: Micros) {
         if !self.should_be_member() {
             self.was_active = false;
             return self.fence.open();
@@ -61,7 +61,7 @@ impl Driver {
             .is_some_and(|incarnation| incarnation.membership.is_some());
         match (self.should_be_member(), is_member) {
             _ if self.attempts.is_leaving => MemberStatus::Leaving,
-            (false, _) => MemberStatus::Alone,
+            (false, _) => MemberStatus::Standalone,
             (true, true) if self.lease.is_active(now) => MemberStatus::Member,
             (true, true) => MemberStatus::Fenced,
             (true, false) => MemberStatus::Joining,
@@ -69,10 +69,12 @@ impl Driver {
     }
 
     /// Returns a diagnostic if this node is trying to join and a peer has rejected it.
-    fn refusal(&self, member_status: MemberStatus) -> Option<String> {
-        let address = self.server_keys.refused_by()?;
+    fn rejection_message(&self, member_status: MemberStatus) -> Option<String> {
+        let address = self.server_keys.rejected_by()?;
         matches!(member_status, MemberStatus::Joining | MemberStatus::Fenced).then(|| {
-            format!("the node at {address} cannot find this node in its database; check that both use the same database")
+            format!(
+                "the node at {address} cannot find this node in its database; check that both use the same database"
+            )
         })
     }
 
@@ -83,15 +85,15 @@ impl Driver {
             member_status,
             node: self.lease.me(),
             group: None,
-            senior: None,
+            leader: None,
             members: Vec::new(),
-            problem: self.refusal(member_status).or_else(|| self.problem.clone()),
+            problem: self.rejection_message(member_status).or_else(|| self.problem.clone()),
             addresses: self
                 .incarnation
                 .as_ref()
                 .map(|incarnation| incarnation.links.addresses().to_vec())
                 .unwrap_or_default(),
-            refused: self.server_keys.refused(),
+            rejected: self.server_keys.rejected(),
         };
         if let Some(consensus) = self
             .incarnation
@@ -100,7 +102,7 @@ impl Driver {
         {
             let (view, voters) = (consensus.view(), consensus.voters());
             status.group = Some(consensus.group().to_string());
-            status.senior = view.leader.filter(|leader| view.members.contains_key(leader));
+            status.leader = view.leader.filter(|leader| view.members.contains_key(leader));
             let machine = consensus.machine();
             status.members = machine
                 .members()
@@ -113,16 +115,16 @@ impl Driver {
                 .collect();
         }
 
-        self.events.senior(status.senior);
-        self.status.send_if_modified(|before| {
-            let is_new = *before != status;
-            *before = status;
+        self.events.set_leader(status.leader);
+        self.status.send_if_modified(|current| {
+            let is_new = *current != status;
+            *current = status;
             is_new
         });
 
-        let registered = Registered {
-            number: self.lease.me().0,
-            state: ServerState {
+        let registered = Registration {
+            node_id: self.lease.me().0,
+            state: HeartbeatState {
                 node_status: member_status.node_status(),
                 addresses: self
                     .incarnation
@@ -132,10 +134,10 @@ impl Driver {
             },
         };
         // ID 0 means that the node is between incarnations. Keep the old ID registered until there is a new one.
-        if registered.number > 0 {
-            self.registered.send_if_modified(|before| {
-                let is_new = *before != registered;
-                *before = registered;
+        if registered.node_id > 0 {
+            self.registered.send_if_modified(|current| {
+                let is_new = *current != registered;
+                *current = registered;
                 is_new
             });
         }

@@ -19,27 +19,27 @@ const EXPIRY_INTERVAL: Micros = 250_000;
 impl Driver {
     pub(super) fn tick(&mut self) {
         let now = clock::now();
-        if self.incarnation.is_none() && self.number.is_none() && now >= self.attempts.next_number {
+        if self.incarnation.is_none() && self.node_id.is_none() && now >= self.attempts.next_allocation_at {
             // Even a standalone node needs a current ID for its registry row.
-            self.take_number();
+            self.request_node_id();
         }
         if self.should_be_member() && self.incarnation.is_none() {
-            self.begin_if_possible(now);
+            self.try_start_incarnation(now);
         }
         if let Some(incarnation) = &self.incarnation {
             for node in self.registry_view.nodes() {
-                if let Some(heard) = incarnation.links.heard(node) {
+                if let Some(heard) = incarnation.links.last_heard(node) {
                     let ago = Micros::try_from(heard.elapsed().as_micros()).unwrap_or(Micros::MAX / 4);
                     self.lease.on_heard(node, now - ago);
                     if let Some(server) = self.registry_view.server(node) {
-                        self.left_out.record_heard(server, now - ago);
+                        self.exclusion.record_heard(server, now - ago);
                     }
                 }
             }
         }
         self.update_raft_view(now);
         self.lease.tick(now);
-        self.check_left_out(now);
+        self.check_exclusion(now);
         self.elect_if_due(now);
         self.expire_if_due(now);
     }
@@ -59,9 +59,9 @@ impl Driver {
         else {
             return;
         };
-        let (due, moment) = (consensus.machine().next_due(), clock::since_1970());
+        let (due, moment) = (consensus.machine().next_expiry(), clock::unix_micros());
         if due.is_some_and(|due| due <= moment) {
-            self.command(Command::Expire(moment));
+            self.spawn_proposal(Command::Expire(moment));
         }
     }
 
@@ -99,7 +99,7 @@ impl Driver {
             return;
         }
 
-        let silence = incarnation.links.heard(leader).map_or(Micros::MAX, |heard| {
+        let silence = incarnation.links.last_heard(leader).map_or(Micros::MAX, |heard| {
             Micros::try_from(heard.elapsed().as_micros()).unwrap_or(Micros::MAX)
         });
         let is_last = voters
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dead_leader_is_replaced_soon_unless_it_was_heard_after_the_proof() {
+    fn dead_leader_is_replaced_quickly_unless_heard_after_proof() {
         let check = |silence, dead_for, is_last, expected| {
             let case = format!("silence {silence}, dead for {dead_for}, last voter: {is_last}");
             assert_eq!(
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_forces_one_election_per_dead_leader() {
+    fn voter_forces_one_election_per_dead_leader() {
         let dead_for = 5 * SECOND;
         let is_due = |since_election| is_election_due(Micros::MAX, dead_for, since_election, true);
 

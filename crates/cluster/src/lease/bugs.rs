@@ -5,33 +5,33 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Bug {
     /// The lease starts when the grant arrives, not when the request was sent.
-    Sending,
+    LeaseFromReceipt,
     /// A member is declared dead 3.5 s after its last confirmed grant, rather than the last one issued.
-    Given,
+    DeadAfterConfirmation,
     /// During a database outage, grants count when issued rather than when confirmed.
-    Confirmed,
+    CountUnconfirmed,
     /// During a database outage, only members are considered rather than all registered servers.
-    Registered,
+    IgnoreNonMembers,
     /// During a database outage, a proof of death never expires.
-    Fresh,
+    TrustStaleProof,
     /// During a database outage, a new leader treats all members as confirmed.
-    Newleader,
+    ConfirmOnElection,
     /// A grant may last longer than the leader's own lease.
-    Cut,
+    UncappedGrant,
     /// A survivor takes over immediately once all voters are proven dead, rather than all listed members.
-    Listed,
+    IgnoreLearners,
     /// A node takes over based solely on the database clock, without watching the row.
-    Still,
+    SkipRowWatch,
     /// A refused connection counts as a proof of death even if the attempt began before the last sign of life.
-    Early,
+    TrustEarlyProbe,
     /// During a database outage, an expired lease can still be extended.
-    Lapsed,
+    ExtendExpired,
     /// During a database outage, joining counts as confirming a grant.
-    Joining,
+    ConfirmOnJoin,
     /// A node that was declared dead may join again.
     Rejoin,
     /// A node takes over without waiting after its last grant.
-    Grantwait,
+    SkipGrantWait,
     /// A renewal revives an expired lease even if a database failover may have lost a takeover.
-    Forgotten,
+    IgnoreLostTakeover,
 }

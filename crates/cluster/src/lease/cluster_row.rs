@@ -103,7 +103,7 @@ impl Lease {
             self.emit(Effect::TakeOver {
                 expected: key,
                 reason,
-                asked_at: now,
+                requested_at: now,
             });
         }
     }
@@ -124,7 +124,7 @@ impl Lease {
         self.refresh_deadline(now);
         match (is_ours, self.leadership.is_some()) {
             (false, _) => self.leave(),
-            (true, true) => self.count_renewal(sent, now),
+            (true, true) => self.apply_renewal(sent, now),
             (true, false) => self.renewed_for_leader(sent),
         }
     }
@@ -141,17 +141,17 @@ impl Lease {
     ///
     /// An expired lease is revived only if an intervening takeover can be ruled out, because the group created by a
     /// lost takeover stays active until its own lease expires.
-    pub(super) fn count_renewal(&mut self, sent: Micros, now: Micros) {
+    pub(super) fn apply_renewal(&mut self, sent: Micros, now: Micros) {
         let Some(group) = self.group() else { return };
         let until = sent + self.usable_group_lease();
         let is_steady = self
             .watch
             .has_shown_group_for(group, now, self.settings.watch_time, self.settings.read_gap);
-        let may_win_back = is_steady || self.has_bug(Bug::Forgotten);
+        let may_revive = is_steady || self.has_bug(Bug::IgnoreLostTakeover);
         let (watch_time, gap) = (self.settings.watch_time, self.settings.renewal_gap);
         let Some(leadership) = &mut self.leadership else { return };
-        let has_kept = leadership.record_renewal(sent, now, gap, watch_time);
-        if now < leadership.deadline || may_win_back || has_kept {
+        let is_continuous = leadership.record_renewal(sent, now, gap, watch_time);
+        if now < leadership.deadline || may_revive || is_continuous {
             leadership.database_until = leadership.database_until.max(until);
             self.watch.renewed_at = self.watch.renewed_at.max(sent);
         }
@@ -159,7 +159,7 @@ impl Lease {
 
     pub(super) fn on_join(&mut self, from: NodeId, server: ServerId, now: Micros) {
         if self.leadership.is_none() {
-        return;
+            return;
         }
         let Some(group) = self.group() else {
             return;
@@ -190,7 +190,7 @@ impl Lease {
     }
 
     fn takeover_reason(&self, row: &Row, now: Micros) -> Option<TakeoverReason> {
-        if self.leadership.is_none() && self.may_take_over_at_once(row, now) {
+        if self.leadership.is_none() && self.may_take_over_immediately(row, now) {
             Some(TakeoverReason::AllDead)
         } else if self.is_active(now) {
             None
@@ -216,16 +216,16 @@ impl Lease {
     /// This node must be listed and all other members proven dead, including members that it knows about but the row
     /// has lost. A dead member's server could also have restarted and be active in a lost group, so either all other
     /// servers must be idle, or reads must have been unbroken for as long as such a group can last.
-    fn may_take_over_at_once(&self, row: &Row, now: Micros) -> bool {
+    fn may_take_over_immediately(&self, row: &Row, now: Micros) -> bool {
         let (watch_time, gap) = (self.settings.watch_time, self.settings.read_gap);
         let is_safe = self.all_others_idle(now) || self.watch.has_read_without_gap_for(now, watch_time, gap);
-        if !is_safe && !self.has_bug(Bug::Forgotten) {
+        if !is_safe && !self.has_bug(Bug::IgnoreLostTakeover) {
             return false;
         }
 
         let is_listed = self.group().is_some() && self.group() == row.group && row.members.contains_key(&self.me);
         let is_dead = |node: &NodeId| *node == self.me || self.proofs.is_dead(*node);
-        if let (true, true, Some(view)) = (is_listed, self.has_bug(Bug::Listed), &self.view) {
+        if let (true, true, Some(view)) = (is_listed, self.has_bug(Bug::IgnoreLearners), &self.view) {
             return view.voters.iter().all(is_dead);
         }
         // Other entries for this server are earlier incarnations of this process.
@@ -236,7 +236,7 @@ impl Lease {
 
     /// Returns `true` if this node is a member of the row's group, which then knows about it no matter how recently it
     /// registered.
-    fn is_in(&self, row: &Row) -> bool {
+    fn is_member_of(&self, row: &Row) -> bool {
         self.group().is_some() && self.group() == row.group && self.members().contains_key(&self.me)
     }
 
@@ -248,11 +248,13 @@ impl Lease {
             .watch
             .seen
             .is_some_and(|(_, since)| now - since >= settings.watch_time)
-            || self.has_bug(Bug::Still);
-        let waited = now - self.membership.last_grant_received >= settings.grant_wait || self.has_bug(Bug::Grantwait);
+            || self.has_bug(Bug::SkipRowWatch);
+        let waited =
+            now - self.membership.last_grant_received >= settings.grant_wait || self.has_bug(Bug::SkipGrantWait);
         let is_quiet = now - self.membership.active_seen_at > settings.quiet_time;
         // Before the first group exists, no group can have missed this server's registration.
-        let is_known = row.group.is_none() || self.others().is_empty() || now >= self.unknown_until || self.is_in(row);
+        let is_known =
+            row.group.is_none() || self.others().is_empty() || now >= self.unknown_until || self.is_member_of(row);
         self.all_others_idle(now) || is_unchanged && waited && is_quiet && is_known
     }
 }

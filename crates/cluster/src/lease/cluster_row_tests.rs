@@ -11,10 +11,10 @@ use crate::{Group, NodeId};
 const GROUP: Group = Group { epoch: 1, id: 1 };
 
 /// Asserts whether node 2 (on server 1) takes over immediately from node 1 (on server 0). Both are listed, and node 2
-/// has no valid grant. It reads the row at the times in `reads`, and probes server 0 at `answer_at`. Times are in
+/// has no valid grant. It reads the row at the times in `reads`, and probes server 0 at `probed_at`. Times are in
 /// seconds.
 #[track_caller]
-fn check(reads: &[Micros], answer_at: Micros, answer: ProbeResult, expected: bool) {
+fn check(reads: &[Micros], probed_at: Micros, probe_result: ProbeResult, expected: bool) {
     let members: BTreeMap<_, _> = [(NodeId(1), ServerId(0)), (NodeId(2), ServerId(1))].into();
     let mut lease = Lease::new(NodeId(2), ServerId(1), 1 << 50, Settings::default(), 0);
     lease.on_servers([ServerId(0), ServerId(1)]);
@@ -35,12 +35,12 @@ fn check(reads: &[Micros], answer_at: Micros, answer: ProbeResult, expected: boo
         is_released: false,
         members,
     };
-    let mut takes = false;
-    let last = reads.iter().copied().max().unwrap_or_default().max(answer_at);
+    let mut takes_over = false;
+    let last = reads.iter().copied().max().unwrap_or_default().max(probed_at);
     for second in 1..=last {
         let now = second * SECOND;
-        if second == answer_at {
-            lease.on_probe_result(ServerId(0), answer, now - 10_000, now);
+        if second == probed_at {
+            lease.on_probe_result(ServerId(0), probe_result, now - 10_000, now);
         }
         if reads.contains(&second) {
             lease.on_row(&row, now - 10_000, now);
@@ -54,13 +54,13 @@ fn check(reads: &[Micros], answer_at: Micros, answer: ProbeResult, expected: boo
                 }
             )
         };
-        takes |= lease.take_effects().iter().any(is_takeover);
+        takes_over |= lease.take_effects().iter().any(is_takeover);
     }
-    assert_eq!(takes, expected, "reads at {reads:?}, probe at {answer_at}");
+    assert_eq!(takes_over, expected, "reads at {reads:?}, probe at {probed_at}");
 }
 
 #[test]
-fn a_survivor_takes_over_at_once_only_if_no_forgotten_group_can_act() {
+fn survivor_takes_over_immediately_only_if_no_lost_group_can_act() {
     let without_gap: Vec<Micros> = (1..=9).collect();
     let next_node = ProbeResult::Alive(NodeId(3));
     check(&without_gap, 8, next_node, true);
@@ -80,7 +80,7 @@ fn a_survivor_takes_over_at_once_only_if_no_forgotten_group_can_act() {
 fn check_released(reads: &[Micros], expected: bool) {
     let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
     lease.on_servers([ServerId(0), ServerId(1)]);
-    let mut begins = false;
+    let mut takes_over = false;
     for second in reads {
         // The group released the lease between the last two reads.
         let row = Row {
@@ -100,20 +100,20 @@ fn check_released(reads: &[Micros], expected: bool) {
                 }
             )
         };
-        begins = lease.take_effects().iter().any(is_takeover);
+        takes_over = lease.take_effects().iter().any(is_takeover);
     }
-    assert_eq!(begins, expected, "reads at {reads:?}");
+    assert_eq!(takes_over, expected, "reads at {reads:?}");
 }
 
 #[test]
-fn a_released_row_is_taken_after_reads_without_a_gap() {
+fn released_lease_is_taken_after_unbroken_reads() {
     check_released(&[1, 2, 3, 4, 5, 6], true);
     check_released(&[1, 2, 3, 4, 5], false);
     check_released(&[1, 2, 3, 6, 7, 8, 9], false);
 }
 
 #[test]
-fn a_released_row_is_taken_at_once_when_all_other_servers_are_idle() {
+fn released_lease_is_taken_immediately_when_others_are_idle() {
     let check = |first_read: Micros, idle_servers: &[u64], second_report: Micros, at: Micros, expected: bool| {
         let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
         lease.on_servers([ServerId(0), ServerId(1), ServerId(2)]);
@@ -152,8 +152,8 @@ fn a_released_row_is_taken_at_once_when_all_other_servers_are_idle() {
 }
 
 #[test]
-fn an_expired_lease_is_taken_at_once_when_no_other_process_runs() {
-    let check = |refused: &[u64], is_expired: bool, expected: bool| {
+fn expired_lease_is_taken_immediately_when_no_other_process_runs() {
+    let check = |rejected: &[u64], is_expired: bool, expected: bool| {
         let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
         lease.on_servers([ServerId(0), ServerId(1), ServerId(2)]);
         let row = Row {
@@ -164,12 +164,12 @@ fn an_expired_lease_is_taken_at_once_when_no_other_process_runs() {
             members: [(NodeId(1), ServerId(0))].into(),
         };
         lease.on_row(&row, SECOND / 2, SECOND / 2);
-        for server in refused {
+        for server in rejected {
             lease.on_probe_result(ServerId(*server), ProbeResult::Refused, SECOND, SECOND);
         }
         lease.on_row(&row, SECOND, SECOND);
         let is_takeover = |effect: &Effect| matches!(effect, Effect::TakeOver { .. });
-        assert_eq!(lease.take_effects().iter().any(is_takeover), expected, "{refused:?}");
+        assert_eq!(lease.take_effects().iter().any(is_takeover), expected, "{rejected:?}");
     };
     check(&[0, 2], true, true);
     check(&[0, 2], false, false);
@@ -177,7 +177,7 @@ fn an_expired_lease_is_taken_at_once_when_no_other_process_runs() {
 }
 
 #[test]
-fn a_founder_without_a_raft_leader_does_not_take_over_from_itself() {
+fn leaderless_founder_does_not_take_over_from_itself() {
     let before = Lease::new(NodeId(1), ServerId(1), 0, Settings::default(), 0);
     let mut lease = before
         .after_takeover(NodeId(2), GROUP, SECOND, SECOND)
@@ -200,7 +200,7 @@ fn a_founder_without_a_raft_leader_does_not_take_over_from_itself() {
 
 /// After reporting idle, a node may have been admitted by a leader that then died.
 #[test]
-fn one_idle_report_does_not_prove_that_all_others_were_idle_together() {
+fn single_idle_report_does_not_prove_simultaneous_idleness() {
     let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
     lease.on_servers([ServerId(0), ServerId(1), ServerId(2)]);
     let row = Row {
@@ -210,37 +210,37 @@ fn one_idle_report_does_not_prove_that_all_others_were_idle_together() {
         is_released: false,
         members: [(NodeId(1), ServerId(0))].into(),
     };
-    let takes = |lease: &mut Lease, at: Micros| {
+    let takes_over = |lease: &mut Lease, at: Micros| {
         lease.on_row(&row, at, at);
         let is_takeover = |effect: &Effect| matches!(effect, Effect::TakeOver { .. });
         lease.take_effects().iter().any(is_takeover)
     };
-    assert!(!takes(&mut lease, SECOND));
+    assert!(!takes_over(&mut lease, SECOND));
     let report_idle =
         |lease: &mut Lease, asked_at: Micros, at: Micros| lease.on_message(NodeId(9), idle(ServerId(2), asked_at), at);
     report_idle(&mut lease, SECOND, SECOND + 1);
     lease.on_probe_result(ServerId(0), ProbeResult::Refused, SECOND + 2, SECOND + 3);
-    assert!(!takes(&mut lease, SECOND + 4));
+    assert!(!takes_over(&mut lease, SECOND + 4));
     // A late reply to the same ping proves nothing new.
     report_idle(&mut lease, SECOND, SECOND + 5);
-    assert!(!takes(&mut lease, SECOND + 6));
+    assert!(!takes_over(&mut lease, SECOND + 6));
     report_idle(&mut lease, SECOND + 7, SECOND + 8);
-    assert!(takes(&mut lease, SECOND + 9));
+    assert!(takes_over(&mut lease, SECOND + 9));
 }
 
-fn idle(server: ServerId, asked_at: Micros) -> Message {
-    Message::Idle { server, asked_at }
+fn idle(server: ServerId, pinged_at: Micros) -> Message {
+    Message::Idle { server, pinged_at }
 }
 
 /// After the timeout, this node may already have reported itself idle again.
 #[test]
-fn a_takeover_that_is_confirmed_too_late_is_dropped() {
-    let check = |answered: Micros, expected: bool| {
+fn late_takeover_result_is_ignored() {
+    let check = |completed_at: Micros, expected: bool| {
         let lease = Lease::new(NodeId(1), ServerId(1), 0, Settings::default(), 0);
         assert_eq!(
-            lease.after_takeover(NodeId(2), GROUP, SECOND, answered).is_some(),
+            lease.after_takeover(NodeId(2), GROUP, SECOND, completed_at).is_some(),
             expected,
-            "{answered}"
+            "{completed_at}"
         );
     };
     check(5 * SECOND, true);

@@ -7,11 +7,11 @@ use super::{Lease, LeaseRequest, MAX_SERVERS, Micros};
 use crate::NodeId;
 
 /// A member that has been silent for this long is reported as unreachable in lease requests.
-const SILENT: Micros = 2_000_000;
+const UNREACHABLE_AFTER: Micros = 2_000_000;
 
 /// The leader considers only members it has heard from within this time, so that a dead member is not mistaken for a
-/// broken link. Shorter than [`SILENT`], so a paused member is excluded before any peer reports it.
-const HEARD: Micros = 1_500_000;
+/// broken link. Shorter than [`UNREACHABLE_AFTER`], so a paused member is excluded before any peer reports it.
+const HEARD_WITHIN: Micros = 1_500_000;
 
 /// The leader's view of broken links, as reported in lease requests.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Connectivity {
     }
 
     /// Returns the members that `node` has been disconnected from for at least `duration`.
-    fn cut_peers(&self, node: NodeId, duration: Micros, now: Micros) -> BTreeSet<NodeId> {
+    fn disconnected_peers(&self, node: NodeId, duration: Micros, now: Micros) -> BTreeSet<NodeId> {
         let old = self.since.iter().filter(|(_, since)| now - **since >= duration);
         old.filter_map(|((a, b), _)| {
             if *a == node {
@@ -55,17 +55,20 @@ impl Connectivity {
     /// Returns `true` if `node` is the end of a broken link that must leave: the one with more broken links or, on a
     /// tie, the higher ID.
     fn must_leave(&self, node: NodeId, duration: Micros, now: Micros) -> bool {
-        let mine = self.cut_peers(node, duration, now);
+        let mine = self.disconnected_peers(node, duration, now);
         mine.iter()
-            .any(|other| (mine.len(), node) > (self.cut_peers(*other, duration, now).len(), *other))
+            .any(|other| (mine.len(), node) > (self.disconnected_peers(*other, duration, now).len(), *other))
     }
 }
 
 impl Lease {
-    /// Returns the members, other than the leader, that have been silent for [`SILENT`]. A healthy link carries a
+    /// Returns the members, other than the leader, that have been silent for [`UNREACHABLE_AFTER`]. A healthy link carries a
     /// message at least once a second.
     pub(super) fn links_down(&self, now: Micros) -> BTreeSet<NodeId> {
-        let unheard = self.silence(now).into_iter().filter(|(_, silence)| *silence > SILENT);
+        let unheard = self
+            .silence(now)
+            .into_iter()
+            .filter(|(_, silence)| *silence > UNREACHABLE_AFTER);
         unheard
             .map(|(node, _)| node)
             .filter(|node| Some(*node) != self.leader())
@@ -81,11 +84,15 @@ impl Lease {
             return false;
         };
         let proofs = &self.proofs;
-        let is_heard = |node: &NodeId| proofs.last_heard(*node).is_some_and(|heard_at| now - heard_at <= HEARD);
+        let is_heard = |node: &NodeId| {
+            proofs
+                .last_heard(*node)
+                .is_some_and(|heard_at| now - heard_at <= HEARD_WITHIN)
+        };
         let is_member = |node: &NodeId| *node != leader && view.members.contains_key(node) && is_heard(node);
         leadership.connectivity.record(from, request, is_member, now);
         !leadership
             .connectivity
-            .must_leave(from, self.settings.pair_cut_after - SILENT, now)
+            .must_leave(from, self.settings.broken_link_timeout - UNREACHABLE_AFTER, now)
     }
 }

@@ -50,9 +50,9 @@ impl Leadership {
 /// Tracks the grants issued to one member.
 #[derive(Debug)]
 struct MemberGrants {
-    joined: Micros,
+    joined_at: Micros,
     /// Issue time of the latest grant with a nonzero duration.
-    given: Micros,
+    issued_at: Micros,
     /// Issue time of the latest grant that the member has confirmed.
     confirmed: Micros,
     /// Number and issue time of each grant awaiting confirmation.
@@ -63,10 +63,10 @@ struct MemberGrants {
 }
 
 impl MemberGrants {
-    fn since(joined: Micros) -> Self {
+    fn since(joined_at: Micros) -> Self {
         Self {
-            joined,
-            given: joined,
+            joined_at,
+            issued_at: joined_at,
             confirmed: NEVER,
             unconfirmed: VecDeque::new(),
             confirmed_grants: VecDeque::new(),
@@ -98,7 +98,7 @@ impl MemberGrants {
         self.confirmed_grants.push_back((newest_grant, at));
     }
 
-    fn given_at(&self, number: u64) -> Option<Micros> {
+    fn issue_time(&self, number: u64) -> Option<Micros> {
         self.confirmed_grants
             .iter()
             .find(|(known, _)| *known == number)
@@ -127,7 +127,7 @@ impl Lease {
             renewing: None,
         });
         self.track_new_members(now);
-        if self.has_bug(Bug::Newleader)
+        if self.has_bug(Bug::ConfirmOnElection)
             && let Some(leadership) = &mut self.leadership
         {
             leadership
@@ -139,7 +139,7 @@ impl Lease {
 
     /// Starts tracking new members as if they had just received a grant, since a previous leader may have issued one.
     pub(super) fn track_new_members(&mut self, now: Micros) {
-        let joining_confirms = self.has_bug(Bug::Joining);
+        let joining_confirms = self.has_bug(Bug::ConfirmOnJoin);
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return;
         };
@@ -159,7 +159,7 @@ impl Lease {
     pub(super) fn on_lease_request(&mut self, from: NodeId, request: &LeaseRequest, now: Micros) {
         self.on_heard(from, now);
         if self.leadership.is_none() {
-        return;
+            return;
         }
         let Some(group) = self.group() else {
             return;
@@ -174,7 +174,7 @@ impl Lease {
         let is_connected = self.update_connectivity(from, request, now);
         let renewed_after = self.confirm(from, request);
         if let Some(at) = renewed_after {
-            self.count_renewal(at, now);
+            self.apply_renewal(at, now);
         }
         if is_connected && self.may_grant(from, now) {
             self.grant(from, request.number, now);
@@ -186,7 +186,7 @@ impl Lease {
     fn confirm(&mut self, from: NodeId, request: &LeaseRequest) -> Option<Micros> {
         let granted = self.leadership.as_mut()?.granted.get_mut(&from)?;
         granted.confirm(request.newest_grant);
-        granted.given_at(request.renewed_after)
+        granted.issue_time(request.renewed_after)
     }
 
     /// Returns whether a member is eligible for a grant. One that keeps requesting but never confirms is cut off, so
@@ -198,19 +198,19 @@ impl Lease {
         let Some(granted) = leadership.granted.get(&to) else {
             return false;
         };
-        let heard = granted.confirmed.max(granted.joined).max(leadership.began);
+        let heard = granted.confirmed.max(granted.joined_at).max(leadership.began);
         now - heard <= self.settings.confirm_within && !leadership.marked_dead.contains(&to)
     }
 
     fn grant(&mut self, to: NodeId, number: u64, now: Micros) {
-        let left = self.active_until(now) - now;
-        let cut = if self.has_bug(Bug::Cut) {
+        let remaining = self.active_until(now) - now;
+        let cap = if self.has_bug(Bug::UncappedGrant) {
             self.settings.member_lease
         } else {
-            left
+            remaining
         };
-        let lasts = self.settings.member_lease.min(cut).max(0);
-        let database_away = now.saturating_sub(self.watch.renewed_at);
+        let ttl = self.settings.member_lease.min(cap).max(0);
+        let since_renewal = now.saturating_sub(self.watch.renewed_at);
         let (Some(group), Some(leadership)) = (self.group(), &mut self.leadership) else {
             return;
         };
@@ -219,16 +219,16 @@ impl Lease {
         };
         // A new leader without a lease issues zero-length grants, which serve only to collect confirmations.
         granted.record(number, now);
-        if lasts > 0 {
-            granted.given = now;
+        if ttl > 0 {
+            granted.issued_at = now;
         }
         self.send(
             to,
             Message::Grant(Grant {
                 group,
                 number,
-                lasts,
-                database_away,
+                ttl,
+                since_renewal,
             }),
         );
     }
@@ -247,11 +247,11 @@ impl Lease {
     }
 
     fn renew(&mut self, now: Micros) {
-        let pause = self.settings.renew_interval;
+        let interval = self.settings.renew_interval;
         let (Some(view), Some(leadership)) = (&self.view, &mut self.leadership) else {
             return;
         };
-        if !leadership.renew.restart_if_due(now, pause) {
+        if !leadership.renew.restart_if_due(now, interval) {
             return;
         }
         let listed = self.watch.members.keys().copied();
@@ -270,14 +270,18 @@ impl Lease {
         let Some(leadership) = &self.leadership else {
             return Vec::new();
         };
-        let by_given = !self.has_bug(Bug::Given);
-        let is_over = |granted: &MemberGrants| {
-            let last = if by_given { granted.given } else { granted.confirmed };
+        let counts_from_issue = !self.has_bug(Bug::DeadAfterConfirmation);
+        let is_expired = |granted: &MemberGrants| {
+            let last = if counts_from_issue {
+                granted.issued_at
+            } else {
+                granted.confirmed
+            };
             now - last.max(leadership.began) >= self.settings.dead_after && now < leadership.database_until
         };
         let granted = leadership.granted.iter();
         let dead = granted.filter(|(node, granted)| {
-            leadership.marked_dead.contains(node) || self.proofs.is_dead(**node) || is_over(granted)
+            leadership.marked_dead.contains(node) || self.proofs.is_dead(**node) || is_expired(granted)
         });
         dead.map(|(node, _)| *node).collect()
     }
@@ -302,7 +306,7 @@ impl Lease {
     /// Returns the expiry of the group lease. Once it has passed, only a database renewal can revive the lease.
     pub(super) fn group_until(&self, leadership: &Leadership, now: Micros) -> Micros {
         let deadline = leadership.deadline.max(leadership.database_until);
-        if now < deadline || self.has_bug(Bug::Lapsed) {
+        if now < deadline || self.has_bug(Bug::ExtendExpired) {
             deadline.max(self.until_without_database(leadership, now))
         } else {
             deadline
@@ -315,16 +319,16 @@ impl Lease {
         if self.servers.len() > super::MAX_SERVERS || self.servers.is_empty() {
             return NEVER;
         }
-        let limit = self.watch.renewed_at + self.settings.database_away;
+        let limit = self.watch.renewed_at + self.settings.max_database_outage;
         let members: BTreeSet<ServerId> = self.members().values().copied().collect();
-        let only_members = self.has_bug(Bug::Registered);
+        let only_members = self.has_bug(Bug::IgnoreNonMembers);
         let all = self
             .servers
             .union(&members)
             .filter(|server| !only_members || members.contains(server));
         let others = all.filter(|server| **server != self.server);
-        let fresh = others.map(|server| self.last_certain_at(leadership, *server, now) + self.settings.dead_after);
-        fresh
+        let deadlines = others.map(|server| self.last_certain_at(leadership, *server, now) + self.settings.dead_after);
+        deadlines
             .min()
             .unwrap_or(Micros::MAX)
             .min(now + self.settings.member_lease)
@@ -335,14 +339,20 @@ impl Lease {
     /// confirmed grant or refused a connection.
     fn last_certain_at(&self, leadership: &Leadership, server: ServerId, now: Micros) -> Micros {
         let proven = match leadership.refused_at.get(&server) {
-            Some(_) if self.has_bug(Bug::Fresh) => now,
+            Some(_) if self.has_bug(Bug::TrustStaleProof) => now,
             Some(at) => *at,
             None => NEVER,
         };
-        let there = self.members().iter().filter(|(_, at)| **at == server);
-        let granted = there.filter_map(|(node, _)| leadership.granted.get(node));
-        let given = self.has_bug(Bug::Confirmed);
-        let confirmed = granted.map(|granted| if given { granted.given } else { granted.confirmed });
+        let nodes = self.members().iter().filter(|(_, at)| **at == server);
+        let granted = nodes.filter_map(|(node, _)| leadership.granted.get(node));
+        let counts_unconfirmed = self.has_bug(Bug::CountUnconfirmed);
+        let confirmed = granted.map(|granted| {
+            if counts_unconfirmed {
+                granted.issued_at
+            } else {
+                granted.confirmed
+            }
+        });
         confirmed.fold(proven, Micros::max)
     }
 }

@@ -45,7 +45,7 @@ impl Lease {
     /// the database for longer is unaware of this server.
     #[must_use]
     pub fn new(me: NodeId, server: ServerId, registered_for: Micros, settings: Settings, now: Micros) -> Self {
-        let unknown_for = (settings.database_away + settings.database_away / 10 - registered_for).max(0);
+        let unknown_for = (settings.max_database_outage + settings.max_database_outage / 10 - registered_for).max(0);
         Self {
             me,
             server,
@@ -85,7 +85,7 @@ impl Lease {
     /// since. The new group then stays empty and its lease expires.
     #[must_use]
     pub fn after_takeover(&self, me: NodeId, group: Group, sent: Micros, now: Micros) -> Option<Self> {
-        if self.is_active(now) && !self.is_last() || now - sent > TAKEOVER_TIMEOUT {
+        if self.is_active(now) && !self.is_sole_survivor() || now - sent > TAKEOVER_TIMEOUT {
             return None;
         }
         let mut next = self.next_incarnation(me, now);
@@ -157,11 +157,11 @@ impl Lease {
             self.store_deadline(now);
         }
 
-        let is_mine = view.leader == Some(self.me);
+        let is_leader = view.leader == Some(self.me);
         let led_term = self.leadership.as_ref().map(|leadership| leadership.term);
-        let known = self.view.replace(view);
-        self.track_new_peers(known.as_ref(), now);
-        match (led_term, is_mine) {
+        let previous = self.view.replace(view);
+        self.track_new_peers(previous.as_ref(), now);
+        match (led_term, is_leader) {
             (Some(term), true) if Some(term) == self.term() => self.track_new_members(now),
             (_, true) => self.become_leader(now),
             (Some(_), false) => {
@@ -169,12 +169,12 @@ impl Lease {
                 // A former leader must obtain a new grant.
                 self.membership.lease = NEVER;
                 // A leader receives no heartbeats, so its last quorum round counts as its last contact with the group.
-                let quorum_round = known.as_ref().map_or(NEVER, |known| known.quorum_round);
+                let quorum_round = previous.as_ref().map_or(NEVER, |previous| previous.quorum_round);
                 self.membership.group_seen = self.membership.group_seen.max(quorum_round);
             }
             (None, false) => {}
         }
-        if known.and_then(|known| known.leader) != self.leader() {
+        if previous.and_then(|previous| previous.leader) != self.leader() {
             self.membership.newest_grant = 0;
         }
     }
@@ -191,10 +191,10 @@ impl Lease {
             Message::Ping { at } => self.on_ping(from, at, now),
             Message::Pong { leader, .. } => self.on_pong(leader, now),
             Message::Join { server } => self.on_join(from, server, now),
-            Message::Idle { server, asked_at } => {
+            Message::Idle { server, pinged_at } => {
                 // Unregistered servers do not count.
                 if self.servers.contains(&server) {
-                    self.membership.record_idle(server, from, asked_at, now);
+                    self.membership.record_idle(server, from, pinged_at, now);
                 }
             }
             Message::Gone { group } => {
@@ -211,7 +211,7 @@ impl Lease {
             return;
         }
         self.refresh_deadline(now);
-        if self.is_lost(now) {
+        if self.has_lost_contact(now) {
             return self.leave();
         }
         // A node without a group is only observing, so it reads half as often.
@@ -312,7 +312,7 @@ impl Lease {
     }
 
     /// Returns `true` if this node is a member, not the leader, and all other members are proven dead.
-    fn is_last(&self) -> bool {
+    fn is_sole_survivor(&self) -> bool {
         let mut others = self.members().iter().filter(|(_, server)| **server != self.server);
         self.leadership.is_none() && others.all(|(node, _)| self.proofs.is_dead(*node))
     }
@@ -325,7 +325,7 @@ impl Lease {
         }
     }
 
-    fn is_lost(&self, now: Micros) -> bool {
+    fn has_lost_contact(&self, now: Micros) -> bool {
         let limit = self.settings.leave_after;
         match &self.leadership {
             Some(leadership) => now - self.quorum_until().max(leadership.began) > limit,
@@ -334,19 +334,19 @@ impl Lease {
     }
 
     /// Marks new members as just heard from, so that earlier probes cannot prove them dead.
-    fn track_new_peers(&mut self, known: Option<&RaftView>, now: Micros) {
-        if known.is_none() {
+    fn track_new_peers(&mut self, previous: Option<&RaftView>, now: Micros) {
+        if previous.is_none() {
             self.membership.group_seen = now;
         }
         let Some(view) = &self.view else { return };
         for node in view.members.keys() {
-            if known.is_none_or(|known| !known.members.contains_key(node)) {
+            if previous.is_none_or(|previous| !previous.members.contains_key(node)) {
                 self.proofs.record_alive(*node, now);
             }
         }
         let row = &self.watch.members;
         self.proofs
-            .forget(|node| view.members.contains_key(node) || row.contains_key(node));
+            .retain(|node| view.members.contains_key(node) || row.contains_key(node));
     }
 }
 
@@ -361,8 +361,8 @@ impl Default for Periodic {
 }
 
 impl Periodic {
-    pub(super) fn restart_if_due(&mut self, now: Micros, pause: Micros) -> bool {
-        let is_due = now - self.0 >= pause;
+    pub(super) fn restart_if_due(&mut self, now: Micros, interval: Micros) -> bool {
+        let is_due = now - self.0 >= interval;
         if is_due {
             self.0 = now;
         }

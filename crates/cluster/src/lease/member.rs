@@ -41,7 +41,7 @@ pub(super) struct Membership {
     idle: BTreeMap<ServerId, Idle>,
     /// Time of this process's last takeover attempt.
     pub(super) takeover_tried_at: Micros,
-    number: u64,
+    last_request_number: u64,
     /// Number and send time of each outstanding request.
     requests: VecDeque<(u64, Micros)>,
     /// Number and arrival time of each recent grant.
@@ -64,7 +64,7 @@ impl Membership {
             group_seen: now,
             idle: BTreeMap::new(),
             takeover_tried_at: NEVER,
-            number: 0,
+            last_request_number: 0,
             requests: VecDeque::new(),
             grants: VecDeque::new(),
             renewed_after: 0,
@@ -87,33 +87,33 @@ impl Membership {
         self.update_idle(server, None, at, at);
     }
 
-    /// Records an idle reply to a ping sent at `asked_at`.
+    /// Records an idle reply to a ping sent at `pinged_at`.
     ///
-    /// The reply extends the idle interval only to `asked_at`, since the node may have taken over while it was in
+    /// The reply extends the idle interval only to `pinged_at`, since the node may have taken over while it was in
     /// transit. A new interval starts only at `now`, since the reply says nothing about the server's earlier
     /// incarnations.
     pub(super) fn record_idle(&mut self, server: ServerId, node: NodeId, asked_at: Micros, now: Micros) {
         self.update_idle(server, Some(node), now, asked_at);
     }
 
-    fn update_idle(&mut self, server: ServerId, node: Option<NodeId>, since: Micros, until: Micros) {
-        let since = Idle {
+    fn update_idle(&mut self, server: ServerId, node: Option<NodeId>, interval: Micros, until: Micros) {
+        let interval = Idle {
             node,
-            first: since,
+            first: interval,
             last: until,
         };
-        let known = self.idle.entry(server).or_insert_with(|| since.clone());
+        let known = self.idle.entry(server).or_insert_with(|| interval.clone());
         if known.node == node {
             known.last = known.last.max(until);
         } else {
-            *known = since;
+            *known = interval;
         }
     }
 
     fn next_request(&mut self, now: Micros) -> u64 {
-        self.number += 1;
-        remember(&mut self.requests, (self.number, now));
-        self.number
+        self.last_request_number += 1;
+        push_bounded(&mut self.requests, (self.last_request_number, now));
+        self.last_request_number
     }
 
     /// Returns the number of the latest grant received by `at`, or 0 if there is none.
@@ -126,7 +126,7 @@ impl Membership {
     }
 }
 
-fn remember(list: &mut VecDeque<(u64, Micros)>, entry: (u64, Micros)) {
+fn push_bounded(list: &mut VecDeque<(u64, Micros)>, entry: (u64, Micros)) {
     if list.len() == MAX_REMEMBERED {
         list.pop_front();
     }
@@ -159,19 +159,19 @@ impl Lease {
             return;
         };
 
-        let counted_from = if self.has_bug(Bug::Sending) { now } else { sent };
+        let counted_from = if self.has_bug(Bug::LeaseFromReceipt) { now } else { sent };
         let membership = &mut self.membership;
         membership.newest_grant = membership.newest_grant.max(number);
         membership.lease = membership
             .lease
-            .max(counted_from.saturating_add(grant.lasts.min(self.settings.member_lease)));
+            .max(counted_from.saturating_add(grant.ttl.min(self.settings.member_lease)));
         membership.last_grant_received = now;
         membership.group_seen = now;
-        remember(&mut membership.grants, (number, now));
-        self.watch.renewed_at = self.watch.renewed_at.max(sent.saturating_sub(grant.database_away));
+        push_bounded(&mut membership.grants, (number, now));
+        self.watch.renewed_at = self.watch.renewed_at.max(sent.saturating_sub(grant.since_renewal));
     }
 
-    pub(super) fn on_ping(&mut self, from: NodeId, asked_at: Micros, now: Micros) {
+    pub(super) fn on_ping(&mut self, from: NodeId, pinged_at: Micros, now: Micros) {
         let leader = self.leader();
         match self.group() {
             Some(group) if self.is_active(now) => self.send(from, Message::Pong { group, leader }),
@@ -180,7 +180,7 @@ impl Lease {
             // Stay silent for 4 s after a takeover attempt, which may have succeeded without our knowing yet.
             None if now - self.membership.takeover_tried_at > TAKEOVER_TIMEOUT => {
                 let server = self.server;
-                self.send(from, Message::Idle { server, asked_at });
+                self.send(from, Message::Idle { server, pinged_at });
             }
             None => {}
         }
@@ -237,17 +237,17 @@ impl Lease {
     /// Renews the group lease on behalf of a leader that cannot reach the database. Does nothing if the leader has
     /// stopped issuing grants, so that its lease expires.
     fn renew_for_leader(&mut self, now: Micros) {
-        let pause = self.settings.renew_interval;
+        let interval = self.settings.renew_interval;
         if !self.is_active(now) {
-        return;
+            return;
         }
         let Some(group) = self.group() else {
             return;
         };
         let is_granting = now - self.membership.last_grant_received <= 2 * self.settings.request_interval;
         if is_granting
-            && self.watch.is_unchanged_for(group, now, 2 * pause)
-            && self.membership.renew.restart_if_due(now, pause)
+            && self.watch.is_unchanged_for(group, now, 2 * interval)
+            && self.membership.renew.restart_if_due(now, interval)
         {
             self.emit(Effect::RenewRow {
                 group,
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_leader_stays_a_member_until_it_has_no_group_for_a_while() {
+    fn former_leader_leaves_only_after_contact_timeout() {
         let settings = Settings::default();
         let leave_after = settings.leave_after;
         let mut lease = Lease::new(NodeId(1), ServerId(0), 1 << 50, settings, 0);

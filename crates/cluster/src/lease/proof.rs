@@ -28,7 +28,7 @@ impl Proofs {
         self.dead.contains_key(&node)
     }
 
-    pub(super) fn forget(&mut self, is_known: impl Fn(&NodeId) -> bool) {
+    pub(super) fn retain(&mut self, is_known: impl Fn(&NodeId) -> bool) {
         self.last_heard.retain(|node, _| is_known(node));
         self.dead.retain(|node, _| is_known(node));
     }
@@ -36,7 +36,7 @@ impl Proofs {
 
 impl Lease {
     /// Handles the result of an [`Effect::Probe`] that started at `began`.
-    pub fn on_probe_result(&mut self, server: ServerId, answer: ProbeResult, began: Micros, now: Micros) {
+    pub fn on_probe_result(&mut self, server: ServerId, result: ProbeResult, began: Micros, now: Micros) {
         if !self.settings.trust_refused || self.has_left() {
             return;
         }
@@ -49,19 +49,19 @@ impl Lease {
             .map(|(n, s)| (*n, *s))
             .collect();
         let mut is_new = false;
-        for (node, at) in known {
+        for (node, node_server) in known {
             let heard_at = *self.proofs.last_heard.entry(node).or_insert(now);
             // A lower ID proves nothing: that process may have taken over under the higher ID without knowing it yet.
-            let is_later = match answer {
+            let is_gone = match result {
                 ProbeResult::Refused => true,
-                ProbeResult::Alive(answering) => answering > node,
+                ProbeResult::Alive(responder) => responder > node,
             };
-            if at == server && is_later && (began > heard_at || self.has_bug(Bug::Early)) {
+            if node_server == server && is_gone && (began > heard_at || self.has_bug(Bug::TrustEarlyProbe)) {
                 is_new |= self.proofs.dead.insert(node, began).is_none();
             }
         }
 
-        if let ProbeResult::Alive(node) = answer
+        if let ProbeResult::Alive(node) = result
             && self.proofs.last_heard.contains_key(&node)
         {
             self.proofs.record_alive(node, now);
@@ -70,12 +70,12 @@ impl Lease {
             // This node may now be the sole survivor, so check whether it can take over.
             self.emit(Effect::ReadRow);
         }
-        if answer == ProbeResult::Refused && self.servers.contains(&server) {
+        if result == ProbeResult::Refused && self.servers.contains(&server) {
             // A server with no running process counts as idle.
             self.membership.record_no_process(server, began);
         }
         // A replacement process could take over, so only a refused connection shows that the server is harmless.
-        if let (ProbeResult::Refused, Some(leadership)) = (answer, &mut self.leadership) {
+        if let (ProbeResult::Refused, Some(leadership)) = (result, &mut self.leadership) {
             let proven = leadership.refused_at.entry(server).or_insert(NEVER);
             *proven = (*proven).max(began);
         }

@@ -48,9 +48,9 @@ pub struct Settings {
     pub leave_after: Micros,
     /// Time for which two members may be disconnected before one stops receiving grants. The sum with `dead_after` must
     /// stay below the 6 s failure detection target.
-    pub pair_cut_after: Micros,
+    pub broken_link_timeout: Micros,
     /// Maximum time a group may stay active without the database.
-    pub database_away: Micros,
+    pub max_database_outage: Micros,
     /// Whether a refused connection counts as proof of death. Must be `false` if a firewall refuses connections on
     /// behalf of unreachable machines.
     pub trust_refused: bool,
@@ -75,8 +75,8 @@ impl Default for Settings {
             ping_interval: 350_000,
             quiet_time: 3 * SECOND,
             leave_after: 15 * SECOND,
-            pair_cut_after: 1_900_000,
-            database_away: 600 * SECOND,
+            broken_link_timeout: 1_900_000,
+            max_database_outage: 600 * SECOND,
             trust_refused: true,
         }
     }

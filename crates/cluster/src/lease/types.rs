@@ -52,7 +52,7 @@ pub enum Message {
         server: ServerId,
         /// The ping's timestamp, echoed back. The sender was idle at some point after this, however long the reply is
         /// delayed.
-        asked_at: Micros,
+        pinged_at: Micros,
     },
 }
 
@@ -77,9 +77,9 @@ pub struct Grant {
     /// Sequence number of the request being granted.
     pub number: u64,
     /// Lease duration, measured from when the request was sent. A zero-length grant only solicits a confirmation.
-    pub lasts: Micros,
+    pub ttl: Micros,
     /// Time since the row was last renewed. Lets the database outage limit survive a change of leader.
-    pub database_away: Micros,
+    pub since_renewal: Micros,
 }
 
 /// The single row of the `cluster` table.
@@ -217,7 +217,7 @@ pub enum Effect {
         /// listed, or the lease was released.
         reason: TakeoverReason,
         /// Local time of the request, to be passed back with the result.
-        asked_at: Micros,
+        requested_at: Micros,
     },
     /// Connect to the server's cluster port, to see whether its process is gone. Report with `on_probe_result`.
     Probe(ServerId),

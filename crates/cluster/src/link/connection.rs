@@ -14,7 +14,7 @@ use super::core::{Admitted, Core};
 use super::frame::{Header, MAX_BODY_BYTES, MAX_FRAME_BYTES, Outcome, invalid, put};
 use super::handshake::{HandshakeDone, Reader, Writer};
 use super::hello::Purpose;
-use super::receiver::{From, LinkEvent};
+use super::receiver::{LinkEvent, Origin};
 use crate::Group;
 
 /// Frames are coalesced into a single write until it reaches this size.
@@ -61,26 +61,26 @@ async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) 
         admitted: &admitted,
         version: handshake.version,
     };
-    let ended = match control {
+    let result = match control {
         Some((control, queued)) => {
-            let ended = tokio::select! {
-                ended = connection_io.read_control(handshake.frames, &control) => ended,
-                ended = connection_io.write_control(handshake.writer, queued) => ended,
+            let result = tokio::select! {
+                result = connection_io.read_control(handshake.frames, &control) => result,
+                result = connection_io.write_control(handshake.writer, queued) => result,
                 () = admitted.close.cancelled() => Ok(()),
                 () = core.stop.cancelled() => Ok(()),
             };
             control.close();
-            ended
+            result
         }
         None => tokio::select! {
-            ended = connection_io.read_data(handshake.frames) => ended,
-            ended = connection_io.write_data(handshake.writer) => ended,
+            result = connection_io.read_data(handshake.frames) => result,
+            result = connection_io.write_data(handshake.writer) => result,
             () = admitted.close.cancelled() => Ok(()),
             () = core.stop.cancelled() => Ok(()),
         },
     };
 
-    if let Err(error) = ended {
+    if let Err(error) = result {
         tracing::debug!(target: "cluster", %node, ?purpose, "link closed: {error}");
     }
     admitted.close.cancel();
@@ -96,7 +96,10 @@ impl ConnectionIo<'_> {
     /// Reads the next frame, failing if the idle timeout elapses first.
     async fn next(&self, frames: &mut Reader) -> io::Result<(Header, Bytes)> {
         let before = frames.bytes_read();
-        let frame = timeout(self.core.settings.silence, frames.next(self.version, MAX_FRAME_BYTES));
+        let frame = timeout(
+            self.core.settings.idle_timeout,
+            frames.next(self.version, MAX_FRAME_BYTES),
+        );
         let frame = frame.await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         let peer = &self.admitted.peer;
         peer.mark_heard(Instant::now());
@@ -131,14 +134,14 @@ impl ConnectionIo<'_> {
                     let _ = control.put(Header::Pong { stamp }, Bytes::new());
                 }
                 Header::Pong { stamp } => {
-                    let taken = self.now_us().saturating_sub(stamp).max(1);
-                    self.admitted.peer.round_trip_us.store(taken, Ordering::Relaxed);
+                    let rtt = self.now_us().saturating_sub(stamp).max(1);
+                    self.admitted.peer.round_trip_us.store(rtt, Ordering::Relaxed);
                 }
                 Header::Call { id, kind, group } => self.serve(control, id, kind, group, body)?,
-                Header::Answer { id, outcome } => control.answered(id, outcome, body),
+                Header::Response { id, outcome } => control.on_response(id, outcome, body),
                 Header::Notification { kind, group } => {
                     if self.is_ours(group) {
-                        self.core.receiver.on_notification(self.from(group), kind, body);
+                        self.core.receiver.on_notification(self.origin(group), kind, body);
                     }
                 }
                 _ => return Err(invalid("unexpected frame on a control connection")),
@@ -150,8 +153,8 @@ impl ConnectionIo<'_> {
         group.is_none() || group == self.core.group()
     }
 
-    fn from(&self, group: Option<Group>) -> From {
-        From {
+    fn origin(&self, group: Option<Group>) -> Origin {
+        Origin {
             node: self.admitted.peer.node,
             group,
         }
@@ -159,33 +162,33 @@ impl ConnectionIo<'_> {
 
     /// Spawns a task to handle a request, or rejects the request immediately.
     fn serve(&self, control: &Arc<Control>, id: u64, kind: u8, group: Option<Group>, body: Bytes) -> io::Result<()> {
-        let refuse = |outcome| {
+        let reject = |outcome| {
             control
-                .put(Header::Answer { id, outcome }, Bytes::new())
+                .put(Header::Response { id, outcome }, Bytes::new())
                 .map_err(|_| invalid("peer is sending requests without reading responses"))
         };
         if !self.is_ours(group) {
-            return refuse(Outcome::OtherGroup);
+            return reject(Outcome::OtherGroup);
         }
-        let Ok(permit) = Arc::clone(&self.admitted.peer.serving).try_acquire_owned() else {
-            return refuse(Outcome::Busy);
+        let Ok(permit) = Arc::clone(&self.admitted.peer.call_permits).try_acquire_owned() else {
+            return reject(Outcome::Busy);
         };
 
-        let serving = self.core.receiver.on_call(self.from(group), kind, body);
+        let handler = self.core.receiver.on_call(self.origin(group), kind, body);
         let (control, core) = (Arc::clone(control), Arc::clone(self.core));
         let gone = self.admitted.peer.gone.clone();
         self.core.runtime.spawn(async move {
-            let served = tokio::select! {
-                served = serving => served,
+            let result = tokio::select! {
+                result = handler => result,
                 () = gone.cancelled() => return,
                 () = core.stop.cancelled() => return,
             };
-            let (outcome, body) = match served {
+            let (outcome, body) = match result {
                 Ok(body) if body.len() <= MAX_BODY_BYTES => (Outcome::Done, body),
                 Err(failure) if failure.0.len() <= MAX_BODY_BYTES => (Outcome::Failed, failure.0),
                 _ => (Outcome::TooLong, Bytes::new()),
             };
-            control.answer(id, outcome, body).await;
+            control.respond(id, outcome, body).await;
             drop(permit);
         });
         Ok(())
@@ -219,11 +222,11 @@ impl ConnectionIo<'_> {
                     if self.core.group() != self.admitted.group {
                         return Err(invalid("group has changed"));
                     }
-                    let arrived = peer.arrive(number, body).await;
-                    arrived.map_err(|_| invalid("gap in message sequence"))?;
+                    let result = peer.receive(number, body).await;
+                    result.map_err(|_| invalid("gap in message sequence"))?;
                 }
-                Header::Handled { number } => {
-                    if !peer.window.lock().handled(number) {
+                Header::Ack { number } => {
+                    if !peer.window.lock().ack(number) {
                         return Err(invalid("ack for a message that was never sent"));
                     }
                 }
@@ -263,7 +266,7 @@ impl ConnectionIo<'_> {
         let peer = &self.admitted.peer;
         let number = peer.handled.load(Ordering::Acquire);
         if number > acked {
-            put(out, self.version, &Header::Handled { number }, &[]);
+            put(out, self.version, &Header::Ack { number }, &[]);
             peer.acked.store(number, Ordering::Release);
         }
         number

@@ -50,7 +50,7 @@ type Caller = oneshot::Sender<(Outcome, Bytes)>;
 pub(crate) struct Control {
     queue: mpsc::Sender<Queued>,
     waiting: Mutex<HashMap<u64, Caller, RandomState>>,
-    next: AtomicU64,
+    next_id: AtomicU64,
 }
 
 /// Removes a request when its caller stops waiting.
@@ -71,7 +71,7 @@ impl Control {
         let control = Self {
             queue,
             waiting: Mutex::default(),
-            next: AtomicU64::new(1),
+            next_id: AtomicU64::new(1),
         };
         (control, queued)
     }
@@ -83,11 +83,11 @@ impl Control {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let answer = self.expect_answer(id)?;
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let response = self.expect_response(id)?;
         let _waiting = Waiting { control: self, id };
         self.put(Header::Call { id, kind, group }, body)?;
-        let (outcome, body) = timeout_at(deadline, answer)
+        let (outcome, body) = timeout_at(deadline, response)
             .await
             .map_err(|_| CallError::Deadline)?
             .map_err(|_| CallError::Unreachable)?;
@@ -116,13 +116,13 @@ impl Control {
     }
 
     /// Queues a response, waiting for room if necessary.
-    pub(crate) async fn answer(&self, id: u64, outcome: Outcome, body: Bytes) {
+    pub(crate) async fn respond(&self, id: u64, outcome: Outcome, body: Bytes) {
         // If the connection has closed, the caller has already seen an error.
-        let _ = self.queue.send((Header::Answer { id, outcome }, body)).await;
+        let _ = self.queue.send((Header::Response { id, outcome }, body)).await;
     }
 
     /// Passes a response to its caller, or drops it if the caller has stopped waiting.
-    pub(crate) fn answered(&self, id: u64, outcome: Outcome, body: Bytes) {
+    pub(crate) fn on_response(&self, id: u64, outcome: Outcome, body: Bytes) {
         if let Some(waiting) = self.waiting.lock().remove(&id) {
             let _ = waiting.send((outcome, body));
         }
@@ -133,13 +133,13 @@ impl Control {
         self.waiting.lock().clear();
     }
 
-    fn expect_answer(&self, id: u64) -> Result<oneshot::Receiver<(Outcome, Bytes)>, CallError> {
+    fn expect_response(&self, id: u64) -> Result<oneshot::Receiver<(Outcome, Bytes)>, CallError> {
         let mut waiting = self.waiting.lock();
         if waiting.len() >= MAX_CALLS_IN_FLIGHT {
             return Err(CallError::Busy);
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         waiting.insert(id, reply);
-        Ok(answer)
+        Ok(response)
     }
 }

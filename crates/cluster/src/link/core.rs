@@ -19,11 +19,11 @@ use super::connection;
 use super::control::Control;
 use super::dial::keep_connected;
 use super::frame::Header;
-use super::handshake::{HandshakeDone, HandshakeError, answer};
-use super::hello::{Hello, Purpose, Refusal, send_frame};
+use super::handshake::{HandshakeDone, HandshakeError, respond};
+use super::hello::{Hello, Purpose, Rejection, send_frame};
 use super::identity::Identity;
 use super::listener::{PendingConnections, PendingSlot};
-use super::peer::{ActiveConnection, Arrived, Peer};
+use super::peer::{ActiveConnection, InboundMessage, Peer};
 use super::receiver::Receiver;
 use super::settings::LinkSettings;
 use crate::{Group, NodeId};
@@ -52,11 +52,11 @@ pub(crate) struct Core {
     /// Origin for ping timestamps.
     pub(crate) began: Instant,
     /// Number of connections dropped without being authenticated as a peer.
-    pub(crate) strangers: AtomicU64,
+    pub(crate) unauthenticated: AtomicU64,
     pub(crate) group: Mutex<Option<Group>>,
     peers: Mutex<HashMap<NodeId, Arc<Peer>, RandomState>>,
     dead: Mutex<BTreeSet<NodeId>>,
-    connections: AtomicU64,
+    last_connection_id: AtomicU64,
     pending: Arc<PendingConnections>,
 }
 
@@ -97,11 +97,11 @@ impl Core {
             random,
             stop: CancellationToken::new(),
             began: Instant::now(),
-            strangers: AtomicU64::new(0),
+            unauthenticated: AtomicU64::new(0),
             group: Mutex::new(None),
             peers: Mutex::default(),
             dead: Mutex::default(),
-            connections: AtomicU64::new(0),
+            last_connection_id: AtomicU64::new(0),
             pending: Arc::default(),
         }
     }
@@ -136,7 +136,7 @@ impl Core {
             to,
             received: known.map_or(0, |peer| peer.received()),
         };
-        hello.trimmed()
+        hello.truncated()
     }
 
     /// Builds the reply to an initiator's `Hello`.
@@ -145,23 +145,23 @@ impl Core {
     }
 
     /// Returns the peer for `node`, creating it and spawning its tasks if necessary.
-    pub(crate) fn get_or_add_peer(self: &Arc<Self>, node: NodeId) -> Result<Arc<Peer>, Refusal> {
+    pub(crate) fn get_or_add_peer(self: &Arc<Self>, node: NodeId) -> Result<Arc<Peer>, Rejection> {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&node) {
             return Ok(Arc::clone(peer));
         }
         if self.dead.lock().contains(&node) {
-            return Err(Refusal::Dead);
+            return Err(Rejection::Dead);
         }
         if peers.len() >= MAX_PEERS {
-            return Err(Refusal::Full);
+            return Err(Rejection::Full);
         }
-        let (peer, arrivals) = Peer::new(node);
+        let (peer, inbound) = Peer::new(node);
         peers.insert(node, Arc::clone(&peer));
         drop(peers);
 
         self.data_runtime()
-            .spawn(handle_arrivals(Arc::clone(self), Arc::clone(&peer), arrivals));
+            .spawn(deliver_inbound(Arc::clone(self), Arc::clone(&peer), inbound));
         for purpose in [Purpose::Control, Purpose::Data] {
             self.runtime
                 .spawn(keep_connected(Arc::clone(self), Arc::clone(&peer), purpose));
@@ -190,28 +190,28 @@ impl Core {
         self: &Arc<Self>,
         hello: &Hello,
         purpose: Purpose,
-        we_called: bool,
-    ) -> Result<Admitted, Refusal> {
+        is_initiator: bool,
+    ) -> Result<Admitted, Rejection> {
         let group = self.group();
         if purpose == Purpose::Data && (group.is_none() || group != hello.group) {
-            return Err(Refusal::OtherGroup);
+            return Err(Rejection::OtherGroup);
         }
 
         let peer = self.get_or_add_peer(hello.node)?;
-        let connection = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
+        let connection = self.last_connection_id.fetch_add(1, Ordering::Relaxed) + 1;
         let control = (purpose == Purpose::Control).then(Control::new);
         let control = control.map(|(control, queued)| (Arc::new(control), queued));
         let close = peer.gone.child_token();
         let active = ActiveConnection {
             connection,
-            preferred: we_called == (self.node() < hello.node),
+            preferred: is_initiator == (self.node() < hello.node),
             close: close.clone(),
             group,
             control: control.as_ref().map(|(control, _)| Arc::clone(control)),
             hello: hello.clone(),
         };
         if !peer.admit(purpose, active, hello.received) {
-            return Err(Refusal::Superfluous);
+            return Err(Rejection::Duplicate);
         }
         peer.mark_heard(Instant::now());
         Ok(Admitted {
@@ -224,8 +224,8 @@ impl Core {
         })
     }
 
-    fn count_stranger(&self, reason: &'static str) {
-        self.strangers.fetch_add(1, Ordering::Relaxed);
+    fn count_unauthenticated(&self, reason: &'static str) {
+        self.unauthenticated.fetch_add(1, Ordering::Relaxed);
         base::metrics::CLUSTER_STRANGERS.with(reason).increment();
     }
 }
@@ -239,21 +239,21 @@ pub(crate) async fn accept(core: Arc<Core>, listener: ListenSocket) {
             () = core.stop.cancelled() => return,
         };
         match accepted {
-            Ok((stream, address)) => match core.pending.enter(address.ip()) {
+            Ok((stream, address)) => match core.pending.try_acquire(address.ip()) {
                 Some(slot) => {
                     let handling = handle_incoming(Arc::clone(&core), stream, address.ip(), slot);
                     drop(core.runtime.spawn(handling));
                 }
-                None => core.count_stranger("full"),
+                None => core.count_unauthenticated("full"),
             },
             // Out of file descriptors or memory. Back off to let other connections close.
-            Err(error) if is_shortage(&error) => tokio::time::sleep(core.settings.ping_interval).await,
+            Err(error) if is_resource_exhaustion(&error) => tokio::time::sleep(core.settings.ping_interval).await,
             Err(_) => {}
         }
     }
 }
 
-fn is_shortage(error: &io::Error) -> bool {
+fn is_resource_exhaustion(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
         Some(nix::libc::EMFILE | nix::libc::ENFILE | nix::libc::ENOMEM | nix::libc::ENOBUFS)
@@ -262,23 +262,23 @@ fn is_shortage(error: &io::Error) -> bool {
 
 async fn handle_incoming(core: Arc<Core>, stream: Socket, address: IpAddr, slot: PendingSlot) {
     let handshake = tokio::select! {
-        handshake = answer(&core, stream) => handshake,
+        handshake = respond(&core, stream) => handshake,
         () = core.stop.cancelled() => return,
     };
     drop(slot);
     match handshake {
         Ok(handshake) => welcome(core, handshake).await,
-        Err(HandshakeError::Refused(Refusal::NotRegistered)) => {
-            core.count_stranger("not-registered");
+        Err(HandshakeError::Rejected(Rejection::NotRegistered)) => {
+            core.count_unauthenticated("not-registered");
             if let Some(servers) = core.identity.servers() {
-                servers.on_refused(address);
+                servers.on_rejected(address);
             }
         }
-        Err(HandshakeError::Refused(refusal)) => {
-            tracing::debug!(target: "cluster", %address, "rejected peer connection: {refusal}");
+        Err(HandshakeError::Rejected(rejection)) => {
+            tracing::debug!(target: "cluster", %address, "rejected peer connection: {rejection}");
         }
         Err(error) => {
-            core.count_stranger("stranger");
+            core.count_unauthenticated("stranger");
             tracing::debug!(target: "cluster", %address, "closed unauthenticated connection: {error}");
         }
     }
@@ -294,7 +294,7 @@ async fn welcome(core: Arc<Core>, mut handshake: HandshakeDone) {
     match core.admit(&handshake.hello, purpose, false) {
         Ok(admitted) => {
             let sent = tokio::time::timeout(
-                core.settings.silence,
+                core.settings.idle_timeout,
                 send_frame(&mut handshake.writer, &Header::Welcome),
             )
             .await;
@@ -304,22 +304,22 @@ async fn welcome(core: Arc<Core>, mut handshake: HandshakeDone) {
                 admitted.abandon();
             }
         }
-        Err(refusal) => {
-            let _ = send_frame(&mut handshake.writer, &Header::Refused(refusal)).await;
+        Err(rejection) => {
+            let _ = send_frame(&mut handshake.writer, &Header::Rejected(rejection)).await;
         }
     }
 }
 
 /// Delivers a peer's messages to the handler one at a time, across reconnects, and schedules acks. Messages received
 /// before the peer died are still delivered.
-async fn handle_arrivals(core: Arc<Core>, peer: Arc<Peer>, mut arrivals: mpsc::Receiver<Arrived>) {
+async fn deliver_inbound(core: Arc<Core>, peer: Arc<Peer>, mut inbound: mpsc::Receiver<InboundMessage>) {
     let ack_timer = tokio::time::sleep(ACK_DELAY);
     tokio::pin!(ack_timer);
     let mut is_armed = false;
     loop {
-        let arrival = tokio::select! {
+        let message = tokio::select! {
             biased;
-            arrival = arrivals.recv() => arrival,
+            message = inbound.recv() => message,
             () = peer.gone.cancelled() => return,
             () = core.stop.cancelled() => return,
             () = &mut ack_timer, if is_armed => {
@@ -330,7 +330,7 @@ async fn handle_arrivals(core: Arc<Core>, peer: Arc<Peer>, mut arrivals: mpsc::R
                 continue;
             }
         };
-        let Some((number, body)) = arrival else { return };
+        let Some((number, body)) = message else { return };
         core.receiver.on_data(peer.node, body).await;
         peer.handled.store(number, Ordering::Release);
         if !is_armed {

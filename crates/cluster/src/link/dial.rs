@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::connection;
 use super::core::Core;
-use super::handshake::{HandshakeError, call};
-use super::hello::{Purpose, Refusal};
+use super::handshake::{HandshakeError, initiate};
+use super::hello::{Purpose, Rejection};
 use super::peer::Peer;
 use super::receiver::LinkEvent;
 
@@ -22,13 +22,13 @@ pub(crate) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, purpose: Pu
     let mut failures = 0;
     loop {
         let attempt = async {
-            if !is_wanted(&core, &peer, purpose) {
+            if !should_dial(&core, &peer, purpose) {
                 peer.changed(purpose).await;
                 failures = 0;
                 return;
             }
             wait_before_retry(&core, &peer, purpose, failures).await;
-            if !is_wanted(&core, &peer, purpose) {
+            if !should_dial(&core, &peer, purpose) {
                 return;
             }
             failures = if try_once(&core, &peer, purpose).await {
@@ -45,7 +45,7 @@ pub(crate) async fn keep_connected(core: Arc<Core>, peer: Arc<Peer>, purpose: Pu
     }
 }
 
-fn is_wanted(core: &Core, peer: &Peer, purpose: Purpose) -> bool {
+fn should_dial(core: &Core, peer: &Peer, purpose: Purpose) -> bool {
     let is_possible = purpose != Purpose::Data || core.group().is_some();
     is_possible && !peer.is_up(purpose) && !peer.addresses.lock().is_empty()
 }
@@ -55,18 +55,18 @@ async fn wait_before_retry(core: &Core, peer: &Peer, purpose: Purpose, failures:
     if peer.node < core.node() {
         tokio::time::sleep(HIGHER_ID_DELAY).await;
     }
-    let longest = MIN_RETRY_DELAY
+    let backoff = MIN_RETRY_DELAY
         .saturating_mul(1 << failures.min(16))
         .min(MAX_RETRY_DELAY);
     // Wait between 50% and 100% of the backoff.
-    let share = 512 + u32::try_from((core.random)() % 513).expect("remainder fits in u32");
-    let _ = tokio::time::timeout(longest * share / 1024, peer.changed(purpose)).await;
+    let jitter = 512 + u32::try_from((core.random)() % 513).expect("remainder fits in u32");
+    let _ = tokio::time::timeout(backoff * jitter / 1024, peer.changed(purpose)).await;
 }
 
 async fn try_once(core: &Arc<Core>, peer: &Arc<Peer>, purpose: Purpose) -> bool {
     let addresses = peer.addresses.lock().clone();
     for address in addresses {
-        match call(core, address, purpose, Some(peer.node)).await {
+        match initiate(core, address, purpose, Some(peer.node)).await {
             Ok(handshake) => {
                 if let Ok(admitted) = core.admit(&handshake.hello, purpose, true) {
                     connection::start(core, admitted, handshake);
@@ -74,8 +74,8 @@ async fn try_once(core: &Arc<Core>, peer: &Arc<Peer>, purpose: Purpose) -> bool 
                 }
             }
             Err(HandshakeError::ConnectionRefused) => {}
-            Err(HandshakeError::Refused(Refusal::Dead)) => {
-                core.receiver.on_event(LinkEvent::TurnedAway { node: peer.node });
+            Err(HandshakeError::Rejected(Rejection::Dead)) => {
+                core.receiver.on_event(LinkEvent::RejectedAsDead { node: peer.node });
             }
             Err(error) => {
                 tracing::debug!(target: "cluster", node = %peer.node, %address, "failed to connect to peer: {error}");

@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::hello::{Hello, Refusal};
+use super::hello::{Hello, Rejection};
 use crate::Group;
 
 /// Maximum body size: 1 MiB, four times the largest stanza. Larger payloads, such as snapshots, are sent in chunks.
@@ -34,7 +34,7 @@ pub(crate) enum Header {
     /// The responder accepts the connection.
     Welcome,
     /// The responder rejects the connection.
-    Refused(Refusal),
+    Rejected(Rejection),
     /// Keepalive. `stamp` is opaque to the recipient, which echoes it in `Pong`.
     Ping { stamp: u64 },
     /// Reply to a ping.
@@ -42,13 +42,13 @@ pub(crate) enum Header {
     /// A request, optionally restricted to a group.
     Call { id: u64, kind: u8, group: Option<Group> },
     /// Response to the request with the same `id`.
-    Answer { id: u64, outcome: Outcome },
+    Response { id: u64, outcome: Outcome },
     /// A one-way message.
     Notification { kind: u8, group: Option<Group> },
     /// A message in the ordered stream, with its sequence number.
     Data { number: u64 },
     /// Cumulative ack: all messages up to and including this number have been handled.
-    Handled { number: u64 },
+    Ack { number: u64 },
 }
 
 /// Result of a request.
@@ -80,33 +80,37 @@ pub(crate) fn put(out: &mut BytesMut, version: u16, header: &Header, body: &[u8]
 
 /// Reads frames from a byte stream.
 pub(crate) struct Frames<R> {
-    from: R,
+    reader: R,
     buffer: BytesMut,
-    read: u64,
+    bytes_read: u64,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    pub(crate) fn new(from: R) -> Self {
+    pub(crate) fn new(reader: R) -> Self {
         Self {
-            from,
+            reader,
             buffer: BytesMut::new(),
-            read: 0,
+            bytes_read: 0,
         }
     }
 
     /// Creates a reader that starts with the bytes a previous one had buffered.
-    pub(crate) fn resume(from: R, buffer: BytesMut) -> Self {
-        Self { from, buffer, read: 0 }
+    pub(crate) fn resume(reader: R, buffer: BytesMut) -> Self {
+        Self {
+            reader,
+            buffer,
+            bytes_read: 0,
+        }
     }
 
     /// Returns the underlying stream and any unconsumed bytes.
     pub(crate) fn into_parts(self) -> (R, BytesMut) {
-        (self.from, self.buffer)
+        (self.reader, self.buffer)
     }
 
     /// Returns the number of bytes read so far.
     pub(crate) fn bytes_read(&self) -> u64 {
-        self.read
+        self.bytes_read
     }
 
     /// Reads the next frame, which must use `version` and be at most `limit` bytes long.
@@ -119,11 +123,11 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 return parse(frame, version);
             }
             self.buffer.reserve(READ_BYTES);
-            let count = self.from.read_buf(&mut self.buffer).await?;
+            let count = self.reader.read_buf(&mut self.buffer).await?;
             if count == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            self.read += count as u64;
+            self.bytes_read += count as u64;
         }
     }
 }
@@ -153,8 +157,8 @@ fn parse(mut frame: Bytes, version: u16) -> io::Result<(Header, Bytes)> {
     Ok((header, body))
 }
 
-pub(crate) fn invalid(what: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+pub(crate) fn invalid(message: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
 #[cfg(test)]
@@ -171,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_comes_back_whole_or_not_at_all() {
+    fn frame_is_decoded_only_when_complete() {
         let mut out = BytesMut::new();
         put(&mut out, 3, &Header::Data { number: 7 }, b"<message/>");
         for cut in 0..out.len() {
@@ -187,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_body_fits() {
+    fn largest_body_fits_in_frame() {
         let mut out = BytesMut::new();
         let group = Some(Group {
             epoch: u64::MAX,

@@ -18,7 +18,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::core::Core;
 use super::frame::{Frames, HANDSHAKE_VERSION, Header, MAX_HANDSHAKE_BYTES, invalid};
-use super::hello::{Hello, Purpose, Refusal, send_frame};
+use super::hello::{Hello, Purpose, Rejection, send_frame};
 use super::identity::{belongs_to, common_name};
 use super::socket::Socket;
 use crate::NodeId;
@@ -58,24 +58,24 @@ pub enum HandshakeError {
     #[error("connection refused")]
     ConnectionRefused,
     /// A different node than expected responded.
-    #[error("reached {} instead of the expected node", storage::server_name(.0.node.0))]
+    #[error("reached {} instead of the expected node", storage::node_name(.0.node.0))]
     OtherNode(Box<Hello>),
     /// The connection was rejected at the link protocol level.
     #[error("connection rejected: {0}")]
-    Refused(#[from] Refusal),
+    Rejected(#[from] Rejection),
     /// A TCP or TLS error, an invalid frame, an unregistered peer or a timeout.
     #[error("{0}")]
     Failed(#[from] io::Error),
 }
 
 /// Connects to `address` and performs the initiator's side of the handshake.
-pub(crate) async fn call(
+pub(crate) async fn initiate(
     core: &Core,
     address: SocketAddr,
     purpose: Purpose,
     to: Option<NodeId>,
 ) -> Result<HandshakeDone, HandshakeError> {
-    let calling = async {
+    let handshake = async {
         let stream = transport::Socket::connect(address)
             .await
             .map_err(|error| match error.kind() {
@@ -87,10 +87,11 @@ pub(crate) async fn call(
         let stream = connector.connect(common_name(), Socket::new(stream)).await?;
         exchange_hellos(core, stream.into(), purpose, to).await
     };
-    let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, calling).await;
+    let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
     let result = timed.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
-    if let (Err(HandshakeError::Refused(Refusal::NotRegistered)), Some(servers)) = (&result, core.identity.servers()) {
-        servers.on_refused_by(address);
+    if let (Err(HandshakeError::Rejected(Rejection::NotRegistered)), Some(servers)) = (&result, core.identity.servers())
+    {
+        servers.on_rejected_by(address);
     }
     result
 }
@@ -110,56 +111,56 @@ async fn exchange_hellos(
     purpose: Purpose,
     to: Option<NodeId>,
 ) -> Result<HandshakeDone, HandshakeError> {
-    let (mut halves, certificates) = halves(stream);
-    if !core.identity.recognises(&certificates).await? {
+    let (mut halves, certificates) = split_stream(stream);
+    if !core.identity.trusts(&certificates).await? {
         return Err(invalid("peer is not registered in this node's database").into());
     }
     send_frame(&mut halves.1, &Header::Hello(core.hello(purpose, to))).await?;
     let hello = read_hello(&mut halves.0, &certificates).await?;
     if hello.node == core.node() {
-        return Err(Refusal::Myself.into());
+        return Err(Rejection::SelfConnection.into());
     }
     if to.is_some_and(|to| to != hello.node) {
         return Err(HandshakeError::OtherNode(Box::new(hello)));
     }
     match halves.0.next(HANDSHAKE_VERSION, MAX_HANDSHAKE_BYTES).await?.0 {
         Header::Welcome => check_hello(core, halves, hello).map_err(HandshakeError::from),
-        Header::Refused(refusal) => Err(refusal.into()),
+        Header::Rejected(rejection) => Err(rejection.into()),
         _ => Err(invalid("expected a handshake response").into()),
     }
 }
 
 /// Performs the responder's side of the handshake, up to the exchange of `Hello`s. On success, the caller must still
 /// accept or reject the connection.
-pub(crate) async fn answer(core: &Core, stream: transport::Socket) -> Result<HandshakeDone, HandshakeError> {
-    let answering = async {
+pub(crate) async fn respond(core: &Core, stream: transport::Socket) -> Result<HandshakeDone, HandshakeError> {
+    let exchange = async {
         set_socket_options(&stream)?;
         let acceptor = TlsAcceptor::from(Arc::clone(&core.identity.tls_configs().server));
-        let (mut halves, certificates) = halves(acceptor.accept(Socket::new(stream)).await?.into());
-        if !core.identity.recognises(&certificates).await? {
+        let (mut halves, certificates) = split_stream(acceptor.accept(Socket::new(stream)).await?.into());
+        if !core.identity.trusts(&certificates).await? {
             // Read the pending `Hello` first. Closing with unread data would make the kernel discard our rejection.
             let _ = read_hello(&mut halves.0, &certificates).await;
-            let _ = send_frame(&mut halves.1, &Header::Refused(Refusal::NotRegistered)).await;
-            return Err(Refusal::NotRegistered.into());
+            let _ = send_frame(&mut halves.1, &Header::Rejected(Rejection::NotRegistered)).await;
+            return Err(Rejection::NotRegistered.into());
         }
         let hello = read_hello(&mut halves.0, &certificates).await?;
         send_frame(&mut halves.1, &Header::Hello(core.hello_to(&hello))).await?;
         match check_hello(core, halves, hello) {
             Ok(handshake) => Ok(handshake),
-            Err(Rejected(refusal, mut writer)) => {
-                send_frame(&mut writer, &Header::Refused(refusal)).await?;
-                Err(refusal.into())
+            Err(Rejected(rejection, mut writer)) => {
+                send_frame(&mut writer, &Header::Rejected(rejection)).await?;
+                Err(rejection.into())
             }
         }
     };
-    let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, answering).await;
+    let timed = tokio::time::timeout(HANDSHAKE_TIMEOUT, exchange).await;
     timed.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
 type Halves = (Reader, Writer);
 type Certificates = Vec<CertificateDer<'static>>;
 
-fn halves(stream: TlsStream<Socket>) -> (Halves, Certificates) {
+fn split_stream(stream: TlsStream<Socket>) -> (Halves, Certificates) {
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let (reader, writer) = split(stream);
     ((Frames::new(reader), writer), certificates)
@@ -170,7 +171,7 @@ async fn read_hello(frames: &mut Reader, certificates: &Certificates) -> Result<
     let hello = match frames.next(HANDSHAKE_VERSION, MAX_HANDSHAKE_BYTES).await?.0 {
         Header::Hello(hello) => hello,
         // A peer that does not find this node in its database rejects it without sending a `Hello`.
-        Header::Refused(refusal) => return Err(refusal.into()),
+        Header::Rejected(rejection) => return Err(rejection.into()),
         _ => return Err(invalid("expected a hello frame").into()),
     };
     if !belongs_to(certificates.first(), hello.node) {
@@ -180,20 +181,20 @@ async fn read_hello(frames: &mut Reader, certificates: &Certificates) -> Result<
 }
 
 /// A rejection, with the writer needed to send it to the peer.
-struct Rejected(Refusal, Writer);
+struct Rejected(Rejection, Writer);
 
 impl From<Rejected> for HandshakeError {
     fn from(rejected: Rejected) -> Self {
-        Self::Refused(rejected.0)
+        Self::Rejected(rejected.0)
     }
 }
 
 fn check_hello(core: &Core, (frames, writer): Halves, hello: Hello) -> Result<HandshakeDone, Rejected> {
-    let refusal = if hello.node == core.node() {
-        Refusal::Myself
+    let rejection = if hello.node == core.node() {
+        Rejection::SelfConnection
     } else if hello.to.is_some_and(|to| to != core.node()) {
-        Refusal::NotMe
-    } else if let Some(version) = core.settings.protocol.agree(hello.protocol) {
+        Rejection::WrongNode
+    } else if let Some(version) = core.settings.protocol.negotiate(hello.protocol) {
         return Ok(HandshakeDone {
             frames,
             writer,
@@ -201,7 +202,7 @@ fn check_hello(core: &Core, (frames, writer): Halves, hello: Hello) -> Result<Ha
             version,
         });
     } else {
-        Refusal::Protocol
+        Rejection::Protocol
     };
-    Err(Rejected(refusal, writer))
+    Err(Rejected(rejection, writer))
 }

@@ -26,7 +26,7 @@ pub struct Protocol {
 
 impl Protocol {
     /// Returns the newest version that both sides support.
-    pub(crate) fn agree(self, other: Self) -> Option<u16> {
+    pub(crate) fn negotiate(self, other: Self) -> Option<u16> {
         let version = self.highest.min(other.highest);
         (version >= self.lowest.max(other.lowest)).then_some(version)
     }
@@ -68,7 +68,7 @@ pub struct Hello {
 
 impl Hello {
     /// Truncates the strings to keep the frame within its size limit.
-    pub(crate) fn trimmed(mut self) -> Self {
+    pub(crate) fn truncated(mut self) -> Self {
         for text in [&mut self.name, &mut self.version] {
             text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
         }
@@ -78,13 +78,13 @@ impl Hello {
 
 /// Reasons for rejecting a connection. New variants must be appended, to preserve the wire format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum Rejection {
     /// The node has connected to itself.
     #[error("a node cannot connect to itself")]
-    Myself,
+    SelfConnection,
     /// The initiator expected a different node.
     #[error("a different node is now listening at this address")]
-    NotMe,
+    WrongNode,
     /// The initiator has been declared dead.
     #[error("this node ID has been declared dead")]
     Dead,
@@ -96,7 +96,7 @@ pub enum Refusal {
     OtherGroup,
     /// The nodes already have a connection that takes precedence.
     #[error("duplicate connection")]
-    Superfluous,
+    Duplicate,
     /// The peer limit has been reached.
     #[error("too many peers")]
     Full,
@@ -106,11 +106,11 @@ pub enum Refusal {
 }
 
 /// Writes and flushes a handshake frame.
-pub(crate) async fn send_frame(to: &mut (impl AsyncWrite + Unpin), header: &Header) -> io::Result<()> {
+pub(crate) async fn send_frame(writer: &mut (impl AsyncWrite + Unpin), header: &Header) -> io::Result<()> {
     let mut out = BytesMut::new();
     put(&mut out, HANDSHAKE_VERSION, header, &[]);
-    to.write_all(&out).await?;
-    to.flush().await
+    writer.write_all(&out).await?;
+    writer.flush().await
 }
 
 #[cfg(test)]
@@ -119,11 +119,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_nodes_agree_on_the_newest_common_version() {
+    fn negotiates_newest_common_version() {
         let check = |a: (u16, u16), b: (u16, u16), expected| {
             let range = |(lowest, highest)| Protocol { lowest, highest };
-            assert_eq!(range(a).agree(range(b)), expected, "{a:?} {b:?}");
-            assert_eq!(range(b).agree(range(a)), expected, "{b:?} {a:?}");
+            assert_eq!(range(a).negotiate(range(b)), expected, "{a:?} {b:?}");
+            assert_eq!(range(b).negotiate(range(a)), expected, "{b:?} {a:?}");
         };
         check((1, 1), (1, 1), Some(1));
         check((1, 1), (1, 2), Some(1));

@@ -15,9 +15,9 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use super::authority::{Authority, COMMON_NAME, IdentityError, node_name, self_signed};
+use super::ca::{COMMON_NAME, ClusterCa, IdentityError, node_name, self_signed};
 use super::key_verifier::KeyVerifier;
-use super::process_key::{ProcessKey, hash_of_key_in};
+use super::process_key::{ProcessKey, certificate_key_hash};
 use super::server_keys::ServerKeys;
 use crate::NodeId;
 
@@ -49,17 +49,17 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the key or certificate cannot be generated.
-    pub fn new(authority: Authority, node: NodeId) -> Result<Self, IdentityError> {
-        Self::with_clock(authority, node, Arc::new(SystemTime::now))
+    pub fn new(ca: ClusterCa, node: NodeId) -> Result<Self, IdentityError> {
+        Self::with_clock(ca, node, Arc::new(SystemTime::now))
     }
 
     /// Like [`Identity::new`], but with a custom clock.
     ///
     /// # Errors
     /// Fails if the key or certificate cannot be generated.
-    pub fn with_clock(authority: Authority, node: NodeId, clock: Clock) -> Result<Self, IdentityError> {
+    pub fn with_clock(ca: ClusterCa, node: NodeId, clock: Clock) -> Result<Self, IdentityError> {
         let key = Arc::new(ProcessKey::generate()?);
-        Self::create(Certifier::new(node, key, Some(authority))?, None, clock)
+        Self::create(Certifier::new(node, key, Some(ca))?, None, clock)
     }
 
     /// Creates an identity that trusts only peers registered in the database. If a CA is given, it must also have
@@ -71,9 +71,9 @@ impl Identity {
         node: NodeId,
         key: Arc<ProcessKey>,
         servers: Arc<ServerKeys>,
-        authority: Option<Authority>,
+        ca: Option<ClusterCa>,
     ) -> Result<Self, IdentityError> {
-        let certifier = Certifier::new(node, key, authority)?;
+        let certifier = Certifier::new(node, key, ca)?;
         Self::create(certifier, Some(servers), Arc::new(SystemTime::now))
     }
 
@@ -124,11 +124,11 @@ impl Identity {
     ///
     /// # Errors
     /// Fails if the key is not cached and the database cannot be read.
-    pub(crate) async fn recognises(&self, certificates: &[CertificateDer<'static>]) -> io::Result<bool> {
+    pub(crate) async fn trusts(&self, certificates: &[CertificateDer<'static>]) -> io::Result<bool> {
         let Some(servers) = &self.servers else {
             return Ok(true);
         };
-        match certificates.first().and_then(hash_of_key_in) {
+        match certificates.first().and_then(certificate_key_hash) {
             Some(key) => servers.contains(key).await,
             None => Ok(false),
         }
@@ -159,16 +159,16 @@ struct Certifier {
     node: NodeId,
     key: Arc<ProcessKey>,
     /// The cluster CA, or `None` if certificates are self-signed.
-    authority: Option<Authority>,
+    ca: Option<ClusterCa>,
     provider: Arc<CryptoProvider>,
     server_verifier: Arc<dyn ServerCertVerifier>,
     client_verifier: Arc<dyn ClientCertVerifier>,
 }
 
 impl Certifier {
-    fn new(node: NodeId, key: Arc<ProcessKey>, authority: Option<Authority>) -> Result<Self, IdentityError> {
+    fn new(node: NodeId, key: Arc<ProcessKey>, ca: Option<ClusterCa>) -> Result<Self, IdentityError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let roots = authority.as_ref().map(Authority::roots).transpose()?;
+        let roots = ca.as_ref().map(ClusterCa::roots).transpose()?;
         let algorithms = provider.signature_verification_algorithms;
         let unusable = |error: VerifierBuilderError| rustls::Error::General(error.to_string());
         let server_verifier: Arc<dyn ServerCertVerifier> = match &roots {
@@ -188,7 +188,7 @@ impl Certifier {
         Ok(Self {
             node,
             key,
-            authority,
+            ca,
             provider,
             server_verifier,
             client_verifier,
@@ -197,8 +197,8 @@ impl Certifier {
 
     /// Issues a certificate and builds the TLS configurations that use it.
     fn issue(&self, now: SystemTime) -> Result<TlsConfigs, IdentityError> {
-        let certificate = match &self.authority {
-            Some(authority) => authority.issue(&self.key, self.node, now, CERTIFICATE_LIFETIME)?,
+        let certificate = match &self.ca {
+            Some(ca) => ca.issue(&self.key, self.node, now, CERTIFICATE_LIFETIME)?,
             None => self_signed(&self.key, self.node, now, CERTIFICATE_LIFETIME)?,
         };
         let chain = vec![certificate.clone()];

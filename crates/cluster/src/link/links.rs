@@ -16,7 +16,7 @@ use transport::ListenSocket;
 use super::control::{CallError, Control};
 use super::core::{Core, Random, accept};
 use super::frame::MAX_BODY_BYTES;
-use super::handshake::{HandshakeError, call};
+use super::handshake::{HandshakeError, initiate};
 use super::hello::{Hello, Purpose};
 use super::identity::Identity;
 use super::listener::Port;
@@ -28,7 +28,7 @@ use crate::{Group, NodeId};
 /// Reasons why a message cannot be queued. Each variant hands the message back.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The send window is full. See [`super::UNHANDLED_MESSAGES`] and [`super::UNHANDLED_BYTES`].
+    /// The send window is full. See [`super::WINDOW_MESSAGES`] and [`super::WINDOW_BYTES`].
     #[error("peer is not keeping up")]
     Full(Bytes),
     /// The peer is unknown, or was removed.
@@ -47,7 +47,7 @@ pub enum Proof {
     /// A different node is listening on the port, so the process is gone.
     AnotherProcess(NodeId),
     /// The process may be alive, unresponsive or unreachable.
-    Nothing,
+    Inconclusive,
 }
 
 /// Link statistics for one peer, shown in the admin console.
@@ -62,7 +62,7 @@ pub struct PeerStats {
     /// `true` if the data connection is up.
     pub data_is_up: bool,
     /// Time of the last frame received on either connection.
-    pub heard: Option<Instant>,
+    pub last_heard: Option<Instant>,
     /// Round-trip time of the last ping.
     pub round_trip: Option<Duration>,
     /// Frame bytes received since the peer was added.
@@ -94,7 +94,7 @@ impl Links {
         runtime: &Handle,
         random: Random,
     ) -> io::Result<Self> {
-        let _inside = runtime.enter();
+        let _guard = runtime.enter();
         let listeners = port.listeners()?;
         let addresses = listeners
             .iter()
@@ -118,7 +118,7 @@ impl Links {
     }
 
     /// Closes all connections permanently, even if other references to these links remain.
-    pub fn end(&self) {
+    pub fn shutdown(&self) {
         self.core.stop.cancel();
     }
 
@@ -133,8 +133,8 @@ impl Links {
             return;
         }
         for peer in self.core.peers() {
-            peer.close_data_of_other_group(group);
-            peer.recheck();
+            peer.close_data_unless_in_group(group);
+            peer.wake_dialers();
         }
     }
 
@@ -142,14 +142,14 @@ impl Links {
     /// connections until they are removed.
     pub fn set_peers<S: BuildHasher>(&self, peers: &HashMap<NodeId, Vec<SocketAddr>, S>) {
         for node in peers.keys().filter(|node| **node != self.node()) {
-            if let Err(refusal) = self.core.get_or_add_peer(*node) {
-                tracing::warn!(target: "cluster", server = storage::server_name(node.0), %node, "failed to add peer: {refusal}");
+            if let Err(rejection) = self.core.get_or_add_peer(*node) {
+                tracing::warn!(target: "cluster", server = storage::node_name(node.0), %node, "failed to add peer: {rejection}");
             }
         }
         for peer in self.core.peers() {
             let addresses = peers.get(&peer.node).cloned().unwrap_or_default();
             if std::mem::replace(&mut *peer.addresses.lock(), addresses.clone()) != addresses {
-                peer.recheck();
+                peer.wake_dialers();
             }
         }
     }
@@ -160,7 +160,7 @@ impl Links {
     /// Returns a [`HandshakeError`] if nothing is listening or the handshake fails.
     #[crate::boxed]
     pub async fn probe(&self, address: SocketAddr) -> Result<Hello, HandshakeError> {
-        Ok(call(&self.core, address, Purpose::Probe, None).await?.hello)
+        Ok(initiate(&self.core, address, Purpose::Probe, None).await?.hello)
     }
 
     /// Tries to prove that `node`, last reached at `address`, has exited. The result is inconclusive if the node is
@@ -168,13 +168,13 @@ impl Links {
     #[crate::boxed]
     pub async fn prove_dead(&self, address: SocketAddr, node: NodeId) -> Proof {
         let began = Instant::now();
-        let proof = match call(&self.core, address, Purpose::Probe, Some(node)).await {
+        let proof = match initiate(&self.core, address, Purpose::Probe, Some(node)).await {
             Err(HandshakeError::ConnectionRefused) if self.core.settings.trust_refused => Proof::Refused,
             Err(HandshakeError::OtherNode(hello)) => Proof::AnotherProcess(hello.node),
-            _ => Proof::Nothing,
+            _ => Proof::Inconclusive,
         };
-        match self.heard(node) {
-            Some(heard) if heard >= began => Proof::Nothing,
+        match self.last_heard(node) {
+            Some(heard) if heard >= began => Proof::Inconclusive,
             _ => proof,
         }
     }
@@ -251,7 +251,7 @@ impl Links {
 
     /// Permanently disconnects a peer that has been declared dead, and returns its unacknowledged messages in order.
     /// The peer may already have handled some of them.
-    pub fn forget(&self, node: NodeId) -> Vec<Bytes> {
+    pub fn remove_peer(&self, node: NodeId) -> Vec<Bytes> {
         let Some(peer) = self.core.remove_dead_peer(node) else {
             return Vec::new();
         };
@@ -259,7 +259,7 @@ impl Links {
         peer.window.lock().take_unhandled()
     }
 
-    /// Drains each peer's unacknowledged messages, in order, after [`Links::end`]. A peer may already have handled some
+    /// Drains each peer's unacknowledged messages, in order, after [`Links::shutdown`]. A peer may already have handled some
     /// of them.
     pub fn take_unhandled(&self) -> Vec<(NodeId, Vec<Bytes>)> {
         let peers = self.core.peers().into_iter();
@@ -268,8 +268,8 @@ impl Links {
     }
 
     /// Returns when a frame was last received from the peer on either connection.
-    pub fn heard(&self, node: NodeId) -> Option<Instant> {
-        self.core.peer(node)?.heard()
+    pub fn last_heard(&self, node: NodeId) -> Option<Instant> {
+        self.core.peer(node)?.last_heard()
     }
 
     /// Returns `true` if the peer has an open connection for `purpose`.
@@ -285,8 +285,8 @@ impl Links {
     }
 
     /// Returns the number of incoming connections that were dropped without being authenticated as a peer.
-    pub fn strangers(&self) -> u64 {
-        self.core.strangers.load(Ordering::Relaxed)
+    pub fn unauthenticated_connections(&self) -> u64 {
+        self.core.unauthenticated.load(Ordering::Relaxed)
     }
 
     /// Returns the statistics of all peers.
@@ -308,7 +308,7 @@ fn stats(peer: &Peer) -> PeerStats {
         hello: peer.hello(),
         control_is_up: peer.is_up(Purpose::Control),
         data_is_up: peer.is_up(Purpose::Data),
-        heard: peer.heard(),
+        last_heard: peer.last_heard(),
         round_trip: peer.round_trip(),
         bytes_in: peer.bytes_in.load(Ordering::Relaxed),
         bytes_out: peer.bytes_out.load(Ordering::Relaxed),

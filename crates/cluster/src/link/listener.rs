@@ -71,26 +71,26 @@ fn register(listener: &TcpListener) -> io::Result<ListenSocket> {
 
 /// A virtual network has no interfaces to match, so this binds the wildcard address.
 fn bind_virtual(network: &dyn VirtualNetwork, settings: &LinkSettings) -> io::Result<Arc<dyn VirtualListener>> {
-    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
     for port in settings.ports.clone() {
         match network.listen(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))) {
             Ok(listener) => return Ok(listener),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 fn bind(settings: &LinkSettings) -> io::Result<Vec<TcpListener>> {
     let addresses = addresses(&settings.interfaces)?;
-    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
     for port in settings.ports.clone() {
         match addresses.iter().map(|address| bind_one(*address, port)).collect() {
             Ok(listeners) => return Ok(listeners),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Returns the port that a node with these settings would listen on now.
@@ -136,8 +136,8 @@ fn addresses(patterns: &[String]) -> io::Result<Vec<IpAddr>> {
         }
     }
     if found.is_empty() {
-        let what = format!("no local IP address matches {}", patterns.join(", "));
-        return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, what));
+        let message = format!("no local IP address matches {}", patterns.join(", "));
+        return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, message));
     }
     Ok(found.into_iter().collect())
 }
@@ -188,7 +188,7 @@ pub(crate) struct PendingSlot {
 }
 
 impl PendingConnections {
-    pub(crate) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<PendingSlot> {
+    pub(crate) fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<PendingSlot> {
         let mut waiting = self.waiting.lock();
         let from_address = waiting.get(&address).copied().unwrap_or(0);
         if from_address >= MAX_PENDING_PER_ADDRESS || waiting.values().sum::<usize>() >= MAX_PENDING {
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_skipped() {
+    fn port_in_use_is_skipped() {
         let settings = |ports| LinkSettings {
             ports,
             interfaces: vec!["127.0.0.1".to_owned()],
@@ -249,13 +249,13 @@ mod tests {
     }
 
     #[test]
-    fn one_stranger_leaves_room_for_others() {
+    fn single_ip_cannot_exhaust_handshake_slots() {
         let pending = Arc::new(PendingConnections::default());
-        let [stranger, peer] = [[192, 0, 2, 1], [192, 0, 2, 2]].map(IpAddr::from);
-        let places: Vec<_> = (0..MAX_PENDING).filter_map(|_| pending.enter(stranger)).collect();
-        assert_eq!(places.len(), MAX_PENDING_PER_ADDRESS);
-        assert!(pending.enter(peer).is_some());
-        drop(places);
-        assert!(pending.enter(stranger).is_some());
+        let [attacker, peer] = [[192, 0, 2, 1], [192, 0, 2, 2]].map(IpAddr::from);
+        let slots: Vec<_> = (0..MAX_PENDING).filter_map(|_| pending.try_acquire(attacker)).collect();
+        assert_eq!(slots.len(), MAX_PENDING_PER_ADDRESS);
+        assert!(pending.try_acquire(peer).is_some());
+        drop(slots);
+        assert!(pending.try_acquire(attacker).is_some());
     }
 }

@@ -15,7 +15,7 @@
 //! *Groups.* Requests and notifications carry the sender's group, if any, and are rejected by nodes in a different
 //! group. When the group changes, the data connection is reestablished and the stream resumes where it left off.
 
-mod authority;
+mod ca;
 mod connection;
 mod control;
 mod core;
@@ -30,24 +30,24 @@ mod listener;
 mod peer;
 mod process_key;
 mod receiver;
-mod refused;
+mod rejected;
 mod server_keys;
 mod settings;
 mod socket;
 mod window;
 
 pub use self::core::Random;
-pub use authority::{Authority, IdentityError};
+pub use ca::{ClusterCa, IdentityError};
 pub use control::CallError;
 pub use frame::MAX_BODY_BYTES;
 pub use handshake::HandshakeError;
-pub use hello::{Hello, PROTOCOL, Protocol, Purpose, Refusal};
+pub use hello::{Hello, PROTOCOL, Protocol, Purpose, Rejection};
 pub use identity::{Clock, Identity};
 pub use links::{Links, PeerStats, Proof, SendError};
 pub use listener::{Port, free_port};
 pub use process_key::{KeyHash, ProcessKey};
-pub use receiver::{Failure, From, LinkEvent, Receiver};
-pub use refused::RefusedServer;
+pub use receiver::{Failure, LinkEvent, Origin, Receiver};
+pub use rejected::RejectedPeer;
 pub use server_keys::ServerKeys;
 pub use settings::LinkSettings;
-pub use window::{PAUSE_MAX, UNHANDLED_BYTES, UNHANDLED_MESSAGES};
+pub use window::{PAUSE_MAX, WINDOW_BYTES, WINDOW_MESSAGES};

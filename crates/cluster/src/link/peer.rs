@@ -20,10 +20,10 @@ use crate::{Group, NodeId};
 /// Capacity of the inbound queue. Further messages back up in the sender's window, which is also bounded in bytes.
 const MAX_RECEIVED_MESSAGES: usize = 64;
 /// Maximum number of concurrently handled requests per peer. Further requests are rejected as busy.
-const MAX_CALLS_HANDLED: usize = 256;
+const MAX_CONCURRENT_CALLS: usize = 256;
 
 /// The sequence number and body of a received message.
-pub(crate) type Arrived = (u64, Bytes);
+pub(crate) type InboundMessage = (u64, Bytes);
 
 /// Handle to a peer's current control or data connection.
 pub(crate) struct ActiveConnection {
@@ -52,16 +52,16 @@ pub(crate) struct Peer {
     /// Sequence number in the last ack sent. Each new connection repeats the ack in case it was lost.
     pub(crate) acked: AtomicU64,
     /// Limits how many of the peer's requests are handled concurrently.
-    pub(crate) serving: Arc<Semaphore>,
+    pub(crate) call_permits: Arc<Semaphore>,
     /// Round-trip time of the last ping, or 0 before the first pong.
     pub(crate) round_trip_us: AtomicU64,
     pub(crate) bytes_in: AtomicU64,
     pub(crate) bytes_out: AtomicU64,
     /// Sequence number of the last message queued for the handler.
-    arriving: Mutex<u64>,
+    last_received: Mutex<u64>,
     /// Queue of received messages awaiting the handler.
-    arrived: mpsc::Sender<Arrived>,
-    heard: Mutex<Option<Instant>>,
+    inbound: mpsc::Sender<InboundMessage>,
+    last_heard: Mutex<Option<Instant>>,
     control: Slot,
     data: Slot,
 }
@@ -78,8 +78,8 @@ struct Slot {
 pub(crate) struct Gap;
 
 impl Peer {
-    pub(crate) fn new(node: NodeId) -> (Arc<Self>, mpsc::Receiver<Arrived>) {
-        let (arrived, arrivals) = mpsc::channel(MAX_RECEIVED_MESSAGES);
+    pub(crate) fn new(node: NodeId) -> (Arc<Self>, mpsc::Receiver<InboundMessage>) {
+        let (inbound, receiver) = mpsc::channel(MAX_RECEIVED_MESSAGES);
         let peer = Self {
             node,
             gone: CancellationToken::new(),
@@ -88,17 +88,17 @@ impl Peer {
             writable: Arc::default(),
             handled: Arc::default(),
             acked: AtomicU64::new(0),
-            serving: Arc::new(Semaphore::new(MAX_CALLS_HANDLED)),
+            call_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS)),
             round_trip_us: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
-            arriving: Mutex::new(0),
-            arrived,
-            heard: Mutex::default(),
+            last_received: Mutex::new(0),
+            inbound,
+            last_heard: Mutex::default(),
             control: Slot::default(),
             data: Slot::default(),
         };
-        (Arc::new(peer), arrivals)
+        (Arc::new(peer), receiver)
     }
 
     fn slot(&self, purpose: Purpose) -> &Slot {
@@ -112,8 +112,8 @@ impl Peer {
     /// `received` is the last sequence number that the peer has received from us.
     pub(crate) fn admit(&self, purpose: Purpose, active: ActiveConnection, received: u64) -> bool {
         let mut current = self.slot(purpose).active.lock();
-        let stays = |old: &ActiveConnection| old.preferred && !active.preferred && !old.close.is_cancelled();
-        if self.gone.is_cancelled() || current.as_ref().is_some_and(stays) {
+        let takes_precedence = |old: &ActiveConnection| old.preferred && !active.preferred && !old.close.is_cancelled();
+        if self.gone.is_cancelled() || current.as_ref().is_some_and(takes_precedence) {
             return false;
         }
         if purpose == Purpose::Data && !self.window.lock().resume(active.connection, received) {
@@ -143,7 +143,7 @@ impl Peer {
     }
 
     /// Wakes both dial tasks after the peer's addresses or this node's group have changed.
-    pub(crate) fn recheck(&self) {
+    pub(crate) fn wake_dialers(&self) {
         self.control.changed.notify_one();
         self.data.changed.notify_one();
     }
@@ -156,7 +156,7 @@ impl Peer {
     }
 
     /// Closes the data connection unless it belongs to `group`.
-    pub(crate) fn close_data_of_other_group(&self, group: Option<Group>) {
+    pub(crate) fn close_data_unless_in_group(&self, group: Option<Group>) {
         if let Some(active) = self.data.active.lock().as_ref()
             && active.group != group
         {
@@ -180,20 +180,20 @@ impl Peer {
 
     /// Returns the sequence number of the last received message.
     pub(crate) fn received(&self) -> u64 {
-        *self.arriving.lock()
+        *self.last_received.lock()
     }
 
     /// Queues a received message for the handler, waiting for room if necessary. Duplicates of messages from an earlier
     /// connection are skipped.
-    pub(crate) async fn arrive(&self, number: u64, body: Bytes) -> Result<(), Gap> {
-        let Ok(permit) = self.arrived.reserve().await else {
+    pub(crate) async fn receive(&self, number: u64, body: Bytes) -> Result<(), Gap> {
+        let Ok(permit) = self.inbound.reserve().await else {
             return Ok(());
         };
-        let mut arriving = self.arriving.lock();
-        if number == *arriving + 1 {
-            *arriving = number;
+        let mut last_received = self.last_received.lock();
+        if number == *last_received + 1 {
+            *last_received = number;
             permit.send((number, body));
-        } else if number > *arriving {
+        } else if number > *last_received {
             return Err(Gap);
         }
         Ok(())
@@ -206,11 +206,11 @@ impl Peer {
     }
 
     pub(crate) fn mark_heard(&self, now: Instant) {
-        *self.heard.lock() = Some(now);
+        *self.last_heard.lock() = Some(now);
     }
 
-    pub(crate) fn heard(&self) -> Option<Instant> {
-        *self.heard.lock()
+    pub(crate) fn last_heard(&self) -> Option<Instant> {
+        *self.last_heard.lock()
     }
 
     pub(crate) fn round_trip(&self) -> Option<Duration> {
@@ -246,9 +246,9 @@ mod tests {
     }
 
     #[test]
-    fn of_two_crossing_connections_the_one_made_by_the_lower_node_id_stays() {
+    fn simultaneous_dial_keeps_connection_from_lower_id() {
         let check = |old_preferred, new_preferred, old_is_ending, expected| {
-            let (peer, _arrivals) = Peer::new(NodeId(2));
+            let (peer, _inbound) = Peer::new(NodeId(2));
             let old = active(1, old_preferred);
             let old_close = old.close.clone();
             assert!(peer.admit(Purpose::Data, old, 0));
@@ -275,17 +275,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_repeated_message_is_delivered_once_and_a_gap_is_an_error() {
-        let (peer, mut arrivals) = Peer::new(NodeId(2));
+    async fn duplicates_are_skipped_and_gaps_are_errors() {
+        let (peer, mut inbound) = Peer::new(NodeId(2));
         for number in [1, 2, 1, 2, 3] {
-            peer.arrive(number, Bytes::new()).await.expect("no gap");
+            peer.receive(number, Bytes::new()).await.expect("no gap");
         }
-        assert!(peer.arrive(5, Bytes::new()).await.is_err());
+        assert!(peer.receive(5, Bytes::new()).await.is_err());
         assert_eq!(peer.received(), 3);
         drop(peer);
         for number in 1..=3 {
-            assert_eq!(arrivals.recv().await.expect("message should be queued").0, number);
+            assert_eq!(inbound.recv().await.expect("message should be queued").0, number);
         }
-        assert!(arrivals.recv().await.is_none());
+        assert!(inbound.recv().await.is_none());
     }
 }

@@ -5,7 +5,7 @@ use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha2::{Digest, Sha256};
 
-use super::authority::IdentityError;
+use super::ca::IdentityError;
 
 /// Hash of a public key: SHA-256 of its SubjectPublicKeyInfo (RFC 5280 §4.1).
 pub type KeyHash = [u8; 32];
@@ -42,7 +42,7 @@ impl ProcessKey {
 }
 
 /// Returns the hash of a certificate's public key, or `None` if the certificate cannot be parsed.
-pub(crate) fn hash_of_key_in(certificate: &CertificateDer<'_>) -> Option<KeyHash> {
+pub(crate) fn certificate_key_hash(certificate: &CertificateDer<'_>) -> Option<KeyHash> {
     let parsed = ParsedCertificate::try_from(certificate).ok()?;
     Some(Sha256::digest(parsed.subject_public_key_info()).into())
 }

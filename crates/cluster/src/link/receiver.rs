@@ -9,7 +9,7 @@ use crate::{Group, NodeId};
 
 /// The sender of a request or notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct From {
+pub struct Origin {
     /// The node ID, as verified against the sender's certificate.
     pub node: NodeId,
     /// The group that the message is addressed to, which is always the recipient's own. `None` if the sender specified
@@ -24,9 +24,9 @@ pub struct Failure(pub Bytes);
 /// Handles incoming messages and link events.
 pub trait Receiver: Send + Sync + 'static {
     /// Handles a request. Requests run concurrently, up to a per-peer limit.
-    fn on_call(&self, from: From, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>>;
+    fn on_call(&self, from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>>;
     /// Handles a notification. Blocks the control connection, so it must return promptly.
-    fn on_notification(&self, from: From, kind: u8, body: Bytes);
+    fn on_notification(&self, from: Origin, kind: u8, body: Bytes);
     /// Handles a message from a peer's ordered stream. The message is acknowledged, and the next one delivered, once
     /// the future completes. A slow handler applies backpressure to this stream only.
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()>;
@@ -64,7 +64,7 @@ pub enum LinkEvent {
         node: NodeId,
     },
     /// A peer rejected a connection because this node has been declared dead.
-    TurnedAway {
+    RejectedAsDead {
         /// The peer that rejected the connection.
         node: NodeId,
     },

@@ -9,12 +9,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use storage::Server;
+use storage::RegisteredNode;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::process_key::KeyHash;
-use super::refused::{RefusedServer, RefusedServers};
+use super::rejected::{RejectedPeer, RejectedPeers};
 
 /// Cache capacity. Twice the maximum number of servers, because the keys of earlier processes are retained.
 const MAX_KNOWN: usize = 2 * storage::Cluster::MAX_MEMBERS;
@@ -22,7 +22,7 @@ const MAX_KNOWN: usize = 2 * storage::Cluster::MAX_MEMBERS;
 /// database.
 const MIN_READ_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for which a rejection by a peer is considered current. A joining node retries more often than this.
-const REFUSAL_VALID: Duration = Duration::from_secs(10);
+const REJECTION_TTL: Duration = Duration::from_secs(10);
 
 /// The registered keys known to this process.
 pub struct ServerKeys {
@@ -34,9 +34,9 @@ pub struct ServerKeys {
     reading: Semaphore,
     /// Start time of the last read triggered by an unknown key.
     last_read: Mutex<Option<Instant>>,
-    refused: RefusedServers,
+    rejected: RejectedPeers,
     /// The last peer to reject this node as unregistered, and when it did so.
-    refused_by: Mutex<Option<(SocketAddr, Instant)>>,
+    rejected_by: Mutex<Option<(SocketAddr, Instant)>>,
 }
 
 impl ServerKeys {
@@ -48,8 +48,8 @@ impl ServerKeys {
             known: Mutex::new([own].into()),
             reading: Semaphore::new(1),
             last_read: Mutex::default(),
-            refused: RefusedServers::default(),
-            refused_by: Mutex::default(),
+            rejected: RejectedPeers::default(),
+            rejected_by: Mutex::default(),
         }
     }
 
@@ -59,19 +59,19 @@ impl ServerKeys {
     /// # Errors
     /// Fails if the key is not cached and the database cannot be read.
     pub(crate) async fn contains(&self, key: KeyHash) -> io::Result<bool> {
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         if self.is_known(&key) {
             return Ok(true);
         }
-        let _turn = self.reading.acquire().await.map_err(io::Error::other)?;
+        let _permit = self.reading.acquire().await.map_err(io::Error::other)?;
         let last_read = *self.last_read.lock();
         // Skip the read if another task started one after this lookup began.
-        if !self.is_known(&key) && last_read.is_none_or(|began| began < asked) {
+        if !self.is_known(&key) && last_read.is_none_or(|began| began < requested_at) {
             if let Some(began) = last_read {
                 tokio::time::sleep_until(began + MIN_READ_INTERVAL).await;
             }
             let began = Instant::now();
-            let servers = self.registry.servers().await.map_err(io::Error::other)?;
+            let servers = self.registry.nodes().await.map_err(io::Error::other)?;
             *self.last_read.lock() = Some(began);
             self.update(&servers);
         }
@@ -83,7 +83,7 @@ impl ServerKeys {
     }
 
     /// Adds the keys of registered servers, and returns whether any were new.
-    pub(crate) fn update(&self, servers: &[Server]) -> bool {
+    pub(crate) fn update(&self, servers: &[RegisteredNode]) -> bool {
         self.add(servers.iter().map(|server| server.link_key).collect())
     }
 
@@ -106,8 +106,8 @@ impl ServerKeys {
     }
 
     /// Records and logs the rejection of an unregistered node.
-    pub(crate) fn on_refused(&self, address: IpAddr) {
-        if self.refused.record(address, crate::clock::wall_time()) {
+    pub(crate) fn on_rejected(&self, address: IpAddr) {
+        if self.rejected.record(address, crate::clock::wall_time()) {
             tracing::warn!(
                 target: "cluster",
                 %address,
@@ -118,16 +118,16 @@ impl ServerKeys {
     }
 
     /// Returns the nodes rejected within the last hour.
-    pub(crate) fn refused(&self) -> Vec<RefusedServer> {
-        self.refused.recent(crate::clock::wall_time())
+    pub(crate) fn rejected(&self) -> Vec<RejectedPeer> {
+        self.rejected.recent(crate::clock::wall_time())
     }
 
     /// Records that a peer has rejected this node as unregistered. The first rejection in a series is logged, because
     /// this node may be unable to serve clients for minutes.
-    pub(crate) fn on_refused_by(&self, address: SocketAddr) {
-        let is_known = self.refused_by().is_some();
-        *self.refused_by.lock() = Some((address, Instant::now()));
-        if !is_known {
+    pub(crate) fn on_rejected_by(&self, address: SocketAddr) {
+        let is_repeat = self.rejected_by().is_some();
+        *self.rejected_by.lock() = Some((address, Instant::now()));
+        if !is_repeat {
             tracing::warn!(
                 target: "cluster",
                 %address,
@@ -138,28 +138,28 @@ impl ServerKeys {
     }
 
     /// Returns the socket address of a peer that is currently rejecting this node.
-    pub(crate) fn refused_by(&self) -> Option<SocketAddr> {
-        let (address, at) = (*self.refused_by.lock())?;
-        (at.elapsed() < REFUSAL_VALID).then_some(address)
+    pub(crate) fn rejected_by(&self) -> Option<SocketAddr> {
+        let (address, at) = (*self.rejected_by.lock())?;
+        (at.elapsed() < REJECTION_TTL).then_some(address)
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use storage::{NewServer, NodeStatus, Options, ServerState, Storage};
+    use storage::{HeartbeatState, NodeRegistration, NodeStatus, Options, Storage};
 
     use super::*;
 
     async fn register(registry: &storage::Cluster, server_key: &str, link_key: KeyHash) {
-        let server = NewServer {
+        let server = NodeRegistration {
             server_key: server_key.to_owned(),
             name: server_key.to_owned(),
             version: "1".to_owned(),
             protocol_min: 1,
             protocol_max: 1,
             link_key,
-            state: ServerState {
+            state: HeartbeatState {
                 node_status: NodeStatus::Joining,
                 addresses: Vec::new(),
             },
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_registered_keys_are_accepted_and_known_ones_need_no_database() {
+    async fn accepts_only_registered_keys_and_caches_them() {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let keys = ServerKeys::new(storage.cluster().clone(), [1; 32]);
         assert!(keys.contains([1; 32]).await.unwrap(), "own key should be accepted");
@@ -187,11 +187,14 @@ mod tests {
             "cache miss should fail without a database"
         );
         assert!(keys.add([[4; 32]].into()) && !keys.add([[4; 32]].into()));
-        assert!(keys.contains([4; 32]).await.unwrap(), "key shared by a peer should be accepted");
+        assert!(
+            keys.contains([4; 32]).await.unwrap(),
+            "key shared by a peer should be accepted"
+        );
     }
 
     #[tokio::test]
-    async fn the_number_of_known_keys_is_limited() {
+    async fn cache_size_is_capped() {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let keys = ServerKeys::new(storage.cluster().clone(), [1; 32]);
         for count in 0..2 * MAX_KNOWN as u64 {

@@ -24,7 +24,7 @@ pub struct LinkSettings {
     /// Interval between keepalive pings on each connection.
     pub ping_interval: Duration,
     /// A connection is closed if no frame arrives for this long.
-    pub silence: Duration,
+    pub idle_timeout: Duration,
     /// Whether a refused connection proves that a process has exited. Must be `false` if a firewall refuses connections
     /// on behalf of unreachable machines.
     pub trust_refused: bool,
@@ -41,7 +41,7 @@ impl Default for LinkSettings {
             protocol: PROTOCOL,
             ping_interval: Duration::from_millis(500),
             // Leaves time to reconnect before a silent member is declared dead.
-            silence: Duration::from_millis(2500),
+            idle_timeout: Duration::from_millis(2500),
             trust_refused: true,
         }
     }

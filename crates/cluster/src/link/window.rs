@@ -9,9 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 /// Maximum number of unacknowledged messages per peer: a third of a second's worth at 50,000 messages per second.
-pub const UNHANDLED_MESSAGES: usize = 16 * 1024;
+pub const WINDOW_MESSAGES: usize = 16 * 1024;
 /// Maximum total size of unacknowledged messages, which bounds the memory that a stalled peer can tie up.
-pub const UNHANDLED_BYTES: usize = 32 * 1024 * 1024;
+pub const WINDOW_BYTES: usize = 32 * 1024 * 1024;
 /// Maximum backpressure delay per message.
 ///
 /// The delay grows linearly from zero at half of either limit to this value at the limit, which slows busy senders to
@@ -22,12 +22,12 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Queue of unacknowledged messages to one peer.
 #[derive(Default)]
 pub(crate) struct Window {
-    waiting: VecDeque<Bytes>,
+    messages: VecDeque<Bytes>,
     bytes: usize,
     /// Sequence number of the last acknowledged message. Numbering starts at 1.
-    handled: u64,
+    acked: u64,
     /// Sequence number of the last message passed to the current connection.
-    taken: u64,
+    sent: u64,
     /// ID of the connection that currently carries the stream.
     connection: Option<u64>,
     /// Set once the window has been drained and accepts no more messages.
@@ -38,52 +38,52 @@ impl Window {
     /// Appends a message and returns how long the sender should pause. Hands the message back if the window is full or
     /// closed.
     pub(crate) fn push(&mut self, message: Bytes) -> Result<Duration, Bytes> {
-        if self.closed || self.waiting.len() >= UNHANDLED_MESSAGES || self.bytes + message.len() > UNHANDLED_BYTES {
+        if self.closed || self.messages.len() >= WINDOW_MESSAGES || self.bytes + message.len() > WINDOW_BYTES {
             return Err(message);
         }
         self.bytes += message.len();
-        self.waiting.push_back(message);
+        self.messages.push_back(message);
         Ok(self.pause())
     }
 
     fn pause(&self) -> Duration {
-        let messages = over_half(self.waiting.len(), UNHANDLED_MESSAGES);
-        PAUSE_MAX.mul_f64(messages.max(over_half(self.bytes, UNHANDLED_BYTES)))
+        let messages = over_half(self.messages.len(), WINDOW_MESSAGES);
+        PAUSE_MAX.mul_f64(messages.max(over_half(self.bytes, WINDOW_BYTES)))
     }
 
     /// Switches to a new connection, resuming after sequence number `received`. Returns `false` if the peer claims to
     /// have received a message that was never queued.
     pub(crate) fn resume(&mut self, connection: u64, received: u64) -> bool {
-        if received > self.handled + self.waiting.len() as u64 {
+        if received > self.acked + self.messages.len() as u64 {
             return false;
         }
         self.connection = Some(connection);
-        self.taken = received.max(self.handled);
+        self.sent = received.max(self.acked);
         true
     }
 
     /// Returns the next message to send, with its sequence number. Fails if `connection` has been replaced.
-    pub(crate) fn take(&mut self, connection: u64) -> Result<Option<(u64, Bytes)>, TakenOver> {
+    pub(crate) fn take(&mut self, connection: u64) -> Result<Option<(u64, Bytes)>, Superseded> {
         if self.connection != Some(connection) {
-            return Err(TakenOver);
+            return Err(Superseded);
         }
-        let index = usize::try_from(self.taken - self.handled).expect("bounded by the window");
-        let message = self.waiting.get(index).cloned();
-        self.taken += u64::from(message.is_some());
-        Ok(message.map(|message| (self.taken, message)))
+        let index = usize::try_from(self.sent - self.acked).expect("bounded by the window");
+        let message = self.messages.get(index).cloned();
+        self.sent += u64::from(message.is_some());
+        Ok(message.map(|message| (self.sent, message)))
     }
 
     /// Discards acknowledged messages up to and including `number`. Returns `false` if no such message was ever queued.
-    pub(crate) fn handled(&mut self, number: u64) -> bool {
-        if number > self.handled + self.waiting.len() as u64 {
+    pub(crate) fn ack(&mut self, number: u64) -> bool {
+        if number > self.acked + self.messages.len() as u64 {
             return false;
         }
-        while self.handled < number {
-            let message = self.waiting.pop_front().expect("length checked above");
+        while self.acked < number {
+            let message = self.messages.pop_front().expect("length checked above");
             self.bytes -= message.len();
-            self.handled += 1;
+            self.acked += 1;
         }
-        self.taken = self.taken.max(self.handled);
+        self.sent = self.sent.max(self.acked);
         true
     }
 
@@ -92,12 +92,12 @@ impl Window {
         self.connection = None;
         self.closed = true;
         self.bytes = 0;
-        std::mem::take(&mut self.waiting).into()
+        std::mem::take(&mut self.messages).into()
     }
 
     /// Returns the count and total size of the unacknowledged messages.
     pub(crate) fn unhandled(&self) -> (usize, usize) {
-        (self.waiting.len(), self.bytes)
+        (self.messages.len(), self.bytes)
     }
 }
 
@@ -109,7 +109,7 @@ fn over_half(used: usize, bound: usize) -> f64 {
 
 /// The stream has moved to another connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct TakenOver;
+pub(crate) struct Superseded;
 
 #[cfg(test)]
 mod tests {
@@ -135,25 +135,32 @@ mod tests {
     }
 
     #[test]
-    fn a_new_connection_continues_after_the_last_received_message() {
+    fn new_connection_resumes_after_last_received_message() {
         let mut window = window(5);
         assert!(window.resume(1, 0));
         assert_eq!(take_all(&mut window, 1), [1, 2, 3, 4, 5]);
-        assert!(window.handled(2));
+        assert!(window.ack(2));
         assert!(window.resume(2, 3));
-        assert_eq!(window.take(1), Err(TakenOver));
+        assert_eq!(window.take(1), Err(Superseded));
         assert_eq!(take_all(&mut window, 2), [4, 5]);
-        assert!(!window.handled(6), "ack beyond the window should be rejected");
+        assert!(!window.ack(6), "ack beyond the window should be rejected");
         assert!(!window.resume(3, 6));
-        assert_eq!(window.take_unhandled().len(), 3, "received but unacked messages should be kept");
-        assert!(window.push(Bytes::new()).is_err(), "closed window should reject messages");
+        assert_eq!(
+            window.take_unhandled().len(),
+            3,
+            "received but unacked messages should be kept"
+        );
+        assert!(
+            window.push(Bytes::new()).is_err(),
+            "closed window should reject messages"
+        );
     }
 
     #[test]
-    fn senders_are_asked_to_pause_once_half_of_the_window_is_used() {
+    fn backpressure_starts_at_half_window() {
         for (message, bound) in [
-            (&[0; 1][..], UNHANDLED_MESSAGES),
-            (&[0; 32 * 1024], UNHANDLED_BYTES / (32 * 1024)),
+            (&[0; 1][..], WINDOW_MESSAGES),
+            (&[0; 32 * 1024], WINDOW_BYTES / (32 * 1024)),
         ] {
             let mut window = Window::default();
             let pauses: Vec<_> = (0..bound)
@@ -163,19 +170,19 @@ mod tests {
             assert!(first.iter().all(Duration::is_zero));
             assert!(second.is_sorted() && !second[0].is_zero());
             assert_eq!(pauses[bound - 1], PAUSE_MAX);
-            window.handled(bound as u64 / 2 + 1);
+            window.ack(bound as u64 / 2 + 1);
             assert!(window.pause().is_zero());
         }
     }
 
     #[test]
-    fn a_full_window_returns_the_message() {
+    fn full_window_returns_message() {
         let mut window = Window::default();
-        let large = Bytes::from(vec![0; UNHANDLED_BYTES]);
+        let large = Bytes::from(vec![0; WINDOW_BYTES]);
         window.push(large).unwrap();
         assert_eq!(window.push(Bytes::from_static(b"x")), Err(Bytes::from_static(b"x")));
-        assert!(window.handled(1));
-        for _ in 0..UNHANDLED_MESSAGES {
+        assert!(window.ack(1));
+        for _ in 0..WINDOW_MESSAGES {
             window.push(Bytes::new()).unwrap();
         }
         assert!(window.push(Bytes::new()).is_err());

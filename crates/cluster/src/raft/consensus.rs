@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Raft;
-use super::answer::{IncomingSnapshot, answer};
+use super::inbound::{IncomingSnapshot, handle_request};
 use super::log::Log;
 use super::network::Network;
 use super::proposals::Proposals;
@@ -44,7 +44,7 @@ pub(crate) enum NotProposed {
     NotLeader,
     /// This node's Raft instance has shut down.
     #[error("Raft instance has shut down")]
-    Ended,
+    Stopped,
 }
 
 /// This node's Raft instance in a group.
@@ -81,7 +81,7 @@ impl Consensus {
         let applier = Applier(Arc::clone(&store));
         let raft = Raft::new(me.0, config, network, log, applier).await;
         let raft = raft.map_err(|error| error.to_string())?;
-        let purger = AbortOnDropHandle::new(tokio::spawn(purge_long_log(raft.clone(), Arc::clone(&store))));
+        let purger = AbortOnDropHandle::new(tokio::spawn(compact_log(raft.clone(), Arc::clone(&store))));
         Ok(Arc::new(Self {
             me,
             group,
@@ -96,7 +96,7 @@ impl Consensus {
     }
 
     /// Bootstraps a new group with this node as its only voter.
-    pub(crate) async fn found(
+    pub(crate) async fn bootstrap(
         transport: Arc<dyn RaftTransport>,
         group: Group,
         watcher: Watcher,
@@ -163,8 +163,8 @@ impl Consensus {
     }
 
     /// Handles a Raft RPC from a peer.
-    pub(crate) async fn answer(&self, body: &[u8]) -> Option<Bytes> {
-        answer(&self.raft, &self.incoming, self.group, body).await
+    pub(crate) async fn handle_request(&self, body: &[u8]) -> Option<Bytes> {
+        handle_request(&self.raft, &self.incoming, self.group, body).await
     }
 
     /// Returns the Raft state that the lease needs.
@@ -202,7 +202,7 @@ impl Consensus {
     }
 
     /// Shuts down this node's Raft instance.
-    pub(crate) async fn end(&self) {
+    pub(crate) async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(target: "cluster", %error, "failed to shut down Raft");
         }
@@ -210,9 +210,9 @@ impl Consensus {
 }
 
 /// Takes a snapshot and purges the log whenever it grows too long. Runs until openraft stops.
-async fn purge_long_log(raft: Raft, store: Arc<Store>) {
+async fn compact_log(raft: Raft, store: Arc<Store>) {
     loop {
-        store.is_long.notified().await;
+        store.purge_needed.notified().await;
         let Some((applied, purgeable)) = store.purgeable() else {
             continue;
         };

@@ -14,7 +14,7 @@ use crate::state::Command;
 
 /// Minimum amount of log retained for lagging followers. A follower that falls further behind needs a snapshot, whose
 /// cost grows with the state, so a larger state retains more log.
-const MIN_KEPT_BYTES: usize = if cfg!(test) { 4 * 1024 } else { 512 * 1024 };
+const MIN_RETAINED_BYTES: usize = if cfg!(test) { 4 * 1024 } else { 512 * 1024 };
 const STATE_TO_LOG_RATIO: usize = 8;
 
 /// Maximum size of the entries in one request, chosen so that they fit in a link frame along with their headers.
@@ -25,25 +25,25 @@ pub(super) struct Log(Arc<Mutex<LogData>>);
 
 impl Log {
     /// Returns `true` if the log exceeds twice its target size, which depends on the size of the state.
-    pub(super) fn is_long(&self, state_bytes: usize) -> bool {
+    pub(super) fn needs_purge(&self, state_bytes: usize) -> bool {
         self.0.lock().bytes > 2 * target_size(state_bytes)
     }
 
     /// Returns the index up to which the log must be purged to shrink to its target size.
     pub(super) fn purgeable(&self, state_bytes: usize) -> Option<u64> {
         let data = self.0.lock();
-        let (mut bytes, most) = (data.bytes, target_size(state_bytes));
-        let too_many = data.entries.iter().take_while(|entry| {
-            let is_too_much = bytes > most;
-            bytes -= memory(entry);
-            is_too_much
+        let (mut bytes, target) = (data.bytes, target_size(state_bytes));
+        let excess = data.entries.iter().take_while(|entry| {
+            let is_over_target = bytes > target;
+            bytes -= memory_size(entry);
+            is_over_target
         });
-        too_many.last().map(|entry| entry.log_id.index)
+        excess.last().map(|entry| entry.log_id.index)
     }
 }
 
 fn target_size(state_bytes: usize) -> usize {
-    MIN_KEPT_BYTES.max(state_bytes / STATE_TO_LOG_RATIO)
+    MIN_RETAINED_BYTES.max(state_bytes / STATE_TO_LOG_RATIO)
 }
 
 #[derive(Debug, Default)]
@@ -79,10 +79,10 @@ impl LogData {
 }
 
 /// Estimates an entry's memory usage.
-fn memory(entry: &Entry) -> usize {
+fn memory_size(entry: &Entry) -> usize {
     size_of::<Entry>()
         + match &entry.payload {
-            EntryPayload::Normal(batch) => batch.commands.iter().map(Command::memory).sum::<usize>(),
+            EntryPayload::Normal(batch) => batch.commands.iter().map(Command::memory_size).sum::<usize>(),
             EntryPayload::Blank | EntryPayload::Membership(_) => 0,
         }
 }
@@ -91,7 +91,7 @@ fn memory(entry: &Entry) -> usize {
 fn wire_size(entry: &Entry) -> usize {
     const HEADER: usize = 256;
     match &entry.payload {
-        EntryPayload::Normal(batch) => HEADER + batch.commands.iter().map(Command::weight).sum::<usize>(),
+        EntryPayload::Normal(batch) => HEADER + batch.commands.iter().map(Command::wire_size).sum::<usize>(),
         EntryPayload::Blank | EntryPayload::Membership(_) => HEADER,
     }
 }
@@ -156,7 +156,7 @@ impl RaftLogStorage<Types> for Log {
     {
         let mut data = self.0.lock();
         for entry in entries {
-            data.bytes += memory(&entry);
+            data.bytes += memory_size(&entry);
             data.entries.push_back(entry);
         }
         drop(data);
@@ -167,16 +167,16 @@ impl RaftLogStorage<Types> for Log {
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
         let mut data = self.0.lock();
         let position = data.position(log_id.index);
-        let cut: usize = data.entries.drain(position..).map(|entry| memory(&entry)).sum();
-        data.bytes -= cut;
+        let freed: usize = data.entries.drain(position..).map(|entry| memory_size(&entry)).sum();
+        data.bytes -= freed;
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         let mut data = self.0.lock();
         let position = data.position(log_id.index.saturating_add(1));
-        let cut: usize = data.entries.drain(..position).map(|entry| memory(&entry)).sum();
-        data.bytes -= cut;
+        let freed: usize = data.entries.drain(..position).map(|entry| memory_size(&entry)).sum();
+        data.bytes -= freed;
         data.purged = Some(log_id);
         Ok(())
     }
@@ -205,7 +205,7 @@ mod tests {
             }),
         };
         let entries: VecDeque<Entry> = (1..=entries).map(entry).collect();
-        let bytes = entries.iter().map(memory).sum();
+        let bytes = entries.iter().map(memory_size).sum();
         Log(Arc::new(Mutex::new(LogData {
             entries,
             bytes,
@@ -218,19 +218,23 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_purged_at_twice_its_target_size_and_keeps_that_size() {
-        let kept = MIN_KEPT_BYTES / entry_bytes();
+    fn log_is_purged_to_target_size_once_doubled() {
+        let kept = MIN_RETAINED_BYTES / entry_bytes();
         let check = |entries: usize, state: usize, expected: Option<u64>| {
             let log = log(entries as u64);
-            assert_eq!(log.is_long(state), expected.is_some(), "{entries} entries");
-            let purgeable = if log.is_long(state) { log.purgeable(state) } else { None };
+            assert_eq!(log.needs_purge(state), expected.is_some(), "{entries} entries");
+            let purgeable = if log.needs_purge(state) {
+                log.purgeable(state)
+            } else {
+                None
+            };
             assert_eq!(purgeable, expected, "{entries} entries");
         };
         check(1, 0, None);
         check(2 * kept, 0, None);
         check(3 * kept, 0, Some(2 * kept as u64));
         // A larger state raises the target size.
-        check(3 * kept, 2 * MIN_KEPT_BYTES * STATE_TO_LOG_RATIO, None);
+        check(3 * kept, 2 * MIN_RETAINED_BYTES * STATE_TO_LOG_RATIO, None);
     }
 
     #[tokio::test]

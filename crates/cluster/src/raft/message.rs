@@ -20,7 +20,7 @@ pub(super) enum Request {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     /// One chunk of a snapshot transfer.
-    Piece {
+    Chunk {
         transfer: u64,
         index: u64,
         bytes: Bytes,
@@ -28,7 +28,7 @@ pub(super) enum Request {
     /// Completes a transfer and installs the snapshot.
     Install {
         transfer: u64,
-        pieces: u64,
+        chunks: u64,
         vote: Vote,
         meta: SnapshotMeta<u64, EmptyNode>,
     },
@@ -38,7 +38,7 @@ pub(super) enum Request {
 pub(super) enum Reply {
     Append(AppendEntriesResponse<u64>),
     Vote(VoteResponse<u64>),
-    Taken,
+    ChunkReceived,
     Installed(SnapshotResponse<u64>),
 }
 

@@ -11,8 +11,8 @@
 //! - `rounds` tracks quorum acknowledgments for the leader's lease.
 //! - `simulation_tests` checks the log's guarantees over a simulated network.
 
-mod answer;
 mod consensus;
+mod inbound;
 mod log;
 mod message;
 mod network;

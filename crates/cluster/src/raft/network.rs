@@ -23,7 +23,7 @@ use crate::{Group, NodeId, clock};
 /// Delay before retrying an unreachable node.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for one snapshot chunk. Exceeding it means that the link or the peer has stalled.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(super) struct Network {
@@ -57,8 +57,8 @@ impl PeerNetwork {
             group: self.network.group,
             request,
         });
-        let answer = self.network.transport.call(self.to, body, timeout).await?;
-        postcard::from_bytes(&answer).map_err(|_| CallError::Failed(Bytes::new()))
+        let response = self.network.transport.call(self.to, body, timeout).await?;
+        postcard::from_bytes(&response).map_err(|_| CallError::Failed(Bytes::new()))
     }
 
     async fn send_request(&self, request: Request, action: RPCTypes, option: RPCOption) -> Result<Reply, RpcError> {
@@ -86,16 +86,16 @@ impl RaftNetwork<Types> for PeerNetwork {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
         let (term, sent) = (request.vote.leader_id.term, clock::now());
-        let Reply::Append(answer) = self
+        let Reply::Append(response) = self
             .send_request(Request::Append(request), RPCTypes::AppendEntries, option)
             .await?
         else {
             return Err(unexpected().into());
         };
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.network.rounds.acknowledged(self.to.0, term, sent);
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            self.network.rounds.record_ack(self.to.0, term, sent);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn vote(&mut self, request: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
@@ -103,7 +103,7 @@ impl RaftNetwork<Types> for PeerNetwork {
             .send_request(Request::Vote(request), RPCTypes::Vote, option)
             .await?
         {
-            Reply::Vote(answer) => Ok(answer),
+            Reply::Vote(response) => Ok(response),
             _ => Err(unexpected().into()),
         }
     }
@@ -132,22 +132,22 @@ impl PeerNetwork {
     /// Sends a snapshot in chunks, with at most one in flight.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot<Types>) -> Result<SnapshotResponse<u64>, CallError> {
         let transfer = u64::from_be_bytes(base::random::bytes());
-        let mut pieces = 0;
-        for piece in snapshot.snapshot.pieces() {
-            let (index, bytes) = (pieces, piece.into());
-            self.call(Request::Piece { transfer, index, bytes }, PIECE_TIMEOUT)
+        let mut chunks = 0;
+        for chunk in snapshot.snapshot.chunks() {
+            let (index, bytes) = (chunks, chunk.into());
+            self.call(Request::Chunk { transfer, index, bytes }, CHUNK_TIMEOUT)
                 .await?;
-            pieces += 1;
+            chunks += 1;
         }
         let meta = snapshot.meta;
         let install = Request::Install {
             transfer,
-            pieces,
+            chunks,
             vote,
             meta,
         };
-        match self.call(install, PIECE_TIMEOUT).await? {
-            Reply::Installed(answer) => Ok(answer),
+        match self.call(install, CHUNK_TIMEOUT).await? {
+            Reply::Installed(response) => Ok(response),
             _ => Err(CallError::Failed(Bytes::new())),
         }
     }

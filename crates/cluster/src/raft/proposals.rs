@@ -13,7 +13,7 @@ use super::{NotProposed, Raft};
 use crate::state::{Batch, Command, MAX_BATCH_BYTES, MAX_BATCH_COMMANDS, Outcome};
 
 /// Capacity of the proposal queue. Each member has at most two proposals in flight.
-const WAITING_MAX: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 /// If an entry holds at least this many proposals, the leader counts as busy and delays the next entry to let more
 /// accumulate.
 const BUSY_PROPOSALS: usize = 3;
@@ -25,11 +25,11 @@ const INTERVAL_MAX: Duration = Duration::from_millis(20);
 const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The log index and the outcomes of one proposal's commands.
-type Written = Result<(u64, Vec<Outcome>), NotProposed>;
+type ProposalResult = Result<(u64, Vec<Outcome>), NotProposed>;
 
 struct Proposal {
     commands: Vec<Command>,
-    reply: oneshot::Sender<Written>,
+    reply: oneshot::Sender<ProposalResult>,
 }
 
 /// Handle to the proposal queue. Dropping it stops the batching task.
@@ -37,24 +37,24 @@ pub(super) struct Proposals(mpsc::Sender<Proposal>);
 
 impl Proposals {
     pub(super) fn start(raft: Raft) -> Self {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         tokio::spawn(run(raft, receiver));
         Self(sender)
     }
 
-    pub(super) async fn propose(&self, Batch { commands }: Batch) -> Written {
+    pub(super) async fn propose(&self, Batch { commands }: Batch) -> ProposalResult {
         let (reply, written) = oneshot::channel();
         self.0
             .send(Proposal { commands, reply })
             .await
-            .map_err(|_| NotProposed::Ended)?;
-        written.await.unwrap_or(Err(NotProposed::Ended))
+            .map_err(|_| NotProposed::Stopped)?;
+        written.await.unwrap_or(Err(NotProposed::Stopped))
     }
 }
 
 async fn run(raft: Raft, mut receiver: mpsc::Receiver<Proposal>) {
     let mut waiting = Vec::new();
-    while !waiting.is_empty() || receiver.recv_many(&mut waiting, WAITING_MAX).await > 0 {
+    while !waiting.is_empty() || receiver.recv_many(&mut waiting, QUEUE_CAPACITY).await > 0 {
         let began = Instant::now();
         let entry: Vec<Proposal> = waiting.drain(..count_for_entry(&waiting)).collect();
         let is_busy = entry.len() >= BUSY_PROPOSALS;
@@ -72,7 +72,7 @@ fn count_for_entry(waiting: &[Proposal]) -> usize {
     let (mut commands, mut bytes) = (0, 0);
     let fits = |proposal: &&Proposal| {
         commands += proposal.commands.len();
-        bytes += proposal.commands.iter().map(Command::weight).sum::<usize>();
+        bytes += proposal.commands.iter().map(Command::wire_size).sum::<usize>();
         commands <= MAX_BATCH_COMMANDS && bytes <= MAX_BATCH_BYTES
     };
     waiting.iter().take_while(fits).count().max(1)
@@ -89,7 +89,7 @@ async fn write(raft: Raft, proposals: Vec<Proposal>) {
         Ok(written) => Ok((written.log_id.index, written.data.into_iter())),
         Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(NotProposed::NotLeader),
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) | RaftError::Fatal(_)) => {
-            Err(NotProposed::Ended)
+            Err(NotProposed::Stopped)
         }
     };
     for (count, reply) in replies {

@@ -25,9 +25,9 @@ const MAX_LAG: u64 = 1_000;
 /// A single change to the Raft configuration.
 #[derive(Debug, PartialEq, Eq)]
 enum Change {
-    Add(u64),
-    Vote(BTreeSet<u64>),
-    Remove(BTreeSet<u64>),
+    AddLearner(u64),
+    SetVoters(BTreeSet<u64>),
+    RemoveLearners(BTreeSet<u64>),
 }
 
 impl Consensus {
@@ -99,11 +99,11 @@ impl Consensus {
             .copied();
         let next = successor.map(|successor| {
             let others: BTreeSet<NodeId> = members.iter().copied().filter(|node| *node != self.me).collect();
-            let left: BTreeSet<NodeId> = voters.intersection(&others).copied().collect();
-            next_voters(successor, &others, &ready, &left).unwrap_or(left)
+            let remaining: BTreeSet<NodeId> = voters.intersection(&others).copied().collect();
+            next_voters(successor, &others, &ready, &remaining).unwrap_or(remaining)
         });
 
-        let handed = match (successor, next) {
+        let new_leader = match (successor, next) {
             (Some(successor), Some(next)) => {
                 let next: BTreeSet<u64> = next.iter().map(|node| node.0).collect();
                 let change = self.raft.change_membership(next, true);
@@ -119,18 +119,18 @@ impl Consensus {
             _ => None,
         };
         // After a successful handover, this node must make no further changes.
-        self.is_changing.store(handed.is_some(), Ordering::Release);
-        handed
+        self.is_changing.store(new_leader.is_some(), Ordering::Release);
+        new_leader
     }
 
     async fn apply_change(&self, change: Change) -> Result<(), String> {
         let change = match change {
-            Change::Add(node) => {
+            Change::AddLearner(node) => {
                 let added = self.raft.add_learner(node, EmptyNode {}, false).await;
                 return added.map(|_| ()).map_err(|error| error.to_string());
             }
-            Change::Vote(voters) => ChangeMembers::ReplaceAllVoters(voters),
-            Change::Remove(nodes) => ChangeMembers::RemoveNodes(nodes),
+            Change::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
+            Change::RemoveLearners(nodes) => ChangeMembers::RemoveNodes(nodes),
         };
         let changed = self.raft.change_membership(change, true).await;
         changed.map(|_| ()).map_err(|error| error.to_string())
@@ -143,23 +143,23 @@ impl Consensus {
         let membership = metrics.membership_config.membership();
         let configured: BTreeSet<u64> = membership.nodes().map(|(node, _)| *node).collect();
         let members: BTreeSet<NodeId> = self.machine().members().keys().copied().collect();
-        self.rounds.keep(|node| configured.contains(&node));
+        self.rounds.retain(|node| configured.contains(&node));
         if let Some(new) = members.iter().find(|node| !configured.contains(&node.0)) {
-            return Some(Change::Add(new.0));
+            return Some(Change::AddLearner(new.0));
         }
 
         let mut ready = self.ready(&members);
         ready.insert(self.me);
         let voters: BTreeSet<NodeId> = membership.voter_ids().map(NodeId).collect();
         if let Some(next) = next_voters(self.me, &members, &ready, &voters) {
-            return Some(Change::Vote(next.iter().map(|node| node.0).collect()));
+            return Some(Change::SetVoters(next.iter().map(|node| node.0).collect()));
         }
 
         let gone = configured.iter().copied();
         let gone: BTreeSet<u64> = gone
             .filter(|node| !members.contains(&NodeId(*node)) && !voters.contains(&NodeId(*node)))
             .collect();
-        (!gone.is_empty()).then_some(Change::Remove(gone))
+        (!gone.is_empty()).then_some(Change::RemoveLearners(gone))
     }
 
     /// Returns the other members that are responsive and have caught up with the log.

@@ -13,7 +13,7 @@ pub(super) struct Rounds(Mutex<HashMap<u64, (u64, Micros)>>);
 
 impl Rounds {
     /// Records that `node` has acknowledged a request sent at `sent`.
-    pub(super) fn acknowledged(&self, node: u64, term: u64, sent: Micros) {
+    pub(super) fn record_ack(&self, node: u64, term: u64, sent: Micros) {
         let mut rounds = self.0.lock();
         let last = rounds.entry(node).or_insert((term, sent));
         *last = (*last).max((term, sent));
@@ -24,24 +24,24 @@ impl Rounds {
         let rounds = self.0.lock();
         rounds
             .get(&node)
-            .filter(|(at, _)| *at == term)
+            .filter(|(acked_term, _)| *acked_term == term)
             .map_or(NEVER, |(_, sent)| *sent)
     }
 
     /// Returns the send time of the latest round acknowledged by a majority in every voter set.
     pub(super) fn quorum(&self, me: u64, term: u64, voters: &[BTreeSet<u64>], now: Micros) -> Micros {
-        let of_one = |voters: &BTreeSet<u64>| {
+        let majority_round = |voters: &BTreeSet<u64>| {
             let last = |node: &u64| if *node == me { now } else { self.last(*node, term) };
             let mut rounds: Vec<Micros> = voters.iter().map(last).collect();
             rounds.sort_unstable_by(|one, other| other.cmp(one));
             rounds.get(voters.len() / 2).copied().unwrap_or(NEVER)
         };
-        voters.iter().map(of_one).min().unwrap_or(NEVER)
+        voters.iter().map(majority_round).min().unwrap_or(NEVER)
     }
 
     /// Removes the nodes that are no longer in the configuration.
-    pub(super) fn keep(&self, is_there: impl Fn(u64) -> bool) {
-        self.0.lock().retain(|node, _| is_there(*node));
+    pub(super) fn retain(&self, is_configured: impl Fn(u64) -> bool) {
+        self.0.lock().retain(|node, _| is_configured(*node));
     }
 }
 
@@ -55,14 +55,14 @@ mod tests {
     fn check(acknowledged: &[(u64, u64, Micros)], voters: &[&[u64]], expected: Micros) {
         let rounds = Rounds::default();
         for (node, term, sent) in acknowledged {
-            rounds.acknowledged(*node, *term, *sent);
+            rounds.record_ack(*node, *term, *sent);
         }
         let voters: Vec<BTreeSet<u64>> = voters.iter().map(|set| set.iter().copied().collect()).collect();
         assert_eq!(rounds.quorum(1, 5, &voters, NOW), expected);
     }
 
     #[test]
-    fn a_round_counts_when_a_majority_of_every_set_has_acknowledged_it() {
+    fn round_requires_majority_in_every_voter_set() {
         check(&[], &[&[1]], NOW);
         check(&[], &[&[1, 2, 3]], NEVER);
         check(&[(2, 5, 10), (3, 5, 20)], &[&[1, 2, 3]], 20);
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledgements_of_an_earlier_term_do_not_count() {
+    fn acks_from_earlier_terms_are_ignored() {
         check(&[(2, 4, 900), (3, 4, 900)], &[&[1, 2, 3]], NEVER);
         check(&[(2, 5, 10), (2, 4, 900)], &[&[1, 2, 3]], 10);
     }

@@ -21,7 +21,7 @@ pub(super) struct Store {
     watcher: Watcher,
     log: Log,
     /// Notified when the log should be purged.
-    pub(super) is_long: Notify,
+    pub(super) purge_needed: Notify,
 }
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Store {
             applied: watch::Sender::new(0),
             watcher,
             log,
-            is_long: Notify::new(),
+            purge_needed: Notify::new(),
         })
     }
 
@@ -58,7 +58,7 @@ impl Store {
     /// purged.
     pub(super) fn purgeable(&self) -> Option<(u64, u64)> {
         let state = self.state.read();
-        let (applied, bytes) = (state.applied?.index, state.machine.weight());
+        let (applied, bytes) = (state.applied?.index, state.machine.memory_size());
         drop(state);
         Some((applied, self.log.purgeable(bytes)?.min(applied)))
     }
@@ -140,9 +140,9 @@ impl RaftStateMachine<Types> for Applier {
         if let Some(last) = last {
             self.0.applied.send_replace(last);
         }
-        let bytes = self.0.state.read().machine.weight();
-        if self.0.log.is_long(bytes) {
-            self.0.is_long.notify_one();
+        let bytes = self.0.state.read().machine.memory_size();
+        if self.0.log.needs_purge(bytes) {
+            self.0.purge_needed.notify_one();
         }
         Ok(outcomes)
     }
@@ -181,10 +181,10 @@ impl RaftStateMachine<Types> for Applier {
 impl RaftSnapshotBuilder<Types> for Applier {
     /// Builds a snapshot, which is not stored and serves only to let openraft purge the log.
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
-        let nothing = Snapshot {
+        let empty = Snapshot {
             meta: SnapshotMeta::default(),
             snapshot: Box::default(),
         };
-        Ok(self.0.snapshot().unwrap_or(nothing))
+        Ok(self.0.snapshot().unwrap_or(empty))
     }
 }

@@ -15,7 +15,7 @@ pub type KeyId = [u8; 4];
 /// First byte of encrypted data, followed by the key ID, nonce, ciphertext and tag.
 const FORMAT_VERSION: u8 = 1;
 const ID_BYTES: usize = 4;
-const HEAD_BYTES: usize = 1 + ID_BYTES + NONCE_LEN;
+const HEADER_BYTES: usize = 1 + ID_BYTES + NONCE_LEN;
 const TAG_BYTES: usize = 16;
 
 /// Reasons why decryption can fail.
@@ -24,7 +24,7 @@ pub(super) enum DecryptError {
     /// The data was encrypted with a different key.
     OtherKey(KeyId),
     /// The data has been modified, belongs to another context or has an unknown format.
-    Damaged,
+    Corrupt,
 }
 
 impl SecretKey {
@@ -71,8 +71,8 @@ impl SecretKey {
     }
 
     /// Encrypts data, with `context` as the associated data.
-    pub(super) fn seal(&self, context: &str, text: &[u8]) -> Vec<u8> {
-        let mut body = text.to_vec();
+    pub(super) fn seal(&self, context: &str, plaintext: &[u8]) -> Vec<u8> {
+        let mut body = plaintext.to_vec();
         let nonce = self
             .aead()
             .seal_in_place_append_tag(Aad::from(context.as_bytes()), &mut body)
@@ -86,24 +86,24 @@ impl SecretKey {
 
     /// Decrypts data that was encrypted with the same `context`.
     pub(super) fn open(&self, context: &str, sealed: &[u8]) -> Result<Vec<u8>, DecryptError> {
-        let id = id_of(sealed).ok_or(DecryptError::Damaged)?;
+        let id = key_id_of(sealed).ok_or(DecryptError::Corrupt)?;
         if id != self.id() {
             return Err(DecryptError::OtherKey(id));
         }
-        let (head, body) = sealed.split_at(HEAD_BYTES);
-        let nonce = Nonce::try_assume_unique_for_key(&head[1 + ID_BYTES..]).map_err(|_| DecryptError::Damaged)?;
+        let (head, body) = sealed.split_at(HEADER_BYTES);
+        let nonce = Nonce::try_assume_unique_for_key(&head[1 + ID_BYTES..]).map_err(|_| DecryptError::Corrupt)?;
         let mut body = body.to_vec();
         let opened = self
             .aead()
             .open_in_place(nonce, Aad::from(context.as_bytes()), &mut body)
-            .map_err(|_| DecryptError::Damaged)?;
+            .map_err(|_| DecryptError::Corrupt)?;
         Ok(opened.to_vec())
     }
 }
 
 /// Returns the ID of the key used to encrypt `sealed`, or `None` if it is not in the ciphertext format.
-pub(super) fn id_of(sealed: &[u8]) -> Option<KeyId> {
-    let is_long_enough = sealed.len() >= HEAD_BYTES + TAG_BYTES;
+pub(super) fn key_id_of(sealed: &[u8]) -> Option<KeyId> {
+    let is_long_enough = sealed.len() >= HEADER_BYTES + TAG_BYTES;
     let id = sealed.get(1..=ID_BYTES)?.try_into().ok()?;
     (is_long_enough && sealed[0] == FORMAT_VERSION).then_some(id)
 }
@@ -126,7 +126,7 @@ mod tests {
                 key.seal("property ldap.password", text.as_bytes()),
                 "nonces should not be reused"
             );
-            assert_eq!(key.open("property ldap.user", &sealed), Err(DecryptError::Damaged));
+            assert_eq!(key.open("property ldap.user", &sealed), Err(DecryptError::Corrupt));
             assert_eq!(
                 other.open("property ldap.password", &sealed),
                 Err(DecryptError::OtherKey(key.id()))
@@ -138,12 +138,16 @@ mod tests {
             }
             assert!(key.open("property ldap.password", &sealed[..sealed.len() - 1]).is_err());
         }
-        assert_eq!(key.open("", b""), Err(DecryptError::Damaged));
-        assert_eq!(id_of(b"12345678901234567890"), None, "legacy plaintext has no key ID");
+        assert_eq!(key.open("", b""), Err(DecryptError::Corrupt));
+        assert_eq!(
+            key_id_of(b"12345678901234567890"),
+            None,
+            "legacy plaintext has no key ID"
+        );
     }
 
     #[test]
-    fn every_purpose_and_every_key_has_its_own_derived_secret() {
+    fn derived_secret_depends_on_key_and_purpose() {
         let (key, other) = (SecretKey([1; 32]), SecretKey([2; 32]));
         assert_eq!(key.derive("login tokens"), key.derive("login tokens"));
         let different = [

@@ -51,10 +51,10 @@ struct Current {
 
 /// Requests the key with this ID from a peer. The response is the key in hexadecimal, or `None` if the peer lacks it.
 #[derive(Serialize, Deserialize)]
-struct AskKey(KeyId);
+struct GetKey(KeyId);
 
 base::rpc::requests! {
-    "hearth.secret_key": AskKey => Option<String>;
+    "hearth.secret_key": GetKey => Option<String>;
 }
 
 /// Timeout for key requests to peers.
@@ -82,7 +82,7 @@ impl KeyFile {
     /// Prepares the store for a starting server, so that a missing key is not reported until
     /// [`crate::secrets::KeyWatch`] has queried the cluster.
     #[must_use]
-    pub fn of_server(self) -> Self {
+    pub fn for_server(self) -> Self {
         self.is_awaited.store(true, Ordering::Relaxed);
         self
     }
@@ -101,11 +101,11 @@ impl KeyFile {
     /// authenticated.
     pub fn register(&self, handlers: &Handlers) {
         let store = self.clone();
-        handlers.register(move |_, AskKey(id)| std::future::ready(Ok(store.find_local(id).map(|key| key.reveal()))));
+        handlers.register(move |_, GetKey(id)| std::future::ready(Ok(store.find_local(id).map(|key| key.reveal()))));
     }
 
     /// Enables fetching the key from peers in `cluster`.
-    pub fn join(&self, cluster: &Arc<Cluster>) {
+    pub fn set_cluster(&self, cluster: &Arc<Cluster>) {
         let _ = self.cluster.set(Arc::downgrade(cluster));
     }
 
@@ -145,7 +145,9 @@ impl KeyFile {
     fn save(&self, key: &SecretKey) -> Result<(), Text> {
         let retired = match self.stored() {
             Ok(Some(old)) if old == *key => return Ok(()),
-            _ if self.configured.is_some() => return Err(text!("the configuration specifies a different key (secret_key)")),
+            _ if self.configured.is_some() => {
+                return Err(text!("the configuration specifies a different key (secret_key)"));
+            }
             Ok(Some(old)) => Some(self.retired_path(old.id())),
             Ok(None) => None,
             // An unreadable file may still hold the only copy of a key.
@@ -220,10 +222,10 @@ impl KeyStore for KeyFile {
                 return Some(key);
             }
             let cluster = self.cluster.get()?.upgrade()?;
-            let answers = cluster.call(Targets::Others, &AskKey(id), Some(TIMEOUT)).await;
-            answers
+            let responses = cluster.call(Targets::Others, &GetKey(id), Some(TIMEOUT)).await;
+            responses
                 .into_iter()
-                .filter_map(|(_, answer)| SecretKey::parse(&answer.ok()??))
+                .filter_map(|(_, response)| SecretKey::parse(&response.ok()??))
                 .find(|key| key.id() == id)
         })
     }
@@ -240,7 +242,7 @@ impl KeyStore for KeyFile {
             };
             let status = cluster.status();
             // Only the leader may replace the key, so that two nodes do not each create one.
-            if status.senior.is_some_and(|senior| senior != status.node) {
+            if status.leader.is_some_and(|leader| leader != status.node) {
                 return false;
             }
             let others: Vec<_> = running
@@ -250,8 +252,8 @@ impl KeyStore for KeyFile {
                 .collect();
             let count = others.len();
             // A node outside the cluster cannot be queried, and must be assumed to have the key.
-            let answers = cluster.call(Targets::These(others), &AskKey(id), Some(TIMEOUT)).await;
-            let without_key = answers.iter().filter(|(_, answer)| matches!(answer, Ok(None)));
+            let responses = cluster.call(Targets::Nodes(others), &GetKey(id), Some(TIMEOUT)).await;
+            let without_key = responses.iter().filter(|(_, response)| matches!(response, Ok(None)));
             without_key.count() == count
         })
     }

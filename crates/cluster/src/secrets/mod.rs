@@ -27,7 +27,7 @@ use i18n::{Text, text};
 use storage::{Storage, StorageError};
 use tokio::sync::Semaphore;
 
-use key::{DecryptError, id_of};
+use key::{DecryptError, key_id_of};
 pub use key::{KeyId, SecretKey};
 
 pub use key_file::KeyFile;
@@ -127,7 +127,7 @@ impl Sealing {
     /// # Errors
     /// Fails if the registered key is unavailable and cannot be replaced.
     #[crate::secrets::boxed]
-    pub async fn seal(&self, context: &str, text: &[u8]) -> Result<Vec<u8>, SealError> {
+    pub async fn seal(&self, context: &str, plaintext: &[u8]) -> Result<Vec<u8>, SealError> {
         let key = match self.find().await {
             Ok(Some(key)) => key,
             Ok(None) => self.find_or_create().await?,
@@ -135,7 +135,7 @@ impl Sealing {
             Err(error @ SealError::Key(_)) => self.replace_unused_key().await?.ok_or(error)?,
             Err(error) => return Err(error),
         };
-        Ok(key.seal(context, text))
+        Ok(key.seal(context, plaintext))
     }
 
     /// Checks that this node is able to encrypt data.
@@ -167,11 +167,11 @@ impl Sealing {
         }
         for integration in self.storage.integrations().list().await? {
             if integration.secret.is_some() {
-                names.push(format!("{} {}", integration.kind.word(), integration.name));
+                names.push(format!("{} {}", integration.kind.as_str(), integration.name));
             }
         }
         let factors = self.storage.second_factors().secrets().await?;
-        if factors.iter().any(|(_, secret)| id_of(secret).is_some()) {
+        if factors.iter().any(|(_, secret)| key_id_of(secret).is_some()) {
             names.push("second factors".to_owned());
         }
         if self.storage.acme().count_sealed().await? > 0 {
@@ -195,7 +195,7 @@ impl Sealing {
             return Ok(None);
         }
 
-        let servers = self.storage.cluster().servers().await?;
+        let servers = self.storage.cluster().nodes().await?;
         let running = servers.iter().filter(|server| server.silent_millis < SILENT_MILLIS);
         let running = running.map(|server| server.id).collect();
         Ok(self.key_store.is_lost(id, running).await.then_some(id))
@@ -215,14 +215,14 @@ impl Sealing {
     }
 
     async fn replace_lost_key(&self, id: KeyId) -> Result<SecretKey, SealError> {
-        let _turn = self.creation.acquire().await.expect("semaphore is never closed");
+        let _permit = self.creation.acquire().await.expect("semaphore is never closed");
         // Another task may have replaced it meanwhile.
         if let Ok(Some(key)) = self.find().await {
             return Ok(key);
         }
         // Give up if the key file is unreadable, since it may hold the missing key.
         self.key_store.load().map_err(SealError::Key)?;
-        if self.storage.secrets().forget(KEY_ID_NAME, &id).await? {
+        if self.storage.secrets().compare_and_delete(KEY_ID_NAME, &id).await? {
             tracing::warn!(
                 key = HEXLOWER.encode(&id),
                 "replacing the encryption key because no running node has it; existing login tokens become invalid"
@@ -240,8 +240,12 @@ impl Sealing {
     /// Fails if the key is unavailable or the data is corrupt.
     #[crate::secrets::boxed]
     pub async fn open(&self, context: &str, sealed: &[u8]) -> Result<Vec<u8>, SealError> {
-        let damaged = || SealError::Key(text!("the encrypted value in the database is corrupt or has been tampered with"));
-        let id = id_of(sealed).ok_or_else(damaged)?;
+        let corrupt = || {
+            SealError::Key(text!(
+                "the encrypted value in the database is corrupt or has been tampered with"
+            ))
+        };
+        let id = key_id_of(sealed).ok_or_else(corrupt)?;
         let key = match self.key_store.load() {
             Ok(Some(key)) if key.id() == id => key,
             _ if self.registered_id().await? == Some(id) => self.obtain(id).await?,
@@ -250,7 +254,7 @@ impl Sealing {
         };
         key.open(context, sealed).map_err(|error| match error {
             DecryptError::OtherKey(id) => self.wrong_key(&key, id),
-            DecryptError::Damaged => damaged(),
+            DecryptError::Corrupt => corrupt(),
         })
     }
 
@@ -301,7 +305,7 @@ impl Sealing {
             Ok(Some(key)) if key.id() == id => return Ok(key),
             Ok(Some(key)) => self.wrong_key(&key, id),
             Ok(None) => self.missing_key(id),
-            Err(why) => SealError::Key(why),
+            Err(reason) => SealError::Key(reason),
         };
 
         let key = self.key_store.fetch(id).await.ok_or(problem)?;
@@ -319,7 +323,7 @@ impl Sealing {
         if let Some(key) = self.find().await? {
             return Ok(key);
         }
-        let _turn = self.creation.acquire().await.expect("semaphore is never closed");
+        let _permit = self.creation.acquire().await.expect("semaphore is never closed");
         // Another task may have created it meanwhile.
         match self.find().await? {
             Some(key) => Ok(key),

@@ -63,14 +63,14 @@ impl KeyPepper {
     /// this node lacks the key.
     #[crate::secrets::boxed]
     pub async fn derive(&self, purpose: &str) -> Option<[u8; 32]> {
-        if self.known().is_none() {
+        if self.cached_key().is_none() {
             let found = self.sealing.find_or_create().await.map(Some);
             self.record(&found.inspect_err(|error| tracing::debug!(%error, purpose, "no encryption key")));
         }
-        self.known().map(|key| key.derive(purpose))
+        self.cached_key().map(|key| key.derive(purpose))
     }
 
-    fn known(&self) -> Option<SecretKey> {
+    fn cached_key(&self) -> Option<SecretKey> {
         match &*self.state.lock() {
             State::Found(key) => Some(key.clone()),
             State::Unknown | State::Missing => None,
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_pepper_depends_on_the_key_and_on_nothing_in_the_database() {
+    async fn pepper_depends_only_on_key() {
         let first = pepper("1").await;
         assert!(first.is_some());
         assert_eq!(first, pepper("1").await);

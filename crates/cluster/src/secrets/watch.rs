@@ -12,7 +12,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Check interval while the key is unavailable or has not been created yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Grace period during which a joining node may lack the key.
-const JOIN_TIME: Duration = Duration::from_secs(60);
+const JOIN_GRACE: Duration = Duration::from_secs(60);
 
 /// Fetches a missing key, picks up a key file copied in by an administrator, and replaces a lost key that no data
 /// depends on.
@@ -65,7 +65,7 @@ impl KeyWatch {
     /// Runs one check. The status is left unchanged during a database outage.
     #[crate::secrets::boxed]
     pub async fn check(&mut self) -> KeyStatus {
-        let is_joining = self.key.is_joining() && self.started.elapsed() < JOIN_TIME;
+        let is_joining = self.key.is_joining() && self.started.elapsed() < JOIN_GRACE;
         let mut found = self.sealing.find().await;
         if matches!(found, Err(SealError::Key(_)))
             && let Ok(Some(replacement)) = self.sealing.replace_unused_key().await

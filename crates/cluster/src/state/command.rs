@@ -80,7 +80,7 @@ pub struct LockRequest {
     /// Distinguishes this request from others by the same node.
     pub request: u64,
     /// Lower bound for the fencing token, which keeps tokens increasing across groups.
-    pub token: u64,
+    pub min_token: u64,
     /// Lease expiry, as Unix time in microseconds.
     pub until_micros: i64,
 }
@@ -110,7 +110,7 @@ pub enum Expect {
     /// The key holds an entry with this stamp.
     Stamp(u64),
     /// The key holds an entry with this owner and stamp. Used to transfer ownership.
-    Of(NodeId, u64),
+    OwnedBy(NodeId, u64),
 }
 
 /// Request to remove an entry.
@@ -136,7 +136,7 @@ pub enum Outcome {
     /// The entry does not exist or has been superseded.
     Stale,
     /// The node is not a member, or is barred from rejoining.
-    Refused,
+    Rejected,
     /// The cache is full of entries that must not be evicted.
     Full,
     /// The requester holds the lock, with this fencing token.
@@ -172,20 +172,20 @@ pub(crate) const MAX_BATCH_BYTES: usize = 256 * 1024;
 
 impl Command {
     /// Estimates the memory usage in bytes.
-    pub(crate) fn memory(&self) -> usize {
+    pub(crate) fn memory_size(&self) -> usize {
         // Reference counters and allocation overhead of a `Bytes` value.
-        const PIECE: usize = 48;
-        let pieces = match self {
-            Self::Put(put) => 2 * PIECE + put.key.len() + put.entry.value.len(),
-            Self::Remove(remove) => PIECE + remove.key.len(),
-            Self::Lock(request) => PIECE + request.key.len(),
+        const BYTES_OVERHEAD: usize = 48;
+        let heap = match self {
+            Self::Put(put) => 2 * BYTES_OVERHEAD + put.key.len() + put.entry.value.len(),
+            Self::Remove(remove) => BYTES_OVERHEAD + remove.key.len(),
+            Self::Lock(request) => BYTES_OVERHEAD + request.key.len(),
             Self::Up(_) | Self::Down(_) | Self::Expire(_) | Self::Bound(..) => 0,
         };
-        size_of::<Self>() + pieces
+        size_of::<Self>() + heap
     }
 
     /// Estimates the encoded size in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub(crate) fn wire_size(&self) -> usize {
         const HEADER: usize = 64;
         HEADER
             + match self {
@@ -199,7 +199,7 @@ impl Command {
 
 impl Change {
     /// Returns `true` if the change affects the list of members.
-    pub(crate) fn is_about_members(&self) -> bool {
+    pub(crate) fn affects_members(&self) -> bool {
         match self {
             Self::Up(_) | Self::Down(_) | Self::Reset => true,
             Self::Put(..) | Self::Removed(..) => false,

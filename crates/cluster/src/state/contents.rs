@@ -25,9 +25,9 @@ pub(super) struct Contents {
     pub(super) shards: Shards,
     pub(super) bound: Bound,
     /// Total number of writes, which serves as a logical clock for ordering shared entries.
-    pub(super) written: i64,
+    pub(super) write_count: i64,
     /// Highest stamp ever stored.
-    pub(super) newest: u64,
+    pub(super) max_stamp: u64,
     /// Number of evicted entries.
     pub(super) evicted: u64,
     owned: Size,
@@ -35,29 +35,29 @@ pub(super) struct Contents {
     owners: BTreeMap<NodeId, u64>,
     shared: Size,
     /// Keys of shared entries, oldest write first.
-    ages: Order,
+    eviction_order: Order,
     /// Keys of expiring entries, soonest first.
-    due: Order,
+    expiry_order: Order,
 }
 
 /// Each eviction index chunk covers 1,024 consecutive writes.
-const AGES_PER_CHUNK_BITS: u32 = 10;
+const EVICTION_CHUNK_BITS: u32 = 10;
 /// Each expiry index chunk covers about four seconds.
-const MOMENTS_PER_CHUNK_BITS: u32 = 22;
+const EXPIRY_CHUNK_BITS: u32 = 22;
 
 impl Default for Contents {
     fn default() -> Self {
         Self {
             shards: Shards::default(),
             bound: Bound::default(),
-            written: 0,
-            newest: 0,
+            write_count: 0,
+            max_stamp: 0,
             evicted: 0,
             owned: Size::default(),
             owners: BTreeMap::new(),
             shared: Size::default(),
-            ages: Order::new(AGES_PER_CHUNK_BITS),
-            due: Order::new(MOMENTS_PER_CHUNK_BITS),
+            eviction_order: Order::new(EVICTION_CHUNK_BITS),
+            expiry_order: Order::new(EXPIRY_CHUNK_BITS),
         }
     }
 }
@@ -73,7 +73,7 @@ impl Contents {
 
     /// Returns the shared entries, oldest first.
     pub(super) fn by_age(&self) -> impl Iterator<Item = EntryRef<'_>> {
-        self.ages.iter().filter_map(|(_, key)| self.shards.get(key))
+        self.eviction_order.iter().filter_map(|(_, key)| self.shards.get(key))
     }
 
     pub(super) fn size(&self) -> Size {
@@ -87,49 +87,49 @@ impl Contents {
 
     /// Inserts or replaces an entry, making it the last to be evicted.
     pub(super) fn insert(&mut self, key: Bytes, entry: &Entry) {
-        self.written += 1;
-        self.insert_aged(key, entry, self.written);
+        self.write_count += 1;
+        self.insert_at(key, entry, self.write_count);
     }
 
     /// Inserts or replaces an entry at the given position in the eviction order.
-    pub(super) fn insert_aged(&mut self, key: Bytes, entry: &Entry, age: i64) {
+    pub(super) fn insert_at(&mut self, key: Bytes, entry: &Entry, write_index: i64) {
         self.remove(&key);
-        self.newest = self.newest.max(entry.stamp);
-        let age = if entry.owner.is_none() { age } else { 0 };
-        let entry_ref = EntryRef::of(&key, entry, age);
+        self.max_stamp = self.max_stamp.max(entry.stamp);
+        let write_index = if entry.owner.is_none() { write_index } else { 0 };
+        let entry_ref = EntryRef::new(&key, entry, write_index);
         *self.size_mut(&entry_ref) += Size::of(&entry_ref);
         self.shards.insert(&entry_ref);
         if let Some(owner) = entry.owner {
             *self.owners.entry(owner).or_default() += 1;
         }
         if let Some(at) = entry.expires_at_micros {
-            self.due.insert(at, key.clone());
+            self.expiry_order.insert(at, key.clone());
         }
         if entry.owner.is_none() {
-            self.ages.insert(age, key);
+            self.eviction_order.insert(write_index, key);
         }
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         let record = self.shards.remove(key)?;
         let entry_ref = record.read();
-        self.forget(&entry_ref);
+        self.untrack(&entry_ref);
         Some(entry_ref.to_entry())
     }
 
     /// Removes all entries that a node owns.
-    pub(super) fn take_owned(&mut self, node: NodeId) {
+    pub(super) fn remove_owned_by(&mut self, node: NodeId) {
         if self.owned_by(node) == 0 {
             return;
         }
-        for record in self.shards.take(|entry| entry.owner == Some(node)) {
-            self.forget(&record.read());
+        for record in self.shards.extract_if(|entry| entry.owner == Some(node)) {
+            self.untrack(&record.read());
         }
     }
 
     /// Returns the expiry time and key of the entry that expires first.
-    pub(super) fn first_due(&self) -> Option<&(i64, Bytes)> {
-        self.due.first()
+    pub(super) fn next_expiry(&self) -> Option<&(i64, Bytes)> {
+        self.expiry_order.first()
     }
 
     /// Returns `true` if the entry would fit after evicting shared entries as needed.
@@ -138,15 +138,19 @@ impl Contents {
         if let Some(existing) = self.get(key).filter(|existing| existing.owner.is_some()) {
             owned -= Size::of(&existing);
         }
-        (owned + Size::of(&EntryRef::of(key, entry, 0))).fits(self.bound)
+        (owned + Size::of(&EntryRef::new(key, entry, 0))).fits(self.bound)
     }
 
     /// Evicts the oldest shared entry if a limit is exceeded, sparing the given key.
-    pub(super) fn evict(&mut self, but: Option<&Bytes>) -> Option<(Bytes, Entry)> {
+    pub(super) fn evict(&mut self, except: Option<&Bytes>) -> Option<(Bytes, Entry)> {
         if self.size().fits(self.bound) {
             return None;
         }
-        let key = self.ages.iter().map(|(_, key)| key).find(|key| Some(*key) != but)?;
+        let key = self
+            .eviction_order
+            .iter()
+            .map(|(_, key)| key)
+            .find(|key| Some(*key) != except)?;
         let key = key.clone();
         let entry = self.remove(&key)?;
         self.evicted += 1;
@@ -154,21 +158,21 @@ impl Contents {
     }
 
     /// Updates the sizes and indexes after an entry has been removed from its shard.
-    fn forget(&mut self, entry: &EntryRef<'_>) {
+    fn untrack(&mut self, entry: &EntryRef<'_>) {
         *self.size_mut(entry) -= Size::of(entry);
         if let Some(owner) = entry.owner
-            && let Some(left) = self.owners.get_mut(&owner)
+            && let Some(count) = self.owners.get_mut(&owner)
         {
-            *left -= 1;
-            if *left == 0 {
+            *count -= 1;
+            if *count == 0 {
                 self.owners.remove(&owner);
             }
         }
         if let Some(at) = entry.expires_at_micros {
-            self.due.remove(at, entry.to_key());
+            self.expiry_order.remove(at, entry.to_key());
         }
         if entry.owner.is_none() {
-            self.ages.remove(entry.age, entry.to_key());
+            self.eviction_order.remove(entry.write_index, entry.to_key());
         }
     }
 

@@ -12,7 +12,7 @@ use crate::lease::Departed;
 pub(crate) struct Image(pub(crate) Machine);
 
 /// Target chunk size. A chunk can exceed it by one entry.
-const PIECE_BYTES: usize = 512 * 1024;
+const CHUNK_BYTES: usize = 512 * 1024;
 /// Maximum snapshot size, ten times that of the largest planned cluster. Larger snapshots are rejected.
 const MAX_IMAGE_BYTES: usize = 4 << 30;
 
@@ -23,29 +23,34 @@ enum Part {
     Entries(CacheId, Vec<(Bytes, Entry)>),
     /// Shared entries, each with its position in the eviction order.
     Shared(CacheId, Vec<(i64, Bytes, Entry)>),
-    Cache(CacheId, Head),
+    Cache(CacheId, CacheHeader),
 }
 
 /// A cache's limits and counters.
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct CacheHeader {
     bound: Bound,
-    written: i64,
-    newest: u64,
+    write_count: i64,
+    max_stamp: u64,
     evicted: u64,
 }
 
 impl Image {
     /// Lazily encodes the snapshot as a sequence of chunks.
-    pub(crate) fn pieces(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
         let members = self.0.members.values().cloned().collect();
         let head = encode(&Part::Members(members, self.0.departed.clone()));
         let caches = self.0.caches.iter().flat_map(|(cache, contents)| {
             let owned = contents.iter().filter(|entry| entry.owner.is_some());
             let owned = owned.map(|entry| (encoded_size(&entry), (entry.to_key(), entry.to_entry())));
             let shared = contents.by_age();
-            let shared = shared.map(|entry| (encoded_size(&entry), (entry.age, entry.to_key(), entry.to_entry())));
-            let head = Part::Cache(*cache, Head::of(contents));
+            let shared = shared.map(|entry| {
+                (
+                    encoded_size(&entry),
+                    (entry.write_index, entry.to_key(), entry.to_entry()),
+                )
+            });
+            let head = Part::Cache(*cache, CacheHeader::from_contents(contents));
             std::iter::once(encode(&head))
                 .chain(parts(owned).map(|part| encode(&Part::Entries(*cache, part))))
                 .chain(parts(shared).map(|part| encode(&Part::Shared(*cache, part))))
@@ -63,7 +68,7 @@ fn parts<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec
     let mut items = items.peekable();
     std::iter::from_fn(move || {
         let (mut part, mut bytes) = (Vec::new(), 0);
-        while let Some((size, item)) = items.next_if(|_| bytes < PIECE_BYTES) {
+        while let Some((size, item)) = items.next_if(|_| bytes < CHUNK_BYTES) {
             bytes += size;
             part.push(item);
         }
@@ -71,12 +76,12 @@ fn parts<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec
     })
 }
 
-impl Head {
-    fn of(contents: &Contents) -> Self {
+impl CacheHeader {
+    fn from_contents(contents: &Contents) -> Self {
         Self {
             bound: contents.bound,
-            written: contents.written,
-            newest: contents.newest,
+            write_count: contents.write_count,
+            max_stamp: contents.max_stamp,
             evicted: contents.evicted,
         }
     }
@@ -91,12 +96,12 @@ pub(crate) struct ImageReader {
 
 impl ImageReader {
     /// Adds a chunk. Returns `false` if it is malformed or the snapshot is too large.
-    pub(crate) fn take(&mut self, piece: &[u8]) -> bool {
-        self.bytes += piece.len();
+    pub(crate) fn push(&mut self, chunk: &[u8]) -> bool {
+        self.bytes += chunk.len();
         if self.bytes > MAX_IMAGE_BYTES {
             return false;
         }
-        match postcard::from_bytes(piece) {
+        match postcard::from_bytes(chunk) {
             Ok(Part::Members(members, departed)) => {
                 self.machine.members = members.into_iter().map(|member| (member.node, member)).collect();
                 self.machine.departed = departed;
@@ -104,19 +109,19 @@ impl ImageReader {
             Ok(Part::Entries(cache, entries)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
                 for (key, entry) in entries {
-                    contents.insert_aged(key, &entry, 0);
+                    contents.insert_at(key, &entry, 0);
                 }
             }
             Ok(Part::Shared(cache, entries)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
                 for (age, key, entry) in entries {
-                    contents.insert_aged(key, &entry, age);
+                    contents.insert_at(key, &entry, age);
                 }
             }
             Ok(Part::Cache(cache, head)) => {
                 let contents = self.machine.caches.entry(cache).or_default();
-                (contents.bound, contents.written) = (head.bound, head.written);
-                (contents.newest, contents.evicted) = (head.newest.max(contents.newest), head.evicted);
+                (contents.bound, contents.write_count) = (head.bound, head.write_count);
+                (contents.max_stamp, contents.evicted) = (head.max_stamp.max(contents.max_stamp), head.evicted);
             }
             Err(_) => return false,
         }

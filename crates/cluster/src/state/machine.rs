@@ -53,10 +53,10 @@ impl Machine {
     }
 
     /// Estimates the memory usage in bytes.
-    pub(crate) fn weight(&self) -> usize {
-        const ENTRY: u64 = 64;
+    pub(crate) fn memory_size(&self) -> usize {
+        const ENTRY_OVERHEAD: u64 = 64;
         let sizes = self.caches.values().map(Contents::size);
-        let bytes: u64 = sizes.map(|size| size.bytes + ENTRY * size.entries).sum();
+        let bytes: u64 = sizes.map(|size| size.bytes + ENTRY_OVERHEAD * size.entries).sum();
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
@@ -82,8 +82,8 @@ impl Machine {
 
     /// Returns the earliest expiry across all caches, as Unix time in microseconds.
     #[must_use]
-    pub fn next_due(&self) -> Option<i64> {
-        let due = self.caches.values().filter_map(Contents::first_due);
+    pub fn next_expiry(&self) -> Option<i64> {
+        let due = self.caches.values().filter_map(Contents::next_expiry);
         due.map(|(at, _)| *at).min()
     }
 
@@ -115,15 +115,15 @@ impl Machine {
             return Outcome::Done;
         }
         if self.departed.contains(member.node) {
-            return Outcome::Refused;
+            return Outcome::Rejected;
         }
         // A server allocates a new node ID only after its previous incarnation has ended, so that one can be removed.
-        let before = self.members.values().filter(|known| known.server == member.server);
-        let before: Vec<NodeId> = before.map(|known| known.node).collect();
-        if before.iter().any(|known| *known > member.node) {
-            return Outcome::Refused;
+        let previous = self.members.values().filter(|known| known.server == member.server);
+        let previous: Vec<NodeId> = previous.map(|known| known.node).collect();
+        if previous.iter().any(|known| *known > member.node) {
+            return Outcome::Rejected;
         }
-        for node in before {
+        for node in previous {
             self.down(node, changes);
         }
         self.members.insert(member.node, member.clone());
@@ -137,14 +137,14 @@ impl Machine {
             return;
         }
         for contents in self.caches.values_mut() {
-            contents.take_owned(node);
+            contents.remove_owned_by(node);
         }
         changes.push(Change::Down(node));
     }
 
     fn put(&mut self, put: Put, changes: &mut Vec<Change>) -> Outcome {
         if put.entry.owner.is_some_and(|owner| !self.members.contains_key(&owner)) {
-            return Outcome::Refused;
+            return Outcome::Rejected;
         }
 
         let contents = self.caches.entry(put.cache).or_default();
@@ -155,8 +155,10 @@ impl Machine {
             }
             // A duplicate, or a write that a later one has overtaken.
             (Expect::Free | Expect::Earlier, Some(existing)) if existing.seq >= put.entry.seq => return Outcome::Done,
-            (Expect::Earlier | Expect::Stamp(_) | Expect::Of(..), None) => return Outcome::Stale,
-            (Expect::Of(owner, stamp), Some(existing)) if (existing.owner, existing.stamp) != (Some(owner), stamp) => {
+            (Expect::Earlier | Expect::Stamp(_) | Expect::OwnedBy(..), None) => return Outcome::Stale,
+            (Expect::OwnedBy(owner, stamp), Some(existing))
+                if (existing.owner, existing.stamp) != (Some(owner), stamp) =>
+            {
                 return if existing.is_same_entry(&put.entry) {
                     Outcome::Done
                 } else {
@@ -182,13 +184,13 @@ impl Machine {
 
     fn lock(&mut self, request: LockRequest, changes: &mut Vec<Change>) -> Outcome {
         if !self.members.contains_key(&request.owner) {
-            return Outcome::Refused;
+            return Outcome::Rejected;
         }
 
         let contents = self.caches.entry(request.cache).or_default();
         let value = Bytes::copy_from_slice(&request.request.to_be_bytes());
         let (stamp, seq) = match contents.get(&request.key) {
-            None => (request.token.max(contents.newest.saturating_add(1)), 0),
+            None => (request.min_token.max(contents.max_stamp.saturating_add(1)), 0),
             Some(existing) if (existing.owner, existing.value) != (Some(request.owner), &value[..]) => {
                 return Outcome::Taken(existing.to_entry());
             }
@@ -224,9 +226,9 @@ impl Machine {
         true
     }
 
-    fn make_room(&mut self, cache: CacheId, but: Option<&Bytes>, changes: &mut Vec<Change>) {
+    fn make_room(&mut self, cache: CacheId, except: Option<&Bytes>, changes: &mut Vec<Change>) {
         let contents = self.caches.entry(cache).or_default();
-        while let Some((key, entry)) = contents.evict(but) {
+        while let Some((key, entry)) = contents.evict(except) {
             changes.push(Change::Removed(cache, key, entry));
         }
     }
@@ -247,7 +249,7 @@ impl Machine {
 
     fn expire(&mut self, now: i64, changes: &mut Vec<Change>) {
         for (cache, contents) in &mut self.caches {
-            while let Some((_, key)) = contents.first_due().filter(|(at, _)| *at <= now).cloned() {
+            while let Some((_, key)) = contents.next_expiry().filter(|(at, _)| *at <= now).cloned() {
                 if let Some(entry) = contents.remove(&key) {
                     changes.push(Change::Removed(*cache, key, entry));
                 }

@@ -60,7 +60,7 @@ fn check(commands: &[Command], outcome: &Outcome, changed: usize) -> Machine {
 }
 
 #[test]
-fn the_first_writer_gets_the_key_and_a_repeated_proposal_does_no_harm() {
+fn first_writer_wins_and_retries_are_idempotent() {
     let first = put("a", entry(Some(1), 7, 0), Expect::Free);
     check(std::slice::from_ref(&first), &Outcome::Done, 1);
     check(&[first.clone(), first.clone()], &Outcome::Done, 0);
@@ -71,7 +71,7 @@ fn the_first_writer_gets_the_key_and_a_repeated_proposal_does_no_harm() {
 }
 
 #[test]
-fn later_states_overtake_earlier_ones_never_the_other_way_round() {
+fn older_version_never_overwrites_newer() {
     let first = put("a", entry(Some(1), 7, 0), Expect::Free);
     let at = |seq| put("a", entry(Some(1), 7, seq), Expect::Earlier);
     check(&[first.clone(), at(2)], &Outcome::Done, 1);
@@ -84,7 +84,7 @@ fn later_states_overtake_earlier_ones_never_the_other_way_round() {
 }
 
 #[test]
-fn removing_an_old_entry_does_not_remove_its_replacement() {
+fn stale_remove_keeps_replacement_entry() {
     let first = put("a", entry(Some(1), 7, 0), Expect::Free);
     check(&[first.clone(), remove("a", Some(1), 7)], &Outcome::Done, 1);
     check(&[first.clone(), remove("a", Some(1), 6)], &Outcome::Stale, 0);
@@ -93,7 +93,7 @@ fn removing_an_old_entry_does_not_remove_its_replacement() {
 }
 
 #[test]
-fn compare_and_set_needs_the_current_stamp() {
+fn compare_and_set_requires_current_stamp() {
     let first = put("a", entry(None, 1, 0), Expect::Free);
     let second = put("a", entry(None, 2, 0), Expect::Stamp(1));
     check(&[first.clone(), second.clone()], &Outcome::Done, 1);
@@ -104,9 +104,9 @@ fn compare_and_set_needs_the_current_stamp() {
 }
 
 #[test]
-fn an_entry_moves_to_a_new_owner_in_one_step_and_only_from_the_expected_owner() {
+fn ownership_transfer_is_atomic_and_checks_previous_owner() {
     let first = put("a", entry(Some(1), 7, 0), Expect::Free);
-    let next = put("a", entry(Some(2), 7, 0), Expect::Of(NodeId(1), 7));
+    let next = put("a", entry(Some(2), 7, 0), Expect::OwnedBy(NodeId(1), 7));
     check(&[first.clone(), next.clone()], &Outcome::Done, 1);
     check(&[first.clone(), next.clone(), next.clone()], &Outcome::Done, 0);
     check(
@@ -120,19 +120,19 @@ fn an_entry_moves_to_a_new_owner_in_one_step_and_only_from_the_expected_owner() 
 }
 
 #[test]
-fn nothing_of_a_dead_node_remains_or_comes_back() {
+fn dead_node_loses_entries_and_cannot_return() {
     let own = put("a", entry(Some(1), 7, 0), Expect::Free);
     let down = Command::Down(NodeId(1));
     let machine = check(&[own.clone(), down.clone()], &Outcome::Done, 1);
     assert_eq!(machine.size(CACHE), Size::default());
     check(&[down.clone(), down.clone()], &Outcome::Done, 0);
-    check(&[down.clone(), own], &Outcome::Refused, 0);
-    check(&[down, up(1, 1)], &Outcome::Refused, 0);
-    check(&[Command::Down(NodeId(3)), up(3, 3)], &Outcome::Refused, 0);
+    check(&[down.clone(), own], &Outcome::Rejected, 0);
+    check(&[down, up(1, 1)], &Outcome::Rejected, 0);
+    check(&[Command::Down(NodeId(3)), up(3, 3)], &Outcome::Rejected, 0);
 }
 
 #[test]
-fn a_new_node_on_a_server_ends_the_membership_of_the_earlier_one() {
+fn new_incarnation_replaces_previous_member() {
     let own = put("a", entry(Some(1), 7, 0), Expect::Free);
     let machine = check(&[own, up(3, 1)], &Outcome::Done, 2);
     assert_eq!(
@@ -140,11 +140,11 @@ fn a_new_node_on_a_server_ends_the_membership_of_the_earlier_one() {
         [NodeId(2), NodeId(3)]
     );
     assert_eq!(machine.size(CACHE), Size::default());
-    check(&[up(3, 1), up(1, 1)], &Outcome::Refused, 0);
+    check(&[up(3, 1), up(1, 1)], &Outcome::Rejected, 0);
 }
 
 #[test]
-fn an_entry_is_removed_at_its_expiry_time() {
+fn entry_is_removed_at_expiry() {
     let mut lock = entry(Some(1), 7, 0);
     lock.expires_at_micros = Some(100);
     let lock = put("a", lock, Expect::Free);
@@ -152,7 +152,7 @@ fn an_entry_is_removed_at_its_expiry_time() {
     check(&[lock, Command::Expire(100)], &Outcome::Done, 1);
 }
 
-fn put_of(number: u64) -> Command {
+fn put_shared(number: u64) -> Command {
     let mut shared = entry(None, number, 0);
     shared.expires_at_micros = Some(i64::try_from(number % 7).unwrap());
     Command::Put(Put {
@@ -164,7 +164,7 @@ fn put_of(number: u64) -> Command {
 }
 
 #[test]
-fn a_state_is_restored_unchanged_from_its_pieces() {
+fn snapshot_round_trips_through_chunks() {
     let mut machine = Machine::default();
     for command in [up(1, 1), up(2, 2), Command::Down(NodeId(2))] {
         machine.apply(command, &mut Vec::new());
@@ -181,7 +181,7 @@ fn a_state_is_restored_unchanged_from_its_pieces() {
             expect: Expect::Free,
         };
         machine.apply(Command::Put(put), &mut Vec::new());
-        let shared = put_of(number);
+        let shared = put_shared(number);
         machine.apply(shared, &mut Vec::new());
     }
     machine.apply(bound(1_000), &mut Vec::new());
@@ -189,16 +189,16 @@ fn a_state_is_restored_unchanged_from_its_pieces() {
     // Later changes do not appear in the snapshot.
     let before = machine.clone();
     machine.apply(Command::Down(NodeId(1)), &mut Vec::new());
-    let (mut reader, mut pieces) = (ImageReader::default(), 0);
-    for piece in image.pieces() {
-        assert!(piece.len() <= 1024 * 1024 && reader.take(&piece));
-        pieces += 1;
+    let (mut reader, mut chunks) = (ImageReader::default(), 0);
+    for chunk in image.chunks() {
+        assert!(chunk.len() <= 1024 * 1024 && reader.push(&chunk));
+        chunks += 1;
     }
     let copy = reader.finish().0;
-    assert!(pieces > 4);
+    assert!(chunks > 4);
     assert_eq!(copy, before);
     assert_ne!(copy, machine);
-    assert!(!ImageReader::default().take(b"garbage\xff\xff\xff"));
+    assert!(!ImageReader::default().push(b"garbage\xff\xff\xff"));
 }
 
 fn bound(entries: u64) -> Command {
@@ -219,7 +219,7 @@ fn keys(machine: &Machine) -> Vec<&str> {
 }
 
 #[test]
-fn the_oldest_shared_entries_are_evicted_and_entries_of_nodes_never() {
+fn eviction_removes_oldest_shared_entries_only() {
     let shared = |key, stamp| put(key, entry(None, stamp, 0), Expect::Anything);
     let own = |key, stamp| put(key, entry(Some(1), stamp, 0), Expect::Anything);
     // One entry is written and one is evicted.
@@ -246,38 +246,38 @@ fn the_oldest_shared_entries_are_evicted_and_entries_of_nodes_never() {
 }
 
 #[test]
-fn the_limit_in_bytes_is_kept_and_the_size_is_known() {
-    let of = |key, bytes: usize| {
+fn byte_limit_is_enforced_and_size_is_tracked() {
+    let sized = |key, bytes: usize| {
         let mut entry = entry(None, 1, 0);
         entry.value = Bytes::from(vec![0; bytes]);
         put(key, entry, Expect::Anything)
     };
-    let bytes = |most| {
+    let bytes = |max| {
         let bound = Bound {
             entries: None,
-            bytes: Some(most),
+            bytes: Some(max),
         };
         Command::Bound(CACHE, bound)
     };
     let machine = check(
-        &[bytes(20), of("a", 9), of("b", 9), of("b", 8), of("c", 9)],
+        &[bytes(20), sized("a", 9), sized("b", 9), sized("b", 8), sized("c", 9)],
         &Outcome::Done,
         2,
     );
     let size = Size { entries: 2, bytes: 19 };
     assert_eq!((keys(&machine), machine.size(CACHE)), (vec!["b", "c"], size));
-    check(&[bytes(20), of("a", 20)], &Outcome::Full, 0);
+    check(&[bytes(20), sized("a", 20)], &Outcome::Full, 0);
 }
 
 #[test]
-fn lock_tokens_only_grow_and_a_repeated_claim_keeps_its_token() {
-    let claim = |owner, request, token, until_micros| {
+fn lock_tokens_increase_and_survive_retries() {
+    let claim = |owner, request, min_token, until_micros| {
         Command::Lock(LockRequest {
             cache: CACHE,
             key: Bytes::from("a"),
             owner: NodeId(owner),
             request,
-            token,
+            min_token,
             until_micros,
         })
     };
@@ -286,7 +286,7 @@ fn lock_tokens_only_grow_and_a_repeated_claim_keeps_its_token() {
     check(&[first.clone(), first.clone()], &Outcome::Locked(100), 0);
     // A lease is extended, never shortened.
     let machine = check(&[first.clone(), claim(1, 5, 200, 2_000)], &Outcome::Locked(100), 1);
-    assert_eq!(machine.next_due(), Some(2_000));
+    assert_eq!(machine.next_expiry(), Some(2_000));
     check(&[first.clone(), claim(1, 5, 200, 500)], &Outcome::Locked(100), 0);
     // A different request must wait, even from the same node. Its token is then higher regardless of clock skew.
     let existing = check(std::slice::from_ref(&first), &Outcome::Locked(100), 1);
@@ -299,5 +299,5 @@ fn lock_tokens_only_grow_and_a_repeated_claim_keeps_its_token() {
     ] {
         check(&[first.clone(), end, claim(2, 5, 50, 1_000)], &Outcome::Locked(101), 1);
     }
-    check(&[claim(3, 5, 1, 1)], &Outcome::Refused, 0);
+    check(&[claim(3, 5, 1, 1)], &Outcome::Rejected, 0);
 }

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_returned_in_the_order_of_their_numbers() {
+    fn keys_are_sorted_by_number() {
         let mut order = Order::new(2);
         for number in [9, 1, 5, -3, 4, 1] {
             order.insert(number, Bytes::from(number.to_string()));

@@ -60,12 +60,12 @@ fn command() -> impl Strategy<Value = Command> {
             Command::Remove(Remove { cache, key, owner: owner.map(NodeId), stamp })
         }),
         4 => (cache(), key(), 1..5_u64, 0..3_u64, 0..9_u64, 0..50_i64).prop_map(
-            |(cache, key, owner, request, token, until_micros)| Command::Lock(LockRequest {
+            |(cache, key, owner, request, min_token, until_micros)| Command::Lock(LockRequest {
                 cache,
                 key,
                 owner: NodeId(owner),
                 request,
-                token,
+                min_token,
                 until_micros,
             })
         ),
@@ -81,8 +81,8 @@ fn apply(machine: &mut Machine, commands: &[Command]) -> (Vec<Outcome>, Vec<Chan
 
 fn copy(machine: &Machine) -> Machine {
     let mut reader = ImageReader::default();
-    for piece in Image(machine.clone()).pieces() {
-        assert!(reader.take(&piece));
+    for piece in Image(machine.clone()).chunks() {
+        assert!(reader.push(&piece));
     }
     reader.finish().0
 }
@@ -108,7 +108,7 @@ fn check_consistency(machine: &Machine) {
         .into_iter()
         .flat_map(|cache| machine.entries(cache));
     assert_eq!(
-        machine.next_due(),
+        machine.next_expiry(),
         all.filter_map(|entry| entry.expires_at_micros).min()
     );
 }

@@ -27,19 +27,21 @@ pub struct EntryRef<'a> {
     /// See [`Entry::expires_at_micros`].
     pub expires_at_micros: Option<i64>,
     /// Position of a shared entry in the eviction order.
-    pub(super) age: i64,
+    pub(super) write_index: i64,
     /// See [`Entry::value`].
     pub value: &'a [u8],
 }
 
 impl Record {
-    pub(super) fn of(entry: &EntryRef<'_>) -> Self {
+    pub(super) fn new(entry: &EntryRef<'_>) -> Self {
         let bytes = postcard::to_allocvec(entry).expect("serializing plain data cannot fail");
         Self(bytes.into())
     }
 
     pub(super) fn key(&self) -> &[u8] {
-        postcard::take_from_bytes(&self.0).expect("record holds an encoded `EntryRef`").0
+        postcard::take_from_bytes(&self.0)
+            .expect("record holds an encoded `EntryRef`")
+            .0
     }
 
     pub(super) fn read(&self) -> EntryRef<'_> {
@@ -48,14 +50,14 @@ impl Record {
 }
 
 impl<'a> EntryRef<'a> {
-    pub(super) fn of(key: &'a [u8], entry: &'a Entry, age: i64) -> Self {
+    pub(super) fn new(key: &'a [u8], entry: &'a Entry, write_index: i64) -> Self {
         Self {
             key,
             owner: entry.owner,
             stamp: entry.stamp,
             seq: entry.seq,
             expires_at_micros: entry.expires_at_micros,
-            age,
+            write_index,
             value: &entry.value,
         }
     }

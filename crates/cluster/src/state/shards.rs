@@ -52,7 +52,7 @@ impl Shards {
         let hash = self.hasher.hash_one(entry.key);
         let hasher = self.hasher.clone();
         let shard = Arc::make_mut(&mut self.shards[shard_index(entry.key)]);
-        shard.insert_unique(hash, Record::of(entry), |record| hasher.hash_one(record.key()));
+        shard.insert_unique(hash, Record::new(entry), |record| hasher.hash_one(record.key()));
     }
 
     /// Removes an entry. Checks for the key first, to avoid copying a shared shard needlessly.
@@ -65,7 +65,7 @@ impl Shards {
     }
 
     /// Removes and returns all matching entries.
-    pub(super) fn take(&mut self, matches: impl Fn(&EntryRef<'_>) -> bool) -> Vec<Record> {
+    pub(super) fn extract_if(&mut self, matches: impl Fn(&EntryRef<'_>) -> bool) -> Vec<Record> {
         let mut removed = Vec::new();
         for shard in &mut self.shards {
             if shard.iter().any(|record| matches(&record.read())) {

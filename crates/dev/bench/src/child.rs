@@ -39,7 +39,7 @@ impl Child {
     }
 
     /// Takes the child's stdout, or returns `None` if it is not piped or was already taken.
-    pub fn output(&mut self) -> Option<std::process::ChildStdout> {
+    pub fn take_stdout(&mut self) -> Option<std::process::ChildStdout> {
         self.process.stdout.take()
     }
 
@@ -58,12 +58,12 @@ impl Child {
 
     /// Polls until `ready` returns `true`. Fails on timeout or if the process exits first.
     pub fn wait_until(&mut self, mut ready: impl FnMut() -> bool) -> anyhow::Result<()> {
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         while !ready() {
             if let Some(status) = self.process.try_wait()? {
                 bail!("process exited during startup: {status}");
             }
-            if Instant::now() > end {
+            if Instant::now() > deadline {
                 bail!("process not ready after {} s", TIMEOUT.as_secs());
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -74,9 +74,9 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        let end = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         self.terminate();
-        while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < end {
+        while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
         // Ignore errors: the process may already have exited.
@@ -91,7 +91,9 @@ impl Drop for Child {
 pub fn command(program: &Path, user: Option<&str>) -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg(UNDER);
-    if let Some(user) = user && Uid::effective().is_root() {
+    if let Some(user) = user
+        && Uid::effective().is_root()
+    {
         command.arg("--user").arg(user);
     }
     command.arg("--").arg(program);
@@ -99,7 +101,7 @@ pub fn command(program: &Path, user: Option<&str>) -> anyhow::Result<Command> {
 }
 
 /// Execs `program` after arranging for it to exit with its parent. This is the child side of [`command`].
-pub fn become_program(user: Option<&str>, program: &[OsString]) -> anyhow::Result<()> {
+pub fn exec_program(user: Option<&str>, program: &[OsString]) -> anyhow::Result<()> {
     let parent = getppid();
     let (program, arguments) = program.split_first().context("no program specified")?;
     if let Some(name) = user {

@@ -4,13 +4,13 @@ use anyhow::ensure;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// File descriptors set aside for the database, pipes and timers.
-const OTHERS: u64 = 150;
+const RESERVED_FDS: u64 = 150;
 
 /// Raises the open file limit for `sessions` as far as the system allows, and returns the number of sessions that fit.
 ///
 /// Child processes spawned afterward inherit the limit.
-pub fn make_room(sessions: usize) -> anyhow::Result<usize> {
-    let wanted = sessions as u64 + OTHERS;
+pub fn raise_limit(sessions: usize) -> anyhow::Result<usize> {
+    let wanted = sessions as u64 + RESERVED_FDS;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if soft >= wanted {
         return Ok(sessions);
@@ -20,15 +20,15 @@ pub fn make_room(sessions: usize) -> anyhow::Result<usize> {
     }
     let limit = hard.min(wanted);
     setrlimit(Resource::RLIMIT_NOFILE, limit, hard)?;
-    Ok(usize::try_from(limit.saturating_sub(OTHERS))?)
+    Ok(usize::try_from(limit.saturating_sub(RESERVED_FDS))?)
 }
 
-/// Like [`make_room`], but fails if not all sessions fit.
-pub fn require_room(sessions: usize) -> anyhow::Result<()> {
-    let room = make_room(sessions)?;
+/// Like [`raise_limit`], but fails if not all sessions fit.
+pub fn ensure_limit(sessions: usize) -> anyhow::Result<()> {
+    let capacity = raise_limit(sessions)?;
     ensure!(
-        room >= sessions,
-        "the open file limit allows only {room} of {sessions} sessions; raise it (ulimit -Hn) or use fewer sessions"
+        capacity >= sessions,
+        "the open file limit allows only {capacity} of {sessions} sessions; raise it (ulimit -Hn) or use fewer sessions"
     );
     Ok(())
 }

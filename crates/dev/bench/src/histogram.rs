@@ -35,7 +35,7 @@ impl Histogram {
     }
 
     /// Adds all samples from `other`.
-    pub fn add(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         for (count, more) in self.counts.iter_mut().zip(&other.counts) {
             *count += more;
         }
@@ -54,25 +54,25 @@ impl Histogram {
         self.total
     }
 
-    /// Returns the latency in microseconds at quantile `share` (990 for p99), or `None` if there are no samples.
+    /// Returns the latency in microseconds at quantile `per_mille` (990 for p99), or `None` if there are no samples.
     #[must_use]
-    pub fn micros_at(&self, share: u64) -> Option<f64> {
+    pub fn micros_at(&self, per_mille: u64) -> Option<f64> {
         if self.total == 0 {
             return None;
         }
-        let rank = (self.total * share).div_ceil(1000).max(1);
+        let rank = (self.total * per_mille).div_ceil(1000).max(1);
         let mut seen = 0;
         let found = self.counts.iter().position(|count| {
             seen += count;
             seen >= rank
         });
-        found.map(|bucket| middle(bucket) / 1000.0)
+        found.map(|bucket| midpoint(bucket) / 1000.0)
     }
 
     /// Like [`Histogram::micros_at`], but in milliseconds.
     #[must_use]
-    pub fn millis_at(&self, share: u64) -> Option<f64> {
-        self.micros_at(share).map(|micros| micros / 1000.0)
+    pub fn millis_at(&self, per_mille: u64) -> Option<f64> {
+        self.micros_at(per_mille).map(|micros| micros / 1000.0)
     }
 }
 
@@ -87,7 +87,7 @@ fn bucket(nanos: u64) -> usize {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the loss is smaller than the bucket width")]
-fn middle(bucket: usize) -> f64 {
+fn midpoint(bucket: usize) -> f64 {
     if bucket < 2 * STEPS {
         return bucket as f64;
     }
@@ -101,11 +101,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_is_near_the_middle_of_its_bucket() {
+    fn bucket_midpoint_is_within_three_percent() {
         let mut nanos = 1_u64;
         let mut last = 0;
         while nanos < 1 << 60 {
-            let found = middle(bucket(nanos));
+            let found = midpoint(bucket(nanos));
             #[expect(clippy::cast_precision_loss, reason = "the test tolerates a 3% error")]
             let error = (found - nanos as f64).abs() / nanos as f64;
             assert!(error < 0.03, "{nanos} became {found}");
@@ -116,15 +116,15 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_taken_from_the_whole() {
+    fn percentiles_match_uniform_distribution() {
         let mut histogram = Histogram::default();
         assert_eq!(histogram.micros_at(500), None);
         for micros in 1..=1000 {
             histogram.record(micros * 1000);
         }
-        for (share, expected) in [(500, 500.0), (990, 990.0), (999, 999.0), (1000, 1000.0)] {
-            let found = histogram.micros_at(share).expect("histogram is not empty");
-            assert!((found / expected - 1.0_f64).abs() < 0.03, "{share}: {found}");
+        for (per_mille, expected) in [(500, 500.0), (990, 990.0), (999, 999.0), (1000, 1000.0)] {
+            let found = histogram.micros_at(per_mille).expect("histogram is not empty");
+            assert!((found / expected - 1.0_f64).abs() < 0.03, "{per_mille}: {found}");
         }
     }
 }

@@ -4,9 +4,9 @@ use std::fs::read_to_string;
 
 /// Returns a one-line summary of the CPU, memory, kernel and load average.
 pub(crate) fn description() -> String {
-    let processors = read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let count = processors.lines().filter(|l| l.starts_with("processor")).count();
-    let model = field(&processors, "model name").unwrap_or("unknown CPU");
+    let cpuinfo = read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let count = cpuinfo.lines().filter(|l| l.starts_with("processor")).count();
+    let model = field(&cpuinfo, "model name").unwrap_or("unknown CPU");
     let memory = read_to_string("/proc/meminfo").unwrap_or_default();
     let memory = field(&memory, "MemTotal").unwrap_or("unknown");
     let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

@@ -9,6 +9,6 @@ pub(crate) fn free_address() -> anyhow::Result<SocketAddr> {
 }
 
 /// Returns whether a TCP connection to `address` succeeds.
-pub(crate) fn answers(address: SocketAddr) -> bool {
+pub(crate) fn is_listening(address: SocketAddr) -> bool {
     TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
 }

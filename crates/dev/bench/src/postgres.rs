@@ -15,7 +15,7 @@ const USER: &str = "postgres";
 /// A PostgreSQL instance in a temporary directory.
 pub(crate) struct Postgres {
     address: SocketAddr,
-    programs: PathBuf,
+    bin_dir: PathBuf,
     // Drop order matters: the server must exit before its files are deleted.
     child: Child,
     directory: TempDir,
@@ -24,11 +24,11 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// Initializes a data directory, starts the server and waits until it accepts connections.
     pub(crate) fn start() -> anyhow::Result<Self> {
-        let programs = programs()?;
+        let bin_dir = find_bin_dir()?;
         let directory = tempfile::tempdir()?;
         change_owner(directory.path())?;
         let data = directory.path().join("data");
-        let mut initdb = command(&programs, "initdb", directory.path())?;
+        let mut initdb = command(&bin_dir, "initdb", directory.path())?;
         initdb
             .arg("-D")
             .arg(&data)
@@ -38,7 +38,7 @@ impl Postgres {
         ensure!(status.success(), "initdb failed: {status}");
 
         let address = free_address()?;
-        let mut server = command(&programs, "postgres", directory.path())?;
+        let mut server = command(&bin_dir, "postgres", directory.path())?;
         server
             .arg("-D")
             .arg(&data)
@@ -50,11 +50,11 @@ impl Postgres {
             .stderr(Stdio::null());
         let mut child = Child::start(&mut server)?;
         child
-            .wait_until(|| is_ready(&programs, address))
+            .wait_until(|| is_ready(&bin_dir, address))
             .context("PostgreSQL did not start")?;
         Ok(Self {
             address,
-            programs,
+            bin_dir,
             child,
             directory,
         })
@@ -82,7 +82,7 @@ impl Postgres {
     }
 
     fn run_client(&self, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
-        let mut client = command(&self.programs, program, self.directory.path())?;
+        let mut client = command(&self.bin_dir, program, self.directory.path())?;
         client
             .args(["-h", "127.0.0.1", "-U", USER, "-p"])
             .arg(self.address.port().to_string())
@@ -98,7 +98,7 @@ impl Postgres {
 }
 
 /// Locates the directory that contains the PostgreSQL binaries.
-fn programs() -> anyhow::Result<PathBuf> {
+fn find_bin_dir() -> anyhow::Result<PathBuf> {
     let mut directories = testenv::programs::host_directories().into_iter();
     directories
         .find(|directory| ["initdb", "vacuumdb"].iter().all(|name| directory.join(name).is_file()))
@@ -108,15 +108,15 @@ fn programs() -> anyhow::Result<PathBuf> {
         )
 }
 
-fn command(programs: &Path, name: &str, directory: &Path) -> anyhow::Result<Command> {
-    let mut command = child::command(&programs.join(name), Some(USER))?;
+fn command(bin_dir: &Path, name: &str, directory: &Path) -> anyhow::Result<Command> {
+    let mut command = child::command(&bin_dir.join(name), Some(USER))?;
     command.current_dir(directory).stdin(Stdio::null());
     Ok(command)
 }
 
-fn is_ready(programs: &Path, address: SocketAddr) -> bool {
+fn is_ready(bin_dir: &Path, address: SocketAddr) -> bool {
     let port = address.port().to_string();
-    Command::new(programs.join("pg_isready"))
+    Command::new(bin_dir.join("pg_isready"))
         .args(["-q", "-h", "127.0.0.1", "-U", USER, "-p", &port])
         .status()
         .is_ok_and(|status| status.success())

@@ -22,7 +22,7 @@ impl Server {
     }
 
     /// Returns the CPU time of each process, in the order of `pids`.
-    pub fn cpu_of_each(&self) -> anyhow::Result<Vec<Duration>> {
+    pub fn cpu_per_process(&self) -> anyhow::Result<Vec<Duration>> {
         self.pids.iter().map(|pid| cpu(*pid)).collect()
     }
 
@@ -39,12 +39,12 @@ impl Server {
         // closes field 2.
         let statistics = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let fields = statistics.rsplit(')').next().unwrap_or_default().split_whitespace();
-        let ended: u64 = fields
+        let exited_ticks: u64 = fields
             .skip(13)
             .take(2)
             .filter_map(|field| field.parse::<u64>().ok())
             .sum();
-        Ok(Some(cpu(pid)? + running + Duration::from_millis(10 * ended)))
+        Ok(Some(cpu(pid)? + running + Duration::from_millis(10 * exited_ticks)))
     }
 
     /// Returns `RssAnon` in bytes. This excludes the executable's pages, which the kernel loads and evicts regardless
@@ -60,7 +60,7 @@ impl Server {
     pub fn peak(&self) -> anyhow::Result<Option<u64>> {
         self.sum(|pid| {
             let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-            let kib = number(&status, "VmHWM:").context("VmHWM missing from process status")?;
+            let kib = status_field(&status, "VmHWM:").context("VmHWM missing from process status")?;
             Ok(kib * 1024)
         })
     }
@@ -73,7 +73,7 @@ impl Server {
             let statuses =
                 threads.filter_map(|thread| std::fs::read_to_string(thread.ok()?.path().join("status")).ok());
             Ok(statuses
-                .filter_map(|status| number(&status, "voluntary_ctxt_switches:"))
+                .filter_map(|status| status_field(&status, "voluntary_ctxt_switches:"))
                 .sum())
         })
     }
@@ -82,11 +82,11 @@ impl Server {
         if self.pids.is_empty() {
             return Ok(None);
         }
-        let each = self
+        let values = self
             .pids
             .iter()
             .map(|pid| read(*pid).with_context(|| format!("failed to read resource usage of process {pid}")));
-        each.sum::<anyhow::Result<V>>().map(Some)
+        values.sum::<anyhow::Result<V>>().map(Some)
     }
 }
 
@@ -107,11 +107,11 @@ pub fn own_cpu() -> anyhow::Result<Duration> {
 }
 
 fn resident(status: &str) -> Option<u64> {
-    number(status, "RssAnon:").map(|kib| kib * 1024)
+    status_field(status, "RssAnon:").map(|kib| kib * 1024)
 }
 
 /// Parses the numeric field `name` from a `/proc` status file, ignoring its unit.
-fn number(status: &str, name: &str) -> Option<u64> {
+fn status_field(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|l| l.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resident_memory_is_read_from_the_status_file() {
+    fn parses_resident_memory_from_status() {
         assert_eq!(resident("VmRSS:\t  30 kB\nRssAnon:\t  12 kB\n"), Some(12288));
         assert_eq!(resident("Name:\tx\n"), None);
     }
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn without_processes_there_is_no_value() {
+    fn cpu_is_none_without_pids() {
         assert_eq!(Server::default().cpu().expect("no clock is read"), None);
     }
 }

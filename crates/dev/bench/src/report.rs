@@ -36,9 +36,9 @@ pub struct Report {
     /// Resource binding latencies (login scenario only).
     pub binds: Histogram,
     /// Time from killing a node until all of its peers had removed its sessions.
-    pub gone: Option<Duration>,
+    pub cleanup_time: Option<Duration>,
     /// Time from killing a node until all of its clients were back online.
-    pub back: Option<Duration>,
+    pub reconnect_time: Option<Duration>,
     /// Sessions open at the end of the run.
     pub sessions: u64,
     /// The server's resident memory in bytes, before and after opening the sessions.
@@ -65,37 +65,34 @@ pub struct DeliveryCounts {
     /// Received more than once.
     pub duplicated: u64,
     /// Received after a later message.
-    pub disordered: u64,
+    pub reordered: u64,
     /// Sent with stream management but still unacked when the run ended.
     pub unacknowledged: u64,
 }
 
 impl std::iter::Sum for DeliveryCounts {
-    fn sum<I: Iterator<Item = Self>>(each: I) -> Self {
-        each.fold(Self::default(), |sum, one| Self {
-            sent: sum.sent + one.sent,
-            lost: sum.lost + one.lost,
-            duplicated: sum.duplicated + one.duplicated,
-            disordered: sum.disordered + one.disordered,
-            unacknowledged: sum.unacknowledged + one.unacknowledged,
+    fn sum<I: Iterator<Item = Self>>(iter: I) -> Self {
+        iter.fold(Self::default(), |sum, next| Self {
+            sent: sum.sent + next.sent,
+            lost: sum.lost + next.lost,
+            duplicated: sum.duplicated + next.duplicated,
+            reordered: sum.reordered + next.reordered,
+            unacknowledged: sum.unacknowledged + next.unacknowledged,
         })
     }
 }
 
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "counts stay well within f64 precision"
-)]
+#[expect(clippy::cast_precision_loss, reason = "counts stay well within f64 precision")]
 impl Report {
     /// Returns server CPU time per operation, in microseconds.
     #[must_use]
-    pub fn cpu_each(&self) -> Option<f64> {
-        self.micros_each(self.cpu)
+    pub fn cpu_per_op(&self) -> Option<f64> {
+        self.micros_per_op(self.cpu)
     }
 
     /// Converts a total CPU time to microseconds per operation. Returns `None` if no operation completed.
     #[must_use]
-    pub fn micros_each(&self, cpu: Option<Duration>) -> Option<f64> {
+    pub fn micros_per_op(&self, cpu: Option<Duration>) -> Option<f64> {
         if self.count == 0 {
             return None;
         }
@@ -104,7 +101,7 @@ impl Report {
 
     /// Returns server thread wake-ups per operation. Wake-ups matter because the thread resumes with cold CPU caches.
     #[must_use]
-    pub fn wake_ups_each(&self) -> Option<f64> {
+    pub fn wake_ups_per_op(&self) -> Option<f64> {
         (self.count > 0).then(|| self.wake_ups.map(|wake_ups| wake_ups as f64 / self.count as f64))?
     }
 
@@ -116,7 +113,7 @@ impl Report {
 
     /// Returns load generator CPU time per operation, in microseconds.
     #[must_use]
-    pub fn own_cpu_each(&self) -> f64 {
+    pub fn own_cpu_per_op(&self) -> f64 {
         micros(self.own_cpu) / self.count.max(1) as f64
     }
 
@@ -128,7 +125,7 @@ impl Report {
 
     /// Returns the growth in resident memory per session, in bytes.
     #[must_use]
-    pub fn bytes_each(&self) -> Option<f64> {
+    pub fn bytes_per_session(&self) -> Option<f64> {
         let (before, after) = self.resident?;
         (self.sessions > 0).then(|| (after as f64 - before as f64) / self.sessions as f64)
     }
@@ -156,22 +153,22 @@ impl fmt::Display for Report {
         if let Some(unit) = self.unit {
             line(f, &format!("{unit}s"), Some(self.count.to_string()))?;
             line(f, &format!("{unit}s/s"), Some(format!("{:.0}", self.rate())))?;
-            let cpu = self.cpu_each().map(|cpu| format!("{cpu:.2}"));
+            let cpu = self.cpu_per_op().map(|cpu| format!("{cpu:.2}"));
             line(f, &format!("CPU µs/{unit}"), cpu)?;
-            let wake_ups = self.wake_ups_each().map(|wake_ups| format!("{wake_ups:.2}"));
+            let wake_ups = self.wake_ups_per_op().map(|wake_ups| format!("{wake_ups:.2}"));
             line(f, &format!("wake-ups/{unit}"), wake_ups)?;
-            let own = format!("{:.2}", self.own_cpu_each());
+            let own = format!("{:.2}", self.own_cpu_per_op());
             line(f, &format!("generator µs/{unit}"), Some(own))?;
-            for (name, share) in [("p50", 500), ("p99", 990), ("p99.9", 999)] {
-                let value = self.latency.micros_at(share).map(|v| format!("{v:.0}"));
+            for (name, per_mille) in [("p50", 500), ("p99", 990), ("p99.9", 999)] {
+                let value = self.latency.micros_at(per_mille).map(|v| format!("{v:.0}"));
                 line(f, &format!("{name} µs"), value)?;
             }
         }
         if let Some((before, after)) = self.resident {
-            let grown = format!("{} to {} KiB", before / 1024, after / 1024);
-            line(f, "resident", Some(grown))?;
-            let each = self.bytes_each().map(|bytes| format!("{bytes:.0}"));
-            line(f, "bytes/session", each)?;
+            let range = format!("{} to {} KiB", before / 1024, after / 1024);
+            line(f, "resident", Some(range))?;
+            let per_session = self.bytes_per_session().map(|bytes| format!("{bytes:.0}"));
+            line(f, "bytes/session", per_session)?;
         }
         let peak = self.peak_mib().map(|peak| format!("{peak:.1}"));
         line(f, "peak memory MiB", peak)?;
@@ -179,7 +176,7 @@ impl fmt::Display for Report {
             line(f, "sent", Some(deliveries.sent.to_string()))?;
             line(f, "lost", Some(deliveries.lost.to_string()))?;
             line(f, "duplicated", Some(deliveries.duplicated.to_string()))?;
-            line(f, "out of order", Some(deliveries.disordered.to_string()))?;
+            line(f, "out of order", Some(deliveries.reordered.to_string()))?;
             let unacknowledged = deliveries.unacknowledged.to_string();
             line(f, "unacknowledged", Some(unacknowledged))?;
         }

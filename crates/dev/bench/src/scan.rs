@@ -8,11 +8,11 @@ use memchr::memchr;
 use memchr::memmem::{self, Finder};
 use std::sync::LazyLock;
 
-const HEADER: &[u8] = b"<stream:stream";
+const STREAM_HEADER: &[u8] = b"<stream:stream";
 /// Terminates an HTTP header block.
 const HEAD_END: &[u8] = b"\r\n\r\n";
 const MESSAGE: &[u8] = b"<message";
-static MESSAGE_WITHIN: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(MESSAGE));
+static MESSAGE_START: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(MESSAGE));
 static MESSAGE_END: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"</message>"));
 
 /// Returns the length of the item at the start of `bytes`, or `None` if it is incomplete.
@@ -33,8 +33,8 @@ pub fn item(bytes: &[u8]) -> Option<usize> {
 }
 
 fn header_or_element(bytes: &[u8]) -> Option<usize> {
-    let known = bytes.len().min(HEADER.len());
-    if bytes[..known] != HEADER[..known] {
+    let prefix_len = bytes.len().min(STREAM_HEADER.len());
+    if bytes[..prefix_len] != STREAM_HEADER[..prefix_len] {
         return element(bytes);
     }
     Some(memchr(b'>', bytes)? + 1)
@@ -48,7 +48,7 @@ fn message(bytes: &[u8]) -> Option<usize> {
     }
     let body = &bytes[opened..];
     let end = MESSAGE_END.find(body)?;
-    if MESSAGE_WITHIN.find(&body[..end]).is_some() {
+    if MESSAGE_START.find(&body[..end]).is_some() {
         return element(bytes);
     }
     Some(opened + end + MESSAGE_END.needle().len())
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_split_between_its_stanzas() {
+    fn splits_stream_at_stanza_boundaries() {
         check(
             "<?xml version='1.0'?><stream:stream to='a'><r/><a h='1'/>",
             &["<?xml version='1.0'?>", "<stream:stream to='a'>", "<r/>", "<a h='1'/>"],
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfinished_item_waits() {
+    fn incomplete_item_is_not_returned() {
         let whole = "<message to='a'><body>b</body></message>";
         for length in 1..whole.len() {
             check(&whole[..length], &[]);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_are_found_in_the_first_tag_only() {
+    fn attribute_searches_only_start_tag() {
         let value = |element: &'static str, name: &str| {
             attribute(element.as_bytes(), name.as_bytes())
                 .map(|v| std::str::from_utf8(v).expect("the test data is UTF-8"))
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_found_by_the_name_of_its_element() {
+    fn text_matches_exact_element_name() {
         let value = |bytes: &'static str, name: &str| {
             text(bytes.as_bytes(), name.as_bytes()).map(|v| std::str::from_utf8(v).expect("the test data is UTF-8"))
         };

@@ -8,7 +8,7 @@ use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 
 static TARGET: LazyLock<&Target> = LazyLock::new(|| {
     let name = std::env::var("HEARTH_FUZZ_TARGET").unwrap_or_default();
-    Target::named(&name).expect("HEARTH_FUZZ_TARGET must name a fuzz target")
+    Target::by_name(&name).expect("HEARTH_FUZZ_TARGET must name a fuzz target")
 });
 
 static MUTATOR: LazyLock<Mutator> = LazyLock::new(|| Mutator::new(&TARGET, fuzzer_mutate));
@@ -18,7 +18,7 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fuzz_mutator!(|buffer: &mut [u8], length: usize, length_max: usize, seed: u32| {
-    if !TARGET.has_lines {
+    if !TARGET.is_line_based {
         return fuzzer_mutate(buffer, length, length_max);
     }
     let mutated = MUTATOR.mutate(&buffer[..length], seed);

@@ -29,43 +29,43 @@ pub struct Target {
     /// as logging in and delivering a message.
     pub run: fn(&[u8]) -> bool,
     /// Whether inputs are line-based and can therefore use the [`Mutator`].
-    pub has_lines: bool,
+    pub is_line_based: bool,
 }
 
 /// Every available fuzz target.
 pub const TARGETS: &[Target] = &[
-    Target::of_lines("stanzas", targets::stanzas::run),
-    Target::of_lines("bosh", targets::bosh::run),
-    Target::of_lines("websocket", targets::websocket::run),
-    Target::of_lines("dialback", targets::dialback::run),
-    Target::of_lines("socks5", targets::socks5::run),
-    Target::of_lines("import", targets::import::run),
-    Target::of_lines("backup", targets::backup::run),
-    Target::of_bytes("tokenizer", targets::parsers::tokenizer),
-    Target::of_bytes("agreement", targets::parsers::agreement),
-    Target::of_bytes("jid", targets::parsers::jid),
+    Target::line_based("stanzas", targets::stanzas::run),
+    Target::line_based("bosh", targets::bosh::run),
+    Target::line_based("websocket", targets::websocket::run),
+    Target::line_based("dialback", targets::dialback::run),
+    Target::line_based("socks5", targets::socks5::run),
+    Target::line_based("import", targets::import::run),
+    Target::line_based("backup", targets::backup::run),
+    Target::raw("tokenizer", targets::parsers::tokenizer),
+    Target::raw("agreement", targets::parsers::agreement),
+    Target::raw("jid", targets::parsers::jid),
 ];
 
 impl Target {
-    const fn of_lines(name: &'static str, run: fn(&[u8]) -> bool) -> Self {
+    const fn line_based(name: &'static str, run: fn(&[u8]) -> bool) -> Self {
         Self {
             name,
             run,
-            has_lines: true,
+            is_line_based: true,
         }
     }
 
-    const fn of_bytes(name: &'static str, run: fn(&[u8]) -> bool) -> Self {
+    const fn raw(name: &'static str, run: fn(&[u8]) -> bool) -> Self {
         Self {
             name,
             run,
-            has_lines: false,
+            is_line_based: false,
         }
     }
 
     /// Looks up a target by name.
     #[must_use]
-    pub fn named(name: &str) -> Option<&'static Self> {
+    pub fn by_name(name: &str) -> Option<&'static Self> {
         TARGETS.iter().find(|target| target.name == name)
     }
 
@@ -76,13 +76,13 @@ impl Target {
     /// Panics if the corpus cannot be read.
     #[must_use]
     pub fn corpus(&self) -> Vec<(PathBuf, Vec<u8>)> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(self.name);
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(self.name);
         let read = |entry: std::io::Result<fs::DirEntry>| {
             let path = entry?.path();
             fs::read(&path).map(|input| (path, input))
         };
-        let inputs = fs::read_dir(&folder).and_then(|entries| entries.map(read).collect());
-        let mut inputs: Vec<_> = inputs.unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+        let inputs = fs::read_dir(&directory).and_then(|entries| entries.map(read).collect());
+        let mut inputs: Vec<_> = inputs.unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
         inputs.sort();
         inputs
     }

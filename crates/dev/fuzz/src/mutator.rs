@@ -6,7 +6,7 @@ use std::ops::Range;
 use crate::Target;
 
 /// Boundary values for parsers and databases, plus the JIDs used by the fixtures, separated by `|`.
-const VALUES: &str = "|0|1|-1|true|false|max|null|255|65536|2147483648|4294967295|4294967296|9223372036854775807|\
+const INTERESTING_VALUES: &str = "|0|1|-1|true|false|max|null|255|65536|2147483648|4294967295|4294967296|9223372036854775807|\
     -9223372036854775808|18446744073709551615|99999999999999999999|1e99|0000-01-01T00:00:00Z|1969-12-31T23:59:59Z|\
     9999-12-31T23:59:60.9999999999-23:59| |&#9;&#10;&#13;|&lt;&amp;&apos;&quot;]]&gt;|ẞİ\u{202e}ǆ🌹|\u{ad}|%25_\\|=|\
     ..|../x|/|$long|$long$long$long|$id|localhost|localhost/r|example.net|conference.localhost|pubsub.localhost|\
@@ -49,16 +49,16 @@ impl Mutator {
             let (at, other) = (random.below(lines.len()), random.below(lines.len()));
             // Borrow material from another line, either in this input or in the corpus.
             let first = random.below(self.lines.len());
-            let model = [&lines[other], &self.lines[first]][random.below(2)].clone();
+            let donor = [&lines[other], &self.lines[first]][random.below(2)].clone();
             match random.below(16) {
                 0 if lines.len() > 1 => drop(lines.remove(at)),
-                1 => lines.insert(at, model),
+                1 => lines.insert(at, donor),
                 2 => {
-                    let some = self.lines[first..].iter().take(1 + random.below(6));
-                    lines.splice(at..at, some.cloned());
+                    let excerpt = self.lines[first..].iter().take(1 + random.below(6));
+                    lines.splice(at..at, excerpt.cloned());
                 }
                 _ => {
-                    if let Some((range, new)) = self.change(&lines[at], &model, random) {
+                    if let Some((range, new)) = self.pick_edit(&lines[at], &donor, random) {
                         lines[at].splice(range, new);
                     }
                 }
@@ -67,38 +67,38 @@ impl Mutator {
         lines.join(&b'\n')
     }
 
-    /// Picks a byte range in `line` and its replacement, possibly taken from `model`.
-    fn change(&self, line: &[u8], model: &[u8], random: &mut Random) -> Option<(Range<usize>, Vec<u8>)> {
-        let (value, element) = (random.one_of(values(line)), random.one_of(elements(line)));
+    /// Picks a byte range in `line` and its replacement, possibly taken from `donor`.
+    fn pick_edit(&self, line: &[u8], donor: &[u8], random: &mut Random) -> Option<(Range<usize>, Vec<u8>)> {
+        let (value, element) = (random.choose(values(line)), random.choose(elements(line)));
         Some(match random.below(13) {
-            0 => (0..line.len(), self.mutated(line)),
-            1 => (first_word(line), model[first_word(model)].to_vec()),
+            0 => (0..line.len(), self.mutate_raw(line)),
+            1 => (first_word(line), donor[first_word(donor)].to_vec()),
             2 => (element?, Vec::new()),
             3 => (element.clone()?, line[element?].repeat(2 + random.below(3))),
             4 => {
                 let start = element?.start;
-                (start..start, model[random.one_of(elements(model))?].to_vec())
+                (start..start, donor[random.choose(elements(donor))?].to_vec())
             }
-            5 => (random.one_of(attributes(line))?, Vec::new()),
+            5 => (random.choose(attributes(line))?, Vec::new()),
             6 => {
-                let start = random.one_of(attributes(line))?.start;
-                (start..start, model[random.one_of(attributes(model))?].to_vec())
+                let start = random.choose(attributes(line))?.start;
+                (start..start, donor[random.choose(attributes(donor))?].to_vec())
             }
-            7 => (value.clone()?, self.mutated(&line[value?])),
-            8 | 9 => (value?, random.one_of(VALUES.split('|').collect())?.into()),
-            10 => (value?, model[random.one_of(values(model))?].to_vec()),
+            7 => (value.clone()?, self.mutate_raw(&line[value?])),
+            8 | 9 => (value?, random.choose(INTERESTING_VALUES.split('|').collect())?.into()),
+            10 => (value?, donor[random.choose(values(donor))?].to_vec()),
             // Swap in the donor's value for the same attribute.
             _ => {
-                let attribute = random.one_of(attributes(line))?;
+                let attribute = random.choose(attributes(line))?;
                 let name = line[attribute.clone()].split_inclusive(|byte| *byte == b'=').next()?;
-                let mut others = attributes(model);
-                others.retain(|other| model[other.clone()].starts_with(name));
-                (attribute, model[random.one_of(others)?].to_vec())
+                let mut others = attributes(donor);
+                others.retain(|other| donor[other.clone()].starts_with(name));
+                (attribute, donor[random.choose(others)?].to_vec())
             }
         })
     }
 
-    fn mutated(&self, bytes: &[u8]) -> Vec<u8> {
+    fn mutate_raw(&self, bytes: &[u8]) -> Vec<u8> {
         let mut buffer = bytes.to_vec();
         let length_max = bytes.len() + 32;
         buffer.resize(length_max, 0);
@@ -183,7 +183,7 @@ impl Random {
         usize::try_from(mixed >> 33).unwrap_or_default() % end.max(1)
     }
 
-    fn one_of<T>(&mut self, choices: Vec<T>) -> Option<T> {
+    fn choose<T>(&mut self, choices: Vec<T>) -> Option<T> {
         let at = self.below(choices.len());
         choices.into_iter().nth(at)
     }

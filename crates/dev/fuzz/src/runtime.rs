@@ -23,7 +23,7 @@ use tokio::{
 const INPUT_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Maximum simulated duration of a script's wait step. Long enough to trigger most server timeouts.
 const WAIT_SECS_MAX: u64 = 900;
-/// Number of [`Patience`] retries that use only simulated time.
+/// Number of [`Backoff`] retries that use only simulated time.
 const SIMULATED_STEPS: u32 = 400;
 /// Number of further retries that also sleep for [`REAL_STEP`] of real time. Only failing inputs exhaust them.
 const REAL_STEPS: u32 = 1000;
@@ -40,7 +40,7 @@ pub(crate) struct Time(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    is_stopped: bool,
+    is_frozen: bool,
     storage: Option<Storage>,
     /// Keeps a blocking task alive, which stops Tokio from auto-advancing the paused clock.
     hold: Option<mpsc::Sender<()>>,
@@ -75,10 +75,10 @@ pub(crate) fn run<T>(work: impl AsyncFnOnce(&Time) -> T) -> T {
 fn count_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
-        let former = panic::take_hook();
+        let previous_hook = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
             PANICS.set(PANICS.get() + 1);
-            former(panic);
+            previous_hook(panic);
         }));
     });
     PANICS.set(0);
@@ -87,21 +87,21 @@ fn count_panics() {
 impl Time {
     /// Opens an empty in-memory database. The clock does not advance while any of its connections is in use.
     pub(crate) async fn open_database(&self) -> Storage {
-        self.stop();
+        self.freeze();
         let storage = Storage::open(&Options::new("sqlite::memory:")).await;
         let storage = storage.expect("failed to open the database");
         let mut state = self.0.lock();
-        (state.storage, state.is_stopped) = (Some(storage.clone()), false);
+        (state.storage, state.is_frozen) = (Some(storage.clone()), false);
         storage
     }
 
     /// Freezes the clock, for work on databases that this type does not track.
-    pub(crate) fn stop(&self) {
-        self.0.lock().is_stopped = true;
+    pub(crate) fn freeze(&self) {
+        self.0.lock().is_frozen = true;
     }
 
     async fn close_database(&self) {
-        self.stop();
+        self.freeze();
         let storage = self.0.lock().storage.take();
         if let Some(storage) = storage {
             storage.close().await.expect("failed to flush and close the database");
@@ -111,7 +111,7 @@ impl Time {
     fn hold_if_busy(&self) {
         let mut state = self.0.lock();
         let mut pools = state.storage.iter().flat_map(|storage| storage.diagnostics().pools());
-        let is_busy = state.is_stopped || pools.any(|pool| pool.idle < pool.open);
+        let is_busy = state.is_frozen || pools.any(|pool| pool.idle < pool.open);
         if !is_busy {
             state.hold = None;
         } else if state.hold.is_none() {
@@ -139,11 +139,11 @@ pub(crate) async fn wait(secs: &[u8]) {
 
 /// A bounded backoff for polling a condition that must eventually hold.
 #[derive(Default)]
-pub(crate) struct Patience {
+pub(crate) struct Backoff {
     steps: u32,
 }
 
-impl Patience {
+impl Backoff {
     /// Sleeps before the next attempt.
     ///
     /// # Panics

@@ -14,8 +14,8 @@ const LONG_BYTES: usize = 1500;
 pub(crate) fn steps(input: &[u8]) -> impl Iterator<Item = (&str, Vec<u8>)> {
     let steps = input.split(|byte| *byte == b'\n').filter_map(|line| {
         let mut parts = line.splitn(2, |byte| *byte == b' ');
-        let word = str::from_utf8(parts.next()?).ok()?;
-        Some((word, unescape(parts.next().unwrap_or_default())))
+        let command = str::from_utf8(parts.next()?).ok()?;
+        Some((command, unescape(parts.next().unwrap_or_default())))
     });
     steps.take(PARTS_MAX)
 }
@@ -27,7 +27,7 @@ pub(crate) fn files(input: &[u8]) -> Vec<(String, Vec<u8>)> {
         if let Some(name) = line.strip_prefix(b"=== ") {
             files.push((String::from_utf8_lossy(name.trim_ascii()).into_owned(), Vec::new()));
         } else if let Some((_, content)) = files.last_mut() {
-            content.extend(fill(line, "$long", &"x".repeat(LONG_BYTES)));
+            content.extend(substitute(line, "$long", &"x".repeat(LONG_BYTES)));
         }
     }
     files.truncate(PARTS_MAX);
@@ -35,23 +35,25 @@ pub(crate) fn files(input: &[u8]) -> Vec<(String, Vec<u8>)> {
 }
 
 fn unescape(argument: &[u8]) -> Vec<u8> {
-    percent_decode(&fill(argument, "$long", &"x".repeat(LONG_BYTES))).collect()
+    percent_decode(&substitute(argument, "$long", &"x".repeat(LONG_BYTES))).collect()
 }
 
 /// Replaces every occurrence of `name` with `value`.
-pub(crate) fn fill(mut text: &[u8], name: &str, value: &str) -> Vec<u8> {
-    let mut filled = Vec::with_capacity(text.len());
+pub(crate) fn substitute(mut text: &[u8], name: &str, value: &str) -> Vec<u8> {
+    let mut output = Vec::with_capacity(text.len());
     while let Some(at) = find(text, name) {
-        filled.extend([&text[..at], value.as_bytes()].concat());
+        output.extend([&text[..at], value.as_bytes()].concat());
         text = &text[at + name.len()..];
     }
-    filled.extend(text);
-    filled
+    output.extend(text);
+    output
 }
 
-/// Returns the offset of the first occurrence of `text`.
-pub(crate) fn find(bytes: &[u8], text: &str) -> Option<usize> {
-    bytes.windows(text.len()).position(|window| window == text.as_bytes())
+/// Returns the offset of the first occurrence of `needle`.
+pub(crate) fn find(bytes: &[u8], needle: &str) -> Option<usize> {
+    bytes
+        .windows(needle.len())
+        .position(|window| window == needle.as_bytes())
 }
 
 /// Returns the value of the last attribute called `name` in XML written by the server.

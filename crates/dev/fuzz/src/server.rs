@@ -19,7 +19,7 @@ use testkit::{
 };
 use testkit_ops::grant;
 use tokio_util::sync::CancellationToken;
-use transport::{CertificateFolder, Certificates, TlsServer, TlsSettings, TrustAnchors};
+use transport::{CertificateDirectory, Certificates, TlsServer, TlsSettings, TrustAnchors};
 
 use crate::{runtime::settle, xml::assert_well_formed};
 
@@ -65,12 +65,12 @@ impl Server {
 
     async fn assemble(storage: Storage, proxy: Arc<Proxy>, streams: Parts) -> Self {
         let hosts = storage.hosts().seed(&DOMAINS).await.expect("failed to seed hosts");
-        let logins = auth::Settings {
+        let auth_settings = auth::Settings {
             iterations: ITERATIONS,
             anonymous_hosts: vec![DOMAINS[1].to_owned()],
             ..auth::Settings::default()
         };
-        let authenticator = Platform::system().authenticator(&storage, logins, None).await;
+        let authenticator = Platform::system().authenticator(&storage, auth_settings, None).await;
         let authenticator = authenticator.expect("failed to create the authenticator");
 
         let mut settings = im::Settings::default();
@@ -99,15 +99,18 @@ impl Server {
             assembled,
             operations,
             commands,
-            _services: (uploads, registrations.map(|it| it.expect("service domain already registered"))),
+            _services: (
+                uploads,
+                registrations.map(|it| it.expect("service domain already registered")),
+            ),
         }
     }
 
     /// Binds a session, creating the account if necessary. Returns `None` if the server rejects it.
     ///
     /// Usernames that start with `guest` are anonymous, and `chief` has the owner role.
-    pub(crate) async fn client(&self, full: &Jid) -> Option<Client> {
-        let bare = full.to_bare();
+    pub(crate) async fn client(&self, full_jid: &Jid) -> Option<Client> {
+        let bare = full_jid.to_bare();
         let account = match bare.local()?.starts_with("guest") {
             true => Arc::new(Account::anonymous(bare)),
             false => self.account(&bare).await?,
@@ -119,7 +122,7 @@ impl Server {
             page_origin: None,
             tls: None,
             mechanism: "SCRAM-SHA-256",
-            id: full.resource()?.into(),
+            id: full_jid.resource()?.into(),
             software: None,
             device: None,
             bound_at: storage::time(0),
@@ -127,7 +130,9 @@ impl Server {
             revocations_version: 0,
             is_bind2: false,
         };
-        let session = self.router.bind(&account, full.clone(), info, ConflictPolicy::Refuse);
+        let session = self
+            .router
+            .bind(&account, full_jid.clone(), info, ConflictPolicy::Reject);
         Some(Client {
             router: self.router.clone(),
             session: session.await.ok()?,
@@ -137,8 +142,8 @@ impl Server {
     }
 
     /// Binds a session and sends initial presence.
-    pub(crate) async fn online(&self, full: &str) -> Client {
-        let mut client = self.client(&jid(full)).await.expect("failed to bind the session");
+    pub(crate) async fn online(&self, full_jid: &str) -> Client {
+        let mut client = self.client(&jid(full_jid)).await.expect("failed to bind the session");
         client.send_xml("<presence/>").await;
         client.receive();
         client
@@ -180,9 +185,10 @@ pub(crate) fn root() -> Actor {
 /// Returns a certificate for `localhost` and a TLS server that uses it, both created once per process.
 pub(crate) fn tls() -> (Arc<Certificates>, TlsServer) {
     static TLS: LazyLock<(Arc<Certificates>, TlsServer)> = LazyLock::new(|| {
-        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-        let files = CertificateFolder::new(folder.path()).ensure(DOMAINS[0]);
-        let certificates = Certificates::read(&[files.expect("failed to generate a certificate")]).expect("failed to read the certificate");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+        let files = CertificateDirectory::new(directory.path()).ensure(DOMAINS[0]);
+        let certificates = Certificates::read(&[files.expect("failed to generate a certificate")])
+            .expect("failed to read the certificate");
         let server = TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default());
         (certificates, server.expect("failed to configure TLS"))
     });
@@ -208,10 +214,10 @@ impl Client {
     ///
     /// Panics if a stanza is not well-formed.
     pub(crate) fn receive(&mut self) -> Vec<Stanza> {
-        let (mut stanzas, mut found) = (Vec::new(), VecDeque::new());
+        let (mut stanzas, mut batch) = (Vec::new(), VecDeque::new());
         let cx = &mut Context::from_waker(Waker::noop());
-        while let Poll::Ready(event) = self.session.inbox.poll(cx, &mut found) {
-            for delivery in found.drain(..) {
+        while let Poll::Ready(event) = self.session.inbox.poll(cx, &mut batch) {
+            for delivery in batch.drain(..) {
                 assert_well_formed(delivery.stanza.to_xml().as_bytes());
                 stanzas.push(Stanza::clone(&delivery.stanza));
                 if matches!(delivery.stanza.kind, Kind::Message(_)) {

@@ -9,7 +9,7 @@ use std::{
 use socket2::SockRef;
 use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
 
-use crate::runtime::Patience;
+use crate::runtime::Backoff;
 
 /// The fuzz target's end of a connection to the server.
 pub(crate) struct Socket {
@@ -63,10 +63,10 @@ impl Socket {
     /// Shuts down the write half and reads until EOF. Panics if the server never closes its side.
     pub(crate) async fn close(&mut self) {
         self.finish();
-        let mut patience = Patience::default();
+        let mut backoff = Backoff::default();
         self.receive();
         while !self.is_closed {
-            patience.wait("server did not close the connection after EOF").await;
+            backoff.wait("server did not close the connection after EOF").await;
             self.receive();
         }
     }

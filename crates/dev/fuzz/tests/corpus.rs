@@ -4,15 +4,15 @@
 use fuzz::{TARGETS, Target};
 
 fn replay(name: &str) {
-    let target = Target::named(name).unwrap();
-    let mut has_got_through = false;
+    let target = Target::by_name(name).unwrap();
+    let mut reached_happy_path = false;
     for (path, input) in target.corpus() {
         // Output is shown only on failure, where the last line identifies the failing input.
         println!("{}", path.display());
-        has_got_through |= (target.run)(&input);
+        reached_happy_path |= (target.run)(&input);
     }
     assert!(
-        has_got_through,
+        reached_happy_path,
         "no corpus input completes the happy path, so fuzzing would have poor coverage"
     );
 }

@@ -190,14 +190,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seed_determines_the_schedule() {
+    fn seed_determines_schedule() {
         let schedule = |seed| Round::random(3, seed).take(20).collect::<Vec<_>>();
         assert_eq!(schedule(1), schedule(1));
         assert_ne!(schedule(1), schedule(2));
     }
 
     #[test]
-    fn faults_overlap_but_all_heal_and_nodes_restart_with_a_database() {
+    fn overlapping_faults_all_heal_and_restarts_wait_for_database() {
         let mut overlaps = 0;
         for round in Round::random(3, 1).take(1_000) {
             let mut active = Vec::new();

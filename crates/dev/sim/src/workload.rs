@@ -87,7 +87,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
             }
             self.start_devices(user);
         }
-        retry(async || self.ensure_synchronised()).await?;
+        retry(async || self.ensure_synced()).await?;
 
         for user in User::CONTACTS {
             retry(async || self.request(user, xml::publish_nickname("initial")).await).await?;
@@ -216,7 +216,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
                 client.app().needs_new_session = true;
             }
         }
-        retry(async || self.ensure_synchronised()).await
+        retry(async || self.ensure_synced()).await
     }
 
     fn is_settled(&self, observations: &[Event]) -> bool {
@@ -229,7 +229,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
 
     /// Collects all views, authoritative ones first because the checker treats the first as the reference.
     async fn observe(&self) -> Result<Vec<Event>> {
-        self.ensure_synchronised()?;
+        self.ensure_synced()?;
         let mut observations = Vec::new();
         let mut add = |subject, observer: &str, view: View| {
             observations.push(Event::Observed {
@@ -282,10 +282,10 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         Ok(observations)
     }
 
-    fn ensure_synchronised(&self) -> Result<()> {
+    fn ensure_synced(&self) -> Result<()> {
         for (device, client) in &self.clients {
             ensure!(
-                client.app().is_synchronised(),
+                client.app().is_synced(),
                 "{device:?} failed to log in, join its rooms or catch up"
             );
         }

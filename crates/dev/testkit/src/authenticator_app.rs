@@ -16,9 +16,13 @@ impl AuthenticatorApp {
     /// # Panics
     /// If the secret is not valid Base32.
     #[must_use]
-    pub fn from_text(written: &str) -> Self {
-        let text = written.replace(' ', "");
-        Self(BASE32_NOPAD.decode(text.as_bytes()).expect("secret should be valid Base32"))
+    pub fn from_base32(displayed: &str) -> Self {
+        let text = displayed.replace(' ', "");
+        Self(
+            BASE32_NOPAD
+                .decode(text.as_bytes())
+                .expect("secret should be valid Base32"),
+        )
     }
 
     /// Returns the decoded secret.
@@ -37,8 +41,8 @@ impl AuthenticatorApp {
     #[must_use]
     pub fn code_at(&self, time: Timestamp) -> String {
         let hash = Hash::Sha1.hmac(&self.0, &[&(time.as_second() / STEP_SECS).to_be_bytes()]);
-        let at = usize::from(hash[19] & 15);
-        let word = u32::from_be_bytes([hash[at], hash[at + 1], hash[at + 2], hash[at + 3]]);
+        let offset = usize::from(hash[19] & 15);
+        let word = u32::from_be_bytes([hash[offset], hash[offset + 1], hash[offset + 2], hash[offset + 3]]);
         format!("{:06}", (word & 0x7fff_ffff) % 1_000_000)
     }
 }

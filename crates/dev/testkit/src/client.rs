@@ -34,7 +34,7 @@ pub struct Client {
     /// The underlying connection.
     pub wire: Wire,
     /// Received elements that the test has not read yet.
-    waiting: Vec<Element>,
+    unread: Vec<Element>,
     next_id: u32,
 }
 
@@ -85,9 +85,9 @@ impl Connect {
         let message = STANDARD.encode(format!("\0{local}\0{password}"));
         wire.send(format!("<auth xmlns='{}' mechanism='PLAIN'>{message}</auth>", ns::SASL))
             .await;
-        let answer = wire.element().await;
-        if !answer.is("success", ns::SASL) {
-            return Err(answer);
+        let response = wire.element().await;
+        if !response.is("success", ns::SASL) {
+            return Err(response);
         }
         Ok(Unbound {
             features: wire.open(jid.domain()).await,
@@ -110,7 +110,7 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
     let mut scram = Scram::new(Hash::Sha256, local, "rOprNGfwEbeRWgbNEkqO");
     let mut mechanism = "SCRAM-SHA-256";
     if let Some(exporter) = wire.tls_exporter() {
-        scram = scram.bound(ChannelBinding::TlsExporter, &exporter);
+        scram = scram.with_channel_binding(ChannelBinding::TlsExporter, &exporter);
         mechanism = "SCRAM-SHA-256-PLUS";
     }
 
@@ -120,13 +120,13 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
         ns::SASL
     ))
     .await;
-    let challenge = expect(&mut wire, "challenge").await?;
-    let (response, verifier) = scram.answer(&challenge, password).expect("invalid SCRAM challenge");
+    let challenge = read_sasl_payload(&mut wire, "challenge").await?;
+    let (response, verifier) = scram.respond(&challenge, password).expect("invalid SCRAM challenge");
     let response = STANDARD.encode(response);
     wire.send(format!("<response xmlns='{}'>{response}</response>", ns::SASL))
         .await;
 
-    let proof = expect(&mut wire, "success").await?;
+    let proof = read_sasl_payload(&mut wire, "success").await?;
     assert_eq!(proof, verifier, "SCRAM server signature mismatch");
     let features = wire.open(host).await;
     Ok(Unbound {
@@ -137,7 +137,7 @@ pub async fn authenticate(mut wire: Wire, jid: &Jid, password: &str) -> Result<U
 }
 
 /// Reads the SASL element `name` and decodes its payload. Any other element is returned as the error.
-async fn expect(wire: &mut Wire, name: &str) -> Result<String, Element> {
+async fn read_sasl_payload(wire: &mut Wire, name: &str) -> Result<String, Element> {
     let element = wire.element().await;
     if !element.is(name, ns::SASL) {
         return Err(element);
@@ -158,18 +158,18 @@ impl Unbound {
                 ns::BIND
             ))
             .await;
-        let answer = self.wire.element().await;
-        match answer
+        let response = self.wire.element().await;
+        match response
             .find("bind", ns::BIND)
             .and_then(|bind| bind.find("jid", ns::BIND))
         {
             Some(jid) => Ok(Client {
                 jid: jid.own_text().parse().expect("server bound an invalid JID"),
                 wire: self.wire,
-                waiting: Vec::new(),
+                unread: Vec::new(),
                 next_id: 0,
             }),
-            None => Err(answer),
+            None => Err(response),
         }
     }
 
@@ -187,17 +187,17 @@ impl Client {
     }
 
     /// Returns the first matching element, waiting for one if necessary. Other elements are buffered for later calls.
-    pub async fn receive(&mut self, what: impl Fn(&Element) -> bool) -> Element {
-        if let Some(index) = self.waiting.iter().position(&what) {
-            return self.waiting.remove(index);
+    pub async fn receive(&mut self, predicate: impl Fn(&Element) -> bool) -> Element {
+        if let Some(index) = self.unread.iter().position(&predicate) {
+            return self.unread.remove(index);
         }
         loop {
             match self.wire.next().await {
-                WireEvent::Element(element) if what(&element) => return element,
-                WireEvent::Element(element) => self.waiting.push(element),
+                WireEvent::Element(element) if predicate(&element) => return element,
+                WireEvent::Element(element) => self.unread.push(element),
                 other => panic!(
                     "{} expected a stanza but received {other:?}; unread elements: {:?}",
-                    self.jid, self.waiting
+                    self.jid, self.unread
                 ),
             }
         }
@@ -214,7 +214,7 @@ impl Client {
     }
 
     /// Sends an IQ of type `kind` and waits for the response.
-    pub async fn ask(&mut self, kind: &str, to: Option<&str>, payload: &str) -> Element {
+    pub async fn send_iq(&mut self, kind: &str, to: Option<&str>, payload: &str) -> Element {
         self.next_id += 1;
         let id = format!("ask{}", self.next_id);
         let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
@@ -234,31 +234,31 @@ impl Client {
 
     /// Returns all unread elements, using a ping as a barrier: the server responds in order, so anything it sent
     /// earlier arrives before the ping's response.
-    pub async fn all(&mut self) -> Vec<Element> {
+    pub async fn receive_all(&mut self) -> Vec<Element> {
         settle_cluster().await;
-        self.ask(
+        self.send_iq(
             "get",
             Some(self.jid.to_bare().domain().to_owned().as_str()),
             "<ping xmlns='urn:xmpp:ping'/>",
         )
         .await;
         settle_cluster().await;
-        std::mem::take(&mut self.waiting)
+        std::mem::take(&mut self.unread)
     }
 
     /// Returns the buffered elements that the test has not read yet.
     #[must_use]
-    pub fn waiting(&self) -> &[Element] {
-        &self.waiting
+    pub fn unread(&self) -> &[Element] {
+        &self.unread
     }
 
     /// Waits for the end of the stream. Returns the stream error, if any.
-    pub async fn end(&mut self) -> Option<Element> {
+    pub async fn wait_for_close(&mut self) -> Option<Element> {
         let mut error = None;
         loop {
             match self.wire.next().await {
                 WireEvent::Element(element) if element.is("error", ns::STREAM) => error = Some(element),
-                WireEvent::Element(element) => self.waiting.push(element),
+                WireEvent::Element(element) => self.unread.push(element),
                 WireEvent::ErrorWithoutId | WireEvent::Open(_) => {}
                 WireEvent::Close | WireEvent::End => return error,
             }

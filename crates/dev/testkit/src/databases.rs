@@ -8,7 +8,7 @@
 //! `cargo xtask test --full`.
 //!
 //! By default, a test process starts its own server on demand. A runner that uses one process per test instead starts a
-//! single shared [`Server`] and exports [`Server::url`] in the environment variable named by [`Kind::variable`].
+//! single shared [`Server`] and exports [`Server::url`] in the environment variable named by [`Kind::env_var`].
 
 mod fresh;
 mod mariadb;
@@ -60,7 +60,7 @@ impl Kind {
     /// Returns the environment variable that holds the URL of an already running server. The user in that URL must be
     /// allowed to create databases.
     #[must_use]
-    pub const fn variable(self) -> Option<&'static str> {
+    pub const fn env_var(self) -> Option<&'static str> {
         match self {
             Self::Sqlite => None,
             Self::Postgres => Some("HEARTH_TEST_POSTGRES"),
@@ -74,7 +74,7 @@ impl fmt::Display for Kind {
         f.write_str(match self {
             Self::Sqlite => "SQLite",
             Self::Postgres => "PostgreSQL",
-            Self::Mysql if mysql::program("mysqld").is_some() => "MySQL",
+            Self::Mysql if mysql::binary_path("mysqld").is_some() => "MySQL",
             Self::Mysql => "MariaDB",
         })
     }

@@ -32,8 +32,11 @@ impl<'a> TestGroup<'a> {
             name: name.to_owned(),
         };
         let config = config(name, shown_to, viewers);
-        let made = router.storage().groups().create(host, name, &config);
-        assert!(made.await.expect("database query failed"), "group {name} already exists");
+        let created = router.storage().groups().create(host, name, &config);
+        assert!(
+            created.await.expect("database query failed"),
+            "group {name} already exists"
+        );
         this
     }
 

@@ -3,18 +3,18 @@
 use auth::{InvitationToken, SystemRandom};
 use storage::{InvitationAdded, InvitationPurpose, NewInvitation, Storage};
 
-/// Stores a single-use account invitation that expires in an hour, and returns its token. `change` may override any
+/// Stores a single-use account invitation that expires in an hour, and returns its token. `customize` may override any
 /// field except the token.
 ///
 /// # Panics
 /// If the invitation cannot be stored.
-pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut NewInvitation)) -> String {
+pub async fn invite(storage: &Storage, domain: &str, customize: impl FnOnce(&mut NewInvitation)) -> String {
     let host = storage.hosts().find(domain).await.expect("database query failed");
     let token = InvitationToken::generate(&SystemRandom);
     let mut new = NewInvitation {
         token_hash: token.hash(),
         host: host.expect("unknown host"),
-        made_by: "a test".to_owned(),
+        created_by: "a test".to_owned(),
         parent: storage::Parent::SERVER,
         purpose: InvitationPurpose::Account,
         localpart: None,
@@ -24,7 +24,7 @@ pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut Ne
         expires_at: storage.now() + jiff::SignedDuration::from_hours(1),
         card: None,
     };
-    change(&mut new);
+    customize(&mut new);
     let added = storage.invitations().add(&new).await.expect("database query failed");
     assert!(matches!(added, InvitationAdded::Done(_)), "{added:?}");
     token.reveal().to_owned()

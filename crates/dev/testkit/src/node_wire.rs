@@ -41,8 +41,8 @@ fn render<T: Serialize + Deserialize<'static>>() -> String {
     for (description, sample) in sampler::samples::<T>() {
         // Leaked, because `T` may borrow from it.
         let bytes: &'static [u8] = base::rpc::to_vec(&sample).leak();
-        let again = base::rpc::decode::<T>(0, bytes).map(|decoded| base::rpc::to_vec(&decoded));
-        assert_eq!(again.as_deref(), Some(bytes), "round trip of {description}");
+        let reencoded = base::rpc::decode::<T>(0, bytes).map(|decoded| base::rpc::to_vec(&decoded));
+        assert_eq!(reencoded.as_deref(), Some(bytes), "round trip of {description}");
 
         text += &format!("{description}\n  [{}]\n", HEXLOWER.encode(bytes));
     }

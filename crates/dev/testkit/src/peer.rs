@@ -36,19 +36,19 @@ pub struct Peer(Box<dyn Connection>);
 impl Peer {
     /// Connects to a server.
     pub async fn connect(address: SocketAddr) -> Self {
-        Self::over(TcpStream::connect(address).await.unwrap())
+        Self::from_socket(TcpStream::connect(address).await.unwrap())
     }
 
     /// Accepts the next connection.
     pub async fn accept(listener: &TcpListener) -> Self {
-        Self::over(listener.accept().await.unwrap().0)
+        Self::from_socket(listener.accept().await.unwrap().0)
     }
 
     /// Connects from a specific loopback IP address, such as `[127, 0, 1, 1]`.
     pub async fn connect_from(source: [u8; 4], address: SocketAddr) -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((source, 0).into()).unwrap();
-        Self::over(socket.connect(address).await.unwrap())
+        Self::from_socket(socket.connect(address).await.unwrap())
     }
 
     /// Accepts a connection and negotiates the stream until it is ready for stanzas, advertising `features` and
@@ -64,8 +64,8 @@ impl Peer {
             panic!("expected a dialback request");
         };
         let (domains, outcome) = (domains.reversed(), Outcome::Valid);
-        let answer = Dialback::ClaimAnswer { domains, outcome }.to_xml();
-        peer.send(std::str::from_utf8(&answer).unwrap()).await;
+        let response = Dialback::ClaimResponse { domains, outcome }.to_xml();
+        peer.send(std::str::from_utf8(&response).unwrap()).await;
         if features.contains(ACKS) {
             assert!(peer.element().await.is("enable", ns::STREAM_MANAGEMENT));
             peer.send("<enabled xmlns='urn:xmpp:sm:3'/>").await;
@@ -73,7 +73,7 @@ impl Peer {
         peer
     }
 
-    fn over(socket: TcpStream) -> Self {
+    fn from_socket(socket: TcpStream) -> Self {
         Self(Box::new(SocketConnection::new(
             Io::from(socket),
             ns::SERVER,
@@ -120,7 +120,7 @@ impl Peer {
     }
 
     /// Reads the connecting server's stream header and responds with a header and the dialback feature.
-    pub async fn answer_header(&mut self) {
+    pub async fn respond_to_header(&mut self) {
         assert!(matches!(self.next().await.unwrap(), Frame::Open(_)));
         self.send(&format!("{HEADER} id='x' version='1.0'>{FEATURES}")).await;
     }
@@ -145,13 +145,13 @@ pub async fn confirming_server() -> SocketAddr {
     tokio::spawn(async move {
         loop {
             let mut peer = Peer::accept(&listener).await;
-            peer.answer_header().await;
+            peer.respond_to_header().await;
             let Some(Dialback::Verify { domains, id, .. }) = Dialback::parse(&peer.element().await) else {
                 panic!("expected a dialback verification request");
             };
             let (domains, outcome) = (domains.reversed(), Outcome::Valid);
-            let answer = Dialback::VerifyAnswer { domains, id, outcome }.to_xml();
-            peer.send(std::str::from_utf8(&answer).unwrap()).await;
+            let response = Dialback::VerifyResponse { domains, id, outcome }.to_xml();
+            peer.send(std::str::from_utf8(&response).unwrap()).await;
             let _ = peer.next().await;
         }
     });

@@ -25,7 +25,7 @@ struct Bucket {
     /// Parts of in-progress multipart uploads, keyed by path.
     uploads: HashMap<String, Vec<Vec<u8>>>,
     /// The 1-based number of the part to reject.
-    refused_part: Option<usize>,
+    rejected_part: Option<usize>,
 }
 
 struct Request {
@@ -71,8 +71,8 @@ impl S3Server {
     }
 
     /// Rejects the part with this 1-based number in all subsequent multipart uploads.
-    pub fn refuse_part(&self, number: usize) {
-        self.bucket.lock().refused_part = Some(number);
+    pub fn reject_part(&self, number: usize) {
+        self.bucket.lock().rejected_part = Some(number);
     }
 
     /// Returns whether the bucket has no objects and no in-progress uploads.
@@ -87,7 +87,7 @@ impl S3Server {
 async fn serve(socket: TcpStream, bucket: Arc<Mutex<Bucket>>) -> io::Result<()> {
     let mut socket = BufReader::new(socket);
     let request = Request::read(&mut socket).await?;
-    let (status, headers, body) = bucket.lock().answer(request);
+    let (status, headers, body) = bucket.lock().handle(request);
     let length = body.len();
     let head =
         format!("HTTP/1.1 {status} \r\n{headers}ETag: \"1\"\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
@@ -119,7 +119,7 @@ impl Request {
 }
 
 impl Bucket {
-    fn answer(&mut self, request: Request) -> Response {
+    fn handle(&mut self, request: Request) -> Response {
         let path = request.path;
         match (request.method.as_str(), request.query.contains("uploadId=")) {
             ("GET", _) => self.get(&path, request.range),
@@ -154,7 +154,7 @@ impl Bucket {
     fn add_part(&mut self, path: &str, part: Vec<u8>) -> Option<Response> {
         let parts = self.uploads.get_mut(path)?;
         let follows_small_part = parts.last().is_some_and(|last| last.len() < PART_BYTES_MIN);
-        if follows_small_part || self.refused_part == Some(parts.len() + 1) {
+        if follows_small_part || self.rejected_part == Some(parts.len() + 1) {
             return None;
         }
         parts.push(part);

@@ -11,14 +11,14 @@ use std::{
 
 use arc_swap::ArcSwap;
 use assembly::{Clients, Parts, Platform};
-use auth::{Authenticator, PepperReply, TokenPepper};
-use c2s::{Begin, Encryption, Peer};
+use auth::{Authenticator, PepperFuture, TokenPepper};
+use c2s::{Encryption, Peer, TlsMode};
 use protocol::{Jid, stream::Limits};
 use router::Router;
 use stream::{MessageConnection, MessageTransport, memory_pair};
 use tempfile::TempDir;
 use transport::{
-    CertificateFolder, Certificates, ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings, TlsServer,
+    CertificateDirectory, Certificates, ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings, TlsServer,
     TlsSettings, TrustAnchors,
 };
 
@@ -52,7 +52,7 @@ pub struct Setup {
     /// IM feature settings.
     pub features: im::Settings,
     /// Virtual hosts to serve in addition to [`HOST`].
-    pub more_hosts: Vec<String>,
+    pub extra_hosts: Vec<String>,
     /// The database engine. Defaults to the one named by `HEARTH_STORY_DATABASE`, or SQLite.
     pub database: Option<Kind>,
 }
@@ -65,7 +65,7 @@ impl TokenPepper for FixedPepper {
         true
     }
 
-    fn get(&self) -> PepperReply<'_> {
+    fn get(&self) -> PepperFuture<'_> {
         Box::pin(std::future::ready(Some([7; 32])))
     }
 }
@@ -86,7 +86,7 @@ pub struct Server {
     pub c2s_settings: Arc<ArcSwap<c2s::Settings>>,
     /// The other nodes, if the story runs across nodes.
     cluster: Option<Arc<SocketCluster>>,
-    users: AtomicU32,
+    next_account_number: AtomicU32,
     _files: TempDir,
     database: Arc<TestDatabase>,
 }
@@ -102,7 +102,7 @@ impl Server {
     /// # Panics
     /// If the server fails to start.
     pub async fn with(setup: Setup) -> Self {
-        let database = databases::migrated(setup.database.unwrap_or_else(chosen))
+        let database = databases::migrated(setup.database.unwrap_or_else(story_database_kind))
             .await
             .expect("failed to create the database");
         let database = Arc::new(database);
@@ -113,14 +113,14 @@ impl Server {
     }
 
     async fn across_nodes(database: &Arc<TestDatabase>, setup: Setup) -> Self {
-        let mut first = Self::over(database, 1, setup.clone()).await;
+        let mut first = Self::with_shared_database(database, 1, setup.clone()).await;
         let cluster = SocketCluster::open(&first.router, database, &setup).await;
         first.cluster = Some(cluster);
         first
     }
 
     /// Starts a node on a shared database. `node` keeps its message IDs distinct from those of its peers.
-    pub(crate) async fn over(database: &Arc<TestDatabase>, node: u16, setup: Setup) -> Self {
+    pub(crate) async fn with_shared_database(database: &Arc<TestDatabase>, node: u16, setup: Setup) -> Self {
         Self::open(database, node, setup, false).await
     }
 
@@ -132,17 +132,20 @@ impl Server {
             ..storage::Options::new(database.url())
         };
         let platform = Platform::system();
-        let storage = platform.open_storage(&options).await.expect("failed to open the database");
+        let storage = platform
+            .open_storage(&options)
+            .await
+            .expect("failed to open the database");
         let mut domains = vec![HOST.to_owned()];
-        domains.extend(setup.more_hosts);
+        domains.extend(setup.extra_hosts);
         let hosts = storage.hosts().seed(&domains).await.expect("failed to seed hosts");
 
-        let cheap = auth::Settings {
+        let auth_settings = auth::Settings {
             iterations: 4096,
             ..setup.auth
         };
         let authenticator = platform
-            .authenticator(&storage, cheap, Some(Arc::new(FixedPepper)))
+            .authenticator(&storage, auth_settings, Some(Arc::new(FixedPepper)))
             .await
             .expect("failed to create the authenticator");
         authenticator.set_allowed_networks(auth::admission::AllowedNetworks {
@@ -166,8 +169,8 @@ impl Server {
         tokio::spawn(server.router.clone().follow_sharing());
 
         let limiter = ConnectionLimiter::new(setup.connections);
-        let starttls = serve(&clients, &limiter, Begin::StartTls);
-        let direct_tls = serve(&clients, &limiter, Begin::DirectTls);
+        let starttls = serve(&clients, &limiter, TlsMode::StartTls);
+        let direct_tls = serve(&clients, &limiter, TlsMode::DirectTls);
         Self {
             starttls,
             direct_tls,
@@ -177,7 +180,7 @@ impl Server {
             c2s_settings,
             cluster: None,
             // Offset by node: account names must be unique in a shared database.
-            users: AtomicU32::new(u32::from(node) * 1000),
+            next_account_number: AtomicU32::new(u32::from(node) * 1000),
             _files: files,
             database: Arc::clone(database),
         }
@@ -188,7 +191,7 @@ impl Server {
     /// # Panics
     /// If the account cannot be created.
     pub async fn account(&self, name: &str) -> Jid {
-        let number = self.users.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_account_number.fetch_add(1, Ordering::Relaxed);
         self.account_named(&format!("{name}{number}")).await
     }
 
@@ -200,7 +203,7 @@ impl Server {
         let jid = Jid::from_parts(Some(local), HOST, None).expect("invalid account name");
         let credentials = self
             .authenticator
-            .make_credentials(PASSWORD)
+            .derive_credentials(PASSWORD)
             .await
             .expect("failed to derive credentials");
         let host = self.router.hosts().id(HOST).expect("default host should exist");
@@ -264,28 +267,28 @@ impl Server {
                 .await;
             std::mem::swap(&mut *one, &mut *other);
         }
-        one.all().await;
-        other.all().await;
+        one.receive_all().await;
+        other.receive_all().await;
     }
 
     /// Connects over an in-memory message transport, simulating a WebSocket behind a proxy.
     #[must_use]
-    pub fn text_messages(&self) -> Wire {
+    pub fn connect_in_memory(&self) -> Wire {
         let (server_end, client_end) = memory_pair(64 << 10);
         self.serve_transport(server_end);
-        Wire::text_messages(client_end)
+        Wire::from_transport(client_end)
     }
 
     /// Connects over an in-memory transport with fault injection. Once `has_fault` is set, the stream task withholds
     /// the first outgoing stanza and panics on the second.
     #[must_use]
-    pub fn text_messages_until(&self, has_fault: &Arc<AtomicBool>) -> Wire {
+    pub fn connect_with_fault(&self, has_fault: &Arc<AtomicBool>) -> Wire {
         let (transport, client_end) = memory_pair(64 << 10);
         self.serve_transport(FaultyTransport {
             transport,
             has_fault: Arc::clone(has_fault),
         });
-        Wire::text_messages(client_end)
+        Wire::from_transport(client_end)
     }
 
     fn serve_transport(&self, transport: impl MessageTransport) {
@@ -320,7 +323,7 @@ impl Server {
 }
 
 /// Returns the database engine named by `HEARTH_STORY_DATABASE`, defaulting to SQLite.
-pub(crate) fn chosen() -> Kind {
+pub(crate) fn story_database_kind() -> Kind {
     match std::env::var("HEARTH_STORY_DATABASE").as_deref() {
         Ok("postgres") => Kind::Postgres,
         Ok("mysql") => Kind::Mysql,
@@ -332,7 +335,7 @@ fn tls(files: &TempDir, domains: &[String]) -> TlsServer {
     let pairs: Vec<_> = domains
         .iter()
         .map(|domain| {
-            CertificateFolder::new(files.path())
+            CertificateDirectory::new(files.path())
                 .ensure(domain)
                 .expect("failed to generate a certificate")
         })
@@ -341,7 +344,7 @@ fn tls(files: &TempDir, domains: &[String]) -> TlsServer {
     TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default()).expect("failed to set up TLS")
 }
 
-fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, begin: Begin) -> SocketAddr {
+fn serve(clients: &Arc<c2s::Server>, limiter: &Arc<ConnectionLimiter>, begin: TlsMode) -> SocketAddr {
     let listener = Listener::bind(
         (Ipv4Addr::LOCALHOST, 0).into(),
         ListenerSettings::default(),

@@ -20,13 +20,13 @@ pub struct SmClient {
     id: Option<String>,
     sent: u32,
     received: u32,
-    waiting: VecDeque<Element>,
+    unread: VecDeque<Element>,
     pings: u32,
 }
 
 /// The state that a client needs to resume its stream after losing the connection.
 #[derive(Clone)]
-pub struct Lost {
+pub struct ResumeState {
     /// The resumption ID.
     pub id: String,
     /// Number of stanzas received.
@@ -40,12 +40,12 @@ pub struct Lost {
 impl SmClient {
     /// Drains any in-flight stanzas, then enables stream management with resumption.
     pub async fn enable(client: Client) -> Self {
-        Self::enable_as(client, "<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await
+        Self::enable_with(client, "<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await
     }
 
     /// Enables stream management with a custom `<enable/>` element.
-    pub async fn enable_as(mut client: Client, enable: &str) -> Self {
-        client.all().await;
+    pub async fn enable_with(mut client: Client, enable: &str) -> Self {
+        client.receive_all().await;
         client.send(enable).await;
         let enabled = client.receive(|it| it.is("enabled", ns::STREAM_MANAGEMENT)).await;
         let id = enabled.get("id").map(str::to_owned);
@@ -60,7 +60,7 @@ impl SmClient {
             id,
             sent: 0,
             received: 0,
-            waiting: VecDeque::new(),
+            unread: VecDeque::new(),
             pings: 0,
         }
     }
@@ -87,7 +87,7 @@ impl SmClient {
     }
 
     /// Sends one chat message per number, with the number as its body.
-    pub async fn say(&mut self, to: &Jid, bodies: impl IntoIterator<Item = u32>) {
+    pub async fn send_numbered(&mut self, to: &Jid, bodies: impl IntoIterator<Item = u32>) {
         for body in bodies {
             self.send(&chat(to, body)).await;
         }
@@ -96,7 +96,7 @@ impl SmClient {
     /// Receives the next stanza.
     pub async fn stanza(&mut self) -> Element {
         loop {
-            if let Some(stanza) = self.waiting.pop_front() {
+            if let Some(stanza) = self.unread.pop_front() {
                 return stanza;
             }
             self.read().await;
@@ -104,8 +104,8 @@ impl SmClient {
     }
 
     /// Returns the received stanzas that the test has not read yet.
-    pub fn take_waiting(&mut self) -> Vec<Element> {
-        self.waiting.drain(..).collect()
+    pub fn take_unread(&mut self) -> Vec<Element> {
+        self.unread.drain(..).collect()
     }
 
     /// Receives `count` messages and returns their numeric bodies, skipping other stanzas.
@@ -122,7 +122,7 @@ impl SmClient {
         let element = self.wire.element().await;
         if is_stanza(&element) {
             self.received += 1;
-            self.waiting.push_back(element);
+            self.unread.push_back(element);
             return None;
         }
         assert_eq!(element.ns, ns::STREAM_MANAGEMENT, "{}", element.to_xml());
@@ -130,25 +130,25 @@ impl SmClient {
     }
 
     /// Requests an ack and returns its `h` value. Stanzas that arrive in the meantime are queued.
-    pub async fn ask_ack(&mut self) -> u32 {
+    pub async fn request_ack(&mut self) -> u32 {
         self.wire.send("<r xmlns='urn:xmpp:sm:3'/>").await;
-        self.ack().await
+        self.next_ack().await
     }
 
     /// Waits for the next ack and returns its `h` value.
-    pub async fn ack(&mut self) -> u32 {
+    pub async fn next_ack(&mut self) -> u32 {
         loop {
             if let Some(ack) = self.read().await {
-                return count(&ack);
+                return handled_count(&ack);
             }
         }
     }
 
     /// Waits until the server has acknowledged every stanza.
     pub async fn settle(&mut self) {
-        let mut acknowledged = self.ask_ack().await;
+        let mut acknowledged = self.request_ack().await;
         while acknowledged != self.sent {
-            acknowledged = self.ack().await;
+            acknowledged = self.next_ack().await;
         }
         settle_cluster().await;
     }
@@ -164,7 +164,7 @@ impl SmClient {
     }
 
     /// Returns all unread stanzas, using a ping as a barrier to include those still in flight.
-    pub async fn all(&mut self) -> Vec<Element> {
+    pub async fn receive_all(&mut self) -> Vec<Element> {
         settle_cluster().await;
         self.pings += 1;
         let id = format!("all{}", self.pings);
@@ -183,14 +183,14 @@ impl SmClient {
     }
 
     /// Reads to the end of the stream. Returns the stream error, if any.
-    pub async fn end(&mut self) -> Option<Element> {
+    pub async fn wait_for_close(&mut self) -> Option<Element> {
         let mut error = None;
         loop {
             match self.wire.next().await {
                 WireEvent::Element(element) if element.is("error", ns::STREAM) => error = Some(element),
                 WireEvent::Element(element) if is_stanza(&element) => {
                     self.received += 1;
-                    self.waiting.push_back(element);
+                    self.unread.push_back(element);
                 }
                 WireEvent::Element(_) | WireEvent::ErrorWithoutId | WireEvent::Open(_) => {}
                 WireEvent::Close | WireEvent::End => return error,
@@ -199,8 +199,8 @@ impl SmClient {
     }
 
     /// Drops the connection without closing the stream.
-    pub fn cut(self) -> Lost {
-        Lost {
+    pub fn cut(self) -> ResumeState {
+        ResumeState {
             id: self.id.expect("stream is not resumable"),
             received: self.received,
             sent: self.sent,
@@ -209,28 +209,34 @@ impl SmClient {
     }
 }
 
-impl Lost {
+impl ResumeState {
     /// Logs in and resumes the stream.
     pub async fn resume(self, server: &Server) -> SmClient {
-        let (reply, wire) = self.ask(server, &self.jid).await;
+        let (reply, wire) = self.request_resume(server, &self.jid).await;
         assert!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
         assert_eq!(reply.get("previd"), Some(self.id.as_str()));
-        assert_eq!(count(&reply), self.sent, "server should have received every stanza");
-        self.on(wire)
+        assert_eq!(
+            handled_count(&reply),
+            self.sent,
+            "server should have received every stanza"
+        );
+        self.into_client(wire)
     }
 
-    /// Logs in as `who` and requests resumption. Returns the server's reply and the connection.
-    pub async fn ask(&self, server: &Server, who: &Jid) -> (Element, Wire) {
-        let who = who.to_bare();
-        let address = server.address_for(&who, self.jid.resource().unwrap_or_default()).await;
-        let login = Connect::DirectTls(address).log_in(&who, PASSWORD);
+    /// Logs in as `account` and requests resumption. Returns the server's reply and the connection.
+    pub async fn request_resume(&self, server: &Server, account: &Jid) -> (Element, Wire) {
+        let account = account.to_bare();
+        let address = server
+            .address_for(&account, self.jid.resource().unwrap_or_default())
+            .await;
+        let login = Connect::DirectTls(address).log_in(&account, PASSWORD);
         let mut wire = login.await.expect("login failed").wire;
-        let reply = self.ask_on(&mut wire).await;
+        let reply = self.request_resume_on(&mut wire).await;
         (reply, wire)
     }
 
     /// Requests resumption on an authenticated connection.
-    pub async fn ask_on(&self, wire: &mut Wire) -> Element {
+    pub async fn request_resume_on(&self, wire: &mut Wire) -> Element {
         let Self { id, received, .. } = self;
         wire.send(format!("<resume xmlns='urn:xmpp:sm:3' previd='{id}' h='{received}'/>"))
             .await;
@@ -238,7 +244,7 @@ impl Lost {
     }
 
     /// Rebuilds the client on the connection that resumed the stream.
-    pub fn on(self, wire: Wire) -> SmClient {
+    pub fn into_client(self, wire: Wire) -> SmClient {
         SmClient {
             sent: self.sent,
             received: self.received,
@@ -251,7 +257,7 @@ impl Lost {
 /// pushes (RFC 6121 §2.2).
 pub async fn make_contacts(server: &Server, one: &mut Client, other: &mut Client) {
     for client in [&mut *one, &mut *other] {
-        let roster = client.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
+        let roster = client.send_iq("get", None, "<query xmlns='jabber:iq:roster'/>").await;
         assert_eq!(roster.get("type"), Some("result"));
     }
     server.make_contacts(one, other).await;
@@ -281,7 +287,7 @@ fn is_stanza(element: &Element) -> bool {
     element.ns == ns::CLIENT && matches!(element.name.as_str(), "message" | "presence" | "iq")
 }
 
-fn count(element: &Element) -> u32 {
+fn handled_count(element: &Element) -> u32 {
     let h = element.get("h").and_then(|h| h.parse().ok());
     h.unwrap_or_else(|| panic!("missing or invalid `h` attribute in {}", element.to_xml()))
 }

@@ -30,29 +30,29 @@ pub async fn mail_server() -> (u16, UnboundedReceiver<String>) {
 /// Serves one SMTP connection, rejecting mail addressed to `nobody`.
 async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Result<()> {
     let (reader, mut writer) = socket.split();
-    let (mut lines, mut mail, mut is_text) = (BufReader::new(reader).lines(), String::new(), false);
+    let (mut lines, mut mail, mut in_data) = (BufReader::new(reader).lines(), String::new(), false);
     writer.write_all(b"220 ready\r\n").await?;
     while let Some(line) = lines.next_line().await? {
-        let answer = match line.as_str() {
-            "." if is_text => {
-                is_text = false;
+        let response = match line.as_str() {
+            "." if in_data => {
+                in_data = false;
                 let _ = mails.send(mem::take(&mut mail));
                 "250 taken"
             }
             "DATA" => {
-                is_text = true;
+                in_data = true;
                 "354 go on"
             }
-            line if !is_text && line.contains("nobody@") => "550 unknown",
+            line if !in_data && line.contains("nobody@") => "550 unknown",
             line => {
                 mail += &format!("{line}\n");
-                if is_text {
+                if in_data {
                     continue;
                 }
                 "250 yes"
             }
         };
-        writer.write_all(format!("{answer}\r\n").as_bytes()).await?;
+        writer.write_all(format!("{response}\r\n").as_bytes()).await?;
     }
     Ok(())
 }
@@ -62,7 +62,7 @@ async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Re
 /// # Panics
 /// If the body is missing or is not Base64-encoded UTF-8.
 #[must_use]
-pub fn text(mail: &str) -> String {
+pub fn decode_body(mail: &str) -> String {
     let (_, encoded) = mail.split_once("\n\n").expect("email has no body");
     String::from_utf8(STANDARD.decode(encoded.replace('\n', "")).expect("invalid Base64")).expect("invalid UTF-8")
 }

@@ -87,14 +87,14 @@ impl ClusterHarness {
     /// Adds a router to the cluster as `node`. The router need not belong to one of the harnesses.
     pub async fn join_router(&self, node: u64, router: &Arc<Router>) {
         self.rooms.add_node(node);
-        let (sender, until_active) = watch::channel(true);
+        let (sender, active) = watch::channel(true);
         let (known, unsent): (Vec<SessionEntry>, _) = {
             let mut state = self.network.state.lock();
             state.members.send_modify(|members| _ = members.insert(node));
             state.routers.insert(node, Arc::downgrade(router));
-            state.until_active.insert(node, sender);
+            state.active.insert(node, sender);
             let unsent = state.unsent.remove(&node).unwrap_or_default();
-            (state.table.values().cloned().collect(), unsent)
+            (state.sessions.values().cloned().collect(), unsent)
         };
         for entry in known {
             router.on_remote_session(entry);
@@ -103,7 +103,7 @@ impl ClusterHarness {
         let endpoint = Endpoint {
             me: node,
             network,
-            until_active,
+            active,
         };
         router.join(Arc::new(endpoint), unsent).await;
     }
@@ -147,7 +147,7 @@ impl ClusterHarness {
         let others = {
             let mut state = self.network.state.lock();
             state.members.send_modify(|members| _ = members.remove(&node));
-            state.table.retain(|_, entry| entry.node != node);
+            state.sessions.retain(|_, entry| entry.node != node);
             let frames = std::mem::take(&mut state.frames);
             for ((from, to), frames) in frames {
                 match (from == node, to == node) {
@@ -171,7 +171,7 @@ impl ClusterHarness {
     pub fn fence(&self, node: u64, is_fenced: bool) {
         let state = self.network.state.lock();
         state
-            .until_active
+            .active
             .get(&node)
             .expect("node never joined the cluster")
             .send_replace(!is_fenced);
@@ -183,8 +183,8 @@ impl ClusterHarness {
     }
 
     /// Makes the given number of upcoming requests to `node` time out.
-    pub fn leave_unanswered(&self, node: u64, requests: u32) {
-        self.network.state.lock().unanswered.insert(node, requests);
+    pub fn time_out_requests(&self, node: u64, requests: u32) {
+        self.network.state.lock().pending_timeouts.insert(node, requests);
     }
 
     /// Cuts a link in one direction until [`Self::heal`]. Frames stay queued and requests time out.
@@ -218,8 +218,13 @@ impl ClusterHarness {
     /// If the database cannot be locked.
     pub async fn without_commits(&self, work: impl Future<Output = ()>) {
         let url = database_url(self.dir.path());
-        let mut holder = SqliteConnection::connect(&url).await.expect("failed to open the database");
-        holder.execute("BEGIN IMMEDIATE").await.expect("failed to take the write lock");
+        let mut holder = SqliteConnection::connect(&url)
+            .await
+            .expect("failed to open the database");
+        holder
+            .execute("BEGIN IMMEDIATE")
+            .await
+            .expect("failed to take the write lock");
         work.await;
         holder.execute("ROLLBACK").await.expect("failed to roll back");
     }
@@ -232,7 +237,7 @@ impl ClusterHarness {
 
     /// Returns the total number of frames sent so far.
     #[must_use]
-    pub fn frames(&self) -> u64 {
+    pub fn frames_sent(&self) -> u64 {
         self.network.state.lock().sent
     }
 
@@ -274,7 +279,7 @@ async fn harness(dir: &Path, node: u64, feature: &Arc<RoomFeature>) -> Harness {
         .expect("failed to copy the database template");
     let url = database_url(dir);
     let node = u16::try_from(node).expect("node number should fit in u16");
-    Harness::at(&url, node, Arc::clone(feature) as _).await
+    Harness::with_shared_database(&url, node, Arc::clone(feature) as _).await
 }
 
 fn database_url(dir: &Path) -> String {

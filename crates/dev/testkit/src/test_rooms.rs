@@ -7,7 +7,7 @@ use std::{
 };
 
 use im::RoomArchives;
-use muc::{Claimed, LiveSettings, Ownership, RoomAccounts, RoomArchive, RoomClaim, Rooms, Settings};
+use muc::{LiveSettings, Ownership, RoomAccounts, RoomArchive, RoomClaim, RoomClaimOutcome, Rooms, Settings};
 use parking_lot::Mutex;
 use router::{Account, Context, Feature, Router, Session, SharingChange, async_trait};
 
@@ -38,13 +38,13 @@ impl RoomHarness {
 
     /// Starts a server with custom MUC settings.
     pub async fn with(settings: Settings) -> Self {
-        Self::archived_by(settings, None).await
+        Self::with_archive(settings, None).await
     }
 
     /// Starts a server with custom MUC settings and, optionally, a custom room archive.
-    pub async fn archived_by(settings: Settings, archive: Option<Arc<dyn RoomArchive>>) -> Self {
+    pub async fn with_archive(settings: Settings, archive: Option<Arc<dyn RoomArchive>>) -> Self {
         let feature = Arc::new(RoomFeature::default());
-        let harness = Harness::adding(Arc::clone(&feature) as _).await;
+        let harness = Harness::with_feature(Arc::clone(&feature) as _).await;
         let settings = settings.live();
         let table = RoomTable::default();
         let rooms = serve(&harness, &settings, &table, archive).await;
@@ -58,7 +58,7 @@ impl RoomHarness {
     }
 
     /// Adds a MUC service to an existing router. Its rooms are not notified of account or group changes.
-    pub async fn on(harness: Harness) -> Self {
+    pub async fn from_harness(harness: Harness) -> Self {
         let settings = Settings::default().live();
         let table = RoomTable::default();
         let rooms = serve(&harness, &settings, &table, None).await;
@@ -118,12 +118,12 @@ pub fn accept_defaults(room: &str) -> String {
 
 /// Builds a room registration that opts in to or out of receiving the room's messages while absent.
 #[must_use]
-pub fn ask_for_messages(room: &str, nick: &str, is_wanted: bool) -> String {
+pub fn offline_delivery_registration(room: &str, nick: &str, enabled: bool) -> String {
     format!(
         "<iq type='set' id='r' to='{room}'><query xmlns='jabber:iq:register'><x xmlns='jabber:x:data' type='submit'>\
          <field var='FORM_TYPE'><value>http://jabber.org/protocol/muc#register</value></field>\
          <field var='muc#register_roomnick'><value>{nick}</value></field>\
-         <field var='{{http://tigase.org/protocol/muc}}offline'><value>{is_wanted}</value></field></x></query></iq>"
+         <field var='{{http://tigase.org/protocol/muc}}offline'><value>{enabled}</value></field></x></query></iq>"
     )
 }
 
@@ -170,7 +170,7 @@ async fn serve(
     }
 
     let router = &harness.router;
-    let node = NodeOfTest {
+    let node = TestOwnership {
         table: table.clone(),
         router: Arc::downgrade(router),
     };
@@ -242,51 +242,51 @@ struct Table {
     claims: HashMap<String, (u64, u64)>,
     last_claim: u64,
     /// Nodes that were declared dead.
-    gone: HashSet<u64>,
+    dead_nodes: HashSet<u64>,
 }
 
 impl RoomTable {
     pub(crate) fn add_node(&self, node: u64) {
-        self.0.lock().gone.remove(&node);
+        self.0.lock().dead_nodes.remove(&node);
     }
 
     pub(crate) fn remove_node(&self, node: u64) {
         let mut table = self.0.lock();
-        table.gone.insert(node);
+        table.dead_nodes.insert(node);
         table.claims.retain(|_, (owner, _)| *owner != node);
     }
 }
 
 /// One node's view of room ownership.
-struct NodeOfTest {
+struct TestOwnership {
     table: RoomTable,
     router: Weak<Router>,
 }
 
 #[async_trait]
-impl Ownership for NodeOfTest {
+impl Ownership for TestOwnership {
     fn owner(&self, room: &str) -> Option<u64> {
         self.table.0.lock().claims.get(room).map(|(node, _)| *node)
     }
 
-    async fn claim(&self, room: &str) -> Claimed {
+    async fn claim(&self, room: &str) -> RoomClaimOutcome {
         let Some(router) = self.router.upgrade() else {
-            return Claimed::Undecided;
+            return RoomClaimOutcome::Undecided;
         };
         let node = router.context().node();
         let mut table = self.table.0.lock();
-        if table.gone.contains(&node) || !router.is_active() {
-            return Claimed::Undecided;
+        if table.dead_nodes.contains(&node) || !router.is_active() {
+            return RoomClaimOutcome::Undecided;
         }
         match table.claims.get(room) {
-            Some((owner, _)) if *owner != node => return Claimed::There(*owner),
-            Some(_) => return Claimed::Undecided,
+            Some((owner, _)) if *owner != node => return RoomClaimOutcome::OwnedBy(*owner),
+            Some(_) => return RoomClaimOutcome::Undecided,
             None => {}
         }
         table.last_claim += 1;
         let claim = (node, table.last_claim);
         table.claims.insert(room.to_owned(), claim);
-        Claimed::Here(Box::new(TestClaim {
+        RoomClaimOutcome::Acquired(Box::new(TestClaim {
             table: self.table.clone(),
             router: self.router.clone(),
             room: room.to_owned(),

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use crate::{
     databases,
-    server::{Server, Setup, chosen},
+    server::{Server, Setup, story_database_kind},
     test_cluster::ClusterHarness,
 };
 
@@ -35,11 +35,13 @@ impl ServerCluster {
     /// # Panics
     /// If a node fails to start.
     pub async fn with(count: u16, setup: impl Fn() -> Setup) -> Self {
-        let database = databases::migrated(chosen()).await.expect("failed to create the database");
+        let database = databases::migrated(story_database_kind())
+            .await
+            .expect("failed to create the database");
         let (database, cluster) = (Arc::new(database), Arc::new(ClusterHarness::standalone(0).await));
         let mut servers = Vec::new();
         for node in 1..=count {
-            let server = Server::over(&database, node, setup()).await;
+            let server = Server::with_shared_database(&database, node, setup()).await;
             cluster.join_router(u64::from(node), &server.router).await;
             servers.push(server);
         }

@@ -68,7 +68,7 @@ async fn authenticate(address: SocketAddr, mechanism: &str, initial: &[u8], requ
         payload::encode_initial(initial)
     ))
     .await;
-    let answer = wire.element().await;
-    ensure!(answer.is("success", ns::SASL2), "{}", answer.to_xml());
-    Ok((wire, answer))
+    let response = wire.element().await;
+    ensure!(response.is("success", ns::SASL2), "{}", response.to_xml());
+    Ok((wire, response))
 }

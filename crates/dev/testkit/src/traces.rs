@@ -26,7 +26,7 @@ pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: Timesta
 ///
 /// Steps are formatted as `name(resource)[detail]`. The detail is truncated at the first colon, and empty parts are
 /// omitted.
-pub async fn ways(router: &Arc<Router>, one: &str, other: &str) -> Vec<String> {
+pub async fn trace_summaries(router: &Arc<Router>, one: &str, other: &str) -> Vec<String> {
     let step = |step: &FoundStep| {
         let detail = step.detail.split(':').next().unwrap_or_default();
         let text = format!("{}({})[{detail}]", step.step.as_str(), step.resource);

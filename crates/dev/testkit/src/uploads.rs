@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use storage::Storage;
 use tempfile::TempDir;
 use transport::PublicUrl;
-use uploads::{Files, KeyReply, Parts, Settings, SigningKey};
+use uploads::{Files, KeyFuture, Parts, Settings, SigningKey};
 
 /// An upload store whose URLs start with `https://DOMAIN:7443`.
 pub struct Uploads {
@@ -17,10 +17,10 @@ pub struct Uploads {
     _directory: TempDir,
 }
 
-struct Key;
+struct FixedKey;
 
-impl SigningKey for Key {
-    fn get(&self) -> KeyReply<'_> {
+impl SigningKey for FixedKey {
+    fn get(&self) -> KeyFuture<'_> {
         Box::pin(async { Some([1; 32]) })
     }
 }
@@ -37,7 +37,7 @@ impl Uploads {
         let files = Files::new(Parts {
             storage: storage.clone(),
             settings: Arc::clone(&settings),
-            signing_key: Arc::new(Key),
+            signing_key: Arc::new(FixedKey),
             public_url: Arc::new(PublicUrl::new(Some(7443))),
             directory: directory.path().to_owned(),
             tls: Arc::new(|| Err("there is no network here".to_owned())),

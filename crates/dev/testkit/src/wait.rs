@@ -14,9 +14,9 @@ use crate::wire::DEADLINE;
 pub fn until(mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
     let caller = Location::caller();
     async move {
-        let began = Instant::now();
+        let started = Instant::now();
         while !condition() {
-            assert!(began.elapsed() < DEADLINE, "timed out waiting at {caller}");
+            assert!(started.elapsed() < DEADLINE, "timed out waiting at {caller}");
             tokio::task::yield_now().await;
         }
     }

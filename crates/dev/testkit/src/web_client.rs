@@ -21,9 +21,9 @@ use tokio_tungstenite::{
 use crate::wire::Wire;
 
 /// Size of the buffer between a client and its relay task.
-const QUEUED_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 /// Maximum number of concurrent requests per BOSH client.
-const BOSH_REQUESTS: usize = 2;
+const BOSH_REQUESTS_MAX: usize = 2;
 /// Request ID (`rid`) of a BOSH client's first request.
 const FIRST_RID: u64 = 1_573_741_820;
 
@@ -91,26 +91,26 @@ pub async fn websocket(address: SocketAddr) -> Wire {
     let socket = open_websocket(address, "/ws")
         .await
         .expect("WebSocket handshake failed");
-    let (client, server) = memory_pair(QUEUED_BYTES);
+    let (client, server) = memory_pair(BUFFER_BYTES);
     tokio::spawn(relay_websocket(socket, server));
-    Wire::text_messages(client)
+    Wire::from_transport(client)
 }
 
 /// Connects over BOSH, distributing requests round-robin across `addresses` like a load balancer. Dropping the returned
 /// `Wire` cancels outstanding requests.
 #[must_use]
 pub fn bosh(addresses: &[SocketAddr]) -> Wire {
-    let (client, server) = memory_pair(QUEUED_BYTES);
+    let (client, server) = memory_pair(BUFFER_BYTES);
     let session = BoshSession {
         addresses: addresses.to_vec(),
         client: server,
         rid: FIRST_RID,
         sid: None,
-        is_header_due: false,
+        needs_header: false,
         responses: FuturesOrdered::new(),
     };
     tokio::spawn(session.run());
-    Wire::text_messages(client)
+    Wire::from_transport(client)
 }
 
 async fn receive(transport: &mut MemoryTransport) -> Option<String> {
@@ -152,7 +152,7 @@ struct BoshSession {
     rid: u64,
     sid: Option<String>,
     /// Whether a stream header must be synthesized before the next stream features, since BOSH sends none.
-    is_header_due: bool,
+    needs_header: bool,
     responses: FuturesOrdered<BoxFuture<'static, io::Result<HttpResponse>>>,
 }
 
@@ -160,13 +160,13 @@ impl BoshSession {
     async fn run(mut self) {
         loop {
             tokio::select! {
-                message = receive(&mut self.client), if self.responses.len() < BOSH_REQUESTS => match message {
+                message = receive(&mut self.client), if self.responses.len() < BOSH_REQUESTS_MAX => match message {
                     Some(message) => self.request(&message),
                     None => return,
                 },
                 Some(response) = self.responses.next() => {
                     let Ok(response) = response else { return };
-                    if self.answer(&response.body).await.is_none() {
+                    if self.forward_response(&response.body).await.is_none() {
                         return;
                     }
                     if self.responses.is_empty() && self.sid.is_some() {
@@ -180,9 +180,9 @@ impl BoshSession {
     /// Sends a message in a new request.
     fn request(&mut self, message: &str) {
         let is_open = message.starts_with("<open");
-        self.is_header_due |= is_open;
+        self.needs_header |= is_open;
         let (attributes, payload) = match &self.sid {
-            None => (first_attributes(message), ""),
+            None => (session_creation_attributes(message), ""),
             Some(_) if is_open => ("xmlns:xmpp='urn:xmpp:xbosh' xmpp:restart='true'".to_owned(), ""),
             Some(_) if message.starts_with("<close") => ("type='terminate'".to_owned(), ""),
             Some(_) => (String::new(), message),
@@ -201,11 +201,11 @@ impl BoshSession {
     }
 
     /// Forwards a response's payload to the client. Returns `None` if the session has ended or the client is gone.
-    async fn answer(&mut self, body: &str) -> Option<()> {
+    async fn forward_response(&mut self, body: &str) -> Option<()> {
         let body = tree::parse(body.as_bytes(), "").ok()?;
         self.sid = self.sid.take().or_else(|| body.get("sid").map(str::to_owned));
-        if self.is_header_due && body.elements().next().is_some() {
-            self.is_header_due = false;
+        if self.needs_header && body.elements().next().is_some() {
+            self.needs_header = false;
             let header = StreamHeader {
                 id: Some(FIRST_RID.to_string()),
                 version: Some("1.0".to_owned()),
@@ -228,7 +228,7 @@ impl BoshSession {
 }
 
 /// Builds the session creation attributes for the host named in `<open/>`.
-fn first_attributes(open: &str) -> String {
+fn session_creation_attributes(open: &str) -> String {
     let open = tree::parse(open.as_bytes(), "").expect("first message should be a stream header");
     let host = open.get("to").unwrap_or_default();
     format!("to='{host}' ver='1.11' wait='60' hold='1' xmlns:xmpp='urn:xmpp:xbosh' xmpp:version='1.0'")

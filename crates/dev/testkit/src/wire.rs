@@ -56,7 +56,7 @@ impl Wire {
     pub async fn plain(address: SocketAddr) -> io::Result<Self> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
-        Ok(Self::over(Stream::Plain(socket)))
+        Ok(Self::from_stream(Stream::Plain(socket)))
     }
 
     /// Connects with direct TLS.
@@ -68,11 +68,11 @@ impl Wire {
 
     /// Wraps a message-based transport that uses RFC 7395 framing.
     #[must_use]
-    pub fn text_messages(transport: impl MessageTransport) -> Self {
-        Self::over(Stream::Messages(Box::new(MessageConnection::new(transport, limits()))))
+    pub fn from_transport(transport: impl MessageTransport) -> Self {
+        Self::from_stream(Stream::Messages(Box::new(MessageConnection::new(transport, limits()))))
     }
 
-    fn over(stream: Stream) -> Self {
+    fn from_stream(stream: Stream) -> Self {
         Self {
             stream,
             tokenizer: new_tokenizer(),
@@ -87,8 +87,8 @@ impl Wire {
         };
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let handshake = TlsConnector::from(Arc::new(client_config())).connect(name, socket);
-        let stream = within(handshake).await??;
-        *self = Self::over(Stream::Tls(Box::new(stream)));
+        let stream = with_deadline(handshake).await??;
+        *self = Self::from_stream(Stream::Tls(Box::new(stream)));
         Ok(())
     }
 
@@ -117,19 +117,19 @@ impl Wire {
     pub async fn send(&mut self, bytes: impl AsRef<[u8]>) {
         if let Stream::Messages(connection) = &mut self.stream {
             connection.write_xml(&with_content_namespace(bytes.as_ref()));
-            let _ = within(connection.flush()).await;
+            let _ = with_deadline(connection.flush()).await;
             return;
         }
         let writing = async {
             self.stream.write_all(bytes.as_ref()).await?;
             self.stream.flush().await
         };
-        let _ = within(writing).await;
+        let _ = with_deadline(writing).await;
     }
 
     /// Shuts down the write half of the connection.
     pub async fn finish(&mut self) {
-        let _ = within(self.stream.shutdown()).await;
+        let _ = with_deadline(self.stream.shutdown()).await;
     }
 
     /// Prepares for a new stream header from the server.
@@ -142,8 +142,8 @@ impl Wire {
     /// # Panics
     /// If the read times out or the server sends invalid XML.
     pub async fn next(&mut self) -> WireEvent {
-        match within(self.read()).await {
-            Ok(event_from) => event_from,
+        match with_deadline(self.read()).await {
+            Ok(event) => event,
             Err(_) => panic!("the server sent nothing for {DEADLINE:?}"),
         }
     }
@@ -164,8 +164,8 @@ impl Wire {
             let mut input = &self.unread[..];
             let before = input.len();
             let frame = self.tokenizer.next(&mut input);
-            let taken = before - input.len();
-            self.unread.drain(..taken);
+            let consumed = before - input.len();
+            self.unread.drain(..consumed);
             match frame {
                 Ok(Some(frame)) => return event_from(frame),
                 Ok(None) => {}
@@ -258,7 +258,7 @@ fn event_from(frame: Frame) -> WireEvent {
     }
 }
 
-async fn within<T>(work: impl Future<Output = T>) -> io::Result<T> {
+async fn with_deadline<T>(work: impl Future<Output = T>) -> io::Result<T> {
     tokio::time::timeout(DEADLINE, work)
         .await
         .map_err(|_| io::ErrorKind::TimedOut.into())

@@ -16,15 +16,15 @@ use ops::{
     access::{ConsoleSettings, GrantRole, RoleName},
     accounts::Password,
     audit::Audit,
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
-    chat_page::{ChatPage, ChatPageParts},
+    certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
     federation::{NoComponents, NoRemoteServers},
     invitations::Invitations,
     properties::{Pins, Properties},
     rooms::NoRooms,
-    server::{NoServer, ThisServer},
+    server::{NoServer, ThisNode},
     sessions::{LocalSessions, NoSessions, SessionControl},
+    web_client::{WebClient, WebClientParts},
 };
 use parking_lot::Mutex;
 use router::Router;
@@ -117,7 +117,7 @@ impl Parts {
             Arc::default(),
             "node1",
         );
-        let sources = auth_backends::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
+        let backends = auth_backends::BackendRegistry::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         let files = testkit::uploads::Uploads::new(&storage).files;
         let mailer = transport::mail::Mailer::new(Arc::new(Vec::<PathBuf>::new));
 
@@ -132,12 +132,12 @@ impl Parts {
                     sealing.clone(),
                 )))
                 .with::<dyn ServerFiles>(Arc::new(NoFiles))
-                .with(Arc::new(backup::Keeper::new(backup::KeeperParts {
+                .with(Arc::new(backup::BackupManager::new(backup::BackupManagerDeps {
                     storage: storage.clone(),
                     files: files.clone(),
                     settings: Arc::default(),
                     data_dir: "/dev/null".into(),
-                    server: "node1".into(),
+                    node_name: "node1".into(),
                 })))
                 .with::<dyn LocalCertificates>(Arc::new(NoFiles))
                 .with(Arc::new(Acme::new(
@@ -145,7 +145,7 @@ impl Parts {
                     properties.clone(),
                     Arc::new(NoFiles),
                 ))),
-            chat_page: ChatPage::new(ChatPageParts {
+            web_client: WebClient::new(WebClientParts {
                 directories: Vec::new(),
                 domains: Arc::default(),
                 settings: Arc::default(),
@@ -153,7 +153,7 @@ impl Parts {
             }),
             clustering: Clustering::new(storage.clone(), properties.clone(), self.cluster),
             components: Arc::new(NoComponents),
-            database_address: String::new(),
+            database_url: String::new(),
             federation: Arc::new(NoRemoteServers),
             files,
             invitations: Invitations {
@@ -167,25 +167,25 @@ impl Parts {
             mailer,
             rooms: Arc::new(NoRooms("conference".to_owned())),
             router: self.router,
-            server: ThisServer::new(storage.clone(), Arc::new(NoServer), console),
+            server: ThisNode::new(storage.clone(), Arc::new(NoServer), console),
             audit,
             authenticator,
             properties,
             sealing,
             sessions,
             integrations,
-            sources,
+            backends,
             storage,
         }
     }
 }
 
 /// Placeholder label. Any string that has translations will do.
-const WORDS: StaticText = StaticText("Result");
+const PLACEHOLDER: StaticText = StaticText("Result");
 
 /// A check that accepts any string.
 pub const ANY_TEXT: Check = Check {
-    allowed: WORDS,
+    allowed: PLACEHOLDER,
     is_allowed: |_| true,
 };
 
@@ -195,8 +195,8 @@ pub fn definition(name: &'static str, kind: Kind, default: Value) -> Definition 
     Definition {
         declaration: Declaration {
             name,
-            label: WORDS,
-            doc: WORDS,
+            label: PLACEHOLDER,
+            doc: PLACEHOLDER,
             kind,
             applies: Applies::Live,
             has_lines: false,
@@ -204,7 +204,7 @@ pub fn definition(name: &'static str, kind: Kind, default: Value) -> Definition 
             managed_by: None,
             sent_to: &[],
         },
-        place: 0,
+        position: 0,
         default,
         is_secret: is_secret_name(name),
     }
@@ -219,7 +219,7 @@ pub fn list_definition(name: &'static str) -> Definition {
 /// Builds a request that grants `role` to `jid`.
 #[must_use]
 pub fn grant(jid: &str, role: &Role) -> GrantRole {
-    let (role, host) = RoleName::of(role);
+    let (role, host) = RoleName::from_role(role);
     GrantRole {
         jid: jid.to_owned(),
         role,
@@ -266,8 +266,8 @@ impl ServerFiles for NoFiles {
 }
 
 impl LocalCertificates for NoFiles {
-    fn handle(&self, _: CertificateAction) -> NodeReply<'_, Result<CertificateAnswer, CertificateRefusal>> {
-        Box::pin(ready(Ok(CertificateAnswer::Hosts(Vec::new()))))
+    fn handle(&self, _: CertificateAction) -> NodeReply<'_, Result<CertificateResponse, CertificateRejection>> {
+        Box::pin(ready(Ok(CertificateResponse::Hosts(Vec::new()))))
     }
 
     fn key_for(&self, _: &str) -> Option<Password> {

@@ -18,24 +18,24 @@ use crate::run;
 pub(crate) struct Options {
     nodes: u16,
     /// Whether to reuse the data from the previous run.
-    keeps_data: bool,
+    keep_data: bool,
     is_release: bool,
 }
 
 impl Options {
     /// Parses the arguments, returning `None` if they are invalid.
-    pub(crate) fn parse(words: &[&str]) -> Option<Self> {
+    pub(crate) fn parse(args: &[&str]) -> Option<Self> {
         let mut options = Self {
             nodes: 3,
-            keeps_data: false,
+            keep_data: false,
             is_release: false,
         };
-        let mut words = words.iter();
-        while let Some(word) = words.next() {
-            match *word {
-                "--keep" => options.keeps_data = true,
+        let mut args = args.iter();
+        while let Some(arg) = args.next() {
+            match *arg {
+                "--keep" => options.keep_data = true,
                 "--release" => options.is_release = true,
-                "--nodes" => options.nodes = words.next()?.parse().ok().filter(|nodes| (1..=9).contains(nodes))?,
+                "--nodes" => options.nodes = args.next()?.parse().ok().filter(|nodes| (1..=9).contains(nodes))?,
                 _ => return None,
             }
         }
@@ -49,7 +49,7 @@ pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let postgres = Prerequisite::Postgres;
     install::provide(postgres, &target)
         .with_context(|| format!("the cluster requires {postgres} ({})", install::hint(postgres)))?;
-    run::install_pages(&target);
+    run::install_web_assets(&target);
     let mut build = if options.is_release {
         cargo(["build", "--release", "-p", "hearth", "-p", "testkit"])
     } else {
@@ -58,15 +58,15 @@ pub(crate) fn cluster(options: &Options) -> Result<bool> {
     if !command::succeeds(&mut build)? {
         return Ok(false);
     }
-    let built = target.join(if options.is_release { "release" } else { "debug" });
+    let bin_dir = target.join(if options.is_release { "release" } else { "debug" });
     let data = target.join("cluster");
-    if !options.keeps_data {
+    if !options.keep_data {
         remove(&data)?;
     }
     std::fs::create_dir_all(&data).with_context(|| format!("failed to create {}", data.display()))?;
-    let mut cluster = Command::new(built.join("local_cluster"));
+    let mut cluster = Command::new(bin_dir.join("local_cluster"));
     cluster
-        .arg(built.join("hearth"))
+        .arg(bin_dir.join("hearth"))
         .arg(&data)
         .arg(options.nodes.to_string())
         .env("PATH", install::search_path(&target)?);
@@ -88,15 +88,15 @@ mod tests {
     use super::Options;
 
     #[test]
-    fn options_are_parsed_and_unknown_ones_are_refused() {
-        let options = |nodes, keeps_data, is_release| {
+    fn parses_valid_options_and_rejects_others() {
+        let options = |nodes, keep_data, is_release| {
             Some(Options {
                 nodes,
-                keeps_data,
+                keep_data,
                 is_release,
             })
         };
-        for (words, expected) in [
+        for (args, expected) in [
             (&[][..], options(3, false, false)),
             (&["--nodes", "5", "--keep"], options(5, true, false)),
             (&["--release"], options(3, false, true)),
@@ -105,7 +105,7 @@ mod tests {
             (&["--nodes", "10"], None),
             (&["--hurry"], None),
         ] {
-            assert_eq!(Options::parse(words), expected, "{words:?}");
+            assert_eq!(Options::parse(args), expected, "{args:?}");
         }
     }
 }

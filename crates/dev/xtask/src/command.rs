@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 
 /// Environment for one-off builds: no incremental compilation or debug info. Panics still report line numbers.
-pub(crate) const SINGLE_BUILD: [(&str, &str); 2] = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+pub(crate) const ONE_OFF_BUILD_ENV: [(&str, &str); 2] =
+    [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
 
 /// Returns the workspace root.
 pub(crate) fn root() -> PathBuf {
@@ -37,27 +38,27 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
         .stdin(Stdio::null())
         .output()
         .with_context(|| format!("failed to start {}", name(command)))?;
-    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
-        let errors = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         bail!(
             "{} failed with {}\n{}{}",
             name(command),
             output.status,
-            printed,
-            errors.trim_end()
+            stdout,
+            stderr.trim_end()
         );
     }
-    Ok(printed)
+    Ok(stdout)
 }
 
 /// Runs a command, both echoing and capturing its stdout. Returns whether it succeeded, and the output.
-pub(crate) fn succeeds_and_prints(command: &mut Command) -> Result<(bool, String)> {
+pub(crate) fn tee(command: &mut Command) -> Result<(bool, String)> {
     let mut child = command
         .stdout(Stdio::piped())
         .spawn()
         .with_context(|| format!("failed to start {}", name(command)))?;
-    let mut printed = String::new();
+    let mut captured = String::new();
     for line in child
         .stdout
         .take()
@@ -66,10 +67,10 @@ pub(crate) fn succeeds_and_prints(command: &mut Command) -> Result<(bool, String
     {
         let line = line?;
         println!("{line}");
-        printed.push_str(&line);
-        printed.push('\n');
+        captured.push_str(&line);
+        captured.push('\n');
     }
-    Ok((child.wait()?.success(), printed))
+    Ok((child.wait()?.success(), captured))
 }
 
 /// Searches `PATH` for an executable.

@@ -13,7 +13,7 @@ use crate::metadata::{Crate, Metadata};
 
 /// The subdirectories of `crates/` and their layers, both ordered from highest to lowest. New crates must be added
 /// here.
-const FOLDERS: [(&str, &[&[&str]]); 9] = [
+const LAYOUT: [(&str, &[&[&str]]); 9] = [
     ("dev", &[&["bench", "fuzz", "sim", "testkit", "testkit_ops", "xtask"]]),
     ("server", &[&["hearth"], &["assembly"]]),
     (
@@ -48,7 +48,7 @@ const FOLDERS: [(&str, &[&[&str]]); 9] = [
 /// A crate's place in the layering.
 #[derive(Clone, Copy, PartialEq)]
 enum Position {
-    /// A server crate, with its directory and layer indices in [`FOLDERS`].
+    /// A server crate, with its directory and layer indices in [`LAYOUT`].
     Layer(usize, usize),
     /// A test or tooling crate. It may depend on any library crate, but server crates may use it only in tests.
     Tool,
@@ -95,7 +95,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
 ];
 
 /// Dependencies that a crate must not have, even transitively.
-const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[
+const FORBIDDEN_TRANSITIVE: &[(&str, &[&str])] = &[
     ("protocol", &["tokio", "mio", "socket2", "rustls"]),
     // These are on the critical path for building most crates' tests.
     ("assembly", &["ops"]),
@@ -103,7 +103,7 @@ const FORBIDDEN_INDIRECTLY: &[(&str, &[&str])] = &[
 ];
 
 /// Crates whose workspace dependencies are limited to an allowlist.
-const ONLY: &[(&str, &[&str])] = &[
+const ALLOWLISTS: &[(&str, &[&str])] = &[
     (
         "console",
         &["ops", "i18n", "base", "import", "logins", "backup", "certificates"],
@@ -121,36 +121,36 @@ pub(crate) fn violations(metadata: &Metadata) -> Result<Vec<String>> {
     let mut violations = check_entries(&entries);
     for subject in &metadata.crates {
         violations.extend(check_location(&subject.name, &subject.manifest));
-        violations.extend(violations_of(subject));
+        violations.extend(check_crate(subject));
     }
     Ok(violations)
 }
 
 fn check_entries(entries: &[String]) -> Vec<String> {
-    let folders = FOLDERS.map(|(folder, _)| folder.to_owned());
-    let missing = folders
+    let directories = LAYOUT.map(|(directory, _)| directory.to_owned());
+    let missing = directories
         .iter()
-        .filter(|folder| !entries.contains(folder))
-        .map(|folder| format!("crates/{folder} is missing"));
+        .filter(|directory| !entries.contains(directory))
+        .map(|directory| format!("crates/{directory} is missing"));
     let unexpected = entries
         .iter()
-        .filter(|entry| !folders.contains(entry) && *entry != "README.md" && !entry.starts_with('.'))
+        .filter(|entry| !directories.contains(entry) && *entry != "README.md" && !entry.starts_with('.'))
         .map(|entry| format!("crates/{entry} must move into one of the nine directories"));
     missing.chain(unexpected).collect()
 }
 
 fn check_location(name: &str, manifest: &Path) -> Option<String> {
     let (index, _) = locate(name)?;
-    let directory = match FOLDERS[index] {
+    let directory = match LAYOUT[index] {
         // A directory that holds a single crate is itself the crate root.
-        (folder, [[_]]) => format!("crates/{folder}"),
-        (folder, _) => format!("crates/{folder}/{name}"),
+        (dir, [[_]]) => format!("crates/{dir}"),
+        (dir, _) => format!("crates/{dir}/{name}"),
     };
     let is_misplaced = !manifest.ends_with(format!("{directory}/Cargo.toml"));
     is_misplaced.then(|| format!("{name} belongs in {directory}"))
 }
 
-fn violations_of(subject: &Crate) -> Vec<String> {
+fn check_crate(subject: &Crate) -> Vec<String> {
     let name = &subject.name;
     let Some(position) = position(name) else {
         return vec![format!(
@@ -169,7 +169,7 @@ fn violations_of(subject: &Crate) -> Vec<String> {
     {
         violations.extend(check_layer(name, position, dependency));
     }
-    for dependency in listed(FORBIDDEN_INDIRECTLY, name).filter(|name| subject.all_dependencies.contains(**name)) {
+    for dependency in listed(FORBIDDEN_TRANSITIVE, name).filter(|name| subject.all_dependencies.contains(**name)) {
         violations.push(format!("{name} must not depend on {dependency}, not even indirectly"));
     }
     violations
@@ -182,8 +182,8 @@ fn check_dependency(name: &str, position: Position, dependency: &str) -> Option<
             .any(|(reserved, users)| *reserved == dependency && !users.contains(&name));
     let is_forbidden = listed(FORBIDDEN, name).any(|forbidden| *forbidden == dependency);
     let is_in_workspace = self::position(dependency).is_some();
-    let only = ONLY.iter().find(|(subject, _)| *subject == name);
-    let is_not_listed = is_in_workspace && only.is_some_and(|(_, allowed)| !allowed.contains(&dependency));
+    let allowlist = ALLOWLISTS.iter().find(|(subject, _)| *subject == name);
+    let is_not_listed = is_in_workspace && allowlist.is_some_and(|(_, allowed)| !allowed.contains(&dependency));
     if is_reserved || is_forbidden || is_not_listed {
         return Some(format!("{name} must not depend on {dependency}"));
     }
@@ -207,19 +207,19 @@ fn position(name: &str) -> Option<Position> {
     if name == "tests" {
         return Some(Tool);
     }
-    let (folder, layer) = locate(name)?;
-    Some(if FOLDERS[folder].0 == "dev" {
+    let (directory, layer) = locate(name)?;
+    Some(if LAYOUT[directory].0 == "dev" {
         Tool
     } else {
-        Layer(folder, layer)
+        Layer(directory, layer)
     })
 }
 
-/// Returns a crate's directory and layer indices in [`FOLDERS`].
+/// Returns a crate's directory and layer indices in [`LAYOUT`].
 fn locate(name: &str) -> Option<(usize, usize)> {
-    FOLDERS.iter().enumerate().find_map(|(folder, (_, layers))| {
+    LAYOUT.iter().enumerate().find_map(|(directory, (_, layers))| {
         let layer = layers.iter().position(|crates| crates.contains(&name))?;
-        Some((folder, layer))
+        Some((directory, layer))
     })
 }
 
@@ -238,7 +238,7 @@ fn listed<'name>(
 mod tests {
     use std::path::{Path, PathBuf};
 
-    use super::{Crate, FOLDERS, check_entries, check_location, violations_of};
+    use super::{Crate, LAYOUT, check_crate, check_entries, check_location};
 
     /// Asserts that a crate with these dependencies produces exactly the `expected` violations.
     fn check(name: &str, dependencies: &[&str], dev_dependencies: &[&str], expected: &[&str]) {
@@ -252,7 +252,7 @@ mod tests {
             all_dependencies: set(dependencies),
         };
         assert_eq!(
-            violations_of(&subject),
+            check_crate(&subject),
             expected,
             "{name} with {dependencies:?} and {dev_dependencies:?}"
         );
@@ -289,11 +289,11 @@ mod tests {
     }
 
     #[test]
-    fn folders_depend_only_on_those_below() {
-        let one_per_folder = [
+    fn directories_depend_only_on_lower_ones() {
+        let one_per_directory = [
             "assembly", "backup", "muc", "c2s", "cluster", "storage", "protocol", "i18n",
         ];
-        for pair in one_per_folder.windows(2) {
+        for pair in one_per_directory.windows(2) {
             let higher = pair[0];
             let lower = pair[1];
             let violation = format!("{lower} must not depend on {higher}, which is in a higher directory");
@@ -303,8 +303,8 @@ mod tests {
     }
 
     #[test]
-    fn crates_directory_has_exactly_the_nine_folders() {
-        let mut entries = Vec::from(FOLDERS.map(|(folder, _)| folder.to_owned()));
+    fn reports_missing_and_unexpected_directories() {
+        let mut entries = Vec::from(LAYOUT.map(|(directory, _)| directory.to_owned()));
         entries.push("README.md".to_owned());
         assert!(check_entries(&entries).is_empty());
 
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn crate_in_the_wrong_folder_is_reported() {
+    fn reports_misplaced_crate() {
         for (name, manifest, expected) in [
             ("cluster", "/src/crates/cluster/Cargo.toml", None),
             ("storage", "/src/crates/storage/storage/Cargo.toml", None),
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_crate_needs_a_layer() {
+    fn new_crate_requires_layer() {
         check(
             "newcomer",
             &[],

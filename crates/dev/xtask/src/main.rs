@@ -74,12 +74,12 @@ const TASKS: &[&str] = &[
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let args: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let run_tests = |rest: &[&str], task: &dyn Fn(&test::Options) -> Result<bool>| match test::Options::parse(rest) {
-        Some(options) => status(task(&options)),
-        None => unknown(&words),
+        Some(options) => exit_code(task(&options)),
+        None => usage_error(&args),
     };
-    match words.as_slice() {
+    match args.as_slice() {
         [] | ["help" | "--help" | "-h"] => {
             print!("{HELP}");
             ExitCode::SUCCESS
@@ -88,37 +88,37 @@ fn main() -> ExitCode {
             print!("{HELP}");
             ExitCode::SUCCESS
         }
-        ["run", arguments @ ..] => status(run::run(arguments)),
-        ["verify"] => status(verify::verify()),
-        ["fix"] => status(verify::fix()),
-        ["xeps"] => status(xeps::write()),
-        ["manual"] => status(manual::manual()),
+        ["run", arguments @ ..] => exit_code(run::run(arguments)),
+        ["verify"] => exit_code(verify::verify()),
+        ["fix"] => exit_code(verify::fix()),
+        ["xeps"] => exit_code(xeps::write()),
+        ["manual"] => exit_code(manual::manual()),
         ["pictures", rest @ ..] => run_tests(rest, &test::pictures),
         ["test", rest @ ..] => run_tests(rest, &test::test),
         ["soak", "fuzz", rest @ ..] => run_tests(rest, &test::fuzz),
         ["soak", "--from", commit, rest @ ..] => run_tests(rest, &|options| test::soak(Some(commit), options)),
         ["soak", rest @ ..] => run_tests(rest, &|options| test::soak(None, options)),
         ["cluster", options @ ..] => match cluster::Options::parse(options) {
-            Some(options) => status(cluster::cluster(&options)),
-            None => unknown(&words),
+            Some(options) => exit_code(cluster::cluster(&options)),
+            None => usage_error(&args),
         },
-        ["web-client"] => status(web_client::web_client(None)),
-        ["web-client", directory] if !directory.starts_with('-') => status(web_client::web_client(Some(directory))),
+        ["web-client"] => exit_code(web_client::web_client(None)),
+        ["web-client", directory] if !directory.starts_with('-') => exit_code(web_client::web_client(Some(directory))),
         ["package", options @ ..] => match package::Options::parse(options) {
-            Some(options) => status(package::package(&options)),
-            None => unknown(&words),
+            Some(options) => exit_code(package::package(&options)),
+            None => usage_error(&args),
         },
-        _ => unknown(&words),
+        _ => usage_error(&args),
     }
 }
 
-fn unknown(words: &[&str]) -> ExitCode {
-    eprintln!("unknown command: cargo xtask {}\n\n{HELP}", words.join(" "));
+fn usage_error(args: &[&str]) -> ExitCode {
+    eprintln!("unknown command: cargo xtask {}\n\n{HELP}", args.join(" "));
     ExitCode::from(2)
 }
 
 /// Converts a task's outcome to an exit code, printing the error if there is one.
-fn status(outcome: Result<bool>) -> ExitCode {
+fn exit_code(outcome: Result<bool>) -> ExitCode {
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use crate::metadata::Metadata;
 use crate::{command, install};
 
-const MDBOOK: &str = "0.5.2";
+const MDBOOK_VERSION: &str = "0.5.2";
 /// Output path within the target directory, where the server looks for the manual relative to its own binary.
 const DIRECTORY: &str = "share/hearth/manual";
 
@@ -32,12 +32,12 @@ pub(crate) fn build(target: &Path) -> Result<PathBuf> {
 /// several minutes.
 fn mdbook(target: &Path) -> Result<PathBuf> {
     if command::on_path("micromamba").is_some() {
-        match install::conda(target, &[("mdbook", &format!("mdbook={MDBOOK}"))]) {
-            Ok(programs) => return Ok(programs.join("mdbook")),
+        match install::conda(target, &[("mdbook", &format!("mdbook={MDBOOK_VERSION}"))]) {
+            Ok(bin_dir) => return Ok(bin_dir.join("mdbook")),
             Err(error) => println!("{error:#}"),
         }
     }
-    let (directory, package) = (target.join("tools/mdbook"), format!("mdbook@{MDBOOK}"));
+    let (directory, package) = (target.join("tools/mdbook"), format!("mdbook@{MDBOOK_VERSION}"));
     install::install_once(&directory, &[&package], || {
         let mut install = command::cargo(["install", &package, "--locked", "--debug"]);
         // Omit the `serve` and `watch` subcommands.

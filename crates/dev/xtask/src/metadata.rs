@@ -102,11 +102,11 @@ fn direct_dependencies(package: &Value, has_kind: impl Fn(Option<&str>) -> bool)
 
 fn reachable<'graph>(from: &'graph str, graph: &BTreeMap<&'graph str, Vec<&'graph str>>) -> BTreeSet<&'graph str> {
     let mut found = BTreeSet::new();
-    let mut open = vec![from];
-    while let Some(id) = open.pop() {
+    let mut stack = vec![from];
+    while let Some(id) = stack.pop() {
         for next in graph.get(id).into_iter().flatten() {
             if found.insert(*next) {
-                open.push(next);
+                stack.push(next);
             }
         }
     }
@@ -121,7 +121,7 @@ mod tests {
     use super::Metadata;
 
     #[test]
-    fn dependencies_of_tests_are_separate_from_those_of_the_build() {
+    fn separates_dev_dependencies() {
         let node = |id: &str, deps: &[(&str, Option<&str>)]| {
             let deps: Vec<_> = deps
                 .iter()

@@ -17,10 +17,7 @@ pub(crate) fn violations() -> Result<Vec<String>> {
     let mut violations = Vec::new();
     for name in CRATES {
         let files = sources::rust_files(&format!("crates*/{name}/src/*.rs"))?;
-        ensure!(
-            !files.is_empty(),
-            "crate {name} not found; update `CRATES` in xtask"
-        );
+        ensure!(!files.is_empty(), "crate {name} not found; update `CRATES` in xtask");
 
         let counts = count_methods(files.iter().map(|(_, source)| source.as_str()));
         for (owner, count) in counts {

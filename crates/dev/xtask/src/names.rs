@@ -11,7 +11,7 @@ pub(crate) fn violations() -> Result<Vec<String>> {
     let mut violations = Vec::new();
     for (file, source) in sources::rust_files("*.rs")? {
         violations.extend(
-            wrong_names(&source)
+            misnamed_functions(&source)
                 .into_iter()
                 .map(|(line, name)| format!("{file}:{line}: {name} is named like a predicate but returns nothing")),
         );
@@ -20,25 +20,23 @@ pub(crate) fn violations() -> Result<Vec<String>> {
 }
 
 /// Returns the line number and name of each predicate-style function that returns nothing.
-fn wrong_names(source: &str) -> Vec<(usize, String)> {
+fn misnamed_functions(source: &str) -> Vec<(usize, String)> {
     let code = without_comments_and_literals(source);
-    let mut wrong = Vec::new();
+    let mut misnamed = Vec::new();
     for (at, keyword) in code.match_indices("fn ") {
         let signature = code[at + keyword.len()..].trim_start();
-        let name_end = signature
-            .find(|letter| !is_identifier(letter))
-            .unwrap_or(signature.len());
+        let name_end = signature.find(|ch| !is_identifier(ch)).unwrap_or(signature.len());
         let (name, rest) = signature.split_at(name_end);
         let is_keyword = !code[..at].ends_with(is_identifier);
         if is_keyword && PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !returns_value(rest) {
-            wrong.push((code[..at].matches('\n').count() + 1, name.to_owned()));
+            misnamed.push((code[..at].matches('\n').count() + 1, name.to_owned()));
         }
     }
-    wrong
+    misnamed
 }
 
-fn is_identifier(letter: char) -> bool {
-    letter.is_alphanumeric() || letter == '_'
+fn is_identifier(ch: char) -> bool {
+    ch.is_alphanumeric() || ch == '_'
 }
 
 /// Returns whether the return type is anything but `()` or a future of `()`. `signature` starts after the function
@@ -50,8 +48,8 @@ fn returns_value(signature: &str) -> bool {
     };
     let (mut depth, mut previous) = (0_u32, ' ');
     let (mut arrow, mut end) = (None, signature.len());
-    for (at, letter) in signature.char_indices() {
-        match letter {
+    for (at, ch) in signature.char_indices() {
+        match ch {
             '>' if previous == '-' => arrow = arrow.or((depth == 0).then_some(at + 1)),
             '(' | '[' | '<' => depth += 1,
             ')' | ']' | '>' => depth = depth.saturating_sub(1),
@@ -61,7 +59,7 @@ fn returns_value(signature: &str) -> bool {
             }
             _ => {}
         }
-        previous = letter;
+        previous = ch;
     }
     let returned = arrow.map_or("", |arrow| &signature[arrow..end]);
     let returned: String = returned.split_whitespace().collect();
@@ -80,7 +78,7 @@ fn without_comments_and_literals(source: &str) -> String {
         if skipped == 0 {
             code.push(first);
         } else {
-            code.extend(text.chars().map(|letter| if letter == '\n' { '\n' } else { ' ' }));
+            code.extend(text.chars().map(|ch| if ch == '\n' { '\n' } else { ' ' }));
         }
         rest = after;
     }
@@ -118,11 +116,11 @@ fn comment_or_literal(source: &str) -> usize {
 
 /// Returns the byte length of a quoted literal, honoring backslash escapes.
 fn quoted(source: &str, quote: char) -> usize {
-    let mut letters = source.char_indices().skip(1);
-    while let Some((at, letter)) = letters.next() {
-        if letter == '\\' {
-            letters.next();
-        } else if letter == quote {
+    let mut chars = source.char_indices().skip(1);
+    while let Some((at, ch)) = chars.next() {
+        if ch == '\\' {
+            chars.next();
+        } else if ch == quote {
             return at + 1;
         }
     }
@@ -153,16 +151,16 @@ fn block_comment(source: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::wrong_names;
+    use super::misnamed_functions;
 
     fn check(source: &str, expected: &[(usize, &str)]) {
-        let found = wrong_names(source);
+        let found = misnamed_functions(source);
         let found: Vec<_> = found.iter().map(|(line, name)| (*line, name.as_str())).collect();
         assert_eq!(found, expected, "{source}");
     }
 
     #[test]
-    fn a_function_named_like_a_question_must_return_a_value() {
+    fn predicate_must_return_value() {
         check("fn is_open(&self) -> bool { true }", &[]);
         check("fn is_open(&self) {}", &[(1, "is_open")]);
         check("fn is_open(&self) -> () {}", &[(1, "is_open")]);
@@ -176,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signature_may_have_several_lines_and_a_where_clause() {
+    fn handles_multiline_signatures_and_where_clauses() {
         let source = "trait T {\n    fn is_one(\n        &self,\n        name: &str,\n    ) -> bool;\n\n    fn is_two(\n        &self,\n    );\n}";
         check(source, &[(7, "is_two")]);
         check(
@@ -187,14 +185,14 @@ mod tests {
     }
 
     #[test]
-    fn closures_in_arguments_are_not_the_return_type() {
+    fn ignores_return_types_of_closure_parameters() {
         check("fn is_any(f: impl Fn(u8) -> bool) {}", &[(1, "is_any")]);
         check("fn is_any<F: Fn(u8) -> bool>(f: F) {}", &[(1, "is_any")]);
         check("fn is_any(f: impl Fn(&[u8; 4]), g: fn()) -> bool { true }", &[]);
     }
 
     #[test]
-    fn a_future_of_nothing_is_not_a_value() {
+    fn unit_future_counts_as_no_value() {
         check(
             "fn is_up(&self) -> impl Future<Output = ()> + Send { async {} }",
             &[(1, "is_up")],

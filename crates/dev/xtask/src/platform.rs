@@ -25,14 +25,14 @@ const CRATES: &[&str] = &[
 const BYPASSES: &[(&str, &str, &[&str])] = &[
     ("Timestamp::now", "storage::SystemClock", &[]),
     ("std::time::Instant::now", "tokio::time::Instant", &[]),
-    ("rand::", "base::random", &["link/authority.rs"]),
+    ("rand::", "base::random", &["link/ca.rs"]),
     ("TcpStream::connect", "transport::Socket::connect", &[]),
     ("TcpListener::bind", "transport::Listener::bind", &[]),
     // rustls checks these certificates against the real time.
     (
         "SystemTime::now",
         "storage::SystemClock",
-        &["link/authority.rs", "link/identity.rs"],
+        &["link/ca.rs", "link/identity.rs"],
     ),
 ];
 

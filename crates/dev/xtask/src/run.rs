@@ -18,7 +18,7 @@ pub(crate) fn run(arguments: &[&str]) -> Result<bool> {
         .first()
         .is_none_or(|first| *first == "run" || first.starts_with('-'))
     {
-        install_pages(&target);
+        install_web_assets(&target);
     }
     if !command::succeeds(&mut build(&["hearth"]))? {
         return Ok(false);
@@ -29,7 +29,7 @@ pub(crate) fn run(arguments: &[&str]) -> Result<bool> {
 }
 
 /// Installs the web client and the manual under `target`. Failures are not fatal, since the server runs without them.
-pub(crate) fn install_pages(target: &Path) {
+pub(crate) fn install_web_assets(target: &Path) {
     if let Err(error) = web_client::install(target) {
         println!("the web client will be unavailable: {error:#}");
     }
@@ -43,8 +43,8 @@ pub(crate) fn install_pages(target: &Path) {
 /// Cargo recompiles a crate for each feature set, and the tests enable extra features, for example in Tokio. Building
 /// the whole workspace with any example resolves the same features as the tests, and `jid_cost` is the smallest
 /// example.
-pub(crate) fn build(programs: &[&str]) -> Command {
+pub(crate) fn build(binaries: &[&str]) -> Command {
     let mut build = cargo(["build", "--workspace", "--example", "jid_cost"]);
-    build.args(programs.iter().flat_map(|program| ["--bin", program]));
+    build.args(binaries.iter().flat_map(|binary| ["--bin", binary]));
     build
 }

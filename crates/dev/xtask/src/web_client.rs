@@ -19,7 +19,7 @@ const DIRECTORY: &str = "share/hearth/web-client";
 /// Stamp file that records which package is installed.
 const INSTALLED: &str = "installed.txt";
 /// Package contents that browsers do not need.
-const LEFT_OUT: &[&str] = &["*.map", "package/docs", "package/sass", "package/src"];
+const EXCLUDED: &[&str] = &["*.map", "package/docs", "package/sass", "package/src"];
 /// Node.js script that takes an algorithm and a path and prints the file's Base64 digest.
 const HASH_SCRIPT: &str = "const [algorithm, file] = process.argv.slice(1); \
      require('crypto').createHash(algorithm).update(require('fs').readFileSync(file)).digest('base64')";
@@ -40,8 +40,8 @@ pub(crate) fn install(target: &Path) -> Result<()> {
 
 fn install_in(directory: &Path, target: &Path) -> Result<()> {
     let (package, hash) = parse(PACKAGE)?;
-    let wanted = format!("{package} {hash}\n");
-    if fs::read_to_string(directory.join(INSTALLED)).is_ok_and(|installed| installed == wanted) {
+    let stamp = format!("{package} {hash}\n");
+    if fs::read_to_string(directory.join(INSTALLED)).is_ok_and(|installed| installed == stamp) {
         return Ok(());
     }
     let has_files = directory.read_dir().is_ok_and(|mut files| files.next().is_some());
@@ -58,7 +58,7 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
     fs::create_dir_all(&download).with_context(|| format!("failed to create {}", download.display()))?;
     let unpacked = unpack(package, hash, &node, &download);
     let installed = unpacked.and_then(|unpacked| {
-        fs::write(unpacked.join(INSTALLED), wanted)?;
+        fs::write(unpacked.join(INSTALLED), stamp)?;
         remove(directory)?;
         Ok(fs::rename(unpacked, directory)?)
     });
@@ -77,15 +77,15 @@ fn unpack(package: &str, hash: &str, node: &Node, download: &Path) -> Result<Pat
         .context("`npm pack` produced no archive")?;
     let (algorithm, expected) = hash.split_once('-').context("hash is missing its algorithm prefix")?;
     let mut hashing = node.command();
-    let found = command::output(hashing.args(["-p", HASH_SCRIPT, algorithm]).arg(&archive))?;
+    let actual = command::output(hashing.args(["-p", HASH_SCRIPT, algorithm]).arg(&archive))?;
     ensure!(
-        found.trim() == expected,
+        actual.trim() == expected,
         "hash mismatch: got {algorithm}-{}, but web/converse.js.txt specifies {hash}",
-        found.trim()
+        actual.trim()
     );
     let mut tar = Command::new("tar");
     tar.arg("--no-same-owner");
-    tar.args(LEFT_OUT.iter().map(|pattern| format!("--exclude={pattern}")));
+    tar.args(EXCLUDED.iter().map(|pattern| format!("--exclude={pattern}")));
     command::output(tar.arg("-xzf").arg(&archive).arg("-C").arg(download))?;
     Ok(download.join("package"))
 }
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_repository_names_one_package_with_its_hash() {
+    fn pin_file_has_one_package_with_strong_hash() {
         let (package, hash) = parse(PACKAGE).expect("pin file should parse");
         assert!(package.starts_with("converse.js@"), "{package}");
         let (algorithm, digest) = hash.split_once('-').expect("hash should have an algorithm prefix");

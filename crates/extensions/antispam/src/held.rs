@@ -21,15 +21,15 @@ const COST_MIN: usize = 8 * 1024;
 const QUOTAS: [usize; 4] = [20 * COST_MIN, 50 * COST_MIN, 375 * COST_MIN, 500 * COST_MIN];
 /// The part of the local-stranger quota available to new accounts, in bytes. The rest is reserved for established
 /// accounts.
-const YOUNG_QUOTA: usize = 100 * COST_MIN;
+const NEW_ACCOUNT_QUOTA: usize = 100 * COST_MIN;
 /// Maximum number of concurrent writes. Writes from the same origin are serialized, which keeps its quota exact.
 const WRITES_MAX: usize = 8;
 /// Minimum interval between notices.
-const NOTICE_PAUSE: Duration = Duration::from_hours(6);
+const NOTICE_INTERVAL: Duration = Duration::from_hours(6);
 /// Maximum number of JIDs listed in a notice.
-const NAMED_MAX: usize = 5;
+const NOTICE_JIDS_MAX: usize = 5;
 /// JIDs longer than this are omitted from a notice.
-const NAMED_BYTES_MAX: usize = 100;
+const NOTICE_JID_BYTES_MAX: usize = 100;
 
 pub(crate) const QUOTA: Limit = Limit {
     name: "held_messages",
@@ -38,11 +38,11 @@ pub(crate) const QUOTA: Limit = Limit {
     bounds: &[
         ("all strangers", Bound::Fixed(QUOTAS[3])),
         ("all remote or all local strangers", Bound::Fixed(QUOTAS[2])),
-        ("all new accounts", Bound::Fixed(YOUNG_QUOTA)),
+        ("all new accounts", Bound::Fixed(NEW_ACCOUNT_QUOTA)),
         ("remote domain", Bound::Fixed(QUOTAS[1])),
         ("sender", Bound::Fixed(QUOTAS[0])),
     ],
-    excess: "The message is rejected.",
+    when_exceeded: "The message is rejected.",
 };
 
 pub(crate) const WRITES: Limit = Limit {
@@ -53,7 +53,7 @@ pub(crate) const WRITES: Limit = Limit {
         ("node", Bound::Fixed(WRITES_MAX)),
         ("account or remote domain", Bound::Fixed(1)),
     ],
-    excess: "The message is delayed.",
+    when_exceeded: "The message is delayed.",
 };
 
 /// Bytes charged for messages to a nonexistent account, keyed by quota index and the party that quota applies to.
@@ -80,7 +80,7 @@ pub struct Quarantine {
     senders: Arc<Senders>,
     /// Per-origin permits that keep a flood from monopolizing the database.
     writes: Budget<String>,
-    for_nobody: MissingAccounts<Usage>,
+    missing_accounts: MissingAccounts<Usage>,
 }
 
 impl Quarantine {
@@ -95,7 +95,7 @@ impl Quarantine {
             tracer: core.tracer.clone(),
             senders: senders.clone(),
             writes: Budget::new(&WRITES, WRITES_MAX, 1),
-            for_nobody: MissingAccounts::default(),
+            missing_accounts: MissingAccounts::default(),
         }
     }
 
@@ -117,8 +117,8 @@ impl Quarantine {
 
     /// Charges a message to a nonexistent account's quotas, so that the sender sees the same errors as from
     /// [`Self::hold`].
-    pub(crate) fn hold_for_nobody(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
-        let (from, (_, cost)) = (self.held_from(author), stored_form(message));
+    pub(crate) fn hold_for_missing_account(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
+        let (from, (_, cost)) = (self.held_from(author), serialize_with_cost(message));
         let parties = [
             from.peer,
             from.origin,
@@ -128,7 +128,7 @@ impl Quarantine {
         let keys = [0, 1, 2, 3].map(|index| (index, parties[index].to_owned()));
 
         let mut checked = Ok(());
-        self.for_nobody.take(to, author, |usage| {
+        self.missing_accounts.take(to, author, |usage| {
             let used = keys.each_ref().map(|key| usage.get(key).copied().unwrap_or_default());
             checked = self.check_held_quotas(author, used, cost);
             if checked.is_ok() {
@@ -149,7 +149,7 @@ impl Quarantine {
         message: &Stanza,
     ) -> Result<Result<(), StanzaError>, StorageError> {
         let (held, id) = (self.storage.held(), self.storage.log().next_id());
-        let (from, (stanza, cost)) = (self.held_from(author), stored_form(message));
+        let (from, (stanza, cost)) = (self.held_from(author), serialize_with_cost(message));
         let usage = async {
             let permit = self.writes.take(from.origin.to_owned(), 1).await;
             Ok((permit, held.usage(account.id, &from).await?))
@@ -171,19 +171,19 @@ impl Quarantine {
     }
 
     fn check_held_quotas(&self, author: &Jid, usage: [u64; 4], cost: u64) -> Result<(), StanzaError> {
-        let [of_sender, of_origin, of_class, of_all] = QUOTAS;
-        let of_class = if self.accounts.is_young_sender(author) {
-            YOUNG_QUOTA
+        let [sender_quota, origin_quota, class_quota, total_quota] = QUOTAS;
+        let class_quota = if self.accounts.is_new_account_sender(author) {
+            NEW_ACCOUNT_QUOTA
         } else {
-            of_class
+            class_quota
         };
         let is_full = |index: usize, quota: usize| usage[index] + cost > quota as u64;
-        if is_full(0, of_sender) || is_full(1, of_origin) {
-            self.senders.note_excess(author, &QUOTA);
-        } else if !is_full(2, of_class) && !is_full(3, of_all) {
+        if is_full(0, sender_quota) || is_full(1, origin_quota) {
+            self.senders.record_violation(author, &QUOTA);
+        } else if !is_full(2, class_quota) && !is_full(3, total_quota) {
             return Ok(());
         }
-        QUOTA.count_refusal();
+        QUOTA.count_rejection();
         let text = "the recipient holds messages from strangers for review and cannot accept any more";
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
@@ -210,7 +210,7 @@ impl Quarantine {
             }
         }
         log.flush().await?;
-        held.end_lock(account.id, release, &kept).await?;
+        held.finish_release(account.id, release, &kept).await?;
         let kept = kept.len() as u64;
         Ok(Released { delivered, kept })
     }
@@ -263,7 +263,7 @@ impl Quarantine {
         let resources = self.session_table.resources(&account.jid);
         let is_online = resources.iter().any(|resource| resource.priority >= Some(0));
         let held = self.storage.held();
-        if is_online && held.take_notice(account.id, NOTICE_PAUSE).await? {
+        if is_online && held.claim_notification(account.id, NOTICE_INTERVAL).await? {
             let body = Element::new("body", ns::CLIENT).text(notice(&held.senders(account.id).await?));
             let message = Stanza::message(MessageType::Headline).from(account.jid.to_domain());
             Box::pin(router.route(message.to(account.jid.clone()).child(&body))).await;
@@ -274,13 +274,14 @@ impl Quarantine {
     /// Returns whether the account might have held messages. This saves a query for most accounts, which have no
     /// stranger policy.
     pub(crate) fn may_have_held(&self, account: &Account) -> bool {
-        let has_own = account.loaded().is_some_and(|profile| profile.strangers().is_some());
-        !account.is_anonymous && (has_own || self.hosts.strangers(account.jid.domain()) != StrangerPolicy::Deliver)
+        let has_own_policy = account.loaded().is_some_and(|profile| profile.strangers().is_some());
+        !account.is_anonymous
+            && (has_own_policy || self.hosts.strangers(account.jid.domain()) != StrangerPolicy::Deliver)
     }
 }
 
 /// Serializes a message for storage and returns it with its quota cost in bytes.
-fn stored_form(message: &Stanza) -> (Vec<u8>, u64) {
+fn serialize_with_cost(message: &Stanza) -> (Vec<u8>, u64) {
     let mut stanza = Vec::with_capacity(message.size());
     message.write_standalone(&mut stanza);
     let cost = stanza.len().max(COST_MIN) as u64;
@@ -291,7 +292,10 @@ fn stored_form(message: &Stanza) -> (Vec<u8>, u64) {
 fn notice(senders: &[HeldSender]) -> String {
     let count: u64 = senders.iter().map(|sender| sender.messages).sum();
     let peers = senders.iter().map(|sender| sender.peer.as_str());
-    let mut named: Vec<_> = peers.filter(|it| it.len() <= NAMED_BYTES_MAX).take(NAMED_MAX).collect();
+    let mut named: Vec<_> = peers
+        .filter(|it| it.len() <= NOTICE_JID_BYTES_MAX)
+        .take(NOTICE_JIDS_MAX)
+        .collect();
     if named.len() < senders.len() {
         named.push("…");
     }

@@ -7,10 +7,10 @@
 mod blocklist;
 mod held;
 mod missing_accounts;
+mod new_accounts;
 mod remote_strangers;
 mod senders;
 mod strangers;
-mod young;
 
 use std::{any::Any, sync::Arc};
 
@@ -22,10 +22,10 @@ use router::{AbuseControl, Account, Core, Router};
 pub use blocklist::{BlockRule, Removed, ServerBlocklist, rtbl};
 pub use held::{Quarantine, Released};
 pub use missing_accounts::MissingAccounts;
+pub use new_accounts::NewAccountQuotas;
 pub use remote_strangers::RemoteRates;
 pub use senders::{SenderCounts, SenderKind, SenderList, Senders, Suspicion};
 pub use strangers::Strangers;
-pub use young::YoungQuotas;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&Limit] = &[
@@ -35,10 +35,10 @@ pub const LIMITS: &[&Limit] = &[
     &senders::LOG_LINES,
     &held::QUOTA,
     &held::WRITES,
-    &missing_accounts::REMEMBERED,
-    &young::RECIPIENTS,
-    &young::ROOMS,
-    &young::UPLOADS,
+    &missing_accounts::MEMORY,
+    &new_accounts::RECIPIENTS,
+    &new_accounts::ROOMS,
+    &new_accounts::UPLOADS,
 ];
 
 /// The anti-abuse components of one node.
@@ -54,7 +54,7 @@ pub struct Antispam {
     /// Rate limits for remote strangers.
     pub remote_rates: Arc<RemoteRates>,
     /// Quotas for new accounts and guests.
-    pub young: Arc<YoungQuotas>,
+    pub new_accounts: Arc<NewAccountQuotas>,
 }
 
 impl Antispam {
@@ -68,14 +68,14 @@ impl Antispam {
         let quarantine = Arc::new(Quarantine::new(core, &senders));
         let strangers = Arc::new(Strangers::new(core, &senders, &quarantine));
         let remote_rates = Arc::new(RemoteRates::new(core, &senders));
-        let young = Arc::new(YoungQuotas::new(core, &senders));
+        let new_accounts = Arc::new(NewAccountQuotas::new(core, &senders));
         Arc::new(Self {
             blocklist,
             senders,
             quarantine,
             strangers,
             remote_rates,
-            young,
+            new_accounts,
         })
     }
 
@@ -87,7 +87,9 @@ impl Antispam {
     #[must_use]
     pub fn of(router: &Router) -> &Self {
         let control: &dyn Any = router.abuse_control();
-        control.downcast_ref().expect("router should have been built with Antispam")
+        control
+            .downcast_ref()
+            .expect("router should have been built with Antispam")
     }
 }
 
@@ -98,12 +100,12 @@ impl AbuseControl for Antispam {
         blocklist::register_rpc(router);
     }
 
-    fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
-        self.senders.note_excess(sender, limit);
+    fn record_limit_hit(&self, sender: &Jid, limit: &'static Limit) {
+        self.senders.record_violation(sender, limit);
     }
 
-    async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
-        self.young.count_room_if_young(account).await
+    async fn count_room_creation(&self, account: &Account) -> Result<(), StanzaError> {
+        self.new_accounts.charge_room(account).await
     }
 
     async fn review_held(&self, router: &Arc<Router>, account: &Account) {

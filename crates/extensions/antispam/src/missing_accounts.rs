@@ -13,12 +13,12 @@ const BYTES_MAX: usize = 16 << 20;
 /// Per-entry overhead in bytes, excluding the JIDs.
 const ENTRY_BYTES: usize = 300;
 
-pub(crate) const REMEMBERED: Limit = Limit {
+pub(crate) const MEMORY: Limit = Limit {
     name: "missing_accounts",
     subject: "Quota counters for offline messages, held messages or contact requests to nonexistent accounts",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(BYTES_MAX))],
-    excess: "All counters of that kind are reset.",
+    when_exceeded: "All counters of that kind are reset.",
 };
 
 /// Usage of one quota, keyed by the account's bare JID, along with the table's size in bytes.
@@ -31,7 +31,7 @@ impl<T: Default> MissingAccounts<T> {
     pub fn take(&self, account: &Jid, sender: &Jid, take: impl FnOnce(&mut T) -> bool) -> bool {
         let (accounts, bytes) = &mut *self.0.lock();
         if *bytes > BYTES_MAX {
-            REMEMBERED.count_refusal();
+            MEMORY.count_rejection();
             (*accounts, *bytes) = (HashMap::new(), 0);
         }
         let is_new = !accounts.contains_key(account);

@@ -21,7 +21,7 @@ const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
 /// Rate at which one JID may draw on its domain's reserve, low enough that a few JIDs cannot exhaust it.
 const RESERVE_RATE: Rate = Rate::per(10, 3600, 10);
 
-const ADDRESS_AT_LIMIT: &str = "you are sending too much to users who do not know you; try again later";
+const JID_AT_LIMIT: &str = "you are sending too much to users who do not know you; try again later";
 const DOMAIN_AT_LIMIT: &str = "your domain is sending too much to users who do not know the sender; try again later";
 
 pub(crate) const MESSAGES: Limit = Limit {
@@ -30,33 +30,33 @@ pub(crate) const MESSAGES: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("remote domain", Bound::Property("s2s.stranger_messages")),
-        ("remote JID", Bound::PartOf("s2s.stranger_messages", 2)),
+        ("remote JID", Bound::FractionOf("s2s.stranger_messages", 2)),
         (
             "remote JID, once its domain is down to the reserve",
             Bound::Rate(RESERVE_RATE),
         ),
     ],
-    excess: "The stanza is rejected.",
+    when_exceeded: "The stanza is rejected.",
 };
 pub(crate) const REQUESTS: Limit = Limit {
     name: "s2s_stranger_requests",
     subject: "IQs, chat states and solicited notifications from strangers on remote servers",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
-    excess: "The stanza is rejected.",
+    when_exceeded: "The stanza is rejected.",
 };
 pub(crate) const PRESENCE: Limit = Limit {
     name: "s2s_stranger_presence",
     subject: "Presence from strangers on remote servers",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(OTHER_RATE))],
-    excess: "The presence is dropped, because an error would reveal that the account is online.",
+    when_exceeded: "The presence is dropped, because an error would reveal that the account is online.",
 };
 
 /// Rate limiters keyed by registrable domain or bare JID.
 pub(crate) struct RemoteStrangers {
     domain_messages: KeyedRate<String>,
-    address_messages: KeyedRate<String>,
+    jid_messages: KeyedRate<String>,
     /// Messages that each JID has drawn from its domain's reserve.
     reserve_messages: KeyedRate<String>,
     requests: KeyedRate<String>,
@@ -68,7 +68,7 @@ impl Default for RemoteStrangers {
     fn default() -> Self {
         Self {
             domain_messages: KeyedRate::new(&MESSAGES),
-            address_messages: KeyedRate::new(&MESSAGES),
+            jid_messages: KeyedRate::new(&MESSAGES),
             reserve_messages: KeyedRate::new(&MESSAGES),
             requests: KeyedRate::new(&REQUESTS),
             presence: KeyedRate::new(&PRESENCE),
@@ -88,25 +88,25 @@ impl RemoteStrangers {
         let half = per_hour.div_ceil(2);
         let domain_rate = |burst| Rate::per(per_hour, 3600, burst);
         // With the default rate, one JID can invite 2,000 users in a single burst.
-        let address_rate = Rate::per(half, 3600, half - half / 5);
-        let (address, domain) = (sender.bare_str(), sender.registrable_domain());
-        let refuse = |text| {
-            MESSAGES.count_refusal();
+        let jid_rate = Rate::per(half, 3600, half - half / 5);
+        let (jid, domain) = (sender.bare_str(), sender.registrable_domain());
+        let reject = |text| {
+            MESSAGES.count_rejection();
             text
         };
 
-        let mut of_address = self.address_messages.bucket(address, address_rate);
-        of_address.try_spend(now, 1).map_err(|_| refuse(ADDRESS_AT_LIMIT))?;
-        let mut of_reserve = self.reserve_messages.bucket(address, RESERVE_RATE);
+        let mut jid_bucket = self.jid_messages.bucket(jid, jid_rate);
+        jid_bucket.try_spend(now, 1).map_err(|_| reject(JID_AT_LIMIT))?;
+        let mut reserve_bucket = self.reserve_messages.bucket(jid, RESERVE_RATE);
         let mut above_reserve = self.domain_messages.bucket(domain, domain_rate(half - half / 10));
         if above_reserve.try_spend(now, 1).is_err() {
-            of_reserve.try_spend(now, 1).map_err(|_| refuse(DOMAIN_AT_LIMIT))?;
+            reserve_bucket.try_spend(now, 1).map_err(|_| reject(DOMAIN_AT_LIMIT))?;
         }
         let spent = self.domain_messages.try_spend(domain, domain_rate(half), now, 1);
         spent.map_err(|_| DOMAIN_AT_LIMIT)?;
 
-        self.address_messages.merge(address, of_address, now);
-        self.reserve_messages.merge(address, of_reserve, now);
+        self.jid_messages.merge(jid, jid_bucket, now);
+        self.reserve_messages.merge(jid, reserve_bucket, now);
         Ok(())
     }
 }
@@ -150,7 +150,7 @@ impl RemoteRates {
             return Ok(true);
         };
         let trust = account.map_or_else(
-            || self.trust_policy.trust_of_server(sender),
+            || self.trust_policy.trust_for_server(sender),
             |account| self.trust_policy.trust(account, sender),
         );
         if trust != Trust::RemoteStranger {
@@ -169,7 +169,7 @@ impl RemoteRates {
             Kind::Presence(PresenceType::Available | PresenceType::Unavailable | PresenceType::Error) => {
                 let is_admitted = admit(&rates.presence);
                 if !is_admitted {
-                    self.senders.note_excess(sender, &PRESENCE);
+                    self.senders.record_violation(sender, &PRESENCE);
                 }
                 return Ok(is_admitted);
             }
@@ -181,7 +181,7 @@ impl RemoteRates {
         };
 
         let Err(text) = admitted else { return Ok(true) };
-        self.senders.note_excess(sender, limit);
+        self.senders.record_violation(sender, limit);
         self.tracer.trace_flow(flow, router::Step::RateExceeded);
         // This is the only error that a room passes back to the author.
         if relayed_for.is_some() {
@@ -194,10 +194,10 @@ impl RemoteRates {
     fn relayed_for<'f>(&self, flow: &'f Flow<'_>, account: Option<&Account>) -> Option<&'f Jid> {
         let initiator = flow.initiator.as_ref()?;
         let message = &flow.stanza;
-        let is_unrequested = matches!(message.kind, Kind::Message(_))
+        let is_unsolicited = matches!(message.kind, Kind::Message(_))
             && self.trust_policy.is_relay(message.from.as_ref()?)
             && account.is_none_or(|account| self.trust_policy.sender_of(account, message).trust.is_stranger());
-        is_unrequested.then_some(initiator)
+        is_unsolicited.then_some(initiator)
     }
 }
 
@@ -223,14 +223,14 @@ mod tests {
     /// Sends messages until one is rejected. Returns the number admitted and the error text.
     fn flood(rates: &RemoteStrangers, user: &str, now: Instant) -> (usize, &'static str) {
         let sender = format!("{user}@big.example").parse().unwrap();
-        let refusal = |count| Some((count, rates.admit_message(&sender, 5_000, now).err()?));
-        (0..).find_map(refusal).unwrap()
+        let rejection = |count| Some((count, rates.admit_message(&sender, 5_000, now).err()?));
+        (0..).find_map(rejection).unwrap()
     }
 
     #[test]
-    fn a_few_spammers_do_not_shut_out_the_others_of_their_domain() {
+    fn spammers_do_not_starve_other_users_on_their_domain() {
         let (rates, start) = (RemoteStrangers::default(), Instant::now());
-        assert_eq!(flood(&rates, "a", start), (2_000, ADDRESS_AT_LIMIT));
+        assert_eq!(flood(&rates, "a", start), (2_000, JID_AT_LIMIT));
         assert_eq!(flood(&rates, "b", start), (260, DOMAIN_AT_LIMIT));
         for second in 1..=7_200 {
             let now = start + Duration::from_secs(second);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn invented_addresses_get_no_more_than_their_domain() {
+    fn rotating_jids_cannot_exceed_domain_limit() {
         let (rates, now) = (RemoteStrangers::default(), Instant::now());
         let admitted = (0..100).map(|number| flood(&rates, &format!("n{number}"), now).0);
         assert_eq!(admitted.sum::<usize>(), 2_500);

@@ -27,7 +27,7 @@ pub(crate) const LOG_LINES: Limit = Limit {
     subject: "Log lines about a sender that hits limits",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(LOG_RATE))],
-    excess: "The line is suppressed.",
+    when_exceeded: "The line is suppressed.",
 };
 
 /// Maximum number of senders in a list.
@@ -58,7 +58,7 @@ pub struct Senders {
     trust_policy: Arc<TrustPolicy>,
     forwarder: Arc<Forwarder>,
     table: Table,
-    logged: KeyedRate<String>,
+    log_limiter: KeyedRate<String>,
 }
 
 impl Senders {
@@ -68,7 +68,7 @@ impl Senders {
             trust_policy: core.trust_policy.clone(),
             forwarder: core.forwarder.clone(),
             table: Table::new(Instant::now().into_std()),
-            logged: KeyedRate::new(&LOG_LINES),
+            log_limiter: KeyedRate::new(&LOG_LINES),
         }
     }
 
@@ -76,11 +76,14 @@ impl Senders {
     ///
     /// Repeated violations raise a warning, so do not call this for routine throttling, or for shared limits, where the
     /// rejected sender may not be the one that exhausted them.
-    pub(crate) fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
-        self.count(sender, |counts| counts.add_excess(limit.name));
+    pub(crate) fn record_violation(&self, sender: &Jid, limit: &'static Limit) {
+        self.count(sender, |counts| counts.add_violation(limit.name));
         let origin = self.trust_policy.origin(sender);
-        let logged = &self.logged;
-        if logged.try_spend(origin, LOG_RATE, Instant::now().into_std(), 1).is_ok() {
+        let log_limiter = &self.log_limiter;
+        if log_limiter
+            .try_spend(origin, LOG_RATE, Instant::now().into_std(), 1)
+            .is_ok()
+        {
             tracing::warn!(target: "router", origin, limit = limit.name, "sender hit a limit");
         }
     }
@@ -123,17 +126,17 @@ impl Senders {
             return;
         };
         let is_requested = || {
-            let is_own_answer =
+            let is_server_response =
                 flow.initiator().is_none() && view.wrappers().next().is_some() && self.trust_policy.is_generated(flow);
-            is_own_answer || account.is_some_and(|account| is_solicited(account, &view))
+            is_server_response || account.is_some_and(|account| is_solicited(account, &view))
         };
-        if self.trust_policy.trust_of_server(author).is_stranger() && !is_requested() {
+        if self.trust_policy.trust_for_server(author).is_stranger() && !is_requested() {
             self.count_for_stranger(author, &flow.stanza);
         }
     }
 
     fn count(&self, sender: &Jid, add: impl FnOnce(&mut SenderCounts)) {
-        let kind = match self.trust_policy.trust_of_server(sender) {
+        let kind = match self.trust_policy.trust_for_server(sender) {
             Trust::RemoteStranger if self.hosts.contains(sender.domain()) => SenderKind::Guests,
             Trust::RemoteStranger => SenderKind::Domain,
             Trust::LocalStranger => SenderKind::Account,
@@ -141,7 +144,7 @@ impl Senders {
         };
         let table = &self.table;
         let now = Instant::now().into_std();
-        table.change(self.trust_policy.origin(sender), kind, now, |counts| {
+        table.update(self.trust_policy.origin(sender), kind, now, |counts| {
             counts.vote(sender);
             add(counts);
         });
@@ -149,24 +152,24 @@ impl Senders {
 
     /// Lists the senders that contact strangers or hit limits, across all nodes.
     pub async fn list(&self) -> SenderList {
-        let (answers, unreachable_nodes) = self.forwarder.gather(&ListSenders, REQUEST_TIMEOUT).await;
+        let (responses, unreachable_nodes) = self.forwarder.gather(&ListSenders, REQUEST_TIMEOUT).await;
         let mut sums: HashMap<String, SenderCounts> = HashMap::new();
-        for counts in answers.into_iter().flatten().chain(self.own_senders()) {
+        for counts in responses.into_iter().flatten().chain(self.local_top_senders()) {
             let sum = sums.entry(counts.origin.clone());
-            sum.and_modify(|sum| sum.add(&counts)).or_insert(counts);
+            sum.and_modify(|sum| sum.merge(&counts)).or_insert(counts);
         }
         SenderList {
-            senders: worst(sums.into_values().collect()),
+            senders: top_offenders(sums.into_values().collect()),
             unreachable_nodes,
         }
     }
 
-    fn own_senders(&self) -> Vec<SenderCounts> {
-        worst(self.table.list(Instant::now().into_std()))
+    fn local_top_senders(&self) -> Vec<SenderCounts> {
+        top_offenders(self.table.list(Instant::now().into_std()))
     }
 }
 
-fn worst(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
+fn top_offenders(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
     senders.sort_by_cached_key(|counts| (std::cmp::Reverse(counts.weight()), counts.origin.clone()));
     senders.truncate(LISTED_MAX);
     senders
@@ -175,6 +178,6 @@ fn worst(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
 pub(crate) fn register_rpc(router: &Arc<Router>) {
     let handlers = router.services().rpc();
     handlers.register_weak(router, |router, _, ListSenders| async move {
-        Antispam::of(&router).senders.own_senders()
+        Antispam::of(&router).senders.local_top_senders()
     });
 }

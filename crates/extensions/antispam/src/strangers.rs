@@ -19,11 +19,11 @@ use crate::{Quarantine, Senders};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Treatment {
     Hold,
-    Refuse,
+    Reject,
 }
 
 /// The outcome of applying a stranger policy to a message.
-enum Judgement {
+enum Decision {
     Deliver,
     /// Deliver an error stripped down to its condition.
     StripError,
@@ -70,16 +70,16 @@ impl Strangers {
         if policy == StrangerPolicy::Deliver || flow.hops > 0 {
             return Verdict::Continue;
         }
-        match self.judge_message(policy, flow, flow.recipient.as_ref()) {
-            Judgement::Deliver => Verdict::Continue,
-            Judgement::StripError => {
+        match self.evaluate_message(policy, flow, flow.recipient.as_ref()) {
+            Decision::Deliver => Verdict::Continue,
+            Decision::StripError => {
                 if let Some(error) = without_error_content(&flow.stanza) {
                     flow.stanza = error;
                 }
                 Verdict::Continue
             }
-            Judgement::Drop => Verdict::Stop,
-            Judgement::Withhold(treatment, author) => Verdict::wait(async move {
+            Decision::Drop => Verdict::Stop,
+            Decision::Withhold(treatment, author) => Verdict::wait(async move {
                 self.withhold(router, treatment, flow.recipient.as_ref(), &author, flow.stanza.clone())
                     .await?;
                 Ok(false)
@@ -87,53 +87,55 @@ impl Strangers {
         }
     }
 
-    fn judge_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Judgement {
+    fn evaluate_message(&self, policy: StrangerPolicy, flow: &Flow<'_>, account: Option<&Arc<Account>>) -> Decision {
         let message = &flow.stanza;
         let view = self.trust_policy.view(message);
         let Some(author) = view.author() else {
-            return Judgement::Deliver;
+            return Decision::Deliver;
         };
         if view.wrappers().next().is_some() && self.trust_policy.is_generated(flow) {
             // A notification triggered by a third party, for example by subscribing the user to a PubSub node, is
             // unsolicited.
             return match account.zip(flow.initiator()) {
-                Some((account, cause)) if treatment(policy, self.trust_policy.trust(account, cause)).is_some() => {
-                    Judgement::Drop
+                Some((account, initiator))
+                    if treatment(policy, self.trust_policy.trust(account, initiator)).is_some() =>
+                {
+                    Decision::Drop
                 }
-                _ => Judgement::Deliver,
+                _ => Decision::Deliver,
             };
         }
 
         let trust = account.map_or_else(
-            || self.trust_policy.trust_of_server(author),
+            || self.trust_policy.trust_for_server(author),
             |it| self.trust_policy.sender_of(it, message).trust,
         );
         let Some(treatment) = treatment(policy, trust) else {
-            return Judgement::Deliver;
+            return Decision::Deliver;
         };
         // Messages that a local room or PubSub service originates contain no text from a stranger.
-        let is_of_service = author.is_bare() && self.trust_policy.is_relay(author);
-        let is_wanted = account.is_some_and(|it| is_invitation_of_contact(it, message) || is_solicited(it, &view));
-        if is_of_service || is_wanted {
-            return Judgement::Deliver;
+        let is_from_service = author.is_bare() && self.trust_policy.is_relay(author);
+        let is_wanted = account.is_some_and(|it| is_invitation_from_contact(it, message) || is_solicited(it, &view));
+        if is_from_service || is_wanted {
+            return Decision::Deliver;
         }
         if message.kind.is_error() {
             return match self.trust_policy.is_generated(flow) {
-                true => Judgement::Deliver,
-                false => Judgement::StripError,
+                true => Decision::Deliver,
+                false => Decision::StripError,
             };
         }
         // A chat state is not worth an error.
         if !view.counts_for(ContentBarrier::StrangerPolicy) {
-            return Judgement::Drop;
+            return Decision::Drop;
         }
         if !view.is_notification() {
-            return Judgement::Withhold(treatment, author.clone());
+            return Decision::Withhold(treatment, author.clone());
         }
         // OMEMO group chats need the device lists of members who are not contacts.
         match view.content() == Content::Metadata && flow.initiator().is_none() {
-            true => Judgement::Deliver,
-            false => Judgement::Drop,
+            true => Decision::Deliver,
+            false => Decision::Drop,
         }
     }
 
@@ -171,7 +173,7 @@ impl Strangers {
             return Verdict::Continue;
         };
         let trust = account.map_or_else(
-            || self.trust_policy.trust_of_server(&from),
+            || self.trust_policy.trust_for_server(&from),
             |account| self.trust_policy.trust(account, &from),
         );
         let Some(treatment) = treatment(policy, trust) else {
@@ -195,8 +197,8 @@ impl Strangers {
         let effects = &mut flow.effects;
         Verdict::wait(async move {
             if let Err(error) = self.withhold(router, treatment, account, &from, message.clone()).await {
-                let why = error.text.as_deref().unwrap_or_default();
-                let text = format!("your contact request was delivered without its text: {why}");
+                let reason = error.text.as_deref().unwrap_or_default();
+                let text = format!("your contact request was delivered without its text: {reason}");
                 effects.extend(message.bounce(&StanzaError::with_text(error.condition, text)));
             }
             Ok(true)
@@ -205,7 +207,7 @@ impl Strangers {
 
     /// Stage: counts a client's stanza to a remote stranger and flags stanzas that may release held messages.
     pub fn watch_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-        flow.may_add_contact = self.note_outgoing(flow);
+        flow.may_add_contact = self.record_outgoing(flow);
         Verdict::Continue
     }
 
@@ -213,7 +215,7 @@ impl Strangers {
     /// messages into a contact.
     ///
     /// Must be called before the recipient is recorded as a contact.
-    fn note_outgoing(&self, flow: &Flow<'_>) -> bool {
+    fn record_outgoing(&self, flow: &Flow<'_>) -> bool {
         let Some(account) = flow.sender.map(|sender| &sender.account) else {
             return false;
         };
@@ -259,10 +261,12 @@ impl Strangers {
         // Never hold a MUC private message, because the nickname may soon belong to someone else.
         let can_hold = should_store(&message) && !self.trust_policy.is_relay(author);
         match account {
-            _ if treatment == Treatment::Refuse || !can_hold => Err(refused()),
-            Some(account) if account.is_anonymous => Err(refused()),
+            _ if treatment == Treatment::Reject || !can_hold => Err(contacts_only_error()),
+            Some(account) if account.is_anonymous => Err(contacts_only_error()),
             Some(account) => self.quarantine.hold(router, account, author, &message).await,
-            None => (message.to.as_ref()).map_or(Ok(()), |to| self.quarantine.hold_for_nobody(to, author, &message)),
+            None => (message.to.as_ref()).map_or(Ok(()), |to| {
+                self.quarantine.hold_for_missing_account(to, author, &message)
+            }),
         }
     }
 }
@@ -271,7 +275,7 @@ fn treatment(policy: StrangerPolicy, trust: Trust) -> Option<Treatment> {
     use StrangerPolicy::{Hold, HoldRemote, Refuse, RefuseRemote};
     match (policy, trust) {
         (Hold | HoldRemote, Trust::RemoteStranger) | (Hold, Trust::LocalStranger) => Some(Treatment::Hold),
-        (Refuse | RefuseRemote, Trust::RemoteStranger) | (Refuse, Trust::LocalStranger) => Some(Treatment::Refuse),
+        (Refuse | RefuseRemote, Trust::RemoteStranger) | (Refuse, Trust::LocalStranger) => Some(Treatment::Reject),
         _ => None,
     }
 }
@@ -279,17 +283,17 @@ fn treatment(policy: StrangerPolicy, trust: Trust) -> Option<Treatment> {
 /// Returns whether a remote room is relaying an invitation from a contact (XEP-0045 §7.8.2).
 ///
 /// A room can only vouch for users on its own server: `conference.example.org` for `example.org`, for example.
-fn is_invitation_of_contact(account: &Account, message: &Stanza) -> bool {
+fn is_invitation_from_contact(account: &Account, message: &Stanza) -> bool {
     let inviters = inviters(message);
     let (Some(room), [inviter]) = (&message.from, inviters.as_slice()) else {
         return false;
     };
     let server = room.domain().split_once('.').map(|(_, parent)| parent);
-    let is_believed = room.is_bare() && server == Some(inviter.domain()) && server != Some(account.jid.domain());
-    is_believed && account.knows(inviter.bare_str())
+    let can_vouch = room.is_bare() && server == Some(inviter.domain()) && server != Some(account.jid.domain());
+    can_vouch && account.knows(inviter.bare_str())
 }
 
-fn refused() -> StanzaError {
+fn contacts_only_error() -> StanzaError {
     let text = "the recipient only accepts messages from contacts; send a contact request first";
-    StanzaError::with_text(Condition::PolicyViolation, text).of_type(protocol::ErrorType::Cancel)
+    StanzaError::with_text(Condition::PolicyViolation, text).with_type(protocol::ErrorType::Cancel)
 }

@@ -10,7 +10,7 @@ use std::{
 use antispam::Antispam;
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Profile, Request, Side, To, Xep,
+    Account, Context, Disco, Feature, FilterResult, Flow, IqPayload, IqResult, Phase, Profile, Request, Side, To, Xep,
     async_trait,
 };
 use storage::ListQuota;
@@ -18,7 +18,7 @@ use storage::ListQuota;
 use crate::{
     BlockingSettings, LiveSettings,
     contact::{
-        audience::{addressed, available, fetch_presence, hide, send_to_session, show, unavailable},
+        audience::{addressed, available_sessions, fetch_presence, hide, send_to_session, show, unavailable},
         push,
     },
     errors,
@@ -55,7 +55,7 @@ impl Feature for Blocking {
         &[Xep(16, "1.7"), Xep(191, "1.3"), Xep(377, "0.4.1")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "blocklist", ns::BLOCKING),
             (To::OwnAccount, "block", ns::BLOCKING),
@@ -64,20 +64,20 @@ impl Feature for Blocking {
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.payload.name.as_str() {
             "block" => {
-                let (account, jids) = (errors::owner(request)?, jids(request)?);
+                let (account, jids) = (errors::owner(request)?, jids_to_block(request)?);
                 self.block(&request.cx, account, &jids).await?;
                 reports::store(&request.cx, account, &request.payload).await;
                 Ok(None)
             }
             "unblock" => {
                 let account = errors::owner(request)?;
-                let addresses = listed_addresses(request, account)?;
+                let addresses = jids_to_unblock(request, account)?;
                 self.unblock(&request.cx, account, &addresses).await
             }
-            "query" => privacy_lists::answer(self, request).await,
+            "query" => privacy_lists::handle_iq(self, request).await,
             _ => list(request).await,
         }
     }
@@ -102,15 +102,15 @@ impl Feature for Blocking {
 
     async fn profile_resynced(&self, cx: &Context, account: &Arc<Account>, before: &Profile) {
         push_differences(cx, account, before).await;
-        end_directed(cx, account).await;
+        end_directed_presence(cx, account).await;
     }
 
     /// Handles a blocklist change made on another node. That node has already notified the contacts, which leaves the
     /// node-local state: the presence that local sessions see, and their directed presence.
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
-        push_announced(cx, account, &push).await;
+        push_peer_change(cx, account, &push).await;
         let Some(unblocked) = push.find("unblock", ns::BLOCKING) else {
-            return end_directed(cx, account).await;
+            return end_directed_presence(cx, account).await;
         };
 
         let unblocked = unblocked.to_element();
@@ -121,7 +121,7 @@ impl Feature for Blocking {
             .collect();
         let mut contacts = cx.watched(account);
         contacts.retain(|contact| is_all || named.contains(contact) || named.contains(&contact.to_domain()));
-        for session in available(cx, &account.jid) {
+        for session in available_sessions(cx, &account.jid) {
             fetch_presence(cx, &session, &contacts).await;
         }
     }
@@ -137,7 +137,7 @@ fn filter_sent(flow: &Flow<'_>) -> FilterResult {
     }
     let blocked = Element::new("blocked", ns::BLOCKING_ERRORS);
     let error = StanzaError::with_text(Condition::NotAcceptable, "you have blocked this address");
-    FilterResult::Refuse(error.of_type(ErrorType::Cancel).with_application(blocked))
+    FilterResult::Reject(error.with_type(ErrorType::Cancel).with_application(blocked))
 }
 
 /// Makes the account appear offline to blocked senders (§3.6).
@@ -153,7 +153,7 @@ fn filter_received(flow: &Flow<'_>) -> FilterResult {
     match flow.stanza.kind {
         Kind::Message(_) if is_from_room && !is_blocked(account, &from.to_bare()) => FilterResult::Drop,
         Kind::Message(_) | Kind::Iq(IqType::Get | IqType::Set) => {
-            FilterResult::Refuse(Condition::ServiceUnavailable.into())
+            FilterResult::Reject(Condition::ServiceUnavailable.into())
         }
         Kind::Presence(_) | Kind::Iq(_) => FilterResult::Drop,
     }
@@ -167,12 +167,12 @@ fn is_blocked(account: &Account, other: &Jid) -> bool {
 }
 
 /// Returns the blocklist (§3.2). Pushes for later changes are ordered after this response.
-async fn list(request: &Request) -> Answer {
+async fn list(request: &Request) -> IqResult {
     if request.is_set() {
         return Err(errors::wrong_type());
     }
     if let Some(account) = &request.account {
-        request.keep(account.push_lock().await);
+        request.hold_lock(account.push_lock().await);
     }
     if let Some(session) = &request.sender {
         session.set_flag(INTERESTED);
@@ -187,8 +187,8 @@ async fn list(request: &Request) -> Answer {
 }
 
 impl Blocking {
-    /// Adds `jids` to the blocklist (§3.3) and deletes their undelivered messages and pending subscription requests.
-    async fn block(&self, cx: &Context, account: &Account, jids: &[Jid]) -> Answer {
+    /// Adds `jids_to_block` to the blocklist (§3.3) and deletes their undelivered messages and pending subscription requests.
+    async fn block(&self, cx: &Context, account: &Account, jids: &[Jid]) -> IqResult {
         if jids.is_empty() {
             return Err(StanzaError::with_text(Condition::BadRequest, "no JID to block"));
         }
@@ -199,48 +199,48 @@ impl Blocking {
             items: max_items,
             bytes: max_bytes,
         };
-        let pushes = account.push_lock().await;
+        let push_lock = account.push_lock().await;
         account
             .block(cx.storage(), jids, quota)
             .await
             .map_err(|error| errors::storage(cx, "blocking", &error, Condition::PolicyViolation))?;
         push_change(cx, account, &change_push(account, "block", jids));
-        drop(pushes);
+        drop(push_lock);
 
         for contact in before.difference(&cx.watchers(account)) {
             hide(cx, account, contact).await;
         }
-        end_directed(cx, account).await;
+        end_directed_presence(cx, account).await;
 
         // The block is effective even if this fails, because replays skip stanzas from blocked JIDs.
         if let Err(error) = Antispam::of(cx.router())
             .blocklist
-            .remove_waiting(account, &|sender| is_blocked(account, sender))
+            .remove_pending(account, &|sender| is_blocked(account, sender))
             .await
         {
             tracing::warn!(target: "blocking", %error, "failed to delete pending messages and requests from blocked JID");
         }
-        self.quota.forget(account.id);
+        self.quota.invalidate(account.id);
         Ok(None)
     }
 
-    /// Removes `addresses` from the blocklist (§3.4), or clears the list if none are given (§3.5).
-    async fn unblock(&self, cx: &Context, account: &Account, addresses: &[String]) -> Answer {
+    /// Removes `jids` from the blocklist (§3.4), or clears the list if none are given (§3.5).
+    async fn unblock(&self, cx: &Context, account: &Account, jids: &[String]) -> IqResult {
         let (watched_before, watchers_before) = (cx.watched(account), cx.watchers(account));
-        let pushes = account.push_lock().await;
+        let push_lock = account.push_lock().await;
         account
-            .unblock(cx.storage(), addresses)
+            .unblock(cx.storage(), jids)
             .await
             .map_err(|error| errors::storage(cx, "unblocking", &error, Condition::PolicyViolation))?;
-        push_change(cx, account, &change_push(account, "unblock", addresses));
-        drop(pushes);
+        push_change(cx, account, &change_push(account, "unblock", jids));
+        drop(push_lock);
 
         for contact in cx.watchers(account).difference(&watchers_before) {
             show(cx, account, contact).await;
             cx.watcher_added(account, contact).await;
         }
         let newly_watched: HashSet<Jid> = cx.watched(account).difference(&watched_before).cloned().collect();
-        for session in available(cx, &account.jid) {
+        for session in available_sessions(cx, &account.jid) {
             fetch_presence(cx, &session, &newly_watched).await;
         }
         Ok(None)
@@ -248,8 +248,8 @@ impl Blocking {
 }
 
 /// Builds a blocklist push. `name` is the payload element, either `block` or `unblock`.
-fn change_push<T: AsRef<str>>(account: &Account, name: &str, addresses: impl IntoIterator<Item = T>) -> Stanza {
-    let change = Element::new(name, ns::BLOCKING).children_from(addresses.into_iter().map(item));
+fn change_push<T: AsRef<str>>(account: &Account, name: &str, jids: impl IntoIterator<Item = T>) -> Stanza {
+    let change = Element::new(name, ns::BLOCKING).children_from(jids.into_iter().map(item));
     push::new_push(&account.jid).child(&change)
 }
 
@@ -261,8 +261,8 @@ fn push_change(cx: &Context, account: &Account, push: &Stanza) {
 
 /// Pushes a change made on another node. Notifications from different nodes can arrive out of order, so this skips any
 /// JID for which the change has since been reversed.
-async fn push_announced(cx: &Context, account: &Account, notice: &Stanza) {
-    let _pushes = account.push_lock().await;
+async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
+    let _push_lock = account.push_lock().await;
     let (Some(change), Some(profile)) = (notice.children.first().map(Child::to_element), account.loaded()) else {
         return;
     };
@@ -282,14 +282,14 @@ async fn push_announced(cx: &Context, account: &Account, notice: &Stanza) {
 
 /// Pushes the JIDs that were blocked or unblocked since `before` to local sessions.
 async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
-    let _pushes = account.push_lock().await;
+    let _push_lock = account.push_lock().await;
     let Some(profile) = account.loaded() else { return };
     let old = before.blocked();
     let new = profile.blocked();
     for (name, list, other) in [("block", &new, &old), ("unblock", &old, &new)] {
-        let addresses: BTreeSet<&str> = list.addresses().filter(|address| !other.has(address)).collect();
-        if !addresses.is_empty() {
-            push_to_local(cx, account, &change_push(account, name, &addresses));
+        let jids: BTreeSet<&str> = list.addresses().filter(|address| !other.has(address)).collect();
+        if !jids.is_empty() {
+            push_to_local(cx, account, &change_push(account, name, &jids));
         }
     }
 }
@@ -304,7 +304,7 @@ fn push_to_local(cx: &Context, account: &Account, push: &Stanza) {
 }
 
 /// Sends unavailable presence to blocked recipients of directed presence (RFC 6121 §4.6).
-async fn end_directed(cx: &Context, account: &Account) {
+async fn end_directed_presence(cx: &Context, account: &Account) {
     for session in cx.local_sessions(&account.jid) {
         for to in session.directed() {
             if is_blocked(account, &to) {
@@ -316,7 +316,7 @@ async fn end_directed(cx: &Context, account: &Account) {
 }
 
 /// Parses the JIDs in a `<block/>` request.
-fn jids(request: &Request) -> Result<Vec<Jid>, StanzaError> {
+fn jids_to_block(request: &Request) -> Result<Vec<Jid>, StanzaError> {
     let items = items(request)?;
     items
         .map(|item| item.get("jid").and_then(|jid| jid.parse().ok()).ok_or_else(malformed))
@@ -325,7 +325,7 @@ fn jids(request: &Request) -> Result<Vec<Jid>, StanzaError> {
 
 /// Parses the JIDs in an `<unblock/>` request. An invalid JID is accepted if it is on the blocklist, since it may
 /// predate the current validation rules.
-fn listed_addresses(request: &Request, account: &Account) -> Result<Vec<String>, StanzaError> {
+fn jids_to_unblock(request: &Request, account: &Account) -> Result<Vec<String>, StanzaError> {
     let stored = |address: &str| match address.parse::<Jid>() {
         Ok(jid) => Some(jid.to_string()),
         Err(_) => {

@@ -3,7 +3,7 @@
 use protocol::{Element, ns, xep::disco};
 use router::{Disco, Feature, Features, Xep};
 
-use crate::host_info::{NODE, host_info};
+use crate::host_info::{CAPS_NODE, host_info};
 
 /// Advertises a hash of the server's disco#info in the stream features.
 pub(crate) struct Caps;
@@ -27,7 +27,7 @@ impl Feature for Caps {
     fn stream_feature(&self, all: &Features, _host: &str) -> Option<Element> {
         let caps = disco::Caps {
             hash: Some("sha-1".to_owned()),
-            node: NODE.to_owned(),
+            node: CAPS_NODE.to_owned(),
             ver: host_info(all).verification()?,
         };
         Some(caps.to_element())

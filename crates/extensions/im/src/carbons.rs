@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Element, ns};
-use router::{Answer, Context, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use router::{Context, Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
 
 /// Handles requests to enable and disable carbons for a session.
 pub(crate) struct Carbons;
@@ -21,7 +21,7 @@ impl Feature for Carbons {
         &[Xep(280, "1.0.1")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "enable", ns::CARBONS),
             (To::OwnAccount, "disable", ns::CARBONS),
@@ -36,7 +36,7 @@ impl Feature for Carbons {
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         match &request.sender {
             Some(session) if request.is_set() => {
                 session.set_carbons(request.payload.name == "enable");

@@ -7,16 +7,16 @@ use parking_lot::Mutex;
 use router::{Account, Context, Feature, Router, Session, async_trait};
 use storage::{Compliance, HostId};
 
-use crate::greetings::send_if;
+use crate::greetings::send_if_new;
 
-const DEFAULT: &str = "This server records all messages that its users send and receive, including those in chat rooms. \
+const DEFAULT_NOTICE: &str = "This server records all messages that its users send and receive, including those in chat rooms. \
      Administrators can search and export these messages, as well as any earlier ones that are still archived. \
      Deleting a message or turning off your archive does not remove it from this record.";
 
 pub(crate) struct ComplianceNotice;
 
 /// Each host's compliance settings as of the last time online users were notified.
-pub(crate) type Told = Arc<Mutex<Arc<HashMap<String, (HostId, Compliance)>>>>;
+pub(crate) type NotifiedHosts = Arc<Mutex<Arc<HashMap<String, (HostId, Compliance)>>>>;
 
 #[async_trait]
 impl Feature for ComplianceNotice {
@@ -25,14 +25,14 @@ impl Feature for ComplianceNotice {
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
-        tell(cx, &session.account).await;
+        notify(cx, &session.account).await;
     }
 }
 
 /// Notifies the online users of any host whose compliance archive was enabled since the last run.
-pub(crate) async fn tell_online_users((router, told): (Arc<Router>, Told)) -> Outcome {
-    let (cx, recorded) = (router.context(), router.hosts().recorded());
-    let before = std::mem::replace(&mut *told.lock(), Arc::clone(&recorded));
+pub(crate) async fn notify_online_users((router, notified): (Arc<Router>, NotifiedHosts)) -> Outcome {
+    let (cx, recorded) = (router.context(), router.hosts().compliance_hosts());
+    let before = std::mem::replace(&mut *notified.lock(), Arc::clone(&recorded));
     let since =
         |hosts: &HashMap<String, (HostId, Compliance)>, host: &str| hosts.get(host).and_then(|(_, it)| it.since);
     if recorded
@@ -45,15 +45,15 @@ pub(crate) async fn tell_online_users((router, told): (Arc<Router>, Told)) -> Ou
     for session in cx.all_local_sessions() {
         let host = session.jid.domain();
         if session.priority().is_some() && since(&recorded, host) != since(&before, host) {
-            tell(&cx, &session.account).await;
+            notify(&cx, &session.account).await;
         }
     }
     Ok(Done::quietly())
 }
 
 /// Sends the notice if the account's host keeps a compliance archive and the account has not been notified yet.
-async fn tell(cx: &Context, account: &Account) {
-    let recorded = cx.hosts().recorded();
+async fn notify(cx: &Context, account: &Account) {
+    let recorded = cx.hosts().compliance_hosts();
     let Some((
         _,
         Compliance {
@@ -67,7 +67,13 @@ async fn tell(cx: &Context, account: &Account) {
     };
     let is_new = match account.is_anonymous {
         true => Ok(true),
-        false => cx.storage().hosts().tell_of_compliance(account.id, *since).await,
+        false => cx.storage().hosts().record_compliance_notice(account.id, *since).await,
     };
-    send_if(cx, account, if notice.is_empty() { DEFAULT } else { notice }, is_new).await;
+    send_if_new(
+        cx,
+        account,
+        if notice.is_empty() { DEFAULT_NOTICE } else { notice },
+        is_new,
+    )
+    .await;
 }

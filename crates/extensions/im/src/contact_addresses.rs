@@ -51,13 +51,13 @@ fn form(contacts: &ContactSettings) -> Option<Element> {
         ("status-addresses", &contacts.status),
         ("support-addresses", &contacts.support),
     ];
-    let mut known = fields
+    let mut configured = fields
         .into_iter()
         .filter(|(_, addresses)| !addresses.is_empty())
         .peekable();
-    known.peek()?;
-    let form = known.fold(
-        Form::of_type(FormKind::Result, ns::SERVER_INFO),
+    configured.peek()?;
+    let form = configured.fold(
+        Form::with_form_type(FormKind::Result, ns::SERVER_INFO),
         |form, (var, addresses)| form.field(Field::new(var, FieldKind::ListMulti).values_from(addresses)),
     );
     Some(form.to_element())

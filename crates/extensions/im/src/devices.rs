@@ -7,8 +7,8 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::client_access::{Client, clients, password_reset_required},
 };
-use router::{Account, Answer, Context, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
-use storage::{AccountId, Device, DeviceId, DeviceUse, StorageError};
+use router::{Account, Context, Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
+use storage::{AccountId, Device, DeviceActivity, DeviceId, StorageError};
 
 use crate::{LiveSettings, errors};
 
@@ -24,14 +24,14 @@ pub(crate) const UNWRITTEN: Limit = Limit {
     subject: "Logins and logouts waiting to be written to device lists",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "Further logins and logouts are not recorded.",
+    when_exceeded: "Further logins and logouts are not recorded.",
 };
 
 /// Records device logins and handles requests to list or revoke devices.
 pub(crate) struct Devices {
     settings: LiveSettings,
     /// Logins and logouts queued for the next write.
-    unwritten: Batcher<(AccountId, DeviceUse)>,
+    unwritten: Batcher<(AccountId, DeviceActivity)>,
 }
 
 impl Devices {
@@ -57,7 +57,7 @@ impl Feature for Devices {
         &[Xep(494, "0.1.0")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "list", ns::CLIENT_ACCESS),
             (To::OwnAccount, "revoke", ns::CLIENT_ACCESS),
@@ -66,12 +66,12 @@ impl Feature for Devices {
 
     fn disco(&self) -> Disco {
         Disco {
-            is_off: !self.is_enabled(),
+            is_disabled: !self.is_enabled(),
             ..Disco::default()
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let account = errors::owner(request)?;
         if !self.is_enabled() {
             return Err(Condition::ServiceUnavailable.into());
@@ -84,24 +84,24 @@ impl Feature for Devices {
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
-        self.note(cx, session);
+        self.record_use(cx, session);
     }
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         // Older clients do not identify their software at login, but their presence does.
         if session.client.software.is_none() {
-            self.note(cx, session);
+            self.record_use(cx, session);
         }
     }
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
-        self.note(cx, session);
+        self.record_use(cx, session);
     }
 }
 
 impl Devices {
     /// Queues a login or logout to be written in the background, so that logins never wait for the write.
-    fn note(&self, cx: &Context, session: &Session) {
+    fn record_use(&self, cx: &Context, session: &Session) {
         if session.account.is_anonymous || !self.is_enabled() {
             return;
         }
@@ -111,7 +111,7 @@ impl Devices {
     }
 }
 
-async fn write(batches: Batches<(AccountId, DeviceUse)>, cx: Context) {
+async fn write(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
     for uses in batches {
         match cx.storage().devices().record(&uses).await {
             Ok(()) => {}
@@ -123,14 +123,18 @@ async fn write(batches: Batches<(AccountId, DeviceUse)>, cx: Context) {
 }
 
 /// Builds a device usage record from the session's current state.
-fn device_use(cx: &Context, session: &Session) -> DeviceUse {
+fn device_use(cx: &Context, session: &Session) -> DeviceActivity {
     let client = &session.client;
     let has_used_password =
         !client.mechanism.starts_with("HT-") && client.mechanism != "EXTERNAL" && !client.is_delegated();
-    DeviceUse {
+    DeviceActivity {
         client: client.id.to_string(),
         resource: session.resource().to_owned(),
-        software: client.software.as_deref().map(str::to_owned).or_else(|| url(session)),
+        software: client
+            .software
+            .as_deref()
+            .map(str::to_owned)
+            .or_else(|| software_url(session)),
         name: client.device.as_deref().map(str::to_owned),
         credentials_version: has_used_password.then(|| session.credentials_version()),
         at: cx.storage().now(),
@@ -138,13 +142,13 @@ fn device_use(cx: &Context, session: &Session) -> DeviceUse {
 }
 
 /// Extracts the client's software URL from the entity capabilities in its presence (XEP-0115 §4).
-fn url(session: &Session) -> Option<String> {
+fn software_url(session: &Session) -> Option<String> {
     let node = session.presence()?.find("c", ns::CAPS)?.attr("node")?;
     Some(node.chars().take(SOFTWARE_MAX_CHARS).collect())
 }
 
 /// Lists the clients that are connected or still able to log in.
-async fn list(cx: &Context, account: &Account) -> Answer {
+async fn list(cx: &Context, account: &Account) -> IqResult {
     let failed = |error| cx.unavailable("listing devices", &error);
     let devices = cx.storage().devices();
     // Write the local sessions first, since their logins may still be queued.
@@ -183,7 +187,7 @@ fn full_jid(account: &Account, device: &Device) -> Option<Jid> {
 
 /// Revokes a client's token and push registrations and closes its session. Fails if the client knows the password,
 /// since it could simply log in again.
-async fn revoke(request: &Request, account: &Account) -> Answer {
+async fn revoke(request: &Request, account: &Account) -> IqResult {
     let cx = &request.cx;
     let failed = |error| cx.unavailable("revoking a device", &error);
     let id = request.payload.get("id").and_then(|id| id.parse().ok());

@@ -4,12 +4,12 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::disco::{Info, Items},
 };
-use router::{Account, Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 
 use crate::{
     contact::audience::may_see,
     errors,
-    host_info::{NODE, host_info, identity, vars},
+    host_info::{CAPS_NODE, host_info, identity, vars},
 };
 
 /// Handles disco#info and disco#items queries for hosts and accounts.
@@ -25,7 +25,7 @@ impl Feature for Disco {
         &[Xep(30, "2.5.0"), Xep(128, "1.0.1")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::Host, "query", ns::DISCO_INFO),
             (To::Host, "query", ns::DISCO_ITEMS),
@@ -36,16 +36,16 @@ impl Feature for Disco {
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         // An account's disco nodes, such as PEP nodes and the owner's ad-hoc commands, belong to other features.
         if request.to != To::Host
             && !request.is_set()
-            && let Some(answer) = node_answer(request).await
+            && let Some(response) = delegate_node_query(request).await
         {
-            return answer;
+            return response;
         }
         match (request.to, request.payload.ns == ns::DISCO_INFO) {
-            (To::Host, true) => host_info_answer(request).await,
+            (To::Host, true) => host_info_response(request).await,
             (To::Host, false) => host_items(request).await,
             (_, true) => account_info(request),
             (_, false) => account_items(request).await,
@@ -53,10 +53,10 @@ impl Feature for Disco {
     }
 }
 
-async fn host_info_answer(request: &Request) -> Answer {
+async fn host_info_response(request: &Request) -> IqResult {
     check_is_get(request)?;
-    if let Some(answer) = node_answer(request).await {
-        return answer;
+    if let Some(response) = delegate_node_query(request).await {
+        return response;
     }
     let mut info = host_info(request.cx.features());
     info.node = caps_node(request, &info)?;
@@ -64,7 +64,7 @@ async fn host_info_answer(request: &Request) -> Answer {
     // the full list in order to match the advertised hash.
     if info.node.is_none()
         && request.sender.is_none()
-        && request.cx.trust_policy().trust_of_server(request.from()).is_stranger()
+        && request.cx.trust_policy().trust_for_server(request.from()).is_stranger()
     {
         info.features.retain(|feature| feature != ns::ADDRESSES);
     }
@@ -72,10 +72,10 @@ async fn host_info_answer(request: &Request) -> Answer {
 }
 
 /// Lists the host's services.
-async fn host_items(request: &Request) -> Answer {
+async fn host_items(request: &Request) -> IqResult {
     check_is_get(request)?;
-    if let Some(answer) = node_answer(request).await {
-        return answer;
+    if let Some(response) = delegate_node_query(request).await {
+        return response;
     }
     check_no_node(request)?;
     let services = request.cx.services().into_iter();
@@ -92,9 +92,9 @@ fn host_of(request: &Request) -> &str {
 }
 
 /// Delegates the query to the feature that owns the requested disco node, if there is one.
-async fn node_answer(request: &Request) -> Option<Answer> {
+async fn delegate_node_query(request: &Request) -> Option<IqResult> {
     let node = request.payload.get("node")?;
-    request.cx.features().answer_node(node, request).await
+    request.cx.features().handle_disco_node(node, request).await
 }
 
 /// Returns the requested disco node, if any. Fails unless it is the server's own caps node (XEP-0115 §6.2).
@@ -102,14 +102,14 @@ fn caps_node(request: &Request, info: &Info) -> Result<Option<String>, StanzaErr
     let Some(node) = request.payload.get("node") else {
         return Ok(None);
     };
-    match (node.strip_prefix(NODE), info.verification()) {
+    match (node.strip_prefix(CAPS_NODE), info.verification()) {
         (Some(rest), Some(ver)) if rest.strip_prefix('#') == Some(&ver) => Ok(Some(node.to_owned())),
         _ => Err(Condition::ItemNotFound.into()),
     }
 }
 
 /// Returns an account's disco#info without revealing to unauthorized senders whether it exists (XEP-0030 §8).
-fn account_info(request: &Request) -> Answer {
+fn account_info(request: &Request) -> IqResult {
     let account = visible_account(request).ok_or_else(|| errors::hidden_account(request))?;
     check_is_get(request)?;
     check_no_node(request)?;
@@ -121,10 +121,10 @@ fn account_info(request: &Request) -> Answer {
     };
     let mut identities = vec![identity("account", kind)];
     if !account.is_anonymous {
-    for disco in request.cx.features().disco() {
-    let more = disco.account_identities.iter();
-    identities.extend(more.map(|(category, kind)| identity(category, kind)));
-    }
+        for disco in request.cx.features().disco() {
+            let more = disco.account_identities.iter();
+            identities.extend(more.map(|(category, kind)| identity(category, kind)));
+        }
     }
     let info = Info {
         identities,
@@ -136,7 +136,7 @@ fn account_info(request: &Request) -> Answer {
 
 /// Returns an account's disco#items. A nonexistent account and one with no visible items both yield an empty list
 /// (XEP-0030 §8).
-async fn account_items(request: &Request) -> Answer {
+async fn account_items(request: &Request) -> IqResult {
     check_is_get(request)?;
     if visible_account(request).is_some() {
         check_no_node(request)?;

@@ -7,7 +7,7 @@ use protocol::{
     Condition, Element, StanzaError, ns,
     xep::external_services::{Credentials, ExternalService},
 };
-use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 use storage::{Clock, SystemClock};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
@@ -38,7 +38,7 @@ impl Feature for ExternalServices {
         &[Xep(215, "1.0.0")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::Host, "services", ns::EXTERNAL_SERVICES),
             (To::Host, "credentials", ns::EXTERNAL_SERVICES),
@@ -50,12 +50,12 @@ impl Feature for ExternalServices {
 
     fn disco(&self) -> Disco {
         Disco {
-            is_off: self.settings.load().external_services.servers.is_empty(),
+            is_disabled: self.settings.load().external_services.servers.is_empty(),
             ..Disco::default()
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let settings = self.settings.load();
         let settings = &settings.external_services;
         if settings.servers.is_empty() {
@@ -77,7 +77,7 @@ impl Feature for ExternalServices {
                 Condition::Forbidden,
                 "guests may not use TURN relays",
             )),
-            _ => for_service(settings, credentials.as_ref(), query).map(Some),
+            _ => service_credentials(settings, credentials.as_ref(), query).map(Some),
         }
     }
 }
@@ -120,7 +120,7 @@ fn services(
 }
 
 /// Returns credentials for the relays that match the requested service (§3.3).
-fn for_service(
+fn service_credentials(
     settings: &ExternalServiceSettings,
     credentials: Option<&Credentials>,
     request: &Element,
@@ -135,8 +135,8 @@ fn for_service(
     };
 
     let is_wanted = |server: &&ExternalService| {
-        let is_port = port.is_none_or(|port| port == server.port.to_string());
-        server.is_relay() && server.kind.as_str() == kind && server.host.eq_ignore_ascii_case(host) && is_port
+        let port_matches = port.is_none_or(|port| port == server.port.to_string());
+        server.is_relay() && server.kind.as_str() == kind && server.host.eq_ignore_ascii_case(host) && port_matches
     };
     let Some(credentials) = credentials else {
         return Err(Condition::ItemNotFound.into());

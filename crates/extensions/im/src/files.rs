@@ -35,7 +35,7 @@ impl UploadService {
         Arc::new(Self { files })
     }
 
-    async fn answer(&self, cx: &Context, flow: &Flow<'_>) -> Result<Element, StanzaError> {
+    async fn handle_iq(&self, cx: &Context, flow: &Flow<'_>) -> Result<Element, StanzaError> {
         let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
         let is_get = flow.stanza.kind == Kind::Iq(IqType::Get);
         match (payload.name(), payload.ns()) {
@@ -68,7 +68,7 @@ impl UploadService {
         request: &http_upload::Request,
     ) -> Result<Element, StanzaError> {
         session.add_cost(SLOT_COST);
-        let wanted = SlotRequest {
+        let slot_request = SlotRequest {
             account: session.account.id,
             domain: session.account.jid.domain(),
             is_encrypted: session.client.is_encrypted,
@@ -78,13 +78,13 @@ impl UploadService {
             media_type: &request.content_type,
         };
         let slot = match session.account.is_self_test {
-            true => self.files.slot_for_self_test(wanted).await,
-            false => self.files.slot(wanted).await,
+            true => self.files.slot_for_self_test(slot_request).await,
+            false => self.files.slot(slot_request).await,
         };
-        let slot = slot.map_err(|error| refusal(cx, error))?;
+        let slot = slot.map_err(|error| to_stanza_error(cx, error))?;
         Antispam::of(cx.router())
-            .young
-            .count_upload_if_young(&session.account, request.size)
+            .new_accounts
+            .charge_upload(&session.account, request.size)
             .await?;
         Ok(http_upload::slot(&slot.put, &slot.get))
     }
@@ -101,7 +101,7 @@ fn uploader<'a>(flow: &Flow<'a>) -> Result<&'a Arc<Session>, StanzaError> {
     sender.ok_or_else(|| StanzaError::with_text(Condition::Forbidden, "only users of this server may upload files"))
 }
 
-fn refusal(cx: &Context, error: SlotError) -> StanzaError {
+fn to_stanza_error(cx: &Context, error: SlotError) -> StanzaError {
     let text = error.to_string();
     match error {
         SlotError::Storage(error) => cx.unavailable("creating an upload slot", &error),
@@ -125,8 +125,8 @@ impl Service for UploadService {
             Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
             Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
         }
-        let answer = self.answer(cx, flow).await?;
-        cx.send(flow.stanza.result(Some(&answer))).await;
+        let response = self.handle_iq(cx, flow).await?;
+        cx.send(flow.stanza.result(Some(&response))).await;
         Ok(())
     }
 

@@ -16,23 +16,23 @@ use storage::StorageError;
 use crate::LiveSettings;
 
 /// Number of accounts per batch when broadcasting a new MOTD.
-const ACCOUNTS_PER_STEP: usize = 100;
+const BATCH_SIZE: usize = 100;
 /// Delay between batches.
-const STEP_DELAY: Duration = Duration::from_millis(10);
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// Sends greetings when a session becomes available, and broadcasts the MOTD to online users when it changes.
 pub(crate) struct Greetings {
     settings: LiveSettings,
     /// ID of the MOTD that online users last received.
-    sent: AtomicI64,
+    current_motd: AtomicI64,
 }
 
 impl Greetings {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
-        let number = number_of(&settings.load().greetings.message_of_the_day);
+        let id = motd_id(&settings.load().greetings.message_of_the_day);
         Arc::new(Self {
             settings: settings.clone(),
-            sent: AtomicI64::new(number),
+            current_motd: AtomicI64::new(id),
         })
     }
 }
@@ -50,49 +50,49 @@ impl Feature for Greetings {
             welcome(cx, account, &greetings.welcome_message).await;
         }
         let text = &greetings.message_of_the_day;
-        if !text.is_empty() && !session.has_greeting(number_of(text)) {
-            send_of_the_day(cx, account, text).await;
+        if !text.is_empty() && !session.has_greeting(motd_id(text)) {
+            send_motd(cx, account, text).await;
         }
     }
 
     async fn settings_changed(&self, cx: &Context) {
         let settings = self.settings.load_full();
         let message = &settings.greetings.message_of_the_day;
-        let number = number_of(message);
-        if self.sent.swap(number, Ordering::Relaxed) == number || message.is_empty() {
+        let id = motd_id(message);
+        if self.current_motd.swap(id, Ordering::Relaxed) == id || message.is_empty() {
             return;
         }
 
-        let mut done = HashSet::new();
+        let mut greeted = HashSet::new();
         for session in cx.all_local_sessions() {
-            if session.priority().is_none() || !done.insert(session.account.id) {
+            if session.priority().is_none() || !greeted.insert(session.account.id) {
                 continue;
             }
-            if done.len().is_multiple_of(ACCOUNTS_PER_STEP) {
-                tokio::time::sleep(STEP_DELAY).await;
+            if greeted.len().is_multiple_of(BATCH_SIZE) {
+                tokio::time::sleep(BATCH_DELAY).await;
             }
-            send_of_the_day(cx, &session.account, message).await;
+            send_motd(cx, &session.account, message).await;
         }
     }
 }
 
 async fn welcome(cx: &Context, account: &Account, text: &str) {
     if !text.is_empty() && !account.is_anonymous {
-        let is_new = cx.storage().accounts().welcome(account.id).await;
-        send_if(cx, account, text, is_new).await;
+        let is_new = cx.storage().accounts().mark_welcome_sent(account.id).await;
+        send_if_new(cx, account, text, is_new).await;
     }
 }
 
-async fn send_of_the_day(cx: &Context, account: &Account, text: &str) {
+async fn send_motd(cx: &Context, account: &Account, text: &str) {
     if !text.is_empty() && !account.is_anonymous {
-        let is_new = cx.storage().accounts().greet(account.id, number_of(text)).await;
-        send_if(cx, account, text, is_new).await;
+        let is_new = cx.storage().accounts().mark_motd_sent(account.id, motd_id(text)).await;
+        send_if_new(cx, account, text, is_new).await;
     }
 }
 
 /// Sends `text` if `is_new` confirms that the account has not received it before. Uses a `normal` message so that
 /// clients keep it.
-pub(crate) async fn send_if(cx: &Context, account: &Account, text: &str, is_new: Result<bool, StorageError>) {
+pub(crate) async fn send_if_new(cx: &Context, account: &Account, text: &str, is_new: Result<bool, StorageError>) {
     match is_new {
         Ok(false) => {}
         Ok(true) => {
@@ -108,7 +108,7 @@ pub(crate) async fn send_if(cx: &Context, account: &Account, text: &str, is_new:
 }
 
 /// Derives an ID from the MOTD's text, so that all nodes agree on it.
-fn number_of(text: &str) -> i64 {
+fn motd_id(text: &str) -> i64 {
     let hash = Hash::Sha256.digest(text.as_bytes());
     let number = hash
         .iter()

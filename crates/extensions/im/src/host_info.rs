@@ -10,7 +10,7 @@ use router::Features;
 pub(crate) const SOFTWARE: &str = "Hearth";
 
 /// URI that identifies this software in entity capabilities.
-pub(crate) const NODE: &str = "urn:hearth:server";
+pub(crate) const CAPS_NODE: &str = "urn:hearth:server";
 
 /// Builds a host's disco#info from everything the features advertise.
 pub(crate) fn host_info(features: &Features) -> Info {

@@ -37,7 +37,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
             data,
             index_messages,
         )
-        .not_at_start(),
+        .skip_startup_run(),
         Job::new(
             StaticText("Delete old delivery traces"),
             5 * MINUTE,
@@ -51,15 +51,15 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
             Arc::clone(router),
             fetch_lists,
         )
-        .not_at_start()
+        .skip_startup_run()
         .woken_by(changes),
         Job::new(
             StaticText("Notify users about the compliance archive"),
             Duration::from_secs(2),
             (Arc::clone(router), Arc::default()),
-            crate::compliance_notice::tell_online_users,
+            crate::compliance_notice::notify_online_users,
         )
-        .on_every_server(),
+        .on_every_node(),
         // Keep this infrequent: each cleanup scans all undelivered messages.
         Job::new(
             StaticText("Clean up after blocked senders"),
@@ -82,7 +82,7 @@ async fn delete_expired((storage, settings): (Storage, LiveSettings)) -> Outcome
     let items = storage.pubsub().delete_expired().await?;
     Ok(match messages + tokens + devices + items {
         0 => Done::quietly(),
-        _ => Done::saying(text!(
+        _ => Done::with_summary(text!(
             "deleted messages: {messages}, tokens: {tokens}, devices: {devices}, items: {items}"
         )),
     })

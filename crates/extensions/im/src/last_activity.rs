@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Element, IqType, Kind, ns};
-use router::{Account, Answer, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait};
+use router::{Account, Feature, FilterResult, Flow, IqPayload, IqResult, Phase, Request, Side, To, Xep, async_trait};
 use storage::{Clock, SystemClock};
 use tokio::time::Instant;
 
 use crate::{
-    contact::audience::{is_shown, may_see},
+    contact::audience::{is_visible, may_see},
     errors,
 };
 
@@ -35,7 +35,7 @@ impl Feature for LastActivity {
         &[Xep(12, "2.0")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::Host, "query", ns::LAST_ACTIVITY),
             (To::OwnAccount, "query", ns::LAST_ACTIVITY),
@@ -43,11 +43,11 @@ impl Feature for LastActivity {
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.to {
             To::Host if request.is_set() => Err(errors::wrong_type()),
             To::Host => Ok(Some(seconds(self.started.elapsed().as_secs()))),
-            To::OwnAccount | To::AnyAccount => account(request).await,
+            To::OwnAccount | To::AnyAccount => account_activity(request).await,
         }
     }
 
@@ -66,26 +66,26 @@ impl Feature for LastActivity {
             && !may_see(account, from)
             && from.domain() != account.jid.domain()
         {
-            return FilterResult::Refuse(Condition::ServiceUnavailable.into());
+            return FilterResult::Reject(Condition::ServiceUnavailable.into());
         }
         FilterResult::Continue
     }
 }
 
 /// Returns an account's last activity if the sender may see its presence (§3).
-async fn account(request: &Request) -> Answer {
+async fn account_activity(request: &Request) -> IqResult {
     let account = match &request.account {
         Some(account) if !request.is_set() && may_see(account, request.from()) => account,
         Some(_) if request.is_set() && request.is_own() => return Err(errors::wrong_type()),
         _ => return Err(errors::hidden_account(request)),
     };
-    if request.is_own() || is_shown(&request.cx, &account.jid) {
+    if request.is_own() || is_visible(&request.cx, &account.jid) {
         return Ok(Some(seconds(0)));
     }
     last_logout(request, account).await
 }
 
-async fn last_logout(request: &Request, account: &Account) -> Answer {
+async fn last_logout(request: &Request, account: &Account) -> IqResult {
     let cx = &request.cx;
     let unavailable = |error| cx.unavailable("reading an account's last logout", &error);
     // Logout times are written along with the message log, so the latest one may still be buffered.

@@ -79,7 +79,7 @@ pub const LIMITS: &[&base::limits::Limit] = &[
 ];
 
 /// Creates the feature that provides PEP and each host's PubSub service.
-fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
+fn pubsub_feature(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
     let settings = settings.clone();
     pubsub::Pubsub::new(move || {
         let settings = settings.load();
@@ -93,7 +93,7 @@ fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
 /// Creates all features, in the order in which the router calls them.
 #[must_use]
 pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dyn Feature>> {
-    let pubsub = publish_subscribe(settings);
+    let pubsub = pubsub_feature(settings);
     let push_settings = settings.clone();
     let quota = Arc::default();
     vec![

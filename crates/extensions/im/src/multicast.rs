@@ -40,7 +40,7 @@ impl Feature for Multicast {
 
     fn disco(&self) -> Disco {
         Disco {
-            is_off: self.max_recipients() == 0,
+            is_disabled: self.max_recipients() == 0,
             host: &[ns::ADDRESSES],
             ..Disco::default()
         }
@@ -54,21 +54,21 @@ impl Feature for Multicast {
 impl router::Multicast for Multicast {
     fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Expanded, StanzaError>> {
         let max = self.max_recipients();
-        if max == 0 || !can_be_copied(flow.stanza.kind) {
+        if max == 0 || !can_multicast(flow.stanza.kind) {
             return None;
         }
         let copies = match Addresses::parse(&flow.stanza, max)? {
             Ok(addresses) => {
-                check(cx, flow, &addresses).map(|()| Box::new(addresses.into_copies(&flow.stanza)) as Expanded)
+                authorize(cx, flow, &addresses).map(|()| Box::new(addresses.into_copies(&flow.stanza)) as Expanded)
             }
-            Err(bad) => Err(refusal(bad, max)),
+            Err(error) => Err(to_stanza_error(error, max)),
         };
         Some(copies)
     }
 }
 
 /// Returns whether stanzas of this kind can be multicast. Subscriptions and probes always target a single contact.
-fn can_be_copied(kind: Kind) -> bool {
+fn can_multicast(kind: Kind) -> bool {
     match kind {
         Kind::Message(kind) => kind != MessageType::Error,
         Kind::Presence(kind) => matches!(kind, PresenceType::Available | PresenceType::Unavailable),
@@ -76,10 +76,10 @@ fn can_be_copied(kind: Kind) -> bool {
     }
 }
 
-fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
+fn authorize(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
     // Multicast would give spammers an amplifier, so allow only local and trusted senders.
     let mut senders = flow.stanza.from.iter();
-    if flow.sender.is_none() && !senders.any(|from| cx.trust_policy().trust_of_server(from) == Trust::Trusted) {
+    if flow.sender.is_none() && !senders.any(|from| cx.trust_policy().trust_for_server(from) == Trust::Trusted) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only users of this server may multicast; send a separate stanza to each recipient",
@@ -105,10 +105,10 @@ fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), Sta
 }
 
 /// Maps a parse failure to the stanza error specified in §9.
-fn refusal(bad: BadAddresses, max: usize) -> StanzaError {
-    match bad {
-        BadAddresses::Malformed => StanzaError::with_text(Condition::JidMalformed, bad.to_string()),
-        BadAddresses::TooLarge => StanzaError::with_text(Condition::NotAcceptable, bad.to_string()),
+fn to_stanza_error(error: BadAddresses, max: usize) -> StanzaError {
+    match error {
+        BadAddresses::Malformed => StanzaError::with_text(Condition::JidMalformed, error.to_string()),
+        BadAddresses::TooLarge => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
         BadAddresses::TooMany => StanzaError::with_text(
             Condition::NotAcceptable,
             format!("a stanza may have at most {max} recipients"),

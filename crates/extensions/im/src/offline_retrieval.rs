@@ -18,8 +18,8 @@ use protocol::{
     },
 };
 use router::{
-    Account, Answer, Context, Disco, Feature, IqPayload, LockError, LogCursor, Request, Session, To, Xep, async_trait,
-    read_stored,
+    Account, Context, Disco, Feature, IqPayload, IqResult, LockError, LogCursor, Request, Session, To, Xep,
+    async_trait, read_stored,
 };
 use storage::{LOG_PAGE_BYTES, LogId, ServerClock, StoredMessage};
 
@@ -50,7 +50,7 @@ impl Feature for OfflineRetrieval {
         &[Xep(13, "1.3")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::OwnAccount, "offline", ns::OFFLINE)]
     }
 
@@ -61,7 +61,7 @@ impl Feature for OfflineRetrieval {
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let command = OfflineRequest::parse(&request.payload, request.is_set())?;
         let (session, list) = self.list(request).await?;
         let cx = &request.cx;
@@ -74,7 +74,7 @@ impl Feature for OfflineRetrieval {
         Ok(None)
     }
 
-    async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
+    async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
         if node != ns::OFFLINE || request.to != To::OwnAccount {
             return None;
         }
@@ -115,12 +115,12 @@ impl OfflineRetrieval {
     fn add(&self, cx: &Context, session: &Arc<Session>, rows: Vec<StoredMessage>) -> List {
         let mut lists = self.lists.lock();
         let list = lists.entry(session.generation).or_insert_with(|| {
-            tokio::spawn(return_at_end(self.lists.clone(), cx.clone(), session.clone()));
+            tokio::spawn(requeue_on_session_end(self.lists.clone(), cx.clone(), session.clone()));
             List::new()
         });
         for row in rows {
-            let sender: Option<Jid> = row.peer_address().parse().ok();
-            if cx.blocklist().refuses_row(&row) {
+            let sender: Option<Jid> = row.peer_jid().parse().ok();
+            if cx.blocklist().rejects_row(&row) {
                 cx.discard_message(session, row.id);
             } else if is_blocked(&session.account, sender.as_ref()) {
                 delete(cx, session, row.id);
@@ -135,7 +135,7 @@ impl OfflineRetrieval {
         for id in messages {
             delete(cx, session, *id);
         }
-        self.quota.forget(session.account.id);
+        self.quota.invalidate(session.account.id);
         if let Some(list) = self.lists.lock().get_mut(&session.generation) {
             for id in messages {
                 list.remove(id);
@@ -163,7 +163,7 @@ fn delete(cx: &Context, session: &Session, id: LogId) {
 }
 
 /// Waits for the session to end, then returns its remaining messages to the offline queue.
-async fn return_at_end(lists: Lists, cx: Context, session: Arc<Session>) {
+async fn requeue_on_session_end(lists: Lists, cx: Context, session: Arc<Session>) {
     session.ended().await;
     let list = lists.lock().remove(&session.generation).unwrap_or_default();
     if list.is_empty() {
@@ -198,7 +198,7 @@ fn count(list: &List) -> Element {
         node: Some(ns::OFFLINE.to_owned()),
         identities: vec![identity("automation", "message-list")],
         features: vec![ns::OFFLINE.to_owned()],
-        forms: vec![Form::of_type(FormKind::Result, ns::OFFLINE).field(number)],
+        forms: vec![Form::with_form_type(FormKind::Result, ns::OFFLINE).field(number)],
     };
     info.to_element()
 }

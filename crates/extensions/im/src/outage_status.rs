@@ -29,7 +29,7 @@ impl OutageStatus {
             return None;
         }
         let field = Field::new("external-status-addresses", FieldKind::ListMulti).values_from(files);
-        let form = Form::of_type(FormKind::Result, ns::OUTAGE_STATUS).field(field);
+        let form = Form::with_form_type(FormKind::Result, ns::OUTAGE_STATUS).field(field);
         Some(form.to_element())
     }
 }

@@ -1,7 +1,7 @@
 //! XEP-0199: XMPP Ping.
 
 use protocol::ns;
-use router::{Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 
 /// Replies to pings with an empty result.
 pub(crate) struct Ping;
@@ -16,11 +16,11 @@ impl Feature for Ping {
         &[Xep(199, "2.0.1")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::Host, "ping", ns::PING), (To::OwnAccount, "ping", ns::PING)]
     }
 
-    async fn answer(&self, _request: &Request) -> Answer {
+    async fn handle_iq(&self, _request: &Request) -> IqResult {
         Ok(None)
     }
 }

@@ -11,8 +11,8 @@ use router::{
 };
 
 use crate::contact::audience::{
-    self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, hide_local, is_shown, is_shown_to,
-    may_see, probe, send_to_session, show, show_local, unavailable,
+    self, PRESENCE, addressed, available_sessions, broadcast, broadcast_cost, fetch_presence, hide_local, is_visible,
+    is_visible_to, may_see, probe, send_to_session, show, show_local, unavailable,
 };
 use node_loss::RemoteDirected;
 
@@ -53,11 +53,11 @@ impl Feature for Presence {
     }
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
-        ended(cx, session).await;
+        handle_session_end(cx, session).await;
     }
 
     async fn session_joined(&self, cx: &Context, session: &Arc<Session>) {
-        tell_joined_nodes(cx, session);
+        exchange_presence_with_peers(cx, session);
     }
 
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
@@ -72,7 +72,7 @@ impl Feature for Presence {
         if let (Kind::Presence(PresenceType::Unavailable), Some(viewer)) = (stanza.kind, &stanza.to) {
             return hide_local(cx, account, viewer).await;
         }
-        answer_node(cx, account, stanza).await;
+        handle_node_probe(cx, account, stanza).await;
     }
 
     fn connect(self: Arc<Self>, ports: &mut Ports) {
@@ -84,8 +84,8 @@ impl Feature for Presence {
 impl PresenceHandler for Presence {
     async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
         match stanza.kind {
-            Kind::Presence(PresenceType::Unavailable) => sent_unavailable(cx, session, stanza).await,
-            _ => sent_available(cx, session, stanza).await,
+            Kind::Presence(PresenceType::Unavailable) => handle_unavailable(cx, session, stanza).await,
+            _ => handle_available(cx, session, stanza).await,
         }
     }
 
@@ -95,7 +95,7 @@ impl PresenceHandler for Presence {
         account: Option<&Arc<Account>>,
         stanza: Stanza,
     ) -> Result<(), StanzaError> {
-        probed(cx, account, stanza).await
+        handle_probe(cx, account, stanza).await
     }
 }
 
@@ -103,14 +103,14 @@ fn check_size(stanza: &Stanza) -> FilterResult {
     if !matches!(stanza.kind, Kind::Presence(_)) || stanza.size() <= PRESENCE_BYTES_MAX {
         return FilterResult::Continue;
     }
-    FilterResult::Refuse(StanzaError::with_text(
+    FilterResult::Reject(StanzaError::with_text(
         Condition::PolicyViolation,
         format!("presence must not exceed {PRESENCE_BYTES_MAX} bytes"),
     ))
 }
 
 /// Handles available presence from a client, whether broadcast (§4.2.2, §4.4.2) or directed (§4.6.3).
-async fn sent_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
+async fn handle_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
     let priority = priority(&stanza)?;
     if stanza.to.is_some() && session.is_invisible() {
         let text = "you are invisible; become visible to join a room or share your presence";
@@ -135,11 +135,11 @@ async fn sent_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) ->
 
 /// Parses the priority, an integer from -128 to 127 that defaults to 0 (§4.7.2.3).
 fn priority(stanza: &Stanza) -> Result<i8, StanzaError> {
-    let wrong = |_| StanzaError::with_text(Condition::BadRequest, "the priority must be a number from -128 to 127");
+    let invalid = |_| StanzaError::with_text(Condition::BadRequest, "the priority must be a number from -128 to 127");
     let mut priorities = stanza.children.iter().filter(|child| child.is("priority", ns::CLIENT));
     match (priorities.next(), priorities.next()) {
         (None, _) => Ok(0),
-        (Some(priority), None) => priority.text().trim().parse().map_err(wrong),
+        (Some(priority), None) => priority.text().trim().parse().map_err(invalid),
         (Some(_), Some(_)) => Err(StanzaError::with_text(
             Condition::BadRequest,
             "presence must not have more than one priority element",
@@ -164,7 +164,7 @@ async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> 
 
 /// Sends presence to the account's own available sessions, including the sender (§4.2.2).
 fn send_to_own_sessions(cx: &Context, account: &Account, presence: &Stanza) {
-    for session in available(cx, &account.jid) {
+    for session in available_sessions(cx, &account.jid) {
         send_to_session(&session, addressed(presence, &account.jid));
     }
     cx.send_presence_to_nodes(presence, std::slice::from_ref(&account.jid));
@@ -172,7 +172,7 @@ fn send_to_own_sessions(cx: &Context, account: &Account, presence: &Stanza) {
 
 /// Fetches presence from the account's other sessions and its contacts for a newly available session (§4.3).
 async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
-    for other in available(cx, &session.account.jid) {
+    for other in available_sessions(cx, &session.account.jid) {
         if other.generation != session.generation
             && let Some(presence) = other.presence()
         {
@@ -185,7 +185,7 @@ async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
 
 /// Exchanges presence between `session` and users on other nodes after this node joins a cluster, as if both sides had
 /// just become available.
-fn tell_joined_nodes(cx: &Context, session: &Session) {
+fn exchange_presence_with_peers(cx: &Context, session: &Session) {
     let Some(presence) = session.presence() else { return };
     let account = &session.account;
     let mut audience = vec![account.jid.clone()];
@@ -200,10 +200,10 @@ fn tell_joined_nodes(cx: &Context, session: &Session) {
 
 /// Responds to a probe from any node with the presence of the account's local sessions, if the sender may see it. A
 /// probe with a recipient targets only that session.
-async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
+async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) {
     if let (Some(from), Some(to)) = (&probe.from, &probe.to) {
         if cx.local_sessions(&account.jid).iter().any(|session| session.jid == *to) {
-            answer_stranger(cx, account, from, to).await;
+            handle_stranger_probe(cx, account, from, to).await;
         }
         return;
     }
@@ -228,7 +228,7 @@ async fn answer_node(cx: &Context, account: &Arc<Account>, probe: Stanza) {
 }
 
 /// Handles unavailable presence from a client, whether broadcast (§4.5.2) or directed (§4.6.3).
-async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
+async fn handle_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
     if let Some(to) = &stanza.to {
         session.remove_directed(to);
         cx.send(stanza).await;
@@ -248,7 +248,7 @@ async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Re
 }
 
 /// Sends unavailable presence on behalf of a session that ended without doing so (§4.5.2).
-async fn ended(cx: &Context, session: &Session) {
+async fn handle_session_end(cx: &Context, session: &Session) {
     let was_available = session.set_unavailable();
     broadcast_unavailable(cx, session, &unavailable(&session.jid), was_available).await;
     if (was_available || !session.has_been_available()) && !session.is_invisible() {
@@ -267,7 +267,7 @@ async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza,
     }
     cx.broadcast_presence(stanza, informed.clone()).await;
     let directed = session.take_directed();
-    session.add_cost(copies_cost(stanza, informed.len() + directed.len()));
+    session.add_cost(broadcast_cost(stanza, informed.len() + directed.len()));
     for to in directed {
         if !informed.contains(to.bare_str()) {
             cx.send(addressed(stanza, &to)).await;
@@ -278,7 +278,7 @@ async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza,
 /// Records the logout time and status, unless the account still has a visible session. To contacts, going invisible
 /// counts as logging out.
 pub(crate) fn record_last_logout(cx: &Context, account: &Account, status: &str) {
-    if account.is_anonymous || is_shown(cx, &account.jid) {
+    if account.is_anonymous || is_visible(cx, &account.jid) {
         return;
     }
     let end = status.floor_char_boundary(STATUS_BYTES_MAX);
@@ -286,7 +286,7 @@ pub(crate) fn record_last_logout(cx: &Context, account: &Account, status: &str) 
 }
 
 /// Responds to a probe (§4.3.2). An unauthorized sender gets the same response as for a nonexistent account.
-async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> Result<(), StanzaError> {
+async fn handle_probe(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> Result<(), StanzaError> {
     let (Some(from), Some(to)) = (probe.from, probe.to) else {
         return Ok(());
     };
@@ -300,7 +300,7 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
                 cx.send(unsubscribed(&from, &to)).await;
             }
         }
-        Some(account) if !is_shown_to(cx, &account.jid, &from) => {
+        Some(account) if !is_visible_to(cx, &account.jid, &from) => {
             let unavailable = Stanza::presence(PresenceType::Unavailable);
             cx.send(unavailable.from(to.to_bare()).to(from)).await;
         }
@@ -312,18 +312,18 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
 
 /// Responds to a probe from a sender who may not see the account's presence (§4.6.6). If the session has sent it
 /// directed presence, as it would to a room, the response is an available presence with no details.
-async fn answer_stranger(cx: &Context, account: &Account, from: &Jid, to: &Jid) {
+async fn handle_stranger_probe(cx: &Context, account: &Account, from: &Jid, to: &Jid) {
     let sessions = cx.local_sessions(&account.jid);
     let is_directed = sessions
         .iter()
         .any(|session| session.jid == *to && session.has_directed(from));
-    let answer = if is_directed {
+    let response = if is_directed {
         let available = Stanza::presence(PresenceType::Available);
         available.from(to.clone()).to(from.clone())
     } else {
         unsubscribed(from, to)
     };
-    cx.send(answer).await;
+    cx.send(response).await;
 }
 
 /// Builds the response to a probe from a non-subscriber.
@@ -337,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_priority_is_an_integer_from_minus_128_to_127() {
+    fn priority_must_be_integer_in_range() {
         for (xml, expected) in [
             ("", Some(0)),
             ("<priority>5</priority>", Some(5)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, StanzaError, ns, stream::tree};
 use pubsub::Pubsub;
-use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, errors};
 
@@ -34,11 +34,11 @@ impl Feature for Private {
         &[Xep(49, "1.2")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::OwnAccount, "query", ns::PRIVATE)]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let account = errors::owner(request)?;
         let elements: Vec<&Element> = request.payload.elements().collect();
         if elements.iter().any(|element| !has_own_namespace(element)) {
@@ -53,10 +53,7 @@ impl Feature for Private {
                 Condition::BadRequest,
                 "only one element can be requested at a time",
             )),
-            (true, []) => Err(StanzaError::with_text(
-                Condition::NotAcceptable,
-                "no element to store",
-            )),
+            (true, []) => Err(StanzaError::with_text(Condition::NotAcceptable, "no element to store")),
             (true, elements) => set(self, request, account, elements).await,
         }
     }
@@ -69,10 +66,10 @@ impl Feature for Private {
     }
 }
 
-async fn get(feature: &Private, request: &Request, account: &Account, wanted: &Element) -> Answer {
+async fn get(feature: &Private, request: &Request, account: &Account, wanted: &Element) -> IqResult {
     let cx = &request.cx;
     if is_bookmarks(wanted) {
-        feature.pubsub.note_bookmarks_read(request).await?;
+        feature.pubsub.record_bookmarks_read(request).await?;
     }
     let xml = cx.storage().private().get(account.id, &wanted.name, &wanted.ns).await;
     let xml = xml.map_err(|error| cx.unavailable("reading private XML", &error))?;
@@ -82,14 +79,14 @@ async fn get(feature: &Private, request: &Request, account: &Account, wanted: &E
     Ok(Some(Element::new("query", ns::PRIVATE).child(stored)))
 }
 
-async fn set(feature: &Private, request: &Request, account: &Arc<Account>, elements: &[&Element]) -> Answer {
+async fn set(feature: &Private, request: &Request, account: &Arc<Account>, elements: &[&Element]) -> IqResult {
     let cx = &request.cx;
     let max_bytes = feature.settings.load().private.max_bytes;
     // If the request repeats an element, the last one wins.
     let mut bookmarks = None;
     if let Some(list) = elements.iter().rev().find(|element| is_bookmarks(element)) {
         feature.pubsub.lock(request, account).await;
-        bookmarks = Some(feature.pubsub.complete_bookmarks(request, account, list).await?);
+        bookmarks = Some(feature.pubsub.reconcile_bookmarks(request, account, list).await?);
     }
 
     let others = elements.iter().copied().filter(|element| !is_bookmarks(element));

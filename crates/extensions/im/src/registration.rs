@@ -8,7 +8,7 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::register::{Register, SubmittedForm, registration_form},
 };
-use router::{Answer, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use router::{Disco, Feature, IqPayload, IqResult, Request, Session, To, Xep, async_trait};
 use storage::PushDevice;
 
 use crate::{LiveSettings, contact::audience::send_to_session, errors};
@@ -43,7 +43,7 @@ impl Feature for Registration {
         &[Xep(77, "2.4")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::Host, "query", ns::REGISTER),
             (To::OwnAccount, "query", ns::REGISTER),
@@ -52,12 +52,12 @@ impl Feature for Registration {
 
     fn disco(&self) -> Disco {
         Disco {
-            is_off: !self.is_enabled(),
+            is_disabled: !self.is_enabled(),
             ..Disco::default()
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let session = registrant(request)?.clone();
         match Register::parse(&request.payload, request.is_set())? {
             Register::GetForm => Ok(Some(registration_form(
@@ -68,7 +68,7 @@ impl Feature for Registration {
                 Condition::NotAllowed,
                 "this login is for chat only: it cannot change or remove the account",
             )),
-            Register::Submit(filled) => self.change_password(request, &session, &filled).await,
+            Register::Submit(form) => self.change_password(request, &session, &form).await,
             Register::Remove => self.remove(request, &session).await,
         }
     }
@@ -79,14 +79,17 @@ fn registrant(request: &Request) -> Result<&Arc<Session>, StanzaError> {
     let Some(session) = &request.sender else {
         return Err(errors::hidden_account(request));
     };
-    let is_home = request
+    let is_own_host = request
         .stanza
         .to
         .as_ref()
         .is_none_or(|to| to.domain() == session.jid.domain());
-    match (session.account.is_anonymous, is_home) {
+    match (session.account.is_anonymous, is_own_host) {
         (false, true) => Ok(session),
-        (true, _) => Err(StanzaError::with_text(Condition::NotAllowed, "guests do not have an account")),
+        (true, _) => Err(StanzaError::with_text(
+            Condition::NotAllowed,
+            "guests do not have an account",
+        )),
         (_, false) => Err(StanzaError::with_text(
             Condition::RegistrationRequired,
             "your account is on a different server",
@@ -96,7 +99,7 @@ fn registrant(request: &Request) -> Result<&Arc<Session>, StanzaError> {
 
 impl Registration {
     /// Changes the account's password (§3.3).
-    async fn change_password(&self, request: &Request, session: &Session, filled: &SubmittedForm) -> Answer {
+    async fn change_password(&self, request: &Request, session: &Session, form: &SubmittedForm) -> IqResult {
         if !self.settings.load().registration.password_change {
             return Err(Condition::NotAllowed.into());
         }
@@ -106,8 +109,8 @@ impl Registration {
                 "a password can only be changed over an encrypted connection",
             ));
         }
-        let named = Jid::from_parts(Some(&filled.username), session.jid.domain(), None);
-        if named.as_ref() != Ok(&session.account.jid) {
+        let target = Jid::from_parts(Some(&form.username), session.jid.domain(), None);
+        if target.as_ref() != Ok(&session.account.jid) {
             return Err(StanzaError::with_text(
                 Condition::NotAllowed,
                 "you can only change the password of your own account",
@@ -119,8 +122,8 @@ impl Registration {
         let role = role.map_err(|error| request.cx.unavailable("changing a password", &error))?;
         let name = session.jid.local().unwrap_or_default();
         self.authenticator
-            .check_new_password(name, &filled.password, role.is_some())
-            .map_err(|error| refusal(request, &error))?;
+            .check_new_password(name, &form.password, role.is_some())
+            .map_err(|error| to_stanza_error(request, &error))?;
 
         let _credentials = session.credentials_lock().await;
         let version = session.credentials_version();
@@ -130,8 +133,8 @@ impl Registration {
         };
         let changed = self
             .authenticator
-            .change_own_password(id, version, &device, &filled.password);
-        let version = changed.await.map_err(|error| refusal(request, &error))?;
+            .change_own_password(id, version, &device, &form.password);
+        let version = changed.await.map_err(|error| to_stanza_error(request, &error))?;
         session.set_credentials_version(version);
         request
             .cx
@@ -141,7 +144,7 @@ impl Registration {
     }
 
     /// Sends the IQ result, then closes all of the account's streams and deletes it (§3.2).
-    async fn remove(&self, request: &Request, session: &Session) -> Answer {
+    async fn remove(&self, request: &Request, session: &Session) -> IqResult {
         if !self.settings.load().registration.account_removal {
             return Err(Condition::NotAllowed.into());
         }
@@ -161,12 +164,12 @@ impl Registration {
         if let Err(error) = storage.accounts().delete(account.id).await {
             tracing::error!(target: "registration", %error, "failed to delete account at its user's request");
         }
-        cx.forget_account(&account.jid);
+        cx.invalidate_account(&account.jid);
         Ok(None)
     }
 }
 
-fn refusal(request: &Request, error: &PasswordError) -> StanzaError {
+fn to_stanza_error(request: &Request, error: &PasswordError) -> StanzaError {
     match error {
         PasswordError::Storage(error) => request.cx.unavailable("changing a password", error),
         PasswordError::Busy => StanzaError::with_text(Condition::ResourceConstraint, error.to_string()),

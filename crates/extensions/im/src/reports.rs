@@ -30,8 +30,8 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
         stored.push(Report {
             id: cx.storage().log().next_id(),
             jid: report.jid.to_string(),
-            reason: cut(report.reason, REASON_BYTES_MAX),
-            text: cut(report.text, TEXT_BYTES_MAX),
+            reason: truncate(report.reason, REASON_BYTES_MAX),
+            text: truncate(report.text, TEXT_BYTES_MAX),
         });
     }
     if stored.is_empty() {
@@ -43,7 +43,7 @@ pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
     }
 }
 
-fn cut(mut text: String, bytes: usize) -> String {
+fn truncate(mut text: String, bytes: usize) -> String {
     text.truncate(text.floor_char_boundary(bytes));
     text
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
 use router::{
-    Account, Answer, Contacts, Context, Feature, Features, IqPayload, Profile, Request, Session, Share, To, Xep,
-    async_trait,
+    Account, Contacts, Context, Feature, Features, IqPayload, IqResult, Profile, Request, Session, SharedSubscription,
+    To, Xep, async_trait,
 };
 use storage::{RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 
@@ -43,11 +43,11 @@ impl Feature for Roster {
         &[Xep(237, "1.3")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::OwnAccount, "query", ns::ROSTER)]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         if !request.is_set() {
             let session = request.sender.as_ref();
             let session = session.ok_or_else(|| errors::hidden_account(request))?;
@@ -81,12 +81,12 @@ impl Feature for Roster {
 
     /// Pushes a roster change made on another node.
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
-        push_order::push_announced(cx, account, &push).await;
+        push_order::push_peer_change(cx, account, &push).await;
     }
 }
 
 /// Returns the full roster (§2.1.4), or an empty result followed by the changes since the client's version (§2.6.3).
-async fn get(request: &Request, session: &Session) -> Answer {
+async fn get(request: &Request, session: &Session) -> IqResult {
     let account = &session.account;
     // Holding the lock orders later pushes after this response.
     let mut pushed = account.push_lock().await;
@@ -96,24 +96,24 @@ async fn get(request: &Request, session: &Session) -> Answer {
         return Ok(Some(Element::new("query", ns::ROSTER)));
     }
 
-    let known = request.payload.get("ver");
+    let client_version = request.payload.get("ver");
     let unavailable = |error| request.cx.unavailable("reading a roster", &error);
     let roster = request.cx.storage().roster();
     let fingerprint = account.shared_fingerprint();
-    let in_memory = in_memory(&request.cx, session, is_first).await;
-    let since = async |version| match &in_memory {
+    let cached = cached_roster(&request.cx, session, is_first).await;
+    let since = async |version| match &cached {
         Some(contacts) if contacts.version() == version => Ok(RosterSince::Changes(Vec::new())),
-        Some(_) if request.cx.storage().is_away() => Ok(RosterSince::Whole),
+        Some(_) if request.cx.storage().is_unavailable() => Ok(RosterSince::Full),
         _ => roster.since(account.id, version).await,
     };
-    if let Some((version, known_fingerprint)) = known.and_then(push::read_version)
+    if let Some((version, known_fingerprint)) = client_version.and_then(push::parse_version)
         && known_fingerprint == fingerprint
         && let RosterSince::Changes(changes) = since(version).await.map_err(unavailable)?
         && changes.len() <= MAX_PUSHES
     {
         let newest = changes.last().map_or(version, |(version, _)| *version);
-        push_order::begin(&request.cx, session, &mut pushed, newest);
-        request.keep(pushed);
+        push_order::set_baseline(&request.cx, session, &mut pushed, newest);
+        request.hold_lock(pushed);
         for (version, change) in changes {
             let item = push_order::changed_item(account, &change);
             request.send(push::item_push(
@@ -125,7 +125,7 @@ async fn get(request: &Request, session: &Session) -> Answer {
         return Ok(None);
     }
 
-    let (items, version) = match &in_memory {
+    let (items, version) = match &cached {
         Some(contacts) => {
             let mut items: Vec<RosterItem> = contacts.iter().map(|(_, item)| RosterItem::clone(item)).collect();
             items.sort_unstable_by(|one, other| one.jid.cmp(&other.jid));
@@ -133,8 +133,8 @@ async fn get(request: &Request, session: &Session) -> Answer {
         }
         None => roster.load(account.id).await.map_err(unavailable)?,
     };
-    push_order::begin(&request.cx, session, &mut pushed, version);
-    request.keep(pushed);
+    push_order::set_baseline(&request.cx, session, &mut pushed, version);
+    request.hold_lock(pushed);
 
     let mut view = account.shared_view();
     let version = push::version(version, view.fingerprint);
@@ -142,22 +142,26 @@ async fn get(request: &Request, session: &Session) -> Answer {
     let own: Vec<Element> = own
         .filter_map(|item| {
             view.contacts.remove(item.jid.as_str());
-            push::item_for_client(&item.jid, Some(item), &account.share(&item.jid))
+            push::item_for_client(&item.jid, Some(item), &account.shared_subscription(&item.jid))
         })
         .collect();
     let shared = view.contacts.iter();
     let shared = shared.filter_map(|(jid, share)| push::item_for_client(jid.as_str(), None, share));
     let query = Element::new("query", ns::ROSTER)
-        .maybe_attr("ver", known.map(|_| version))
+        .maybe_attr("ver", client_version.map(|_| version))
         .children_from(own.into_iter().chain(shared));
     Ok(Some(query))
 }
 
 /// Returns the cached roster if it can serve the request. That is the case for a session's first request, because login
 /// has just checked the version against the database, and whenever the database is unavailable.
-async fn in_memory(cx: &Context, session: &Session, is_first: bool) -> Option<Arc<Contacts>> {
-    let stored = if is_first { session.recent_roster_version() } else { None };
-    let is_database_down = cx.storage().is_away();
+async fn cached_roster(cx: &Context, session: &Session, is_first: bool) -> Option<Arc<Contacts>> {
+    let stored = if is_first {
+        session.recent_roster_version()
+    } else {
+        None
+    };
+    let is_database_down = cx.storage().is_unavailable();
     if stored.is_none() && !is_database_down {
         return None;
     }
@@ -168,7 +172,7 @@ async fn in_memory(cx: &Context, session: &Session, is_first: bool) -> Option<Ar
 /// Returns the subscription state that an administrator's request sets. Clients cannot set one (§2.1.2.5).
 fn forced_subscription(request: &Request) -> Option<Subscription> {
     if request.sender.is_some() {
-    return None;
+        return None;
     }
     let item = request.payload.find("item", ns::ROSTER)?;
     let all = [
@@ -187,12 +191,12 @@ async fn put(
     contact: &Jid,
     (details, subscription): (ItemDetails, Option<Subscription>),
     settings: &RosterSettings,
-) -> Answer {
+) -> IqResult {
     check_roster_limit(account, contact, settings)?;
-    let share = account.share(contact.as_str());
+    let share = account.shared_subscription(contact.as_str());
     let details = details.without_shared_groups(&share);
     let decide = |item: Option<&RosterItem>| {
-        if share.to && details.is_empty() && State::of(item) == State::default() {
+        if share.to && details.is_empty() && State::from_item(item) == State::default() {
             // The item adds nothing to what the shared group already provides.
             return RosterEdit::Remove;
         }
@@ -218,11 +222,11 @@ async fn put(
 ///
 /// Legacy items may hold a JID that is no longer valid, or the account's own JID. Removing those sends no
 /// cancellations.
-async fn remove(cx: &Context, account: &Account, address: &str) -> Answer {
+async fn remove(cx: &Context, account: &Account, address: &str) -> IqResult {
     let contact = bare_jid(address);
-    let normalised = contact.as_ref().map_or(address, Jid::as_str);
-    let mut edited = remove_item(cx, account, normalised).await?;
-    if edited.before.is_none() && normalised != address {
+    let normalized = contact.as_ref().map_or(address, Jid::as_str);
+    let mut edited = remove_item(cx, account, normalized).await?;
+    if edited.before.is_none() && normalized != address {
         edited = remove_item(cx, account, address).await?;
     }
     let (Some(before), None) = (&edited.before, &edited.after) else {
@@ -231,7 +235,7 @@ async fn remove(cx: &Context, account: &Account, address: &str) -> Answer {
     if let Ok(contact) = &contact
         && *contact != account.jid
     {
-        end_subscriptions(cx, account, contact, State::of(Some(before))).await;
+        end_subscriptions(cx, account, contact, State::from_item(Some(before))).await;
     }
     Ok(None)
 }
@@ -246,7 +250,7 @@ async fn remove_item(cx: &Context, account: &Account, address: &str) -> Result<R
 
 /// Returns the error for removing a contact that comes from a shared group or does not exist.
 fn not_removable(account: &Account, contact: &Jid) -> StanzaError {
-    let share = account.share(contact.as_str());
+    let share = account.shared_subscription(contact.as_str());
     match share.groups.first() {
         Some(group) => StanzaError::with_text(
             Condition::NotAllowed,
@@ -265,7 +269,7 @@ struct ItemDetails {
 
 impl ItemDetails {
     /// Strips the name and groups that come from shared groups, so that they keep tracking later changes there.
-    fn without_shared_groups(mut self, share: &Share) -> Self {
+    fn without_shared_groups(mut self, share: &SharedSubscription) -> Self {
         self.groups.retain(|group| !share.groups.contains(group));
         if self.name == share.name {
             self.name.clear();
@@ -291,18 +295,18 @@ impl Edit {
     fn parse(query: &Element, account: &Account, settings: &RosterSettings) -> Result<Self, StanzaError> {
         let mut items = query.elements();
         let (Some(item), None) = (items.next().filter(|item| item.is("item", ns::ROSTER)), items.next()) else {
-            return Err(bad("a roster set must contain exactly one item"));
+            return Err(bad_request("a roster set must contain exactly one item"));
         };
-        let address = item.get("jid").ok_or_else(|| bad("the item has no jid"))?;
+        let address = item.get("jid").ok_or_else(|| bad_request("the item has no jid"))?;
         if item.get("subscription") == Some("remove") {
             return Ok(Self::Remove(address.to_owned()));
         }
-        let contact = contact(address, account)?;
+        let contact = parse_contact(address, account)?;
         let name = item.get("name").unwrap_or_default().to_owned();
         if name.len() > settings.name_bytes {
-            return Err(too_much("the name", settings.name_bytes, "bytes"));
+            return Err(limit_exceeded("the name", settings.name_bytes, "bytes"));
         }
-        let groups = groups(item, settings)?;
+        let groups = parse_groups(item, settings)?;
         Ok(Self::Put(contact, ItemDetails { name, groups }))
     }
 }
@@ -315,7 +319,7 @@ fn bare_jid(address: &str) -> Result<Jid, StanzaError> {
 }
 
 /// Parses the JID of a contact to add or update, rejecting the account's own.
-fn contact(address: &str, account: &Account) -> Result<Jid, StanzaError> {
+fn parse_contact(address: &str, account: &Account) -> Result<Jid, StanzaError> {
     let contact = bare_jid(address)?;
     if contact == account.jid {
         return Err(StanzaError::with_text(
@@ -326,35 +330,42 @@ fn contact(address: &str, account: &Account) -> Result<Jid, StanzaError> {
     Ok(contact)
 }
 
-fn groups(item: &Element, settings: &RosterSettings) -> Result<Vec<String>, StanzaError> {
+fn parse_groups(item: &Element, settings: &RosterSettings) -> Result<Vec<String>, StanzaError> {
     let mut groups: Vec<String> = Vec::new();
     for group in item.elements().filter(|child| child.is("group", ns::ROSTER)) {
         let name = group.own_text();
         if name.is_empty() {
-            return Err(StanzaError::with_text(Condition::NotAcceptable, "group name must not be empty"));
+            return Err(StanzaError::with_text(
+                Condition::NotAcceptable,
+                "group name must not be empty",
+            ));
         }
         if name.len() > settings.name_bytes {
-            return Err(too_much("a group name", settings.name_bytes, "bytes"));
+            return Err(limit_exceeded("a group name", settings.name_bytes, "bytes"));
         }
         if groups.len() >= settings.max_groups {
-            return Err(too_much("the contact", settings.max_groups, "groups"));
+            return Err(limit_exceeded("the contact", settings.max_groups, "groups"));
         }
         if groups.contains(&name) {
-            return Err(bad("duplicate group name"));
+            return Err(bad_request("duplicate group name"));
         }
         groups.push(name);
     }
     if groups.iter().map(String::len).sum::<usize>() > MAX_GROUPS_BYTES {
-        return Err(too_much("a contact's combined group names", MAX_GROUPS_BYTES, "bytes"));
+        return Err(limit_exceeded(
+            "a contact's combined group names",
+            MAX_GROUPS_BYTES,
+            "bytes",
+        ));
     }
     Ok(groups)
 }
 
-fn bad(what: &'static str) -> StanzaError {
-    StanzaError::with_text(Condition::BadRequest, what)
+fn bad_request(text: &'static str) -> StanzaError {
+    StanzaError::with_text(Condition::BadRequest, text)
 }
 
-fn too_much(what: &str, limit: usize, unit: &str) -> StanzaError {
+fn limit_exceeded(what: &str, limit: usize, unit: &str) -> StanzaError {
     StanzaError::with_text(
         Condition::NotAcceptable,
         format!("{what} must not exceed {limit} {unit}"),

@@ -7,7 +7,7 @@ use protocol::{
 use router::{Feature, FilterResult, Flow, Phase, Side};
 
 /// Namespace for legacy delayed delivery (XEP-0091).
-const OLD_DELAY: &str = "jabber:x:delay";
+const LEGACY_DELAY: &str = "jabber:x:delay";
 
 /// Sanitizes stanzas on both the sending and the receiving side.
 pub(crate) struct Sanitize;
@@ -28,7 +28,7 @@ impl Feature for Sanitize {
 
     fn filter(&self, side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         match (side, phase) {
-            (_, Phase::Guard) => return refuse_forged_push(flow),
+            (_, Phase::Guard) => return reject_forged_push(flow),
             // In an IQ, these elements are requests rather than server annotations (see XEP-0013 §2.4).
             _ if matches!(flow.stanza.kind, Kind::Iq(_)) => {}
             (Side::Sending, _) => strip_sent(flow),
@@ -40,7 +40,7 @@ impl Feature for Sanitize {
 
 /// Rejects roster and blocklist IQs sent to a client by anyone but its own server. Only the server may push these lists
 /// (RFC 6121 §2.1.6), and no one may query a client for them.
-fn refuse_forged_push(flow: &Flow<'_>) -> FilterResult {
+fn reject_forged_push(flow: &Flow<'_>) -> FilterResult {
     let stanza = &flow.stanza;
     let is_push = matches!(stanza.kind, Kind::Iq(IqType::Get | IqType::Set))
         && stanza.to.as_ref().is_some_and(|to| !to.is_bare())
@@ -54,7 +54,7 @@ fn refuse_forged_push(flow: &Flow<'_>) -> FilterResult {
             .as_ref()
             .is_some_and(|account| stanza.from.as_ref() == Some(&account.jid));
     if is_push && !is_server {
-        return FilterResult::Refuse(Condition::ServiceUnavailable.into());
+        return FilterResult::Reject(Condition::ServiceUnavailable.into());
     }
     FilterResult::Continue
 }
@@ -77,11 +77,11 @@ fn strip_received(flow: &mut Flow<'_>) {
             .retain(|child| may_client_send_to_account(child, is_copy));
         return;
     }
-    let home = account.jid.domain();
+    let host = account.jid.domain();
     // Only this server can send from the account's domain.
-    let is_from_here = flow.stanza.from.as_ref().is_some_and(|from| from.domain() == home);
-    if !is_from_here {
-        flow.stanza.children.retain(|child| may_other_server_send(child, home));
+    let is_from_host = flow.stanza.from.as_ref().is_some_and(|from| from.domain() == host);
+    if !is_from_host {
+        flow.stanza.children.retain(|child| may_remote_server_send(child, host));
     }
 }
 
@@ -93,7 +93,7 @@ fn may_client_send(child: &mut Child, sender: &Jid) -> bool {
         "sent" | "received" => !child.is_in(ns::CARBONS),
         "offline" => !child.is_in(ns::OFFLINE),
         "result" => !child.ns().starts_with(ns::MAM_PREFIX),
-        "x" => !child.is_in(OLD_DELAY),
+        "x" => !child.is_in(LEGACY_DELAY),
         "delay" if child.is_in(ns::DELAY) => add_delay_sender(child, sender),
         _ => true,
     }
@@ -126,10 +126,10 @@ fn may_client_send_to_account(child: &Child, is_copy: bool) -> bool {
     }
 }
 
-/// Returns whether a remote server or a service may send `child` to an account on `home`. Elements that claim to
+/// Returns whether a remote server or a service may send `child` to an account on `host`. Elements that claim to
 /// originate from that host are not allowed.
-fn may_other_server_send(child: &Child, home: &str) -> bool {
-    let is_local = |jid: &Jid| jid.domain() == home;
+fn may_remote_server_send(child: &Child, host: &str) -> bool {
+    let is_local = |jid: &Jid| jid.domain() == host;
     match child.name() {
         "stanza-id" if child.is_in(ns::STANZA_IDS) => StanzaId::parse(child).is_some_and(|id| !is_local(&id.by)),
         "delay" if child.is_in(ns::DELAY) => {

@@ -15,10 +15,10 @@ use protocol::{
 };
 use pubsub::Pubsub;
 use router::{
-    Answer, Context, Disco, Feature, Flow, IqPayload, Registration, Request, Service, Session, To, Trust, Xep,
+    Context, Disco, Feature, Flow, IqPayload, IqResult, Registration, Request, Service, Session, To, Trust, Xep,
     async_trait,
 };
-use storage::{FoundPerson, PersonQuery, WithoutVcard};
+use storage::{FoundUser, UserSearchQuery, WithoutVcard};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard};
 
@@ -71,23 +71,23 @@ impl Feature for Search {
         &[Xep(55, "1.3")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::Host, "query", ns::SEARCH)]
     }
 
     fn disco(&self) -> Disco {
         Disco {
-            is_off: !self.is_enabled(),
+            is_disabled: !self.is_enabled(),
             ..Disco::default()
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         if !self.is_enabled() {
             return Err(Condition::ServiceUnavailable.into());
         }
         let host = request.stanza.to.as_ref().map_or("", Jid::domain);
-        let searcher = Searcher::check(&request.cx, request.from(), request.sender.as_deref(), host)?;
+        let searcher = Searcher::authorize(&request.cx, request.from(), request.sender.as_deref(), host)?;
         Ok(Some(match request.is_set() {
             true => self.directory.search(&searcher, &request.payload).await?,
             false => search_form(),
@@ -97,10 +97,10 @@ impl Feature for Search {
     async fn settings_changed(&self, cx: &Context) {
         let mut served = self.served.lock();
         let domains: Vec<String> = if self.is_enabled() {
-        let hosts = cx.hosts().list().into_iter();
-        hosts.map(|host| format!("{PREFIX}{host}")).collect()
+            let hosts = cx.hosts().list().into_iter();
+            hosts.map(|host| format!("{PREFIX}{host}")).collect()
         } else {
-        Vec::new()
+            Vec::new()
         };
 
         // Drop the registrations that a component has displaced, and register any domain that is free again.
@@ -140,14 +140,14 @@ impl Service for UserDirectory {
             .filter(|host| cx.hosts().contains(host));
         let host = host.ok_or(Condition::ServiceUnavailable)?;
 
-        let answer = match (payload.name(), payload.ns()) {
+        let response = match (payload.name(), payload.ns()) {
             ("query", ns::DISCO_INFO | ns::DISCO_ITEMS) if payload.attr("node").is_some() => {
                 return Err(Condition::ItemNotFound.into());
             }
             ("query", ns::DISCO_INFO) if is_get => info(),
             ("query", ns::DISCO_ITEMS) if is_get => Items::default().to_element(),
             ("query", ns::SEARCH) => {
-                let searcher = Searcher::check(cx, from, flow.sender.map(Arc::as_ref), host)?;
+                let searcher = Searcher::authorize(cx, from, flow.sender.map(Arc::as_ref), host)?;
                 match is_get {
                     true => short_search_form(),
                     false => self.search(&searcher, &payload.to_element()).await?,
@@ -155,7 +155,7 @@ impl Service for UserDirectory {
             }
             _ => return Err(Condition::ServiceUnavailable.into()),
         };
-        cx.send(stanza.result(Some(&answer))).await;
+        cx.send(stanza.result(Some(&response))).await;
         Ok(())
     }
 
@@ -182,25 +182,25 @@ impl Service for UserDirectory {
 impl UserDirectory {
     /// Runs a search and returns the matching users that are visible to `searcher`.
     async fn search(&self, searcher: &Searcher<'_>, payload: &Element) -> Result<Element, StanzaError> {
-        let wanted = SearchRequest::parse(payload)?;
+        let request = SearchRequest::parse(payload)?;
         let cx = searcher.cx;
         let host = cx.hosts().id(searcher.host).ok_or(Condition::ServiceUnavailable)?;
         if let Some(session) = searcher.session {
             session.add_cost(SEARCH_COST);
         }
 
-        let query = searcher.query(&wanted).await?;
+        let query = searcher.query(&request).await?;
         let vcards = cx.storage().vcards();
         let (mut found, mut checked, mut last) = (Vec::<(Jid, Names)>::new(), 0, None);
         while found.len() < RESULTS_MAX as usize && checked < CHECKED_MAX {
             let page = vcards.search(host, &query, last, RESULTS_MAX).await;
             let page = page.map_err(|error| cx.unavailable("searching for users", &error))?;
-            last = page.last().map(|person| person.account);
+            last = page.last().map(|user| user.account);
             let is_last_page = page.len() < RESULTS_MAX as usize;
             checked += page.len();
-            for person in page {
-                if let Some(jid) = self.shown_to(searcher, &person).await? {
-                    found.push((jid, person.names));
+            for user in page {
+                if let Some(jid) = self.visible_jid(searcher, &user).await? {
+                    found.push((jid, user.names));
                 }
             }
             if is_last_page {
@@ -208,14 +208,14 @@ impl UserDirectory {
             }
         }
         found.truncate(RESULTS_MAX as usize);
-        Ok(wanted.results(&found))
+        Ok(request.results(&found))
     }
 
     /// Returns the user's JID if `searcher` is allowed to read their vCard, whether or not they have one.
-    async fn shown_to(&self, searcher: &Searcher<'_>, person: &FoundPerson) -> Result<Option<Jid>, StanzaError> {
+    async fn visible_jid(&self, searcher: &Searcher<'_>, user: &FoundUser) -> Result<Option<Jid>, StanzaError> {
         let Searcher { cx, jid: reader, .. } = *searcher;
         let unavailable = |error| cx.unavailable("looking up an account", &error);
-        let Ok(jid) = Jid::from_parts(Some(&person.localpart), searcher.host, None) else {
+        let Ok(jid) = Jid::from_parts(Some(&user.localpart), searcher.host, None) else {
             return Ok(None);
         };
         let Some(account) = cx.find_account(&jid).await.map_err(unavailable)? else {
@@ -224,7 +224,7 @@ impl UserDirectory {
         let profile = account.profile(cx.storage()).await.map_err(unavailable)?;
         let audience = self.settings.load().vcard.audience;
         let is_shown = !profile.blocked().matches(reader) && may_read_vcard(&account, audience, reader);
-        Ok((is_shown && self.pubsub.shows_names(cx, reader, &account).await?).then_some(jid))
+        Ok((is_shown && self.pubsub.may_read_profile(cx, reader, &account).await?).then_some(jid))
     }
 }
 
@@ -239,42 +239,48 @@ struct Searcher<'a> {
 
 impl<'a> Searcher<'a> {
     /// Authorizes a requester, rejecting guests and untrusted remote users.
-    fn check(cx: &'a Context, jid: &'a Jid, session: Option<&'a Session>, host: &'a str) -> Result<Self, StanzaError> {
+    fn authorize(
+        cx: &'a Context,
+        jid: &'a Jid,
+        session: Option<&'a Session>,
+        host: &'a str,
+    ) -> Result<Self, StanzaError> {
         let may_search = match session {
             Some(session) => !session.account.is_anonymous,
             // Exclude rooms, which relay their occupants' requests.
-            None => cx.trust_policy().trust_of_server(jid) == Trust::Trusted && !cx.trust_policy().is_relay(jid),
+            None => cx.trust_policy().trust_for_server(jid) == Trust::Trusted && !cx.trust_policy().is_relay(jid),
         };
-        let refusal = || StanzaError::with_text(Condition::Forbidden, "only registered users of this server may search");
+        let rejection =
+            || StanzaError::with_text(Condition::Forbidden, "only registered users of this server may search");
         may_search
             .then_some(Self { cx, jid, session, host })
-            .ok_or_else(refusal)
+            .ok_or_else(rejection)
     }
 
     /// Builds the database query for a search request.
-    async fn query(&self, wanted: &SearchRequest) -> Result<PersonQuery, StanzaError> {
-        let [localpart, name, email] = wanted.any_of.clone();
+    async fn query(&self, request: &SearchRequest) -> Result<UserSearchQuery, StanzaError> {
+        let [localpart, name, email] = request.any_of.clone();
         // Users sometimes enter a complete JID instead of a username.
         let domain = format!("@{}", self.host);
         let localpart = localpart.map(|text| text.to_lowercase().trim_end_matches(&domain).to_owned());
-        let mut texts = localpart.iter().chain(&wanted.texts);
-        let whole_name = texts.find(|text| !text.is_empty()).cloned();
+        let mut texts = localpart.iter().chain(&request.all_of);
+        let exact_name = texts.find(|text| !text.is_empty()).cloned();
         // Users without a vCard have published nothing, so registering an account must not be enough to enumerate them.
         let without_vcard = match self.session.map(|session| &session.account) {
             Some(account) if account.jid.domain() != self.host => WithoutVcard::Hidden,
-            Some(account) if self.is_young(account).await? => WithoutVcard::Named(whole_name.unwrap_or_default()),
+            Some(account) if self.is_new_account(account).await? => WithoutVcard::Named(exact_name.unwrap_or_default()),
             _ => WithoutVcard::Shown,
         };
-        Ok(PersonQuery {
-            names: wanted.texts.clone(),
+        Ok(UserSearchQuery {
+            names: request.all_of.clone(),
             any_of: [localpart, name, email],
             without_vcard,
         })
     }
 
-    async fn is_young(&self, account: &router::Account) -> Result<bool, StanzaError> {
-        let is_young = self.cx.is_young(account).await;
-        is_young.map_err(|error| self.cx.unavailable("looking up an account", &error))
+    async fn is_new_account(&self, account: &router::Account) -> Result<bool, StanzaError> {
+        let is_new = self.cx.is_new_account(account).await;
+        is_new.map_err(|error| self.cx.unavailable("looking up an account", &error))
     }
 }
 

@@ -378,7 +378,7 @@ pub struct ExternalServiceSettings {
 pub struct OutageStatusSettings {
     /// URLs of JSON files that clients check for outage information when they cannot connect (XEP-0455). Serve these
     /// files from a different machine.
-    #[property("outage_status.files", "Outage status files", list = WEB_ADDRESSES)]
+    #[property("outage_status.files", "Outage status files", list = HTTP_URLS)]
     #[effects(none)]
     pub files: Vec<String>,
 }
@@ -443,7 +443,7 @@ const URIS: Check = Check {
         is_uri && text.len() <= 1000 && !text.contains(|character: char| character.is_control() || character == ' ')
     },
 };
-const WEB_ADDRESSES: Check = Check {
+const HTTP_URLS: Check = Check {
     allowed: StaticText("URLs starting with https: or http:"),
     is_allowed: |text| {
         let is_web = text.starts_with("https://") || text.starts_with("http://");

@@ -8,7 +8,7 @@ use std::{
 
 use protocol::{Element, Jid, StreamCondition, StreamError, ns};
 use router::{
-    Account, Affected, Answer, Context, Feature, IqPayload, Request, Session, SharingChange, To, async_trait,
+    Account, Affected, Context, Feature, IqPayload, IqResult, Request, Session, SharingChange, To, async_trait,
 };
 
 use crate::{
@@ -29,12 +29,12 @@ impl Feature for SharedRosters {
         "shared_rosters"
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::OwnAccount, "sharedgroup", ns::SHARED_GROUPS)]
     }
 
     // COMPAT(Spark, 3.0): sends this query at startup and makes the returned groups read-only.
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         if request.is_set() {
             return Err(errors::wrong_type());
         }
@@ -84,7 +84,7 @@ async fn announce_change(cx: &Context, change: &SharingChange) {
     }
 
     for account in accounts.values() {
-        account.show(cx, change).await;
+        account.update_presence(cx, change).await;
     }
 }
 
@@ -117,12 +117,12 @@ impl AffectedAccount<'_> {
             .iter()
             .filter_map(|jid| {
                 let item = contacts.get(jid.as_str()).map(Arc::as_ref);
-                let [was, is] = [&change.before, &change.after].map(|index| {
-                    push::item_for_client(jid.as_str(), item, &index.share(self.bare_jid(), jid.as_str()))
+                let [before, after] = [&change.before, &change.after].map(|index| {
+                    push::item_for_client(jid.as_str(), item, &index.subscription(self.bare_jid(), jid.as_str()))
                 });
-                match is {
-                    Some(is) => (was.as_ref() != Some(&is)).then_some(is),
-                    None => was.map(|_| push::removed_item(jid.as_str())),
+                match after {
+                    Some(after) => (before.as_ref() != Some(&after)).then_some(after),
+                    None => before.map(|_| push::removed_item(jid.as_str())),
                 }
             })
             .collect();
@@ -174,7 +174,7 @@ impl AffectedAccount<'_> {
 
     /// Sends presence to accounts that now see this one, unavailable presence to those that no longer do, and probes
     /// for the accounts that this one now sees.
-    async fn show(&self, cx: &Context, change: &SharingChange) {
+    async fn update_presence(&self, cx: &Context, change: &SharingChange) {
         let changes = self.changes(cx, change);
         for session in &self.sessions {
             if let Some(presence) = session.shown_presence() {
@@ -208,12 +208,12 @@ impl AffectedAccount<'_> {
         for other in others.into_iter().filter(|other| !blocked.matches(other)) {
             let (me, bare) = (self.bare_jid(), other.as_str());
             // A subscription in the personal roster is unaffected by group changes.
-            let own = State::of(contacts.get(bare).map(Arc::as_ref));
-            let [was, is] = [&change.before, &change.after].map(|index| index.share(me, bare));
-            if !own.to && !was.to && is.to {
+            let own = State::from_item(contacts.get(bare).map(Arc::as_ref));
+            let [before, after] = [&change.before, &change.after].map(|index| index.subscription(me, bare));
+            if !own.to && !before.to && after.to {
                 changes.newly_seen.push(other.clone());
             }
-            match (was.from, is.from) {
+            match (before.from, after.from) {
                 _ if own.from => {}
                 (false, true) => changes.shown.push(other),
                 (true, false) => changes.hidden.push(other),

@@ -17,10 +17,10 @@ use crate::{
     LiveSettings, RosterSettings,
     contact::{
         Outcome, SharedContactRule, State,
-        audience::{available, hide, send_to_session, show},
+        audience::{available_sessions, hide, send_to_session, show},
         check_roster_limit, end_subscriptions, push,
         push_order::{self, StoredEdit},
-        requests::{self, RequestsForNobody},
+        requests::{self, MissingAccountRequests},
         roster_quota,
     },
     errors,
@@ -29,14 +29,14 @@ use crate::{
 /// Handles subscription stanzas and stores requests until the user responds.
 pub(crate) struct Subscription {
     settings: LiveSettings,
-    for_nobody: RequestsForNobody,
+    missing_account_requests: MissingAccountRequests,
 }
 
 impl Subscription {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
-            for_nobody: RequestsForNobody::default(),
+            missing_account_requests: MissingAccountRequests::default(),
         })
     }
 }
@@ -77,7 +77,7 @@ impl Feature for Subscription {
 #[async_trait]
 impl PresenceHandler for Subscription {
     async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
-        self.sent(cx, session, stanza).await
+        self.handle_outbound(cx, session, stanza).await
     }
 
     async fn presence_received(
@@ -87,23 +87,23 @@ impl PresenceHandler for Subscription {
         stanza: Stanza,
     ) -> Result<(), StanzaError> {
         match account {
-            Some(account) if !account.is_anonymous => self.received(cx, account, stanza).await,
-            _ => self.received_by_nobody(cx, &stanza),
+            Some(account) if !account.is_anonymous => self.handle_inbound(cx, account, stanza).await,
+            _ => self.handle_inbound_for_missing_account(cx, &stanza),
         }
     }
 }
 
 #[async_trait]
 impl Subscriptions for Subscription {
-    async fn account_invited(&self, cx: &Context, new: &Arc<Account>, inviter: &Arc<Account>) {
+    async fn account_invited(&self, cx: &Context, invitee: &Arc<Account>, inviter: &Arc<Account>) {
         let settings = self.settings.load().roster.clone();
-        for (account, contact) in [(new, &inviter.jid), (inviter, &new.jid)] {
+        for (account, contact) in [(invitee, &inviter.jid), (inviter, &invitee.jid)] {
             subscribe_both(cx, account, contact, &settings).await;
         }
     }
 
     async fn contact_removed(&self, cx: &Context, account: &Arc<Account>, contact: &Jid) {
-        end_with_contact(cx, account, contact).await;
+        end_subscriptions_with_removed_contact(cx, account, contact).await;
     }
 }
 
@@ -113,7 +113,7 @@ const WRITE_COST: usize = 2048;
 
 impl Subscription {
     /// Handles a subscription stanza from a client (§3.1.2, §3.1.5, §3.2.2, §3.3.2, §3.4.1).
-    async fn sent(&self, cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
+    async fn handle_outbound(&self, cx: &Context, session: &Session, stanza: Stanza) -> Result<(), StanzaError> {
         let account = &session.account;
         let (Some(to), Kind::Presence(kind)) = (&stanza.to, stanza.kind) else {
             return Err(StanzaError::with_text(
@@ -122,7 +122,10 @@ impl Subscription {
             ));
         };
         if account.is_anonymous {
-            return Err(StanzaError::with_text(Condition::NotAllowed, "guests cannot have contacts"));
+            return Err(StanzaError::with_text(
+                Condition::NotAllowed,
+                "guests cannot have contacts",
+            ));
         }
         // §3.1.2: subscriptions are between bare JIDs. An account is always subscribed to itself.
         let contact = to.to_bare();
@@ -131,9 +134,9 @@ impl Subscription {
         }
 
         session.add_cost(WRITE_COST);
-        match own_state(account, &contact).shared_contact_rule(&account.share(contact.as_str()), kind) {
+        match own_state(account, &contact).shared_contact_rule(&account.shared_subscription(contact.as_str()), kind) {
             SharedContactRule::Normal => {}
-            SharedContactRule::Refuse => return Err(shared_subscription(account, &contact)),
+            SharedContactRule::Reject => return Err(shared_subscription_error(account, &contact)),
             SharedContactRule::AlreadySubscribed => {
                 let approval = Stanza::presence(PresenceType::Subscribed);
                 let approval = approval.from(contact).to(account.jid.clone());
@@ -143,8 +146,8 @@ impl Subscription {
         }
 
         let settings = self.settings.load().roster.clone();
-        check_bounds(account, &contact, kind, &settings)?;
-        let (change, edit) = change(cx, account, &contact, &settings, None, |state| state.sent(kind)).await?;
+        check_limits(account, &contact, kind, &settings)?;
+        let (change, edit) = apply_transition(cx, account, &contact, &settings, None, |state| state.sent(kind)).await?;
         // Push before sending anything, because the contact's server may reply immediately and change the item again.
         if kind == PresenceType::Subscribe && change.outcome.state.pending_out {
             edit.confirm(cx, account).await;
@@ -168,22 +171,22 @@ impl Subscription {
 
     /// Ignores a subscription stanza for a guest or nonexistent account (§8.5.1), apart from enforcing the request
     /// quota.
-    fn received_by_nobody(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
+    fn handle_inbound_for_missing_account(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
         let (Some(from), Some(to), Kind::Presence(kind)) = (&stanza.from, &stanza.to, stanza.kind) else {
             return Ok(());
         };
         let (from, settings) = (from.to_bare(), self.settings.load());
         match self
-            .for_nobody
+            .missing_account_requests
             .receive(cx, &to.to_bare(), &from, kind, &settings.roster)
         {
             true => Ok(()),
-            false => Err(requests::refuse()),
+            false => Err(requests::reject()),
         }
     }
 
     /// Handles a subscription stanza from a contact (§3.1.3, §3.1.6, §3.2.3, §3.3.3, §3.4.2).
-    async fn received(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) -> Result<(), StanzaError> {
+    async fn handle_inbound(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) -> Result<(), StanzaError> {
         let (Some(from), Kind::Presence(kind)) = (&stanza.from, stanza.kind) else {
             return Ok(());
         };
@@ -194,21 +197,21 @@ impl Subscription {
         }
 
         let stanza = stanza.from(contact.clone()).to(account.jid.clone());
-        let request = request(&stanza, settings.request_bytes);
-        let is_invited = kind == PresenceType::Subscribe && use_invitation(cx, account, &contact, &stanza).await;
-        let has_room = || kind != PresenceType::Subscribe || requests::has_room(cx, account, &contact, &settings);
+        let request = serialize_request(&stanza, settings.request_bytes);
+        let is_invited = kind == PresenceType::Subscribe && redeem_invitation(cx, account, &contact, &stanza).await;
+        let has_room = || kind != PresenceType::Subscribe || requests::has_capacity(cx, account, &contact, &settings);
         if !is_invited && !has_room() {
-            return Err(requests::refuse());
+            return Err(requests::reject());
         }
 
-        let mut is_refused = false;
-        let step = |state: State| {
+        let mut is_rejected = false;
+        let transition = |state: State| {
             if is_invited {
                 return state.received_invited();
             }
             // Check again under the roster lock, since many requests may have been queued on it.
-            is_refused = !has_room();
-            match is_refused {
+            is_rejected = !has_room();
+            match is_rejected {
                 true => Outcome {
                     state,
                     is_routed: false,
@@ -217,9 +220,9 @@ impl Subscription {
                 false => state.received(kind),
             }
         };
-        let (change, edit) = change(cx, account, &contact, &settings, request, step).await?;
-        if is_refused {
-            return Err(requests::refuse());
+        let (change, edit) = apply_transition(cx, account, &contact, &settings, request, transition).await?;
+        if is_rejected {
+            return Err(requests::reject());
         }
 
         // §3.1.6: clients get the stanza before the push.
@@ -248,11 +251,11 @@ impl Subscription {
 
 /// Redeems the invitation token in a subscription request. Returns `false` unless it is a valid token issued by
 /// `account`.
-async fn use_invitation(cx: &Context, account: &Account, contact: &Jid, request: &Stanza) -> bool {
+async fn redeem_invitation(cx: &Context, account: &Account, contact: &Jid, request: &Stanza) -> bool {
     let token = pre_auth::token(request).and_then(|token| InvitationToken::parse(&token));
     let Some(token) = token else { return false };
     if own_state(account, contact).from {
-    return false;
+        return false;
     }
 
     let used = cx
@@ -275,7 +278,7 @@ async fn subscribe_back(
     settings: &RosterSettings,
 ) -> Result<(), StanzaError> {
     let subscribe = PresenceType::Subscribe;
-    let (change, edit) = change(cx, account, contact, settings, None, |state| state.sent(subscribe)).await?;
+    let (change, edit) = apply_transition(cx, account, contact, settings, None, |state| state.sent(subscribe)).await?;
     edit.push(cx, account).await;
     if change.outcome.state.pending_out {
         let request = Stanza::presence(subscribe)
@@ -311,13 +314,13 @@ async fn subscribe_both(cx: &Context, account: &Account, contact: &Jid, settings
 
 fn own_state(account: &Account, contact: &Jid) -> State {
     account.loaded().map_or_else(State::default, |profile| {
-        State::of(profile.contacts().get(contact.as_str()).map(Arc::as_ref))
+        State::from_item(profile.contacts().get(contact.as_str()).map(Arc::as_ref))
     })
 }
 
 /// Returns the error for an attempt to cancel a subscription granted by a shared group.
-fn shared_subscription(account: &Account, contact: &Jid) -> StanzaError {
-    let share = account.share(contact.as_str());
+fn shared_subscription_error(account: &Account, contact: &Jid) -> StanzaError {
+    let share = account.shared_subscription(contact.as_str());
     let by = share.groups.first().map(|group| format!(" by the group {group}"));
     let text = format!(
         "this contact is shared with you{}; only an administrator can cancel the subscription",
@@ -329,45 +332,45 @@ fn shared_subscription(account: &Account, contact: &Jid) -> StanzaError {
 /// A contact's state before and after a stanza.
 struct Change {
     /// Whether a shared group lets the contact see the account regardless of the subscription state.
-    is_shown: bool,
+    is_shared: bool,
     before: State,
     outcome: Outcome,
 }
 
 impl Change {
     fn starts_presence(&self) -> bool {
-        !self.is_shown && !self.before.from && self.outcome.state.from
+        !self.is_shared && !self.before.from && self.outcome.state.from
     }
 
     fn ends_presence(&self) -> bool {
-        !self.is_shown && self.before.from && !self.outcome.state.from
+        !self.is_shared && self.before.from && !self.outcome.state.from
     }
 }
 
-/// Applies `step` to the contact's item, storing `request` if it is left pending. The caller must push the returned
+/// Applies `transition` to the contact's item, storing `request` if it is left pending. The caller must push the returned
 /// edit.
-async fn change(
+async fn apply_transition(
     cx: &Context,
     account: &Account,
     contact: &Jid,
     settings: &RosterSettings,
     request: Option<Vec<u8>>,
-    step: impl FnOnce(State) -> Outcome + Send,
+    transition: impl FnOnce(State) -> Outcome + Send,
 ) -> Result<(Change, StoredEdit), StanzaError> {
     let mut before = State::default();
     let mut outcome = None;
     let decide = |item: Option<&RosterItem>| {
-        before = State::of(item);
-        let after = step(before);
+        before = State::from_item(item);
+        let after = transition(before);
         outcome = Some(after);
-        edit(item, contact, before, after.state, request)
+        roster_edit(item, contact, before, after.state, request)
     };
     let edit = push_order::edit(cx, account, contact, roster_quota(settings), decide)
         .await
         .map_err(|error| errors::storage(cx, "changing a subscription", &error, Condition::PolicyViolation))?;
     let outcome = outcome.expect("a successful edit should have called `decide`");
     let change = Change {
-        is_shown: account.share(contact.as_str()).from,
+        is_shared: account.shared_subscription(contact.as_str()).from,
         before,
         outcome,
     };
@@ -376,7 +379,13 @@ async fn change(
 
 /// Builds the roster edit for a state transition. A stranger's request is stored as an unlisted item (§3.1.3), which is
 /// removed once the request is no longer pending.
-fn edit(item: Option<&RosterItem>, contact: &Jid, before: State, after: State, request: Option<Vec<u8>>) -> RosterEdit {
+fn roster_edit(
+    item: Option<&RosterItem>,
+    contact: &Jid,
+    before: State,
+    after: State,
+    request: Option<Vec<u8>>,
+) -> RosterEdit {
     if after == before {
         return RosterEdit::Keep;
     }
@@ -399,14 +408,14 @@ fn edit(item: Option<&RosterItem>, contact: &Jid, before: State, after: State, r
     RosterEdit::Put(item)
 }
 
-fn check_bounds(
+fn check_limits(
     account: &Account,
     contact: &Jid,
     kind: PresenceType,
     settings: &RosterSettings,
 ) -> Result<(), StanzaError> {
     match kind {
-        PresenceType::Subscribe => check_asks(account, contact, settings)?,
+        PresenceType::Subscribe => check_pending_requests(account, contact, settings)?,
         PresenceType::Subscribed => {}
         _ => return Ok(()),
     }
@@ -414,7 +423,7 @@ fn check_bounds(
 }
 
 /// Limits an account's pending outbound requests to curb spam.
-fn check_asks(account: &Account, contact: &Jid, settings: &RosterSettings) -> Result<(), StanzaError> {
+fn check_pending_requests(account: &Account, contact: &Jid, settings: &RosterSettings) -> Result<(), StanzaError> {
     let Some(profile) = account.loaded() else { return Ok(()) };
     let contacts = profile.contacts();
     let asks = contacts
@@ -432,7 +441,7 @@ fn check_asks(account: &Account, contact: &Jid, settings: &RosterSettings) -> Re
 
 /// Serializes a subscription request for storage (§3.1.3), dropping its child elements if it exceeds `max_bytes`.
 /// Returns `None` for other stanza types.
-fn request(stanza: &Stanza, max_bytes: usize) -> Option<Vec<u8>> {
+fn serialize_request(stanza: &Stanza, max_bytes: usize) -> Option<Vec<u8>> {
     if stanza.kind != Kind::Presence(PresenceType::Subscribe) {
         return None;
     }
@@ -467,7 +476,7 @@ fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
 
 fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza) {
     let sessions: Vec<_> = match kind {
-        PresenceType::Subscribe => available(cx, &account.jid),
+        PresenceType::Subscribe => available_sessions(cx, &account.jid),
         _ => push::interested(cx, account).collect(),
     };
     for session in sessions {
@@ -493,7 +502,7 @@ fn resend_requests(cx: &Context, session: &Session) {
         .collect();
     for request in requests {
         match Stanza::parse(&request) {
-            Ok(stanza) if cx.blocklist().refuses(&stanza) => {}
+            Ok(stanza) if cx.blocklist().rejects(&stanza) => {}
             Ok(stanza) => send_to_session(session, stanza),
             Err(error) => {
                 tracing::error!(target: "subscription", ?error, "failed to parse stored subscription request");
@@ -504,8 +513,8 @@ fn resend_requests(cx: &Context, session: &Session) {
 
 /// Cancels the account's subscriptions with a deleted contact, as if the contact had canceled them. Also clears
 /// pre-approvals, which a new account with the same name would otherwise inherit.
-async fn end_with_contact(cx: &Context, account: &Account, contact: &Jid) {
-    let edit = push_order::edit(cx, account, contact, usize::MAX, RosterEdit::end_contact);
+async fn end_subscriptions_with_removed_contact(cx: &Context, account: &Account, contact: &Jid) {
+    let edit = push_order::edit(cx, account, contact, usize::MAX, RosterEdit::cancel_subscriptions);
     let edit = match edit.await {
         Ok(edit) => edit,
         Err(error) => {
@@ -518,11 +527,11 @@ async fn end_with_contact(cx: &Context, account: &Account, contact: &Jid) {
     let is_blocked = account
         .loaded()
         .is_some_and(|profile| profile.blocked().matches(contact));
-    let ends = [
+    let cancellations = [
         (before.from || before.pending_in, PresenceType::Unsubscribe),
         (before.to || before.pending_out, PresenceType::Unsubscribed),
     ];
-    for (_, kind) in ends.into_iter().filter(|(is_due, _)| *is_due && !is_blocked) {
+    for (_, kind) in cancellations.into_iter().filter(|(is_due, _)| *is_due && !is_blocked) {
         let stanza = Stanza::presence(kind).from(contact.clone()).to(account.jid.clone());
         deliver(cx, account, kind, &stanza);
     }
@@ -537,7 +546,7 @@ async fn end_all_subscriptions(cx: &Context, account: &Account) {
     let contacts: Vec<_> = profile
         .contacts()
         .iter()
-        .map(|(jid, item)| (jid.clone(), State::of(Some(item.as_ref()))))
+        .map(|(jid, item)| (jid.clone(), State::from_item(Some(item.as_ref()))))
         .collect();
     for (contact, state) in contacts {
         // Revoke the contact's access first, so that it receives unavailable presence now and not again when the

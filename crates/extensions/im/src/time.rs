@@ -1,7 +1,7 @@
 //! XEP-0202: Entity Time.
 
 use protocol::{Element, ns, xep::datetime};
-use router::{Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 use storage::{Clock, SystemClock};
 
 use crate::errors;
@@ -19,11 +19,11 @@ impl Feature for Time {
         &[Xep(202, "2.0")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::Host, "time", ns::TIME)]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         if request.is_set() {
             return Err(errors::wrong_type());
         }

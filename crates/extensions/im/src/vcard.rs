@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, ns, stream::tree, xep::search::names_in_vcard};
 use pubsub::Pubsub;
-use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard, errors};
 
@@ -34,17 +34,17 @@ impl Feature for Vcard {
         &[Xep(54, "1.3.0")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "vCard", ns::VCARD),
             (To::AnyAccount, "vCard", ns::VCARD),
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.to {
-            To::OwnAccount => own(self, request).await,
-            _ => of_others(self, request).await,
+            To::OwnAccount => handle_own(self, request).await,
+            _ => handle_other(self, request).await,
         }
     }
 
@@ -56,10 +56,10 @@ impl Feature for Vcard {
     }
 }
 
-async fn own(feature: &Vcard, request: &Request) -> Answer {
+async fn handle_own(feature: &Vcard, request: &Request) -> IqResult {
     let account = errors::owner(request)?;
     if !request.is_set() {
-        let card = stored(request, account).await?;
+        let card = load(request, account).await?;
         return Ok(Some(card.unwrap_or_else(|| Element::new("vCard", ns::VCARD))));
     }
 
@@ -68,7 +68,7 @@ async fn own(feature: &Vcard, request: &Request) -> Answer {
     let xml = request.payload.to_xml();
     if xml.len() <= max_bytes {
         feature.pubsub.lock(request, account).await;
-        feature.pubsub.set_card(request, account, &request.payload).await?;
+        feature.pubsub.set_vcard(request, account, &request.payload).await?;
     }
     cx.storage()
         .vcards()
@@ -84,7 +84,7 @@ async fn own(feature: &Vcard, request: &Request) -> Answer {
 
 /// Returns another user's vCard. The error is the same whether the account does not exist, has no vCard or hides it
 /// from the sender (XEP-0054 §3.3).
-async fn of_others(feature: &Vcard, request: &Request) -> Answer {
+async fn handle_other(feature: &Vcard, request: &Request) -> IqResult {
     let Some(account) = &request.account else {
         return Err(errors::hidden_account(request));
     };
@@ -92,14 +92,14 @@ async fn of_others(feature: &Vcard, request: &Request) -> Answer {
     if request.is_set() || !may_read_vcard(account, audience, request.from()) {
         return Err(errors::hidden_account(request));
     }
-    let Some(card) = stored(request, account).await? else {
+    let Some(card) = load(request, account).await? else {
         return Err(errors::hidden_account(request));
     };
-    let visible = feature.pubsub.visible_card(request, account, card).await?;
+    let visible = feature.pubsub.visible_vcard(request, account, card).await?;
     visible.map(Some).ok_or_else(|| errors::hidden_account(request))
 }
 
-async fn stored(request: &Request, account: &Account) -> Answer {
+async fn load(request: &Request, account: &Account) -> IqResult {
     if account.is_anonymous {
         return Ok(None);
     }

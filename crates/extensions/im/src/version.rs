@@ -6,7 +6,7 @@ use protocol::{
     Element, ns,
     xep::data_forms::{Field, FieldKind, Form, FormKind},
 };
-use router::{Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Disco, Feature, IqPayload, IqResult, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, errors, host_info::SOFTWARE};
 
@@ -23,15 +23,15 @@ impl Version {
     }
 
     /// Returns the version, or `None` if it is hidden.
-    fn shown(&self) -> Option<&'static str> {
+    fn public_version(&self) -> Option<&'static str> {
         let is_shown = self.settings.load().version.is_shown;
         is_shown.then_some(env!("CARGO_PKG_VERSION"))
     }
 
     fn form(&self) -> Option<Element> {
         let field = |var: &str, text: &str| Field::new(var, FieldKind::TextSingle).value(text);
-        let form = Form::of_type(FormKind::Result, ns::SOFTWARE_INFO).field(field("software", SOFTWARE));
-        let version = self.shown().map(|version| field("software_version", version));
+        let form = Form::with_form_type(FormKind::Result, ns::SOFTWARE_INFO).field(field("software", SOFTWARE));
+        let version = self.public_version().map(|version| field("software_version", version));
         Some(version.into_iter().fold(form, Form::field).to_element())
     }
 }
@@ -46,11 +46,11 @@ impl Feature for Version {
         &[Xep(92, "1.1"), Xep(232, "0.3")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[(To::Host, "query", ns::VERSION)]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         if request.is_set() {
             return Err(errors::wrong_type());
         }
@@ -58,7 +58,7 @@ impl Feature for Version {
         Ok(Some(
             Element::new("query", ns::VERSION)
                 .child(child("name", SOFTWARE))
-                .child(child("version", self.shown().unwrap_or_default())),
+                .child(child("version", self.public_version().unwrap_or_default())),
         ))
     }
 

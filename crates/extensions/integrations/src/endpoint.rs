@@ -31,7 +31,7 @@ pub fn new_secret() -> ([u8; 32], String) {
 /// Returns the encryption context used to seal an integration's signing key.
 #[must_use]
 pub fn sealing_context(kind: IntegrationKind, name: &str) -> String {
-    format!("{} {name}", kind.word())
+    format!("{} {name}", kind.as_str())
 }
 
 impl Endpoint {
@@ -58,7 +58,7 @@ fn signature(key: &hmac::Key, id: &str, time: i64, body: &str) -> String {
 }
 
 /// Formats the error message for a non-2xx response.
-pub(crate) fn wrong_status(status: hyper::StatusCode) -> Text {
+pub(crate) fn status_error(status: hyper::StatusCode) -> Text {
     match status.is_redirection() {
         true => text!("HTTP status {status}; redirects are not followed"),
         false => text!("HTTP status {status}"),

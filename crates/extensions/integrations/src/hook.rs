@@ -2,13 +2,13 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use auth::Refusal;
+use auth::PolicyRejection;
 use base::limits::{Bound, Budget, Full, Limit, Unit};
 use clap::ValueEnum;
 use hyper::StatusCode;
 use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
-use protocol::stream::is_character;
+use protocol::stream::is_xml_char;
 use serde::{Deserialize, Serialize};
 use storage::events::Content;
 use tokio::time::timeout;
@@ -16,27 +16,27 @@ use utoipa::ToSchema;
 
 use crate::{
     Action, HookSettings,
-    endpoint::{Endpoint, wrong_status},
+    endpoint::{Endpoint, status_error},
     loaded::Counts,
-    policy::refusal,
-    settings::REFUSAL_BYTES_MAX,
+    policy::policy_rejection,
+    settings::REJECTION_BYTES_MAX,
 };
 
 /// Maximum number of in-flight requests to a hook configured by an owner. Each sender may use a quarter.
-const OPEN_MAX: usize = 512;
+const IN_FLIGHT_MAX: usize = 512;
 /// The corresponding limit for a hook configured by a host administrator.
-const OPEN_OF_HOST_MAX: usize = 64;
-const ANSWER_BYTES_MAX: usize = 256 * 1024;
+const HOST_IN_FLIGHT_MAX: usize = 64;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 
-pub(crate) const QUESTIONS: Limit = Limit {
+pub(crate) const REQUESTS: Limit = Limit {
     name: "hook_questions",
     subject: "In-flight requests per hook; a host administrator's hook gets one eighth",
     unit: Unit::Count,
     bounds: &[
-        ("node", Bound::Fixed(OPEN_MAX)),
-        ("account or remote domain", Bound::Fixed(OPEN_MAX / 4)),
+        ("node", Bound::Fixed(IN_FLIGHT_MAX)),
+        ("account or remote domain", Bound::Fixed(IN_FLIGHT_MAX / 4)),
     ],
-    excess: "A sender over its quota is rejected. Other requests are queued, which counts toward their timeout.",
+    when_exceeded: "A sender over its quota is rejected. Other requests are queued, which counts toward their timeout.",
 };
 
 /// The request sent to a policy hook. Fields that do not apply to the action are omitted.
@@ -110,7 +110,7 @@ pub(crate) struct Hook {
     endpoint: Endpoint,
     timeout: Duration,
     on_failure: Decision,
-    open: Budget<String>,
+    in_flight: Budget<String>,
     counts: Arc<Counts>,
 }
 
@@ -121,22 +121,26 @@ impl Hook {
         endpoint: Endpoint,
         counts: Arc<Counts>,
     ) -> Self {
-        let total = if stored.is_of_owner { OPEN_MAX } else { OPEN_OF_HOST_MAX };
+        let total = if stored.is_set_by_owner {
+            IN_FLIGHT_MAX
+        } else {
+            HOST_IN_FLIGHT_MAX
+        };
         Self {
             name: stored.name.clone(),
             endpoint,
             timeout: Duration::from_millis(settings.timeout_ms.into()),
             on_failure: settings.on_failure,
-            open: Budget::new(&QUESTIONS, total, total / 4),
+            in_flight: Budget::new(&REQUESTS, total, total / 4),
             counts,
         }
     }
 
     /// Calls the hook, charging the request to the sender `origin`. Returns the replacement message body, if any.
-    pub(crate) async fn ask(&self, question: &HookQuestion, origin: &str) -> Result<Option<String>, Refusal> {
-        let permit = match self.open.try_take(origin.to_owned(), 1) {
+    pub(crate) async fn call(&self, payload: &HookQuestion, origin: &str) -> Result<Option<String>, PolicyRejection> {
+        let permit = match self.in_flight.try_take(origin.to_owned(), 1) {
             // Falling back to `on_failure` here would let a sender bypass the hook by flooding it.
-            Err(Full::Share) => {
+            Err(Full::Quota) => {
                 return Err(try_later(
                     "too many of your requests are waiting to be checked; try again later",
                 ));
@@ -145,34 +149,34 @@ impl Hook {
         };
 
         self.counts.add_hit();
-        let answer = timeout(self.timeout, async {
+        let response = timeout(self.timeout, async {
             let _permit = match permit {
                 Some(permit) => permit,
-                None => self.open.take(origin.to_owned(), 1).await,
+                None => self.in_flight.take(origin.to_owned(), 1).await,
             };
-            self.fetch(question).await
+            self.fetch(payload).await
         });
-        let too_late = || text!("no response within {millis} ms", millis = self.timeout.as_millis());
-        match answer.await.unwrap_or_else(|_| Err(too_late())) {
-            Ok(answer) if answer.decision == Decision::Allow => Ok(answer.body),
-            Ok(answer) => Err(refusal(&answer.text.unwrap_or_default())),
-            Err(why) => self.fail(why),
+        let timed_out = || text!("no response within {millis} ms", millis = self.timeout.as_millis());
+        match response.await.unwrap_or_else(|_| Err(timed_out())) {
+            Ok(response) if response.decision == Decision::Allow => Ok(response.body),
+            Ok(response) => Err(policy_rejection(&response.text.unwrap_or_default())),
+            Err(reason) => self.fail(reason),
         }
     }
 
-    async fn fetch(&self, question: &HookQuestion) -> Result<HookAnswer, Text> {
-        let body = serde_json::to_string(question).map_err(Text::untranslated)?;
+    async fn fetch(&self, payload: &HookQuestion) -> Result<HookAnswer, Text> {
+        let body = serde_json::to_string(payload).map_err(Text::untranslated)?;
         let request = self.endpoint.request(&base::random::hex_id(), body)?;
         let response = self
             .endpoint
             .client
-            .fetch(request, self.timeout * 2, ANSWER_BYTES_MAX)
+            .fetch(request, self.timeout * 2, RESPONSE_BYTES_MAX)
             .await;
         let response = response.map_err(|error| error.text())?;
-        read_answer(response.status(), response.body())
+        parse_response(response.status(), response.body())
     }
 
-    fn fail(&self, why: Text) -> Result<Option<String>, Refusal> {
+    fn fail(&self, why: Text) -> Result<Option<String>, PolicyRejection> {
         base::metrics::HOOK_FAILURES.increment();
         tracing::debug!(target: "events", hook = self.name, why = why.to_string(), "a hook has failed");
         self.counts.add_failure(Timestamp::now(), why);
@@ -183,37 +187,37 @@ impl Hook {
     }
 }
 
-fn try_later(text: &str) -> Refusal {
-    Refusal {
+fn try_later(text: &str) -> PolicyRejection {
+    PolicyRejection {
         is_temporary: true,
-        ..refusal(text)
+        ..policy_rejection(text)
     }
 }
 
 /// Parses a hook's response. Errors never echo the body, so that administrators cannot use a hook to read third-party
 /// pages.
-fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
+fn parse_response(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
     let body = match status {
         StatusCode::NO_CONTENT => br#"{"decision":"allow"}"#,
         _ if status.is_success() => body,
-        _ => return Err(wrong_status(status)),
+        _ => return Err(status_error(status)),
     };
-    let answer = body
+    let response = body
         .trim_ascii_start()
         .starts_with(b"{")
         .then(|| serde_json::from_slice::<HookAnswer>(body).ok());
-    let mut answer = answer
+    let mut response = response
         .flatten()
         .ok_or(text!("the response is not a JSON object with a valid decision"))?;
     // Sanitize the text instead of failing, so that the rejection still takes effect.
-    if let Some(text) = &mut answer.text {
-        text.retain(is_character);
-        text.truncate(text.floor_char_boundary(REFUSAL_BYTES_MAX));
+    if let Some(text) = &mut response.text {
+        text.retain(is_xml_char);
+        text.truncate(text.floor_char_boundary(REJECTION_BYTES_MAX));
     }
-    if let Some(body) = &mut answer.body {
-        body.retain(is_character);
+    if let Some(body) = &mut response.body {
+        body.retain(is_xml_char);
     }
-    Ok(answer)
+    Ok(response)
 }
 
 #[cfg(test)]
@@ -222,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_clear_answer_decides() {
+    fn only_well_formed_response_yields_decision() {
         for (status, body, decision) in [
             (204, "", Some(Decision::Allow)),
             (200, r#"{"decision":"allow","more":1}"#, Some(Decision::Allow)),
@@ -238,9 +242,9 @@ mod tests {
             (302, r#"{"decision":"allow"}"#, None),
             (500, r#"{"decision":"allow"}"#, None),
         ] {
-            let answer = read_answer(StatusCode::from_u16(status).unwrap(), body.as_bytes()).ok();
-            assert_eq!(answer.as_ref().map(|it| it.decision), decision, "{status} {body}");
-            assert!(answer.and_then(|it| it.text).is_none_or(|text| text == "no"));
+            let response = parse_response(StatusCode::from_u16(status).unwrap(), body.as_bytes()).ok();
+            assert_eq!(response.as_ref().map(|it| it.decision), decision, "{status} {body}");
+            assert!(response.and_then(|it| it.text).is_none_or(|text| text == "no"));
         }
     }
 }

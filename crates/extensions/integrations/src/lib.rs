@@ -47,14 +47,14 @@ pub use endpoint::{new_secret, sealing_context};
 pub use hook::{Decision, HookAnswer, HookFile, HookQuestion};
 use loaded::{CountTable, Loaded};
 pub use settings::*;
-pub use stream::{EventLine, EventNode, EventPage};
+pub use stream::{EventLine, EventPage, SequencerTable};
 pub use warnings::Warning;
 
 /// How long idempotency keys are retained.
-const KEYS_KEPT: Duration = Duration::from_hours(24);
+const IDEMPOTENCY_KEY_TTL: Duration = Duration::from_hours(24);
 /// Maximum number of concurrent feed requests per node.
 const READERS_MAX: usize = 200;
-const READERS_OF_FEED_MAX: usize = 10;
+const READERS_PER_FEED_MAX: usize = 10;
 const MESSAGE_RATE: Rate = Rate::per_second(200, 2000);
 const POST_RATE: Rate = Rate::per_second(2, 100);
 
@@ -64,9 +64,9 @@ const READERS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("node", Bound::Fixed(READERS_MAX)),
-        ("feed", Bound::Fixed(READERS_OF_FEED_MAX)),
+        ("feed", Bound::Fixed(READERS_PER_FEED_MAX)),
     ],
-    excess: "The request fails with status 429.",
+    when_exceeded: "The request fails with status 429.",
 };
 
 const MESSAGES: Limit = Limit {
@@ -77,11 +77,11 @@ const MESSAGES: Limit = Limit {
         ("token", Bound::Rate(MESSAGE_RATE)),
         ("room webhook", Bound::Rate(POST_RATE)),
     ],
-    excess: "The request fails with status 429.",
+    when_exceeded: "The request fails with status 429.",
 };
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&Limit] = &[&STORED, &READERS, &hook::QUESTIONS, &MESSAGES];
+pub const LIMITS: &[&Limit] = &[&STORED, &READERS, &hook::REQUESTS, &MESSAGES];
 
 /// The router [feature](router::Feature) that runs all webhooks, feeds, hooks and rules on this node.
 pub struct Integrations {
@@ -89,7 +89,7 @@ pub struct Integrations {
     sealing: Sealing,
     tls: TlsSource,
     settings: Live<Settings>,
-    server: String,
+    node_name: String,
     loaded: ArcSwap<Loaded>,
     /// Whether any rule or hook is active.
     has_policy: AtomicBool,
@@ -111,20 +111,20 @@ impl Integrations {
         sealing: Sealing,
         tls: TlsSource,
         settings: Live<Settings>,
-        server: &str,
+        node_name: &str,
     ) -> Arc<Self> {
         Arc::new(Self {
             storage,
             sealing,
             tls,
             settings,
-            server: server.to_owned(),
+            node_name: node_name.to_owned(),
             loaded: ArcSwap::default(),
             has_policy: AtomicBool::new(false),
             loading: tokio::sync::Mutex::default(),
             changes: watch::Sender::new(()),
             counts: CountTable::default(),
-            readers: Budget::new(&READERS, READERS_MAX, READERS_OF_FEED_MAX),
+            readers: Budget::new(&READERS, READERS_MAX, READERS_PER_FEED_MAX),
             messages: KeyedRate::new(&MESSAGES),
             stopping: CancellationToken::new(),
         })
@@ -161,16 +161,16 @@ impl Integrations {
                 let events = storage.events();
                 // The sequencer stops when the last subscriber is removed, so number any leftover events here.
                 if this.loaded.load().subscribers == 0
-                    && let Some(newest) = events.newest_unnumbered().await?
+                    && let Some(newest) = events.newest_unsequenced().await?
                 {
-                    events.number(newest, storage.now()).await?;
+                    events.sequence(newest, storage.now()).await?;
                 }
                 events
                     .expire(storage.cutoff_days(settings.keep_days), settings.max_bytes)
                     .await?;
                 storage
                     .idempotency_keys()
-                    .forget_before(storage.clock().cutoff(KEYS_KEPT))
+                    .delete_before(storage.clock().cutoff(IDEMPOTENCY_KEY_TTL))
                     .await?;
                 Ok(Done::quietly())
             },

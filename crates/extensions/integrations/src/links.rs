@@ -17,9 +17,9 @@ pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
         Some((first, _)) => !first.ends_with(':'),
         None => link.as_str().to_ascii_lowercase().starts_with("www."),
     };
-    let others = finder.links(text).filter(has_no_scheme);
+    let schemeless = finder.links(text).filter(has_no_scheme);
     with_scheme(text)
-        .chain(others.map(|link| (link.start()..link.end(), domain_of(link.as_str()))))
+        .chain(schemeless.map(|link| (link.start()..link.end(), domain_of(link.as_str()))))
         .collect()
 }
 
@@ -44,12 +44,12 @@ fn domain_of(without_scheme: &str) -> String {
 
 /// Returns whether `domain` or one of its parent domains is in `allowed`.
 pub(crate) fn is_allowed(domain: &str, allowed: &[String]) -> bool {
-    let is_below = |allowed: &String| {
+    let is_covered_by = |allowed: &String| {
         domain
             .strip_suffix(allowed)
             .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     };
-    allowed.iter().any(is_below)
+    allowed.iter().any(is_covered_by)
 }
 
 #[cfg(test)]
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_links_to_other_domains_count() {
+    fn detects_only_links_outside_allowlist() {
         for (text, has_other) in [
             ("see https://evil.example/x.", true),
             ("WWW.evil.example", true),

@@ -23,7 +23,7 @@ use crate::{
     Conditions, Configuration, HookSettings, Integrations, RuleSettings, Subscription, WebhookSettings,
     endpoint::{Endpoint, sealing_context},
     hook::Hook,
-    policy::{Lists, Rule},
+    policy::{Rule, Tables},
     table::{Members, Table},
     webhook::Webhook,
 };
@@ -43,8 +43,8 @@ pub(crate) struct Loaded {
     pub(crate) subscribers: usize,
     /// Webhooks that are not paused.
     pub(crate) webhooks: Vec<Arc<Webhook>>,
-    pub(crate) rules: Lists<Rule>,
-    pub(crate) hooks: Lists<Hook>,
+    pub(crate) rules: Tables<Rule>,
+    pub(crate) hooks: Tables<Hook>,
 }
 
 /// Hits and failures on this node that have not been written to the database yet.
@@ -63,8 +63,8 @@ impl Counts {
         self.hits.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn add_failure(&self, at: Timestamp, why: Text) {
-        *self.last_failure.lock() = Some((at, why));
+    pub(crate) fn add_failure(&self, at: Timestamp, reason: Text) {
+        *self.last_failure.lock() = Some((at, reason));
         self.failures.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -76,7 +76,7 @@ impl Integrations {
     /// Fails if the database is unavailable, leaving the previous configuration in effect.
     #[crate::boxed]
     pub async fn load(&self) -> Result<(), StorageError> {
-        let _one_at_a_time = self.loading.lock().await;
+        let _guard = self.loading.lock().await;
         let stored = self.storage.integrations().list().await?;
         let (webhooks, feeds) = (parse::<WebhookSettings>(&stored), parse::<Subscription>(&stored));
         let (mut hooks, mut rules) = (parse::<HookSettings>(&stored), parse::<RuleSettings>(&stored));
@@ -112,17 +112,17 @@ impl Integrations {
                 .push(Arc::new(Webhook::new(stored, &settings, endpoint)));
         }
 
-        let mut asked = Vec::new();
+        let mut active_hooks = Vec::new();
         for (stored, settings) in hooks {
             let endpoint = self.endpoint(stored, &settings.url).await;
             loaded.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
-            asked.push((
+            active_hooks.push((
                 stored,
                 Hook::new(stored, &settings, endpoint, self.counts_of(stored)),
                 settings.conditions,
             ));
         }
-        let has_policy = !asked.is_empty() || !rules.is_empty();
+        let has_policy = !active_hooks.is_empty() || !rules.is_empty();
         let rules = rules.into_iter().map(|(stored, settings)| {
             let rule = Rule {
                 effect: (!settings.only_count).then_some(settings.effect),
@@ -131,7 +131,10 @@ impl Integrations {
             };
             (stored, rule, settings.conditions)
         });
-        (loaded.rules, loaded.hooks) = (lists(rules.collect(), &members), lists(asked, &members));
+        (loaded.rules, loaded.hooks) = (
+            build_tables(rules.collect(), &members),
+            build_tables(active_hooks, &members),
+        );
 
         self.loaded.store(Arc::new(Loaded { members, ..loaded }));
         self.has_policy.store(has_policy, Ordering::Release);
@@ -167,16 +170,16 @@ impl Integrations {
             } else {
                 key.map_err(|error| text!("cannot decrypt the signing key: {error}"))
             },
-            client: match stored.is_of_owner {
+            client: match stored.is_set_by_owner {
                 true => Client::new(self.tls.clone()),
-                false => Client::for_the_internet(self.tls.clone(), transport::is_public),
+                false => Client::public_only(self.tls.clone(), transport::is_public),
             },
         }
     }
 
     /// Encodes a failure for the database, where every node reads it.
     pub(crate) fn stored_failure(&self, why: Text) -> String {
-        storage::encode_text(&why.on_node(&self.server))
+        storage::encode_text(&why.on_node(&self.node_name))
     }
 
     fn counts_of(&self, stored: &Integration) -> Arc<Counts> {
@@ -188,7 +191,7 @@ impl Integrations {
     #[crate::boxed]
     pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
         let following = async {
-            let (mut changes, mut known, mut is_due) = (self.storage.cluster().changes(), None, false);
+            let (mut changes, mut known, mut needs_reload) = (self.storage.cluster().changes(), None, false);
             let mut ticks = interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -196,14 +199,14 @@ impl Integrations {
                     Some(new) = changes.changed() => {
                         let groups = (!self.loaded.load().members.is_empty()).then_some(new.groups);
                         let new = Some((new.properties, groups, new.lost_commits));
-                        is_due |= std::mem::replace(&mut known, new) != new;
+                        needs_reload |= std::mem::replace(&mut known, new) != new;
                     }
                     _ = ticks.tick() => {
                         self.store_counts().await;
-                        is_due |= self.loaded.load().lacks_key;
+                        needs_reload |= self.loaded.load().lacks_key;
                     }
                 }
-                is_due = is_due && self.load().await.is_err();
+                needs_reload = needs_reload && self.load().await.is_err();
             }
         };
         stop.run_until_cancelled(following).await;
@@ -228,12 +231,16 @@ impl Integrations {
             if hits == 0 && failures == 0 {
                 continue;
             }
-            let last_failure = if failures > 0 { counts.last_failure.lock().clone() } else { None };
+            let last_failure = if failures > 0 {
+                counts.last_failure.lock().clone()
+            } else {
+                None
+            };
             let last_failure = last_failure.map(|(at, why)| (at, self.stored_failure(why)));
             let stored = self
                 .storage
                 .integrations()
-                .count((kind, &name), (hits, failures), last_failure.as_ref())
+                .add_counts((kind, &name), (hits, failures), last_failure.as_ref())
                 .await;
             if stored.is_err() {
                 counts.hits.fetch_add(hits, Ordering::Relaxed);
@@ -250,7 +257,7 @@ fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
     let parsed = of_kind.filter_map(|it| match serde_json::from_str(&it.settings) {
         Ok(settings) => Some((it, settings)),
         Err(error) => {
-            let (kind, name) = (S::KIND.word(), &it.name);
+            let (kind, name) = (S::KIND.as_str(), &it.name);
             tracing::error!(target: "events", kind, name, %error, "failed to load integration; upgrade this node");
             None
         }
@@ -259,16 +266,20 @@ fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
 }
 
 /// Groups rules or hooks into one table for owners and one for each host's administrators.
-fn lists<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Lists<T> {
-    let (mut of_owners, mut of_hosts) = (Vec::new(), HashMap::<String, Vec<_>>::default());
+fn build_tables<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Tables<T> {
+    let (mut owners, mut by_host) = (Vec::new(), HashMap::<String, Vec<_>>::default());
     for (stored, entry, conditions) in entries {
-        let host = if stored.is_of_owner { None } else { stored.host.clone() };
-        let list = host.map_or(&mut of_owners, |host| of_hosts.entry(host).or_default());
+        let host = if stored.is_set_by_owner {
+            None
+        } else {
+            stored.host.clone()
+        };
+        let list = host.map_or(&mut owners, |host| by_host.entry(host).or_default());
         list.push((entry, stored.host.clone(), conditions));
     }
-    Lists {
-        of_owners: Table::new(of_owners, members),
-        of_hosts: of_hosts
+    Tables {
+        owners: Table::new(owners, members),
+        by_host: by_host
             .into_iter()
             .map(|(host, list)| (host, Table::new(list, members)))
             .collect(),

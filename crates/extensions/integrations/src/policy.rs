@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use auth::{LoginAttempt, Refusal, Screening};
+use auth::{LoginAttempt, PolicyRejection, Screening};
 use foldhash::HashMap;
 use protocol::{
     Child, Condition, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
@@ -24,15 +24,15 @@ use crate::{
     Action, Effect, HookFile, HookQuestion, Integrations,
     hook::Hook,
     loaded::Counts,
-    table::{Case, Party, Set, Table},
+    table::{Case, EntrySet, Party, Table},
     words,
 };
 
 /// All rules or all hooks, grouped by who configured them.
-pub(crate) struct Lists<T> {
-    pub(crate) of_owners: Table<T>,
+pub(crate) struct Tables<T> {
+    pub(crate) owners: Table<T>,
     /// Entries configured by host administrators.
-    pub(crate) of_hosts: HashMap<String, Table<T>>,
+    pub(crate) by_host: HashMap<String, Table<T>>,
 }
 
 /// An active rule.
@@ -45,29 +45,29 @@ pub(crate) struct Rule {
 }
 
 /// The masking rules that matched, grouped by table.
-type Masks<'a> = Vec<(&'a Table<Rule>, Set)>;
+type Masks<'a> = Vec<(&'a Table<Rule>, EntrySet)>;
 
-impl<T> Default for Lists<T> {
+impl<T> Default for Tables<T> {
     fn default() -> Self {
-        let (of_owners, of_hosts) = Default::default();
-        Self { of_owners, of_hosts }
+        let (owners, by_host) = Default::default();
+        Self { owners, by_host }
     }
 }
 
-impl<T> Lists<T> {
-    fn may_have(&self, action: Action) -> bool {
-        self.of_owners.has(action) || !self.of_hosts.is_empty()
+impl<T> Tables<T> {
+    fn may_match(&self, action: Action) -> bool {
+        self.owners.has(action) || !self.by_host.is_empty()
     }
 
     /// Returns the tables that apply to `case`, in evaluation order.
-    fn of(&self, case: &Case<'_>) -> impl Iterator<Item = &Table<T>> + use<'_, T> {
+    fn applicable_to(&self, case: &Case<'_>) -> impl Iterator<Item = &Table<T>> + use<'_, T> {
         let other = case.to.map(|to| to.host).filter(|host| *host != case.from.host);
-        let of_hosts = [Some(case.from.host), other].map(|host| self.of_hosts.get(host?));
-        std::iter::once(&self.of_owners).chain(of_hosts.into_iter().flatten())
+        let host_tables = [Some(case.from.host), other].map(|host| self.by_host.get(host?));
+        std::iter::once(&self.owners).chain(host_tables.into_iter().flatten())
     }
 }
 
-impl Lists<Rule> {
+impl Tables<Rule> {
     /// Applies the rules. `is_counted` returns `false` for automatic stanzas such as chat states, which do not count as
     /// hits.
     fn apply<'t>(
@@ -75,17 +75,17 @@ impl Lists<Rule> {
         case: &Case<'_>,
         texts: impl Fn() -> Cow<'t, [String]>,
         is_counted: impl Fn() -> bool,
-    ) -> Result<Masks<'_>, Refusal> {
-        let known = OnceCell::new();
+    ) -> Result<Masks<'_>, PolicyRejection> {
+        let cached_texts = OnceCell::new();
         let mut masks = Vec::new();
-        for table in self.of(case) {
-            let mut masking = Set::default();
-            for (entry, rule) in table.matching(case, || known.get_or_init(&texts)) {
+        for table in self.applicable_to(case) {
+            let mut masking = EntrySet::default();
+            for (entry, rule) in table.matching(case, || cached_texts.get_or_init(&texts)) {
                 if is_counted() {
                     rule.counts.add_hit();
                 }
                 match rule.effect {
-                    Some(Effect::Refuse) => return Err(refusal(&rule.text)),
+                    Some(Effect::Refuse) => return Err(policy_rejection(&rule.text)),
                     Some(Effect::Allow) => break,
                     Some(Effect::Mask) => masking.insert(entry),
                     None => {}
@@ -97,12 +97,12 @@ impl Lists<Rule> {
     }
 }
 
-impl Lists<Hook> {
+impl Tables<Hook> {
     fn matching<'t>(&self, case: &Case<'_>, texts: impl Fn() -> Cow<'t, [String]>) -> Vec<&Hook> {
-        let known = OnceCell::new();
+        let cached_texts = OnceCell::new();
         let hooks = self
-            .of(case)
-            .flat_map(|table| table.matching(case, || known.get_or_init(&texts)));
+            .applicable_to(case)
+            .flat_map(|table| table.matching(case, || cached_texts.get_or_init(&texts)));
         hooks.map(|(_, hook)| hook).collect()
     }
 
@@ -110,50 +110,50 @@ impl Lists<Hook> {
     ///
     /// A hook that matches a final recipient is called for that user instead of the room, so it sees each delivery
     /// once.
-    fn questions<'c>(
+    fn calls_for<'c>(
         &self,
         addressed: Case<'c>,
         relayed: &[Case<'c>],
         view: &StanzaView<'_>,
     ) -> Vec<(&Hook, Case<'c>)> {
-        let mut questions = Vec::new();
+        let mut calls = Vec::new();
         for case in relayed {
             for hook in self.matching(case, || texts_of(case.action, view)) {
-                questions.push((hook, *case));
+                calls.push((hook, *case));
             }
         }
         for hook in self.matching(&addressed, || texts_of(addressed.action, view)) {
-            if !questions.iter().any(|(asked, _)| std::ptr::eq(*asked, hook)) {
-                questions.push((hook, addressed));
+            if !calls.iter().any(|(called, _)| std::ptr::eq(*called, hook)) {
+                calls.push((hook, addressed));
             }
         }
-        questions
+        calls
     }
 }
 
 impl Integrations {
     /// Builds the case for a stanza, or returns `None` if no entry can apply to it.
-    fn case_of<'a, T>(lists: &Lists<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
+    fn stanza_case<'a, T>(tables: &Tables<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
         let (from, to) = view.author().zip(view.recipient())?;
-        let action = action_of(router, view, to).filter(|action| lists.may_have(*action))?;
+        let action = action_of(router, view, to).filter(|action| tables.may_match(*action))?;
         // Notes to self are private, and multicast copies are evaluated individually.
         let is_to_other = from.bare_str() != to.bare_str() && !is_host(router, to);
         is_to_other.then(|| case_between(router, action, from, to))
     }
 
     /// Evaluates a case that has no stanza. Word conditions are matched against `name`.
-    async fn decide(
+    async fn evaluate(
         &self,
         case: Case<'_>,
         name: &str,
-        question: impl FnOnce() -> HookQuestion,
+        request: impl FnOnce() -> HookQuestion,
         origin: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), PolicyRejection> {
         let (loaded, texts) = (self.loaded.load_full(), || Cow::from(vec![name.to_owned()]));
         loaded.rules.apply(&case, texts, || true)?;
-        let question = question();
+        let request = request();
         for hook in loaded.hooks.matching(&case, texts) {
-            hook.ask(&question, origin).await?;
+            hook.call(&request, origin).await?;
         }
         Ok(())
     }
@@ -170,12 +170,12 @@ impl Policy for Integrations {
             return Ok(None);
         }
         let loaded = self.loaded.load();
-        let Some(case) = Self::case_of(&loaded.rules, router, view) else {
+        let Some(case) = Self::stanza_case(&loaded.rules, router, view) else {
             return Ok(None);
         };
         let masks = loaded
             .rules
-            .apply(&case, || texts_of(case.action, view), || is_written(view));
+            .apply(&case, || texts_of(case.action, view), || is_user_initiated(view));
         let mut rewritten = None;
         for (table, masking) in masks.map_err(stanza_error)? {
             let stanza = rewritten.get_or_insert_with(|| view.stanza().clone());
@@ -190,7 +190,7 @@ impl Policy for Integrations {
         }
         let hooks = &self.loaded.load().hooks;
         let stanza = view.stanza();
-        let Some(case) = Self::case_of(hooks, router, view) else {
+        let Some(case) = Self::stanza_case(hooks, router, view) else {
             // Hooks may match the individual copies of a multicast.
             return stanza.has("addresses", ns::ADDRESSES) && view.recipient().is_some_and(|to| is_host(router, to));
         };
@@ -198,11 +198,12 @@ impl Policy for Integrations {
         let may_match_later = case.action == Action::Message
             && stanza.kind != Kind::Message(MessageType::Groupchat)
             && view.recipient().is_some_and(|to| router.trust_policy().is_relay(to))
-            && hooks.of_owners.has_for_sender(&case);
-        (may_match_later || !hooks.matching(&case, || texts_of(case.action, view)).is_empty()) && is_written(view)
+            && hooks.owners.has_for_sender(&case);
+        (may_match_later || !hooks.matching(&case, || texts_of(case.action, view)).is_empty())
+            && is_user_initiated(view)
     }
 
-    async fn ask_hooks(
+    async fn call_hooks(
         &self,
         router: &Router,
         view: &StanzaView<'_>,
@@ -210,7 +211,7 @@ impl Policy for Integrations {
         client: Option<&Session>,
     ) -> Result<Option<Stanza>, StanzaError> {
         let loaded = self.loaded.load_full();
-        let (Some(addressed), true) = (Self::case_of(&loaded.hooks, router, view), is_written(view)) else {
+        let (Some(addressed), true) = (Self::stanza_case(&loaded.hooks, router, view), is_user_initiated(view)) else {
             return Ok(None);
         };
         let author = addressed.from.jid;
@@ -221,18 +222,18 @@ impl Policy for Integrations {
 
         let origin = origin_of(router, author);
         let mut rewritten: Option<Stanza> = None;
-        for (hook, case) in loaded.hooks.questions(addressed, &relayed, view) {
+        for (hook, case) in loaded.hooks.calls_for(addressed, &relayed, view) {
             let stanza = rewritten.as_ref().unwrap_or(view.stanza());
-            let question = HookQuestion {
+            let request = HookQuestion {
                 ip: client
                     .map(|it| it.address().ip().to_canonical())
                     .filter(|ip| !ip.is_unspecified()),
                 software: client.and_then(|it| it.client.software.as_deref()).map(str::to_owned),
                 file: file_of(stanza),
                 content: (case.action == Action::Message).then(|| content_of(stanza)),
-                ..question(&case)
+                ..hook_request(&case)
             };
-            let body = hook.ask(&question, origin).await.map_err(stanza_error)?;
+            let body = hook.call(&request, origin).await.map_err(stanza_error)?;
             if let (Some(body), Action::Message) = (body, case.action) {
                 replace_body(rewritten.get_or_insert_with(|| view.stanza().clone()), &body);
             }
@@ -240,7 +241,7 @@ impl Policy for Integrations {
         Ok(rewritten)
     }
 
-    fn check_passed_on(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError> {
+    fn check_relayed(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError> {
         let Some((from, to)) = view.author().zip(view.recipient()) else {
             return Ok(());
         };
@@ -251,11 +252,11 @@ impl Policy for Integrations {
         let case = case_between(router, Action::Message, from, to);
         match loaded
             .rules
-            .apply(&case, || texts_of(case.action, view), || is_written(view))
+            .apply(&case, || texts_of(case.action, view), || is_user_initiated(view))
         {
             Ok(masks) if masks.is_empty() => Ok(()),
-            Ok(_) => Err(stanza_error(refusal(""))),
-            Err(refusal) => Err(stanza_error(refusal)),
+            Ok(_) => Err(stanza_error(policy_rejection(""))),
+            Err(rejection) => Err(stanza_error(rejection)),
         }
     }
 
@@ -278,31 +279,34 @@ impl Policy for Integrations {
             .directory()
             .find(creator)
             .map(|session| session.address().ip().to_canonical());
-        let question = || HookQuestion { ip, ..question(&case) };
-        let decided = self.decide(
+        let build_request = || HookQuestion {
+            ip,
+            ..hook_request(&case)
+        };
+        let evaluation = self.evaluate(
             case,
             room.local().unwrap_or_default(),
-            question,
+            build_request,
             origin_of(router, creator),
         );
-        decided.await.map_err(stanza_error)
+        evaluation.await.map_err(stanza_error)
     }
 }
 
 #[async_trait]
 impl Screening for Integrations {
-    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal> {
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), PolicyRejection> {
         if !self.has_policy() {
             return Ok(());
         }
         let loaded = self.loaded.load_full();
-        let case = case_of_client(Action::Login, attempt.jid, attempt.address);
+        let case = client_case(Action::Login, attempt.jid, attempt.address);
         let hooks = login_hooks(&loaded.rules, &loaded.hooks, &case, &attempt)?;
-        let question = HookQuestion {
+        let request = HookQuestion {
             software: attempt.software.map(str::to_owned),
             mechanism: attempt.mechanism,
             entry_point: Some(attempt.entry_point),
-            ..question(&case)
+            ..hook_request(&case)
         };
         // Anyone can obtain a fresh guest JID, so guests are keyed by network instead.
         let origin = match attempt.mechanism {
@@ -310,40 +314,40 @@ impl Screening for Integrations {
             _ => attempt.jid.to_string(),
         };
         for hook in hooks {
-            hook.ask(&question, &origin).await?;
+            hook.call(&request, &origin).await?;
         }
         Ok(())
     }
 
-    async fn screen_registration(&self, jid: &Jid, address: IpAddr) -> Result<(), Refusal> {
+    async fn screen_registration(&self, jid: &Jid, address: IpAddr) -> Result<(), PolicyRejection> {
         if !self.has_policy() {
             return Ok(());
         }
-        let case = case_of_client(Action::Registration, jid, address);
+        let case = client_case(Action::Registration, jid, address);
         let origin = transport::client_network(address).to_string();
-        self.decide(case, jid.local().unwrap_or_default(), || question(&case), &origin)
+        self.evaluate(case, jid.local().unwrap_or_default(), || hook_request(&case), &origin)
             .await
     }
 }
 
 /// Applies the rules to a login and returns the hooks that must also approve it.
 fn login_hooks<'a>(
-    rules: &Lists<Rule>,
-    hooks: &'a Lists<Hook>,
+    rules: &Tables<Rule>,
+    hooks: &'a Tables<Hook>,
     case: &Case<'_>,
     attempt: &LoginAttempt<'_>,
-) -> Result<Vec<&'a Hook>, Refusal> {
+) -> Result<Vec<&'a Hook>, PolicyRejection> {
     let name = [attempt.jid.local().unwrap_or_default().to_owned()];
     // Administrative logins are subject only to the owners' table, which comes first.
-    let lists = if attempt.is_administration { 1 } else { usize::MAX };
-    for table in rules.of(case).take(lists) {
+    let table_count = if attempt.is_administration { 1 } else { usize::MAX };
+    for table in rules.applicable_to(case).take(table_count) {
         for (_, rule) in table.matching(case, || name.as_slice()) {
             // Requests authenticated by cookie or token count as hits only when rejected.
             if attempt.calls_hooks || matches!(rule.effect, Some(Effect::Refuse)) {
                 rule.counts.add_hit();
             }
             match rule.effect {
-                Some(Effect::Refuse) => return Err(refusal(&rule.text)),
+                Some(Effect::Refuse) => return Err(policy_rejection(&rule.text)),
                 Some(Effect::Allow) => break,
                 Some(Effect::Mask) | None => {}
             }
@@ -352,14 +356,14 @@ fn login_hooks<'a>(
 
     let mut matching = Vec::new();
     if attempt.calls_hooks {
-        for table in hooks.of(case).take(lists) {
+        for table in hooks.applicable_to(case).take(table_count) {
             matching.extend(table.matching(case, || name.as_slice()).map(|(_, hook)| hook));
         }
     }
     Ok(matching)
 }
 
-fn case_of_client(action: Action, jid: &Jid, address: IpAddr) -> Case<'_> {
+fn client_case(action: Action, jid: &Jid, address: IpAddr) -> Case<'_> {
     Case {
         action,
         from: Party {
@@ -398,12 +402,12 @@ fn action_of(router: &Router, view: &StanzaView<'_>, to: &Jid) -> Option<Action>
 
 /// Returns whether a user sent the stanza deliberately. Chat states, receipts and errors without text neither count as
 /// rule hits nor trigger hooks.
-fn is_written(view: &StanzaView<'_>) -> bool {
+fn is_user_initiated(view: &StanzaView<'_>) -> bool {
     !matches!(view.stanza().kind, Kind::Message(_)) || view.counts_for(ContentBarrier::Policy)
 }
 
-fn is_host(router: &Router, address: &Jid) -> bool {
-    address.local().is_none() && router.hosts().contains(address.domain())
+fn is_host(router: &Router, jid: &Jid) -> bool {
+    jid.local().is_none() && router.hosts().contains(jid.domain())
 }
 
 fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid) -> Case<'a> {
@@ -423,7 +427,7 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
 
 /// Returns the key for a sender's hook quota. Each user of a gateway gets a separate quota.
 fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
-    match router.trust_policy().trust_of_server(sender) {
+    match router.trust_policy().trust_for_server(sender) {
         Trust::Trusted => sender.bare_str(),
         _ => router.trust_policy().origin(sender),
     }
@@ -448,7 +452,7 @@ fn file_of(stanza: &Stanza) -> Option<HookFile> {
     })
 }
 
-fn question(case: &Case<'_>) -> HookQuestion {
+fn hook_request(case: &Case<'_>) -> HookQuestion {
     HookQuestion {
         action: case.action,
         from: case.from.jid.to_string(),
@@ -467,7 +471,7 @@ fn question(case: &Case<'_>) -> HookQuestion {
 
 /// Replaces each character matched by `rules` with an asterisk, preserving character offsets (XEP-0426). Returns `None`
 /// if nothing matched.
-fn masked(text: &str, table: &Table<Rule>, rules: Set) -> Option<String> {
+fn masked(text: &str, table: &Table<Rule>, rules: EntrySet) -> Option<String> {
     let mut is_masked = vec![false; text.len()];
     table.find_in(text, rules, |_, bytes| is_masked[bytes].fill(true));
     words::widen(text, &mut is_masked);
@@ -478,24 +482,24 @@ fn masked(text: &str, table: &Table<Rule>, rules: Set) -> Option<String> {
 }
 
 /// Builds a rejection with the explanation from a rule or hook, or a generic one if `text` is empty.
-pub(crate) fn refusal(text: &str) -> Refusal {
-    base::metrics::POLICY_REFUSALS.increment();
+pub(crate) fn policy_rejection(text: &str) -> PolicyRejection {
+    base::metrics::POLICY_REJECTIONS.increment();
     let text = if text.is_empty() {
         "this server's rules do not allow this"
     } else {
         text
     };
-    Refusal {
+    PolicyRejection {
         text: text.to_owned(),
         is_temporary: false,
     }
 }
 
-fn stanza_error(refusal: Refusal) -> StanzaError {
-    let kind = if refusal.is_temporary {
+fn stanza_error(rejection: PolicyRejection) -> StanzaError {
+    let kind = if rejection.is_temporary {
         ErrorType::Wait
     } else {
         ErrorType::Cancel
     };
-    StanzaError::with_text(Condition::PolicyViolation, refusal.text).of_type(kind)
+    StanzaError::with_text(Condition::PolicyViolation, rejection.text).with_type(kind)
 }

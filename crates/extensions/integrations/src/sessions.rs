@@ -31,7 +31,7 @@ impl Feature for Integrations {
     }
 
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
-        if !cx.is_first_node() || !self.storage.events().are_wanted(EventType::SessionEnded) {
+        if !cx.is_first_node() || !self.storage.events().has_subscribers(EventType::SessionEnded) {
             return;
         }
         for entry in lost {
@@ -52,12 +52,12 @@ impl Integrations {
     }
 
     fn publish_session(&self, kind: EventType, event: fn(SessionData) -> EventData, session: &Session) {
-        if self.storage.events().are_wanted(kind) && !session.account.is_self_test {
+        if self.storage.events().has_subscribers(kind) && !session.account.is_self_test {
             let data = SessionData {
                 jid: session.jid.to_string(),
                 ip: Some(session.address().ip().to_canonical().to_string()),
                 software: session.client.software.as_deref().map(str::to_owned),
-                server: Some(self.server.clone()),
+                server: Some(self.node_name.clone()),
             };
             self.publish(session.jid.domain(), &event(data));
         }
@@ -66,7 +66,7 @@ impl Integrations {
     /// Publishes `server.started` and begins publishing cluster membership events. Each node reports its own join, and
     /// one of the remaining nodes reports a departure.
     pub fn follow_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
-        let (name, cx) = (Some(self.server.clone()), router.context());
+        let (name, cx) = (Some(self.node_name.clone()), router.context());
         self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
         // Cache the names, because a departed node may have re-registered under a new ID by the time we look it up.
         let (this, names) = (Arc::downgrade(self), Arc::new(Mutex::new(HashMap::default())));
@@ -85,13 +85,15 @@ impl Integrations {
     async fn publish_membership(&self, cx: &Context, event: &Event, names: &Mutex<HashMap<u64, String>>) {
         match *event {
             Event::JoinedCluster { node, is_self: true } => {
-                let (name, node) = (Some(self.server.clone()), node.0);
+                let (name, node) = (Some(self.node_name.clone()), node.0);
                 self.publish("", &EventData::ClusterJoined(ServerData { name, node }));
             }
-            Event::JoinedCluster { .. } if self.storage.events().are_wanted(EventType::ClusterLeft) => {
+            Event::JoinedCluster { .. } if self.storage.events().has_subscribers(EventType::ClusterLeft) => {
                 self.read_names(names).await;
             }
-            Event::LeftCluster { node, is_self: false } if self.storage.events().are_wanted(EventType::ClusterLeft) => {
+            Event::LeftCluster { node, is_self: false }
+                if self.storage.events().has_subscribers(EventType::ClusterLeft) =>
+            {
                 self.read_names(names).await;
                 let (name, node) = (names.lock().remove(&node.0), node.0);
                 if cx.is_active()
@@ -108,7 +110,7 @@ impl Integrations {
     async fn read_names(&self, names: &Mutex<HashMap<u64, String>>) {
         // Bound the query, since other cluster event listeners are blocked until this one returns.
         let servers = self.storage.cluster();
-        if let Ok(Ok(servers)) = tokio::time::timeout(crate::stream::RETRY_DELAY, servers.servers()).await {
+        if let Ok(Ok(servers)) = tokio::time::timeout(crate::stream::RETRY_DELAY, servers.nodes()).await {
             names
                 .lock()
                 .extend(servers.into_iter().map(|server| (server.id, server.name)));

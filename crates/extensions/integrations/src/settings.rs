@@ -6,7 +6,7 @@ use base::{
 };
 use clap::{Args, ValueEnum};
 use i18n::{Text, text};
-use protocol::{Jid, stream::is_character};
+use protocol::{Jid, stream::is_xml_char};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{
     Integration, IntegrationKind,
@@ -19,17 +19,17 @@ use utoipa::ToSchema;
 use crate::{table::Pattern, words};
 
 /// Maximum length of a rejection's explanation.
-pub(crate) const REFUSAL_BYTES_MAX: usize = 1000;
+pub(crate) const REJECTION_BYTES_MAX: usize = 1000;
 const URL_BYTES_MAX: usize = 2000;
 /// Maximum number of words in a rule or hook configured by a host administrator.
-const WORDS_OF_HOST_MAX: usize = 200;
+const HOST_WORDS_MAX: usize = 200;
 
 pub(crate) const STORED: Limit = Limit {
     name: "event_bytes",
     subject: "Stored events",
     unit: Unit::Bytes,
     bounds: &[("cluster", Bound::Property("events.max_bytes"))],
-    excess: "The oldest events are deleted. A warning is raised when the backlog of a webhook or feed reaches half the \
+    when_exceeded: "The oldest events are deleted. A warning is raised when the backlog of a webhook or feed reaches half the \
          limit.",
 };
 
@@ -58,7 +58,7 @@ pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
     ///
     /// # Errors
     /// Reports the first value that is invalid or that `author` is not allowed to set.
-    fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid>;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid>;
 
     /// Returns the URL that receives signed requests, if this kind has one.
     fn url(&mut self) -> Option<&mut String> {
@@ -66,13 +66,13 @@ pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
     }
 
     /// Returns whether the integration exposes message bodies to an external service.
-    fn reveals_texts(&self) -> bool {
+    fn reveals_bodies(&self) -> bool {
         false
     }
 
     /// Returns whether the integration subscribes to message events. Broad patterns such as `*` include them only for
     /// owners.
-    fn reveals_metadata(&self, _is_of_owner: bool) -> bool {
+    fn reveals_metadata(&self, _is_owner: bool) -> bool {
         false
     }
 
@@ -97,7 +97,7 @@ pub struct Invalid {
     /// Name of the offending field.
     pub field: &'static str,
     /// Describes the problem and how to fix it.
-    pub why: Text,
+    pub reason: Text,
 }
 
 /// The events delivered to a webhook or feed.
@@ -280,14 +280,14 @@ impl Subscription {
     pub fn filter(&self, stored: &Integration) -> Filter {
         let types: EventTypes = self.types.iter().map(|pattern| EventTypes::matching(pattern)).collect();
         Filter {
-            types: if stored.is_of_owner {
+            types: if stored.is_set_by_owner {
                 types
             } else {
                 types.without_messages()
             },
             host: stored.host.clone(),
             addresses: self.addresses.iter().cloned().collect(),
-            with_texts: self.texts,
+            include_content: self.texts,
         }
     }
 }
@@ -317,7 +317,7 @@ impl Action {
         matches!(self, Self::Message | Self::ContactRequest)
     }
 
-    fn is_entry(self) -> bool {
+    fn is_login_or_registration(self) -> bool {
         matches!(self, Self::Registration | Self::Login)
     }
 }
@@ -334,31 +334,31 @@ impl Conditions {
         patterns.filter_map(group).collect()
     }
 
-    pub(crate) fn need_text(&self) -> bool {
+    pub(crate) fn inspects_text(&self) -> bool {
         self.links || !self.words.is_empty()
     }
 
-    fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
         self.actions.sort();
         self.actions.dedup();
         require(!self.actions.is_empty(), "actions", || {
             text!("Choose at least one action.")
         })?;
         for (field, patterns) in [("from", &mut self.from), ("to", &mut self.to)] {
-            normalise_all(field, patterns, |pattern| normal_pattern(pattern, author))?;
+            normalize_all(field, patterns, |pattern| normalize_pattern(pattern, author))?;
         }
-        normalise_all("networks", &mut self.networks, |network| {
+        normalize_all("networks", &mut self.networks, |network| {
             let is_network = network.strip_prefix('!').unwrap_or(network).parse::<Network>().is_ok();
             is_network
                 .then(|| network.to_owned())
                 .ok_or_else(|| text!("{network} is not a valid network. Use the format 10.0.0.0/8."))
         })?;
-        normalise_all("words", &mut self.words, |word| {
-            words::is_word(word)
+        normalize_all("words", &mut self.words, |word| {
+            words::is_valid_word(word)
                 .then(|| word.to_owned())
                 .ok_or_else(|| text!("{word} is not valid. Enter a word or phrase of up to 100 bytes."))
         })?;
-        normalise_all("allowed_links", &mut self.allowed_links, |domain| {
+        normalize_all("allowed_links", &mut self.allowed_links, |domain| {
             Host::parse(domain)
                 .map(|host| host.to_string())
                 .map_err(|_| text!("{domain} is not a valid domain."))
@@ -367,25 +367,27 @@ impl Conditions {
         if author != Author::Owner {
             // Hit counts would reveal what users are writing.
             require(
-                !self.need_text() || !self.actions.iter().any(|it| it.has_text()),
+                !self.inspects_text() || !self.actions.iter().any(|it| it.has_text()),
                 "words",
                 || text!("Only an owner can match words and links in messages and contact requests."),
             )?;
-            require(self.words.len() <= WORDS_OF_HOST_MAX, "words", || {
+            require(self.words.len() <= HOST_WORDS_MAX, "words", || {
                 text!("Only an owner can enter more than 200 words.")
             })?;
         }
 
         let all = |has: fn(Action) -> bool| self.actions.iter().copied().all(has);
         require(
-            self.to.is_empty() || all(|it| !it.is_entry() && it != Action::Upload),
+            self.to.is_empty() || all(|it| !it.is_login_or_registration() && it != Action::Upload),
             "to",
             || text!("Registrations, logins and uploads have no recipient."),
         )?;
-        require(self.networks.is_empty() || all(Action::is_entry), "networks", || {
-            text!("Networks apply only to registrations and logins.")
-        })?;
-        require(!self.need_text() || all(|it| it != Action::Login), "words", || {
+        require(
+            self.networks.is_empty() || all(Action::is_login_or_registration),
+            "networks",
+            || text!("Networks apply only to registrations and logins."),
+        )?;
+        require(!self.inspects_text() || all(|it| it != Action::Login), "words", || {
             text!("Logins have no text to match.")
         })?;
         require(self.links || self.allowed_links.is_empty(), "allowed_links", || {
@@ -397,8 +399,8 @@ impl Conditions {
 impl Configuration for Subscription {
     const KIND: IntegrationKind = IntegrationKind::Feed;
 
-    fn normalise(&mut self, _: Author<'_>) -> Result<(), Invalid> {
-        normalise_all("types", &mut self.types, |name| match EventTypes::matching(name).0 {
+    fn normalize(&mut self, _: Author<'_>) -> Result<(), Invalid> {
+        normalize_all("types", &mut self.types, |name| match EventTypes::matching(name).0 {
             0 => Err(text!(
                 "{name} is not an event type. Examples: account.created, room.* or *."
             )),
@@ -407,22 +409,22 @@ impl Configuration for Subscription {
         require(!self.types.is_empty(), "types", || {
             text!("Choose at least one event type.")
         })?;
-        normalise_all("addresses", &mut self.addresses, |address| {
+        normalize_all("addresses", &mut self.addresses, |address| {
             let jid = address.parse::<Jid>().ok().filter(Jid::is_bare);
             jid.map(|jid| jid.to_string())
                 .ok_or_else(|| text!("{address} is not a valid bare JID or domain."))
         })
     }
 
-    fn reveals_texts(&self) -> bool {
+    fn reveals_bodies(&self) -> bool {
         self.texts
     }
 
-    fn reveals_metadata(&self, is_of_owner: bool) -> bool {
+    fn reveals_metadata(&self, is_owner: bool) -> bool {
         self.types.iter().any(|pattern| {
             let types = EventTypes::matching(pattern.trim());
             let others = types.without_messages();
-            others != types && (is_of_owner || others == EventTypes::default())
+            others != types && (is_owner || others == EventTypes::default())
         })
     }
 }
@@ -430,43 +432,43 @@ impl Configuration for Subscription {
 impl Configuration for WebhookSettings {
     const KIND: IntegrationKind = IntegrationKind::Webhook;
 
-    fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
-        self.url = normal_url(&self.url, author).map_err(|why| Invalid { field: "url", why })?;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+        self.url = normalize_url(&self.url, author).map_err(|reason| Invalid { field: "url", reason })?;
         require((1..=1000).contains(&self.batch), "batch", || {
             text!("The batch size must be between 1 and 1000 events.")
         })?;
-        self.events.normalise(author)
+        self.events.normalize(author)
     }
 
     fn url(&mut self) -> Option<&mut String> {
         Some(&mut self.url)
     }
 
-    fn reveals_texts(&self) -> bool {
+    fn reveals_bodies(&self) -> bool {
         self.events.texts
     }
 
-    fn reveals_metadata(&self, is_of_owner: bool) -> bool {
-        self.events.reveals_metadata(is_of_owner)
+    fn reveals_metadata(&self, is_owner: bool) -> bool {
+        self.events.reveals_metadata(is_owner)
     }
 }
 
 impl Configuration for HookSettings {
     const KIND: IntegrationKind = IntegrationKind::Hook;
 
-    fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
-        self.url = normal_url(&self.url, author).map_err(|why| Invalid { field: "url", why })?;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+        self.url = normalize_url(&self.url, author).map_err(|reason| Invalid { field: "url", reason })?;
         require((100..=10_000).contains(&self.timeout_ms), "timeout_ms", || {
             text!("The timeout must be between 100 and 10000 milliseconds.")
         })?;
-        self.conditions.normalise(author)
+        self.conditions.normalize(author)
     }
 
     fn url(&mut self) -> Option<&mut String> {
         Some(&mut self.url)
     }
 
-    fn reveals_texts(&self) -> bool {
+    fn reveals_bodies(&self) -> bool {
         self.conditions.actions.contains(&Action::Message)
     }
 
@@ -479,15 +481,15 @@ impl Configuration for RuleSettings {
     const KIND: IntegrationKind = IntegrationKind::Rule;
     const MAX: (usize, usize) = (500, 100);
 
-    fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
-        self.conditions.normalise(author)?;
+    fn normalize(&mut self, author: Author<'_>) -> Result<(), Invalid> {
+        self.conditions.normalize(author)?;
         self.text = self.text.trim().to_owned();
         require(
-            self.text.len() <= REFUSAL_BYTES_MAX && self.text.chars().all(is_character),
+            self.text.len() <= REJECTION_BYTES_MAX && self.text.chars().all(is_xml_char),
             "text",
             || text!("The text is too long or contains characters that are not allowed in a message."),
         )?;
-        let can_mask = self.conditions.need_text() && self.conditions.actions.iter().all(|it| it.has_text());
+        let can_mask = self.conditions.inspects_text() && self.conditions.actions.iter().all(|it| it.has_text());
         require(self.effect != Effect::Mask || can_mask, "effect", || {
             text!("Only words and links in messages and contact requests can be masked.")
         })
@@ -498,25 +500,28 @@ impl Configuration for RuleSettings {
     }
 }
 
-fn require(is_valid: bool, field: &'static str, why: impl FnOnce() -> Text) -> Result<(), Invalid> {
-    is_valid.then_some(()).ok_or_else(|| Invalid { field, why: why() })
+fn require(is_valid: bool, field: &'static str, reason: impl FnOnce() -> Text) -> Result<(), Invalid> {
+    is_valid.then_some(()).ok_or_else(|| Invalid {
+        field,
+        reason: reason(),
+    })
 }
 
 /// Normalizes each entry in `list` and drops empty ones.
-fn normalise_all(
+fn normalize_all(
     field: &'static str,
     list: &mut Vec<String>,
-    normal: impl Fn(&str) -> Result<String, Text>,
+    normalize: impl Fn(&str) -> Result<String, Text>,
 ) -> Result<(), Invalid> {
     let entries = list.iter().map(|entry| entry.trim()).filter(|entry| !entry.is_empty());
     *list = entries
-        .map(normal)
+        .map(normalize)
         .collect::<Result<_, _>>()
-        .map_err(|why| Invalid { field, why })?;
+        .map_err(|reason| Invalid { field, reason })?;
     Ok(())
 }
 
-fn normal_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> {
+fn normalize_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> {
     match (Pattern::parse(pattern), author) {
         (None, _) => Err(text!(
             "{pattern} is not valid. Enter a JID, a domain, group:NAME@HOST, local or remote."
@@ -530,7 +535,7 @@ fn normal_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> {
 
 /// Validates and normalizes an endpoint URL. This only gives the administrator early feedback: the HTTP client checks
 /// the destination again on every connection.
-fn normal_url(url: &str, author: Author<'_>) -> Result<String, Text> {
+fn normalize_url(url: &str, author: Author<'_>) -> Result<String, Text> {
     let is_usable = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && url.as_str().len() <= URL_BYTES_MAX
@@ -565,9 +570,9 @@ mod tests {
 
     use super::*;
 
-    fn wrong_field<S: Configuration>(json: Value, author: Author<'_>) -> &'static str {
+    fn invalid_field<S: Configuration>(json: Value, author: Author<'_>) -> &'static str {
         let mut settings: S = serde_json::from_value(json).unwrap();
-        settings.normalise(author).map_or_else(|invalid| invalid.field, |()| "")
+        settings.normalize(author).map_or_else(|invalid| invalid.field, |()| "")
     }
 
     #[test]
@@ -582,8 +587,8 @@ mod tests {
             "https://localhost./",
             "https://intranet/",
         ] {
-            assert!(normal_url(url, Author::Owner).is_ok(), "{url}");
-            assert!(normal_url(url, Author::Host("a.example")).is_err(), "{url}");
+            assert!(normalize_url(url, Author::Owner).is_ok(), "{url}");
+            assert!(normalize_url(url, Author::Host("a.example")).is_err(), "{url}");
         }
         for url in [
             "ftp://example.org/",
@@ -591,12 +596,12 @@ mod tests {
             "https://ann:secret@example.org/",
             "",
         ] {
-            assert!(normal_url(url, Author::Owner).is_err(), "{url}");
+            assert!(normalize_url(url, Author::Owner).is_err(), "{url}");
         }
     }
 
     #[test]
-    fn a_rule_that_could_never_match_is_refused() {
+    fn invalid_rule_is_rejected() {
         for (rule, field) in [
             (json!({"actions": []}), "actions"),
             (json!({"actions": ["message"], "from": ["a b@"]}), "from"),
@@ -621,7 +626,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                wrong_field::<RuleSettings>(rule.clone(), Author::Host("a.example")),
+                invalid_field::<RuleSettings>(rule.clone(), Author::Host("a.example")),
                 field,
                 "{rule}"
             );

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cluster::{Claims, ClusteredCache, Placed, tables};
+use cluster::{ClaimOutcome, Claims, ClusteredCache, tables};
 use foldhash::HashMap;
 use router::Router;
 use storage::{LogId, StorageError, events::Filter};
@@ -29,9 +29,9 @@ const CLAIM_KEY: &str = "events";
 
 /// The cluster table that records which node is the event sequencer.
 #[derive(Clone)]
-pub struct EventNode(Arc<Claims<String>>);
+pub struct SequencerTable(Arc<Claims<String>>);
 
-impl EventNode {
+impl SequencerTable {
     /// Opens [`tables::EVENTS`].
     ///
     /// # Panics
@@ -125,14 +125,14 @@ impl Integrations {
 
     /// Competes for the sequencer claim and, while holding it, numbers events and delivers webhooks. Never returns.
     #[crate::boxed]
-    pub async fn serve(self: Arc<Self>, router: Arc<Router>, node: EventNode) {
-        let (placement, mut changes) = (node.0, self.changes.subscribe());
+    pub async fn serve(self: Arc<Self>, router: Arc<Router>, table: SequencerTable) {
+        let (placement, mut changes) = (table.0, self.changes.subscribe());
         loop {
             while self.loaded.load().subscribers == 0 {
                 let _ = changes.changed().await;
             }
             if placement.owner(&CLAIM_KEY.to_owned()).is_none()
-                && let Ok(Placed::Here(claim)) = placement.claim(&CLAIM_KEY.to_owned()).await
+                && let Ok(ClaimOutcome::Acquired(claim)) = placement.claim(&CLAIM_KEY.to_owned()).await
             {
                 let numbered = watch::Sender::new(());
                 tokio::select! {
@@ -160,7 +160,7 @@ impl Integrations {
 
     async fn number_new(&self, router: &Router, numbered: &watch::Sender<()>) -> Result<(), StorageError> {
         let events = self.storage.events();
-        let Some(newest) = events.newest_unnumbered().await? else {
+        let Some(newest) = events.newest_unsequenced().await? else {
             return Ok(());
         };
         // Keep a clock that is far ahead from skewing message IDs.
@@ -177,7 +177,7 @@ impl Integrations {
         let _ = timeout(FLUSH_TIMEOUT, flushing).await;
 
         loop {
-            let is_complete = events.number(newest, self.storage.now()).await?;
+            let is_complete = events.sequence(newest, self.storage.now()).await?;
             numbered.send_replace(());
             if is_complete {
                 return Ok(());
@@ -190,13 +190,13 @@ impl Integrations {
         let (mut tasks, mut changes) = (JoinSet::new(), self.changes.subscribe());
         let mut running = HashMap::<_, AbortHandle>::default();
         loop {
-            let mut before = std::mem::take(&mut running);
+            let mut previous = std::mem::take(&mut running);
             for webhook in &self.loaded.load().webhooks {
                 let start = || tasks.spawn(webhook.clone().run(self.clone(), numbered.subscribe()));
-                let task = before.remove(&webhook.identity()).filter(|task| !task.is_finished());
+                let task = previous.remove(&webhook.identity()).filter(|task| !task.is_finished());
                 running.insert(webhook.identity(), task.unwrap_or_else(start));
             }
-            before.values().for_each(AbortHandle::abort);
+            previous.values().for_each(AbortHandle::abort);
             while tasks.try_join_next().is_some() {}
             let _ = timeout(RETRY_DELAY, changes.changed()).await;
         }

@@ -15,7 +15,7 @@ use transport::Network;
 
 use crate::{Action, Conditions, links, words::Words};
 
-/// Number of 64-bit words in a [`Set`].
+/// Number of 64-bit words in a [`EntrySet`].
 const SET_WORDS: usize = 8;
 
 /// Bare JIDs of group members, keyed by host and group name.
@@ -23,20 +23,20 @@ pub(crate) type Members = HashMap<(String, String), Vec<String>>;
 
 /// A bitset of table entries, indexed by position.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Set([u64; SET_WORDS]);
+pub(crate) struct EntrySet([u64; SET_WORDS]);
 
 /// Rules or hooks in evaluation order, indexed by their conditions.
 pub(crate) struct Table<T> {
     entries: Vec<T>,
-    by_action: [Set; Action::ALL.len()],
-    of_all_hosts: Set,
-    by_host: HashMap<String, Set>,
-    from: Addresses,
-    to: Addresses,
+    by_action: [EntrySet; Action::ALL.len()],
+    any_host: EntrySet,
+    by_host: HashMap<String, EntrySet>,
+    from: JidIndex,
+    to: JidIndex,
     /// Network conditions per entry. The flag marks an excluded network.
     networks: Vec<(usize, Vec<(Network, bool)>)>,
     /// Entries with a word or link condition.
-    need_text: Set,
+    need_text: EntrySet,
     words: Words,
     /// Allowed domains for each entry with a link condition.
     links: Vec<(usize, Vec<String>)>,
@@ -56,16 +56,16 @@ pub(crate) enum Pattern {
 }
 
 /// The entries that mention a pattern, as `[including, excluding]`.
-type Named = [Set; 2];
+type Mentions = [EntrySet; 2];
 
 /// Index over the `from` or `to` conditions.
 #[derive(Default)]
-struct Addresses {
+struct JidIndex {
     /// Entries with no positive pattern, which match everyone they do not exclude.
-    of_anybody: Set,
-    named: HashMap<String, Named>,
-    local: Named,
-    remote: Named,
+    match_all: EntrySet,
+    by_jid: HashMap<String, Mentions>,
+    local: Mentions,
+    remote: Mentions,
 }
 
 /// The actor or recipient in a case.
@@ -96,12 +96,12 @@ impl<T> Table<T> {
             words: Words::new(words),
             entries: Vec::new(),
             by_action: Default::default(),
-            of_all_hosts: Set::default(),
+            any_host: EntrySet::default(),
             by_host: HashMap::default(),
-            from: Addresses::default(),
-            to: Addresses::default(),
+            from: JidIndex::default(),
+            to: JidIndex::default(),
             networks: Vec::new(),
-            need_text: Set::default(),
+            need_text: EntrySet::default(),
             links: Vec::new(),
         };
         for (value, host, conditions) in entries {
@@ -116,7 +116,7 @@ impl<T> Table<T> {
         for action in &conditions.actions {
             self.by_action[*action as usize].insert(entry);
         }
-        host.map_or(&mut self.of_all_hosts, |host| self.by_host.entry(host).or_default())
+        host.map_or(&mut self.any_host, |host| self.by_host.entry(host).or_default())
             .insert(entry);
         self.from.add(entry, &conditions.from, members);
         self.to.add(entry, &conditions.to, members);
@@ -125,7 +125,7 @@ impl<T> Table<T> {
             self.networks
                 .push((entry, conditions.networks.iter().filter_map(parse).collect()));
         }
-        if conditions.need_text() {
+        if conditions.inspects_text() {
             self.need_text.insert(entry);
         }
         if conditions.links {
@@ -152,8 +152,10 @@ impl<T> Table<T> {
     ) -> impl Iterator<Item = (usize, &T)> + use<'_, T, F> {
         let mut found = self.by_action[case.action as usize];
         if !found.is_empty() {
-            found =
-                found & self.of_hosts(case) & self.from.matching(Some(&case.from)) & self.to.matching(case.to.as_ref());
+            found = found
+                & self.matching_hosts(case)
+                & self.from.matching(Some(&case.from))
+                & self.to.matching(case.to.as_ref());
         }
         for (entry, networks) in case.ip.map_or(&[][..], |_| &self.networks) {
             if !case.ip.is_some_and(|ip| is_within(networks, ip)) {
@@ -173,28 +175,28 @@ impl<T> Table<T> {
 
     /// Calls `found` for each word or link in `text` that matches any of `entries`, passing the matching entries and
     /// the byte range.
-    pub(crate) fn find_in(&self, text: &str, entries: Set, mut found: impl FnMut(Set, Range<usize>)) {
-        let mut report = |meaning: Set, bytes| {
-            if !(meaning & entries).is_empty() {
-                found(meaning & entries, bytes);
+    pub(crate) fn find_in(&self, text: &str, entries: EntrySet, mut found: impl FnMut(EntrySet, Range<usize>)) {
+        let mut report = |matched: EntrySet, bytes| {
+            if !(matched & entries).is_empty() {
+                found(matched & entries, bytes);
             }
         };
         self.words.find_in(text, &mut report);
         if self.links.iter().any(|(entry, _)| entries.contains(*entry)) {
             for (bytes, domain) in links::find_in(text) {
-                let mut meaning = Set::default();
-                let refusing = self
+                let mut matched = EntrySet::default();
+                let disallowing = self
                     .links
                     .iter()
                     .filter(|(_, allowed)| !links::is_allowed(&domain, allowed));
-                refusing.for_each(|(entry, _)| meaning.insert(*entry));
-                report(meaning, bytes);
+                disallowing.for_each(|(entry, _)| matched.insert(*entry));
+                report(matched, bytes);
             }
         }
     }
 
-    fn of_hosts(&self, case: &Case<'_>) -> Set {
-        let mut found = self.of_all_hosts;
+    fn matching_hosts(&self, case: &Case<'_>) -> EntrySet {
+        let mut found = self.any_host;
         for party in [Some(&case.from), case.to.as_ref()].into_iter().flatten() {
             found |= self.by_host.get(party.host).copied().unwrap_or_default();
         }
@@ -215,22 +217,22 @@ fn is_within(networks: &[(Network, bool)], ip: IpAddr) -> bool {
     (has(false) || of_kind(false).next().is_none()) && !has(true)
 }
 
-impl Addresses {
+impl JidIndex {
     fn add(&mut self, entry: usize, patterns: &[String], members: &Members) {
         if patterns.iter().all(|pattern| pattern.starts_with('!')) {
-            self.of_anybody.insert(entry);
+            self.match_all.insert(entry);
         }
         for (pattern, is_exception) in patterns.iter().filter_map(|text| Pattern::parse(text)) {
             let side = usize::from(is_exception);
-            let mut name = |address: &str| self.named.entry(address.to_owned()).or_default()[side].insert(entry);
+            let mut add_jid = |address: &str| self.by_jid.entry(address.to_owned()).or_default()[side].insert(entry);
             match pattern {
-                Pattern::Address(jid) => name(jid.as_str()),
+                Pattern::Address(jid) => add_jid(jid.as_str()),
                 Pattern::Group { host, name: group } => {
                     members
                         .get(&(host, group))
                         .into_iter()
                         .flatten()
-                        .for_each(|member| name(member));
+                        .for_each(|member| add_jid(member));
                 }
                 Pattern::Local => self.local[side].insert(entry),
                 Pattern::Remote => self.remote[side].insert(entry),
@@ -238,24 +240,26 @@ impl Addresses {
         }
     }
 
-    fn matching(&self, party: Option<&Party<'_>>) -> Set {
-        let Some(party) = party else { return self.of_anybody };
-        let [mut meant, mut excepted] = if party.is_local { self.local } else { self.remote };
-        meant |= self.of_anybody;
+    fn matching(&self, party: Option<&Party<'_>>) -> EntrySet {
+        let Some(party) = party else { return self.match_all };
+        let [mut included, mut excluded] = if party.is_local { self.local } else { self.remote };
+        included |= self.match_all;
         // Stop at the virtual host, which is not covered by patterns for its parent domains.
         let parent = |domain: &&'_ str| (*domain != party.host).then(|| domain.find('.')).flatten();
         let mut next = Some(party.jid.bare_str());
-        while !self.named.is_empty() && let Some(address) = next {
-            if let Some(named) = self.named.get(address) {
-                meant |= named[0];
-                excepted |= named[1];
+        while !self.by_jid.is_empty()
+            && let Some(address) = next
+        {
+            if let Some(mentions) = self.by_jid.get(address) {
+                included |= mentions[0];
+                excluded |= mentions[1];
             }
             next = address
                 .find('@')
                 .or_else(|| parent(&address))
                 .map(|at| &address[at + 1..]);
         }
-        meant.without(excepted)
+        included.without(excluded)
     }
 }
 
@@ -291,7 +295,7 @@ impl fmt::Display for Pattern {
     }
 }
 
-impl Set {
+impl EntrySet {
     pub(crate) fn insert(&mut self, entry: usize) {
         self.0[entry / 64] |= 1 << (entry % 64);
     }
@@ -322,7 +326,7 @@ impl Set {
     }
 }
 
-impl BitAnd for Set {
+impl BitAnd for EntrySet {
     type Output = Self;
 
     fn bitand(self, other: Self) -> Self {
@@ -330,7 +334,7 @@ impl BitAnd for Set {
     }
 }
 
-impl BitOrAssign for Set {
+impl BitOrAssign for EntrySet {
     fn bitor_assign(&mut self, other: Self) {
         self.0 = std::array::from_fn(|word| self.0[word] | other.0[word]);
     }
@@ -342,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_name_addresses_domains_and_groups_with_exceptions() {
+    fn patterns_match_jids_domains_and_groups_with_exclusions() {
         let staff = (
             ("a.example".to_owned(), "staff".to_owned()),
             vec!["ann@a.example".to_owned()],

@@ -9,9 +9,9 @@ use storage::{Backlog, Integration, IntegrationKind, StorageError, earlier};
 use crate::Integrations;
 
 /// Backlog age at which a webhook counts as lagging.
-const LATE: Duration = Duration::from_mins(10);
+const LAG_THRESHOLD: Duration = Duration::from_mins(10);
 /// How long to keep warning after a hook's last failure.
-const FAILURE_SHOWN: Duration = Duration::from_mins(5);
+const FAILURE_WARNING_PERIOD: Duration = Duration::from_mins(5);
 
 /// A problem with an integration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,31 +40,31 @@ impl Integrations {
             Vec::new()
         };
 
-        for it in &all {
-            let name = it.name.as_str();
-            if it.is_disabled {
+        for integration in &all {
+            let name = integration.name.as_str();
+            if integration.is_disabled {
                 warnings.push(Warning {
                     is_serious: true,
                     message: text!("{name} is disabled because its creator no longer has access"),
                     advice: text!("check its URL on the Integrations page, then save it again or remove it"),
                 });
             }
-            match it.kind {
+            match integration.kind {
                 IntegrationKind::Webhook | IntegrationKind::Feed => {
-                    let backlog = self.storage.events().backlog(it.position).await?;
+                    let backlog = self.storage.events().backlog(integration.position).await?;
                     oldest = oldest.min(backlog.since.unwrap_or(now));
-                    warnings.extend(self.warning_of(it, &backlog));
+                    warnings.extend(self.backlog_warning(integration, &backlog));
                 }
                 IntegrationKind::Hook
-                    if it
+                    if integration
                         .last_failure
                         .as_ref()
-                        .is_some_and(|(at, _)| *at > earlier(now, FAILURE_SHOWN)) =>
+                        .is_some_and(|(at, _)| *at > earlier(now, FAILURE_WARNING_PERIOD)) =>
                 {
                     warnings.push(Warning {
                         is_serious: false,
                         message: text!("hook {name} failed within the last five minutes"),
-                        advice: last_failure(it),
+                        advice: last_failure(integration),
                     });
                 }
                 IntegrationKind::Hook | IntegrationKind::Rule => {}
@@ -74,16 +74,20 @@ impl Integrations {
         Ok(warnings)
     }
 
-    fn warning_of(&self, it: &Integration, backlog: &Backlog) -> Option<Warning> {
-        let (settings, name) = (self.settings.load(), it.name.as_str());
+    fn backlog_warning(&self, integration: &Integration, backlog: &Backlog) -> Option<Warning> {
+        let (settings, name) = (self.settings.load(), integration.name.as_str());
         let has_waited = |time| {
             backlog
                 .since
                 .is_some_and(|since| since < earlier(self.storage.now(), time))
         };
-        let (is_serious, message, advice) = if backlog.expired.is_some() || it.lost_at.is_some() {
+        let (is_serious, message, advice) = if backlog.expired.is_some() || integration.lost_at.is_some() {
             let advice = text!("fix the receiving application, then resume the integration on the Integrations page");
-            (true, text!("events expired before they were delivered to {name}"), advice)
+            (
+                true,
+                text!("events expired before they were delivered to {name}"),
+                advice,
+            )
         } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.keep_days) / 2) {
             let advice = text!(
                 "fix the receiving application, or increase event retention (events.retention_days, events.max_bytes)"
@@ -93,8 +97,8 @@ impl Integrations {
                 text!("events queued for {name} have reached half of the retention period or storage limit"),
                 advice,
             )
-        } else if it.kind == IntegrationKind::Webhook && has_waited(LATE) {
-            let advice = last_failure(it);
+        } else if integration.kind == IntegrationKind::Webhook && has_waited(LAG_THRESHOLD) {
+            let advice = last_failure(integration);
             (
                 false,
                 text!("events have been queued for webhook {name} for more than ten minutes"),

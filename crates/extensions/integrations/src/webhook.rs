@@ -15,15 +15,15 @@ use tokio::{
 
 use crate::{
     EventLine, Integrations, WebhookSettings,
-    endpoint::{Endpoint, retry_after, wrong_status},
+    endpoint::{Endpoint, retry_after, status_error},
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Initial retry delay, which doubles after each failure.
-const FIRST_DELAY: Duration = Duration::from_millis(500);
-const DELAY_MAX: Duration = Duration::from_secs(60);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Longest delay that a receiver can request with `Retry-After`.
-const ASKED_DELAY_MAX: Duration = Duration::from_hours(1);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 /// How often the position is checkpointed. If this node crashes, events since the last checkpoint are redelivered.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How much of a response body to drain so that the connection can be reused.
@@ -123,9 +123,9 @@ impl Webhook {
             .client
             .send(self.endpoint.request(&id, body).map_err(failed)?, REQUEST_TIMEOUT);
         let (head, body) = response.await.map_err(|error| failed(error.text()))?.into_parts();
-        let _ = timeout(FIRST_DELAY, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await;
+        let _ = timeout(INITIAL_BACKOFF, Limited::new(body, RESPONSE_BYTES_MAX).collect()).await;
         head.status.is_success().then_some(()).ok_or_else(|| Failure {
-            why: wrong_status(head.status),
+            why: status_error(head.status),
             is_too_large: head.status == StatusCode::PAYLOAD_TOO_LARGE,
             retry_after: retry_after(&head.headers),
         })
@@ -139,12 +139,12 @@ impl Sender<'_> {
         let page = self.integrations.read_page(&self.webhook.filter, start).await?;
         if let Some(expired) = page.expired {
             tracing::error!(target: "events", webhook = stored.name, "events expired before webhook delivery");
-            storage.integrations().note_loss(stored, storage.now()).await?;
+            storage.integrations().record_loss(stored, storage.now()).await?;
             self.position = expired;
         }
         let mut rest = page.events.as_slice();
         while !rest.is_empty() {
-            let Some(sent) = self.send_until_taken(rest).await else {
+            let Some(sent) = self.send_with_retries(rest).await else {
                 return Ok(true);
             };
             (self.position, rest) = (rest[sent - 1].position, &rest[sent..]);
@@ -156,25 +156,25 @@ impl Sender<'_> {
 
     /// Delivers the first batch of `events`, retrying with backoff. Returns the number delivered, or `None` if they
     /// expired in the meantime.
-    async fn send_until_taken(&mut self, events: &[EventLine]) -> Option<usize> {
-        let (webhook, mut delay) = (self.webhook, FIRST_DELAY);
+    async fn send_with_retries(&mut self, events: &[EventLine]) -> Option<usize> {
+        let (webhook, mut delay) = (self.webhook, INITIAL_BACKOFF);
         loop {
             let count = events.len().min(self.batch);
             match webhook.post(&events[..count]).await {
                 Ok(()) => {
-                    if delay > FIRST_DELAY {
+                    if delay > INITIAL_BACKOFF {
                         tracing::info!(target: "events", webhook = webhook.stored.name, "webhook recovered");
                     }
                     return Some(count);
                 }
                 Err(failure) if failure.is_too_large && count > 1 => self.batch = count / 2,
                 Err(Failure { why, retry_after, .. }) => {
-                    if delay == FIRST_DELAY {
+                    if delay == INITIAL_BACKOFF {
                         tracing::warn!(target: "events", webhook = webhook.stored.name, why = why.to_string(), "a webhook has failed; its events wait");
                     }
-                    self.note_failure(why).await;
-                    sleep(retry_after.unwrap_or_default().clamp(delay, ASKED_DELAY_MAX)).await;
-                    delay = DELAY_MAX.min(delay * 2);
+                    self.record_failure(why).await;
+                    sleep(retry_after.unwrap_or_default().clamp(delay, RETRY_AFTER_MAX)).await;
+                    delay = BACKOFF_MAX.min(delay * 2);
                     let backlog = self.integrations.storage.events().backlog(self.position).await;
                     if backlog.is_ok_and(|backlog| backlog.expired.is_some()) {
                         return None;
@@ -186,14 +186,14 @@ impl Sender<'_> {
 
     /// Records a failed delivery. Database errors are ignored here and in `save`, because delivery must continue and
     /// the next call catches up.
-    async fn note_failure(&mut self, why: Text) {
+    async fn record_failure(&mut self, reason: Text) {
         base::metrics::WEBHOOK_FAILURES.increment();
         self.save().await;
         let (storage, stored) = (&self.integrations.storage, &self.webhook.stored);
-        let failure = (storage.now(), self.integrations.stored_failure(why));
+        let failure = (storage.now(), self.integrations.stored_failure(reason));
         let _ = storage
             .integrations()
-            .count((stored.kind, &stored.name), (0, 1), Some(&failure))
+            .add_counts((stored.kind, &stored.name), (0, 1), Some(&failure))
             .await;
     }
 

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap, ops::Range};
 use aho_corasick::AhoCorasick;
 use unicode_normalization::char::{decompose_compatible, is_combining_mark};
 
-use crate::table::Set;
+use crate::table::EntrySet;
 
 const WORD_BYTES_MAX: usize = 100;
 
@@ -13,8 +13,8 @@ const WORD_BYTES_MAX: usize = 100;
 pub(crate) struct Words {
     /// `None` if there are no words.
     finder: Option<AhoCorasick>,
-    /// For each pattern in `finder`, the entries that match, indexed by [`ends`].
-    entries: Vec<[Set; 4]>,
+    /// For each pattern in `finder`, the entries that match, indexed by [`continuation_mask`].
+    entries: Vec<[EntrySet; 4]>,
 }
 
 /// Text normalized for searching.
@@ -25,7 +25,7 @@ struct Folded<'a> {
 }
 
 /// Returns whether `word` is valid in a word condition.
-pub(crate) fn is_word(word: &str) -> bool {
+pub(crate) fn is_valid_word(word: &str) -> bool {
     let inner = word.trim_matches('*');
     word.len() <= WORD_BYTES_MAX && !inner.contains(char::is_control) && !fold(inner).text.trim().is_empty()
 }
@@ -33,17 +33,17 @@ pub(crate) fn is_word(word: &str) -> bool {
 impl Words {
     /// Builds a matcher from `(entry, word)` pairs.
     pub(crate) fn new<'a>(words: impl Iterator<Item = (usize, &'a str)>) -> Self {
-        let mut entries: BTreeMap<String, [Set; 4]> = BTreeMap::new();
+        let mut entries: BTreeMap<String, [EntrySet; 4]> = BTreeMap::new();
         for (entry, word) in words {
             let folded = fold(word.trim_matches('*')).text.to_ascii_lowercase();
-            let (sets, open) = (
+            let (sets, wildcards) = (
                 entries.entry(folded).or_default(),
-                ends(word.starts_with('*'), word.ends_with('*')),
+                continuation_mask(word.starts_with('*'), word.ends_with('*')),
             );
             // A wildcard also matches the empty string, so register every subset of the wildcard ends.
             (0..sets.len())
-                .filter(|goes_on| goes_on & !open == 0)
-                .for_each(|goes_on| sets[goes_on].insert(entry));
+                .filter(|mask| mask & !wildcards == 0)
+                .for_each(|mask| sets[mask].insert(entry));
         }
         let finder = AhoCorasick::builder()
             .ascii_case_insensitive(true)
@@ -55,22 +55,22 @@ impl Words {
     }
 
     /// Calls `found` for each match in `original`, passing the matching entries and the byte range.
-    pub(crate) fn find_in(&self, original: &str, mut found: impl FnMut(Set, Range<usize>)) {
+    pub(crate) fn find_in(&self, original: &str, mut found: impl FnMut(EntrySet, Range<usize>)) {
         let Some(finder) = &self.finder else { return };
         let Folded { text, origins } = fold(original);
         for hit in finder.find_overlapping_iter(text.as_ref()) {
-            let goes_on = ends(!is_boundary(&text, hit.start()), !is_boundary(&text, hit.end()));
+            let mask = continuation_mask(!is_boundary(&text, hit.start()), !is_boundary(&text, hit.end()));
             let bytes = match origins.get(hit.end() - 1) {
                 Some(last) => origins[hit.start()]..last + original[*last..].chars().next().map_or(0, char::len_utf8),
                 None => hit.range(),
             };
-            found(self.entries[hit.pattern()][goes_on], bytes);
+            found(self.entries[hit.pattern()][mask], bytes);
         }
     }
 }
 
 /// Encodes the sides on which a match continues into a longer word as a two-bit mask.
-fn ends(before: bool, after: bool) -> usize {
+fn continuation_mask(before: bool, after: bool) -> usize {
     usize::from(before) | usize::from(after) << 1
 }
 
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_found_in_disguise_but_not_inside_others() {
+    fn matches_obfuscated_words_but_not_substrings() {
         for (word, text, expected) in [
             ("spam", "No SPAM, please", Some("SPAM")),
             ("spam", "spammer", None),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Jid, Kind, MessageType, Stanza, xep::hints::Hint};
-use router::{Context, must_see};
+use router::{Context, needs_attention};
 
 use crate::{
     notification::{Notification, Recipients},
@@ -32,7 +32,7 @@ pub(crate) const WAITING: Limit = Limit {
         ("node", Bound::Fixed(WAITING_BYTES_MAX)),
         ("room", Bound::Fixed(ROOM_BYTES_MAX)),
     ],
-    excess: "The message is not sent to absent members. They can retrieve it from the room's archive.",
+    when_exceeded: "The message is not sent to absent members. They can retrieve it from the room's archive.",
 };
 
 /// Creates the node-wide memory budget for queued messages, keyed by room JID.
@@ -47,10 +47,10 @@ pub(crate) struct AbsentMembers(Arc<Mutex<Option<Batch>>>);
 struct Batch {
     /// Room state as of the most recently queued message.
     room: RoomState,
-    messages: Vec<Waiting>,
+    messages: Vec<QueuedMessage>,
 }
 
-struct Waiting {
+struct QueuedMessage {
     stanza: Stanza,
     /// The sender's real bare JID.
     author: Jid,
@@ -62,21 +62,21 @@ impl AbsentMembers {
     pub(crate) fn send(&self, cx: &Context, budget: &Budget<String>, room: &RoomState, notifications: &[Notification]) {
         let public = notifications
             .iter()
-            .filter(|notification| matches!(notification.to, Recipients::Everybody));
+            .filter(|notification| matches!(notification.to, Recipients::All));
         for Notification { stanza, .. } in public {
             let is_wanted = stanza.kind == Kind::Message(MessageType::Groupchat)
-                && room.affiliations.receivers().next().is_some()
-                && must_see(stanza)
+                && room.affiliations.offline_subscribers().next().is_some()
+                && needs_attention(stanza)
                 && !Hint::NoStore.is_in(stanza);
             if !is_wanted {
                 continue;
             }
 
             let nick = stanza.from.as_ref().and_then(Jid::resource);
-            let Some(author) = nick.and_then(|nick| room.occupants.named(nick)) else {
+            let Some(author) = nick.and_then(|nick| room.occupants.by_nick(nick)) else {
                 continue;
             };
-            let Ok(permit) = budget.try_take(room.address.to_string(), stanza.size()) else {
+            let Ok(permit) = budget.try_take(room.jid.to_string(), stanza.size()) else {
                 continue;
             };
             let mut stanza = stanza.clone();
@@ -84,16 +84,16 @@ impl AbsentMembers {
             if !room.config.is_archived && !Hint::NoPermanentStore.is_in(&stanza) {
                 stanza = stanza.child(&Hint::NoPermanentStore.to_element());
             }
-            let waiting = Waiting {
+            let queued = QueuedMessage {
                 stanza,
                 author: author.user.to_bare(),
                 _permit: permit,
             };
-            self.add(cx, room, waiting);
+            self.enqueue(cx, room, queued);
         }
     }
 
-    fn add(&self, cx: &Context, room: &RoomState, message: Waiting) {
+    fn enqueue(&self, cx: &Context, room: &RoomState, message: QueuedMessage) {
         let mut queue = self.0.lock();
         let before = queue.take();
         if before.is_none() {
@@ -108,7 +108,7 @@ impl AbsentMembers {
 
 async fn send_batches(cx: Context, queue: Arc<Mutex<Option<Batch>>>) {
     while let Some(batch) = next_batch(&queue) {
-        for member in batch.room.affiliations.receivers() {
+        for member in batch.room.affiliations.offline_subscribers() {
             let may_read = batch
                 .room
                 .privileges(member)
@@ -132,7 +132,7 @@ fn next_batch(queue: &Mutex<Option<Batch>>) -> Option<Batch> {
 }
 
 async fn send_to_member(cx: &Context, batch: &Batch, member: &Jid) {
-    let occupants = batch.room.occupants.of_user(member);
+    let occupants = batch.room.occupants.by_user(member);
     let present: Vec<Jid> = occupants.iter().flat_map(|occupant| occupant.jids()).collect();
     for message in batch.messages.iter().filter(|message| message.author != *member) {
         let stanza = message.stanza.clone().to(member.clone());

@@ -42,7 +42,7 @@ impl Feature for RoomAccounts {
     }
 
     async fn account_removed(&self, cx: &Context, account: &Arc<Account>) {
-        self.0.forget(cx, &account.jid);
+        self.0.purge_account(cx, &account.jid);
     }
 
     async fn blocklist_grown(&self, cx: &Context) -> u64 {

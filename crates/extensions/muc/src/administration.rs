@@ -20,8 +20,8 @@ pub(crate) const ADMINISTRATION: &str = "urn:hearth:rooms";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether the JID is that of the MUC service hosting `room`.
-pub(crate) fn is_service(address: &Jid, room: &Jid) -> bool {
-    address.as_str() == room.domain()
+pub(crate) fn is_service(jid: &Jid, room: &Jid) -> bool {
+    jid.as_str() == room.domain()
 }
 
 impl Rooms {
@@ -40,8 +40,8 @@ impl Rooms {
         payload: &Element,
     ) -> Result<Option<Element>, RequestError> {
         let request = Stanza::iq(kind).from(room.to_domain()).to(room.clone()).child(payload);
-        let answer = cx.request(request, REQUEST_TIMEOUT).await?;
-        Ok(answer.children.first().map(Child::to_element))
+        let response = cx.request(request, REQUEST_TIMEOUT).await?;
+        Ok(response.children.first().map(Child::to_element))
     }
 
     /// Creates a persistent, unlocked room that belongs to `owner` and is configured by `form`.
@@ -61,9 +61,9 @@ impl Rooms {
     ///
     /// # Errors
     /// Fails if the room does not respond in time.
-    pub async fn forget_messages(&self, cx: &Context, room: &Jid, before: LogId) -> Result<(), RequestError> {
-        let forget = Element::new("forget-messages", ADMINISTRATION).attr("before", before.to_string());
-        self.administer(cx, room, IqType::Set, &forget).await.map(|_| ())
+    pub async fn evict_messages(&self, cx: &Context, room: &Jid, before: LogId) -> Result<(), RequestError> {
+        let payload = Element::new("forget-messages", ADMINISTRATION).attr("before", before.to_string());
+        self.administer(cx, room, IqType::Set, &payload).await.map(|_| ())
     }
 
     /// Sets a room's subject. The change is attributed to the room itself.
@@ -98,7 +98,7 @@ pub(crate) fn parse(payload: &Element) -> Result<IqRequest, StanzaError> {
         }
         "forget-messages" => {
             let before = payload.get("before").and_then(|id| id.parse().ok());
-            Ok(IqRequest::ForgetMessages(before.ok_or_else(malformed)?))
+            Ok(IqRequest::EvictMessages(before.ok_or_else(malformed)?))
         }
         "subject" => Ok(IqRequest::SetSubject(payload.own_text())),
         "resolve" => {

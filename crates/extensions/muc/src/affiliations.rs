@@ -6,18 +6,18 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Jid, xep::muc::Affiliation};
 use storage::{RoomAffiliation, RoomListUsage};
 
-use crate::{nickname::Nickname, standing::is_within};
+use crate::{nickname::Nickname, trust_level::is_within};
 
 /// Maximum number of affiliations per room.
 const ENTRIES_MAX: usize = 10_000;
 /// Maximum total size of a room's affiliations, which stay in memory while the room is loaded.
 const BYTES_MAX: usize = 256 * 1024;
 /// User bans and domain bans may each use 1/N of the maximum, even if the list is otherwise full.
-const BANS_PART: usize = 4;
+const BAN_DIVISOR: usize = 4;
 /// Entries that were not granted by an admin may use 1/N of the maximum.
-const NOT_GRANTED_PART: usize = 2;
+const NOT_GRANTED_DIVISOR: usize = 2;
 /// Entries that were not granted by an admin may use 1/N of the maximum for any one domain.
-const DOMAIN_PART: usize = 4;
+const DOMAIN_DIVISOR: usize = 4;
 
 pub(crate) const LISTS: Limit = Limit {
     name: "muc_lists",
@@ -25,29 +25,29 @@ pub(crate) const LISTS: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("room", Bound::Fixed(BYTES_MAX)),
-        ("invited by members", Bound::Fixed(BYTES_MAX / NOT_GRANTED_PART)),
+        ("invited by members", Bound::Fixed(BYTES_MAX / NOT_GRANTED_DIVISOR)),
         (
             "invited by members, per domain",
-            Bound::Fixed(BYTES_MAX / DOMAIN_PART),
+            Bound::Fixed(BYTES_MAX / DOMAIN_DIVISOR),
         ),
     ],
-    excess: "The change is rejected. User bans and domain bans may each use an additional quarter.",
+    when_exceeded: "The change is rejected. User bans and domain bans may each use an additional quarter.",
 };
 
 /// A room's affiliations, both direct and inherited from groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Affiliations {
     /// Direct affiliations, keyed by bare JID or domain.
-    entries: BTreeMap<Jid, Affiliated>,
+    entries: BTreeMap<Jid, AffiliationEntry>,
     /// Total size of `entries`.
     bytes: usize,
     /// Affiliations inherited from groups. Each lasts only as long as the group membership.
-    by_groups: BTreeMap<Jid, Affiliated>,
+    inherited: BTreeMap<Jid, AffiliationEntry>,
 }
 
 /// The affiliation and registration data of one user or domain.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Affiliated {
+pub(crate) struct AffiliationEntry {
     pub(crate) affiliation: Affiliation,
     /// Nickname reserved for this user.
     pub(crate) nick: Option<Nickname>,
@@ -64,38 +64,38 @@ impl Affiliations {
     /// Unless the user is banned, this is the higher of the direct and the inherited affiliation. A domain ban covers
     /// all users at that domain and its subdomains, except those an admin has exempted. Users who inherit ownership
     /// from a group cannot be banned; otherwise a room's creator could lock out those who administer all rooms.
-    pub(crate) fn of(&self, user: &Jid) -> Affiliation {
-        let affiliation = |entry: &Affiliated| entry.affiliation;
-        let own = self.get(user).map(affiliation);
-        if own == Some(Affiliation::Outcast) && !self.is_owner_by_group(user) {
+    pub(crate) fn effective(&self, user: &Jid) -> Affiliation {
+        let affiliation = |entry: &AffiliationEntry| entry.affiliation;
+        let direct = self.get(user).map(affiliation);
+        if direct == Some(Affiliation::Outcast) && !self.is_owner_by_group(user) {
             return Affiliation::Outcast;
         }
         if !self.is_granted(user) && self.is_banned(user.domain()) {
             return Affiliation::Outcast;
         }
-        let by_group = self.by_groups.get(user.bare_str()).map(affiliation);
-        own.max(by_group).unwrap_or_default()
+        let inherited = self.inherited.get(user.bare_str()).map(affiliation);
+        direct.max(inherited).unwrap_or_default()
     }
 
     /// Returns whether an owner or admin assigned the user's affiliation, directly or through a group.
     pub(crate) fn is_granted(&self, user: &Jid) -> bool {
-        self.get(user).is_some_and(|entry| entry.is_granted) || self.by_groups.contains_key(user.bare_str())
+        self.get(user).is_some_and(|entry| entry.is_granted) || self.inherited.contains_key(user.bare_str())
     }
 
     /// Returns the JIDs whose entries were not created by an owner or admin.
     pub(crate) fn not_granted(&self) -> impl Iterator<Item = &Jid> {
         let entries = self.entries.iter().filter(|(_, entry)| !entry.is_granted);
-        entries.map(|(address, _)| address)
+        entries.map(|(jid, _)| jid)
     }
 
     /// Returns whether `user` inherits ownership of the room from a group.
     pub(crate) fn is_owner_by_group(&self, user: &Jid) -> bool {
-        let by_group = self.by_groups.get(user.bare_str());
+        let by_group = self.inherited.get(user.bare_str());
         by_group.is_some_and(|entry| entry.affiliation == Affiliation::Owner)
     }
 
     /// Returns the user's direct affiliation, ignoring groups and domain bans.
-    pub(crate) fn own(&self, user: &Jid) -> Affiliation {
+    pub(crate) fn direct(&self, user: &Jid) -> Affiliation {
         self.get(user).map_or(Affiliation::None, |entry| entry.affiliation)
     }
 
@@ -110,23 +110,23 @@ impl Affiliations {
     }
 
     /// Returns whether an entry has no effect and can be dropped.
-    fn is_void(&self, address: &Jid, entry: &Affiliated) -> bool {
-        let above = match address.local() {
-            Some(_) => Some(address.domain()),
-            None => parent(address.domain()),
+    fn is_redundant(&self, jid: &Jid, entry: &AffiliationEntry) -> bool {
+        let enclosing_domain = match jid.local() {
+            Some(_) => Some(jid.domain()),
+            None => parent(jid.domain()),
         };
-        let is_under_ban = above.is_some_and(|domain| self.is_banned(domain));
+        let is_under_ban = enclosing_domain.is_some_and(|domain| self.is_banned(domain));
         let is_empty = entry.affiliation == Affiliation::None && entry.nick.is_none();
         match entry.is_granted {
             // Under a domain ban, an empty entry acts as an exemption.
             true => is_empty && !is_under_ban,
-            false => is_empty || is_under_ban && !self.by_groups.contains_key(address),
+            false => is_empty || is_under_ban && !self.inherited.contains_key(jid),
         }
     }
 
     /// Returns the direct entry for a user or domain.
-    pub(crate) fn get(&self, address: &Jid) -> Option<&Affiliated> {
-        self.entries.get(address.bare_str())
+    pub(crate) fn get(&self, jid: &Jid) -> Option<&AffiliationEntry> {
+        self.entries.get(jid.bare_str())
     }
 
     /// Returns the nickname reserved for `user`, if any.
@@ -140,60 +140,59 @@ impl Affiliations {
     }
 
     /// Returns the users who opted in to receiving messages while absent. Some may no longer be allowed to.
-    pub(crate) fn receivers(&self) -> impl Iterator<Item = &Jid> {
+    pub(crate) fn offline_subscribers(&self) -> impl Iterator<Item = &Jid> {
         let entries = self.entries.iter().filter(|(_, entry)| entry.gets_messages);
-        entries.map(|(address, _)| address)
+        entries.map(|(jid, _)| jid)
     }
 
     /// Returns whether `self` and `other` ban the same JIDs.
     pub(crate) fn has_same_bans(&self, other: &Self) -> bool {
-        let [own, other] = [self, other].map(|all| all.list(Affiliation::Outcast).map(|(address, _)| address));
+        let [own, other] = [self, other].map(|all| all.list(Affiliation::Outcast).map(|(jid, _)| jid));
         own.eq(other)
     }
 
     /// Returns whether `nick`, or a nickname confusable with it, is reserved for anyone other than `user`.
     pub(crate) fn is_reserved(&self, nick: &Nickname, user: &Jid) -> bool {
-        self.entries.iter().any(|(address, entry)| {
+        self.entries.iter().any(|(jid, entry)| {
             let is_similar = entry.nick.as_ref().is_some_and(|reserved| reserved.looks_like(nick));
-            is_similar && address.as_str() != user.bare_str()
+            is_similar && jid.as_str() != user.bare_str()
         })
     }
 
     /// Returns the direct entries with the given affiliation, sorted by JID.
-    pub(crate) fn list(&self, affiliation: Affiliation) -> impl Iterator<Item = (&Jid, &Affiliated)> {
+    pub(crate) fn list(&self, affiliation: Affiliation) -> impl Iterator<Item = (&Jid, &AffiliationEntry)> {
         self.entries
             .iter()
             .filter(move |(_, entry)| entry.affiliation == affiliation)
     }
 
     /// Returns whether `entry` can be stored without exceeding the size limits. Shrinking an entry is always allowed.
-    pub(crate) fn has_space(&self, address: &Jid, entry: &Affiliated) -> bool {
-        let before = self.get(address);
-        let (old, new) = (before.map_or(0, |old| size(address, old)), size(address, entry));
+    pub(crate) fn has_space(&self, jid: &Jid, entry: &AffiliationEntry) -> bool {
+        let before = self.get(jid);
+        let (old, new) = (before.map_or(0, |old| size(jid, old)), size(jid, entry));
         let is_full = before.is_none() && self.entries.len() >= ENTRIES_MAX;
         let has_space = !is_full && self.bytes - old + new <= BYTES_MAX;
-        let fits = |part: usize, counts: &dyn Fn(&Jid, &Affiliated) -> bool| {
-            let used = self.usage_of(counts);
-            used.entries < (ENTRIES_MAX / part) as u64 && used.bytes + new as u64 <= (BYTES_MAX / part) as u64
+        let fits = |divisor: usize, counts: &dyn Fn(&Jid, &AffiliationEntry) -> bool| {
+            let used = self.usage_where(counts);
+            used.entries < (ENTRIES_MAX / divisor) as u64 && used.bytes + new as u64 <= (BYTES_MAX / divisor) as u64
         };
-        let is_domain = |address: &Jid| address.local().is_none();
+        let is_domain = |jid: &Jid| jid.local().is_none();
         // Group members count as granted, because an admin chose the group and thousands of them may register.
-        let is_unchosen =
-            |address: &Jid, entry: &Affiliated| !entry.is_granted && !self.by_groups.contains_key(address);
-        let domain = address.registrable_domain();
+        let is_ungranted = |jid: &Jid, entry: &AffiliationEntry| !entry.is_granted && !self.inherited.contains_key(jid);
+        let domain = jid.registrable_domain();
 
-        if new <= old || self.is_void(address, entry) {
+        if new <= old || self.is_redundant(jid, entry) {
             true
         } else if entry.affiliation == Affiliation::Outcast {
             has_space
-                || fits(BANS_PART, &|other, entry| {
-                    is_ban(entry) && is_domain(other) == is_domain(address)
+                || fits(BAN_DIVISOR, &|other, entry| {
+                    is_ban(entry) && is_domain(other) == is_domain(jid)
                 })
-        } else if is_unchosen(address, entry) && before.is_none() {
+        } else if is_ungranted(jid, entry) && before.is_none() {
             has_space
-                && fits(NOT_GRANTED_PART, &is_unchosen)
-                && fits(DOMAIN_PART, &|other, entry| {
-                    is_unchosen(other, entry) && is_within(other, domain)
+                && fits(NOT_GRANTED_DIVISOR, &is_ungranted)
+                && fits(DOMAIN_DIVISOR, &|other, entry| {
+                    is_ungranted(other, entry) && is_within(other, domain)
                 })
         } else {
             has_space
@@ -209,41 +208,40 @@ impl Affiliations {
     }
 
     /// Returns the number and total size of the bans.
-    pub(crate) fn usage_of_bans(&self) -> RoomListUsage {
-        self.usage_of(&|_, entry| is_ban(entry))
+    pub(crate) fn ban_usage(&self) -> RoomListUsage {
+        self.usage_where(&|_, entry| is_ban(entry))
     }
 
-    fn usage_of(&self, counts: &dyn Fn(&Jid, &Affiliated) -> bool) -> RoomListUsage {
+    fn usage_where(&self, counts: &dyn Fn(&Jid, &AffiliationEntry) -> bool) -> RoomListUsage {
         let mut usage = RoomListUsage::default();
-        for (address, entry) in self.entries.iter().filter(|(address, entry)| counts(address, entry)) {
+        for (jid, entry) in self.entries.iter().filter(|(jid, entry)| counts(jid, entry)) {
             usage.entries += 1;
-            usage.bytes += size(address, entry) as u64;
+            usage.bytes += size(jid, entry) as u64;
         }
         usage
     }
 
     /// Returns the entries with the given effective affiliation, direct entries first.
-    pub(crate) fn list_with_groups(&self, affiliation: Affiliation) -> impl Iterator<Item = (&Jid, &Affiliated)> {
-        let others = self.by_groups.iter();
-        let others = others.filter(move |(address, _)| !self.entries.contains_key(*address));
+    pub(crate) fn list_with_groups(&self, affiliation: Affiliation) -> impl Iterator<Item = (&Jid, &AffiliationEntry)> {
+        let others = self.inherited.iter();
+        let others = others.filter(move |(jid, _)| !self.entries.contains_key(*jid));
         let all = self.entries.iter().chain(others);
-        all.filter(move |(address, _)| self.of(address) == affiliation)
+        all.filter(move |(jid, _)| self.effective(jid) == affiliation)
     }
 
     /// Returns the users who inherit an affiliation from a group.
     pub(crate) fn group_members(&self) -> impl Iterator<Item = &Jid> {
-        self.by_groups.keys()
+        self.inherited.keys()
     }
 
     /// Replaces all inherited affiliations. A user who is in several groups gets the highest one.
     pub(crate) fn set_group_members(&mut self, rows: &[RoomAffiliation]) {
-        self.by_groups.clear();
+        self.inherited.clear();
         for row in rows {
-            let (Ok(address), Some(affiliation)) = (row.jid.parse::<Jid>(), Affiliation::parse(&row.affiliation))
-            else {
+            let (Ok(jid), Some(affiliation)) = (row.jid.parse::<Jid>(), Affiliation::parse(&row.affiliation)) else {
                 continue;
             };
-            let entry = self.by_groups.entry(address).or_default();
+            let entry = self.inherited.entry(jid).or_default();
             entry.affiliation = entry.affiliation.max(affiliation);
         }
     }
@@ -251,51 +249,48 @@ impl Affiliations {
     /// Sets the entry for a bare JID or domain.
     ///
     /// Banning a domain removes the entries under it that no admin granted. Lifting the ban removes its exemptions.
-    pub(crate) fn set(&mut self, address: &Jid, entry: Affiliated) {
-        let address = address.to_bare();
-        self.take(&address);
-        if !self.is_void(&address, &entry) {
-            self.insert(address.clone(), entry);
+    pub(crate) fn set(&mut self, jid: &Jid, entry: AffiliationEntry) {
+        let jid = jid.to_bare();
+        self.remove(&jid);
+        if !self.is_redundant(&jid, &entry) {
+            self.insert(jid.clone(), entry);
         }
-        if address.local().is_none() {
-            let entries = self
-                .entries
-                .iter()
-                .filter(|(other, _)| is_within(other, address.domain()));
-            let void = entries.filter(|(other, entry)| self.is_void(other, entry));
-            for other in void.map(|(other, _)| other.clone()).collect::<Vec<_>>() {
-                self.take(&other);
+        if jid.local().is_none() {
+            let entries = self.entries.iter().filter(|(other, _)| is_within(other, jid.domain()));
+            let redundant = entries.filter(|(other, entry)| self.is_redundant(other, entry));
+            for other in redundant.map(|(other, _)| other.clone()).collect::<Vec<_>>() {
+                self.remove(&other);
             }
         }
     }
 
-    fn insert(&mut self, address: Jid, entry: Affiliated) {
-        self.take(&address);
-        self.bytes += size(&address, &entry);
-        self.entries.insert(address, entry);
+    fn insert(&mut self, jid: Jid, entry: AffiliationEntry) {
+        self.remove(&jid);
+        self.bytes += size(&jid, &entry);
+        self.entries.insert(jid, entry);
     }
 
-    fn take(&mut self, address: &Jid) {
-        if let Some(entry) = self.entries.remove(address.bare_str()) {
-            self.bytes -= size(address, &entry);
+    fn remove(&mut self, jid: &Jid) {
+        if let Some(entry) = self.entries.remove(jid.bare_str()) {
+            self.bytes -= size(jid, &entry);
         }
     }
 
-    fn retain(&mut self, is_kept: impl Fn(&Jid, &Affiliated) -> bool) {
-        self.entries.retain(|address, entry| is_kept(address, entry));
-        self.bytes = self.entries.iter().map(|(address, entry)| size(address, entry)).sum();
+    fn retain(&mut self, is_kept: impl Fn(&Jid, &AffiliationEntry) -> bool) {
+        self.entries.retain(|jid, entry| is_kept(jid, entry));
+        self.bytes = self.entries.iter().map(|(jid, entry)| size(jid, entry)).sum();
     }
 
     /// Removes a deleted account's entry, or all entries at a deleted domain.
-    pub(crate) fn forget(&mut self, address: &Jid) {
-        match address.local() {
+    pub(crate) fn purge(&mut self, jid: &Jid) {
+        match jid.local() {
             Some(_) => {
-                self.take(address);
-                self.by_groups.remove(address.bare_str());
+                self.remove(jid);
+                self.inherited.remove(jid.bare_str());
             }
             None => {
-                self.retain(|user, _| user.domain() != address.domain());
-                self.by_groups.retain(|user, _| user.domain() != address.domain());
+                self.retain(|user, _| user.domain() != jid.domain());
+                self.inherited.retain(|user, _| user.domain() != jid.domain());
             }
         }
     }
@@ -306,7 +301,7 @@ impl Affiliations {
             let affiliation = Affiliation::parse(&row.affiliation)?;
             // Earlier versions let anyone self-register, which produced a member with a nickname but no reason.
             let may_be_registered = affiliation == Affiliation::Member && row.nick.is_some() && row.reason.is_none();
-            let entry = Affiliated {
+            let entry = AffiliationEntry {
                 affiliation,
                 is_granted: row.is_granted.unwrap_or(!may_be_registered),
                 nick: row.nick.as_deref().map(Nickname::new),
@@ -316,8 +311,8 @@ impl Affiliations {
             Some((row.jid.parse::<Jid>().ok()?, entry))
         };
         let mut affiliations = Self::default();
-        for (address, entry) in rows.into_iter().filter_map(entry) {
-            affiliations.insert(address, entry);
+        for (jid, entry) in rows.into_iter().filter_map(entry) {
+            affiliations.insert(jid, entry);
         }
         affiliations
     }
@@ -327,23 +322,17 @@ impl Affiliations {
         let changed = self
             .entries
             .iter()
-            .filter(|(address, entry)| before.entries.get(*address) != Some(*entry));
-        let removed = before
-            .entries
-            .keys()
-            .filter(|address| !self.entries.contains_key(*address));
-        let changed = changed.map(|(address, entry)| RoomAffiliation {
-            jid: address.as_str().to_owned(),
+            .filter(|(jid, entry)| before.entries.get(*jid) != Some(*entry));
+        let removed = before.entries.keys().filter(|jid| !self.entries.contains_key(*jid));
+        let changed = changed.map(|(jid, entry)| RoomAffiliation {
+            jid: jid.as_str().to_owned(),
             affiliation: entry.affiliation.as_str().to_owned(),
             nick: entry.nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: entry.reason.clone(),
             is_granted: Some(entry.is_granted),
             gets_messages: entry.gets_messages,
         });
-        (
-            changed.collect(),
-            removed.map(|address| address.as_str().to_owned()).collect(),
-        )
+        (changed.collect(), removed.map(|jid| jid.as_str().to_owned()).collect())
     }
 }
 
@@ -352,17 +341,17 @@ fn parent(domain: &str) -> Option<&str> {
     domain.split_once('.').map(|(_, parent)| parent)
 }
 
-fn is_ban(entry: &Affiliated) -> bool {
+fn is_ban(entry: &AffiliationEntry) -> bool {
     entry.affiliation == Affiliation::Outcast
 }
 
 /// Returns the number of bytes that an entry counts against the size limits.
-fn size(address: &Jid, entry: &Affiliated) -> usize {
+fn size(jid: &Jid, entry: &AffiliationEntry) -> usize {
     let nick = entry.nick.as_ref().map_or(0, |nick| nick.as_str().len());
-    address.bare_str().len() + nick + entry.reason.as_ref().map_or(0, String::len)
+    jid.bare_str().len() + nick + entry.reason.as_ref().map_or(0, String::len)
 }
 
-impl Affiliated {
+impl AffiliationEntry {
     /// Creates an admin-granted entry with no nickname or reason.
     pub(crate) fn new(affiliation: Affiliation) -> Self {
         Self {
@@ -385,13 +374,13 @@ mod tests {
     fn with(entries: &[(&str, Affiliation)]) -> Affiliations {
         let mut affiliations = Affiliations::default();
         for (address, affiliation) in entries {
-            affiliations.set(&jid(address), Affiliated::new(*affiliation));
+            affiliations.set(&jid(address), AffiliationEntry::new(*affiliation));
         }
         affiliations
     }
 
     #[test]
-    fn a_banned_domain_bans_all_its_users_but_exceptions() {
+    fn domain_ban_covers_all_users_except_exemptions() {
         let mut affiliations = with(&[
             ("example.org", Affiliation::Outcast),
             ("member@example.org", Affiliation::Member),
@@ -406,22 +395,22 @@ mod tests {
             ("anybody@staff.example.org", Affiliation::None),
             ("anybody@good-example.org", Affiliation::None),
         ] {
-            assert_eq!(affiliations.of(&jid(user)), expected, "{user}");
+            assert_eq!(affiliations.effective(&jid(user)), expected, "{user}");
         }
-        affiliations.set(&jid("example.org"), Affiliated::default());
+        affiliations.set(&jid("example.org"), AffiliationEntry::default());
         assert_eq!(affiliations, with(&[("member@example.org", Affiliation::Member)]));
     }
 
     #[test]
-    fn a_service_does_not_share_its_affiliation_with_its_users() {
+    fn users_do_not_inherit_service_affiliation() {
         let mut affiliations = with(&[("bots.example.org", Affiliation::Owner)]);
         for (user, expected) in [
             ("bots.example.org/weather", Affiliation::Owner),
             ("anybody@bots.example.org", Affiliation::None),
         ] {
-            assert_eq!(affiliations.of(&jid(user)), expected, "{user}");
+            assert_eq!(affiliations.effective(&jid(user)), expected, "{user}");
         }
-        affiliations.set(&jid("anybody@bots.example.org"), Affiliated::default());
+        affiliations.set(&jid("anybody@bots.example.org"), AffiliationEntry::default());
         assert_eq!(
             affiliations.entries.len(),
             1,
@@ -430,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn members_of_a_group_have_its_affiliation_or_a_higher_one_of_their_own() {
+    fn higher_of_direct_and_inherited_affiliation_wins() {
         let mut affiliations = with(&[
             ("owner@x", Affiliation::Owner),
             ("member@x", Affiliation::Member),
@@ -447,27 +436,27 @@ mod tests {
             ("other@x/phone", Affiliation::Admin),
             ("stranger@x", Affiliation::Outcast),
         ] {
-            assert_eq!(affiliations.of(&jid(user)), expected, "{user}");
+            assert_eq!(affiliations.effective(&jid(user)), expected, "{user}");
         }
         let admins = affiliations.list_with_groups(Affiliation::Admin);
         let admins: Vec<&str> = admins.map(|(address, _)| address.as_str()).collect();
         assert_eq!(admins, ["member@x", "other@x"]);
         affiliations.set_group_members(&[RoomAffiliation::new("banned@x", "owner")]);
-        assert_eq!(affiliations.of(&jid("banned@x")), Affiliation::Owner);
-        assert_eq!(affiliations.of(&jid("member@x")), Affiliation::Member);
+        assert_eq!(affiliations.effective(&jid("banned@x")), Affiliation::Owner);
+        assert_eq!(affiliations.effective(&jid("member@x")), Affiliation::Member);
     }
 
     #[test]
-    fn changes_lead_from_the_rows_before_to_those_after() {
+    fn changes_since_returns_changed_and_removed_rows() {
         let before = with(&[
             ("a@x", Affiliation::Owner),
             ("b@x", Affiliation::Member),
             ("c@x", Affiliation::Outcast),
         ]);
         let mut after = before.clone();
-        after.set(&jid("b@x"), Affiliated::new(Affiliation::Admin));
-        after.set(&jid("c@x"), Affiliated::default());
-        after.set(&jid("d@x"), Affiliated::new(Affiliation::Member));
+        after.set(&jid("b@x"), AffiliationEntry::new(Affiliation::Admin));
+        after.set(&jid("c@x"), AffiliationEntry::default());
+        after.set(&jid("d@x"), AffiliationEntry::new(Affiliation::Member));
         let (changed, removed) = after.changes_since(&before);
         let expected = [
             RoomAffiliation::new("b@x", "admin"),
@@ -483,14 +472,14 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_full_by_its_bytes_and_its_entries_can_get_smaller() {
-        let ban = |reason: usize| Affiliated {
+    fn full_list_rejects_growth_but_allows_shrinking() {
+        let ban = |reason: usize| AffiliationEntry {
             reason: Some("x".repeat(reason)),
-            ..Affiliated::new(Affiliation::Outcast)
+            ..AffiliationEntry::new(Affiliation::Outcast)
         };
         let mut affiliations = Affiliations::default();
         let mut users = (0..).map(|number| jid(&format!("user{number}@localhost")));
-        let refused = users.find(|user| {
+        let rejected = users.find(|user| {
             let has_space = affiliations.has_space(user, &ban(1000));
             if has_space {
                 affiliations.set(user, ban(1000));
@@ -498,21 +487,21 @@ mod tests {
             !has_space
         });
         assert!(affiliations.bytes <= BYTES_MAX && affiliations.bytes > BYTES_MAX - 1100);
-        let (first, refused) = (jid("user0@localhost"), refused.unwrap());
+        let (first, rejected) = (jid("user0@localhost"), rejected.unwrap());
         assert!(!affiliations.has_space(&first, &ban(5000)));
         assert!(affiliations.has_space(&first, &ban(999)));
-        affiliations.set(&first, Affiliated::default());
-        assert!(affiliations.has_space(&refused, &ban(900)));
-        affiliations.forget(&jid("localhost"));
+        affiliations.set(&first, AffiliationEntry::default());
+        assert!(affiliations.has_space(&rejected, &ban(900)));
+        affiliations.purge(&jid("localhost"));
         assert_eq!(affiliations, Affiliations::default());
     }
 
     #[test]
     fn nicknames_are_reserved_for_one_user() {
         let mut affiliations = Affiliations::default();
-        let entry = Affiliated {
+        let entry = AffiliationEntry {
             nick: Some(Nickname::new("hag")),
-            ..Affiliated::new(Affiliation::Member)
+            ..AffiliationEntry::new(Affiliation::Member)
         };
         affiliations.set(&jid("hag66@shakespeare.lit"), entry);
         assert!(affiliations.is_reserved(&Nickname::new("Hag"), &jid("crone1@shakespeare.lit/desktop")));

@@ -17,7 +17,7 @@ use router::{Context, Session};
 use crate::Rooms;
 
 /// Time to wait for the previous node to finish delivering. After that, stanzas may be reordered.
-pub(crate) const ARRIVAL_MAX: Duration = Duration::from_secs(3);
+pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of stanzas buffered per session. Additional stanzas are delivered out of order.
 const STANZAS_MAX: usize = 1000;
 /// Maximum size of the stanzas buffered per session.
@@ -33,14 +33,14 @@ impl Rooms {
     /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::lasting).
     pub(crate) async fn announce_record(&self, cx: &Context, session: &Session) {
         let payload = Element::new(RECORDED, NS);
-        for room in self.rooms_of(session) {
+        for room in self.joined_rooms(session) {
             cx.send(arrival(&session.jid, room).child(&payload)).await;
         }
     }
 
     /// Notifies a session's rooms that it has moved to this node.
     pub(crate) async fn announce_arrival(&self, cx: &Context, session: &Session) {
-        for room in self.rooms_of(session) {
+        for room in self.joined_rooms(session) {
             cx.send(arrival(&session.jid, room)).await;
         }
     }
@@ -74,14 +74,14 @@ pub(crate) fn is_departure(stanza: &Stanza) -> bool {
 /// A relay's buffers for sessions that have just moved to this node.
 #[derive(Default)]
 pub(crate) struct Arrivals {
-    waiting: BTreeMap<Jid, Waiting>,
+    buffers: BTreeMap<Jid, Buffer>,
     /// Sessions whose previous node finished delivering before this node learned of the move.
     complete: BTreeSet<Jid>,
 }
 
 /// Stanzas held back for one session, oldest first.
 #[derive(Default)]
-struct Waiting {
+struct Buffer {
     stanzas: Vec<Stanza>,
     bytes: usize,
 }
@@ -92,27 +92,27 @@ impl Arrivals {
         if self.complete.remove(session) {
             return false;
         }
-        self.waiting.entry(session.clone()).or_default();
+        self.buffers.entry(session.clone()).or_default();
         true
     }
 
     /// Buffers `stanza` if it must be held back. Returns `false` if the caller should deliver it now.
-    pub(crate) fn keep(&mut self, session: &Jid, stanza: &Stanza) -> bool {
-        let Some(waiting) = self.waiting.get_mut(session) else {
+    pub(crate) fn try_buffer(&mut self, session: &Jid, stanza: &Stanza) -> bool {
+        let Some(buffer) = self.buffers.get_mut(session) else {
             return false;
         };
-        let bytes = waiting.bytes + stanza.size();
-        if waiting.stanzas.len() >= STANZAS_MAX || bytes > BYTES_MAX {
+        let bytes = buffer.bytes + stanza.size();
+        if buffer.stanzas.len() >= STANZAS_MAX || bytes > BYTES_MAX {
             return false;
         }
-        waiting.bytes = bytes;
-        waiting.stanzas.push(stanza.clone());
+        buffer.bytes = bytes;
+        buffer.stanzas.push(stanza.clone());
         true
     }
 
     /// Records that the session's previous node has finished delivering, and returns the buffered stanzas.
     pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
-        if !self.waiting.contains_key(session) && self.complete.len() < COMPLETE_MAX {
+        if !self.buffers.contains_key(session) && self.complete.len() < COMPLETE_MAX {
             self.complete.insert(session.clone());
         }
         self.end(session)
@@ -120,7 +120,7 @@ impl Arrivals {
 
     /// Stops buffering for `session` and returns the buffered stanzas.
     pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
-        let waiting = self.waiting.remove(session);
+        let waiting = self.buffers.remove(session);
         waiting.map(|waiting| waiting.stanzas).unwrap_or_default()
     }
 }
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stanzas_wait_until_the_former_node_has_delivered_its_own() {
+    fn stanzas_are_buffered_until_previous_node_finishes() {
         let (carol, dave): (Jid, Jid) = (
             "carol@localhost/a".parse().unwrap(),
             "dave@localhost/a".parse().unwrap(),
@@ -141,9 +141,9 @@ mod tests {
         let stanza = Stanza::message(MessageType::Groupchat);
         let mut arrivals = Arrivals::default();
         assert!(arrivals.begin(&carol));
-        assert!(arrivals.keep(&carol, &stanza) && !arrivals.keep(&dave, &stanza));
+        assert!(arrivals.try_buffer(&carol, &stanza) && !arrivals.try_buffer(&dave, &stanza));
         assert_eq!(arrivals.complete(&carol).len(), 1);
-        assert!(!arrivals.keep(&carol, &stanza));
+        assert!(!arrivals.try_buffer(&carol, &stanza));
 
         // The move and the confirmation come from different nodes and may arrive in either order.
         assert!(arrivals.complete(&dave).is_empty());
@@ -153,12 +153,12 @@ mod tests {
     }
 
     #[test]
-    fn few_stanzas_wait() {
+    fn buffer_is_bounded() {
         let carol: Jid = "carol@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
         let mut arrivals = Arrivals::default();
         assert!(arrivals.begin(&carol));
-        let kept = std::iter::repeat_with(|| arrivals.keep(&carol, &stanza)).take(STANZAS_MAX + 1);
+        let kept = std::iter::repeat_with(|| arrivals.try_buffer(&carol, &stanza)).take(STANZAS_MAX + 1);
         assert_eq!(kept.filter(|is_kept| *is_kept).count(), STANZAS_MAX);
     }
 }

@@ -19,19 +19,19 @@ const RESULTS_MAX: usize = 50;
 /// Number of rooms fetched per database query.
 const PAGE_SIZE: u32 = 100;
 /// Maximum number of rooms scanned per request. The next page resumes where the scan stopped.
-const CHECKED_MAX: u32 = 500;
+const SCANNED_MAX: u32 = 500;
 /// Cost of one search against the sender's rate limit, in bytes.
 const SEARCH_COST: usize = 16 * 1024;
 
 /// One page of search results.
-struct Found {
+struct SearchPage {
     channels: Vec<Channel>,
     /// Pagination cursor: the name of the last room scanned. `None` if the scan reached the end without a match.
     last: Option<String>,
 }
 
 /// Handles a `<search/>` request. Only local users may search.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     cx: &Context,
     shared: &Shared,
     service: &Jid,
@@ -72,9 +72,9 @@ async fn find(
     search: &ChannelSearch,
     after: &str,
     max: usize,
-) -> Result<Found, StanzaError> {
+) -> Result<SearchPage, StanzaError> {
     let (mut channels, mut last) = (Vec::new(), after.to_owned());
-    for _ in 0..CHECKED_MAX / PAGE_SIZE {
+    for _ in 0..SCANNED_MAX / PAGE_SIZE {
         let rooms = cx
             .storage()
             .rooms()
@@ -83,11 +83,11 @@ async fn find(
         let rooms = rooms.map_err(|error| cx.unavailable("searching for rooms", &error))?;
         if rooms.is_empty() {
             let last = (!channels.is_empty()).then_some(last);
-            return Ok(Found { channels, last });
+            return Ok(SearchPage { channels, last });
         }
         for (name, settings) in rooms {
             if channels.len() >= max {
-                return Ok(Found {
+                return Ok(SearchPage {
                     channels,
                     last: Some(last),
                 });
@@ -97,7 +97,7 @@ async fn find(
             last = name;
         }
     }
-    Ok(Found {
+    Ok(SearchPage {
         channels,
         last: Some(last),
     })

@@ -32,7 +32,7 @@ pub(crate) struct Config {
     /// Occupant limit, or `None` if only the server-wide limit applies.
     pub(crate) occupants_max: Option<u32>,
     /// Occupants who can see real JIDs: either `Anyone` or `Moderators`.
-    pub(crate) addresses_for: Audience,
+    pub(crate) real_jids_visible_to: Audience,
     /// Roles whose presence is broadcast.
     pub(crate) visible_roles: BTreeSet<Role>,
     /// Roles that may retrieve the member, admin and owner lists.
@@ -83,14 +83,14 @@ pub(crate) enum Audience {
 
 impl Default for Config {
     fn default() -> Self {
-        Self::of_new_room(&RoomDefaults::default())
+        Self::from_defaults(&RoomDefaults::default())
     }
 }
 
 impl Config {
     /// Creates the initial configuration for a new room.
-    pub(crate) fn of_new_room(defaults: &RoomDefaults) -> Self {
-        let everybody = || BTreeSet::from([Role::Visitor, Role::Participant, Role::Moderator]);
+    pub(crate) fn from_defaults(defaults: &RoomDefaults) -> Self {
+        let all_roles = || BTreeSet::from([Role::Visitor, Role::Participant, Role::Moderator]);
         Self {
             title: String::new(),
             description: String::new(),
@@ -102,12 +102,12 @@ impl Config {
             is_password_protected: false,
             password: String::new(),
             occupants_max: None,
-            addresses_for: match defaults.shows_addresses {
+            real_jids_visible_to: match defaults.shows_real_jids {
                 true => Audience::Anyone,
                 false => Audience::Moderators,
             },
-            visible_roles: everybody(),
-            list_roles: everybody(),
+            visible_roles: all_roles(),
+            list_roles: all_roles(),
             is_members_only: defaults.is_members_only,
             members_may_invite: defaults.members_may_invite,
             is_moderated: defaults.is_moderated,
@@ -132,7 +132,7 @@ impl Config {
 
     /// Returns whether real JIDs are visible to all occupants.
     pub(crate) fn is_non_anonymous(&self) -> bool {
-        self.addresses_for == Audience::Anyone
+        self.real_jids_visible_to == Audience::Anyone
     }
 
     /// Returns the password if one is required to join.

@@ -53,20 +53,20 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
         return Err(Condition::ItemNotFound.into());
     }
 
-    let answer = match (payload.name.as_str(), payload.ns.as_str(), kind) {
+    let response = match (payload.name.as_str(), payload.ns.as_str(), kind) {
         ("ping", ns::PING, IqType::Get) => None,
         ("query", ns::DISCO_INFO, IqType::Get) => Some(info(cx, shared, &service)),
         ("unique", UNIQUE, IqType::Get) => Some(Element::new("unique", UNIQUE).text(base::random::hex_id())),
         ("query", ns::DISCO_ITEMS, IqType::Get) => {
-            let asker = flow.stanza.from.as_ref().unwrap_or(&service);
-            Some(rooms(cx, shared, &service, &payload, list_bytes_max(cx, asker)).await?)
+            let requester = flow.stanza.from.as_ref().unwrap_or(&service);
+            Some(list_rooms(cx, shared, &service, &payload, list_bytes_max(cx, requester)).await?)
         }
         ("search", ns::CHANNEL_SEARCH, IqType::Get) => {
-            Some(channel_search::answer(cx, shared, &service, flow.sender, &payload).await?)
+            Some(channel_search::handle(cx, shared, &service, flow.sender, &payload).await?)
         }
         _ => return Err(Condition::ServiceUnavailable.into()),
     };
-    flow.send(flow.stanza.result(answer.as_ref()));
+    flow.send(flow.stanza.result(response.as_ref()));
     Ok(())
 }
 
@@ -77,8 +77,8 @@ pub(crate) fn title(config: Option<&RoomServiceConfig>) -> &str {
 }
 
 fn info(cx: &Context, shared: &Shared, service: &Jid) -> Element {
-    let further = cx.hosts().room_services();
-    let title = title(further.get(service.domain()).map(|(_, config)| config));
+    let additional_services = cx.hosts().room_services();
+    let title = title(additional_services.get(service.domain()).map(|(_, config)| config));
     let archive = shared.archive.get().map(|archive| archive.features());
     let archive = archive.filter(|features| features.contains(&ns::MAM)).map(|_| ns::MAM);
     let info = Info {
@@ -90,7 +90,7 @@ fn info(cx: &Context, shared: &Shared, service: &Jid) -> Element {
 }
 
 /// Returns one page of public rooms, sorted by name.
-async fn rooms(
+async fn list_rooms(
     cx: &Context,
     shared: &Shared,
     service: &Jid,
@@ -125,7 +125,7 @@ async fn rooms(
         })
     });
     let mut items: Vec<Item> = items.collect();
-    shorten(&mut items, bytes_max);
+    truncate_to_size(&mut items, bytes_max);
 
     let name = |item: &Item| item.jid.local().unwrap_or_default().to_owned();
     let info = PageInfo {
@@ -138,7 +138,7 @@ async fn rooms(
 }
 
 /// Truncates `items` so that their serialized size does not exceed `bytes_max`.
-pub(crate) fn shorten(items: &mut Vec<Item>, bytes_max: usize) {
+pub(crate) fn truncate_to_size(items: &mut Vec<Item>, bytes_max: usize) {
     let mut bytes = 0;
     items.retain(|item| {
         let element = Element::new("item", "").attr("jid", &item.jid);

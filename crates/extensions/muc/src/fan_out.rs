@@ -11,7 +11,7 @@ use crate::{
     occupants::{Change, Occupant, OccupantSession},
     record::Record,
     state::RoomState,
-    wire::{Delivery, Knowledge, SessionRecord, Update},
+    wire::{Delivery, RecordDelta, SessionRecord, Update},
 };
 
 /// Size at which an update is split.
@@ -28,7 +28,7 @@ pub(crate) struct FanOut<'a> {
     /// Origins of the groupchat messages broadcast by this change.
     pub(crate) new_messages: &'a [Origin],
     /// Node that delivers to recipients who are not in the room.
-    pub(crate) node: u64,
+    pub(crate) fallback_node: u64,
 }
 
 impl FanOut<'_> {
@@ -36,22 +36,22 @@ impl FanOut<'_> {
     pub(crate) fn updates(&self, notifications: Vec<Notification>) -> BTreeMap<u64, Vec<Update>> {
         let (before, after) = (self.before.occupants.nodes(), self.after.occupants.nodes());
         let changed = self.after.occupants.changes_since(&self.before.occupants);
-        let sees_others = self.before.config.visible_roles != self.after.config.visible_roles;
+        let visibility_changed = self.before.config.visible_roles != self.after.config.visible_roles;
         let mut deliveries = self.deliveries(notifications, &after);
 
         let mut updates = BTreeMap::new();
         for node in &before | &after {
             let stanzas = deliveries.remove(&node).unwrap_or_default();
-            let changes = (before.contains(&node) && !sees_others).then(|| self.changes_for(node, &changed));
+            let changes = (before.contains(&node) && !visibility_changed).then(|| self.changes_for(node, &changed));
             // If the delta is too large for one update, send the full record instead, which can be split.
             let node_updates = match changes.filter(|changes| changes.size() <= UPDATE_BYTES) {
                 Some(changes) => pack(changes, stanzas),
-                None => full_updates(&self.record_of(node), stanzas),
+                None => full_updates(&self.full_record(node), stanzas),
             };
             updates.insert(node, node_updates);
         }
         let others = deliveries.into_iter();
-        updates.extend(others.map(|(node, stanzas)| (node, pack(Knowledge::default(), stanzas))));
+        updates.extend(others.map(|(node, stanzas)| (node, pack(RecordDelta::default(), stanzas))));
         updates
     }
 
@@ -61,12 +61,12 @@ impl FanOut<'_> {
         for Notification { stanza, to, initiator } in notifications {
             let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
             match to {
-                Recipients::Everybody => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
+                Recipients::All => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
                 // Route all copies of a private message through one node, so that the account stores it only once.
-                Recipients::These(to) if initiator.is_some() && self.has_several_nodes(&to) => {
-                    by_node.insert(self.node, to);
+                Recipients::Only(to) if initiator.is_some() && self.spans_nodes(&to) => {
+                    by_node.insert(self.fallback_node, to);
                 }
-                Recipients::These(to) => {
+                Recipients::Only(to) => {
                     for jid in to {
                         by_node.entry(self.node_of(&jid)).or_default().push(jid);
                     }
@@ -83,7 +83,7 @@ impl FanOut<'_> {
         deliveries
     }
 
-    fn has_several_nodes(&self, to: &[Jid]) -> bool {
+    fn spans_nodes(&self, to: &[Jid]) -> bool {
         to.windows(2)
             .any(|pair| self.node_of(&pair[0]) != self.node_of(&pair[1]))
     }
@@ -91,15 +91,16 @@ impl FanOut<'_> {
     /// Returns the node that delivers to `jid`, which may have just left the room or never joined it.
     fn node_of(&self, jid: &Jid) -> u64 {
         let node = self.after.occupants.node_of(jid);
-        node.or_else(|| self.before.occupants.node_of(jid)).unwrap_or(self.node)
+        node.or_else(|| self.before.occupants.node_of(jid))
+            .unwrap_or(self.fallback_node)
     }
 
     /// Computes the delta for a node that already has a record, given the occupants that changed.
-    fn changes_for(&self, node: u64, changed: &[Change<'_>]) -> Knowledge {
-        let mut changes = Knowledge {
+    fn changes_for(&self, node: u64, changed: &[Change<'_>]) -> RecordDelta {
+        let mut changes = RecordDelta {
             messages: self.new_messages.to_vec(),
             last_sequence: self.sequence,
-            ..Knowledge::default()
+            ..RecordDelta::default()
         };
         for (before, after) in changed {
             let is_visible = after.is_some_and(|occupant| self.after.is_visible(occupant.role));
@@ -125,7 +126,7 @@ impl FanOut<'_> {
     }
 
     /// Builds the full record for `node`.
-    pub(crate) fn record_of(&self, node: u64) -> Record {
+    pub(crate) fn full_record(&self, node: u64) -> Record {
         let occupants = &self.after.occupants;
         let visible = occupants.iter().filter(|occupant| self.after.is_visible(occupant.role));
         let sessions = occupants
@@ -137,7 +138,7 @@ impl FanOut<'_> {
             visible: visible
                 .map(|occupant| (occupant.nick.as_str().to_owned(), occupant.version))
                 .collect(),
-            messages: self.messages.clone(),
+            recent_origins: self.messages.clone(),
             last_sequence: self.sequence,
         }
     }
@@ -145,7 +146,7 @@ impl FanOut<'_> {
     /// Returns records for the occupant's sessions on `node`.
     fn session_records(&self, occupant: &Occupant, node: u64) -> Vec<SessionRecord> {
         let sessions = occupant.sessions.iter().filter(|session| session.node == node);
-        let affiliation = self.after.affiliations.of(&occupant.user);
+        let affiliation = self.after.affiliations.effective(&occupant.user);
         let record = |session: &OccupantSession| SessionRecord {
             jid: session.jid.clone(),
             nick: occupant.nick.as_str().to_owned(),
@@ -163,7 +164,7 @@ impl FanOut<'_> {
 
 /// Builds updates that replace a node's record entirely.
 pub(crate) fn full_updates(record: &Record, deliveries: Vec<Delivery>) -> Vec<Update> {
-    let mut parts: Vec<Knowledge> = record.report().into_iter().map(|part| part.knowledge).collect();
+    let mut parts: Vec<RecordDelta> = record.report().into_iter().map(|part| part.knowledge).collect();
     let last = parts.pop().unwrap_or_default();
     let parts = parts.into_iter().map(|knowledge| pack(knowledge, Vec::new()));
     let mut updates: Vec<Update> = parts.chain([pack(last, deliveries)]).flatten().collect();
@@ -174,15 +175,15 @@ pub(crate) fn full_updates(record: &Record, deliveries: Vec<Delivery>) -> Vec<Up
 }
 
 /// Packs deliveries into one or more updates of bounded size. The first update carries the record delta.
-fn pack(knowledge: Knowledge, deliveries: Vec<Delivery>) -> Vec<Update> {
-    let mut bytes = knowledge.size();
+fn pack(delta: RecordDelta, deliveries: Vec<Delivery>) -> Vec<Update> {
+    let mut bytes = delta.size();
     let mut updates = vec![Update {
-        knowledge,
+        knowledge: delta,
         ..Update::default()
     }];
     for delivery in deliveries.into_iter().flat_map(split) {
-        let addresses = delivery.to.iter().chain(&delivery.initiator);
-        let size = delivery.stanza.size() + addresses.map(|jid| jid.as_str().len()).sum::<usize>();
+        let jids = delivery.to.iter().chain(&delivery.initiator);
+        let size = delivery.stanza.size() + jids.map(|jid| jid.as_str().len()).sum::<usize>();
         if bytes > 0 && bytes + size > UPDATE_BYTES {
             updates.push(Update::default());
             bytes = 0;
@@ -224,7 +225,7 @@ mod tests {
     use crate::wire::{Content, Message, Packet};
 
     #[test]
-    fn a_stanza_for_very_many_people_fits_into_messages() {
+    fn large_recipient_list_is_split_to_fit_message_limit() {
         let resource = "x".repeat(100);
         let to: Vec<Jid> = (0..20_000)
             .map(|number| format!("user{number}@localhost/{resource}").parse().unwrap())
@@ -235,7 +236,7 @@ mod tests {
             initiator: None,
         };
         let mut reached = Vec::new();
-        for update in pack(Knowledge::default(), vec![delivery]) {
+        for update in pack(RecordDelta::default(), vec![delivery]) {
             reached.extend(update.deliveries.iter().flat_map(|delivery| delivery.to.clone()));
             let message = Message::Room(Packet {
                 room: "coven@chat.shakespeare.lit".parse().unwrap(),

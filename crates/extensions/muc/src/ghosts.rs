@@ -11,16 +11,16 @@ const PROBE_ID_BYTES: usize = 12;
 
 /// The conclusion drawn from a bounce.
 pub(crate) enum Verdict {
-    Stays,
+    Present,
     Gone,
     /// Inconclusive; the room should send a [`probe`].
     Unknown,
 }
 
 /// Determines whether a bounce shows that a remote client is gone. `key` is the MUC service's secret.
-pub(crate) fn judge(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Verdict {
-    let Some(error) = StanzaError::of(stanza).filter(|error| !router::is_in_doubt(error)) else {
-        return Verdict::Stays;
+pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Verdict {
+    let Some(error) = StanzaError::from_stanza(stanza).filter(|error| !router::is_in_doubt(error)) else {
+        return Verdict::Present;
     };
     match error.condition {
         // The remote server is unreachable for every sender, and the stanza has already been queued for minutes.
@@ -35,9 +35,9 @@ pub(crate) fn judge(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Ve
             Some(_) => Verdict::Unknown,
             None if stanza.id.as_deref() == Some(&probe_id(key, room, client)) => Verdict::Gone,
             // Possibly a bounced invitation. Probing again would loop forever if the remote server drops IDs.
-            None => Verdict::Stays,
+            None => Verdict::Present,
         },
-        _ => Verdict::Stays,
+        _ => Verdict::Present,
     }
 }
 

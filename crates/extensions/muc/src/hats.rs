@@ -28,26 +28,26 @@ pub(crate) struct Hats(Vec<Hat>);
 impl Hats {
     /// Assigns a hat, or updates its title for this user. Returns `false` if that exceeds a limit, in which case the
     /// caller must discard the modified state.
-    pub(crate) fn give(&mut self, hat: Hat) -> bool {
-        self.take(&hat.user, &hat.uri);
+    pub(crate) fn assign(&mut self, hat: Hat) -> bool {
+        self.remove(&hat.user, &hat.uri);
         self.0.push(hat);
         let last = self.0.last().map(|hat| &hat.user);
-        let of_user = self.0.iter().filter(|hat| Some(&hat.user) == last);
-        of_user.count() <= PER_USER_MAX && self.0.iter().map(Hat::size).sum::<usize>() <= BYTES_MAX
+        let user_hats = self.0.iter().filter(|hat| Some(&hat.user) == last);
+        user_hats.count() <= PER_USER_MAX && self.0.iter().map(Hat::size).sum::<usize>() <= BYTES_MAX
     }
 
     /// Removes a hat from `user`. Returns `false` if the user does not have it.
-    pub(crate) fn take(&mut self, user: &Jid, uri: &str) -> bool {
+    pub(crate) fn remove(&mut self, user: &Jid, uri: &str) -> bool {
         let before = self.0.len();
         self.0.retain(|hat| hat.user != *user || hat.uri != uri);
         self.0.len() < before
     }
 
     /// Removes all hats that belong to a deleted account or domain.
-    pub(crate) fn forget(&mut self, address: &Jid) {
-        self.0.retain(|hat| match address.local() {
-            Some(_) => hat.user.as_str() != address.bare_str(),
-            None => hat.user.domain() != address.domain(),
+    pub(crate) fn purge(&mut self, jid: &Jid) {
+        self.0.retain(|hat| match jid.local() {
+            Some(_) => hat.user.as_str() != jid.bare_str(),
+            None => hat.user.domain() != jid.domain(),
         });
     }
 
@@ -70,7 +70,7 @@ impl Hats {
     }
 
     /// Builds the `<hats/>` element for a user's presence, or returns `None` if the user has no hats.
-    pub(crate) fn of(&self, user: &Jid) -> Option<Element> {
+    pub(crate) fn element_for(&self, user: &Jid) -> Option<Element> {
         let hats = self.list(user).map(|hat| {
             Element::new("hat", ns::HATS)
                 .attr("uri", &hat.uri)
@@ -133,41 +133,45 @@ mod tests {
     }
 
     #[test]
-    fn hats_belong_to_their_users() {
+    fn hats_are_tracked_per_user() {
         let mut hats = Hats::default();
-        assert!(hats.give(hat("a@x", "urn:1")) && hats.give(hat("a@x", "urn:2")) && hats.give(hat("b@y", "urn:1")));
-        assert!(hats.take(&"a@x".parse().unwrap(), "urn:1"));
-        assert!(!hats.take(&"a@x".parse().unwrap(), "urn:1"));
+        assert!(
+            hats.assign(hat("a@x", "urn:1")) && hats.assign(hat("a@x", "urn:2")) && hats.assign(hat("b@y", "urn:1"))
+        );
+        assert!(hats.remove(&"a@x".parse().unwrap(), "urn:1"));
+        assert!(!hats.remove(&"a@x".parse().unwrap(), "urn:1"));
         assert_eq!(hats.title("urn:1"), Some("Teacher’s  Assistant"), "another user has it");
-        hats.forget(&"y".parse().unwrap());
+        hats.purge(&"y".parse().unwrap());
         assert_eq!(hats.title("urn:1"), None);
-        hats.forget(&"a@x".parse().unwrap());
+        hats.purge(&"a@x".parse().unwrap());
         assert!(hats.is_empty());
     }
 
     #[test]
-    fn only_the_rows_of_changed_users_are_written() {
+    fn changes_include_only_affected_users() {
         let mut before = Hats::default();
         assert!(
-            before.give(hat("a@x", "urn:2")) && before.give(hat("a@x", "urn:1")) && before.give(hat("b@y", "urn:1"))
+            before.assign(hat("a@x", "urn:2"))
+                && before.assign(hat("a@x", "urn:1"))
+                && before.assign(hat("b@y", "urn:1"))
         );
         let (users, rows) = before.changes_since(&Hats::default());
         assert_eq!(users, ["a@x", "b@y"]);
         assert_eq!(Hats::from_rows(rows), before);
 
         let mut after = before.clone();
-        assert!(after.take(&"b@y".parse().unwrap(), "urn:1") && after.give(hat("c@z", "urn:1")));
+        assert!(after.remove(&"b@y".parse().unwrap(), "urn:1") && after.assign(hat("c@z", "urn:1")));
         let (users, rows) = after.changes_since(&before);
         assert_eq!(users, ["b@y", "c@z"]);
         assert_eq!(rows, [hat("c@z", "urn:1").to_row()]);
     }
 
     #[test]
-    fn the_number_of_hats_is_limited() {
+    fn hats_per_user_are_limited() {
         let mut hats = Hats::default();
         for number in 0..PER_USER_MAX {
-            assert!(hats.give(hat("a@x", &number.to_string())));
+            assert!(hats.assign(hat("a@x", &number.to_string())));
         }
-        assert!(!hats.give(hat("a@x", "another")));
+        assert!(!hats.assign(hat("a@x", "another")));
     }
 }

@@ -22,15 +22,16 @@ mod account_removal;
 mod administration;
 mod affiliations;
 mod arrival;
+mod backpressure;
 mod behaviours;
 mod channel_search;
 mod config;
 mod creation;
 mod directory;
+mod durable;
 mod fan_out;
 mod ghosts;
 mod hats;
-mod lasting;
 mod list_quota;
 mod logged;
 mod lookups;
@@ -45,7 +46,6 @@ mod ownership;
 mod persist;
 mod queues;
 mod rates;
-mod reading_time;
 mod record;
 mod relay;
 mod relays;
@@ -60,8 +60,8 @@ mod service;
 mod settings;
 mod shared_map;
 mod slow_readers;
-mod standing;
 mod state;
+mod trust_level;
 mod unloaded;
 mod visits;
 mod wire;
@@ -70,7 +70,7 @@ pub use account_removal::RoomAccounts;
 pub use logged::archived_message;
 pub use lookups::{ArchivedRoom, RoomArchive};
 pub use occupant_counts::OccupantCounts;
-pub use ownership::{Claimed, ClusterOwnership, Ownership, RoomClaim};
+pub use ownership::{ClusterOwnership, Ownership, RoomClaim, RoomClaimOutcome};
 pub use service::Rooms;
 pub use settings::{Creation, LiveSettings, RoomDefaults, Settings};
 
@@ -79,20 +79,20 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &rates::USER_STANZAS,
     &rates::USER_BYTES,
     &rates::DOMAIN_STANZAS,
-    &rates::PASSED_STANZAS,
-    &rates::PASSED_BYTES,
-    &rates::ANSWER_BYTES,
+    &rates::FORWARDED_STANZAS,
+    &rates::FORWARDED_BYTES,
+    &rates::RESPONSE_BYTES,
     &rates::INVITATIONS,
     &rates::REQUESTS,
     &rates::STARTS,
     &queues::ROOM_QUEUE,
     &queues::NODE_QUEUE,
     &slow_readers::UNREAD,
-    &behaviours::PLACES,
+    &behaviours::SLOTS,
     &affiliations::LISTS,
     &list_quota::CREATOR_LISTS,
     &creation::CREATED,
-    &room_limit::ENTERED,
+    &room_limit::JOINED,
     &service::LOADING,
     &message_memory::HISTORY,
     &visits::UNWRITTEN,

@@ -31,7 +31,7 @@ pub(crate) const CREATOR_LISTS: Limit = Limit {
     subject: "Memory for affiliations and hats across one creator's rooms",
     unit: Unit::Bytes,
     bounds: &[("creator", Bound::Fixed(QUOTA_BYTES))],
-    excess: "The change is rejected, unless it is one of the room's first 100 or so bans.",
+    when_exceeded: "The change is rejected, unless it is one of the room's first 100 or so bans.",
 };
 
 /// Checks a change to a room's lists against its creator's quota. Administrators are exempt.
@@ -49,15 +49,15 @@ pub(crate) async fn check<'a>(
     if Arc::ptr_eq(&before.affiliations, &after.affiliations) && Arc::ptr_eq(&before.config, &after.config) {
         return Ok(None);
     }
-    let bytes = memory_of(after);
-    if bytes / STEP_BYTES <= memory_of(before) / STEP_BYTES {
+    let bytes = charged_bytes(after);
+    if bytes / STEP_BYTES <= charged_bytes(before) / STEP_BYTES {
         return Ok(None);
     }
 
     let unavailable = |error: StorageError| cx.unavailable("computing room list usage", &error);
     let rooms = cx.storage().rooms();
     let creator = rooms.creator(room).await.map_err(unavailable)?;
-    let (Some(creator), Some(host)) = (creator, shared.host_of(cx, &after.address)) else {
+    let (Some(creator), Some(host)) = (creator, shared.host_of(cx, &after.jid)) else {
         return Ok(None);
     };
     if let Ok(user) = creator.parse::<Jid>()
@@ -69,8 +69,8 @@ pub(crate) async fn check<'a>(
     let created = rooms.count_created(&creator).await.map_err(unavailable)?;
     let lock = shared.list_growth.lock().await;
     let others = rooms.list_usage(&creator, room).await.map_err(unavailable)?;
-    if bytes + memory(others) > QUOTA_BYTES as u64 + created.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES {
-        CREATOR_LISTS.count_refusal();
+    if bytes + estimated_bytes(others) > QUOTA_BYTES as u64 + created.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES {
+        CREATOR_LISTS.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "this creator's rooms have too many list entries; remove some or contact the server administrator",
@@ -80,11 +80,11 @@ pub(crate) async fn check<'a>(
 }
 
 /// Returns the number of bytes that a room's lists count against the quota.
-fn memory_of(room: &RoomState) -> u64 {
-    let free = memory(room.affiliations.usage_of_bans()).min(FREE_BANS_BYTES);
-    memory(room.affiliations.usage()) + memory(room.config.hats.usage()) - free
+fn charged_bytes(room: &RoomState) -> u64 {
+    let free = estimated_bytes(room.affiliations.ban_usage()).min(FREE_BANS_BYTES);
+    estimated_bytes(room.affiliations.usage()) + estimated_bytes(room.config.hats.usage()) - free
 }
 
-fn memory(usage: RoomListUsage) -> u64 {
+fn estimated_bytes(usage: RoomListUsage) -> u64 {
     usage.entries * ENTRY_BYTES + usage.bytes
 }

@@ -27,7 +27,7 @@ pub(crate) struct Origin {
 
 /// A message that the room has broadcast.
 #[derive(Debug, Clone)]
-pub(crate) struct Logged {
+pub(crate) struct LoggedMessage {
     /// Position in the log, which is also the stanza ID (XEP-0359).
     pub(crate) id: LogId,
     /// The message as it was broadcast, minus the stanza ID.
@@ -39,7 +39,7 @@ pub(crate) struct Logged {
 
 /// Returns whether a message belongs in the log: it has non-ephemeral content and no hint forbids storing it
 /// (XEP-0334).
-pub(crate) fn is_kept(message: &Stanza) -> bool {
+pub(crate) fn should_log(message: &Stanza) -> bool {
     if Hint::NoStore.is_in(message) || Hint::NoPermanentStore.is_in(message) {
         return false;
     }
@@ -68,7 +68,7 @@ pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
     Some(stanza)
 }
 
-impl Logged {
+impl LoggedMessage {
     /// Encodes the message as a log row, embedding its origin.
     pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<Timestamp>) -> StoredMessage {
         let mut stanza = self.stanza.clone();
@@ -95,13 +95,13 @@ impl Logged {
         Some(Self {
             id: row.id,
             stanza: archived_message(row)?,
-            sender: row.peer_address().parse().ok()?,
+            sender: row.peer_jid().parse().ok()?,
             origin: with_origin.children.iter().find_map(Origin::from_child),
         })
     }
 
     /// Returns the stanza for live delivery, with its stanza ID.
-    pub(crate) fn live(&self, room: &Jid) -> Stanza {
+    pub(crate) fn to_live(&self, room: &Jid) -> Stanza {
         let id = StanzaId {
             id: self.id.to_string(),
             by: room.clone(),
@@ -110,19 +110,19 @@ impl Logged {
     }
 
     /// Returns the stanza for the join history, with its stanza ID and a delay stamp (§7.2.13).
-    pub(crate) fn old(&self, room: &Jid, clock: &ServerClock) -> Stanza {
+    pub(crate) fn to_delayed(&self, room: &Jid, clock: &ServerClock) -> Stanza {
         let delay = Delay::new(room.clone(), clock.time_of(self.id));
-        self.live(room).child(&delay.to_element())
+        self.to_live(room).child(&delay.to_element())
     }
 
     /// Serializes a subject change for storage in the room's own row.
     pub(crate) fn to_subject(&self, room: &Jid) -> Vec<u8> {
         let mut xml = Vec::new();
-        self.live(room).write_standalone(&mut xml);
+        self.to_live(room).write_standalone(&mut xml);
         xml
     }
 
-    /// Parses the output of [`Logged::to_subject`].
+    /// Parses the output of [`LoggedMessage::to_subject`].
     pub(crate) fn from_subject(xml: &[u8], room: &Jid) -> Option<Self> {
         let mut stanza = Stanza::parse(xml).ok()?;
         let id: LogId = StanzaId::find(&stanza, room)?.id.parse().ok()?;
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_without_a_lasting_content_are_not_kept() {
+    fn ephemeral_messages_are_not_logged() {
         for (inside, expected) in [
             ("<body>hi</body>", true),
             ("<subject/>", true),
@@ -177,12 +177,12 @@ mod tests {
             ("<body>hi</body><no-store xmlns='urn:xmpp:hints'/>", false),
             ("<body>hi</body><no-permanent-store xmlns='urn:xmpp:hints'/>", false),
         ] {
-            assert_eq!(is_kept(&message(inside)), expected, "{inside}");
+            assert_eq!(should_log(&message(inside)), expected, "{inside}");
         }
     }
 
     #[test]
-    fn only_a_subject_alone_changes_the_subject() {
+    fn subject_with_body_or_thread_is_not_subject_change() {
         for (inside, expected) in [
             ("<subject>Fire Burn</subject>", true),
             ("<subject/>", true),
@@ -197,8 +197,8 @@ mod tests {
     }
 
     #[test]
-    fn a_row_keeps_the_origin_but_its_message_does_not_show_it() {
-        let logged = Logged {
+    fn origin_is_stored_but_stripped_from_message() {
+        let logged = LoggedMessage {
             id: LogId::from_raw(1 << 40),
             stanza: message("<body>hi</body>"),
             sender: "crone1@shakespeare.lit/desktop".parse().unwrap(),
@@ -208,7 +208,7 @@ mod tests {
             }),
         };
         let row = logged.to_row(RoomNumber::new(1), None);
-        let read = Logged::from_row(&row).unwrap();
+        let read = LoggedMessage::from_row(&row).unwrap();
         assert_eq!(
             (read.id, read.origin, &read.sender),
             (logged.id, logged.origin, &logged.sender)
@@ -219,15 +219,15 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_subject_keeps_its_time() {
+    fn stored_subject_keeps_timestamp() {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
-        let logged = Logged {
+        let logged = LoggedMessage {
             id: LogId::from_raw(5 << 12),
             stanza: message("<subject>Fire Burn</subject>"),
             sender: room.clone(),
             origin: None,
         };
-        let read = Logged::from_subject(&logged.to_subject(&room), &room).unwrap();
+        let read = LoggedMessage::from_subject(&logged.to_subject(&room), &room).unwrap();
         assert_eq!((read.id, read.stanza.to_xml()), (logged.id, logged.stanza.to_xml()));
     }
 }

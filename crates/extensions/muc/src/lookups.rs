@@ -3,19 +3,19 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns, stream::tree};
-use router::{BoxFuture, Context, REMOTE_ANSWER_BYTES, Trust, async_trait};
+use router::{BoxFuture, Context, REMOTE_RESPONSE_BYTES, Trust, async_trait};
 use storage::{LogId, LogOwner, RoomNumber};
 
 use crate::{
-    behaviours::Strangers,
-    logged::Logged,
+    behaviours::StrangerSlots,
+    logged::LoggedMessage,
     nickname::Nickname,
     request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
     rights::Right,
     room_request::{Facts, Invitee},
     service::Shared,
-    standing::{Standing, counts_by_domain},
     state::RoomState,
+    trust_level::{TrustLevel, is_limited_by_domain},
 };
 
 /// Serves archive (MAM) queries for rooms (XEP-0313).
@@ -25,7 +25,7 @@ pub trait RoomArchive: Send + Sync + 'static {
     fn features(&self) -> &'static [&'static str];
 
     /// Sends the results and the final response for `query`. The caller has already authorized the requester.
-    async fn answer(&self, cx: &Context, room: ArchivedRoom, query: Stanza);
+    async fn handle_query(&self, cx: &Context, room: ArchivedRoom, query: Stanza);
 
     /// Called after a message is added to a room's archive.
     fn message_archived(&self, _cx: &Context, _room: RoomNumber, _bytes: usize, _is_stranger: bool) {}
@@ -35,16 +35,16 @@ pub trait RoomArchive: Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct ArchivedRoom {
     /// The room's JID, used as the sender of the results.
-    pub address: Jid,
+    pub jid: Jid,
     /// The room's database ID. Its messages are stored under [`LogOwner::Room`] and can be parsed with
     /// [`archived_message`](crate::archived_message).
     pub number: RoomNumber,
     /// Whether the results may reveal the senders' real JIDs, which are stored alongside each message.
-    pub shows_addresses: bool,
+    pub shows_real_jids: bool,
 }
 
 /// Checks the server's policy rules and fetches the data needed to handle `request`.
-pub(crate) async fn facts(
+pub(crate) async fn gather_facts(
     cx: &Context,
     shared: &Shared,
     (state, number): (&RoomState, Option<RoomNumber>),
@@ -52,35 +52,35 @@ pub(crate) async fn facts(
     request: &Request,
 ) -> Result<Facts, StanzaError> {
     check_rules(cx, state, (sender, stanza), request)?;
-    let mut facts = Facts::of_room(shared, cx);
+    let mut facts = Facts::new(shared, cx);
     match request {
         Request::Presence(PresenceRequest::Join(_) | PresenceRequest::Update(_)) => {
-            facts.standing = Standing::of(cx, state, sender);
-            facts.strangers = Strangers::count(cx, state, &facts.settings, sender, facts.standing);
+            facts.trust_level = TrustLevel::for_sender(cx, state, sender);
+            facts.strangers = StrangerSlots::count(cx, state, &facts.settings, sender, facts.trust_level);
         }
         Request::Iq(IqRequest::Items(_)) => facts.list_bytes_max = list_bytes_max(cx, sender),
         Request::Message(MessageRequest::Invite(invitations)) => {
-            facts.standing = Standing::of(cx, state, sender);
+            facts.trust_level = TrustLevel::for_sender(cx, state, sender);
             facts.invitees = invitees(cx, state, sender, invitations).await?;
         }
         Request::Message(MessageRequest::Post(_)) if !cx.hosts().contains(sender.domain()) => {
             return Err(Condition::NotAcceptable.into());
         }
-        Request::Message(MessageRequest::WritePrivately(nick)) => {
+        Request::Message(MessageRequest::Private(nick)) => {
             facts.is_blocked = is_blocked(cx, state, sender, nick).await?;
         }
-        Request::Message(MessageRequest::Decline(answer)) => {
-            facts.is_blocked = has_blocked(cx, &answer.to.to_bare(), sender).await?;
+        Request::Message(MessageRequest::Decline(response)) => {
+            facts.is_blocked = has_blocked(cx, &response.to.to_bare(), sender).await?;
         }
         Request::Message(MessageRequest::Retract(id)) => {
             if let Ok(message) = id.parse() {
-                facts.message = old_message(cx, state, number, message).await?;
+                facts.message = load_uncached_message(cx, state, number, message).await?;
             }
         }
         Request::Iq(IqRequest::Moderate { message, .. }) => {
-            facts.message = old_message(cx, state, number, *message).await?;
+            facts.message = load_uncached_message(cx, state, number, *message).await?;
         }
-        Request::Iq(IqRequest::ReadAvatar) => facts.vcard = vcard(cx, number).await?,
+        Request::Iq(IqRequest::ReadAvatar) => facts.vcard = load_vcard(cx, number).await?,
         _ => {}
     }
     Ok(facts)
@@ -94,36 +94,34 @@ fn check_rules(
     (sender, stanza): (&Jid, &Stanza),
     request: &Request,
 ) -> Result<(), StanzaError> {
-    let own = state.occupants.of(sender);
-    let as_occupant = |nick: &str| {
+    let own = state.occupants.by_session(sender);
+    let check_nick = |nick: &str| {
         state
-            .address
+            .jid
             .with_resource(nick)
             .map_or(Ok(()), |it| cx.check_occupant(sender, &it))
     };
     match request {
-        Request::Message(MessageRequest::WritePrivately(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => {
-            let recipient = own.and(state.occupants.named(nick));
-            recipient.map_or(Ok(()), |recipient| cx.check_passed_on(stanza, &recipient.user))
+        Request::Message(MessageRequest::Private(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => {
+            let recipient = own.and(state.occupants.by_nick(nick));
+            recipient.map_or(Ok(()), |recipient| cx.check_relayed(stanza, &recipient.user))
         }
-        Request::Message(MessageRequest::Invite(all)) => {
-            all.iter().try_for_each(|it| cx.check_passed_on(stanza, &it.to))
-        }
-        Request::Message(MessageRequest::Decline(answer)) => cx.check_passed_on(stanza, &answer.to),
+        Request::Message(MessageRequest::Invite(all)) => all.iter().try_for_each(|it| cx.check_relayed(stanza, &it.to)),
+        Request::Message(MessageRequest::Decline(response)) => cx.check_relayed(stanza, &response.to),
         Request::Presence(PresenceRequest::Update(nick)) if own.is_some_and(|own| own.nick != *nick) => {
-            as_occupant(nick.as_str())
+            check_nick(nick.as_str())
         }
         Request::Message(MessageRequest::Post(nick)) => sender
             .local()
-            .map_or(Ok(()), |name| as_occupant(nick.as_ref().map_or(name, Nickname::as_str))),
+            .map_or(Ok(()), |name| check_nick(nick.as_ref().map_or(name, Nickname::as_str))),
         _ => Ok(()),
     }
 }
 
 /// Returns the maximum size of a list sent to this requester. Remote servers close the stream on oversized stanzas.
-pub(crate) fn list_bytes_max(cx: &Context, asker: &Jid) -> usize {
-    match cx.trust_policy().trust_of_server(asker) {
-        Trust::RemoteStranger => REMOTE_ANSWER_BYTES,
+pub(crate) fn list_bytes_max(cx: &Context, requester: &Jid) -> usize {
+    match cx.trust_policy().trust_for_server(requester) {
+        Trust::RemoteStranger => REMOTE_RESPONSE_BYTES,
         _ => usize::MAX,
     }
 }
@@ -140,27 +138,27 @@ async fn invitees(
         return Ok(invitees);
     }
     for invitation in invitations {
-        let address = invitation.to.to_bare();
-        if !cx.hosts().contains(address.domain()) {
+        let jid = invitation.to.to_bare();
+        if !cx.hosts().contains(jid.domain()) {
             continue;
         }
-        let account = cx.find_account(&address).await;
+        let account = cx.find_account(&jid).await;
         let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
         let invitee = match account {
             // Reveal missing accounts to local users only.
-            None if counts_by_domain(cx, inviter) => Invitee::Reachable,
+            None if is_limited_by_domain(cx, inviter) => Invitee::Reachable,
             None => Invitee::Unknown,
             Some(account) => {
                 let profile = account.profile(cx.storage()).await;
                 let profile = profile.map_err(|error| cx.unavailable("loading an account", &error))?;
                 let blocked = profile.blocked();
-                match blocked.matches(inviter) || blocked.matches(&state.address) {
+                match blocked.matches(inviter) || blocked.matches(&state.jid) {
                     true => Invitee::Blocking,
                     false => Invitee::Reachable,
                 }
             }
         };
-        invitees.insert(address, invitee);
+        invitees.insert(jid, invitee);
     }
     Ok(invitees)
 }
@@ -169,8 +167,8 @@ async fn invitees(
 ///
 /// Blocks apply only if the recipient can see real JIDs. Otherwise they could be used to deanonymize occupants.
 async fn is_blocked(cx: &Context, state: &RoomState, sender: &Jid, nick: &str) -> Result<bool, StanzaError> {
-    let recipient = state.occupants.named(nick);
-    match recipient.filter(|recipient| state.sees_addresses(recipient)) {
+    let recipient = state.occupants.by_nick(nick);
+    match recipient.filter(|recipient| state.sees_real_jids(recipient)) {
         Some(recipient) => has_blocked(cx, &recipient.user, sender).await,
         None => Ok(false),
     }
@@ -182,22 +180,22 @@ async fn has_blocked(cx: &Context, user: &Jid, sender: &Jid) -> Result<bool, Sta
 }
 
 /// Loads a message from the log, unless it is still in the history cache.
-async fn old_message(
+async fn load_uncached_message(
     cx: &Context,
     state: &RoomState,
     number: Option<RoomNumber>,
     id: LogId,
-) -> Result<Option<Arc<Logged>>, StanzaError> {
+) -> Result<Option<Arc<LoggedMessage>>, StanzaError> {
     let Some(number) = number else { return Ok(None) };
     if state.messages.iter().any(|message| message.id == id) {
         return Ok(None);
     }
     let row = cx.storage().log().get(LogOwner::Room(number.get()), id).await;
     let row = row.map_err(|error| cx.unavailable("reading a message", &error))?;
-    Ok(row.as_ref().and_then(Logged::from_row).map(Arc::new))
+    Ok(row.as_ref().and_then(LoggedMessage::from_row).map(Arc::new))
 }
 
-async fn vcard(cx: &Context, number: Option<RoomNumber>) -> Result<Option<Element>, StanzaError> {
+async fn load_vcard(cx: &Context, number: Option<RoomNumber>) -> Result<Option<Element>, StanzaError> {
     let Some(number) = number else { return Ok(None) };
     let xml = cx.storage().rooms().avatar(number).await;
     let xml = xml.map_err(|error| cx.unavailable("reading a room avatar", &error))?;
@@ -218,8 +216,8 @@ pub(crate) fn query_archive(
     let archive = shared.archive.get().ok_or(Condition::ServiceUnavailable)?;
     let sender = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let privileges = state.privileges(sender);
-    let is_closed = state.is_locked && !privileges.may(Right::Configure, &state.config);
-    if is_closed || !privileges.may(Right::ReadArchive, &state.config) {
+    let is_locked_out = state.is_locked && !privileges.may(Right::Configure, &state.config);
+    if is_locked_out || !privileges.may(Right::ReadArchive, &state.config) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only users who may join this room can read its messages",
@@ -227,10 +225,10 @@ pub(crate) fn query_archive(
     }
 
     let room = ArchivedRoom {
-        address: state.address.clone(),
+        jid: state.jid.clone(),
         number,
-        shows_addresses: privileges.may(Right::SeeAddresses, &state.config),
+        shows_real_jids: privileges.may(Right::SeeRealJids, &state.config),
     };
     let (cx, archive, query) = (cx.clone(), Arc::clone(archive), query.clone());
-    Ok(Box::pin(async move { archive.answer(&cx, room, query).await }))
+    Ok(Box::pin(async move { archive.handle_query(&cx, room, query).await }))
 }

@@ -9,7 +9,7 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    logged::Logged,
+    logged::LoggedMessage,
     nickname::Nickname,
     notification::{Announcement, Cause, Notification, Recipients, status},
     occupants::{Occupant, OccupantSession},
@@ -28,31 +28,32 @@ pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, k
 
 /// Adds a single session, subject to the same checks as [`add_occupants`].
 pub(crate) fn add_session(state: &mut RoomState, node: u64, session: &SessionRecord, key: &[u8]) {
-    if let Some(occupant) = adopted(state, node, session, key) {
+    if let Some(occupant) = merged_occupant(state, node, session, key) {
         Arc::make_mut(&mut state.occupants).put(occupant);
     }
 }
 
 /// Returns the occupant with `session` added, or `None` if the session cannot be restored.
-fn adopted(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) -> Option<Occupant> {
-    let affiliation = state.affiliations.of(&session.jid);
+fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &[u8]) -> Option<Occupant> {
+    let affiliation = state.affiliations.effective(&session.jid);
     let may_stay = match state.config.is_members_only {
         true => affiliation >= Affiliation::Member,
         false => affiliation > Affiliation::Outcast,
     };
     let nick = Nickname::new(&session.nick);
-    if !may_stay || state.occupants.of(&session.jid).is_some() || state.occupants.is_taken(&nick, &session.jid) {
+    if !may_stay || state.occupants.by_session(&session.jid).is_some() || state.occupants.is_taken(&nick, &session.jid)
+    {
         return None;
     }
 
     let (role, version) = role_and_version(state, session, affiliation)?;
-    let mut occupant = match state.occupants.named(&session.nick) {
+    let mut occupant = match state.occupants.by_nick(&session.nick) {
         Some(present) => Occupant::clone(present),
         None => Occupant {
-            address: state.address.with_resource(&session.nick).ok()?,
+            occupant_jid: state.jid.with_resource(&session.nick).ok()?,
             nick,
             user: session.jid.to_bare(),
-            id: occupant_id(key, &state.address, &session.jid),
+            id: occupant_id(key, &state.jid, &session.jid),
             role,
             version,
             sessions: Vec::new(),
@@ -83,9 +84,9 @@ fn role_and_version(state: &RoomState, session: &SessionRecord, affiliation: Aff
 }
 
 /// Returns the presence broadcasts for visible occupants who are in `after` but not in `before`.
-pub(crate) fn new_occupants(before: &RoomState, after: &RoomState) -> Vec<Notification> {
+pub(crate) fn announce_new_occupants(before: &RoomState, after: &RoomState) -> Vec<Notification> {
     let is_new = |occupant: &&Arc<Occupant>| {
-        let known = before.occupants.named(occupant.nick.as_str());
+        let known = before.occupants.by_nick(occupant.nick.as_str());
         known.is_none() && after.is_visible(occupant.role)
     };
     let new = after.occupants.iter().filter(is_new);
@@ -103,14 +104,19 @@ fn presence<'a>(occupant: &'a Occupant, cause: &'a Cause) -> Announcement<'a> {
 
 /// Returns the stanzas that bring a node's occupants from the view in `record` up to date. `older` holds missed
 /// messages that precede the history cache.
-pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: &[Arc<Logged>]) -> Vec<Notification> {
+pub(crate) fn catch_up_notifications(
+    state: &RoomState,
+    node: u64,
+    record: &Record,
+    older: &[Arc<LoggedMessage>],
+) -> Vec<Notification> {
     let here = state.occupants.sessions().filter(|(_, session)| session.node == node);
     let here: BTreeSet<Jid> = here.map(|(_, session)| session.jid.clone()).collect();
     let mut notifications = Vec::new();
 
     // Notify sessions that were not restored. Sessions that merely moved to another node are still in the room.
-    let is_out = |session: &&SessionRecord| state.occupants.of(&session.jid).is_none();
-    for session in record.sessions.values().filter(is_out) {
+    let is_removed = |session: &&SessionRecord| state.occupants.by_session(&session.jid).is_none();
+    for session in record.sessions.values().filter(is_removed) {
         let codes = [status::SELF, status::TECHNICAL_PROBLEM];
         notifications.extend(unavailable(state, &session.nick, &codes, vec![session.jid.clone()]));
     }
@@ -118,11 +124,11 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
         return notifications;
     }
 
-    let is_there = |nick: &str| {
-        let occupant = state.occupants.named(nick);
+    let is_visible = |nick: &str| {
+        let occupant = state.occupants.by_nick(nick);
         occupant.is_some_and(|occupant| state.is_visible(occupant.role))
     };
-    for nick in record.visible.keys().filter(|nick| !is_there(nick)) {
+    for nick in record.visible.keys().filter(|nick| !is_visible(nick)) {
         let viewers = here.iter().cloned().collect();
         notifications.extend(unavailable(state, nick, &[status::TECHNICAL_PROBLEM], viewers));
     }
@@ -130,7 +136,7 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
     for occupant in state
         .occupants
         .iter()
-        .filter(|occupant| is_there(occupant.nick.as_str()))
+        .filter(|occupant| is_visible(occupant.nick.as_str()))
     {
         if record.visible.get(occupant.nick.as_str()) != Some(&occupant.version) {
             let announcement = presence(occupant, &cause);
@@ -138,10 +144,10 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
                 announcement
                     .to_others(state)
                     .into_iter()
-                    .filter_map(|notification| only(notification, &here)),
+                    .filter_map(|notification| restrict_to(notification, &here)),
             );
-            let own = Notification::to_these(announcement.for_self(state, &[]), occupant.jids());
-            notifications.extend(only(own, &here));
+            let own = Notification::directed(announcement.for_self(state, &[]), occupant.jids());
+            notifications.extend(restrict_to(own, &here));
         }
     }
 
@@ -151,7 +157,7 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: 
         .iter()
         .chain(state.messages.iter())
         .filter(|message| record.last_sequence > 0 && message.id > last_seen);
-    notifications.extend(missed.map(|message| Notification::to_everybody(message.live(&state.address))));
+    notifications.extend(missed.map(|message| Notification::broadcast(message.to_live(&state.jid))));
     notifications
 }
 
@@ -163,18 +169,18 @@ fn unavailable(state: &RoomState, nick: &str, codes: &[u16], to: Vec<Jid>) -> Op
         ..Item::default()
     };
     let presence = Stanza::presence(PresenceType::Unavailable)
-        .from(state.address.with_resource(nick).ok()?)
+        .from(state.jid.with_resource(nick).ok()?)
         .child(&user_element(Some(&item), codes));
-    Some(Notification::to_these(presence, to))
+    Some(Notification::directed(presence, to))
 }
 
 /// Restricts a notification's explicit recipients to the given set. Returns `None` if none remain.
-fn only(notification: Notification, addresses: &BTreeSet<Jid>) -> Option<Notification> {
+fn restrict_to(notification: Notification, jids: &BTreeSet<Jid>) -> Option<Notification> {
     match notification.to {
-        Recipients::Everybody => Some(Notification::to_everybody(notification.stanza)),
-        Recipients::These(mut to) => {
-            to.retain(|jid| addresses.contains(jid));
-            (!to.is_empty()).then(|| Notification::to_these(notification.stanza, to))
+        Recipients::All => Some(Notification::broadcast(notification.stanza)),
+        Recipients::Only(mut to) => {
+            to.retain(|jid| jids.contains(jid));
+            (!to.is_empty()).then(|| Notification::directed(notification.stanza, to))
         }
     }
 }

@@ -14,7 +14,7 @@ pub(crate) const HISTORY: Limit = Limit {
     subject: "Cached message history for all rooms",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(HISTORY_BYTES))],
-    excess: "Rooms that use more than an equal share evict their oldest messages and read them from the database when \
+    when_exceeded: "Rooms that use more than an equal share evict their oldest messages and read them from the database when \
          needed.",
 };
 
@@ -23,8 +23,8 @@ pub(crate) struct MessageMemory(Arc<Budget<()>>);
 
 /// One room's reservation, released on drop.
 pub(crate) struct RoomMemory {
-    all: Arc<Budget<()>>,
-    own: Permit<()>,
+    budget: Arc<Budget<()>>,
+    permit: Permit<()>,
 }
 
 impl Default for MessageMemory {
@@ -37,8 +37,8 @@ impl MessageMemory {
     /// Registers a room that is starting on this node.
     pub(crate) fn add_room(&self) -> RoomMemory {
         RoomMemory {
-            all: Arc::clone(&self.0),
-            own: self.0.force((), 0),
+            budget: Arc::clone(&self.0),
+            permit: self.0.force((), 0),
         }
     }
 }
@@ -47,11 +47,11 @@ impl RoomMemory {
     /// Resizes the reservation to at most `bytes` and returns the amount granted. A room is entitled to an equal share
     /// of `total`, plus whatever the other rooms leave unused.
     pub(crate) fn reserve(&mut self, bytes: usize, total: usize) -> usize {
-        let rooms = Arc::strong_count(&self.all) - 1;
-        let others = self.all.used() - self.own.amount();
+        let rooms = Arc::strong_count(&self.budget) - 1;
+        let others = self.budget.used() - self.permit.amount();
         let max = total.saturating_sub(others).max(total / rooms.max(1));
-        self.own.set(bytes.min(max));
-        self.own.amount()
+        self.permit.set(bytes.min(max));
+        self.permit.amount()
     }
 }
 
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_room_with_many_messages_keeps_less_when_others_need_memory() {
+    fn large_room_yields_memory_to_other_rooms() {
         let memory = MessageMemory::default();
         let mut large = memory.add_room();
         assert_eq!(large.reserve(900, 900), 900, "no other room needs memory");

@@ -13,17 +13,17 @@ const MAX_BYTES: usize = 200;
 pub(crate) struct Nickname {
     text: Arc<str>,
     /// Identical for visually confusable nicknames (UTS #39 §4).
-    look: Arc<str>,
+    skeleton: Arc<str>,
 }
 
 impl Nickname {
     /// Creates a nickname from an already normalized string.
     pub(crate) fn new(text: &str) -> Self {
         let words: Vec<&str> = text.split_whitespace().collect();
-        let look: String = confusable_detection::skeleton(&words.join(" ").to_lowercase()).collect();
+        let skeleton: String = confusable_detection::skeleton(&words.join(" ").to_lowercase()).collect();
         Self {
             text: text.into(),
-            look: look.into(),
+            skeleton: skeleton.into(),
         }
     }
 
@@ -33,9 +33,8 @@ impl Nickname {
     /// Returns `jid-malformed` if it is not a valid resourcepart, and `not-acceptable` if it is blank or too long.
     pub(crate) fn parse(text: &str, room: &Jid) -> Result<Self, StanzaError> {
         let occupant = room.with_resource(text);
-        let occupant = occupant.map_err(|error| {
-            StanzaError::with_text(Condition::JidMalformed, format!("invalid nickname: {error}"))
-        })?;
+        let occupant = occupant
+            .map_err(|error| StanzaError::with_text(Condition::JidMalformed, format!("invalid nickname: {error}")))?;
         let text = occupant.resource().unwrap_or_default();
         if text.len() > MAX_BYTES || text.trim().is_empty() {
             return Err(StanzaError::with_text(
@@ -51,14 +50,14 @@ impl Nickname {
     }
 
     /// Returns a key shared by all nicknames that are confusable with this one.
-    pub(crate) fn look(&self) -> &Arc<str> {
-        &self.look
+    pub(crate) fn skeleton(&self) -> &Arc<str> {
+        &self.skeleton
     }
 
     /// Returns whether the nicknames are visually confusable, in which case different users in a room may not hold
     /// them.
     pub(crate) fn looks_like(&self, other: &Self) -> bool {
-        self.look == other.look
+        self.skeleton == other.skeleton
     }
 }
 
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nicknames_that_look_alike_are_found() {
+    fn confusable_nicknames_are_detected() {
         for (one, other, expected) in [
             ("alice", "Alice", true),
             ("alice", "аlice", true),
@@ -118,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_nicknames_are_refused() {
+    fn invalid_nicknames_are_rejected() {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         for (text, expected) in [
             ("third witch", Ok("third witch")),

@@ -39,24 +39,24 @@ pub(crate) struct Notification {
 #[derive(Debug, Clone)]
 pub(crate) enum Recipients {
     /// All sessions that are in the room once the request has been applied.
-    Everybody,
+    All,
     /// The listed JIDs, which need not be in the room.
-    These(Vec<Jid>),
+    Only(Vec<Jid>),
 }
 
 impl Notification {
-    pub(crate) fn to_everybody(stanza: Stanza) -> Self {
+    pub(crate) fn broadcast(stanza: Stanza) -> Self {
         Self {
             stanza,
-            to: Recipients::Everybody,
+            to: Recipients::All,
             initiator: None,
         }
     }
 
-    pub(crate) fn to_these(stanza: Stanza, to: Vec<Jid>) -> Self {
+    pub(crate) fn directed(stanza: Stanza, to: Vec<Jid>) -> Self {
         Self {
             stanza,
-            to: Recipients::These(to),
+            to: Recipients::Only(to),
             initiator: None,
         }
     }
@@ -90,8 +90,8 @@ pub(crate) struct Announcement<'a> {
 }
 
 impl Announcement<'_> {
-    fn for_others(&self, room: &RoomState, shows_address: bool) -> Stanza {
-        self.stanza(room, shows_address, &self.cause.codes)
+    fn for_others(&self, room: &RoomState, shows_real_jid: bool) -> Stanza {
+        self.stanza(room, shows_real_jid, &self.cause.codes)
     }
 
     /// Builds the self-presence for the occupant's own sessions, adding status 110 and `codes` (§7.2.2).
@@ -100,24 +100,24 @@ impl Announcement<'_> {
         self.stanza(room, true, &codes)
     }
 
-    fn stanza(&self, room: &RoomState, shows_address: bool, codes: &[u16]) -> Stanza {
+    fn stanza(&self, room: &RoomState, shows_real_jid: bool, codes: &[u16]) -> Stanza {
         let Self { occupant, kind, cause } = self;
-        let session = occupant.shown();
+        let session = occupant.primary_session();
         let is_leaving = *kind == PresenceType::Unavailable && cause.new_nick.is_none();
         let item = Item {
-            affiliation: Some(room.affiliations.of(&occupant.user)),
+            affiliation: Some(room.affiliations.effective(&occupant.user)),
             role: Some(if is_leaving { Role::None } else { occupant.role }),
-            jid: shows_address.then(|| session.jid.clone()),
+            jid: shows_real_jid.then(|| session.jid.clone()),
             nick: cause.new_nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: cause.reason.clone(),
             actor: cause.actor.clone(),
         };
-        let mut stanza = Stanza::presence(*kind).from(occupant.address.clone());
+        let mut stanza = Stanza::presence(*kind).from(occupant.occupant_jid.clone());
         stanza.children.clone_from(&session.presence);
         let stanza = stanza
             .child(&user_element(Some(&item), codes))
             .child(&occupant_id(&occupant.id));
-        match room.config.hats.of(&occupant.user) {
+        match room.config.hats.element_for(&occupant.user) {
             Some(hats) => stanza.child(&hats),
             None => stanza,
         }
@@ -126,12 +126,12 @@ impl Announcement<'_> {
     /// Builds the presence for all other occupants, including the real JID only for those allowed to see it.
     pub(crate) fn to_others(&self, room: &RoomState) -> Vec<Notification> {
         let others = room.occupants.iter().filter(|other| other.nick != self.occupant.nick);
-        let (informed, others): (Vec<_>, Vec<_>) = others.partition(|other| room.sees_addresses(other));
-        let notification = |viewers: Vec<&Arc<Occupant>>, shows_address| {
+        let (privileged, others): (Vec<_>, Vec<_>) = others.partition(|other| room.sees_real_jids(other));
+        let notification = |viewers: Vec<&Arc<Occupant>>, shows_real_jid| {
             let to: Vec<Jid> = viewers.into_iter().flat_map(|viewer| viewer.jids()).collect();
-            (!to.is_empty()).then(|| Notification::to_these(self.for_others(room, shows_address), to))
+            (!to.is_empty()).then(|| Notification::directed(self.for_others(room, shows_real_jid), to))
         };
-        [notification(informed, true), notification(others, false)]
+        [notification(privileged, true), notification(others, false)]
             .into_iter()
             .flatten()
             .collect()
@@ -141,8 +141,8 @@ impl Announcement<'_> {
     /// occupant's role is hidden.
     pub(crate) fn to_one(&self, room: &RoomState, viewer: &Occupant, session: &Jid) -> Option<Notification> {
         room.is_visible(self.occupant.role).then(|| {
-            let presence = self.for_others(room, room.sees_addresses(viewer));
-            Notification::to_these(presence, vec![session.clone()])
+            let presence = self.for_others(room, room.sees_real_jids(viewer));
+            Notification::directed(presence, vec![session.clone()])
         })
     }
 }
@@ -154,12 +154,12 @@ pub(crate) fn occupant_id(id: &str) -> Element {
 
 /// Builds the broadcast that announces a configuration change (§10.2.1).
 pub(crate) fn configuration_message(room: &RoomState, codes: &[u16]) -> Notification {
-    let message = Stanza::message(MessageType::Groupchat).from(room.address.clone());
-    Notification::to_everybody(message.child(&user_element(None, codes)))
+    let message = Stanza::message(MessageType::Groupchat).from(room.jid.clone());
+    Notification::broadcast(message.child(&user_element(None, codes)))
 }
 
 /// Removes payloads that only the room may add or that would reveal the sender's identity.
-pub(crate) fn strip(children: &mut Children) {
+pub(crate) fn strip_reserved(children: &mut Children) {
     children.retain(|child: &mut Child| !is_reserved(child));
 }
 
@@ -190,5 +190,5 @@ fn is_reserved(child: &Child) -> bool {
         "retract" | "apply-to" => child.to_element().elements().any(is_moderation),
         _ => false,
     };
-    is_reserved_name || RESERVED_NAMESPACES.iter().any(|start| child.ns().starts_with(start))
+    is_reserved_name || RESERVED_NAMESPACES.iter().any(|prefix| child.ns().starts_with(prefix))
 }

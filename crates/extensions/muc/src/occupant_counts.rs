@@ -13,7 +13,7 @@ use crate::Rooms;
 /// Maximum number of rooms per request or response.
 const ROOMS_MAX: usize = 5000;
 /// Time to wait for a peer's response.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Cluster-wide occupant counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -113,19 +113,19 @@ impl Rooms {
 
     /// Queries the cluster for the occupant counts of up to 5,000 `rooms`.
     pub async fn count_occupants(&self, cx: &Context, rooms: Vec<String>) -> OccupantCounts {
-        self.ask_nodes(cx, CountRequest::Of(rooms), ROOMS_MAX).await
+        self.query_cluster(cx, CountRequest::Of(rooms), ROOMS_MAX).await
     }
 
     /// Queries the cluster for the `max` rooms with the most occupants. `max` is capped at 5,000.
     pub async fn fullest(&self, cx: &Context, max: usize) -> OccupantCounts {
-        self.ask_nodes(cx, CountRequest::Fullest(max), max).await
+        self.query_cluster(cx, CountRequest::Fullest(max), max).await
     }
 
-    async fn ask_nodes(&self, cx: &Context, request: CountRequest, max: usize) -> OccupantCounts {
+    async fn query_cluster(&self, cx: &Context, request: CountRequest, max: usize) -> OccupantCounts {
         let mut rooms = self.count_table().find(&request);
-        let answers = cx.call_others(&request, ANSWER_TIMEOUT).await;
-        let is_complete = answers.iter().all(Option::is_some);
-        rooms.extend(answers.into_iter().flatten().flatten());
+        let responses = cx.call_others(&request, RESPONSE_TIMEOUT).await;
+        let is_complete = responses.iter().all(Option::is_some);
+        rooms.extend(responses.into_iter().flatten().flatten());
         OccupantCounts {
             rooms: fullest(rooms, max),
             is_complete,
@@ -148,34 +148,40 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn numbers(table: &CountTable, request: &CountRequest) -> String {
+    fn format_counts(table: &CountTable, request: &CountRequest) -> String {
         let rooms = table.find(request);
         let rooms = rooms.iter().map(|(room, count)| format!("{room} {count}"));
         rooms.collect::<Vec<_>>().join(", ")
     }
 
     #[test]
-    fn rooms_are_counted_while_they_run_and_have_people() {
+    fn only_running_non_empty_rooms_are_counted() {
         let table = CountTable::default();
         let [mut heath, mut coven] =
             ["heath@rooms.example", "coven@rooms.example"].map(|room| table.entry(&room.parse().unwrap()));
         heath.set(2);
         coven.set(3);
         assert_eq!(
-            numbers(&table, &CountRequest::Fullest(5)),
+            format_counts(&table, &CountRequest::Fullest(5)),
             "coven@rooms.example 3, heath@rooms.example 2"
         );
-        assert_eq!(numbers(&table, &CountRequest::Fullest(1)), "coven@rooms.example 3");
+        assert_eq!(
+            format_counts(&table, &CountRequest::Fullest(1)),
+            "coven@rooms.example 3"
+        );
         coven.set(0);
         let of = |room: &str| CountRequest::Of(vec![room.to_owned()]);
-        assert_eq!(numbers(&table, &of("coven@rooms.example")), "");
-        assert_eq!(numbers(&table, &of("heath@rooms.example")), "heath@rooms.example 2");
+        assert_eq!(format_counts(&table, &of("coven@rooms.example")), "");
+        assert_eq!(
+            format_counts(&table, &of("heath@rooms.example")),
+            "heath@rooms.example 2"
+        );
         drop(heath);
-        assert_eq!(numbers(&table, &CountRequest::Fullest(5)), "");
+        assert_eq!(format_counts(&table, &CountRequest::Fullest(5)), "");
     }
 
     #[test]
-    fn a_room_that_two_nodes_count_appears_once() {
+    fn room_counted_by_two_nodes_appears_once() {
         let room = |name: &str, count| (name.to_owned(), count);
         let rooms = vec![room("b", 2), room("a", 2), room("b", 9), room("c", 5)];
         assert_eq!(fullest(rooms, 9), [room("c", 5), room("a", 2), room("b", 2)]);

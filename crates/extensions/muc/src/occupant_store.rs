@@ -13,7 +13,7 @@ const ROW_BYTES: usize = 200;
 /// Maximum number of rooms per transaction.
 const BATCH: usize = 100;
 /// Delay after each write, so that a client cannot force one commit per presence.
-const PAUSE: Duration = Duration::from_millis(100);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -22,7 +22,7 @@ pub(crate) const UNSTORED: Limit = Limit {
     subject: "Pending database writes for remote and hibernating occupants",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
-    excess: "The change is stored later.",
+    when_exceeded: "The change is stored later.",
 };
 
 /// Queue of occupant changes waiting to be written.
@@ -71,6 +71,6 @@ async fn write_batches(batches: Batches<Write>, storage: Storage) {
                 .for_each(|sender| _ = sender.send(()));
         }
         drop(senders);
-        sleep(PAUSE).await;
+        sleep(WRITE_INTERVAL).await;
     }
 }

@@ -4,14 +4,14 @@ use std::{cmp::Ordering, collections::BTreeSet, ptr, sync::Arc};
 
 use protocol::{Children, Jid, xep::muc::Role};
 
-use crate::{nickname::Nickname, shared_map::SharedMap, standing::is_within};
+use crate::{nickname::Nickname, shared_map::SharedMap, trust_level::is_within};
 
 /// A user's presence in the room under one nickname, which several of the user's sessions can share (XEP-0045 §7.2.8).
 #[derive(Debug, Clone)]
 pub(crate) struct Occupant {
     pub(crate) nick: Nickname,
     /// The room JID with the nickname as its resource.
-    pub(crate) address: Jid,
+    pub(crate) occupant_jid: Jid,
     /// The user's real bare JID.
     pub(crate) user: Jid,
     /// Occupant ID (XEP-0421), stable for a given user and room.
@@ -40,8 +40,8 @@ pub(crate) struct Occupants {
     by_nick: SharedMap<Nickname, Arc<Occupant>>,
     /// Keyed by each session's real full JID.
     by_session: SharedMap<Jid, Arc<Occupant>>,
-    /// Number of occupants per [`Nickname::look`].
-    looks: SharedMap<Arc<str>, usize>,
+    /// Number of occupants per [`Nickname::skeleton`].
+    skeletons: SharedMap<Arc<str>, usize>,
     /// Number of sessions on each node.
     nodes: SharedMap<u64, usize>,
 }
@@ -54,7 +54,7 @@ impl Occupant {
     ///
     /// # Panics
     /// Panics if the occupant has no sessions, which never holds for an occupant in a room.
-    pub(crate) fn shown(&self) -> &OccupantSession {
+    pub(crate) fn primary_session(&self) -> &OccupantSession {
         self.sessions.last().expect("occupant has at least one session")
     }
 
@@ -65,12 +65,12 @@ impl Occupant {
 }
 
 impl Occupants {
-    pub(crate) fn named(&self, nick: &str) -> Option<&Arc<Occupant>> {
+    pub(crate) fn by_nick(&self, nick: &str) -> Option<&Arc<Occupant>> {
         self.by_nick.get(nick)
     }
 
     /// Looks up an occupant by the real full JID of one of its sessions.
-    pub(crate) fn of(&self, session: &Jid) -> Option<&Arc<Occupant>> {
+    pub(crate) fn by_session(&self, session: &Jid) -> Option<&Arc<Occupant>> {
         self.by_session.get(session)
     }
 
@@ -103,7 +103,7 @@ impl Occupants {
     }
 
     /// Returns one occupant for each nickname under which `user` has joined.
-    pub(crate) fn of_user(&self, user: &Jid) -> Vec<Arc<Occupant>> {
+    pub(crate) fn by_user(&self, user: &Jid) -> Vec<Arc<Occupant>> {
         let user = user.bare_str();
         let sessions = self.by_session.iter_from(user);
         // The range can include JIDs at a longer domain, because `.` sorts before `/`.
@@ -116,12 +116,12 @@ impl Occupants {
     }
 
     /// Returns the occupants matching a user JID, or all occupants at a domain and its subdomains.
-    pub(crate) fn of_address(&self, address: &Jid) -> Vec<Arc<Occupant>> {
-        if address.local().is_some() {
-            return self.of_user(address);
+    pub(crate) fn matching(&self, jid: &Jid) -> Vec<Arc<Occupant>> {
+        if jid.local().is_some() {
+            return self.by_user(jid);
         }
-        let is_there = |occupant: &&Arc<Occupant>| is_within(&occupant.user, address.domain());
-        self.iter().filter(is_there).cloned().collect()
+        let is_at_domain = |occupant: &&Arc<Occupant>| is_within(&occupant.user, jid.domain());
+        self.iter().filter(is_at_domain).cloned().collect()
     }
 
     /// Iterates over all sessions, each paired with its occupant.
@@ -137,7 +137,7 @@ impl Occupants {
 
     /// Returns the node that serves `session`, or `None` if it is not in the room.
     pub(crate) fn node_of(&self, session: &Jid) -> Option<u64> {
-        let sessions = &self.of(session)?.sessions;
+        let sessions = &self.by_session(session)?.sessions;
         sessions
             .iter()
             .find(|other| other.jid == *session)
@@ -146,7 +146,9 @@ impl Occupants {
 
     /// Records that `session` has moved to `node`.
     pub(crate) fn set_node(&mut self, session: &Jid, node: u64) {
-        let Some(occupant) = self.of(session) else { return };
+        let Some(occupant) = self.by_session(session) else {
+            return;
+        };
         let mut occupant = Occupant::clone(occupant);
         let moved = occupant.sessions.iter_mut().filter(|other| other.jid == *session);
         moved.for_each(|session| session.node = node);
@@ -163,9 +165,9 @@ impl Occupants {
 
     /// Returns whether anyone other than `user` holds `nick` or a nickname confusable with it.
     pub(crate) fn is_taken(&self, nick: &Nickname, user: &Jid) -> bool {
-        let is_others =
+        let conflicts =
             |occupant: &Arc<Occupant>| occupant.nick.looks_like(nick) && occupant.user.as_str() != user.bare_str();
-        self.looks.get(nick.look()).is_some() && self.iter().any(is_others)
+        self.skeletons.get(nick.skeleton()).is_some() && self.iter().any(conflicts)
     }
 
     /// Inserts an occupant, replacing any with the same nickname. An occupant with no sessions is removed instead.
@@ -178,9 +180,9 @@ impl Occupants {
         let occupant = Arc::new(occupant);
         for session in &occupant.sessions {
             self.by_session.insert(session.jid.clone(), occupant.clone());
-            increase(&mut self.nodes, &session.node);
+            increment(&mut self.nodes, &session.node);
         }
-        increase(&mut self.looks, occupant.nick.look());
+        increment(&mut self.skeletons, occupant.nick.skeleton());
         self.by_nick.insert(occupant.nick.clone(), occupant);
     }
 
@@ -189,20 +191,20 @@ impl Occupants {
         let removed = self.by_nick.remove(nick)?;
         for session in &removed.sessions {
             self.by_session.remove(&session.jid);
-            decrease(&mut self.nodes, &session.node);
+            decrement(&mut self.nodes, &session.node);
         }
-        decrease(&mut self.looks, removed.nick.look());
+        decrement(&mut self.skeletons, removed.nick.skeleton());
         Some(removed)
     }
 }
 
-fn increase<K: Ord + Clone>(counts: &mut SharedMap<K, usize>, key: &K) {
+fn increment<K: Ord + Clone>(counts: &mut SharedMap<K, usize>, key: &K) {
     let count = counts.get(key).copied().unwrap_or_default();
     counts.insert(key.clone(), count + 1);
 }
 
 /// Decrements a count, removing the entry when it reaches zero.
-fn decrease<K: Ord + Clone>(counts: &mut SharedMap<K, usize>, key: &K) {
+fn decrement<K: Ord + Clone>(counts: &mut SharedMap<K, usize>, key: &K) {
     match counts.get(key).copied() {
         Some(count @ 2..) => counts.insert(key.clone(), count - 1),
         _ => _ = counts.remove(key),
@@ -225,7 +227,7 @@ mod tests {
         let sessions: Vec<OccupantSession> = (1..).zip(sessions).map(session).collect();
         Occupant {
             nick: Nickname::new(nick),
-            address: room.with_resource(nick).unwrap(),
+            occupant_jid: room.with_resource(nick).unwrap(),
             user: sessions[0].jid.to_bare(),
             id: nick.into(),
             role: Role::Participant,
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn occupants_are_found_by_the_address_of_their_user() {
+    fn occupants_are_found_by_bare_jid() {
         let mut occupants = Occupants::default();
         occupants.put(occupant(
             "witch",
@@ -245,7 +247,7 @@ mod tests {
         occupants.put(occupant("stranger", &["hag66@shakespeare.lit.example/a"]));
         occupants.put(occupant("neighbour", &["hag67@shakespeare.lit/a"]));
         let user: Jid = "hag66@shakespeare.lit/d".parse().unwrap();
-        let found = occupants.of_user(&user);
+        let found = occupants.by_user(&user);
         let nicks: Vec<&str> = found.iter().map(|occupant| occupant.nick.as_str()).collect();
         assert_eq!(nicks, ["broom", "witch"]);
         assert_eq!(occupants.nodes(), BTreeSet::from([1, 2]));
@@ -255,12 +257,12 @@ mod tests {
         assert!(occupants.is_taken(&alike, &other) && !occupants.is_taken(&alike, &user));
         occupants.remove("broom");
         occupants.remove("witch");
-        assert!(occupants.of_user(&user).is_empty() && !occupants.is_taken(&alike, &other));
+        assert!(occupants.by_user(&user).is_empty() && !occupants.is_taken(&alike, &other));
         assert_eq!(occupants.nodes(), BTreeSet::from([1]));
     }
 
     #[test]
-    fn changes_name_everybody_who_is_not_as_before() {
+    fn changes_include_joins_leaves_and_updates() {
         let mut before = Occupants::default();
         for nick in ["hecate", "macbeth", "witch"] {
             before.put(occupant(nick, &[&format!("{nick}@shakespeare.lit/a")]));

@@ -1,6 +1,6 @@
 //! Assigns each room to a single owner node. Clusters use [`cluster::Claims`]; tests supply their own implementation.
 
-use cluster::{Claims, ClusteredCache, Placed, tables};
+use cluster::{ClaimOutcome, Claims, ClusteredCache, tables};
 use router::async_trait;
 
 /// Maps room JIDs to the nodes that own them.
@@ -10,15 +10,15 @@ pub trait Ownership: Send + Sync + 'static {
     fn owner(&self, room: &str) -> Option<u64>;
 
     /// Claims a room for this node, unless it already has an owner.
-    async fn claim(&self, room: &str) -> Claimed;
+    async fn claim(&self, room: &str) -> RoomClaimOutcome;
 }
 
 /// Result of [`Ownership::claim`].
-pub enum Claimed {
+pub enum RoomClaimOutcome {
     /// This node now owns the room.
-    Here(Box<dyn RoomClaim>),
+    Acquired(Box<dyn RoomClaim>),
     /// The given node already owns the room.
-    There(u64),
+    OwnedBy(u64),
     /// Ownership could not be determined. The caller should retry later.
     Undecided,
 }
@@ -57,15 +57,15 @@ impl Ownership for ClusterOwnership {
         self.0.owner(&room.to_owned()).map(|node| node.0)
     }
 
-    async fn claim(&self, room: &str) -> Claimed {
+    async fn claim(&self, room: &str) -> RoomClaimOutcome {
         match self.0.claim(&room.to_owned()).await {
-            Ok(Placed::Here(claim)) => Claimed::Here(Box::new(claim)),
-            Ok(Placed::There(node)) => Claimed::There(node.0),
+            Ok(ClaimOutcome::Acquired(claim)) => RoomClaimOutcome::Acquired(Box::new(claim)),
+            Ok(ClaimOutcome::OwnedBy(node)) => RoomClaimOutcome::OwnedBy(node.0),
             // The room's previous task has not released its claim yet.
-            Ok(Placed::AlreadyHere) => Claimed::Undecided,
+            Ok(ClaimOutcome::AlreadyHeld) => RoomClaimOutcome::Undecided,
             Err(error) => {
                 tracing::warn!(target: "muc", room, ?error, "failed to claim room; retrying");
-                Claimed::Undecided
+                RoomClaimOutcome::Undecided
             }
         }
     }

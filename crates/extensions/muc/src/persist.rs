@@ -15,7 +15,7 @@ use crate::{
     behaviours::avatar,
     config::Config,
     hats::Hats,
-    logged::{Logged, Origin},
+    logged::{LoggedMessage, Origin},
     notification::Recipients,
     room_events,
     room_request::Output,
@@ -29,11 +29,11 @@ const HISTORY_DAYS: u32 = 1;
 const PAGE_SIZE: u32 = 50;
 
 /// A room as read from the database.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedRoom {
     pub(crate) number: RoomNumber,
     pub(crate) state: RoomState,
     /// Origins of the most recent messages, oldest first.
-    pub(crate) messages: VecDeque<Origin>,
+    pub(crate) recent_origins: VecDeque<Origin>,
     /// Set if the room was destroyed, in which case `state` contains only its owners.
     pub(crate) destroyed: Option<DestroyedRoom>,
 }
@@ -42,20 +42,20 @@ pub(crate) struct Loaded {
 pub(crate) async fn load(
     storage: &Storage,
     service: RoomService,
-    address: &Jid,
-) -> Result<Option<Loaded>, StorageError> {
-    let Some(mut room) = load_without_messages(storage, service, address).await? else {
+    jid: &Jid,
+) -> Result<Option<LoadedRoom>, StorageError> {
+    let Some(mut room) = load_without_messages(storage, service, jid).await? else {
         return Ok(None);
     };
     let hats = storage.rooms().hats(room.number).await?;
     Arc::make_mut(&mut room.state.config).hats = Hats::from_rows(hats);
     let subject = room.state.subject.take();
-    for message in last_messages(storage, room.number).await? {
-        room.messages.extend(message.origin);
-        room.state.remember(message);
+    for message in load_history(storage, room.number).await? {
+        room.recent_origins.extend(message.origin);
+        room.state.add_message(message);
     }
     // The node may have stopped between logging a subject change and storing the subject, so use whichever is newer.
-    let is_newer = |stored: &Arc<Logged>| room.state.subject.as_ref().is_none_or(|last| stored.id >= last.id);
+    let is_newer = |stored: &Arc<LoggedMessage>| room.state.subject.as_ref().is_none_or(|last| stored.id >= last.id);
     if let Some(stored) = subject.filter(is_newer) {
         room.state.subject = Some(stored);
     }
@@ -63,7 +63,10 @@ pub(crate) async fn load(
 }
 
 /// Loads at least enough recent messages to fill the history cache, oldest first.
-pub(crate) async fn last_messages(storage: &Storage, room: RoomNumber) -> Result<VecDeque<Arc<Logged>>, StorageError> {
+pub(crate) async fn load_history(
+    storage: &Storage,
+    room: RoomNumber,
+) -> Result<VecDeque<Arc<LoggedMessage>>, StorageError> {
     Ok(newest_messages(storage, room, ArchiveFilter::default(), MESSAGES_MAX)
         .await?
         .0)
@@ -76,14 +79,14 @@ pub(crate) async fn newest_messages(
     room: RoomNumber,
     mut filter: ArchiveFilter,
     max: usize,
-) -> Result<(VecDeque<Arc<Logged>>, bool), StorageError> {
+) -> Result<(VecDeque<Arc<LoggedMessage>>, bool), StorageError> {
     let (mut messages, mut bytes) = (VecDeque::new(), 0);
     loop {
         let log = storage.log();
         let page = log
             .archived_page(room.into(), &filter, PageEnd::Newest, PAGE_SIZE)
             .await?;
-        for message in page.rows.iter().rev().filter_map(Logged::from_row) {
+        for message in page.rows.iter().rev().filter_map(LoggedMessage::from_row) {
             bytes += message.stanza.size();
             messages.push_front(Arc::new(message));
         }
@@ -98,33 +101,25 @@ pub(crate) async fn newest_messages(
 pub(crate) async fn load_without_messages(
     storage: &Storage,
     service: RoomService,
-    address: &Jid,
-) -> Result<Option<Loaded>, StorageError> {
-    let Some(room) = storage
-        .rooms()
-        .find(service, address.local().unwrap_or_default())
-        .await?
-    else {
+    jid: &Jid,
+) -> Result<Option<LoadedRoom>, StorageError> {
+    let Some(room) = storage.rooms().find(service, jid.local().unwrap_or_default()).await? else {
         return Ok(None);
     };
 
     let affiliations = storage.rooms().affiliations(room.number).await?;
     let mut affiliations = Affiliations::from_rows(affiliations);
     affiliations.set_group_members(&storage.rooms().group_members(room.number).await?);
-    let mut state = RoomState::new(
-        address.clone(),
-        Config::from_stored(&room.config.settings),
-        affiliations,
-    );
+    let mut state = RoomState::new(jid.clone(), Config::from_stored(&room.config.settings), affiliations);
     state.is_locked = room.config.is_locked;
-    let subject = room.subject.and_then(|xml| Logged::from_subject(&xml, address));
+    let subject = room.subject.and_then(|xml| LoggedMessage::from_subject(&xml, jid));
     state.subject = subject.map(Arc::new);
     let vcard = room.avatar.and_then(|xml| tree::parse(&xml, ns::CLIENT).ok());
     state.avatar_hash = vcard.as_ref().and_then(avatar::hash).map(Into::into);
-    Ok(Some(Loaded {
+    Ok(Some(LoadedRoom {
         number: room.number,
         state,
-        messages: VecDeque::new(),
+        recent_origins: VecDeque::new(),
         destroyed: room.destroyed,
     }))
 }
@@ -142,7 +137,7 @@ pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
 }
 
 /// Returns whether a request has any effect that must be persisted.
-pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) -> bool {
+pub(crate) fn has_changes(before: &RoomState, after: &RoomState, output: &Output) -> bool {
     output.message.is_some() || output.unstored.is_some() || has_other_changes(before, after, output)
 }
 
@@ -152,7 +147,7 @@ pub(crate) fn is_only_message(before: &RoomState, after: &RoomState, output: &Ou
     output
         .notifications
         .iter()
-        .all(|notification| matches!(notification.to, Recipients::Everybody))
+        .all(|notification| matches!(notification.to, Recipients::All))
         && Arc::ptr_eq(&before.occupants, &after.occupants)
         && subject(before) == subject(after)
         && !has_other_changes(before, after, output)
@@ -181,18 +176,18 @@ pub(crate) async fn save(
     let (storage, rooms) = (cx.storage(), cx.storage().rooms());
     if let Some(destruction) = &output.destroyed {
         let alternate = destruction.alternate.as_ref().map(Jid::as_str);
-        let keeps_address = before.config.is_persistent && !before.is_locked && settings.reserved_days > 0;
+        let reserves_jid = before.config.is_persistent && !before.is_locked && settings.reserved_days > 0;
         let mut events = room_events::visits(cx, before, after);
-        events.extend(room_events::destroyed(cx, &after.address));
-        return rooms.publishing(events).destroy(room, keeps_address, alternate).await;
+        events.extend(room_events::destroyed(cx, &after.jid));
+        return rooms.with_events(events).destroy(room, reserves_jid, alternate).await;
     }
 
     if !Arc::ptr_eq(&before.affiliations, &after.affiliations) {
         let (changed, removed) = after.affiliations.changes_since(&before.affiliations);
         // Both are empty if only inherited affiliations changed, since those are stored with the groups.
         if !changed.is_empty() || !removed.is_empty() {
-            let addresses = changed.iter().map(|row| &row.jid).chain(&removed);
-            let rooms = rooms.publishing(room_events::affiliations(cx, (before, after), addresses));
+            let jids = changed.iter().map(|row| &row.jid).chain(&removed);
+            let rooms = rooms.with_events(room_events::affiliations(cx, (before, after), jids));
             rooms.set_affiliations(room, &changed, &removed).await?;
         }
     }
@@ -204,7 +199,7 @@ pub(crate) async fn save(
         }
     }
 
-    if concerns_bookmarks(before, after)
+    if affects_bookmarks(before, after)
         && let Err(error) = rooms.announce_to_groups(room).await
     {
         tracing::warn!(target: "muc", %error, "failed to update members' bookmarks; retrying at each login");
@@ -228,7 +223,7 @@ pub(crate) async fn save(
     };
     appended.await?;
     if after.subject.as_ref().is_some_and(|subject| subject.id == message.id) {
-        rooms.set_subject(room, &message.to_subject(&after.address)).await?;
+        rooms.set_subject(room, &message.to_subject(&after.jid)).await?;
     }
     Ok(())
 }
@@ -246,7 +241,7 @@ pub(crate) fn append(
 ) -> Result<Option<Appended>, StorageError> {
     let log = cx.storage().log();
     if let Some(message) = &output.unstored {
-        log.publish(room_events::message(cx, &state.address, message, false));
+        log.publish(room_events::message(cx, &state.jid, message, false));
     }
     let Some(message) = &output.message else {
         return Ok(None);
@@ -255,26 +250,25 @@ pub(crate) fn append(
         stranger: stranger.map(str::to_owned),
         ..message.to_row(room, expiry(state, settings, log.clock().time_of(message.id)))
     };
-    let event = room_events::message(cx, &state.address, message, true);
+    let event = room_events::message(cx, &state.jid, message, true);
     log.append_with(row, Vec::from_iter(event)).map(Some)
 }
 
 /// Returns whether a change affects the bookmarks provided to members of the room's groups.
-fn concerns_bookmarks(before: &RoomState, after: &RoomState) -> bool {
-    let has_other_bans = || {
+fn affects_bookmarks(before: &RoomState, after: &RoomState) -> bool {
+    let bans_changed = || {
         !Arc::ptr_eq(&before.affiliations, &after.affiliations)
             && !before.affiliations.has_same_bans(&after.affiliations)
     };
-    after.affiliations.group_members().next().is_some()
-        && (before.config.title != after.config.title || has_other_bans())
+    after.affiliations.group_members().next().is_some() && (before.config.title != after.config.title || bans_changed())
 }
 
 /// Returns the sender's origin if the message counts against the archive quota for strangers, that is, if the sender is
 /// remote and unaffiliated.
-pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
+pub(crate) fn stranger_origin<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;
-    let is_remote = cx.trust_policy().trust_of_server(sender) == Trust::RemoteStranger;
-    (is_remote && state.affiliations.of(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))
+    let is_remote = cx.trust_policy().trust_for_server(sender) == Trust::RemoteStranger;
+    (is_remote && state.affiliations.effective(sender) == Affiliation::None).then(|| cx.trust_policy().origin(sender))
 }
 
 /// Returns when a message expires, or `None` if retention is unlimited.

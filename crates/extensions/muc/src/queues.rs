@@ -9,24 +9,24 @@ use std::time::Duration;
 
 use base::limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
 use protocol::{Children, Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
-use router::{AnswerPermit, Context};
+use router::{Context, ResponsePermit};
 use tokio::time::timeout;
 
-use crate::{standing::counts_by_domain, unloaded::is_join};
+use crate::{trust_level::is_limited_by_domain, unloaded::is_join};
 
 /// Fixed overhead charged per stanza, which also bounds the number of queued stanzas.
-const QUEUED_BYTES: usize = 4 << 10;
+const STANZA_OVERHEAD_BYTES: usize = 4 << 10;
 /// Memory used by a room's tasks, charged to the stanza that starts them.
 const TASKS_BYTES: usize = 32 << 10;
 /// Memory reserved for a large response, such as a list or the history, which stays buffered while a slow client reads.
-const ANSWER_BYTES: usize = 256 << 10;
+const RESPONSE_BYTES: usize = 256 << 10;
 /// Large enough for an entire company to join at the same time.
 const ROOM_LOCAL_BYTES: usize = 16 << 20;
 const ROOM_REMOTE_BYTES: usize = 4 << 20;
-const ROOM_SHARE_BYTES: usize = 1 << 20;
+const ROOM_SENDER_BYTES: usize = 1 << 20;
 const NODE_REMOTE_BYTES: usize = 64 << 20;
 /// Larger than a sender's quota in any one room, so that a stalled room does not block the others.
-const NODE_SHARE_BYTES: usize = 8 << 20;
+const NODE_SENDER_BYTES: usize = 8 << 20;
 /// Maximum time that a stanza waits for queue capacity.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -37,9 +37,9 @@ pub(crate) const ROOM_QUEUE: Limit = Limit {
     bounds: &[
         ("local users", Bound::Fixed(ROOM_LOCAL_BYTES)),
         ("remote servers", Bound::Fixed(ROOM_REMOTE_BYTES)),
-        ("account or remote domain", Bound::Fixed(ROOM_SHARE_BYTES)),
+        ("account or remote domain", Bound::Fixed(ROOM_SENDER_BYTES)),
     ],
-    excess: "The sender waits for up to 10 seconds, after which the stanza is rejected.",
+    when_exceeded: "The sender waits for up to 10 seconds, after which the stanza is rejected.",
 };
 pub(crate) const NODE_QUEUE: Limit = Limit {
     name: "muc_node_queue",
@@ -47,9 +47,9 @@ pub(crate) const NODE_QUEUE: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("remote servers", Bound::Fixed(NODE_REMOTE_BYTES)),
-        ("account or remote domain", Bound::Fixed(NODE_SHARE_BYTES)),
+        ("account or remote domain", Bound::Fixed(NODE_SENDER_BYTES)),
     ],
-    excess: ROOM_QUEUE.excess,
+    when_exceeded: ROOM_QUEUE.when_exceeded,
 };
 
 /// Queue capacity, partitioned by sender origin. Clones share the same budgets.
@@ -61,26 +61,26 @@ pub(crate) struct Queue {
 
 /// Capacity held by one stanza in the node and room queues, released on drop.
 #[derive(Default)]
-pub(crate) struct Reserved {
-    _of_node: Option<Permit<String>>,
-    _of_room: Option<Permit<String>>,
-    _of_link: Option<AnswerPermit>,
+pub(crate) struct Reservation {
+    _node_permit: Option<Permit<String>>,
+    _room_permit: Option<Permit<String>>,
+    _link_permit: Option<ResponsePermit>,
 }
 
 impl Queue {
     /// Creates the queue shared by all rooms on a node.
-    pub(crate) fn of_node() -> Self {
+    pub(crate) fn for_node() -> Self {
         Self {
-            local: Budget::new(&NODE_QUEUE, UNLIMITED, NODE_SHARE_BYTES),
-            remote: Budget::new(&NODE_QUEUE, NODE_REMOTE_BYTES, NODE_SHARE_BYTES),
+            local: Budget::new(&NODE_QUEUE, UNLIMITED, NODE_SENDER_BYTES),
+            remote: Budget::new(&NODE_QUEUE, NODE_REMOTE_BYTES, NODE_SENDER_BYTES),
         }
     }
 
     /// Creates the queue for one room.
-    pub(crate) fn of_room() -> Self {
+    pub(crate) fn for_room() -> Self {
         Self {
-            local: Budget::new(&ROOM_QUEUE, ROOM_LOCAL_BYTES, ROOM_SHARE_BYTES),
-            remote: Budget::new(&ROOM_QUEUE, ROOM_REMOTE_BYTES, ROOM_SHARE_BYTES),
+            local: Budget::new(&ROOM_QUEUE, ROOM_LOCAL_BYTES, ROOM_SENDER_BYTES),
+            remote: Budget::new(&ROOM_QUEUE, ROOM_REMOTE_BYTES, ROOM_SENDER_BYTES),
         }
     }
 
@@ -102,41 +102,48 @@ pub(crate) async fn reserve(
     (node, room): (&Queue, Option<&Queue>),
     stanza: &mut Stanza,
     is_from_room: bool,
-) -> Result<Reserved, StanzaError> {
+) -> Result<Reservation, StanzaError> {
     let sender = stanza.from.clone().ok_or(Condition::BadRequest)?;
-    let is_remote = counts_by_domain(cx, &sender);
+    let is_remote = is_limited_by_domain(cx, &sender);
     // Errors and responses on behalf of local users are sent from the relay task, which must not wait on itself.
-    let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
-    let is_local_answer = is_answer && cx.hosts().contains(sender.domain());
-    let may_wait = !is_from_room && !stanza.kind.is_error() && !is_local_answer;
+    let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
+    let is_local_response = is_response && cx.hosts().contains(sender.domain());
+    let may_wait = !is_from_room && !stanza.kind.is_error() && !is_local_response;
 
     // Each join yields one presence per occupant, so hundreds of concurrent joins would overflow the s2s queue.
     let link_permit = match &stanza.to {
-        Some(room) if is_remote && is_join(stanza) => timeout(TIMEOUT, cx.reserve_answer(room, &sender)).await.ok().flatten(),
+        Some(room) if is_remote && is_join(stanza) => timeout(TIMEOUT, cx.reserve_response(room, &sender))
+            .await
+            .ok()
+            .flatten(),
         _ => None,
     };
-    let bytes = stanza.size() + QUEUED_BYTES;
+    let bytes = stanza.size() + STANZA_OVERHEAD_BYTES;
     let tasks = if room.is_none() { TASKS_BYTES } else { 0 };
-    let answer = if may_have_long_answer(stanza) { ANSWER_BYTES } else { 0 };
-    let of_node = take(cx, node.budget(is_remote), &sender, bytes + tasks + answer, may_wait).await;
+    let response = if may_have_large_response(stanza) {
+        RESPONSE_BYTES
+    } else {
+        0
+    };
+    let node_permit = acquire(cx, node.budget(is_remote), &sender, bytes + tasks + response, may_wait).await;
     // Local stanzas that cannot wait bypass the room queue, or they would be lost whenever the room is busy.
-    let needs_room_permit = of_node.is_some() && (may_wait || is_remote);
+    let needs_room_permit = node_permit.is_some() && (may_wait || is_remote);
     let room = if needs_room_permit { room } else { None };
-    let of_room = match room {
-        Some(room) => take(cx, room.budget(is_remote), &sender, bytes, may_wait).await,
+    let room_permit = match room {
+        Some(room) => acquire(cx, room.budget(is_remote), &sender, bytes, may_wait).await,
         None => None,
     };
-    if of_node.is_some() && of_room.is_some() == room.is_some() {
-        return Ok(Reserved {
-            _of_node: of_node,
-            _of_room: of_room,
-            _of_link: link_permit,
+    if node_permit.is_some() && room_permit.is_some() == room.is_some() {
+        return Ok(Reservation {
+            _node_permit: node_permit,
+            _room_permit: room_permit,
+            _link_permit: link_permit,
         });
     }
 
-    let (queue, share, limit) = match room {
-        Some(room) => (room, ROOM_SHARE_BYTES, &ROOM_QUEUE),
-        None => (node, NODE_SHARE_BYTES, &NODE_QUEUE),
+    let (queue, quota, limit) = match room {
+        Some(room) => (room, ROOM_SENDER_BYTES, &ROOM_QUEUE),
+        None => (node, NODE_SENDER_BYTES, &NODE_QUEUE),
     };
     // Blame only heavy senders: others may have filled the queue, and a well-behaved server sends a burst of errors
     // when it restarts.
@@ -144,9 +151,9 @@ pub(crate) async fn reserve(
         && queue
             .budget(is_remote)
             .used_by(&cx.trust_policy().origin(&sender).to_owned())
-            > share / 2
+            > quota / 2
     {
-        cx.note_excess(&sender, limit);
+        cx.record_limit_hit(&sender, limit);
     }
     if stanza.kind != Kind::Presence(PresenceType::Unavailable) {
         let text = "this room is too busy; try again later";
@@ -154,10 +161,10 @@ pub(crate) async fn reserve(
     }
     // Clients do not retry a leave, so rejecting it would strand the occupant in the room.
     stanza.children = Children::new();
-    Ok(Reserved::default())
+    Ok(Reservation::default())
 }
 
-async fn take(
+async fn acquire(
     cx: &Context,
     budget: &Budget<String>,
     sender: &Jid,
@@ -177,7 +184,7 @@ async fn take(
 }
 
 /// Returns whether `stanza` is a join or an IQ request to the room itself.
-fn may_have_long_answer(stanza: &Stanza) -> bool {
+fn may_have_large_response(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Iq(kind) => kind.is_request() && stanza.to.as_ref().is_some_and(Jid::is_bare),
         _ => is_join(stanza),

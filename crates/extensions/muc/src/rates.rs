@@ -16,8 +16,8 @@ use router::{Context, Trust};
 use crate::{
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     settings::Settings,
-    standing::{Standing, counts_by_domain},
     state::RoomState,
+    trust_level::{TrustLevel, is_limited_by_domain},
 };
 
 /// Per-user burst size, in seconds' worth of the sustained rate.
@@ -32,14 +32,14 @@ const STRANGER_BURST_SECS: u32 = 30;
 /// threshold at which a slow reader is removed from the room.
 const ALL_STRANGERS_BURST_SECS: u32 = 20;
 /// All strangers combined get 1/N of the room's rate.
-const STRANGERS_PART: u32 = 2;
+const STRANGERS_DIVISOR: u32 = 2;
 /// Strangers from one domain get 1/N of the room's rate.
-const DOMAIN_PART: u32 = 8;
+const DOMAIN_DIVISOR: u32 = 8;
 /// Minimum size charged per response, which also bounds the number of responses.
-const ANSWER_BYTES_MIN: usize = 1024;
+const RESPONSE_BYTES_MIN: usize = 1024;
 
 /// Invitations to users on the inviter's own server. Generous, because an owner may invite an entire company.
-const HOME_INVITATIONS: Rate = Rate::per(60, 60, 2000);
+const SAME_SERVER_INVITATIONS: Rate = Rate::per(60, 60, 2000);
 /// Invitations from a local user to remote users.
 const OUTGOING_INVITATIONS: Rate = Rate::per(6, 60, 100);
 /// Invitations from a remote domain to users outside that domain.
@@ -52,14 +52,14 @@ const START_RATE: Rate = Rate::per_second(5, 1000);
 
 const ROOM_RATE: &str = "muc.room_rate_per_second";
 const ROOM_BYTE_RATE: &str = "muc.room_bytes_per_second";
-const REFUSED: &str = "The stanza is rejected.";
+const REJECTED: &str = "The stanza is rejected.";
 
 pub(crate) const USER_STANZAS: Limit = Limit {
     name: "muc_user_stanzas",
     subject: "Stanzas per user per second, counted separately for broadcasts, individual occupants and the room itself",
     unit: Unit::Count,
     bounds: &[("user in a room", Bound::Property("muc.user_rate_per_second"))],
-    excess: "The stanza is rejected. Trusted senders and local moderators are exempt when sending to individual \
+    when_exceeded: "The stanza is rejected. Trusted senders and local moderators are exempt when sending to individual \
          occupants.",
 };
 pub(crate) const USER_BYTES: Limit = Limit {
@@ -67,45 +67,51 @@ pub(crate) const USER_BYTES: Limit = Limit {
     subject: "Data sent by one user to a room per second",
     unit: Unit::Bytes,
     bounds: &[("user in a room", Bound::Property("muc.user_bytes_per_second"))],
-    excess: USER_STANZAS.excess,
+    when_exceeded: USER_STANZAS.when_exceeded,
 };
 pub(crate) const DOMAIN_STANZAS: Limit = Limit {
     name: "muc_domain_stanzas",
     subject: "Stanzas from strangers to a room per second, including rejected and ignored ones",
     unit: Unit::Count,
     bounds: &[("remote domain in a room", Bound::Property(ROOM_RATE))],
-    excess: REFUSED,
+    when_exceeded: REJECTED,
 };
-pub(crate) const PASSED_STANZAS: Limit = Limit {
+pub(crate) const FORWARDED_STANZAS: Limit = Limit {
     name: "muc_passed_stanzas",
     subject: "Stanzas forwarded by a room per second, counted separately for broadcasts and individual occupants",
     unit: Unit::Count,
     bounds: &[
         ("members", Bound::Property(ROOM_RATE)),
         ("local users", Bound::Property(ROOM_RATE)),
-        ("strangers", Bound::PartOf(ROOM_RATE, STRANGERS_PART as usize)),
-        ("remote domain", Bound::PartOf(ROOM_RATE, DOMAIN_PART as usize)),
+        ("strangers", Bound::FractionOf(ROOM_RATE, STRANGERS_DIVISOR as usize)),
+        ("remote domain", Bound::FractionOf(ROOM_RATE, DOMAIN_DIVISOR as usize)),
     ],
-    excess: "The stanza is rejected. Owners, administrators and moderators are exempt.",
+    when_exceeded: "The stanza is rejected. Owners, administrators and moderators are exempt.",
 };
-pub(crate) const PASSED_BYTES: Limit = Limit {
+pub(crate) const FORWARDED_BYTES: Limit = Limit {
     name: "muc_passed_bytes",
     subject: "Data forwarded by a room per second",
     unit: Unit::Bytes,
     bounds: &[
         ("members", Bound::Property(ROOM_BYTE_RATE)),
         ("local users", Bound::Property(ROOM_BYTE_RATE)),
-        ("strangers", Bound::PartOf(ROOM_BYTE_RATE, STRANGERS_PART as usize)),
-        ("remote domain", Bound::PartOf(ROOM_BYTE_RATE, DOMAIN_PART as usize)),
+        (
+            "strangers",
+            Bound::FractionOf(ROOM_BYTE_RATE, STRANGERS_DIVISOR as usize),
+        ),
+        (
+            "remote domain",
+            Bound::FractionOf(ROOM_BYTE_RATE, DOMAIN_DIVISOR as usize),
+        ),
     ],
-    excess: PASSED_STANZAS.excess,
+    when_exceeded: FORWARDED_STANZAS.when_exceeded,
 };
-pub(crate) const ANSWER_BYTES: Limit = Limit {
+pub(crate) const RESPONSE_BYTES: Limit = Limit {
     name: "muc_answer_bytes",
     subject: "IQ response data forwarded to one occupant per second",
     unit: Unit::Bytes,
     bounds: &[("account or remote domain", Bound::Property(ROOM_BYTE_RATE))],
-    excess: "The response is dropped, because responses cannot be bounced.",
+    when_exceeded: "The response is dropped, because responses cannot be bounced.",
 };
 pub(crate) const INVITATIONS: Limit = Limit {
     name: "muc_invitations",
@@ -114,26 +120,26 @@ pub(crate) const INVITATIONS: Limit = Limit {
     bounds: &[
         (
             "account or remote domain, to its own server",
-            Bound::Rate(HOME_INVITATIONS),
+            Bound::Rate(SAME_SERVER_INVITATIONS),
         ),
         ("account, to remote servers", Bound::Rate(OUTGOING_INVITATIONS)),
         ("remote domain, to any other domain", Bound::Rate(FOREIGN_INVITATIONS)),
     ],
-    excess: "The message containing the invitations is rejected.",
+    when_exceeded: "The message containing the invitations is rejected.",
 };
 pub(crate) const REQUESTS: Limit = Limit {
     name: "muc_requests",
     subject: "Voice requests, membership requests and declined invitations across all rooms on a node",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(REQUEST_RATE))],
-    excess: REFUSED,
+    when_exceeded: REJECTED,
 };
 pub(crate) const STARTS: Limit = Limit {
     name: "muc_starts",
     subject: "Rooms loaded or created for remote users",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Rate(START_RATE))],
-    excess: REFUSED,
+    when_exceeded: REJECTED,
 };
 
 /// Token buckets for all rooms on this node.
@@ -141,9 +147,9 @@ pub(crate) struct Rates {
     user_stanzas: Table,
     user_bytes: Table,
     domain_stanzas: Table,
-    passed_stanzas: Table,
-    passed_bytes: Table,
-    answer_bytes: Table,
+    forwarded_stanzas: Table,
+    forwarded_bytes: Table,
+    response_bytes: Table,
     invitations: Table,
     requests: Table,
     starts: Table,
@@ -162,8 +168,8 @@ pub(crate) struct Traffic<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) room: &'a Jid,
     pub(crate) sender: &'a Jid,
-    pub(crate) standing: Standing,
-    pub(crate) way: Way,
+    pub(crate) trust_level: TrustLevel,
+    pub(crate) class: TrafficClass,
     pub(crate) is_iq: bool,
     pub(crate) bytes: usize,
 }
@@ -173,12 +179,12 @@ pub(crate) struct Traffic<'a> {
 /// Each class has its own buckets. Clients query new occupants and respond to queries automatically, and that traffic
 /// must not prevent their users from speaking or banning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Way {
-    Everybody,
+pub(crate) enum TrafficClass {
+    Broadcast,
     /// Sent to individual occupants or invitees.
-    Individuals,
+    Directed,
     /// A response or error, triggered by another entity.
-    Answer,
+    Response,
     /// Handled or ignored by the room itself.
     Room,
     /// An occupant leaving, which is never rate limited.
@@ -195,29 +201,31 @@ struct Cost<'a> {
     rate: Rate,
     amount: usize,
     /// Whether the sender is blamed if the bucket runs out. False for shared buckets.
-    is_own: bool,
+    blames_sender: bool,
 }
 
-impl Way {
+impl TrafficClass {
     /// Classifies a request, assuming that the room accepts it. The result must not depend on who else is in the room,
     /// or a rejection would leak that information.
-    pub(crate) fn of(request: &Request, room: &RoomState, sender: &Jid) -> Self {
-        let occupant = room.occupants.of(sender);
+    pub(crate) fn classify(request: &Request, room: &RoomState, sender: &Jid) -> Self {
+        let occupant = room.occupants.by_session(sender);
         match request {
             Request::Presence(PresenceRequest::Leave) | Request::Undelivered if occupant.is_some() => Self::Exit,
-            Request::Presence(PresenceRequest::Update(_)) if occupant.is_some() => Self::Everybody,
+            Request::Presence(PresenceRequest::Update(_)) if occupant.is_some() => Self::Broadcast,
             Request::Presence(PresenceRequest::Join(_))
             | Request::Message(
-                MessageRequest::Speak
+                MessageRequest::Groupchat
                 | MessageRequest::Post(_)
                 | MessageRequest::Retract(_)
                 | MessageRequest::ChangeSubject,
-            ) => Self::Everybody,
+            ) => Self::Broadcast,
             Request::Iq(IqRequest::ToOccupant(nick)) if occupant.is_some_and(|own| own.nick.as_str() == nick) => {
                 Self::Room
             }
-            Request::Message(_) | Request::Iq(IqRequest::ToOccupant(_)) => Self::Individuals,
-            Request::Iq(IqRequest::AnswerToOccupant(_)) | Request::Undelivered | Request::Refusal(_) => Self::Answer,
+            Request::Message(_) | Request::Iq(IqRequest::ToOccupant(_)) => Self::Directed,
+            Request::Iq(IqRequest::ResponseToOccupant(_)) | Request::Undelivered | Request::Rejection(_) => {
+                Self::Response
+            }
             Request::Presence(_) | Request::Iq(_) | Request::Ignore => Self::Room,
         }
     }
@@ -234,9 +242,9 @@ impl Default for Rates {
             user_stanzas: table(&USER_STANZAS),
             user_bytes: table(&USER_BYTES),
             domain_stanzas: table(&DOMAIN_STANZAS),
-            passed_stanzas: table(&PASSED_STANZAS),
-            passed_bytes: table(&PASSED_BYTES),
-            answer_bytes: table(&ANSWER_BYTES),
+            forwarded_stanzas: table(&FORWARDED_STANZAS),
+            forwarded_bytes: table(&FORWARDED_BYTES),
+            response_bytes: table(&RESPONSE_BYTES),
             invitations: table(&INVITATIONS),
             requests: table(&REQUESTS),
             starts: table(&STARTS),
@@ -246,11 +254,11 @@ impl Default for Rates {
 
 impl Rates {
     /// Returns the cost of submitting a stanza, which is charged whether or not the room accepts it.
-    pub(crate) fn of_sending(&self, traffic: &Traffic<'_>) -> Costs<'_> {
-        let (room, way, settings) = (traffic.room, traffic.way, traffic.settings);
+    pub(crate) fn sending_costs(&self, traffic: &Traffic<'_>) -> Costs<'_> {
+        let (room, class, settings) = (traffic.room, traffic.class, traffic.settings);
         let mut costs = Costs::default();
-        if !matches!(way, Way::Answer | Way::Exit) && !traffic.is_exempt() {
-            let (user, burst_secs) = ((room, way, traffic.sender.bare_str()), traffic.burst_secs());
+        if !matches!(class, TrafficClass::Response | TrafficClass::Exit) && !traffic.is_exempt() {
+            let (user, burst_secs) = ((room, class, traffic.sender.bare_str()), traffic.burst_secs());
             costs.add(
                 &self.user_stanzas,
                 (user, burst_secs),
@@ -260,8 +268,8 @@ impl Rates {
             let bytes = rate(settings.user_bytes, USER_BURST_SECS);
             costs.add(&self.user_bytes, user, bytes, traffic.bytes);
         }
-        if traffic.standing == Standing::Stranger && way != Way::Exit {
-            let domain = (room, way, traffic.origin());
+        if traffic.trust_level == TrustLevel::Stranger && class != TrafficClass::Exit {
+            let domain = (room, class, traffic.origin());
             costs.add(
                 &self.domain_stanzas,
                 domain,
@@ -273,25 +281,23 @@ impl Rates {
     }
 
     /// Returns the cost of forwarding an accepted stanza.
-    pub(crate) fn of_passing_on(&self, traffic: &Traffic<'_>, request: &Request) -> Costs<'_> {
+    pub(crate) fn forwarding_costs(&self, traffic: &Traffic<'_>, request: &Request) -> Costs<'_> {
         let mut costs = Costs::default();
-        let mut share = |domain: Option<&str>, part: u32, burst_secs: u32| {
-            let key = (traffic.room, traffic.way, traffic.standing, domain);
-            let part_of = |per_second: u32| Rate::per(per_second, part, per_second.saturating_mul(burst_secs) / part);
-            let (stanzas, bytes) = (
-                part_of(traffic.settings.room_rate),
-                part_of(traffic.settings.room_bytes),
-            );
-            costs.push(&self.passed_stanzas, key, stanzas, 1, domain.is_some());
-            costs.push(&self.passed_bytes, key, bytes, traffic.bytes, domain.is_some());
+        let mut add_shared = |domain: Option<&str>, divisor: u32, burst_secs: u32| {
+            let key = (traffic.room, traffic.class, traffic.trust_level, domain);
+            let scaled =
+                |per_second: u32| Rate::per(per_second, divisor, per_second.saturating_mul(burst_secs) / divisor);
+            let (stanzas, bytes) = (scaled(traffic.settings.room_rate), scaled(traffic.settings.room_bytes));
+            costs.push(&self.forwarded_stanzas, key, stanzas, 1, domain.is_some());
+            costs.push(&self.forwarded_bytes, key, bytes, traffic.bytes, domain.is_some());
         };
-        match (traffic.standing, traffic.way) {
-            (Standing::Moderator, _) | (_, Way::Answer | Way::Room | Way::Exit) => {}
+        match (traffic.trust_level, traffic.class) {
+            (TrustLevel::Moderator, _) | (_, TrafficClass::Response | TrafficClass::Room | TrafficClass::Exit) => {}
             _ if traffic.is_exempt() => {}
-            (Standing::Member | Standing::LocalUser, _) => share(None, 1, ROOM_BURST_SECS),
-            (Standing::Stranger, _) => {
-                share(Some(traffic.origin()), DOMAIN_PART, STRANGER_BURST_SECS);
-                share(None, STRANGERS_PART, ALL_STRANGERS_BURST_SECS);
+            (TrustLevel::Member | TrustLevel::LocalUser, _) => add_shared(None, 1, ROOM_BURST_SECS),
+            (TrustLevel::Stranger, _) => {
+                add_shared(Some(traffic.origin()), DOMAIN_DIVISOR, STRANGER_BURST_SECS);
+                add_shared(None, STRANGERS_DIVISOR, ALL_STRANGERS_BURST_SECS);
             }
         }
 
@@ -301,9 +307,9 @@ impl Rates {
                 self.add_invitations(&mut costs, traffic, &invitees);
             }
             // These are not requests for approval: moderators submit decisions, and members only reserve a nickname.
-            Request::Message(MessageRequest::SubmitForm(_)) if traffic.standing == Standing::Moderator => {}
+            Request::Message(MessageRequest::SubmitForm(_)) if traffic.trust_level == TrustLevel::Moderator => {}
             Request::Iq(IqRequest::Register(_))
-                if matches!(traffic.standing, Standing::Moderator | Standing::Member) => {}
+                if matches!(traffic.trust_level, TrustLevel::Moderator | TrustLevel::Member) => {}
             Request::Message(MessageRequest::Decline(_) | MessageRequest::SubmitForm(_))
             | Request::Iq(IqRequest::Register(_)) => costs.add(&self.requests, traffic.origin(), REQUEST_RATE, 1),
             _ => {}
@@ -315,34 +321,39 @@ impl Rates {
     /// they are limited across all rooms, even for owners.
     fn add_invitations<'a>(&'a self, costs: &mut Costs<'a>, traffic: &Traffic<'_>, invitees: &[&Jid]) {
         let (cx, origin) = (traffic.cx, traffic.origin());
-        if cx.trust_policy().trust_of_server(traffic.sender) == Trust::Trusted {
+        if cx.trust_policy().trust_for_server(traffic.sender) == Trust::Trusted {
             return;
         }
-        let has_account = !counts_by_domain(cx, traffic.sender);
-        let is_at_home = |invitee: &Jid| match has_account {
+        let has_account = !is_limited_by_domain(cx, traffic.sender);
+        let is_on_same_server = |invitee: &Jid| match has_account {
             true => cx.hosts().contains(invitee.domain()),
             false => cx.trust_policy().origin(invitee) == origin,
         };
-        let at_home = invitees.iter().filter(|invitee| is_at_home(invitee)).count();
-        let away = if has_account {
+        let same_server = invitees.iter().filter(|invitee| is_on_same_server(invitee)).count();
+        let cross_server_rate = if has_account {
             OUTGOING_INVITATIONS
         } else {
             FOREIGN_INVITATIONS
         };
-        costs.add(&self.invitations, (origin, true), HOME_INVITATIONS, at_home);
-        costs.add(&self.invitations, (origin, false), away, invitees.len() - at_home);
+        costs.add(&self.invitations, (origin, true), SAME_SERVER_INVITATIONS, same_server);
+        costs.add(
+            &self.invitations,
+            (origin, false),
+            cross_server_rate,
+            invitees.len() - same_server,
+        );
     }
 
     /// Records an IQ request forwarded from one occupant to another.
-    pub(crate) fn count_query(&self, asker: &Jid, asked: &Jid) {
-        let (key, mut bucket) = self.queries(asker, asked);
+    pub(crate) fn count_query(&self, requester: &Jid, target: &Jid) {
+        let (key, mut bucket) = self.query_bucket(requester, target);
         bucket.spend(now(), 1);
-        self.answer_bytes.buckets.merge(&key, bucket, now());
+        self.response_bytes.buckets.merge(&key, bucket, now());
     }
 
-    fn queries(&self, asker: &Jid, asked: &Jid) -> (u64, RateLimit) {
-        let key = (self.answer_bytes.hasher).hash_one(("queries", asker.bare_str(), asked.bare_str()));
-        (key, self.answer_bytes.buckets.bucket(&key, QUERY_RATE))
+    fn query_bucket(&self, requester: &Jid, target: &Jid) -> (u64, RateLimit) {
+        let key = (self.response_bytes.hasher).hash_one(("queries", requester.bare_str(), target.bare_str()));
+        (key, self.response_bytes.buckets.bucket(&key, QUERY_RATE))
     }
 
     /// Charges for forwarding a response. The room does not track requests, so a client could respond to one
@@ -351,24 +362,24 @@ impl Rates {
     /// # Errors
     /// Fails like [`Costs::check`]. Either party could trigger the limit to frame the other, so a violation is recorded
     /// only against a requester who has sent too many queries.
-    pub(crate) fn pay_answer(&self, traffic: &Traffic<'_>, asker: &Jid) -> Result<(), StanzaError> {
+    pub(crate) fn charge_response(&self, traffic: &Traffic<'_>, requester: &Jid) -> Result<(), StanzaError> {
         let mut costs = Costs::default();
-        let key = (asker.bare_str(), traffic.origin());
+        let key = (requester.bare_str(), traffic.origin());
         let bytes = rate(traffic.settings.room_bytes, ROOM_BURST_SECS);
-        let is_to_blame = !self.queries(asker, traffic.sender).1.wait(now()).is_zero();
+        let is_to_blame = !self.query_bucket(requester, traffic.sender).1.wait(now()).is_zero();
         costs.push(
-            &self.answer_bytes,
+            &self.response_bytes,
             key,
             bytes,
-            traffic.bytes.max(ANSWER_BYTES_MIN),
+            traffic.bytes.max(RESPONSE_BYTES_MIN),
             is_to_blame,
         );
-        costs.pay(traffic.cx, asker)
+        costs.charge(traffic.cx, requester)
     }
 
     /// Returns the cost of starting a room for a remote domain. Even a nonexistent room requires a cluster consensus
     /// round.
-    pub(crate) fn of_start(&self, domain: &str) -> Costs<'_> {
+    pub(crate) fn start_costs(&self, domain: &str) -> Costs<'_> {
         let mut costs = Costs::default();
         costs.add(&self.starts, domain, START_RATE, 1);
         costs
@@ -381,19 +392,20 @@ impl Traffic<'_> {
     /// A conference focus sends stanzas to hundreds of occupants in a burst. That costs no more than sending to them
     /// directly, and the room queue provides backpressure.
     fn is_exempt(&self) -> bool {
-        let is_local_moderator = || self.standing == Standing::Moderator && !counts_by_domain(self.cx, self.sender);
-        self.way == Way::Individuals && (is_local_moderator() || self.is_trusted())
+        let is_local_moderator =
+            || self.trust_level == TrustLevel::Moderator && !is_limited_by_domain(self.cx, self.sender);
+        self.class == TrafficClass::Directed && (is_local_moderator() || self.is_trusted())
     }
 
     /// Returns the sender's burst size in seconds. Bulk traffic gets more: moderators edit long lists with one request
     /// per entry, and a joining client fetches every occupant's vCard.
     fn burst_secs(&self) -> u32 {
-        let is_bulk = match (self.standing, self.way) {
-            (Standing::Stranger, _) => false,
-            (Standing::Moderator, Way::Individuals | Way::Room) => true,
-            (_, Way::Individuals) => self.is_iq,
-            (Standing::LocalUser, _) => false,
-            (Standing::Member | Standing::Moderator, _) => self.is_trusted(),
+        let is_bulk = match (self.trust_level, self.class) {
+            (TrustLevel::Stranger, _) => false,
+            (TrustLevel::Moderator, TrafficClass::Directed | TrafficClass::Room) => true,
+            (_, TrafficClass::Directed) => self.is_iq,
+            (TrustLevel::LocalUser, _) => false,
+            (TrustLevel::Member | TrustLevel::Moderator, _) => self.is_trusted(),
         };
         if is_bulk { BULK_BURST_SECS } else { USER_BURST_SECS }
     }
@@ -401,7 +413,7 @@ impl Traffic<'_> {
     /// Returns whether the sender is a component or was allowlisted by an administrator. Other rooms are not trusted,
     /// because they relay arbitrary users' content.
     fn is_trusted(&self) -> bool {
-        self.cx.trust_policy().trust_of_server(self.sender) == Trust::Trusted
+        self.cx.trust_policy().trust_for_server(self.sender) == Trust::Trusted
             && !self.cx.trust_policy().is_relay(self.sender)
     }
 
@@ -419,7 +431,7 @@ impl<'a> Costs<'a> {
         self.push(table, key, rate, amount, true);
     }
 
-    fn push(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize, is_own: bool) {
+    fn push(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize, blames_sender: bool) {
         if amount > 0 {
             let key = table.hasher.hash_one(key);
             self.0.push(Cost {
@@ -427,7 +439,7 @@ impl<'a> Costs<'a> {
                 key,
                 rate,
                 amount,
-                is_own,
+                blames_sender,
             });
         }
     }
@@ -439,16 +451,21 @@ impl<'a> Costs<'a> {
     /// `sender`.
     pub(crate) fn check(&self, cx: &Context, sender: &Jid) -> Result<(), StanzaError> {
         let now = now();
-        let is_too_much = |cost: &&Cost<'_>| {
+        let exceeds_limit = |cost: &&Cost<'_>| {
             let mut bucket = cost.table.buckets.bucket(&cost.key, cost.rate);
             bucket.try_spend(now, cost.amount).is_err()
         };
-        let Some(cost) = self.0.iter().filter(is_too_much).min_by_key(|cost| !cost.is_own) else {
+        let Some(cost) = self
+            .0
+            .iter()
+            .filter(exceeds_limit)
+            .min_by_key(|cost| !cost.blames_sender)
+        else {
             return Ok(());
         };
-        cost.table.limit.count_refusal();
-        if cost.is_own {
-            cx.note_excess(sender, cost.table.limit);
+        cost.table.limit.count_rejection();
+        if cost.blames_sender {
+            cx.record_limit_hit(sender, cost.table.limit);
         }
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
@@ -460,7 +477,7 @@ impl<'a> Costs<'a> {
     ///
     /// # Errors
     /// Fails like [`Costs::check`], in which case nothing is consumed.
-    pub(crate) fn pay(&self, cx: &Context, sender: &Jid) -> Result<(), StanzaError> {
+    pub(crate) fn charge(&self, cx: &Context, sender: &Jid) -> Result<(), StanzaError> {
         self.check(cx, sender)?;
         let now = now();
         for cost in &self.0 {

@@ -8,7 +8,7 @@ use protocol::Jid;
 
 use crate::{
     logged::Origin,
-    wire::{Knowledge, Report, SessionRecord},
+    wire::{RecordDelta, Report, SessionRecord},
 };
 
 /// Number of message origins kept for deduplication. More are unlikely to be in flight to one room.
@@ -28,33 +28,33 @@ pub(crate) struct Record {
     /// Nickname and presence version of every occupant visible to those sessions.
     pub(crate) visible: BTreeMap<String, i64>,
     /// Origins of recent messages, oldest first.
-    pub(crate) messages: VecDeque<Origin>,
+    pub(crate) recent_origins: VecDeque<Origin>,
     /// Sequence number of the last change applied.
     pub(crate) last_sequence: i64,
 }
 
 impl Record {
     /// Applies a delta. The record is cleared if no sessions remain on the node.
-    pub(crate) fn apply(&mut self, new: Knowledge) {
-        for session in &new.left {
+    pub(crate) fn apply(&mut self, delta: RecordDelta) {
+        for session in &delta.left {
             self.sessions.remove(session);
         }
         self.sessions
-            .extend(new.sessions.into_iter().map(|session| (session.jid.clone(), session)));
+            .extend(delta.sessions.into_iter().map(|session| (session.jid.clone(), session)));
         if self.sessions.is_empty() {
             *self = Self::default();
             return;
         }
 
-        self.room = new.room.or(self.room);
-        for nick in &new.vanished {
+        self.room = delta.room.or(self.room);
+        for nick in &delta.vanished {
             self.visible.remove(nick);
         }
-        self.visible.extend(new.visible);
-        for message in new.messages {
-            note(&mut self.messages, message);
+        self.visible.extend(delta.visible);
+        for message in delta.messages {
+            push_recent(&mut self.recent_origins, message);
         }
-        self.last_sequence = self.last_sequence.max(new.last_sequence);
+        self.last_sequence = self.last_sequence.max(delta.last_sequence);
     }
 
     /// Splits the record into one or more parts that each fit in a message.
@@ -65,19 +65,19 @@ impl Record {
             .iter()
             .map(|(nick, version)| (nick.clone(), *version))
             .collect();
-        let sessions = sessions.chunks(SESSIONS_PER_PART).map(|sessions| Knowledge {
+        let sessions = sessions.chunks(SESSIONS_PER_PART).map(|sessions| RecordDelta {
             sessions: sessions.iter().copied().cloned().collect(),
-            ..Knowledge::default()
+            ..RecordDelta::default()
         });
-        let visible = visible.chunks(NICKS_PER_PART).map(|visible| Knowledge {
+        let visible = visible.chunks(NICKS_PER_PART).map(|visible| RecordDelta {
             visible: visible.to_vec(),
-            ..Knowledge::default()
+            ..RecordDelta::default()
         });
-        let last = Knowledge {
+        let last = RecordDelta {
             room: self.room,
-            messages: self.messages.iter().copied().collect(),
+            messages: self.recent_origins.iter().copied().collect(),
             last_sequence: self.last_sequence,
-            ..Knowledge::default()
+            ..RecordDelta::default()
         };
         let parts = sessions.chain(visible).map(|knowledge| Report {
             knowledge,
@@ -92,7 +92,7 @@ impl Record {
 }
 
 /// Appends a message origin, evicting the oldest if the list is full.
-pub(crate) fn note(messages: &mut VecDeque<Origin>, message: Origin) {
+pub(crate) fn push_recent(messages: &mut VecDeque<Origin>, message: Origin) {
     if messages.len() >= RECENT_MAX {
         messages.pop_front();
     }
@@ -125,21 +125,21 @@ mod tests {
         }
     }
 
-    fn full() -> Record {
+    fn large_record() -> Record {
         let mut record = Record::default();
-        record.apply(Knowledge {
+        record.apply(RecordDelta {
             sessions: (0..120).map(session).collect(),
             visible: (0..1200).map(|number| (format!("user{number}"), 1)).collect(),
             messages: (0..3).map(|number| Origin { process: 7, number }).collect(),
             last_sequence: 5,
-            ..Knowledge::default()
+            ..RecordDelta::default()
         });
         record
     }
 
     #[test]
-    fn a_report_has_everything_in_small_parts() {
-        let record = full();
+    fn report_round_trips_in_bounded_parts() {
+        let record = large_record();
         let parts = record.report();
         assert!(
             parts
@@ -156,16 +156,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_people_in_the_room_forgets_it() {
-        let mut record = full();
+    fn record_is_cleared_when_last_session_leaves() {
+        let mut record = large_record();
         let left: Vec<Jid> = record.sessions.keys().cloned().collect();
-        record.apply(Knowledge {
+        record.apply(RecordDelta {
             left,
             visible: vec![("somebody".into(), 2)],
             last_sequence: 6,
-            ..Knowledge::default()
+            ..RecordDelta::default()
         });
-        assert!(record.visible.is_empty() && record.messages.is_empty() && record.last_sequence == 0);
+        assert!(record.visible.is_empty() && record.recent_origins.is_empty() && record.last_sequence == 0);
         assert_eq!(record.report().len(), 1);
     }
 }

@@ -20,23 +20,23 @@ use tokio::{
 };
 
 use crate::{
-    arrival::{ARRIVAL_MAX, Arrivals, departure},
-    lasting::{ADOPTION_TIMEOUT, is_remote},
+    arrival::{ARRIVAL_TIMEOUT, Arrivals, departure},
+    backpressure::Backpressure,
+    durable::{ADOPTION_TIMEOUT, is_remote},
     logged::Origin,
-    ownership::Claimed,
-    queues::Reserved,
-    reading_time::ReadingTime,
+    ownership::RoomClaimOutcome,
+    queues::Reservation,
     record::Record,
     relays::{ClientStanza, Events, RelayEvent},
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
     slow_readers::{self, SlowReaders},
-    standing::counts_by_domain,
+    trust_level::is_limited_by_domain,
     wire::{Content, Delivery, Request, SessionRecord, Update},
 };
 
 /// Idle time after which an unused relay exits.
-const IDLE_MAX: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before retrying an owner lookup.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Delay before looking up the new owner after the previous one releases the room.
@@ -54,15 +54,15 @@ pub(crate) struct Relay {
     events: Events<RelayEvent>,
     owner: Owner,
     /// This node's ID when it last reported to the owner.
-    me: u64,
+    reported_node: u64,
     record: Record,
     /// Requests that the owner has not acked yet, oldest first.
-    waiting: VecDeque<Waiting>,
+    unacked: VecDeque<UnackedRequest>,
     /// Node that has claimed the room while updates from the previous owner may still be in flight.
     next_owner: Option<u64>,
     /// The next scheduled owner lookup.
-    search: Option<(Instant, WorkGuard)>,
-    reading_time: ReadingTime,
+    next_lookup: Option<(Instant, WorkGuard)>,
+    backpressure: Backpressure,
     slow_readers: SlowReaders,
     arrivals: Arrivals,
     /// Held during shutdown until all remote occupants have been handed over.
@@ -75,30 +75,30 @@ pub(crate) struct Relay {
 /// The location of the room task.
 enum Owner {
     Unknown,
-    Here(RoomHandle),
-    There(u64),
+    Local(RoomHandle),
+    Peer(u64),
 }
 
-struct Waiting {
+struct UnackedRequest {
     request: Request,
     ack_guard: Option<AckGuard>,
-    _reserved: Reserved,
+    _reserved: Reservation,
 }
 
 impl Relay {
     pub(crate) fn new(cx: Context, shared: Arc<Shared>, room: Jid, events: Events<RelayEvent>) -> Self {
         Self {
-            me: cx.node(),
+            reported_node: cx.node(),
             cx,
             shared,
             room,
             events,
             owner: Owner::Unknown,
             record: Record::default(),
-            waiting: VecDeque::new(),
+            unacked: VecDeque::new(),
             next_owner: None,
-            search: None,
-            reading_time: ReadingTime::new(Instant::now()),
+            next_lookup: None,
+            backpressure: Backpressure::new(Instant::now()),
             slow_readers: SlowReaders::default(),
             arrivals: Arrivals::default(),
             handing_over: None,
@@ -114,21 +114,21 @@ impl Relay {
             if Instant::now() >= self.next_check {
                 Box::pin(self.remove_abandoned()).await;
             }
-            let search_at = self.search.as_ref().map(|(at, _)| *at);
-            let wake_at = search_at.unwrap_or_else(|| Instant::now() + IDLE_MAX);
+            let lookup_at = self.next_lookup.as_ref().map(|(at, _)| *at);
+            let wake_at = lookup_at.unwrap_or_else(|| Instant::now() + IDLE_TIMEOUT);
             match timeout_at(wake_at, self.events.recv()).await {
                 Ok(Some(queued)) => {
                     let work = queued.work;
                     Box::pin(self.handle(queued.event)).await;
-                    if self.has_no_room() && self.shared.relays.end(&self.room, &self.events) {
+                    if self.can_exit() && self.shared.relays.try_remove(&self.room, &self.events) {
                         return;
                     }
                     drop(work);
                 }
                 Ok(None) => return,
-                Err(_) if search_at.is_some() => Box::pin(self.find_owner()).await,
-                Err(_) if self.is_unused() && self.shared.relays.end(&self.room, &self.events) => return,
-                Err(_) => self.waiting.shrink_to_fit(),
+                Err(_) if lookup_at.is_some() => Box::pin(self.find_owner()).await,
+                Err(_) if self.is_unused() && self.shared.relays.try_remove(&self.room, &self.events) => return,
+                Err(_) => self.unacked.shrink_to_fit(),
             }
         }
     }
@@ -139,7 +139,7 @@ impl Relay {
     /// notifies the room. A session must fail two consecutive checks, which gives it time to be adopted, move or leave.
     async fn remove_abandoned(&mut self) {
         self.next_check = Instant::now() + ADOPTION_TIMEOUT;
-        let is_here = |session: &SessionRecord| {
+        let is_joined = |session: &SessionRecord| {
             let clients = self.cx.local_sessions(&session.jid);
             let Some(client) = clients.iter().find(|client| client.jid == session.jid) else {
                 return false;
@@ -151,24 +151,24 @@ impl Relay {
 
         let sessions = self.record.sessions.values();
         let abandoned =
-            sessions.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_here(it));
+            sessions.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_joined(it));
         let abandoned: BTreeSet<Jid> = abandoned.map(|session| session.jid.clone()).collect();
         let overdue = &abandoned & &self.abandoned;
         self.abandoned = &abandoned - &overdue;
         for session in overdue {
-            self.forward(ClientStanza::of_server(slow_readers::removal(&session, &self.room)))
+            self.forward(ClientStanza::internal(slow_readers::removal(&session, &self.room)))
                 .await;
         }
     }
 
     /// Returns whether the room task has exited and nothing on this node needs the room.
-    fn has_no_room(&self) -> bool {
-        matches!(self.owner, Owner::Unknown) && self.search.is_none() && self.is_unused()
+    fn can_exit(&self) -> bool {
+        matches!(self.owner, Owner::Unknown) && self.next_lookup.is_none() && self.is_unused()
     }
 
     fn is_unused(&self) -> bool {
-        let is_here = matches!(self.owner, Owner::Here(_));
-        !is_here && self.record.sessions.is_empty() && self.waiting.is_empty()
+        let is_here = matches!(self.owner, Owner::Local(_));
+        !is_here && self.record.sessions.is_empty() && self.unacked.is_empty()
     }
 
     async fn handle(&mut self, event: RelayEvent) {
@@ -176,16 +176,18 @@ impl Relay {
             RelayEvent::Stanza(stanza) => _ = self.forward(stanza).await,
             RelayEvent::Packet { node, content } => self.receive(node, content).await,
             RelayEvent::NodesChanged => self.on_nodes_changed(),
-            RelayEvent::Check if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
-            RelayEvent::Check => {}
+            RelayEvent::EnsureOwner if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
+            RelayEvent::EnsureOwner => {}
             RelayEvent::ArrivalTimeout(session) => {
                 let stanzas = self.arrivals.end(&session);
                 self.send_all(&session, stanzas).await;
             }
-            RelayEvent::Forget(address) => self.tell_room(RoomEvent::Forget(address)),
-            RelayEvent::GroupsChanged(groups) => self.tell_room(RoomEvent::GroupsChanged(groups)),
-            RelayEvent::RemoveBlocked(answer) => self.tell_room(RoomEvent::RemoveBlocked(answer)),
-            RelayEvent::Undelivered { node, deliveries } => self.tell_room(RoomEvent::Undelivered { node, deliveries }),
+            RelayEvent::Purge(jid) => self.notify_room(RoomEvent::Purge(jid)),
+            RelayEvent::GroupsChanged(groups) => self.notify_room(RoomEvent::GroupsChanged(groups)),
+            RelayEvent::RemoveBlocked(response) => self.notify_room(RoomEvent::RemoveBlocked(response)),
+            RelayEvent::Undelivered { node, deliveries } => {
+                self.notify_room(RoomEvent::Undelivered { node, deliveries });
+            }
             RelayEvent::Stop => self.stop().await,
         }
         if self.handing_over.is_some() && self.remote_sessions().next().is_none() {
@@ -195,13 +197,13 @@ impl Relay {
 
     /// Stops the room if this node owns it. Otherwise asks the owner to adopt this node's remote occupants.
     async fn stop(&mut self) {
-        if matches!(self.owner, Owner::Here(_)) || !self.shared.is_stopping() || self.cx.nodes().is_empty() {
-            return self.tell_room(RoomEvent::Stop);
+        if matches!(self.owner, Owner::Local(_)) || !self.shared.is_stopping() || self.cx.nodes().is_empty() {
+            return self.notify_room(RoomEvent::Stop);
         }
         self.handing_over = Some(self.shared.handing_over.subscribe());
         let departures: Vec<_> = self.remote_sessions().map(|it| departure(it, &self.room)).collect();
         for stanza in departures {
-            self.forward(ClientStanza::of_server(stanza)).await;
+            self.forward(ClientStanza::internal(stanza)).await;
         }
     }
 
@@ -212,21 +214,21 @@ impl Relay {
             .filter(|session| is_remote(&self.cx, session))
     }
 
-    fn tell_room(&self, event: RoomEvent) {
-        if let Owner::Here(room) = &self.owner {
+    fn notify_room(&self, event: RoomEvent) {
+        if let Owner::Local(room) = &self.owner {
             // A send error means that the room has stopped and no longer needs the event.
             let _ = room.send(&self.cx, event);
         }
     }
 
     /// Sends a client's stanza to the owner and buffers it until it is acked. Returns the request number.
-    async fn forward(&mut self, from: ClientStanza) -> i64 {
+    async fn forward(&mut self, incoming: ClientStanza) -> i64 {
         let ClientStanza {
             stanza,
             ack_guard,
             reserved,
             screened_recipients,
-        } = from;
+        } = incoming;
         let number = self.cx.storage().log().next_id().raw();
         let request = Request {
             origin: Origin {
@@ -238,7 +240,7 @@ impl Relay {
             screened_recipients,
         };
         let content = Content::Request(request.clone());
-        self.waiting.push_back(Waiting {
+        self.unacked.push_back(UnackedRequest {
             request,
             ack_guard,
             _reserved: reserved,
@@ -246,9 +248,9 @@ impl Relay {
 
         match self.owner {
             // The request is sent when the scheduled lookup completes.
-            Owner::Unknown if self.search.is_some() => {}
+            Owner::Unknown if self.next_lookup.is_some() => {}
             Owner::Unknown => self.find_owner().await,
-            _ => self.send_or_search(content),
+            _ => self.send_to_owner(content),
         }
         number
     }
@@ -259,19 +261,19 @@ impl Relay {
             (Content::Update(update), node) if matches!(self.owner, Owner::Unknown) => {
                 // Either a session has moved here from a peer, or a local room task has just exited.
                 if let Some(node) = node {
-                    self.owner = Owner::There(node);
+                    self.owner = Owner::Peer(node);
                 }
                 self.deliver(update).await;
-                if node.is_some() && self.search.take().is_some() {
+                if node.is_some() && self.next_lookup.take().is_some() {
                     self.report_to_owner(false);
                 }
             }
             // A stale update from a previous owner. The current owner has all the state that matters.
             (Content::Update(_), _) => {}
-            (Content::NotOwner, _) if self.is_owner(node) => self.lose_owner(),
+            (Content::NotOwner, _) if self.is_owner(node) => self.on_owner_released(),
             // Stale: the relay has already switched to another owner, possibly this node.
             (Content::NotOwner, _) => {}
-            (Content::Claimed { is_repeated }, Some(node)) => self.follow(node, is_repeated),
+            (Content::Claimed { is_repeated }, Some(node)) => self.on_claimed(node, is_repeated),
             (Content::Moved { session, from }, _) => self.begin_arrival(session, from),
             (Content::Delivered(session), _) => {
                 let stanzas = self.arrivals.complete(&session);
@@ -279,11 +281,11 @@ impl Relay {
             }
             (content, Some(node)) => {
                 let event = RoomEvent::Packet { node, content };
-                let is_taken = match &self.owner {
-                    Owner::Here(room) => room.send(&self.cx, event),
-                    Owner::Unknown | Owner::There(_) => false,
+                let is_accepted = match &self.owner {
+                    Owner::Local(room) => room.send(&self.cx, event),
+                    Owner::Unknown | Owner::Peer(_) => false,
                 };
-                if !is_taken {
+                if !is_accepted {
                     self.shared.send(&self.cx, node, &self.room, Content::NotOwner);
                 }
             }
@@ -295,73 +297,73 @@ impl Relay {
     fn is_owner(&self, node: Option<u64>) -> bool {
         match &self.owner {
             Owner::Unknown => false,
-            Owner::Here(_) => node.is_none(),
-            Owner::There(owner) => node == Some(*owner),
+            Owner::Local(_) => node.is_none(),
+            Owner::Peer(owner) => node == Some(*owner),
         }
     }
 
     /// Handles the current owner's release of the room.
-    fn lose_owner(&mut self) {
-        if matches!(&self.owner, Owner::Here(room) if !room.has_ended()) {
+    fn on_owner_released(&mut self) {
+        if matches!(&self.owner, Owner::Local(room) if !room.has_ended()) {
             // The notice came from the previous task; this node has already restarted the room.
             return;
         }
         self.owner = Owner::Unknown;
         match self.next_owner.take() {
-            Some(next) => self.follow(next, true),
+            Some(next) => self.on_claimed(next, true),
             None if self.is_unused() => {}
             // Give the release time to propagate to the other nodes.
-            None => self.search_after(RELEASE_DELAY),
+            None => self.schedule_lookup(RELEASE_DELAY),
         }
     }
 
     /// Handles a peer's announcement that it now owns the room.
-    fn follow(&mut self, node: u64, is_repeated: bool) {
+    fn on_claimed(&mut self, node: u64, is_repeated: bool) {
         let must_wait = match &self.owner {
             Owner::Unknown => false,
-            Owner::Here(_) => true,
-            Owner::There(owner) => *owner != node && !self.is_unused() && self.cx.nodes().contains(owner),
+            Owner::Local(_) => true,
+            Owner::Peer(owner) => *owner != node && !self.is_unused() && self.cx.nodes().contains(owner),
         };
         // Defer the switch until the previous owner has sent its final updates, followed by `NotOwner`.
         if must_wait && !is_repeated {
             self.next_owner = Some(node);
             return;
         }
-        self.search = None;
-        self.owner = Owner::There(node);
+        self.next_lookup = None;
+        self.owner = Owner::Peer(node);
         self.report_to_owner(true);
     }
 
     fn on_nodes_changed(&mut self) {
-        let is_new_here = self.cx.node() != self.me;
+        let has_new_id = self.cx.node() != self.reported_node;
         match &self.owner {
-            Owner::Here(_) => {
-                self.tell_room(RoomEvent::NodesChanged);
-                if is_new_here {
+            Owner::Local(_) => {
+                self.notify_room(RoomEvent::NodesChanged);
+                if has_new_id {
                     self.report_to_owner(true);
                 }
                 return;
             }
-            Owner::There(owner) if !is_new_here && self.cx.nodes().contains(owner) => return,
-            Owner::Unknown | Owner::There(_) => {}
+            Owner::Peer(owner) if !has_new_id && self.cx.nodes().contains(owner) => return,
+            Owner::Unknown | Owner::Peer(_) => {}
         }
 
         self.owner = Owner::Unknown;
         if let Some(next) = self.next_owner.take() {
-            return self.follow(next, true);
+            return self.on_claimed(next, true);
         }
         if !self.is_unused() {
-            self.search_after(self.claim_delay());
+            self.schedule_lookup(self.claim_delay());
         }
     }
 
     /// Returns how long to wait before claiming a room that lost its owner. There is no delay if requests are pending
     /// or the room already has an owner.
     fn claim_delay(&self) -> Duration {
-        let is_urgent = !self.waiting.is_empty() || self.shared.ownership.owner(self.room.as_str()).is_some();
+        let is_urgent = !self.unacked.is_empty() || self.shared.ownership.owner(self.room.as_str()).is_some();
         let me = self.cx.node();
-        let before_me = self.cx.nodes().iter().filter(|node| **node < me).count();
-        let intervals = u32::try_from(before_me).unwrap_or(u32::MAX).min(CLAIM_INTERVALS_MAX);
+        let rank = self.cx.nodes().iter().filter(|node| **node < me).count();
+        let intervals = u32::try_from(rank).unwrap_or(u32::MAX).min(CLAIM_INTERVALS_MAX);
         if is_urgent {
             Duration::ZERO
         } else {
@@ -369,14 +371,14 @@ impl Relay {
         }
     }
 
-    fn search_after(&mut self, delay: Duration) {
-        self.search = Some((Instant::now() + delay, self.cx.begin_work()));
+    fn schedule_lookup(&mut self, delay: Duration) {
+        self.next_lookup = Some((Instant::now() + delay, self.cx.begin_work()));
     }
 
     /// Looks up the room's owner, and claims the room for this node if there is none.
     async fn find_owner(&mut self) {
         // Hold the work guard until any follow-up lookup has been scheduled.
-        let _search = self.search.take();
+        let _lookup = self.next_lookup.take();
         let me = self.cx.node();
         let known = self
             .shared
@@ -384,34 +386,34 @@ impl Relay {
             .owner(self.room.as_str())
             .filter(|owner| *owner != me);
         let claimed = match known {
-            Some(owner) => Claimed::There(owner),
+            Some(owner) => RoomClaimOutcome::OwnedBy(owner),
             None if self.shared.is_stopping() => return,
             None => self.shared.ownership.claim(self.room.as_str()).await,
         };
         match claimed {
-            Claimed::Here(claim) => {
-                self.owner = Owner::Here(Room::start(&self.cx, &self.shared, &self.room, claim));
+            RoomClaimOutcome::Acquired(claim) => {
+                self.owner = Owner::Local(Room::start(&self.cx, &self.shared, &self.room, claim));
                 self.report_to_owner(true);
             }
-            Claimed::There(owner) if owner != me => {
-                self.owner = Owner::There(owner);
+            RoomClaimOutcome::OwnedBy(owner) if owner != me => {
+                self.owner = Owner::Peer(owner);
                 self.report_to_owner(false);
             }
-            Claimed::There(_) | Claimed::Undecided => self.search_after(RETRY_DELAY),
+            RoomClaimOutcome::OwnedBy(_) | RoomClaimOutcome::Undecided => self.schedule_lookup(RETRY_DELAY),
         }
     }
 
     /// Sends this node's record to the owner, followed by all unacked requests. An empty record is sent only if the
     /// owner requested a report.
-    fn report_to_owner(&mut self, is_asked: bool) {
-        self.me = self.cx.node();
-        let reports = match is_asked || !self.record.sessions.is_empty() {
+    fn report_to_owner(&mut self, is_requested: bool) {
+        self.reported_node = self.cx.node();
+        let reports = match is_requested || !self.record.sessions.is_empty() {
             true => self.record.report(),
             false => Vec::new(),
         };
         let reports = reports.into_iter().map(Content::Report);
         let requests = self
-            .waiting
+            .unacked
             .iter()
             .map(|waiting| Content::Request(waiting.request.clone()));
         let contents: Vec<Content> = reports.chain(requests).collect();
@@ -419,23 +421,23 @@ impl Relay {
             if matches!(self.owner, Owner::Unknown) {
                 return;
             }
-            self.send_or_search(content);
+            self.send_to_owner(content);
         }
     }
 
     /// Sends `content` to the owner, or schedules a new owner lookup if that fails.
-    fn send_or_search(&mut self, content: Content) {
+    fn send_to_owner(&mut self, content: Content) {
         let is_sent = match &self.owner {
             Owner::Unknown => false,
-            Owner::Here(room) => {
+            Owner::Local(room) => {
                 let node = self.cx.node();
                 room.send(&self.cx, RoomEvent::Packet { node, content })
             }
-            Owner::There(owner) => self.shared.send(&self.cx, *owner, &self.room, content),
+            Owner::Peer(owner) => self.shared.send(&self.cx, *owner, &self.room, content),
         };
         if !is_sent {
             self.owner = Owner::Unknown;
-            self.search_after(RETRY_DELAY);
+            self.schedule_lookup(RETRY_DELAY);
         }
     }
 
@@ -445,20 +447,23 @@ impl Relay {
             self.record = Record::default();
         }
         for session in &update.knowledge.left {
-            self.end_visit(session).await;
+            self.on_session_left(session).await;
         }
         self.slow_readers.update(&update);
         self.record.apply(update.knowledge);
 
-        self.reading_time.begin(&update.deliveries, Instant::now());
-        let is_plain = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();
-        for together in update.deliveries.chunk_by(|one, next| is_plain(one) && is_plain(next)) {
-            self.deliver_together(together).await;
+        self.backpressure.begin(&update.deliveries, Instant::now());
+        let is_broadcast = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();
+        for batch in update
+            .deliveries
+            .chunk_by(|one, next| is_broadcast(one) && is_broadcast(next))
+        {
+            self.deliver_batch(batch).await;
         }
 
-        let is_done = |waiting: &Waiting| Some(waiting.request.origin.number) <= update.done;
-        while self.waiting.front().is_some_and(is_done) {
-            if let Some(ack_guard) = self.waiting.pop_front().and_then(|waiting| waiting.ack_guard) {
+        let is_done = |waiting: &UnackedRequest| Some(waiting.request.origin.number) <= update.done;
+        while self.unacked.front().is_some_and(is_done) {
+            if let Some(ack_guard) = self.unacked.pop_front().and_then(|waiting| waiting.ack_guard) {
                 ack_guard.settle();
             }
         }
@@ -466,14 +471,14 @@ impl Relay {
 
     /// Delivers stanzas that share the same recipients and initiator. Each client gets the whole batch in turn, so that
     /// it can be flushed in a single write.
-    async fn deliver_together(&mut self, deliveries: &[Delivery]) {
+    async fn deliver_batch(&mut self, deliveries: &[Delivery]) {
         let Some(Delivery { to, initiator, .. }) = deliveries.first() else {
             return;
         };
         let cx = initiator
             .as_ref()
             .map_or_else(|| self.cx.clone(), |user| self.cx.on_behalf_of(user));
-        let stranger = initiator.as_ref().filter(|user| counts_by_domain(&self.cx, user));
+        let stranger = initiator.as_ref().filter(|user| is_limited_by_domain(&self.cx, user));
         let to: Vec<Jid> = match to.is_empty() {
             true => self.record.sessions.keys().cloned().collect(),
             false => to.clone(),
@@ -484,18 +489,18 @@ impl Relay {
             .collect();
 
         for recipient in to {
-            for (Delivery { stanza, .. }, is_checked) in deliveries.iter().zip(&checks) {
+            for (Delivery { stanza, .. }, is_check_due) in deliveries.iter().zip(&checks) {
                 if stanza.kind == Kind::Message(MessageType::Error) {
-                    self.reading_time.wait_for(&self.cx, &recipient).await;
+                    self.backpressure.wait_for(&self.cx, &recipient).await;
                     if self.try_bounce(&stanza.clone().to(recipient.clone())) {
                         continue;
                     }
                 }
-                if self.slow_readers.contains(&recipient) || self.arrivals.keep(&recipient, stanza) {
+                if self.slow_readers.contains(&recipient) || self.arrivals.try_buffer(&recipient, stanza) {
                     continue;
                 }
-                self.reading_time.wait_for(&self.cx, &recipient).await;
-                if *is_checked
+                self.backpressure.wait_for(&self.cx, &recipient).await;
+                if *is_check_due
                     && self.record.sessions.contains_key(&recipient)
                     && slow_readers::is_slow(&self.cx, &recipient)
                 {
@@ -517,7 +522,7 @@ impl Relay {
     /// Returns `false` if no unacked message matches. With duplicate IDs, the oldest match also holds back the later
     /// ones.
     fn try_bounce(&self, error: &Stanza) -> bool {
-        self.waiting.iter().any(|Waiting { request, ack_guard, .. }| {
+        self.unacked.iter().any(|UnackedRequest { request, ack_guard, .. }| {
             let sent = &request.stanza;
             matches!(sent.kind, Kind::Message(_))
                 && (&sent.from, &sent.id) == (&error.to, &error.id)
@@ -531,17 +536,17 @@ impl Relay {
         match stranger.map_or(FilterResult::Continue, |stranger| admit(cx, stranger, &stanza)) {
             FilterResult::Continue => cx.send(stanza).await,
             FilterResult::Drop => {}
-            FilterResult::Refuse(error) => {
-                self.cx.tracer().trace_refusal(&stanza, &error);
-                if let Some(answer) = stanza.bounce(&error) {
-                    self.cx.send(answer).await;
+            FilterResult::Reject(error) => {
+                self.cx.tracer().trace_rejection(&stanza, &error);
+                if let Some(response) = stanza.bounce(&error) {
+                    self.cx.send(response).await;
                 }
             }
         }
     }
 
     async fn remove_slow_reader(&mut self, client: Jid) {
-        let removal = ClientStanza::of_server(slow_readers::removal(&client, &self.room));
+        let removal = ClientStanza::internal(slow_readers::removal(&client, &self.room));
         let number = self.forward(removal).await;
         self.slow_readers.add(client, number);
     }
@@ -559,14 +564,14 @@ impl Relay {
         }
         let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.room.clone());
         tokio::spawn(async move {
-            sleep(ARRIVAL_MAX).await;
+            sleep(ARRIVAL_TIMEOUT).await;
             shared.relays.notify(&cx, &room, RelayEvent::ArrivalTimeout(session));
         });
     }
 
     /// Flushes a session that is no longer served through this node. If the session has moved, notifies its new node
     /// that delivery is complete.
-    async fn end_visit(&mut self, session: &Jid) {
+    async fn on_session_left(&mut self, session: &Jid) {
         let stanzas = self.arrivals.end(session);
         self.send_all(session, stanzas).await;
         let candidates = match self.shared.is_stopping() && is_remote(&self.cx, session) {

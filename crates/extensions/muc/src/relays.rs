@@ -9,7 +9,7 @@ use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
-    queues::{Queue, Reserved},
+    queues::{Queue, Reservation},
     relay::Relay,
     service::Shared,
     wire::{Content, Delivery},
@@ -44,11 +44,11 @@ pub(crate) enum RelayEvent {
     /// Stanzas from the local room task that never reached a failed peer.
     Undelivered { node: u64, deliveries: Vec<Delivery> },
     /// Find or become the owner of a room that a crash may have orphaned.
-    Check,
+    EnsureOwner,
     /// Timed out waiting for a moved session's previous node to finish delivering.
     ArrivalTimeout(Jid),
     /// An account or a domain was deleted.
-    Forget(Jid),
+    Purge(Jid),
     /// Groups have changed. Carries the prefetched group affiliations, unless the query failed.
     GroupsChanged(Option<Arc<GroupAffiliations>>),
     /// Entries were added to the server's blocklist. The room replies with the number of occupants it removed.
@@ -63,18 +63,18 @@ pub(crate) struct ClientStanza {
     /// Delays the stream management ack until the room has handled the stanza.
     pub(crate) ack_guard: Option<AckGuard>,
     /// Queue capacity, released when the stanza is dropped.
-    pub(crate) reserved: Reserved,
+    pub(crate) reserved: Reservation,
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
 }
 
 impl ClientStanza {
     /// Wraps a stanza that the relay generates on a client's behalf.
-    pub(crate) fn of_server(stanza: Stanza) -> Self {
+    pub(crate) fn internal(stanza: Stanza) -> Self {
         Self {
             stanza,
             ack_guard: None,
-            reserved: Reserved::default(),
+            reserved: Reservation::default(),
             screened_recipients: Vec::new(),
         }
     }
@@ -104,7 +104,7 @@ impl Relays {
         shared: &Arc<Shared>,
         room: &Jid,
         flow: &mut Flow<'_>,
-        reserved: Reserved,
+        reserved: Reservation,
     ) {
         let stanza = ClientStanza {
             ack_guard: flow.ack_guard(),
@@ -146,7 +146,7 @@ impl Relays {
 
     /// Unregisters a relay that is about to exit. Returns `false` if it must keep running because another event has
     /// arrived.
-    pub(crate) fn end(&self, room: &Jid, events: &Events<RelayEvent>) -> bool {
+    pub(crate) fn try_remove(&self, room: &Jid, events: &Events<RelayEvent>) -> bool {
         let mut relays = self.0.lock();
         let is_unused = events.is_empty();
         if is_unused {
@@ -171,7 +171,7 @@ fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
     tokio::spawn(Box::new(relay).run());
     Entry {
         events,
-        queue: Queue::of_room(),
+        queue: Queue::for_room(),
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) enum Request {
     /// A bounce: one of the room's stanzas did not reach the sender.
     Undelivered,
     /// The sender's policy or quota rejected a message from the occupant with this nickname.
-    Refusal(String),
+    Rejection(String),
     Presence(PresenceRequest),
     Message(MessageRequest),
     Iq(IqRequest),
@@ -80,7 +80,7 @@ pub(crate) struct HistoryLimits {
 #[derive(Debug)]
 pub(crate) enum MessageRequest {
     /// Sends a message to all occupants (§7.4).
-    Speak,
+    Groupchat,
     /// Sends a message to all occupants from an API client that has not joined, optionally under a chosen nickname.
     Post(Option<Nickname>),
     /// Retracts the sender's message with this ID and broadcasts the retraction (XEP-0424).
@@ -88,7 +88,7 @@ pub(crate) enum MessageRequest {
     /// Changes the room subject (§8.1).
     ChangeSubject,
     /// Sends a private message to the occupant with this nickname (§7.5).
-    WritePrivately(String),
+    Private(String),
     /// Sends mediated invitations (§7.8.2).
     Invite(Vec<Invitation>),
     /// Declines an invitation (§7.8.2).
@@ -112,7 +112,7 @@ pub(crate) enum IqRequest {
     /// A request to forward to the occupant with this nickname (§17.4).
     ToOccupant(String),
     /// A response to route back to the occupant with this nickname.
-    AnswerToOccupant(String),
+    ResponseToOccupant(String),
     Ping,
     Info(Option<String>),
     Items(Option<String>),
@@ -143,7 +143,7 @@ pub(crate) enum IqRequest {
         form: Form,
     },
     /// Evicts the messages before this ID, which a server administrator has deleted.
-    ForgetMessages(LogId),
+    EvictMessages(LogId),
     /// Sets the subject on behalf of a server administrator.
     SetSubject(String),
     /// Reloads the room after an import changed it in the database.
@@ -172,14 +172,14 @@ impl Request {
     pub(crate) fn decode(stanza: &Stanza, room: &Jid) -> Result<Self, StanzaError> {
         let nick = stanza.to.as_ref().and_then(Jid::resource);
         Ok(match stanza.kind {
-            Kind::Presence(PresenceType::Available) => Self::Presence(available(stanza, nick, room)?),
+            Kind::Presence(PresenceType::Available) => Self::Presence(parse_available(stanza, nick, room)?),
             Kind::Presence(PresenceType::Unavailable) => Self::Presence(PresenceRequest::Leave),
             Kind::Presence(PresenceType::Error) => Self::Undelivered,
-            Kind::Message(MessageType::Error) => match (nick, StanzaError::of(stanza)) {
+            Kind::Message(MessageType::Error) => match (nick, StanzaError::from_stanza(stanza)) {
                 (Some(nick), Some(error))
                     if error.condition == Condition::PolicyViolation || router::is_over_quota(&error) =>
                 {
-                    Self::Refusal(nick.to_owned())
+                    Self::Rejection(nick.to_owned())
                 }
                 _ => Self::Undelivered,
             },
@@ -188,16 +188,16 @@ impl Request {
                 Some(_) if kind == MessageType::Groupchat => {
                     return Err(bad_request("a private message must not be of type groupchat"));
                 }
-                Some(nick) => MessageRequest::WritePrivately(nick.to_owned()),
-                None if kind == MessageType::Groupchat => public_message(stanza, room)?,
+                Some(nick) => MessageRequest::Private(nick.to_owned()),
+                None if kind == MessageType::Groupchat => parse_groupchat(stanza, room)?,
                 // Senders of headlines do not expect a reply.
                 None if kind == MessageType::Headline => return Ok(Self::Ignore),
-                None => message_to_room(stanza)?,
+                None => parse_room_message(stanza)?,
             }),
             Kind::Iq(kind) => match (nick, kind.is_request()) {
                 (Some(nick), true) => Self::Iq(IqRequest::ToOccupant(nick.to_owned())),
-                (Some(nick), false) => Self::Iq(IqRequest::AnswerToOccupant(nick.to_owned())),
-                (None, true) => Self::Iq(iq(stanza, room, kind == IqType::Set)?),
+                (Some(nick), false) => Self::Iq(IqRequest::ResponseToOccupant(nick.to_owned())),
+                (None, true) => Self::Iq(parse_iq(stanza, room, kind == IqType::Set)?),
                 (None, false) => Self::Ignore,
             },
         })
@@ -208,16 +208,16 @@ pub(crate) fn bad_request(text: &'static str) -> StanzaError {
     StanzaError::with_text(Condition::BadRequest, text)
 }
 
-fn too_much(text: &'static str) -> StanzaError {
+fn not_acceptable(text: &'static str) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text)
 }
 
-fn available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<PresenceRequest, StanzaError> {
+fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<PresenceRequest, StanzaError> {
     // §7.2.1.
     let nick = nick.ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "a nickname is required"))?;
     let nick = Nickname::parse(nick, room)?;
     if stanza.size() > PRESENCE_MAX_BYTES {
-        return Err(too_much("the presence is too large for a room"));
+        return Err(not_acceptable("the presence is too large for a room"));
     }
     let Some(join) = stanza.find("x", ns::MUC).map(Child::to_element) else {
         return Ok(PresenceRequest::Update(nick));
@@ -248,7 +248,7 @@ impl HistoryLimits {
     }
 }
 
-fn public_message(stanza: &Stanza, room: &Jid) -> Result<MessageRequest, StanzaError> {
+fn parse_groupchat(stanza: &Stanza, room: &Jid) -> Result<MessageRequest, StanzaError> {
     if stanza.from.as_ref().is_some_and(Jid::is_bare)
         && let Some(post) = stanza.find("post", ns::ROOM_POST)
     {
@@ -258,21 +258,21 @@ fn public_message(stanza: &Stanza, room: &Jid) -> Result<MessageRequest, StanzaE
     if is_subject_change(stanza) {
         return Ok(MessageRequest::ChangeSubject);
     }
-    Ok(retraction::retracted_id(stanza).map_or(MessageRequest::Speak, MessageRequest::Retract))
+    Ok(retraction::retracted_id(stanza).map_or(MessageRequest::Groupchat, MessageRequest::Retract))
 }
 
 /// Parses a non-groupchat message addressed to the room: an invitation, a decline or a form submission.
-fn message_to_room(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
+fn parse_room_message(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
     if let Some(x) = stanza.find("x", ns::MUC_USER).map(Child::to_element) {
-        let all = |name| x.elements().filter(move |child| child.is(name, ns::MUC_USER));
-        let invitations: Vec<_> = all("invite").map(Invitation::parse).collect::<Result<_, _>>()?;
+        let children = |name| x.elements().filter(move |child| child.is(name, ns::MUC_USER));
+        let invitations: Vec<_> = children("invite").map(Invitation::parse).collect::<Result<_, _>>()?;
         if invitations.len() > INVITATIONS_MAX {
-            return Err(too_much("too many invitations in one message"));
+            return Err(not_acceptable("too many invitations in one message"));
         }
         if !invitations.is_empty() {
             return Ok(MessageRequest::Invite(invitations));
         }
-        if let Some(decline) = all("decline").next() {
+        if let Some(decline) = children("decline").next() {
             return Ok(MessageRequest::Decline(Invitation::parse(decline)?));
         }
     }
@@ -286,14 +286,15 @@ fn message_to_room(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
 impl Invitation {
     fn parse(element: &Element) -> Result<Self, StanzaError> {
         let to = element.get("to").and_then(|to| to.parse().ok());
-        let (reason, continuation) = (text_of(element, "reason"), element.find("continue", &element.ns));
+        let (reason, continuation) = (child_text(element, "reason"), element.find("continue", &element.ns));
         let thread = continuation.and_then(|continuation| continuation.get("thread"));
         if reason.as_ref().map_or(0, String::len) + thread.map_or(0, str::len) > INVITATION_MAX_BYTES {
-            return Err(too_much("the reason is too long"));
+            return Err(not_acceptable("the reason is too long"));
         }
         Ok(Self {
-            to: to
-                .ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "the chat address is missing or invalid"))?,
+            to: to.ok_or_else(|| {
+                StanzaError::with_text(Condition::JidMalformed, "the chat address is missing or invalid")
+            })?,
             reason,
             continuation: continuation.map(|_| Element::new("continue", ns::MUC_USER).maybe_attr("thread", thread)),
         })
@@ -301,12 +302,12 @@ impl Invitation {
 }
 
 /// Returns the text of the child `name` in the element's namespace, or `None` if it is missing or empty.
-fn text_of(element: &Element, name: &str) -> Option<String> {
+fn child_text(element: &Element, name: &str) -> Option<String> {
     let text = element.find(name, &element.ns)?.own_text();
     (!text.is_empty()).then_some(text)
 }
 
-fn iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, StanzaError> {
+fn parse_iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, StanzaError> {
     let payload = stanza.children.first().map(Child::to_element);
     let payload = payload.ok_or_else(|| bad_request("the request is empty"))?;
     let node = || payload.get("node").map(str::to_owned);
@@ -315,9 +316,9 @@ fn iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, StanzaErro
         ("ping", ns::PING, false) => IqRequest::Ping,
         ("query", ns::DISCO_INFO, false) => IqRequest::Info(node()),
         ("query", ns::DISCO_ITEMS, false) => IqRequest::Items(node()),
-        ("query", ns::MUC_ADMIN, _) => lists(&payload, is_set)?,
+        ("query", ns::MUC_ADMIN, _) => parse_admin_query(&payload, is_set)?,
         ("query", ns::MUC_OWNER, false) => IqRequest::ReadConfiguration,
-        ("query", ns::MUC_OWNER, true) => owner(&payload)?,
+        ("query", ns::MUC_OWNER, true) => parse_owner_query(&payload)?,
         ("query", ns::REGISTER, false) => IqRequest::ReadRegistration,
         ("query", ns::REGISTER, true) => match Form::find_in(&payload) {
             _ if payload.find("remove", ns::REGISTER).is_some() => IqRequest::Unregister,
@@ -326,9 +327,9 @@ fn iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, StanzaErro
         },
         ("vCard", ns::VCARD, false) => IqRequest::ReadAvatar,
         ("vCard", ns::VCARD, true) => IqRequest::SetAvatar(payload),
-        ("moderate", ns::MODERATE, true) => moderation(&payload, payload.get("id"))?,
+        ("moderate", ns::MODERATE, true) => parse_moderation(&payload, payload.get("id"))?,
         ("apply-to", ns::FASTEN, true) => match payload.find("moderate", ns::OLD_MODERATE) {
-            Some(moderate) => moderation(moderate, payload.get("id"))?,
+            Some(moderate) => parse_moderation(moderate, payload.get("id"))?,
             None => return Err(Condition::ServiceUnavailable.into()),
         },
         ("command", ns::COMMANDS, true) => IqRequest::RunCommand(Command::parse(&payload)?),
@@ -338,15 +339,15 @@ fn iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, StanzaErro
     })
 }
 
-fn lists(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
+fn parse_admin_query(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
     let items = payload.elements().filter(|item| item.is("item", ns::MUC_ADMIN));
     let mut items: Vec<Item> = items.map(Item::parse).collect::<Result<_, _>>()?;
     if items.len() > CHANGES_MAX {
-        return Err(too_much("too many changes; split them across several requests"));
+        return Err(not_acceptable("too many changes; split them across several requests"));
     }
     let mut reasons = items.iter().filter_map(|item| item.reason.as_deref());
     if reasons.any(|reason| reason.len() > REASON_MAX_BYTES) {
-        return Err(too_much("the reason is too long"));
+        return Err(not_acceptable("the reason is too long"));
     }
     match (items.pop(), is_set) {
         (Some(last), true) => {
@@ -360,13 +361,13 @@ fn lists(payload: &Element, is_set: bool) -> Result<IqRequest, StanzaError> {
     }
 }
 
-fn owner(payload: &Element) -> Result<IqRequest, StanzaError> {
+fn parse_owner_query(payload: &Element) -> Result<IqRequest, StanzaError> {
     if let Some(destroy) = payload.find("destroy", ns::MUC_OWNER) {
         let alternate = destroy.get("jid").map(str::parse::<Jid>).transpose();
         return Ok(IqRequest::Destroy(Destruction {
             alternate: alternate.map_err(|_| Condition::JidMalformed)?,
-            password: text_of(destroy, "password"),
-            reason: text_of(destroy, "reason"),
+            password: child_text(destroy, "password"),
+            reason: child_text(destroy, "reason"),
         }));
     }
     match Form::find_in(payload) {
@@ -376,7 +377,7 @@ fn owner(payload: &Element) -> Result<IqRequest, StanzaError> {
     }
 }
 
-fn moderation(moderate: &Element, id: Option<&str>) -> Result<IqRequest, StanzaError> {
+fn parse_moderation(moderate: &Element, id: Option<&str>) -> Result<IqRequest, StanzaError> {
     let is_retract = |child: &Element| child.is("retract", ns::RETRACT) || child.is("retract", ns::OLD_RETRACT);
     if !moderate.elements().any(is_retract) {
         return Err(Condition::FeatureNotImplemented.into());
@@ -384,7 +385,7 @@ fn moderation(moderate: &Element, id: Option<&str>) -> Result<IqRequest, StanzaE
     let id = id.ok_or_else(|| bad_request("the message ID is missing"))?;
     Ok(IqRequest::Moderate {
         message: id.parse().map_err(|_| Condition::ItemNotFound)?,
-        reason: text_of(moderate, "reason"),
+        reason: child_text(moderate, "reason"),
     })
 }
 
@@ -394,7 +395,7 @@ mod tests {
     use super::*;
 
     /// Returns the error condition if the stanza fails to parse as a request.
-    fn refusal(xml: &str) -> Option<Condition> {
+    fn decode_error(xml: &str) -> Option<Condition> {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         let stanza = Stanza::parse(xml.as_bytes()).unwrap();
         let decoded = Request::decode(&stanza, &room);
@@ -402,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stanza_does_not_keep_a_room_busy_for_long() {
+    fn oversized_requests_are_rejected() {
         let invite = |count| {
             let invitations = "<invite to='hecate@shakespeare.lit'/>".repeat(count);
             format!("<message><x xmlns='{}'>{invitations}</x></message>", ns::MUC_USER)
@@ -421,18 +422,18 @@ mod tests {
             let status = "x".repeat(bytes);
             format!("<presence to='coven@chat.shakespeare.lit/hecate'><status>{status}</status></presence>")
         };
-        let refused = Some(Condition::NotAcceptable);
+        let rejected = Some(Condition::NotAcceptable);
         for (xml, expected) in [
             (invite(INVITATIONS_MAX), None),
-            (invite(INVITATIONS_MAX + 1), refused),
+            (invite(INVITATIONS_MAX + 1), rejected),
             (ban(CHANGES_MAX, 1), None),
-            (ban(CHANGES_MAX + 1, 1), refused),
+            (ban(CHANGES_MAX + 1, 1), rejected),
             (ban(1, REASON_MAX_BYTES), None),
-            (ban(1, REASON_MAX_BYTES + 1), refused),
+            (ban(1, REASON_MAX_BYTES + 1), rejected),
             (presence(PRESENCE_MAX_BYTES / 2), None),
-            (presence(PRESENCE_MAX_BYTES), refused),
+            (presence(PRESENCE_MAX_BYTES), rejected),
         ] {
-            assert_eq!(refusal(&xml), expected, "{}", &xml[..100]);
+            assert_eq!(decode_error(&xml), expected, "{}", &xml[..100]);
         }
     }
 }

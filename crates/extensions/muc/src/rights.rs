@@ -13,9 +13,9 @@ use crate::config::Config;
 pub(crate) enum Right {
     Speak,
     /// Send messages faster than slow mode allows.
-    SpeakWithoutPause,
+    BypassSlowMode,
     ChangeSubject,
-    WritePrivately,
+    SendPrivateMessages,
     Invite,
     ChangeNickname,
     /// Include a status message in broadcast presence.
@@ -24,7 +24,7 @@ pub(crate) enum Right {
     /// Send IQs to other occupants.
     QueryOccupants,
     ListOccupants,
-    SeeAddresses,
+    SeeRealJids,
     ReadArchive,
     /// Receive the room's messages without being in it.
     ReadWhileAbsent,
@@ -35,7 +35,7 @@ pub(crate) enum Right {
     /// Retrieve the member, admin and owner lists.
     ReadMembers,
     ReadBans,
-    EnterFullRoom,
+    JoinFullRoom,
     Register,
     Configure,
 }
@@ -73,54 +73,52 @@ const RULES: &[Rule] = {
     use Affiliation::{Admin, Member, Owner};
     use Right::*;
     use Role::{Moderator, Participant, Visitor};
-    const ANYBODY: Affiliation = Affiliation::None;
+    const ANYONE: Affiliation = Affiliation::None;
     const OUTSIDE: Role = Role::None;
     &[
-        rule(Speak, Participant, ANYBODY, always),
-        rule(SpeakWithoutPause, Visitor, Admin, always),
-        rule(ChangeSubject, Moderator, ANYBODY, always),
-        rule(ChangeSubject, Participant, ANYBODY, |room, _| {
+        rule(Speak, Participant, ANYONE, always),
+        rule(BypassSlowMode, Visitor, Admin, always),
+        rule(ChangeSubject, Moderator, ANYONE, always),
+        rule(ChangeSubject, Participant, ANYONE, |room, _| {
             room.participants_may_change_subject
         }),
-        rule(WritePrivately, Visitor, ANYBODY, |room, role| {
+        rule(SendPrivateMessages, Visitor, ANYONE, |room, role| {
             room.private_messages_from.includes(role)
         }),
-        rule(Invite, Visitor, ANYBODY, |room, _| !room.is_members_only),
+        rule(Invite, Visitor, ANYONE, |room, _| !room.is_members_only),
         rule(Invite, Visitor, Member, |room, _| room.members_may_invite),
         rule(Invite, Visitor, Admin, always),
-        rule(ChangeNickname, Participant, ANYBODY, |room, _| {
+        rule(ChangeNickname, Participant, ANYONE, |room, _| {
             room.allows_nickname_changes
         }),
-        rule(ChangeNickname, Visitor, ANYBODY, |room, _| {
+        rule(ChangeNickname, Visitor, ANYONE, |room, _| {
             room.allows_nickname_changes && room.visitors_may_change_nickname
         }),
-        rule(ShowStatus, Participant, ANYBODY, always),
-        rule(ShowStatus, Visitor, ANYBODY, |room, _| room.shows_visitor_status),
-        rule(RequestVoice, Visitor, ANYBODY, |room, _| {
-            room.visitors_may_request_voice
-        }),
-        rule(QueryOccupants, Moderator, ANYBODY, always),
-        rule(QueryOccupants, Visitor, ANYBODY, |room, _| room.allows_queries),
-        rule(ListOccupants, Visitor, ANYBODY, always),
-        rule(ListOccupants, OUTSIDE, ANYBODY, |room, _| room.lists_occupants),
-        rule(SeeAddresses, Moderator, ANYBODY, always),
-        rule(SeeAddresses, OUTSIDE, Admin, always),
-        rule(SeeAddresses, Visitor, ANYBODY, |room, _| room.is_non_anonymous()),
-        rule(ReadArchive, Visitor, ANYBODY, always),
+        rule(ShowStatus, Participant, ANYONE, always),
+        rule(ShowStatus, Visitor, ANYONE, |room, _| room.shows_visitor_status),
+        rule(RequestVoice, Visitor, ANYONE, |room, _| room.visitors_may_request_voice),
+        rule(QueryOccupants, Moderator, ANYONE, always),
+        rule(QueryOccupants, Visitor, ANYONE, |room, _| room.allows_queries),
+        rule(ListOccupants, Visitor, ANYONE, always),
+        rule(ListOccupants, OUTSIDE, ANYONE, |room, _| room.lists_occupants),
+        rule(SeeRealJids, Moderator, ANYONE, always),
+        rule(SeeRealJids, OUTSIDE, Admin, always),
+        rule(SeeRealJids, Visitor, ANYONE, |room, _| room.is_non_anonymous()),
+        rule(ReadArchive, Visitor, ANYONE, always),
         rule(ReadArchive, OUTSIDE, Owner, always),
         // XEP-0313 §6.1.2: restricted to users who may join, and only owners can join without the password.
         rule(ReadArchive, OUTSIDE, Member, |room, _| !room.is_password_protected),
-        rule(ReadArchive, OUTSIDE, ANYBODY, |room, _| {
+        rule(ReadArchive, OUTSIDE, ANYONE, |room, _| {
             !room.is_members_only && !room.is_password_protected
         }),
         rule(ReadWhileAbsent, OUTSIDE, Owner, always),
         rule(ReadWhileAbsent, OUTSIDE, Member, |room, _| !room.is_password_protected),
-        rule(ModerateMessages, Moderator, ANYBODY, always),
-        rule(ReadRoles, Moderator, ANYBODY, always),
+        rule(ModerateMessages, Moderator, ANYONE, always),
+        rule(ReadRoles, Moderator, ANYONE, always),
         rule(ReadRoles, OUTSIDE, Admin, always),
         rule(ReadMembers, OUTSIDE, Admin, always),
         // These lists reveal real JIDs.
-        rule(ReadMembers, Visitor, ANYBODY, |room, role| {
+        rule(ReadMembers, Visitor, ANYONE, |room, role| {
             room.list_roles.contains(&role) && (role == Moderator || room.is_non_anonymous())
         }),
         // §9.5: members may also retrieve them without joining.
@@ -128,8 +126,8 @@ const RULES: &[Rule] = {
             role == Role::None && room.is_non_anonymous()
         }),
         rule(ReadBans, OUTSIDE, Admin, always),
-        rule(EnterFullRoom, OUTSIDE, Admin, always),
-        rule(Register, OUTSIDE, ANYBODY, |room, _| room.allows_registration),
+        rule(JoinFullRoom, OUTSIDE, Admin, always),
+        rule(Register, OUTSIDE, ANYONE, |room, _| room.allows_registration),
         rule(Configure, OUTSIDE, Owner, always),
     ]
 };

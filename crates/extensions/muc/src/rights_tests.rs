@@ -6,7 +6,7 @@ use super::*;
 use crate::config::Audience;
 
 /// The occupants and non-occupants that each right is checked for.
-const STANDINGS: [(&str, Role, Affiliation); 9] = [
+const USERS: [(&str, Role, Affiliation); 9] = [
     ("outsider", Role::None, Affiliation::None),
     ("outcast", Role::None, Affiliation::Outcast),
     ("absent member", Role::None, Affiliation::Member),
@@ -27,16 +27,16 @@ fn check(right: Right, room: &Config, expected: &[&str]) {
         };
         privileges.may(right, room)
     };
-    let allowed: Vec<&str> = STANDINGS.iter().filter(has_right).map(|(name, ..)| *name).collect();
+    let allowed: Vec<&str> = USERS.iter().filter(has_right).map(|(name, ..)| *name).collect();
     assert_eq!(allowed, expected, "{right:?}");
 }
 
 #[test]
-fn rights_in_a_room_with_the_default_configuration() {
+fn default_configuration_grants_expected_rights() {
     let room = Config::default();
     let voice = ["participant", "member", "moderator", "owner"];
     let occupants = ["visitor", "participant", "member", "moderator", "owner"];
-    let everybody = [
+    let not_banned = [
         "outsider",
         "absent member",
         "absent admin",
@@ -48,23 +48,23 @@ fn rights_in_a_room_with_the_default_configuration() {
     ];
     for (right, expected) in [
         (Right::Speak, &voice[..]),
-        (Right::SpeakWithoutPause, &["owner"]),
+        (Right::BypassSlowMode, &["owner"]),
         (Right::ChangeSubject, &["moderator", "owner"]),
-        (Right::WritePrivately, &occupants),
+        (Right::SendPrivateMessages, &occupants),
         (Right::Invite, &occupants),
         (Right::ChangeNickname, &occupants),
         (Right::ShowStatus, &occupants),
         (Right::RequestVoice, &occupants),
         (Right::QueryOccupants, &occupants),
         (Right::ListOccupants, &occupants),
-        (Right::SeeAddresses, &["absent admin", "moderator", "owner"]),
-        (Right::ReadArchive, &everybody),
+        (Right::SeeRealJids, &["absent admin", "moderator", "owner"]),
+        (Right::ReadArchive, &not_banned),
         (Right::ModerateMessages, &["moderator", "owner"]),
         (Right::ReadRoles, &["absent admin", "moderator", "owner"]),
         (Right::ReadMembers, &["absent admin", "moderator", "owner"]),
         (Right::ReadBans, &["absent admin", "owner"]),
-        (Right::EnterFullRoom, &["absent admin", "owner"]),
-        (Right::Register, &everybody),
+        (Right::JoinFullRoom, &["absent admin", "owner"]),
+        (Right::Register, &not_banned),
         (Right::Configure, &["owner"]),
     ] {
         check(right, &room, expected);
@@ -86,7 +86,7 @@ fn each_setting_changes_its_right() {
             &voice[..],
         ),
         (
-            Right::WritePrivately,
+            Right::SendPrivateMessages,
             |room| room.private_messages_from = Audience::Moderators,
             &["moderator", "owner"],
         ),
@@ -110,13 +110,13 @@ fn each_setting_changes_its_right() {
             &["moderator", "owner"],
         ),
         (
-            Right::SeeAddresses,
-            |room| room.addresses_for = Audience::Anyone,
+            Right::SeeRealJids,
+            |room| room.real_jids_visible_to = Audience::Anyone,
             &["absent admin", "visitor", "participant", "member", "moderator", "owner"],
         ),
         (
             Right::ReadMembers,
-            |room| room.addresses_for = Audience::Anyone,
+            |room| room.real_jids_visible_to = Audience::Anyone,
             &[
                 "absent member",
                 "absent admin",
@@ -130,7 +130,7 @@ fn each_setting_changes_its_right() {
         (
             Right::ReadMembers,
             |room| {
-                room.addresses_for = Audience::Anyone;
+                room.real_jids_visible_to = Audience::Anyone;
                 room.list_roles = BTreeSet::from([Role::Participant]);
             },
             &["absent member", "absent admin", "participant", "member", "owner"],
@@ -155,35 +155,40 @@ fn each_setting_changes_its_right() {
 }
 
 #[test]
-fn changes_of_roles_need_a_high_enough_affiliation() {
+fn role_change_requires_sufficient_affiliation() {
     use Affiliation::{Admin, Member, Owner};
     use Role::{Moderator, Participant, Visitor};
-    const NOBODY: Affiliation = Affiliation::None;
+    const UNAFFILIATED: Affiliation = Affiliation::None;
     const KICK: Role = Role::None;
     let (forbidden, not_allowed) = (Err(Condition::Forbidden), Err(Condition::NotAllowed));
     for (actor, target, new, expected) in [
-        ((Participant, Member), (Visitor, NOBODY), Participant, forbidden),
-        ((Moderator, NOBODY), (Visitor, NOBODY), Participant, Ok(())),
-        ((Moderator, NOBODY), (Participant, NOBODY), Visitor, Ok(())),
-        ((Moderator, NOBODY), (Participant, NOBODY), KICK, Ok(())),
-        ((Moderator, NOBODY), (Participant, Member), KICK, not_allowed),
+        ((Participant, Member), (Visitor, UNAFFILIATED), Participant, forbidden),
+        ((Moderator, UNAFFILIATED), (Visitor, UNAFFILIATED), Participant, Ok(())),
+        ((Moderator, UNAFFILIATED), (Participant, UNAFFILIATED), Visitor, Ok(())),
+        ((Moderator, UNAFFILIATED), (Participant, UNAFFILIATED), KICK, Ok(())),
+        ((Moderator, UNAFFILIATED), (Participant, Member), KICK, not_allowed),
         ((Moderator, Member), (Participant, Member), KICK, Ok(())),
         ((Moderator, Member), (Participant, Member), Visitor, not_allowed),
         ((Moderator, Admin), (Participant, Member), Visitor, Ok(())),
-        ((Moderator, NOBODY), (Participant, NOBODY), Moderator, forbidden),
-        ((Moderator, NOBODY), (Moderator, NOBODY), KICK, forbidden),
-        ((Moderator, Admin), (Participant, NOBODY), Moderator, Ok(())),
+        (
+            (Moderator, UNAFFILIATED),
+            (Participant, UNAFFILIATED),
+            Moderator,
+            forbidden,
+        ),
+        ((Moderator, UNAFFILIATED), (Moderator, UNAFFILIATED), KICK, forbidden),
+        ((Moderator, Admin), (Participant, UNAFFILIATED), Moderator, Ok(())),
         ((Moderator, Admin), (Moderator, Member), Participant, Ok(())),
         ((Moderator, Admin), (Moderator, Admin), Participant, not_allowed),
         ((Moderator, Owner), (Moderator, Admin), Participant, not_allowed),
         ((Moderator, Owner), (Moderator, Admin), KICK, Ok(())),
         ((Moderator, Admin), (Moderator, Owner), KICK, not_allowed),
-        ((Moderator, NOBODY), (Moderator, Admin), KICK, not_allowed),
+        ((Moderator, UNAFFILIATED), (Moderator, Admin), KICK, not_allowed),
         ((Moderator, Member), (Moderator, Owner), KICK, not_allowed),
-        ((Moderator, NOBODY), (Moderator, Owner), Visitor, not_allowed),
-        ((Moderator, NOBODY), (Moderator, Owner), Participant, not_allowed),
+        ((Moderator, UNAFFILIATED), (Moderator, Owner), Visitor, not_allowed),
+        ((Moderator, UNAFFILIATED), (Moderator, Owner), Participant, not_allowed),
         // An administrator need not be in the room.
-        ((KICK, Admin), (Participant, NOBODY), KICK, Ok(())),
+        ((KICK, Admin), (Participant, UNAFFILIATED), KICK, Ok(())),
     ] {
         let privileges = |(role, affiliation)| Privileges { role, affiliation };
         let result = check_role_change(privileges(actor), privileges(target), new);
@@ -193,7 +198,7 @@ fn changes_of_roles_need_a_high_enough_affiliation() {
 }
 
 #[test]
-fn changes_of_affiliations_need_a_higher_one() {
+fn affiliation_change_requires_higher_affiliation() {
     use Affiliation::{Admin, Member, None, Outcast, Owner};
     let (forbidden, not_allowed) = (Err(Condition::Forbidden), Err(Condition::NotAllowed));
     for (actor, old, new, expected) in [

@@ -11,13 +11,13 @@
 
 mod blocked;
 mod changes;
+mod durable_occupants;
 mod grace;
 mod groups;
 mod memory;
 mod pending;
 mod requests;
 mod resync;
-mod staying;
 mod takeover;
 
 use std::{
@@ -38,7 +38,7 @@ use crate::{
     absent::AbsentMembers,
     affiliations::Affiliations,
     config::Config,
-    lasting::{Lasting, StoredSession},
+    durable::{DurableOccupants, StoredSession},
     logged::Origin,
     message_memory::RoomMemory,
     occupant_counts::OccupantCount,
@@ -52,8 +52,8 @@ use crate::{
     visits::Visits,
     wire::{Content, Delivery},
 };
+use durable_occupants::Missed;
 use pending::Pending;
-use staying::Missed;
 use takeover::Takeover;
 
 pub(crate) use requests::no_such_room;
@@ -62,7 +62,7 @@ pub(crate) use resync::RoomResync;
 /// Interval for periodic housekeeping.
 const TICK: Duration = Duration::from_secs(1);
 /// Time after which a new room that has not been configured unlocks with the default configuration (XEP-0045 §10.1.1).
-const LOCKED_MAX: Duration = Duration::from_secs(300);
+const UNLOCK_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Input to a room task.
 #[allow(clippy::large_enum_variant, reason = "nearly all events are packets")]
@@ -74,7 +74,7 @@ pub(crate) enum RoomEvent {
     /// Stanzas that never reached a failed peer.
     Undelivered { node: u64, deliveries: Vec<Delivery> },
     /// An account or a domain was deleted.
-    Forget(Jid),
+    Purge(Jid),
     /// Groups have changed. Carries the prefetched group affiliations, unless the query failed.
     GroupsChanged(Option<Arc<GroupAffiliations>>),
     /// Entries were added to the server's blocklist. The room replies with the number of occupants it removed.
@@ -108,7 +108,7 @@ pub(crate) struct Room {
     /// Nodes that have missed an update and must report before they receive more.
     lagging_nodes: Vec<u64>,
     /// Origins of recently broadcast messages, for deduplication.
-    messages: VecDeque<Origin>,
+    recent_origins: VecDeque<Origin>,
     pending: Pending,
     /// The occupant count shown to administrators.
     occupant_count: OccupantCount,
@@ -116,19 +116,19 @@ pub(crate) struct Room {
     memory: RoomMemory,
     /// The join and leave log shown to administrators.
     visits: Visits,
-    lasting: Lasting,
+    durable: DurableOccupants,
     /// Sessions stored by the previous owner node. Consumed when the takeover completes.
     stored_sessions: Vec<StoredSession>,
     missed: Missed,
     absent: AbsentMembers,
     /// Whether the inherited affiliations must be reloaded.
-    must_read_groups: bool,
+    has_stale_groups: bool,
     next_tick: Instant,
     empty_since: Instant,
     /// Start of the current [grace period](grace), if any.
     grace_since: Option<Instant>,
     /// Time at which a new room unlocks if its creator has not configured it.
-    open_at: Instant,
+    unlock_at: Instant,
     is_stopped: bool,
     /// Whether the claim was lost while messages were awaiting commit. The next owner node delivers and acks them.
     has_lost_claim: bool,
@@ -148,7 +148,7 @@ impl RoomHandle {
 
 impl Room {
     /// Spawns the room task, which requests reports from all peers. The local relay must report on its own.
-    pub(crate) fn start(cx: &Context, shared: &Arc<Shared>, address: &Jid, claim: Box<dyn RoomClaim>) -> RoomHandle {
+    pub(crate) fn start(cx: &Context, shared: &Arc<Shared>, jid: &Jid, claim: Box<dyn RoomClaim>) -> RoomHandle {
         // Effectively bounded, because the relays limit the number of stanzas in flight.
         let (sender, events) = unbounded_channel();
         let room = Self {
@@ -157,27 +157,27 @@ impl Room {
             claim,
             events,
             resyncs: shared.resync.subscribe(),
-            state: RoomState::new(address.clone(), Config::default(), Affiliations::default()),
+            state: RoomState::new(jid.clone(), Config::default(), Affiliations::default()),
             number: None,
             takeover: None,
             late_reports: BTreeMap::new(),
             last_requests: BTreeMap::new(),
             up_to_date_nodes: BTreeSet::new(),
             lagging_nodes: Vec::new(),
-            messages: VecDeque::new(),
+            recent_origins: VecDeque::new(),
             pending: Pending::default(),
-            occupant_count: shared.counts.entry(address),
+            occupant_count: shared.counts.entry(jid),
             memory: shared.messages.add_room(),
             visits: Visits::new(&shared.visits),
-            lasting: Lasting::default(),
+            durable: DurableOccupants::default(),
             stored_sessions: Vec::new(),
             missed: Missed::default(),
             absent: AbsentMembers::default(),
-            must_read_groups: false,
+            has_stale_groups: false,
             next_tick: Instant::now() + TICK,
             empty_since: Instant::now(),
             grace_since: None,
-            open_at: Instant::now() + LOCKED_MAX,
+            unlock_at: Instant::now() + UNLOCK_TIMEOUT,
             is_stopped: false,
             has_lost_claim: false,
         };
@@ -188,7 +188,7 @@ impl Room {
     /// Runs the event loop. The handler futures are boxed to keep the mostly idle task small.
     async fn run(mut self: Box<Self>, starting: WorkGuard) {
         Box::pin(self.load()).await;
-        self.limit_messages();
+        self.trim_history();
         // Recheck the claim, since a database outage may have delayed loading for a long time.
         if self.wait_until_active().await {
             self.begin_takeover();
@@ -203,17 +203,17 @@ impl Room {
                     let work = self.cx.begin_work();
                     Box::pin(self.on_resync(notice)).await;
                     if self.is_stopped {
-                        return Box::pin(self.end(Some(work))).await;
+                        return Box::pin(self.shut_down(Some(work))).await;
                     }
                 }
                 () = sleep_until(self.next_tick) => {
                     self.next_tick = Instant::now() + TICK;
                     Box::pin(self.tick()).await;
-                    if self.is_over() {
+                    if self.should_exit() {
                         break;
                     }
                 }
-                is_stored = self.lasting.finish_write() => {
+                is_stored = self.durable.finish_write() => {
                     if is_stored {
                         self.store_occupants();
                     }
@@ -222,19 +222,19 @@ impl Room {
                     let Some(queued) = queued else { break };
                     let work = queued.work;
                     Box::pin(self.handle(queued.event)).await;
-                    if self.is_over() {
-                        return Box::pin(self.end(Some(work))).await;
+                    if self.should_exit() {
+                        return Box::pin(self.shut_down(Some(work))).await;
                     }
                 }
                 () = self.pending.ready() => drop(Box::pin(self.send_finished()).await),
             }
         }
-        Box::pin(self.settle()).await;
-        Box::pin(self.end(None)).await;
+        Box::pin(self.flush_pending()).await;
+        Box::pin(self.shut_down(None)).await;
     }
 
     /// Returns whether the room was stopped, or does not exist and has no queued events.
-    fn is_over(&self) -> bool {
+    fn should_exit(&self) -> bool {
         let is_missing = self.number.is_none() && self.takeover.is_none();
         self.is_stopped || is_missing && self.events.is_empty()
     }
@@ -251,22 +251,22 @@ impl Room {
     /// Loads the room from the database, retrying until it succeeds.
     async fn load(&mut self) {
         while let Err(error) = self.try_load().await {
-            tracing::warn!(target: "muc", room = %self.state.address, %error, "failed to load room; retrying");
+            tracing::warn!(target: "muc", room = %self.state.jid, %error, "failed to load room; retrying");
             sleep(TICK).await;
         }
     }
 
     async fn try_load(&mut self) -> Result<(), StorageError> {
-        let Some(service) = self.shared.service_at(&self.cx, self.state.address.domain()) else {
+        let Some(service) = self.shared.service_at(&self.cx, self.state.jid.domain()) else {
             return Ok(());
         };
-        let _permit = self.shared.loading.take(self.state.address.to_string(), 1).await;
-        let loaded = persist::load(self.cx.storage(), service, &self.state.address).await?;
+        let _permit = self.shared.loading.take(self.state.jid.to_string(), 1).await;
+        let loaded = persist::load(self.cx.storage(), service, &self.state.jid).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
             let rows = self.cx.storage().rooms().occupants(room.number).await?;
             self.stored_sessions = rows.into_iter().filter_map(StoredSession::decode).collect();
             self.number = Some(room.number);
-            self.messages = room.messages;
+            self.recent_origins = room.recent_origins;
             self.state = room.state;
         }
         Ok(())
@@ -280,7 +280,7 @@ impl Room {
                 ..
             }
         ) {
-            self.settle().await;
+            self.flush_pending().await;
         }
 
         match event {
@@ -299,11 +299,11 @@ impl Room {
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
             RoomEvent::Undelivered { node, deliveries } => self.missed.add_undelivered(node, deliveries),
-            RoomEvent::Forget(address) => self.state.forget(&address),
+            RoomEvent::Purge(jid) => self.state.purge(&jid),
             RoomEvent::GroupsChanged(groups) => self.on_groups_changed(groups.as_deref()).await,
-            RoomEvent::RemoveBlocked(answer) => {
+            RoomEvent::RemoveBlocked(response) => {
                 // The caller may have timed out.
-                let _ = answer.send(self.remove_blocked().await);
+                let _ = response.send(self.remove_blocked().await);
                 if self.takeover.is_none() {
                     self.delete_if_abandoned().await;
                 }
@@ -321,33 +321,35 @@ impl Room {
                 self.is_stopped = true;
             }
         }
-        self.limit_messages();
-        self.note_occupants();
+        self.trim_history();
+        self.record_occupants();
     }
 
     /// Records the current occupants for administrators and for the next owner node.
-    fn note_occupants(&mut self) {
+    fn record_occupants(&mut self) {
         if !self.is_stopped {
             self.store_occupants();
         }
         self.occupant_count.set(self.state.occupants.len());
         let is_recorded = self.shared.settings.load().visit_days > 0;
         match self.number {
-            Some(number) if is_recorded && self.takeover.is_none() => self.visits.update(&self.cx, number, &self.state.occupants),
+            Some(number) if is_recorded && self.takeover.is_none() => {
+                self.visits.update(&self.cx, number, &self.state.occupants);
+            }
             _ => self.visits.pause(),
         }
     }
 
     async fn tick(&mut self) {
-        self.settle().await;
-        self.ask_again().await;
+        self.flush_pending().await;
+        self.retry_report_requests().await;
         self.remove_overdue().await;
         self.expire_grace_period().await;
         self.refresh_groups().await;
-        self.limit_messages();
-        self.note_occupants();
-        if self.state.is_locked && self.number.is_some() && Instant::now() >= self.open_at {
-            self.open().await;
+        self.trim_history();
+        self.record_occupants();
+        if self.state.is_locked && self.number.is_some() && Instant::now() >= self.unlock_at {
+            self.unlock().await;
         }
 
         // Unloading during the grace period would restart it at the next load, and the room would never be deleted.
@@ -360,19 +362,19 @@ impl Room {
     }
 
     /// Unlocks the room with the default configuration.
-    async fn open(&mut self) {
+    async fn unlock(&mut self) {
         let after = RoomState {
             is_locked: false,
             ..self.state.clone()
         };
         let sequence = self.cx.storage().log().next_id();
         if let Err(error) = self.commit(after, sequence, Output::default(), None).await {
-            tracing::warn!(target: "muc", room = %self.state.address, ?error, "failed to unlock new room");
+            tracing::warn!(target: "muc", room = %self.state.jid, ?error, "failed to unlock new room");
         }
     }
 
     /// Releases the room and notifies all nodes, holding `_work` until that is done.
-    async fn end(self: Box<Self>, _work: Option<WorkGuard>) {
+    async fn shut_down(self: Box<Self>, _work: Option<WorkGuard>) {
         let Self {
             cx,
             shared,
@@ -386,12 +388,12 @@ impl Room {
         drop(events);
         claim.release().await;
         for node in cx.nodes() {
-            shared.send(&cx, node, &state.address, Content::NotOwner);
+            shared.send(&cx, node, &state.jid, Content::NotOwner);
         }
         let event = RelayEvent::Packet {
             node: None,
             content: Content::NotOwner,
         };
-        shared.relays.notify(&cx, &state.address, event);
+        shared.relays.notify(&cx, &state.jid, event);
     }
 }

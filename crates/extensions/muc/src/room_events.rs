@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use protocol::Jid;
-use router::{Context, content_of, is_news};
+use router::{Context, content_of, warrants_event};
 use storage::{
     NewEvent,
     events::{AffiliationData, EventData, EventType, OccupantData, RoomData, RoomMessageData},
 };
 
-use crate::{logged::Logged, state::RoomState};
+use crate::{logged::LoggedMessage, state::RoomState};
 
 fn create(cx: &Context, room: &Jid, data: &EventData) -> Option<NewEvent> {
     cx.storage().events().create(cx.host_of(room), data)
@@ -34,9 +34,9 @@ pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
 }
 
 /// Builds a `room.message` event.
-pub(crate) fn message(cx: &Context, room: &Jid, message: &Logged, is_stored: bool) -> Option<NewEvent> {
+pub(crate) fn message(cx: &Context, room: &Jid, message: &LoggedMessage, is_stored: bool) -> Option<NewEvent> {
     let (events, stanza) = (cx.storage().events(), &message.stanza);
-    if !events.are_wanted(EventType::RoomMessage) || !is_news(stanza) {
+    if !events.has_subscribers(EventType::RoomMessage) || !warrants_event(stanza) {
         return None;
     }
     let data = EventData::RoomMessage(RoomMessageData {
@@ -53,46 +53,46 @@ pub(crate) fn message(cx: &Context, room: &Jid, message: &Logged, is_stored: boo
 pub(crate) fn affiliations<'a>(
     cx: &Context,
     (before, after): (&RoomState, &RoomState),
-    addresses: impl Iterator<Item = &'a String>,
+    jids: impl Iterator<Item = &'a String>,
 ) -> Vec<NewEvent> {
-    if !cx.storage().events().are_wanted(EventType::RoomAffiliation) {
+    if !cx.storage().events().has_subscribers(EventType::RoomAffiliation) {
         return Vec::new();
     }
 
     let event = |address: &String| {
         let jid: Jid = address.parse().ok()?;
-        let affiliation = after.affiliations.of(&jid);
+        let affiliation = after.affiliations.effective(&jid);
         let data = EventData::RoomAffiliation(AffiliationData {
-            room: after.address.to_string(),
+            room: after.jid.to_string(),
             jid: address.clone(),
             affiliation: affiliation.as_str(),
         });
-        (affiliation != before.affiliations.of(&jid)).then(|| create(cx, &after.address, &data))?
+        (affiliation != before.affiliations.effective(&jid)).then(|| create(cx, &after.jid, &data))?
     };
-    addresses.filter_map(event).collect()
+    jids.filter_map(event).collect()
 }
 
 /// Builds `room.entered` and `room.left` events. Additional sessions and nickname changes produce neither.
 pub(crate) fn visits(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
     let (events, mut visits) = (cx.storage().events(), Vec::new());
-    if !events.are_wanted(EventType::RoomEntered) && !events.are_wanted(EventType::RoomLeft) {
+    if !events.has_subscribers(EventType::RoomEntered) && !events.has_subscribers(EventType::RoomLeft) {
         return visits;
     }
     let changes = after.occupants.changes_since(&before.occupants);
     let changed = changes.into_iter().flat_map(|(old, new)| old.into_iter().chain(new));
     let nicknames: BTreeMap<_, _> = changed.map(|occupant| (&occupant.user, &occupant.nick)).collect();
     for (user, nickname) in nicknames {
-        let event = match [before, after].map(|state| state.occupants.of_user(user).is_empty()) {
+        let event = match [before, after].map(|state| state.occupants.by_user(user).is_empty()) {
             [true, false] => EventData::RoomEntered,
             [false, true] => EventData::RoomLeft,
             _ => continue,
         };
         let data = event(OccupantData {
-            room: after.address.to_string(),
+            room: after.jid.to_string(),
             jid: user.to_string(),
             nickname: nickname.as_str().to_owned(),
         });
-        visits.extend(create(cx, &after.address, &data));
+        visits.extend(create(cx, &after.jid, &data));
     }
     visits
 }

@@ -12,17 +12,17 @@ use crate::Rooms;
 /// Maximum number of rooms per account, across all its sessions on this node.
 const ROOMS_MAX: usize = 1000;
 
-pub(crate) const ENTERED: Limit = Limit {
+pub(crate) const JOINED: Limit = Limit {
     name: "muc_entered",
     subject: "Rooms joined by an account, per node",
     unit: Unit::Count,
     bounds: &[("account", Bound::Fixed(ROOMS_MAX))],
-    excess: "The join is rejected.",
+    when_exceeded: "The join is rejected.",
 };
 
 impl Rooms {
     /// Returns the local rooms that `session` has joined.
-    pub(crate) fn rooms_of(&self, session: &Session) -> BTreeSet<Jid> {
+    pub(crate) fn joined_rooms(&self, session: &Session) -> BTreeSet<Jid> {
         let directed = session.directed().into_iter();
         directed
             .filter(|to| to.local().is_some() && self.has_domain(to.domain()))
@@ -39,18 +39,18 @@ impl Rooms {
             return Ok(());
         };
         let sessions = cx.local_sessions(sender);
-        let mut entered: BTreeSet<Jid> = sessions.iter().flat_map(|session| self.rooms_of(session)).collect();
+        let mut joined: BTreeSet<Jid> = sessions.iter().flat_map(|session| self.joined_rooms(session)).collect();
         // The session has already recorded the directed presence for this join.
-        entered.remove(&occupant.to_bare());
-        if entered.len() < ROOMS_MAX {
+        joined.remove(&occupant.to_bare());
+        if joined.len() < ROOMS_MAX {
             return Ok(());
         }
 
         for session in sessions.iter().filter(|session| session.jid == *sender) {
             session.remove_directed(occupant);
         }
-        ENTERED.count_refusal();
-        cx.note_excess(sender, &ENTERED);
+        JOINED.count_rejection();
+        cx.record_limit_hit(sender, &JOINED);
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "you are in too many rooms; leave one before joining another",

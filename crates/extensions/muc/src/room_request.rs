@@ -16,17 +16,17 @@ use router::Context;
 use storage::{LogId, ServerClock};
 
 use crate::{
-    behaviours::{self, Strangers},
-    logged::{Logged, Origin},
+    behaviours::{self, StrangerSlots},
+    logged::{LoggedMessage, Origin},
     notification::{Announcement, Cause, Notification},
     occupants::Occupant,
     request::{Destruction, Request},
     rights::{Privileges, Right},
     service::Shared,
     settings::Settings,
-    standing::Standing,
     state::RoomState,
-    wire::ANSWER_MAX_BYTES,
+    trust_level::TrustLevel,
+    wire::RESPONSE_MAX_BYTES,
 };
 
 /// Length of an occupant ID before hex encoding.
@@ -48,9 +48,9 @@ pub(crate) struct Facts {
     /// Whether this request created the room.
     pub(crate) is_new_room: bool,
     /// The sender's trust level. Set only for presence and invitations.
-    pub(crate) standing: Standing,
+    pub(crate) trust_level: TrustLevel,
     /// Slot usage by strangers. Set only for presence.
-    pub(crate) strangers: Strangers,
+    pub(crate) strangers: StrangerSlots,
     /// Size of the largest list that the sender's server accepts. Set only for list requests.
     pub(crate) list_bytes_max: usize,
     /// Set by a handler if the sender exceeded its own quota for a limit. Unlike the output, it survives a failed
@@ -61,7 +61,7 @@ pub(crate) struct Facts {
     /// Whether the recipient of a private message or decline has blocked the sender.
     pub(crate) is_blocked: bool,
     /// The message that the request refers to, if it had to be loaded from the database.
-    pub(crate) message: Option<Arc<Logged>>,
+    pub(crate) message: Option<Arc<LoggedMessage>>,
     /// The room's vCard, if requested.
     pub(crate) vcard: Option<Element>,
 }
@@ -94,13 +94,13 @@ pub(crate) struct Output {
     /// Stanzas to send, in order.
     pub(crate) notifications: Vec<Notification>,
     /// Message to store before any notification is sent.
-    pub(crate) message: Option<Arc<Logged>>,
+    pub(crate) message: Option<Arc<LoggedMessage>>,
     /// Message that is not stored but still produces an event.
-    pub(crate) unstored: Option<Box<Logged>>,
+    pub(crate) unstored: Option<Box<LoggedMessage>>,
     /// Set if the sender's message is broadcast, whether or not it is stored. Used for deduplication.
-    pub(crate) public: Option<Origin>,
+    pub(crate) broadcast_origin: Option<Origin>,
     /// Tombstone that replaces a retracted message in the log.
-    pub(crate) replaced: Option<Arc<Logged>>,
+    pub(crate) replaced: Option<Arc<LoggedMessage>>,
     /// vCard to store. An empty vCard deletes the current one.
     pub(crate) vcard: Option<Element>,
     pub(crate) destroyed: Option<Destruction>,
@@ -108,7 +108,7 @@ pub(crate) struct Output {
 
 /// A handler's reply to a successful request.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Reply {
     /// The request was accepted. An IQ gets an empty result.
     Done,
     Result(Element),
@@ -118,7 +118,7 @@ pub(crate) enum Answer {
 
 impl Facts {
     /// Creates the baseline facts, which suffice for requests that the room makes itself.
-    pub(crate) fn of_room(shared: &Shared, cx: &Context) -> Self {
+    pub(crate) fn new(shared: &Shared, cx: &Context) -> Self {
         Self {
             settings: shared.settings.load_full(),
             key: Arc::clone(&shared.key),
@@ -131,8 +131,8 @@ impl Facts {
             node: cx.node(),
             origin: None,
             is_new_room: false,
-            standing: Standing::Moderator,
-            strangers: Strangers::default(),
+            trust_level: TrustLevel::Moderator,
+            strangers: StrangerSlots::default(),
             list_bytes_max: usize::MAX,
             exceeded: OnceLock::new(),
             invitees: BTreeMap::new(),
@@ -149,26 +149,26 @@ impl<'a> RoomRequest<'a> {
     /// # Errors
     /// Returns the stanza error to bounce. The room state may be partially modified and must be discarded.
     pub(crate) fn run(mut self, request: Request) -> Result<Output, StanzaError> {
-        let answer = behaviours::handle(&mut self, request)?;
+        let response = behaviours::handle(&mut self, request)?;
         let is_request = matches!(self.stanza.kind, Kind::Iq(kind) if kind.is_request());
-        let payload = match answer {
-            Answer::Done => None,
-            Answer::Result(payload) => Some(payload),
-            Answer::Forwarded => return Ok(self.output),
+        let payload = match response {
+            Reply::Done => None,
+            Reply::Result(payload) => Some(payload),
+            Reply::Forwarded => return Ok(self.output),
         };
         if is_request {
             let result = self.stanza.result(payload.as_ref());
-            if result.size() > ANSWER_MAX_BYTES {
+            if result.size() > RESPONSE_MAX_BYTES {
                 let text = "the list is too long for a single response";
-                return Err(StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Cancel));
+                return Err(StanzaError::with_text(Condition::ResourceConstraint, text).with_type(ErrorType::Cancel));
             }
-            self.tell(self.sender, result);
+            self.send_to(self.sender, result);
         }
         Ok(self.output)
     }
 
     /// Creates the context for a change that the room initiates. `stanza` is synthetic and must have a `from`.
-    pub(crate) fn of_room(room: &'a mut RoomState, stanza: &'a Stanza, now: LogId, facts: &'a Facts) -> Self {
+    pub(crate) fn internal(room: &'a mut RoomState, stanza: &'a Stanza, now: LogId, facts: &'a Facts) -> Self {
         Self {
             room,
             sender: stanza.from.as_ref().expect("internal stanza has a sender"),
@@ -201,36 +201,36 @@ impl<'a> RoomRequest<'a> {
     /// # Errors
     /// Returns `not-acceptable` if the sender is not in the room.
     pub(crate) fn occupant(&self) -> Result<Arc<Occupant>, StanzaError> {
-        let occupant = self.room.occupants.of(self.sender).cloned();
+        let occupant = self.room.occupants.by_session(self.sender).cloned();
         occupant.ok_or_else(|| StanzaError::with_text(Condition::NotAcceptable, "you are not in this room"))
     }
 
     /// Returns the sender's nickname, or `None` if the sender is not in the room.
     pub(crate) fn actor(&self) -> Option<String> {
-        let occupant = self.room.occupants.of(self.sender);
+        let occupant = self.room.occupants.by_session(self.sender);
         occupant.map(|occupant| occupant.nick.as_str().to_owned())
     }
 
     /// Sends a stanza to a single JID.
-    pub(crate) fn tell(&mut self, to: &Jid, stanza: Stanza) {
+    pub(crate) fn send_to(&mut self, to: &Jid, stanza: Stanza) {
         self.output
             .notifications
-            .push(Notification::to_these(stanza, vec![to.clone()]));
+            .push(Notification::directed(stanza, vec![to.clone()]));
     }
 
     /// Sends a stanza to all sessions of an occupant.
-    pub(crate) fn tell_occupant(&mut self, occupant: &Occupant, stanza: Stanza) {
+    pub(crate) fn send_to_occupant(&mut self, occupant: &Occupant, stanza: Stanza) {
         self.output
             .notifications
-            .push(Notification::to_these(stanza, occupant.jids()));
+            .push(Notification::directed(stanza, occupant.jids()));
     }
 
     /// Forwards a stanza to recipients that the sender chose. While queued for a remote server, it counts against the
     /// sender's quota.
-    pub(crate) fn pass_on(&mut self, to: Vec<Jid>, stanza: Stanza) {
+    pub(crate) fn forward(&mut self, to: Vec<Jid>, stanza: Stanza) {
         self.output.notifications.push(Notification {
             initiator: Some(self.sender.clone()),
-            ..Notification::to_these(stanza, to)
+            ..Notification::directed(stanza, to)
         });
     }
 
@@ -243,7 +243,10 @@ impl<'a> RoomRequest<'a> {
         let nick = occupant.nick.clone();
         let occupants = Arc::make_mut(&mut self.room.occupants);
         occupants.put(occupant);
-        occupants.named(nick.as_str()).expect("occupant was just inserted").clone()
+        occupants
+            .by_nick(nick.as_str())
+            .expect("occupant was just inserted")
+            .clone()
     }
 
     /// Removes an occupant and all its sessions without sending any presence.
@@ -252,12 +255,12 @@ impl<'a> RoomRequest<'a> {
     }
 
     /// Broadcasts an occupant's presence to the other occupants, unless its role is hidden.
-    pub(crate) fn tell_others(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause) {
+    pub(crate) fn notify_others(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause) {
         if self.room.is_visible(occupant.role) {
             let announcement = Announcement { occupant, kind, cause };
             let mut notifications = announcement.to_others(self.room);
             for notification in &mut notifications {
-                self.repeat_id(occupant, &mut notification.stanza);
+                self.reflect_id(occupant, &mut notification.stanza);
             }
             self.output.notifications.extend(notifications);
         }
@@ -274,16 +277,16 @@ impl<'a> RoomRequest<'a> {
     }
 
     /// Sends an occupant its self-presence with the additional status `codes`.
-    pub(crate) fn tell_self(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause, codes: &[u16]) {
+    pub(crate) fn notify_self(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause, codes: &[u16]) {
         let announcement = Announcement { occupant, kind, cause };
         let mut stanza = announcement.for_self(self.room, codes);
-        self.repeat_id(occupant, &mut stanza);
-        self.tell_occupant(occupant, stanza);
+        self.reflect_id(occupant, &mut stanza);
+        self.send_to_occupant(occupant, stanza);
     }
 
     /// Copies the request's ID to `presence` if the request is a presence from `occupant` (XEP-0045 §7.2.2). Libraries
     /// such as Smack wait for that ID.
-    pub(crate) fn repeat_id(&self, occupant: &Occupant, presence: &mut Stanza) {
+    pub(crate) fn reflect_id(&self, occupant: &Occupant, presence: &mut Stanza) {
         let is_presence = matches!(
             self.stanza.kind,
             Kind::Presence(PresenceType::Available | PresenceType::Unavailable)
@@ -303,13 +306,13 @@ impl<'a> RoomRequest<'a> {
         if was_visible && !self.room.is_visible(role) {
             self.hide(&changed, cause);
         }
-        self.tell_others(&changed, PresenceType::Available, cause);
-        self.tell_self(&changed, PresenceType::Available, cause, &[]);
+        self.notify_others(&changed, PresenceType::Available, cause);
+        self.notify_self(&changed, PresenceType::Available, cause, &[]);
     }
 
     /// Returns the user's occupant ID (XEP-0421), which differs between rooms and does not reveal the real JID.
     pub(crate) fn occupant_id(&self, user: &Jid) -> Arc<str> {
-        occupant_id(&self.facts.key, &self.room.address, user)
+        occupant_id(&self.facts.key, &self.room.jid, user)
     }
 }
 

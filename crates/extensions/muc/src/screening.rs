@@ -13,7 +13,7 @@ use crate::{
     Rooms,
     administration::ADMINISTRATION,
     request::{IqRequest, MessageRequest, Request},
-    room_request::Answer,
+    room_request::Reply,
     state::RoomState,
 };
 
@@ -24,43 +24,43 @@ pub(crate) async fn final_recipients(rooms: &Rooms, cx: &Context, stanza: &Stanz
     };
     let room = to.to_bare();
     let nick = match Request::decode(stanza, &room)? {
-        Request::Message(MessageRequest::WritePrivately(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => nick,
+        Request::Message(MessageRequest::Private(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => nick,
         Request::Message(MessageRequest::Invite(all)) => return Ok(all.into_iter().map(|it| it.to).collect()),
-        Request::Message(MessageRequest::Decline(answer)) => return Ok(vec![answer.to]),
+        Request::Message(MessageRequest::Decline(response)) => return Ok(vec![response.to]),
         _ => return Ok(Vec::new()),
     };
 
     let query = Element::new("resolve", ADMINISTRATION)
         .attr("sender", sender)
         .attr("nick", nick);
-    let answer = match rooms.administer(cx, &room, IqType::Set, &query).await {
-        Ok(answer) => answer,
-        Err(RequestError::Refused(error)) => return Err(error),
+    let response = match rooms.administer(cx, &room, IqType::Set, &query).await {
+        Ok(response) => response,
+        Err(RequestError::Rejected(error)) => return Err(error),
         Err(RequestError::Timeout | RequestError::TooMany) => None,
     };
-    let user = answer.and_then(|answer| answer.get("jid")?.parse::<Jid>().ok());
+    let user = response.and_then(|response| response.get("jid")?.parse::<Jid>().ok());
     Ok(vec![user.ok_or_else(|| {
         try_again("the room did not respond; try again later")
     })?])
 }
 
 /// Handles the query sent by [`final_recipients`], failing with the same errors as the private message itself would.
-pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Answer, StanzaError> {
-    if room.occupants.of(sender).is_none() {
+pub(crate) fn resolve(room: &RoomState, sender: &Jid, nick: &str) -> Result<Reply, StanzaError> {
+    if room.occupants.by_session(sender).is_none() {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "you are not in this room",
         ));
     }
     let missing = || StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname");
-    let occupant = room.occupants.named(nick).ok_or_else(missing)?;
-    Ok(Answer::Result(
+    let occupant = room.occupants.by_nick(nick).ok_or_else(missing)?;
+    Ok(Reply::Result(
         Element::new("resolved", ADMINISTRATION).attr("jid", &occupant.user),
     ))
 }
 
 /// Returns the JID whose limits a request counts against. A nickname lookup is charged to the user it is made for.
-pub(crate) fn accountable<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
+pub(crate) fn payer<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
     match request {
         Request::Iq(IqRequest::Resolve { sender: user, .. }) => user,
         _ => sender,
@@ -70,7 +70,7 @@ pub(crate) fn accountable<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid 
 /// Rejects a stanza addressed to a nickname if the hooks approved it for a user other than the current holder.
 pub(crate) fn check_recipient(room: &RoomState, stanza: &Stanza, screened: &[Jid]) -> Result<(), StanzaError> {
     let nick = stanza.to.as_ref().and_then(Jid::resource);
-    match nick.and_then(|nick| room.occupants.named(nick)) {
+    match nick.and_then(|nick| room.occupants.by_nick(nick)) {
         Some(holder) if !screened.is_empty() && !screened.contains(&holder.user) => {
             Err(try_again("this nickname now belongs to a different user"))
         }
@@ -79,5 +79,5 @@ pub(crate) fn check_recipient(room: &RoomState, stanza: &Stanza, screened: &[Jid
 }
 
 fn try_again(text: &'static str) -> StanzaError {
-    StanzaError::with_text(Condition::RecipientUnavailable, text).of_type(ErrorType::Wait)
+    StanzaError::with_text(Condition::RecipientUnavailable, text).with_type(ErrorType::Wait)
 }

@@ -29,7 +29,7 @@ use crate::{
     absent,
     arrival::is_arrival,
     directory,
-    lasting::is_remote,
+    durable::is_remote,
     lookups::RoomArchive,
     message_memory::MessageMemory,
     occupant_counts::CountTable,
@@ -41,7 +41,7 @@ use crate::{
     room::RoomResync,
     screening,
     settings::LiveSettings,
-    standing::counts_by_domain,
+    trust_level::is_limited_by_domain,
     unloaded,
     visits::VisitLog,
     wire::{Content, Message, Packet, Report, STANZA_MAX_BYTES, Update},
@@ -56,7 +56,7 @@ const PAGE_SIZE: u32 = 500;
 /// Maximum number of concurrent room loads. Each can briefly use several megabytes.
 const LOADING_MAX: usize = 8;
 /// Maximum number of concurrent room loads for a single sender.
-const LOADING_SHARE: usize = 2;
+const LOADING_PER_SENDER: usize = 2;
 /// Time to wait for rooms to report how many blocked occupants they removed. Slower rooms still remove theirs.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -66,9 +66,9 @@ pub(crate) const LOADING: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("node", Bound::Fixed(LOADING_MAX)),
-        ("account or remote domain", Bound::Fixed(LOADING_SHARE)),
+        ("account or remote domain", Bound::Fixed(LOADING_PER_SENDER)),
     ],
-    excess: "The stanza waits.",
+    when_exceeded: "The stanza waits.",
 };
 
 /// Handle to the MUC service for all virtual hosts. Clones share the same rooms.
@@ -79,12 +79,12 @@ struct Inner {
     shared: Arc<Shared>,
     resync_registration: Once,
     /// The MUC domains registered with the router.
-    domains: Mutex<BTreeMap<String, (Served, Registration)>>,
+    domains: Mutex<BTreeMap<String, (ServiceDomain, Registration)>>,
 }
 
 /// The host and settings of one MUC domain.
 #[derive(Clone)]
-struct Served {
+struct ServiceDomain {
     host: String,
     /// `None` for the host's main service.
     config: Option<RoomServiceConfig>,
@@ -149,9 +149,9 @@ impl Rooms {
             archive: OnceLock::new(),
             relays: Relays::default(),
             resync: Arc::default(),
-            queue: Queue::of_node(),
+            queue: Queue::for_node(),
             rates: Rates::default(),
-            loading: Budget::new(&LOADING, LOADING_MAX, LOADING_SHARE),
+            loading: Budget::new(&LOADING, LOADING_MAX, LOADING_PER_SENDER),
             counts: CountTable::default(),
             messages: MessageMemory::default(),
             list_growth: tokio::sync::Mutex::default(),
@@ -184,25 +184,27 @@ impl Rooms {
 
         let settings = shared.settings.load_full();
         let hosts = router.hosts().list();
-        let served = |host: &String, config| Served {
+        let served = |host: &String, config| ServiceDomain {
             host: host.clone(),
             config,
         };
-        let further = router.hosts().room_services();
-        let further = further
+        let additional = router.hosts().room_services();
+        let additional = additional
             .iter()
             .map(|(domain, (host, config))| (domain.clone(), served(host, Some(config.clone()))));
         let main = hosts
             .iter()
             .filter_map(|host| Some((settings.domain_of(host)?, served(host, None))));
-        let wanted: BTreeMap<String, Served> = further.chain(main).collect();
+        let wanted: BTreeMap<String, ServiceDomain> = additional.chain(main).collect();
 
         let mut domains = self.0.domains.lock();
         let removed = domains.extract_if(.., |domain, _| !wanted.contains_key(domain));
-        for (domain, (Served { host, .. }, _registration)) in removed.collect::<Vec<_>>() {
+        for (domain, (ServiceDomain { host, .. }, _registration)) in removed.collect::<Vec<_>>() {
             shared.relays.stop_domain(&cx, &domain);
-            if !hosts.contains(&host) && let Ok(host) = host.parse::<Jid>() {
-                shared.relays.notify_all(&cx, || RelayEvent::Forget(host.clone()));
+            if !hosts.contains(&host)
+                && let Ok(host) = host.parse::<Jid>()
+            {
+                shared.relays.notify_all(&cx, || RelayEvent::Purge(host.clone()));
             }
         }
 
@@ -245,19 +247,19 @@ impl Rooms {
     pub async fn clean_up(&self, cx: &Context) -> Result<(), StorageError> {
         let shared = &self.0.shared;
         let reserved_since = cx.storage().cutoff_days(shared.settings.load().reserved_days);
-        cx.storage().rooms().delete_remains(reserved_since).await?;
+        cx.storage().rooms().purge_destroyed(reserved_since).await?;
         let visits_since = cx.storage().cutoff_days(shared.settings.load().visit_days);
         cx.storage().rooms().delete_visits(visits_since).await?;
         let domains: Vec<String> = self.0.domains.lock().keys().cloned().collect();
         for domain in domains {
             for list in [RoomList::Occupied, RoomList::Temporary] {
-                self.check_rooms(cx, &domain, list).await?;
+                self.start_orphaned_rooms(cx, &domain, list).await?;
             }
         }
         Ok(())
     }
 
-    async fn check_rooms(&self, cx: &Context, domain: &str, list: RoomList) -> Result<(), StorageError> {
+    async fn start_orphaned_rooms(&self, cx: &Context, domain: &str, list: RoomList) -> Result<(), StorageError> {
         let shared = &self.0.shared;
         let Some(service) = shared.service_at(cx, domain) else {
             return Ok(());
@@ -272,11 +274,11 @@ impl Rooms {
             let Some(end) = rooms.last() else { return Ok(()) };
             last.clone_from(&end.name);
             for room in rooms {
-                let Ok(address) = Jid::from_parts(Some(room.name.as_str()), domain, None) else {
+                let Ok(jid) = Jid::from_parts(Some(room.name.as_str()), domain, None) else {
                     continue;
                 };
-                if shared.ownership.owner(address.as_str()).is_none() {
-                    shared.relays.send(cx, shared, &address, RelayEvent::Check);
+                if shared.ownership.owner(jid.as_str()).is_none() {
+                    shared.relays.send(cx, shared, &jid, RelayEvent::EnsureOwner);
                 }
             }
         }
@@ -315,13 +317,13 @@ impl Rooms {
     /// Removes blocklisted users from the rooms that this node owns. Returns the number of occupants removed.
     pub(crate) async fn remove_blocked(&self, cx: &Context) -> u64 {
         // Effectively bounded, because each room replies once.
-        let (answer, mut answers) = unbounded_channel();
+        let (response, mut responses) = unbounded_channel();
         let relays = &self.0.shared.relays;
-        relays.notify_all(cx, || RelayEvent::RemoveBlocked(answer.clone()));
-        drop(answer);
+        relays.notify_all(cx, || RelayEvent::RemoveBlocked(response.clone()));
+        drop(response);
         let mut removed = 0;
         let counting = async {
-            while let Some(count) = answers.recv().await {
+            while let Some(count) = responses.recv().await {
                 removed += count;
             }
         };
@@ -330,7 +332,7 @@ impl Rooms {
     }
 
     /// Removes a deleted account from all loaded rooms across the cluster.
-    pub(crate) fn forget(&self, cx: &Context, account: &Jid) {
+    pub(crate) fn purge_account(&self, cx: &Context, account: &Jid) {
         let message = Message::Forget(account.clone());
         for node in cx.nodes() {
             // A peer that misses this message has failed or is about to.
@@ -339,7 +341,7 @@ impl Rooms {
         self.0
             .shared
             .relays
-            .notify_all(cx, || RelayEvent::Forget(account.clone()));
+            .notify_all(cx, || RelayEvent::Purge(account.clone()));
     }
 
     /// Notifies this node's rooms that groups have changed. There may be thousands of rooms, so a single query serves
@@ -375,8 +377,8 @@ impl Shared {
         if let Some(host) = main.and_then(|rest| cx.hosts().id(rest.strip_prefix('.')?)) {
             return Some(host.into());
         }
-        let further = cx.hosts().room_services();
-        let (host, config) = further.get(domain)?;
+        let additional = cx.hosts().room_services();
+        let (host, config) = additional.get(domain)?;
         Some(RoomService {
             host: cx.hosts().id(host)?,
             subdomain: config.subdomain.clone(),
@@ -397,7 +399,7 @@ impl Shared {
 
     /// Passes a peer's packet to the room's relay, or replies directly if this node has none.
     fn receive_packet(self: &Arc<Self>, cx: &Context, node: u64, Packet { room, content }: Packet) {
-        let answer = match &content {
+        let response = match &content {
             // An update may be for a session that has just moved here, so start a relay if necessary.
             Content::Update(_) => {
                 let event = RelayEvent::Packet {
@@ -418,9 +420,9 @@ impl Shared {
             content,
         };
         if !self.relays.notify(cx, &room, event)
-            && let Some(answer) = answer
+            && let Some(response) = response
         {
-            self.send(cx, node, &room, answer);
+            self.send(cx, node, &room, response);
         }
     }
 }
@@ -466,7 +468,7 @@ impl Service for Rooms {
         if is_join {
             self.check_room_limit(cx, &flow.stanza)?;
         }
-        if !is_running && !is_join && unloaded::answer(cx, shared, &room, &flow.stanza).await {
+        if !is_running && !is_join && unloaded::handle(cx, shared, &room, &flow.stanza).await {
             return Ok(());
         }
 
@@ -475,14 +477,17 @@ impl Service for Rooms {
             let text = "the stanza is too large for a room";
             return Err(StanzaError::with_text(Condition::PolicyViolation, text));
         }
-        if !is_running && counts_by_domain(cx, from) {
-            shared.rates.of_start(cx.trust_policy().origin(from)).pay(cx, from)?;
+        if !is_running && is_limited_by_domain(cx, from) {
+            shared
+                .rates
+                .start_costs(cx.trust_policy().origin(from))
+                .charge(cx, from)?;
         }
 
         let is_from_room = from.local().is_some() && self.has_domain(from.domain());
-        let entering = (is_join && is_remote(cx, from)).then(|| from.clone());
+        let joining = (is_join && is_remote(cx, from)).then(|| from.clone());
         let reserved = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
-        if let Some(session) = entering {
+        if let Some(session) = joining {
             withdraw_removal(cx, room.clone(), session);
         }
         shared.relays.send_stanza(cx, shared, &room, flow, reserved);
@@ -493,7 +498,7 @@ impl Service for Rooms {
         screening::final_recipients(self, cx, stanza).await
     }
 
-    fn has_rooms_of(&self, domain: &str, host: &str) -> bool {
+    fn is_main_room_service(&self, domain: &str, host: &str) -> bool {
         let domains = self.0.domains.lock();
         domains
             .get(domain)
@@ -520,11 +525,8 @@ impl Service for Rooms {
     async fn node_message(&self, cx: &Context, node: u64, message: Bytes) {
         match base::rpc::decode(node, &message) {
             Some(Message::Room(packet)) => self.0.shared.receive_packet(cx, node, packet),
-            Some(Message::Forget(address)) => {
-                self.0
-                    .shared
-                    .relays
-                    .notify_all(cx, || RelayEvent::Forget(address.clone()));
+            Some(Message::Forget(jid)) => {
+                self.0.shared.relays.notify_all(cx, || RelayEvent::Purge(jid.clone()));
             }
             Some(Message::Entering { room, session }) => cx.withdraw_removal(&room, &session),
             None => {}

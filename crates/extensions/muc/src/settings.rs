@@ -116,7 +116,7 @@ pub struct RoomDefaults {
     /// When disabled, only moderators can see occupants' real JIDs.
     #[property("muc.default_non_anonymous", "New rooms show real JIDs to all occupants")]
     #[effects(none)]
-    pub shows_addresses: bool,
+    pub shows_real_jids: bool,
     /// Lets users retrieve earlier messages from the archive (MAM).
     #[property("muc.default_archived", "Archive messages in new rooms")]
     #[effects(none)]

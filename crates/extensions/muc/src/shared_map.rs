@@ -3,20 +3,20 @@
 use std::{borrow::Borrow, sync::Arc};
 
 /// Maximum number of entries per chunk. Modifying a shared chunk copies it.
-const PART_MAX: usize = 128;
+const CHUNK_MAX: usize = 128;
 
 /// A map that is sorted by key and cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct SharedMap<K, V> {
     /// Consecutive, non-empty runs of the sorted entries.
-    parts: Vec<Arc<Vec<(K, V)>>>,
+    chunks: Vec<Arc<Vec<(K, V)>>>,
     len: usize,
 }
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
         Self {
-            parts: Vec::new(),
+            chunks: Vec::new(),
             len: 0,
         }
     }
@@ -31,28 +31,28 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let part = self.parts.get(self.part_of(key))?;
-        let position = find(part, key).ok()?;
-        Some(&part[position].1)
+        let chunk = self.chunks.get(self.chunk_index(key))?;
+        let position = find(chunk, key).ok()?;
+        Some(&chunk[position].1)
     }
 
     /// Inserts an entry, replacing any with the same key.
     pub(crate) fn insert(&mut self, key: K, value: V) {
-        if self.parts.is_empty() {
-            self.parts.push(Arc::default());
+        if self.chunks.is_empty() {
+            self.chunks.push(Arc::default());
         }
-        let number = self.part_of(&key);
-        let part = Arc::make_mut(&mut self.parts[number]);
-        match find(part, &key) {
-            Ok(position) => part[position].1 = value,
+        let index = self.chunk_index(&key);
+        let chunk = Arc::make_mut(&mut self.chunks[index]);
+        match find(chunk, &key) {
+            Ok(position) => chunk[position].1 = value,
             Err(position) => {
-                part.insert(position, (key, value));
+                chunk.insert(position, (key, value));
                 self.len += 1;
             }
         }
-        if part.len() > PART_MAX {
-            let rest = part.split_off(PART_MAX / 2);
-            self.parts.insert(number + 1, Arc::new(rest));
+        if chunk.len() > CHUNK_MAX {
+            let rest = chunk.split_off(CHUNK_MAX / 2);
+            self.chunks.insert(index + 1, Arc::new(rest));
         }
     }
 
@@ -60,13 +60,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let number = self.part_of(key);
-        let part = self.parts.get_mut(number)?;
-        let position = find(part, key).ok()?;
-        let part = Arc::make_mut(part);
-        let (_, value) = part.remove(position);
-        if part.is_empty() {
-            self.parts.remove(number);
+        let index = self.chunk_index(key);
+        let chunk = self.chunks.get_mut(index)?;
+        let position = find(chunk, key).ok()?;
+        let chunk = Arc::make_mut(chunk);
+        let (_, value) = chunk.remove(position);
+        if chunk.is_empty() {
+            self.chunks.remove(index);
         }
         self.len -= 1;
         Some(value)
@@ -74,7 +74,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Iterates over all entries in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
-        self.parts.iter().flat_map(|chunk| chunk.iter())
+        self.chunks.iter().flat_map(|chunk| chunk.iter())
     }
 
     /// Iterates over the entries whose keys are greater than or equal to `key`.
@@ -82,29 +82,29 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let index = self.part_of(key);
-        let first = self.parts.get(index);
+        let index = self.chunk_index(key);
+        let first = self.chunks.get(index);
         let offset = first.map_or(0, |chunk| find(chunk, key).unwrap_or_else(|position| position));
-        let chunks = self.parts.iter().skip(index);
+        let chunks = self.chunks.iter().skip(index);
         chunks.flat_map(|chunk| chunk.iter()).skip(offset)
     }
 
     /// Returns the index of the chunk that contains `key`, or that it would be inserted into.
-    fn part_of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
+    fn chunk_index<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
     {
-        let begins_before = |part: &Arc<Vec<(K, V)>>| {
-            let first = part.first();
+        let begins_before = |chunk: &Arc<Vec<(K, V)>>| {
+            let first = chunk.first();
             first.is_none_or(|(first, _)| key.cmp(first.borrow()).is_ge())
         };
-        self.parts.partition_point(begins_before).saturating_sub(1)
+        self.chunks.partition_point(begins_before).saturating_sub(1)
     }
 }
 
 /// Returns the position of `key` in a chunk, or its insertion point as the error.
-fn find<K: Borrow<Q>, V, Q: Ord + ?Sized>(part: &[(K, V)], key: &Q) -> Result<usize, usize> {
-    part.binary_search_by(|(own, _)| key.cmp(own.borrow()).reverse())
+fn find<K: Borrow<Q>, V, Q: Ord + ?Sized>(chunk: &[(K, V)], key: &Q) -> Result<usize, usize> {
+    chunk.binary_search_by(|(own, _)| key.cmp(own.borrow()).reverse())
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn it_has_the_same_entries_as_a_usual_map_and_copies_stay_as_they_are() {
+    fn matches_btree_map_and_clones_are_isolated() {
         let (mut map, mut expected) = (SharedMap::<u32, u32>::default(), BTreeMap::<u32, u32>::new());
         let mut copies = Vec::new();
         for step in 0..20_000_u32 {

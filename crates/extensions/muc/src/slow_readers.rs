@@ -20,7 +20,7 @@ pub(crate) const UNREAD: Limit = Limit {
     subject: "Unread stanzas queued for a room occupant",
     unit: Unit::Bytes,
     bounds: &[("session", Bound::Fixed(UNREAD_BYTES_MAX))],
-    excess: "The client is removed from the room but keeps its session. This also happens when its inbox reaches 7/8 \
+    when_exceeded: "The client is removed from the room but keeps its session. This also happens when its inbox reaches 7/8 \
          of the stanza limit.",
 };
 
@@ -48,7 +48,7 @@ impl SlowReaders {
 
     /// Suspends delivery to `client` until the removal `request` has been handled.
     pub(crate) fn add(&mut self, client: Jid, request: i64) {
-        UNREAD.count_refusal();
+        UNREAD.count_rejection();
         self.leaving.insert(client, request);
     }
 
@@ -69,7 +69,7 @@ pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     let mut sessions = sessions.iter().filter(|session| session.jid == *client);
     sessions.any(|session| {
         let inbox = &session.inbox;
-        inbox.waiting_bytes() >= UNREAD_BYTES_MAX || inbox.has_too_many()
+        inbox.waiting_bytes() >= UNREAD_BYTES_MAX || inbox.is_nearly_full()
     })
 }
 
@@ -83,5 +83,5 @@ pub(crate) fn removal(client: &Jid, room: &Jid) -> Stanza {
 /// Returns whether a stanza from a local client is a [`removal`].
 pub(crate) fn is_removal(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Error)
-        && StanzaError::of(stanza).is_some_and(|error| error.condition == Condition::ResourceConstraint)
+        && StanzaError::from_stanza(stanza).is_some_and(|error| error.condition == Condition::ResourceConstraint)
 }

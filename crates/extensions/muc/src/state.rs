@@ -12,9 +12,9 @@ use storage::LogId;
 use crate::{
     administration::is_service,
     affiliations::Affiliations,
-    behaviours::Pauses,
+    behaviours::Cooldowns,
     config::Config,
-    logged::{Logged, is_subject_change},
+    logged::{LoggedMessage, is_subject_change},
     occupants::{Occupant, Occupants},
     rights::{Privileges, Right},
 };
@@ -27,7 +27,7 @@ pub(crate) const MESSAGES_MAX_BYTES: usize = 1 << 20;
 /// A copy-on-write snapshot of a room.
 #[derive(Debug, Clone)]
 pub(crate) struct RoomState {
-    pub(crate) address: Jid,
+    pub(crate) jid: Jid,
     pub(crate) config: Arc<Config>,
     /// Whether the room is awaiting its initial configuration, during which only its creator may join (XEP-0045
     /// §10.1.1).
@@ -35,30 +35,30 @@ pub(crate) struct RoomState {
     pub(crate) affiliations: Arc<Affiliations>,
     pub(crate) occupants: Arc<Occupants>,
     /// The most recent subject change.
-    pub(crate) subject: Option<Arc<Logged>>,
-    pub(crate) messages: Arc<Messages>,
+    pub(crate) subject: Option<Arc<LoggedMessage>>,
+    pub(crate) messages: Arc<HistoryCache>,
     /// Hash of the room's avatar (XEP-0486). The image itself stays in the database.
     pub(crate) avatar_hash: Option<Arc<str>>,
     /// Users who must wait before their next message (XEP-0500).
-    pub(crate) message_pauses: Arc<Pauses>,
+    pub(crate) message_cooldowns: Arc<Cooldowns>,
     /// Visitors who must wait before requesting voice again.
-    pub(crate) voice_request_pauses: Arc<Pauses>,
+    pub(crate) voice_request_cooldowns: Arc<Cooldowns>,
 }
 
 /// A room's most recent messages, including subject changes, oldest first.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Messages {
-    queue: VecDeque<Arc<Logged>>,
+pub(crate) struct HistoryCache {
+    queue: VecDeque<Arc<LoggedMessage>>,
     bytes: usize,
     /// Whether messages were evicted to free memory for other rooms.
-    is_shortened: bool,
+    is_trimmed: bool,
 }
 
 impl RoomState {
     /// Creates an unlocked room with no occupants or history.
-    pub(crate) fn new(address: Jid, config: Config, affiliations: Affiliations) -> Self {
+    pub(crate) fn new(jid: Jid, config: Config, affiliations: Affiliations) -> Self {
         Self {
-            address,
+            jid,
             config: Arc::new(config),
             is_locked: false,
             affiliations: Arc::new(affiliations),
@@ -66,23 +66,26 @@ impl RoomState {
             subject: None,
             messages: Arc::default(),
             avatar_hash: None,
-            message_pauses: Arc::default(),
-            voice_request_pauses: Arc::default(),
+            message_cooldowns: Arc::default(),
+            voice_request_cooldowns: Arc::default(),
         }
     }
 
     /// Returns the role and affiliation for a real JID. The MUC service, which acts for server administrators, counts
     /// as an owner.
     pub(crate) fn privileges(&self, user: &Jid) -> Privileges {
-        if is_service(user, &self.address) {
+        if is_service(user, &self.jid) {
             return Privileges {
                 role: Role::None,
                 affiliation: Affiliation::Owner,
             };
         }
         Privileges {
-            role: self.occupants.of(user).map_or(Role::None, |occupant| occupant.role),
-            affiliation: self.affiliations.of(user),
+            role: self
+                .occupants
+                .by_session(user)
+                .map_or(Role::None, |occupant| occupant.role),
+            affiliation: self.affiliations.effective(user),
         }
     }
 
@@ -90,7 +93,7 @@ impl RoomState {
     pub(crate) fn privileges_of(&self, occupant: &Occupant) -> Privileges {
         Privileges {
             role: occupant.role,
-            affiliation: self.affiliations.of(&occupant.user),
+            affiliation: self.affiliations.effective(&occupant.user),
         }
     }
 
@@ -113,8 +116,8 @@ impl RoomState {
     }
 
     /// Returns whether `viewer` can see other occupants' real JIDs.
-    pub(crate) fn sees_addresses(&self, viewer: &Occupant) -> bool {
-        self.privileges_of(viewer).may(Right::SeeAddresses, &self.config)
+    pub(crate) fn sees_real_jids(&self, viewer: &Occupant) -> bool {
+        self.privileges_of(viewer).may(Right::SeeRealJids, &self.config)
     }
 
     /// Returns whether the presence of occupants with this role is broadcast.
@@ -123,7 +126,7 @@ impl RoomState {
     }
 
     /// Adds a message to the history cache, and updates the subject if the message changes it.
-    pub(crate) fn remember(&mut self, message: Arc<Logged>) {
+    pub(crate) fn add_message(&mut self, message: Arc<LoggedMessage>) {
         if is_subject_change(&message.stanza) {
             self.subject = Some(message.clone());
         }
@@ -131,21 +134,21 @@ impl RoomState {
     }
 
     /// Removes the affiliations and hats of a deleted account or domain. The affected sessions leave on their own.
-    pub(crate) fn forget(&mut self, address: &Jid) {
-        Arc::make_mut(&mut self.affiliations).forget(address);
+    pub(crate) fn purge(&mut self, jid: &Jid) {
+        Arc::make_mut(&mut self.affiliations).purge(jid);
         if !self.config.hats.is_empty() {
-            Arc::make_mut(&mut self.config).hats.forget(address);
+            Arc::make_mut(&mut self.config).hats.purge(jid);
         }
     }
 }
 
-impl Messages {
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Logged>> {
+impl HistoryCache {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<LoggedMessage>> {
         self.queue.iter()
     }
 
     /// Replaces a retracted message with its tombstone, if it is cached.
-    pub(crate) fn replace(&mut self, message: Arc<Logged>) {
+    pub(crate) fn replace(&mut self, message: Arc<LoggedMessage>) {
         if let Some(old) = self.queue.iter_mut().find(|old| old.id == message.id) {
             self.bytes = self.bytes + message.stanza.size() - old.stanza.size();
             *old = message;
@@ -159,13 +162,13 @@ impl Messages {
     }
 
     /// Evicts the messages older than `before` after they have been deleted.
-    pub(crate) fn forget(&mut self, before: LogId) {
+    pub(crate) fn evict_before(&mut self, before: LogId) {
         self.queue.retain(|message| message.id >= before);
         self.bytes = self.queue.iter().map(|message| message.stanza.size()).sum();
     }
 
     /// Appends a message, evicting the oldest ones if the cache is full.
-    pub(crate) fn push(&mut self, message: Arc<Logged>) {
+    pub(crate) fn push(&mut self, message: Arc<LoggedMessage>) {
         self.bytes += message.stanza.size();
         self.queue.push_back(message);
         self.remove_oldest(MESSAGES_MAX_BYTES);
@@ -175,14 +178,14 @@ impl Messages {
         self.bytes
     }
 
-    /// Returns whether [`Messages::shorten`] has evicted messages.
-    pub(crate) fn is_shortened(&self) -> bool {
-        self.is_shortened
+    /// Returns whether [`HistoryCache::trim`] has evicted messages.
+    pub(crate) fn is_trimmed(&self) -> bool {
+        self.is_trimmed
     }
 
     /// Evicts the oldest messages until at most `max_bytes` remain, to free memory for other rooms.
-    pub(crate) fn shorten(&mut self, max_bytes: usize) {
-        self.is_shortened = true;
+    pub(crate) fn trim(&mut self, max_bytes: usize) {
+        self.is_trimmed = true;
         self.remove_oldest(max_bytes);
     }
 

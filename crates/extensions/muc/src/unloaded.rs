@@ -19,17 +19,17 @@ use crate::{
 };
 
 /// Handles a stanza for an unloaded room. Returns `false` if the room must be started to handle it.
-pub(crate) async fn answer(cx: &Context, shared: &Shared, room: &Jid, stanza: &Stanza) -> bool {
-    let answers = match try_answer(cx, shared, room, stanza).await {
-        Ok(Some(answers)) => answers,
+pub(crate) async fn handle(cx: &Context, shared: &Shared, room: &Jid, stanza: &Stanza) -> bool {
+    let responses = match try_handle(cx, shared, room, stanza).await {
+        Ok(Some(responses)) => responses,
         Ok(None) => return false,
         Err(error) => {
-            cx.tracer().trace_refusal(stanza, &error);
+            cx.tracer().trace_rejection(stanza, &error);
             stanza.bounce(&error).into_iter().collect()
         }
     };
-    for answer in answers {
-        cx.send(answer).await;
+    for response in responses {
+        cx.send(response).await;
     }
     true
 }
@@ -40,7 +40,7 @@ pub(crate) fn is_join(stanza: &Stanza) -> bool {
 }
 
 /// Returns the responses to send, or `None` if the room must be started.
-async fn try_answer(
+async fn try_handle(
     cx: &Context,
     shared: &Shared,
     room: &Jid,
@@ -49,12 +49,12 @@ async fn try_answer(
     let parsed = Request::decode(stanza, room)?;
     let sender = match (&parsed, &stanza.from) {
         (Request::Presence(PresenceRequest::Join(_)) | Request::Iq(IqRequest::Create { .. }), _) => return Ok(None),
-        (Request::Ignore | Request::Undelivered | Request::Refusal(_), _) | (_, None) => return Ok(Some(Vec::new())),
+        (Request::Ignore | Request::Undelivered | Request::Rejection(_), _) | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
     };
 
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
-    let payer = screening::accountable(&parsed, sender);
+    let payer = screening::payer(&parsed, sender);
     let permit = shared.loading.take(cx.trust_policy().origin(payer).to_owned(), 1).await;
     // Stored occupants mean that the room lost its owner node. The sender may be one of them, so start the room.
     let is_occupied = cx
@@ -82,19 +82,19 @@ async fn try_answer(
     match (&parsed, number) {
         (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
             // Await the query inline. This blocks the client's next stanza and so bounds its concurrent queries.
-            let answering = lookups::query_archive(cx, shared, &state, number, stanza)?;
+            let query = lookups::query_archive(cx, shared, &state, number, stanza)?;
             drop((state, permit));
-            answering.await;
+            query.await;
             return Ok(Some(Vec::new()));
         }
         // Hats are loaded only for running rooms.
         (Request::Iq(IqRequest::RunCommand(_)), Some(_)) => return Ok(None),
-        (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::AnswerToOccupant(_)), None) => {}
+        (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::ResponseToOccupant(_)), None) => {}
         (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
         _ => {}
     }
 
-    let facts = lookups::facts(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
+    let facts = lookups::gather_facts(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
     let before = state.clone();
     let request = RoomRequest {
         room: &mut state,
@@ -105,15 +105,15 @@ async fn try_answer(
         output: Output::default(),
     };
     let output = request.run(parsed)?;
-    if persist::is_change(&before, &state, &output) {
+    if persist::has_changes(&before, &state, &output) {
         return Ok(None);
     }
-    let answers = output
+    let responses = output
         .notifications
         .into_iter()
         .flat_map(|notification| match notification.to {
-            Recipients::Everybody => Vec::new(),
-            Recipients::These(to) => to.into_iter().map(|to| notification.stanza.clone().to(to)).collect(),
+            Recipients::All => Vec::new(),
+            Recipients::Only(to) => to.into_iter().map(|to| notification.stanza.clone().to(to)).collect(),
         });
-    Ok(Some(answers.collect()))
+    Ok(Some(responses.collect()))
 }

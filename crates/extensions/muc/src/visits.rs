@@ -22,7 +22,7 @@ const CHANGE_BYTES: usize = 400;
 /// Maximum number of changes per transaction.
 const BATCH: usize = 100;
 /// Delay between writes, during which changes accumulate into the next batch.
-const PAUSE: Duration = Duration::from_millis(100);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Backoff after a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -31,7 +31,7 @@ pub(crate) const UNWRITTEN: Limit = Limit {
     subject: "Pending database writes for room joins and leaves",
     unit: Unit::Bytes,
     bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
-    excess: "The change is not recorded. The next occupant snapshot corrects the visit log.",
+    when_exceeded: "The change is not recorded. The next occupant snapshot corrects the visit log.",
 };
 
 /// Write queue for all rooms on this node. Clones share the same queue.
@@ -47,7 +47,7 @@ pub(crate) struct Visits {
     /// The occupants at the last update. `None` forces a snapshot, as when the room has just started on this node.
     recorded: Option<Arc<Occupants>>,
     /// Time of the next snapshot, which confirms that the occupants are still present.
-    confirm_at: Instant,
+    next_snapshot: Instant,
     /// Each queued change holds a receiver.
     unwritten: watch::Sender<()>,
 }
@@ -57,7 +57,7 @@ impl Visits {
         Self {
             log: log.clone(),
             recorded: None,
-            confirm_at: Instant::now(),
+            next_snapshot: Instant::now(),
             unwritten: watch::Sender::new(()),
         }
     }
@@ -66,14 +66,14 @@ impl Visits {
     pub(crate) fn update(&mut self, cx: &Context, room: RoomNumber, occupants: &Arc<Occupants>) {
         let now = Instant::now();
         let mut changes = match &self.recorded {
-            Some(before) if !Arc::ptr_eq(before, occupants) => differences(before, occupants),
+            Some(before) if !Arc::ptr_eq(before, occupants) => joins_and_leaves(before, occupants),
             _ => Vec::new(),
         };
-        if self.recorded.is_none() || now >= self.confirm_at && !occupants.is_empty() {
+        if self.recorded.is_none() || now >= self.next_snapshot && !occupants.is_empty() {
             changes.push(RoomVisitors::Present(
                 occupants.iter().map(|one| visitor(one)).collect(),
             ));
-            self.confirm_at = now + storage::Rooms::VISIT_INTERVAL;
+            self.next_snapshot = now + storage::Rooms::VISIT_INTERVAL;
         }
         self.recorded = Some(occupants.clone());
 
@@ -121,7 +121,7 @@ async fn write(mut batches: Batches<Unwritten>, cx: Context) {
             tracing::warn!(target: "muc", %error, "failed to store room visits");
             sleep(RETRY_DELAY).await;
         } else if !batches.is_empty() {
-            sleep(PAUSE).await;
+            sleep(WRITE_INTERVAL).await;
         }
     }
 }
@@ -135,12 +135,12 @@ async fn store(cx: &Context, changes: &[VisitorsChange]) -> Result<(), StorageEr
 }
 
 /// Returns the leaves and joins between two occupant sets.
-fn differences(before: &Occupants, after: &Occupants) -> Vec<RoomVisitors> {
+fn joins_and_leaves(before: &Occupants, after: &Occupants) -> Vec<RoomVisitors> {
     let changes = after.changes_since(before).into_iter();
     let users = changes.filter(|(one, other)| one.map(|one| &one.user) != other.map(|other| &other.user));
     let users = users.flat_map(|(one, other)| {
         let left = one.map(|one| RoomVisitors::Left(visitor(one)));
-        let entered = other.map(|other| RoomVisitors::Entered(visitor(other)));
+        let entered = other.map(|other| RoomVisitors::Joined(visitor(other)));
         left.into_iter().chain(entered)
     });
     users.collect()
@@ -157,7 +157,7 @@ fn visitor(occupant: &Occupant) -> RoomVisitor {
 fn size(users: &RoomVisitors) -> usize {
     let size = |one: &RoomVisitor| one.jid.len() + one.nick.len();
     match users {
-        RoomVisitors::Entered(one) | RoomVisitors::Left(one) => size(one),
+        RoomVisitors::Joined(one) | RoomVisitors::Left(one) => size(one),
         RoomVisitors::Present(all) => all.iter().map(size).sum(),
     }
 }

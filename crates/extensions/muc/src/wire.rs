@@ -19,7 +19,7 @@ use crate::{logged::Origin, service::NAME};
 /// Maximum size of a stanza sent to a room. Leaves space in a cluster message for the recipient list.
 pub(crate) const STANZA_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 6;
 /// Maximum size of a room's response, which has only one recipient.
-pub(crate) const ANSWER_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 9;
+pub(crate) const RESPONSE_MAX_BYTES: usize = SERVICE_MESSAGE_MAX / 10 * 9;
 
 /// A message between nodes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub(crate) struct Request {
 /// One part of a node's record, sent to the owner node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Report {
-    pub(crate) knowledge: Knowledge,
+    pub(crate) knowledge: RecordDelta,
     /// Whether this is the final part.
     pub(crate) is_complete: bool,
 }
@@ -95,7 +95,7 @@ pub(crate) struct Update {
     /// Whether the relay must clear its record first.
     pub(crate) is_new: bool,
     /// Changes to the relay's record, applied before the deliveries.
-    pub(crate) knowledge: Knowledge,
+    pub(crate) knowledge: RecordDelta,
     pub(crate) deliveries: Vec<Delivery>,
     /// Cumulative ack: all of the node's requests up to this number have been handled.
     pub(crate) done: Option<i64>,
@@ -116,7 +116,7 @@ pub(crate) struct Delivery {
 
 /// A set of changes to a node's record. A full record is sent as a series of deltas applied to an empty one.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Knowledge {
+pub(crate) struct RecordDelta {
     /// The room's database ID, which distinguishes it from earlier rooms with the same name.
     pub(crate) room: Option<i64>,
     /// New or updated sessions on the node.
@@ -150,17 +150,17 @@ pub(crate) struct SessionRecord {
     pub(crate) presence: Stanza,
 }
 
-impl Knowledge {
+impl RecordDelta {
     /// Returns the approximate encoded size in bytes.
     pub(crate) fn size(&self) -> usize {
         let sizes = self
             .sessions
             .iter()
             .map(|session| session.nick.len() + session.presence.size());
-        let addresses = self.sessions.iter().map(|session| &session.jid).chain(&self.left);
+        let jids = self.sessions.iter().map(|session| &session.jid).chain(&self.left);
         let nicks = self.visible.iter().map(|(nick, _)| nick).chain(&self.vanished);
         sizes.sum::<usize>()
-            + addresses.map(|jid| jid.as_str().len()).sum::<usize>()
+            + jids.map(|jid| jid.as_str().len()).sum::<usize>()
             + nicks.map(String::len).sum::<usize>()
             + size_of_val(self.messages.as_slice())
     }
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_survive_the_way_to_another_node() {
+    fn packets_round_trip() {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         let stanza = |xml: &str| Stanza::parse(xml.as_bytes()).unwrap();
         let session = SessionRecord {
@@ -253,7 +253,7 @@ mod tests {
         };
         let update = Update {
             is_new: true,
-            knowledge: Knowledge {
+            knowledge: RecordDelta {
                 room: Some(3),
                 sessions: vec![session],
                 left: vec![room.clone()],

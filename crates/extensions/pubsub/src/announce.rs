@@ -17,7 +17,7 @@ use crate::{
     notification::{Notification, Subscriber},
     owner::{Owner, RosterOwner},
     random_id,
-    requests::about,
+    requests::subscription_notice,
     rights::{Action, Entity},
 };
 
@@ -46,7 +46,7 @@ impl Engine {
             .iter()
             .filter(|notification| notification.node.config.notifies)
         {
-            let roster = match roster.of_changed(cx, owner, &notification.node).await {
+            let roster = match roster.for_changed_node(cx, owner, &notification.node).await {
                 Ok(roster) => roster,
                 Err(error) => {
                     tracing::warn!(target: "pubsub", %error, "failed to load PubSub node subscribers");
@@ -54,11 +54,11 @@ impl Engine {
                 }
             };
             let message = notification_message(&owner.jid, &notification.node, &notification.event);
-            let informed = self.tell_subscribers(cx, call, &roster, notification, &message).await;
-            announced.recipients += informed;
-            announced.bytes += informed * message.size();
+            let notified = self.notify_subscribers(cx, call, &roster, notification, &message).await;
+            announced.recipients += notified;
+            announced.bytes += notified * message.size();
             if !owner.is_service() {
-                self.tell_contacts(cx, owner, &roster, notification, &message, &mut announced)
+                self.notify_contacts(cx, owner, &roster, notification, &message, &mut announced)
                     .await;
             }
         }
@@ -66,7 +66,7 @@ impl Engine {
     }
 
     /// Notifies subscribers of the node and its ancestor collections. Returns the number notified.
-    async fn tell_subscribers(
+    async fn notify_subscribers(
         &self,
         cx: &Context,
         call: &Call<'_>,
@@ -74,10 +74,10 @@ impl Engine {
         notification: &Notification,
         message: &Stanza,
     ) -> usize {
-        let (mut count, mut lost, mut blocking) = (0, Vec::new(), Vec::new());
+        let (mut count, mut unauthorized, mut blocking) = (0, Vec::new(), Vec::new());
         let (owner, creator) = (call.owner, call.owner.responsible_for(&notification.node));
         let for_creator = cx.on_behalf_of(&creator);
-        let tell = async |subscriber: &Subscriber, message: &Stanza| {
+        let notify = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
                 &for_creator
             } else {
@@ -87,12 +87,12 @@ impl Engine {
             usize::from(may_reach(cx, message, to) && send(cx, &call.actor.jid, message.clone().to(to.clone())).await)
         };
 
-        for subscriber in subscribers_of(notification, &notification.audience.subscribers, 0) {
-            if !may_follow(notification, roster, &subscriber.jid, SubscriptionState::Subscribed) {
+        for subscriber in interested_subscribers(notification, &notification.audience.subscribers, 0) {
+            if !may_receive(notification, roster, &subscriber.jid, SubscriptionState::Subscribed) {
                 // XEP-0191 §3.3: a blocked contact must not even receive an unsubscribe notice, and may be unblocked
                 // later.
                 if !roster.has_blocked(&subscriber.jid) {
-                    lost.push(subscriber.jid.clone());
+                    unauthorized.push(subscriber.jid.clone());
                 }
                 continue;
             }
@@ -104,27 +104,27 @@ impl Engine {
                 blocking.push(subscriber.jid.clone());
                 continue;
             }
-            count += tell(subscriber, message).await;
+            count += notify(subscriber, message).await;
         }
 
         for (depth, (collection, subscribers)) in notification.audience.collections.iter().enumerate() {
             let message = message.clone().child(&collection_header(collection));
-            for subscriber in subscribers_of(notification, subscribers, depth + 1) {
-                if may_follow(notification, roster, &subscriber.jid, SubscriptionState::None) {
-                    count += tell(subscriber, &message).await;
+            for subscriber in interested_subscribers(notification, subscribers, depth + 1) {
+                if may_receive(notification, roster, &subscriber.jid, SubscriptionState::None) {
+                    count += notify(subscriber, &message).await;
                 }
             }
         }
 
-        if lost.len() + blocking.len() > 0 && !matches!(notification.event, Event::Deleted(_)) {
-            end_subscriptions(&for_creator, owner, &notification.node, &lost, &blocking).await;
+        if unauthorized.len() + blocking.len() > 0 && !matches!(notification.event, Event::Deleted(_)) {
+            cancel_subscriptions(&for_creator, owner, &notification.node, &unauthorized, &blocking).await;
         }
         count
     }
 
     /// Notifies the interested clients of the account and its contacts, skipping subscribers, who have already been
     /// notified.
-    async fn tell_contacts(
+    async fn notify_contacts(
         self: &Arc<Self>,
         cx: &Context,
         owner: &Owner,
@@ -137,26 +137,27 @@ impl Engine {
         let subscribers = notification.audience.subscribers.iter();
         let subscribers: HashSet<&Jid> = subscribers.map(|subscriber| &subscriber.jid).collect();
         let mut recipients = cx.watchers(account);
-        recipients
-            .retain(|jid| !subscribers.contains(jid) && may_follow(notification, roster, jid, SubscriptionState::None));
+        recipients.retain(|jid| {
+            !subscribers.contains(jid) && may_receive(notification, roster, jid, SubscriptionState::None)
+        });
 
-        for (client, capabilities) in self.remote_clients.of(&account.jid) {
+        for (client, capabilities) in self.remote_clients.visible_to(&account.jid) {
             if recipients.contains(client.bare_str()) {
                 let node = notification.node.name();
-                if let Some(message) = self.for_client(cx, &account.jid, client, capabilities, node, message) {
+                if let Some(message) = self.message_for_client(cx, &account.jid, client, capabilities, node, message) {
                     cx.send(message).await;
                 }
             }
         }
         for recipient in &recipients {
-            for message in self.for_clients(cx, recipient, notification.node.name(), message) {
+            for message in self.messages_for_clients(cx, recipient, notification.node.name(), message) {
                 cx.send(message).await;
             }
         }
         announced.recipients += recipients.len();
 
         if !subscribers.contains(&account.jid) {
-            let own = self.for_clients(cx, &account.jid, notification.node.name(), message);
+            let own = self.messages_for_clients(cx, &account.jid, notification.node.name(), message);
             announced.to_own_clients.extend(own);
             recipients.insert(account.jid.clone());
         }
@@ -164,23 +165,23 @@ impl Engine {
     }
 
     /// Returns a copy of `message` for each of the account's locally connected clients that is interested in `node`.
-    pub(crate) fn for_clients(
+    pub(crate) fn messages_for_clients(
         self: &Arc<Self>,
         cx: &Context,
         account: &Jid,
         node: &str,
         message: &Stanza,
     ) -> Vec<Stanza> {
-        let mut due = Vec::new();
+        let mut messages = Vec::new();
         for session in cx.local_sessions(account) {
             let presence = session.presence();
             if session.priority().is_none() {
                 continue;
             }
-            let Some(capabilities) = presence.as_deref().and_then(Capabilities::of) else {
+            let Some(capabilities) = presence.as_deref().and_then(Capabilities::from_presence) else {
                 continue;
             };
-            due.extend(self.for_client(
+            messages.extend(self.message_for_client(
                 cx,
                 &account.to_domain(),
                 session.jid.clone(),
@@ -189,14 +190,14 @@ impl Engine {
                 message,
             ));
         }
-        due
+        messages
     }
 
     /// Returns a copy of `message` for `client` if it is interested in `node`.
     ///
     /// If its interests are not known yet, queries the client on behalf of `from` and sends the message in the
     /// background.
-    fn for_client(
+    fn message_for_client(
         self: &Arc<Self>,
         cx: &Context,
         from: &Jid,
@@ -209,15 +210,15 @@ impl Engine {
             return interests.contains(node).then(|| message.clone().to(client));
         }
         let message = message.clone().to(client.clone());
-        let place = self.reserve_notification(&message)?;
+        let permit = self.reserve_notification(&message)?;
         let node = node.to_owned();
-        self.when_known(
+        self.with_interests(
             cx,
             from.clone(),
             client,
             capabilities,
             move |cx, interests| async move {
-                drop(place);
+                drop(permit);
                 if interests.contains(&node) {
                     cx.send(message).await;
                 }
@@ -246,7 +247,7 @@ fn collection_header(collection: &str) -> Element {
 }
 
 /// Returns whether `jid` still has read access to the node.
-fn may_follow(notification: &Notification, roster: &RosterOwner, jid: &Jid, subscription: SubscriptionState) -> bool {
+fn may_receive(notification: &Notification, roster: &RosterOwner, jid: &Jid, subscription: SubscriptionState) -> bool {
     let entity = Entity {
         bare: jid.bare_str(),
         affiliation: notification.audience.affiliation(jid.bare_str()),
@@ -258,7 +259,7 @@ fn may_follow(notification: &Notification, roster: &RosterOwner, jid: &Jid, subs
 
 /// Selects the subscribers that want this notification. `depth` is 0 for the node's own subscribers, 1 for its parent
 /// collection's, and so on.
-fn subscribers_of<'a>(
+fn interested_subscribers<'a>(
     notification: &Notification,
     subscribers: &'a [Subscriber],
     depth: usize,
@@ -319,21 +320,27 @@ pub(crate) async fn has_blocked(cx: &Context, user: &Jid, other: &Jid) -> bool {
 
 /// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The JIDs in `blocking` are
 /// unsubscribed silently.
-async fn end_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blocking: &[Jid]) {
-    let end = async {
+async fn cancel_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blocking: &[Jid]) {
+    let cancel = async {
         let mut change = cx.storage().pubsub().change(&owner.stored).await?;
         for jid in subscribers.iter().chain(blocking) {
             change.unsubscribe(&node.stored, jid.as_str()).await?;
         }
         change.commit().await
     };
-    if let Err(error) = end.await {
+    if let Err(error) = cancel.await {
         tracing::warn!(target: "pubsub", %error, "failed to cancel unauthorized subscriptions; retrying on the next notification");
         return;
     }
     for jid in subscribers {
-        cx.send(about(&owner.jid, jid, node.name(), jid, SubscriptionState::None))
-            .await;
+        cx.send(subscription_notice(
+            &owner.jid,
+            jid,
+            node.name(),
+            jid,
+            SubscriptionState::None,
+        ))
+        .await;
     }
 }
 
@@ -342,7 +349,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_of_a_subscription_choose_the_notifications() {
+    fn subscription_options_filter_notifications() {
         let published = || Event::Published(None);
         let associated = || Event::Associated("n".to_owned());
         let options = |kind, is_deep| SubscriptionOptions {

@@ -33,7 +33,7 @@ impl Approval {
 
 /// Builds the message that asks an owner to approve a subscription.
 pub(crate) fn request(from: &Jid, owner: &Jid, node: &str, subscriber: &Jid) -> Stanza {
-    let form = Form::of_type(FormKind::Form, form_types::SUBSCRIBE_AUTHORIZATION)
+    let form = Form::with_form_type(FormKind::Form, form_types::SUBSCRIBE_AUTHORIZATION)
         .title("Subscription request")
         .field(Field::new(NODE, FieldKind::TextSingle).label("Node").value(node))
         .field(
@@ -51,7 +51,7 @@ pub(crate) fn request(from: &Jid, owner: &Jid, node: &str, subscriber: &Jid) -> 
 }
 
 /// Parses a submitted approval form. Returns `None` for any other message.
-pub(crate) fn answer(message: &Stanza) -> Option<Approval> {
+pub(crate) fn parse_response(message: &Stanza) -> Option<Approval> {
     if !matches!(message.kind, Kind::Message(kind) if kind != MessageType::Error) {
         return None;
     }
@@ -72,14 +72,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_owner_answers_with_the_same_form() {
+    fn submitted_approval_form_is_parsed() {
         let (service, owner): (Jid, Jid) = (
             "pubsub.shakespeare.lit".parse().unwrap(),
             "hamlet@denmark.lit".parse().unwrap(),
         );
         let subscriber: Jid = "horatio@denmark.lit".parse().unwrap();
         let request = request(&service, &owner, "princely_musings", &subscriber);
-        assert_eq!(answer(&request), None);
+        assert_eq!(parse_response(&request), None);
         let mut form = Form::parse(&request.find("x", ns::DATA_FORMS).unwrap().to_element()).unwrap();
         form.kind = FormKind::Submit;
         for (value, is_allowed) in [("1", true), ("false", false)] {
@@ -95,8 +95,8 @@ mod tests {
                 subscriber: subscriber.clone(),
                 is_allowed,
             };
-            assert_eq!(answer(&reply), Some(expected));
+            assert_eq!(parse_response(&reply), Some(expected));
         }
-        assert_eq!(answer(&Stanza::message(MessageType::Chat)), None);
+        assert_eq!(parse_response(&Stanza::message(MessageType::Chat)), None);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Jid, StanzaError};
-use router::{Account, Context, REMOTE_ANSWER_BYTES};
+use router::{Account, Context, REMOTE_RESPONSE_BYTES};
 use storage::{PubsubChange, StorageError};
 use tokio::sync::Mutex;
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Size at which lists in responses to local clients are truncated.
-pub(crate) const ANSWER_BYTES: usize = 1024 * 1024;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Sender of a request.
 #[derive(Clone)]
@@ -46,14 +46,14 @@ pub(crate) struct Call<'a> {
 /// Node lookup.
 impl Call<'_> {
     /// Begins a transaction. The caller must not access the database in any other way until it ends.
-    pub(crate) async fn change(&self) -> Result<PubsubChange, StanzaError> {
-        self.stored(self.cx.storage().pubsub().change(&self.owner.stored).await)
+    pub(crate) async fn begin(&self) -> Result<PubsubChange, StanzaError> {
+        self.map_db_err(self.cx.storage().pubsub().change(&self.owner.stored).await)
     }
 
     /// Looks up a node and locks it for the rest of the transaction.
     pub(crate) async fn find(&self, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
-        let found = self.stored(change.node(name, self.bare()).await)?;
-        Ok(found.map(|(stored, relation)| Node::read(self.bare(), stored, &relation)))
+        let found = self.map_db_err(change.node(name, self.bare()).await)?;
+        Ok(found.map(|(stored, relation)| Node::from_stored(self.bare(), stored, &relation)))
     }
 
     /// Like [`Call::find`], but fails if the node does not exist or the sender may not perform `action`.
@@ -71,9 +71,9 @@ impl Call<'_> {
     /// Like [`Call::node`], but for read-only requests.
     pub(crate) async fn read(&self, name: &str, action: Action) -> Result<Node, StanzaError> {
         let pubsub = self.cx.storage().pubsub();
-        let found = self.stored(pubsub.node(&self.owner.stored.jid, name, self.bare()).await)?;
+        let found = self.map_db_err(pubsub.node(&self.owner.stored.jid, name, self.bare()).await)?;
         let (stored, relation) = found.ok_or(Condition::ItemNotFound)?;
-        let node = Node::read(self.bare(), stored, &relation);
+        let node = Node::from_stored(self.bare(), stored, &relation);
         self.check(action, &node)?;
         Ok(node)
     }
@@ -97,21 +97,21 @@ impl Call<'_> {
 
     /// Returns the size at which lists in the response are truncated. Rooms get the remote limit, because they may
     /// forward the response to a remote server.
-    pub(crate) fn answer_bytes(&self) -> usize {
+    pub(crate) fn response_bytes_max(&self) -> usize {
         match self.cx.hosts().contains(self.actor.jid.domain()) {
-            true => ANSWER_BYTES,
-            false => REMOTE_ANSWER_BYTES,
+            true => RESPONSE_BYTES_MAX,
+            false => REMOTE_RESPONSE_BYTES,
         }
     }
 
     /// Returns whether the account's existence must be hidden from the sender. Strangers cannot distinguish between a
     /// missing account, a missing node and a node they may not read.
     pub(crate) fn is_stranger(&self) -> bool {
-        !self.owner.is_service() && !self.actor.is_owner && !self.roster.is_seen_by(self.bare())
+        !self.owner.is_service() && !self.actor.is_owner && !self.roster.shares_presence_with(self.bare())
     }
 
     /// Returns the error for a denied request: `item-not-found` for strangers, and `error` for everyone else.
-    pub(crate) fn refusal(&self, error: impl Into<StanzaError>) -> StanzaError {
+    pub(crate) fn deny(&self, error: impl Into<StanzaError>) -> StanzaError {
         match self.is_stranger() {
             true => Condition::ItemNotFound.into(),
             false => error.into(),
@@ -126,16 +126,16 @@ impl Call<'_> {
         if self.actor.is_owner {
             return Ok(());
         }
-        let roster = self.roster.of_node(self.owner, &node.stored.creator);
+        let roster = self.roster.for_node(self.owner, &node.stored.creator);
         let checked = node.entity(self.bare()).check(action, &node.config, roster);
-        checked.map_err(|error| self.refusal(error))
+        checked.map_err(|error| self.deny(error))
     }
 
     /// Checks that the subscriber `jid` belongs to the sender.
     ///
     /// # Errors
     /// Returns `otherwise` if the bare JIDs differ.
-    pub(crate) fn check_own(
+    pub(crate) fn check_own_jid(
         &self,
         node: &Node,
         jid: &Jid,
@@ -152,12 +152,12 @@ impl Call<'_> {
 /// Storage.
 impl Call<'_> {
     /// Maps a storage error to a stanza error, logging it if the database is unavailable.
-    pub(crate) fn stored<T>(&self, result: Result<T, StorageError>) -> Result<T, StanzaError> {
+    pub(crate) fn map_db_err<T>(&self, result: Result<T, StorageError>) -> Result<T, StanzaError> {
         result.map_err(|error| storage_error(self.cx, &error))
     }
 
     pub(crate) async fn commit(&self, change: PubsubChange) -> Result<(), StanzaError> {
-        self.stored(change.commit().await)
+        self.map_db_err(change.commit().await)
     }
 }
 

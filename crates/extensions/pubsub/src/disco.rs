@@ -56,9 +56,9 @@ features! {
 /// Maximum number of entries per response.
 const ENTRIES_MAX: usize = 1_000;
 /// Number of nodes fetched per query.
-const STEP: u32 = 200;
+const BATCH_SIZE: u32 = 200;
 /// Maximum number of nodes scanned per response, including those hidden from the requester.
-const READ_MAX: usize = 10_000;
+const SCAN_MAX: usize = 10_000;
 
 /// Lists the top-level nodes that the requester may read, ordered by name. Child nodes are listed under their
 /// collection.
@@ -87,23 +87,27 @@ async fn list(
     collection: Option<&str>,
     page: Option<&PageRequest>,
 ) -> Result<(Vec<Item>, bool), StanzaError> {
-    let most = page.and_then(|page| page.max).map_or(ENTRIES_MAX, |max| max as usize);
-    let most = most.min(ENTRIES_MAX);
+    let limit = page.and_then(|page| page.max).map_or(ENTRIES_MAX, |max| max as usize);
+    let limit = limit.min(ENTRIES_MAX);
     let mut after = page.map_or(Ok(""), PageRequest::after)?.to_owned();
-    let (pubsub, mut items, mut read) = (call.cx.storage().pubsub(), Vec::new(), 0);
+    let (pubsub, mut items, mut scanned) = (call.cx.storage().pubsub(), Vec::new(), 0);
     let mut bytes = 0;
 
-    while read < READ_MAX {
-        let rows = call.stored(pubsub.nodes(&call.owner.stored.jid, call.bare(), &after, STEP).await)?;
-        let is_last = rows.len() < STEP as usize;
+    while scanned < SCAN_MAX {
+        let rows = call.map_db_err(
+            pubsub
+                .nodes(&call.owner.stored.jid, call.bare(), &after, BATCH_SIZE)
+                .await,
+        )?;
+        let is_last = rows.len() < BATCH_SIZE as usize;
         for (stored, relation) in rows {
-            if items.len() >= most || bytes >= call.answer_bytes() {
+            if items.len() >= limit || bytes >= call.response_bytes_max() {
                 return Ok((items, false));
             }
-            (after, read) = (stored.name.clone(), read + 1);
-            let is_here = stored.collection.as_deref() == collection;
-            let node = Node::read(call.bare(), stored, &relation);
-            if is_here && call.check(Action::Read, &node).is_ok() {
+            (after, scanned) = (stored.name.clone(), scanned + 1);
+            let is_child = stored.collection.as_deref() == collection;
+            let node = Node::from_stored(call.bare(), stored, &relation);
+            if is_child && call.check(Action::Read, &node).is_ok() {
                 let item = entry(call, &node);
                 bytes += entry_bytes(&item);
                 items.push(item);
@@ -149,14 +153,14 @@ pub(crate) async fn node(call: &Call<'_>, name: &str, payload: &Element) -> Resu
 
 /// Returns a node's type and metadata (§5.3, §5.4).
 async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
-    let count = call.stored(call.cx.storage().pubsub().count_subscriptions(&node.stored).await)?;
+    let count = call.map_db_err(call.cx.storage().pubsub().count_subscriptions(&node.stored).await)?;
     let config = &node.config;
     let creator = node.stored.creator.parse::<Jid>().ok();
     let text = |var: &str, value: &str| Field::new(var, FieldKind::TextSingle).value(value);
     let choice = |var: &str, value: &str| {
         Field::new(var, FieldKind::ListSingle).values_from(Some(value).filter(|value| !value.is_empty()))
     };
-    let form = Form::of_type(FormKind::Result, form_types::META_DATA)
+    let form = Form::with_form_type(FormKind::Result, form_types::META_DATA)
         .field(text("pubsub#type", &config.payload_type))
         .field(Field::new("pubsub#creator", FieldKind::JidSingle).values_from(creator.map(|jid| jid.to_string())))
         .field(text("pubsub#creation_date", &datetime::format(node.stored.created_at)))
@@ -181,7 +185,7 @@ async fn items(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     let items = match node.config.kind {
         NodeKind::Collection => list(call, Some(node.name()), None).await?.0,
         NodeKind::Leaf => {
-            let ids = call.stored(call.cx.storage().pubsub().item_ids(&node.stored, STEP).await)?;
+            let ids = call.map_db_err(call.cx.storage().pubsub().item_ids(&node.stored, BATCH_SIZE).await)?;
             let items = ids.into_iter().map(|id| Item {
                 jid: call.owner.jid.clone(),
                 node: None,
@@ -190,7 +194,7 @@ async fn items(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
             let mut bytes = 0;
             let fits = |item: &Item| {
                 bytes += entry_bytes(item);
-                bytes <= call.answer_bytes()
+                bytes <= call.response_bytes_max()
             };
             items.take_while(fits).collect()
         }

@@ -23,16 +23,16 @@ use crate::{
 };
 
 /// Number of lock stripes. Different owners may hash to the same lock.
-const LOCKS: usize = 256;
+const LOCK_STRIPES: usize = 256;
 /// Memory budget for notifications deferred until their recipient's interests are known.
 const NOTIFICATION_BYTES_MAX: usize = 32 << 20;
 /// The portion of that budget available to one publishing account.
-const NOTIFICATION_BYTES_SHARE: usize = 2 << 20;
+const NOTIFICATION_BYTES_PER_ACCOUNT: usize = 2 << 20;
 /// Task overhead charged per deferred notification, so that the budget also bounds their number.
 const TASK_BYTES: usize = 2048;
 /// Maximum number of remote clients waiting for last items.
 const WAITING_REMOTE_CLIENTS_MAX: usize = 20_000;
-const WAITING_REMOTE_CLIENTS_SHARE: usize = 5_000;
+const WAITING_CLIENTS_PER_DOMAIN: usize = 5_000;
 
 pub(crate) const WAITING_NOTIFICATIONS: Limit = Limit {
     name: "pubsub_waiting_notifications",
@@ -40,9 +40,9 @@ pub(crate) const WAITING_NOTIFICATIONS: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("node", Bound::Fixed(NOTIFICATION_BYTES_MAX)),
-        ("publishing account", Bound::Fixed(NOTIFICATION_BYTES_SHARE)),
+        ("publishing account", Bound::Fixed(NOTIFICATION_BYTES_PER_ACCOUNT)),
     ],
-    excess: "The notification is dropped.",
+    when_exceeded: "The notification is dropped.",
 };
 
 pub(crate) const WAITING_CLIENTS: Limit = Limit {
@@ -51,9 +51,9 @@ pub(crate) const WAITING_CLIENTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("node", Bound::Fixed(WAITING_REMOTE_CLIENTS_MAX)),
-        ("remote domain", Bound::Fixed(WAITING_REMOTE_CLIENTS_SHARE)),
+        ("remote domain", Bound::Fixed(WAITING_CLIENTS_PER_DOMAIN)),
     ],
-    excess: "The client receives no last items.",
+    when_exceeded: "The client receives no last items.",
 };
 
 /// Guard for an owner's nodes. Writers hold it until all notifications have been sent, so local clients receive them in
@@ -81,7 +81,7 @@ impl Engine {
     pub(crate) fn new(settings: ReadSettings) -> Arc<Self> {
         Arc::new(Self {
             settings,
-            locks: (0..LOCKS).map(|_| Arc::default()).collect(),
+            locks: (0..LOCK_STRIPES).map(|_| Arc::default()).collect(),
             list_lock: Arc::default(),
             hasher: RandomState::new(),
             clients: Clients::default(),
@@ -90,12 +90,12 @@ impl Engine {
             waiting_notifications: Budget::new(
                 &WAITING_NOTIFICATIONS,
                 NOTIFICATION_BYTES_MAX,
-                NOTIFICATION_BYTES_SHARE,
+                NOTIFICATION_BYTES_PER_ACCOUNT,
             ),
             waiting_remote_clients: Budget::new(
                 &WAITING_CLIENTS,
                 WAITING_REMOTE_CLIENTS_MAX,
-                WAITING_REMOTE_CLIENTS_SHARE,
+                WAITING_CLIENTS_PER_DOMAIN,
             ),
             interest_changes: InterestChanges::default(),
             avatars: Avatars::default(),
@@ -109,7 +109,7 @@ impl Engine {
     }
 
     /// Returns the domain of a host's PubSub service, or `None` if the service is disabled.
-    pub(crate) fn service_of(&self, host: &str) -> Option<Jid> {
+    pub(crate) fn service_domain(&self, host: &str) -> Option<Jid> {
         let name = self.settings().service;
         if name.is_empty() {
             return None;
@@ -119,7 +119,7 @@ impl Engine {
 
     /// Acquires the owner's lock. To avoid deadlock, never acquire another owner's lock while holding it.
     pub(crate) async fn lock(&self, owner: &Owner) -> OwnerLock {
-        let index = self.hasher.hash_one(owner.jid.as_str()) % LOCKS as u64;
+        let index = self.hasher.hash_one(owner.jid.as_str()) % LOCK_STRIPES as u64;
         let lock = &self.locks[usize::try_from(index).expect("lock index fits in usize")];
         Arc::clone(lock).lock_owned().await
     }
@@ -155,7 +155,7 @@ impl Engine {
     }
 
     /// Runs `then` in the background once a client's interests are known, querying it on behalf of `from` if necessary.
-    pub(crate) fn when_known<W: Future<Output = ()> + Send + 'static>(
+    pub(crate) fn with_interests<W: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
         cx: &Context,
         from: Jid,
@@ -166,7 +166,7 @@ impl Engine {
         let (engine, cx) = (self.clone(), cx.clone());
         // Detached, because the client may never respond.
         tokio::spawn(async move {
-            let interests = engine.clients.learn(&cx, &from, &client, &capabilities).await;
+            let interests = engine.clients.resolve(&cx, &from, &client, &capabilities).await;
             cx.spawn(then(cx.clone(), interests));
         });
     }
@@ -179,7 +179,7 @@ impl Engine {
         actor: Actor,
         creator: Option<Arc<Account>>,
     ) -> Result<Call<'a>, StanzaError> {
-        let roster = RosterOwner::of(cx, owner.account.clone().or(creator)).await;
+        let roster = RosterOwner::load(cx, owner.account.clone().or(creator)).await;
         Ok(Call {
             cx,
             owner,
@@ -202,7 +202,7 @@ fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<S
 }
 
 /// Returns the error for a nonexistent account, which is deliberately the same as for a missing or hidden node.
-pub(crate) fn no_node() -> StanzaError {
+pub(crate) fn node_not_found() -> StanzaError {
     Condition::ItemNotFound.into()
 }
 
@@ -222,39 +222,39 @@ mod tests {
             let notification = Stanza::message(MessageType::Headline).child(&payload);
             let waiting: Vec<_> = std::iter::from_fn(|| engine.reserve_notification(&notification)).collect();
             assert!(expected.contains(&waiting.len()), "{bytes}: {}", waiting.len());
-            let of_other = |number| {
+            let from_other_sender = |number| {
                 notification
                     .clone()
                     .from(format!("u{number}@localhost").parse().expect("valid JID"))
             };
-            let is_free = |number| engine.reserve_notification(&of_other(number)).is_some();
+            let is_free = |number| engine.reserve_notification(&from_other_sender(number)).is_some();
             assert!((0..100).all(is_free), "other senders should have their own budgets");
         }
     }
 
     #[test]
-    fn silent_clients_of_one_domain_leave_places_for_others() {
+    fn unresponsive_domain_leaves_slots_for_others() {
         let engine = Engine::new(Box::new(Settings::default));
         let waiting: Vec<_> = std::iter::from_fn(|| engine.reserve_remote_client("spam.example")).collect();
-        assert_eq!(waiting.len(), WAITING_REMOTE_CLIENTS_SHARE);
+        assert_eq!(waiting.len(), WAITING_CLIENTS_PER_DOMAIN);
         assert!(engine.reserve_remote_client("montague.example").is_some());
     }
 
     #[tokio::test]
-    async fn a_change_does_not_begin_after_its_deadline() {
+    async fn write_does_not_start_after_deadline() {
         let engine = Engine::new(Box::new(Settings::default));
         let domain = "pubsub.localhost".parse().expect("valid domain");
         let owner = Owner::service(domain, "localhost", HostId::new(1));
         let deadline = Some(Instant::now());
-        let refusal = async || {
-            let refused = engine.lock_before(&owner, deadline).await.err();
-            refused.map(|error| error.condition)
+        let lock_error = async || {
+            let rejected = engine.lock_before(&owner, deadline).await.err();
+            rejected.map(|error| error.condition)
         };
         let other = engine.lock(&owner).await;
-        assert_eq!(refusal().await, Some(Condition::ResourceConstraint));
+        assert_eq!(lock_error().await, Some(Condition::ResourceConstraint));
         drop(other);
         assert_eq!(
-            refusal().await,
+            lock_error().await,
             Some(Condition::ResourceConstraint),
             "should fail even when the lock is free"
         );

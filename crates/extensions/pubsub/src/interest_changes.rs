@@ -26,7 +26,7 @@ pub(crate) struct Change {
 
 impl Change {
     /// Merges in an earlier change whose items were never sent.
-    fn after(self, earlier: Option<Self>) -> Self {
+    fn coalesce(self, earlier: Option<Self>) -> Self {
         match earlier {
             Some(earlier) if !self.has_come_online => Self {
                 capabilities: self.capabilities,
@@ -54,7 +54,7 @@ impl InterestChanges {
         let mut sessions = self.0.lock();
         let is_first = !sessions.contains_key(&session);
         let entry = sessions.entry(session).or_default();
-        entry.next = Some(change.after(entry.next.take()));
+        entry.next = Some(change.coalesce(entry.next.take()));
         entry.current = None;
         is_first
     }
@@ -68,9 +68,9 @@ impl InterestChanges {
             sessions.remove(&session);
             return None;
         };
-        let (current, replaced) = oneshot::channel();
+        let (current, superseded) = oneshot::channel();
         entry.current = Some(current);
-        Some((change, replaced))
+        Some((change, superseded))
     }
 }
 
@@ -95,12 +95,12 @@ async fn serve(engine: Arc<Engine>, cx: Context, session: Arc<Session>) {
 async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
     let host = session.jid.to_domain();
     let mut skipped = None;
-    while let Some((change, replaced)) = engine.interest_changes.next(session.generation) {
-        let change = change.after(skipped.take());
+    while let Some((change, superseded)) = engine.interest_changes.next(session.generation) {
+        let change = change.coalesce(skipped.take());
         let interests = tokio::select! {
             biased;
-            interests = engine.clients.learn(cx, &host, &session.jid, &change.capabilities) => interests,
-            _ = replaced => {
+            interests = engine.clients.resolve(cx, &host, &session.jid, &change.capabilities) => interests,
+            _ = superseded => {
                 skipped = Some(change);
                 continue;
             }
@@ -114,7 +114,7 @@ async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session
         let (sending, sent) = oneshot::channel::<()>();
         // Spawn through the context so that shutdown waits for the send.
         cx.spawn(async move {
-            last_items::send_seen(&engine, &context, &session, &names, change.has_come_online).await;
+            last_items::send_visible(&engine, &context, &session, &names, change.has_come_online).await;
             drop(sending);
         });
         // Limit each session to one database query at a time.

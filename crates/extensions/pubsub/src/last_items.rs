@@ -12,7 +12,7 @@ use protocol::{
     },
 };
 use router::{Account, Context, Session, SharingIndex};
-use storage::{ItemStart, LastItemOwners, LastItemsFor, PubsubItem, RosterItem, Subscription};
+use storage::{ItemStart, LastItemOwners, LastItemsQuery, PubsubItem, RosterItem, Subscription};
 use tokio::time::timeout;
 
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
     interest_changes::{self, Change},
     legacy,
     node::Node,
-    requests::published,
+    requests::to_published_item,
     rights::{Action, Roster},
     waiting_items::{self, WaitingNode},
 };
@@ -34,7 +34,7 @@ const CHANGE_COST: usize = 2048;
 /// Builds a last-item notification with no recipient.
 pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
     let delay = Delay::new(owner.clone(), item.published_at);
-    let mut item = published(&node.config, item);
+    let mut item = to_published_item(&node.config, item);
     if !node.config.delivers_payloads {
         item.payload = None;
     }
@@ -55,11 +55,11 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
     if session.account.is_anonymous {
         return;
     }
-    let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::of) else {
-        return send_seen(engine, cx, session, &[], true).await;
+    let Some(capabilities) = session.presence().as_deref().and_then(Capabilities::from_presence) else {
+        return send_visible(engine, cx, session, &[], true).await;
     };
     if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
-        return send_seen(engine, cx, session, interests.names(), true).await;
+        return send_visible(engine, cx, session, interests.names(), true).await;
     }
     session.add_cost(CHANGE_COST);
     // Query the client in the background, since its response can only be processed after this presence.
@@ -73,8 +73,8 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
 
 /// Sends a session the last items for interests added since its previous presence.
 pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>, before: &Stanza) {
-    let before = Capabilities::of(before);
-    let capabilities = session.presence().as_deref().and_then(Capabilities::of);
+    let before = Capabilities::from_presence(before);
+    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
     let Some(capabilities) = capabilities.filter(|now| before.as_ref() != Some(now)) else {
         return;
     };
@@ -93,37 +93,37 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
 
 /// Sends an account's last items to a contact who has just gained access to its presence.
 pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account: &Jid, contact: &Jid) {
-    send_of_one(engine, cx, account, contact).await;
-    for (client, capabilities) in engine.remote_clients.of(account) {
+    send_from_owner(engine, cx, account, contact).await;
+    for (client, capabilities) in engine.remote_clients.visible_to(account) {
         if client.bare_str() == contact.bare_str() {
             send_to_remote(engine, cx, account, &client, capabilities);
         }
     }
-    let shown = Stanza::presence(PresenceType::Available).from(account.clone());
-    cx.send_to_nodes(FEATURE, [contact], &shown);
+    let presence = Stanza::presence(PresenceType::Available).from(account.clone());
+    cx.send_to_nodes(FEATURE, [contact], &presence);
 }
 
 /// Handles a stanza from a cluster peer for a locally connected account.
 ///
 /// A message is a notification for interested clients. A presence names an account whose last items they should
 /// receive.
-pub(crate) async fn on_node_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
+pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     match (stanza.kind, &stanza.from, Event::node_of(stanza)) {
         (Kind::Message(_), _, Some(node)) => {
             legacy::on_notification(engine, cx, account, stanza).await;
-            for message in engine.for_clients(cx, &account.jid, &node, stanza) {
+            for message in engine.messages_for_clients(cx, &account.jid, &node, stanza) {
                 cx.send(message).await;
             }
         }
-        (Kind::Presence(_), Some(owner), _) => send_of_one(engine, cx, owner, &account.jid).await,
+        (Kind::Presence(_), Some(owner), _) => send_from_owner(engine, cx, owner, &account.jid).await,
         _ => {}
     }
 }
 
 /// Sends one owner's last items to the locally connected clients of `account`.
-async fn send_of_one(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &Jid) {
+async fn send_from_owner(engine: &Arc<Engine>, cx: &Context, owner: &Jid, account: &Jid) {
     for session in cx.local_sessions(account) {
-        let capabilities = session.presence().as_deref().and_then(Capabilities::of);
+        let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
         let interests = capabilities.and_then(|known| engine.clients.interests(&session.jid, &known));
         if let Some(interests) = interests.filter(|interests| !interests.names().is_empty()) {
             let client = Client {
@@ -144,18 +144,18 @@ pub(crate) fn send_to_remote(
     client: &Jid,
     capabilities: Capabilities,
 ) {
-    let Some(place) = engine.reserve_remote_client(cx.trust_policy().origin(client)) else {
+    let Some(permit) = engine.reserve_remote_client(cx.trust_policy().origin(client)) else {
         return;
     };
-    let (account, asked) = (account.clone(), client.clone());
+    let (account, queried) = (account.clone(), client.clone());
     let (recipient, this) = (client.clone(), engine.clone());
-    engine.when_known(
+    engine.with_interests(
         cx,
         account.clone(),
-        asked,
+        queried,
         capabilities,
         move |cx, interests| async move {
-            let _place = place;
+            let _permit = permit;
             if !interests.names().is_empty() {
                 let client = Client {
                     jid: &recipient,
@@ -169,7 +169,7 @@ pub(crate) fn send_to_remote(
 }
 
 /// Sends a session the last items from its own account and from every account whose presence it can see.
-pub(crate) async fn send_seen(
+pub(crate) async fn send_visible(
     engine: &Arc<Engine>,
     cx: &Context,
     session: &Session,
@@ -183,7 +183,7 @@ pub(crate) async fn send_seen(
         names,
         has_come_online,
     };
-    send(engine, cx, LastItemOwners::Seen(account.id, &groups), client).await;
+    send(engine, cx, LastItemOwners::VisibleTo(account.id, &groups), client).await;
     if names.iter().any(|name| name == ns::OLD_BOOKMARKS)
         && let Some(message) = legacy::last_bookmarks(cx, account).await
     {
@@ -192,7 +192,7 @@ pub(crate) async fn send_seen(
 }
 
 async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, client: Client<'_>) {
-    let wanted = LastItemsFor {
+    let query = LastItemsQuery {
         jid: client.jid.bare_str(),
         domain: client.jid.domain(),
         full: client.jid.as_str(),
@@ -200,7 +200,7 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         names: client.names,
         service_config: LastItem::OnSubscriptionAndPresence.as_str(),
     };
-    let found = match cx.storage().pubsub().last_items(&wanted).await {
+    let found = match cx.storage().pubsub().last_items(&query).await {
         Ok(found) => found,
         Err(error) => {
             tracing::warn!(target: "pubsub", %error, "failed to load last items");
@@ -211,7 +211,7 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
     let sharing = cx.sharing();
     let mut items = Vec::new();
     for last in found {
-        let Some(due) = due(engine, &sharing, last, &client) else {
+        let Some(due) = due_item(engine, &sharing, last, &client) else {
             continue;
         };
         // Service items are not sent from the publisher's JID, so the usual blocklist check would miss them.
@@ -310,17 +310,17 @@ impl DueItem {
 }
 
 /// Returns the item if the client wants it and is allowed to read it.
-fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client: &Client<'_>) -> Option<DueItem> {
+fn due_item(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client: &Client<'_>) -> Option<DueItem> {
     let bare = client.jid.bare_str();
     let owner: Jid = last.node.owner.parse().ok()?;
-    let node = Node::read(bare, last.node, &last.relation);
+    let node = Node::from_stored(bare, last.node, &last.relation);
     let roster = StoredRoster {
         owner: owner.as_str(),
         contact: last.contact.as_ref(),
         sharing,
     };
 
-    let options = last.options.as_deref().map(SubscriptionOptions::of_stored);
+    let options = last.options.as_deref().map(SubscriptionOptions::from_stored);
     let has_subscribed = node.subscription == SubscriptionState::Subscribed
         && options.is_some_and(|options| options.delivers)
         && client.has_come_online;
@@ -351,7 +351,7 @@ pub(crate) fn sender(engine: &Engine, owner: &str) -> Option<Jid> {
     let owner: Jid = owner.parse().ok()?;
     match owner.local() {
         Some(_) => Some(owner),
-        None => engine.service_of(owner.as_str()),
+        None => engine.service_domain(owner.as_str()),
     }
 }
 
@@ -363,14 +363,14 @@ struct StoredRoster<'a> {
 }
 
 impl Roster for StoredRoster<'_> {
-    fn is_seen_by(&self, bare: &str) -> bool {
+    fn shares_presence_with(&self, bare: &str) -> bool {
         let is_subscribed = |item: &RosterItem| matches!(item.subscription, Subscription::From | Subscription::Both);
         self.contact.is_some_and(is_subscribed) || self.sharing.sees(bare, self.owner)
     }
 
-    fn has_in_groups(&self, bare: &str, groups: &[String]) -> bool {
+    fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool {
         let own = self.contact.into_iter().flat_map(|contact| &contact.groups);
-        let shared = self.sharing.share(self.owner, bare).groups;
+        let shared = self.sharing.subscription(self.owner, bare).groups;
         own.chain(&shared).any(|group| groups.contains(group))
     }
 }

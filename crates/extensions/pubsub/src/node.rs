@@ -21,9 +21,9 @@ impl Node {
     ///
     /// A corrupt configuration falls back to the `whitelist` access model, because the default could expose private
     /// items.
-    pub(crate) fn read(entity: &str, stored: PubsubNode, relation: &NodeRelation) -> Self {
+    pub(crate) fn from_stored(entity: &str, stored: PubsubNode, relation: &NodeRelation) -> Self {
         let base = base_config(&stored.owner);
-        let mut config = NodeConfig::of_stored(&stored.config, base.clone()).unwrap_or_else(|| {
+        let mut config = NodeConfig::from_stored(&stored.config, base.clone()).unwrap_or_else(|| {
             let node = &stored.name;
             tracing::error!(target: "pubsub", node, "PubSub node configuration is corrupt; reconfigure the node");
             NodeConfig {
@@ -35,13 +35,13 @@ impl Node {
         config.collection = stored.collection.clone().unwrap_or_default();
         let affiliation = match entity == stored.owner {
             true => Affiliation::Owner,
-            false => affiliation(relation.affiliation.as_deref()),
+            false => parse_affiliation(relation.affiliation.as_deref()),
         };
         Self {
             stored,
             config,
             affiliation,
-            subscription: subscription(relation.subscription.as_deref()),
+            subscription: parse_subscription(relation.subscription.as_deref()),
         }
     }
 
@@ -62,20 +62,20 @@ impl Node {
 /// Returns the default node configuration for `owner`. Stored configurations contain only the differences from it.
 pub(crate) fn base_config(owner: &str) -> NodeConfig {
     match owner.contains('@') {
-        true => NodeConfig::of_account(),
-        false => NodeConfig::of_service(),
+        true => NodeConfig::pep_default(),
+        false => NodeConfig::service_default(),
     }
 }
 
 /// Parses a stored affiliation. Values unknown to this version grant no rights.
-pub(crate) fn affiliation(stored: Option<&str>) -> Affiliation {
+pub(crate) fn parse_affiliation(stored: Option<&str>) -> Affiliation {
     stored.map_or(Affiliation::None, |text| {
         Affiliation::parse(text).unwrap_or(Affiliation::Outcast)
     })
 }
 
 /// Parses a stored subscription state, treating unknown values as unsubscribed.
-pub(crate) fn subscription(stored: Option<&str>) -> SubscriptionState {
+pub(crate) fn parse_subscription(stored: Option<&str>) -> SubscriptionState {
     stored
         .and_then(SubscriptionState::parse)
         .unwrap_or(SubscriptionState::None)

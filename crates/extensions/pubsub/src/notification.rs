@@ -19,25 +19,25 @@ const DEPTH_MAX: usize = 8;
 
 /// The stanzas to send after a successful request.
 #[derive(Default)]
-pub(crate) struct Done {
+pub(crate) struct Outcome {
     /// Payload of the IQ result.
-    pub(crate) answer: Option<Element>,
+    pub(crate) response: Option<Element>,
     /// Notifications to send after the response.
     pub(crate) notifications: Vec<Notification>,
     /// Individually addressed messages, to send after the notifications.
     pub(crate) messages: Vec<Stanza>,
     /// Subscription notices for the node's owners.
-    pub(crate) to_owners: Option<ToOwners>,
+    pub(crate) to_owners: Option<OwnerMessages>,
 }
 
 /// Messages for a node's owners, kept separate because the requester did not choose these recipients.
-pub(crate) struct ToOwners {
+pub(crate) struct OwnerMessages {
     /// See [`Owner::responsible_for`](crate::owner::Owner::responsible_for).
     pub(crate) responsible: Jid,
     pub(crate) messages: Vec<Stanza>,
 }
 
-impl ToOwners {
+impl OwnerMessages {
     pub(crate) async fn send(self, call: &Call<'_>) {
         let cx = call.cx.on_behalf_of(&self.responsible);
         for message in self.messages {
@@ -46,17 +46,17 @@ impl ToOwners {
     }
 }
 
-impl From<Element> for Done {
-    fn from(answer: Element) -> Self {
+impl From<Element> for Outcome {
+    fn from(response: Element) -> Self {
         Self {
-            answer: Some(answer),
+            response: Some(response),
             ..Self::default()
         }
     }
 }
 
-impl Done {
-    pub(crate) fn with(mut self, notifications: impl IntoIterator<Item = Notification>) -> Self {
+impl Outcome {
+    pub(crate) fn with_notifications(mut self, notifications: impl IntoIterator<Item = Notification>) -> Self {
         self.notifications.extend(notifications);
         self
     }
@@ -90,7 +90,7 @@ impl Audience {
     pub(crate) async fn read(change: &mut PubsubChange, node: &Node) -> Result<Arc<Self>, StorageError> {
         let affiliations = change.affiliations(&node.stored).await?;
         let affiliations = affiliations.into_iter().map(|row| {
-            let affiliation = node::affiliation(Some(&row.affiliation));
+            let affiliation = node::parse_affiliation(Some(&row.affiliation));
             (row.jid, affiliation)
         });
         let mut audience = Self {
@@ -100,7 +100,9 @@ impl Audience {
         };
 
         let mut parent = change.parent(&node.stored).await?;
-        while audience.collections.len() < DEPTH_MAX && let Some(collection) = parent {
+        while audience.collections.len() < DEPTH_MAX
+            && let Some(collection) = parent
+        {
             let found = subscribers(change.subscriptions(&collection).await?);
             parent = change.parent(&collection).await?;
             audience.collections.push((collection.name, found));
@@ -110,8 +112,8 @@ impl Audience {
 
     /// Returns the number of subscribers, including those of ancestor collections.
     pub(crate) fn count(&self) -> usize {
-        let of_collections = self.collections.iter().map(|(_, subscribers)| subscribers.len());
-        self.subscribers.len() + of_collections.sum::<usize>()
+        let inherited = self.collections.iter().map(|(_, subscribers)| subscribers.len());
+        self.subscribers.len() + inherited.sum::<usize>()
     }
 
     pub(crate) fn affiliation(&self, bare: &str) -> Affiliation {
@@ -135,7 +137,7 @@ fn subscribers(stored: Vec<PubsubSubscription>) -> Vec<Subscriber> {
     let subscribers = subscribed.filter_map(|row| {
         Some(Subscriber {
             jid: row.jid.parse().ok()?,
-            options: SubscriptionOptions::of_stored(&row.options),
+            options: SubscriptionOptions::from_stored(&row.options),
         })
     });
     subscribers.collect()

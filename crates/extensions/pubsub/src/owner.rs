@@ -73,14 +73,14 @@ pub(crate) async fn creator(cx: &Context, node: &Node) -> Result<Option<Arc<Acco
 pub(crate) struct RosterOwner(Option<Arc<Account>>);
 
 /// Stands in when no account's roster applies.
-pub(crate) static NOBODY: RosterOwner = RosterOwner(None);
+pub(crate) static EMPTY_ROSTER: RosterOwner = RosterOwner(None);
 
 impl RosterOwner {
     /// Wraps `account`, making sure that its roster is loaded.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub(crate) async fn of(cx: &Context, account: Option<Arc<Account>>) -> Result<Self, StorageError> {
+    pub(crate) async fn load(cx: &Context, account: Option<Arc<Account>>) -> Result<Self, StorageError> {
         if let Some(account) = &account {
             account.profile(cx.storage()).await?;
         }
@@ -88,11 +88,11 @@ impl RosterOwner {
     }
 
     /// Returns this roster if it governs a node created by `creator`, or an empty one otherwise.
-    pub(crate) fn of_node(&self, owner: &Owner, creator: &str) -> &Self {
+    pub(crate) fn for_node(&self, owner: &Owner, creator: &str) -> &Self {
         // The node may have been recreated since its creator was looked up.
         match !owner.is_service() || self.is(creator) {
             true => self,
-            false => &NOBODY,
+            false => &EMPTY_ROSTER,
         }
     }
 
@@ -101,10 +101,15 @@ impl RosterOwner {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub(crate) async fn of_changed(&self, cx: &Context, owner: &Owner, node: &Node) -> Result<Self, StorageError> {
+    pub(crate) async fn for_changed_node(
+        &self,
+        cx: &Context,
+        owner: &Owner,
+        node: &Node,
+    ) -> Result<Self, StorageError> {
         match !owner.is_service() || self.is(&node.stored.creator) {
             true => Ok(self.clone()),
-            false => Self::of(cx, creator(cx, node).await?).await,
+            false => Self::load(cx, creator(cx, node).await?).await,
         }
     }
 
@@ -121,17 +126,17 @@ impl RosterOwner {
 }
 
 impl Roster for RosterOwner {
-    fn is_seen_by(&self, bare: &str) -> bool {
+    fn shares_presence_with(&self, bare: &str) -> bool {
         self.is(bare) || self.0.as_ref().is_some_and(|account| account.may_be_seen_by(bare))
     }
 
-    fn has_in_groups(&self, bare: &str, groups: &[String]) -> bool {
+    fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool {
         let Some(account) = &self.0 else { return false };
         let contact = account
             .loaded()
             .and_then(|profile| profile.contacts().get(bare).cloned());
         let own = contact.iter().flat_map(|contact| &contact.groups);
-        let shared = account.share(bare).groups;
+        let shared = account.shared_subscription(bare).groups;
         own.chain(&shared).any(|group| groups.contains(group))
     }
 }

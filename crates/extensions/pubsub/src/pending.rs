@@ -30,8 +30,8 @@ pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, 
         notes: Vec::new(),
         form,
     };
-    let chosen = command.form.as_ref().filter(|form| form.kind == FormKind::Submit);
-    match (command.action, chosen) {
+    let submitted = command.form.as_ref().filter(|form| form.kind == FormKind::Submit);
+    match (command.action, submitted) {
         (Action::Cancel, _) => Ok((response(Status::Canceled, None).to_element(), Vec::new())),
         (_, Some(form)) => {
             let approval_requests = approval_requests(call, form.get(FIELD).unwrap_or_default()).await?;
@@ -57,16 +57,16 @@ async fn node_form(call: &Call<'_>) -> Result<Form, StanzaError> {
         .await;
     let field = Field::new(FIELD, FieldKind::ListSingle).label("Node");
     let field = call
-        .stored(found)?
+        .map_db_err(found)?
         .iter()
         .fold(field, |field, node| field.option(node, node));
-    Ok(Form::of_type(FormKind::Form, form_types::SUBSCRIBE_AUTHORIZATION).field(field))
+    Ok(Form::with_form_type(FormKind::Form, form_types::SUBSCRIBE_AUTHORIZATION).field(field))
 }
 
 async fn approval_requests(call: &Call<'_>, name: &str) -> Result<Vec<Stanza>, StanzaError> {
     let node = call.read(name, rights::Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
-    let rows = call.stored(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
+    let rows = call.map_db_err(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let pending = rows
         .iter()
         .filter(|row| row.state == SubscriptionState::Pending.as_str());

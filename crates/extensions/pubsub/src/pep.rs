@@ -14,7 +14,7 @@ use protocol::{
     xep::{disco::Item, pubsub::NodeRequest},
 };
 use router::{
-    Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Request, Session, SharingChange,
+    Account, Context, Disco, Feature, FilterResult, Flow, IqPayload, IqResult, Phase, Request, Session, SharingChange,
     Side, To, Xep, async_trait,
 };
 use tokio::time::{Instant, timeout};
@@ -26,10 +26,10 @@ use crate::{
     call::{Actor, Call, storage_error},
     clients::Capabilities,
     disco,
-    engine::{Engine, no_node},
+    engine::{Engine, node_not_found},
     last_items,
     legacy::{self, group_bookmarks},
-    notification::Done,
+    notification::Outcome,
     owner::Owner,
     random_id,
     service::{self, ServiceRequest, Services},
@@ -47,7 +47,7 @@ pub struct Pubsub {
     engine: Arc<Engine>,
     services: Mutex<Services>,
     /// Guards the one-time registration of the cluster RPC and resync handlers.
-    connecting: Once,
+    cluster_init: Once,
 }
 
 impl Pubsub {
@@ -57,26 +57,26 @@ impl Pubsub {
         Arc::new(Self {
             engine: Engine::new(Box::new(settings)),
             services: Mutex::default(),
-            connecting: Once::new(),
+            cluster_init: Once::new(),
         })
     }
 
     /// Handles a request to an account's PEP nodes.
-    async fn handle(&self, request: &Request) -> Answer {
+    async fn handle(&self, request: &Request) -> IqResult {
         let mut parsed = NodeRequest::parse(&request.payload, request.is_set())?;
-        let account = request.account.as_ref().ok_or_else(no_node)?;
+        let account = request.account.as_ref().ok_or_else(node_not_found)?;
         let actor = actor(request);
         if account.is_anonymous {
             return Err(match actor.is_owner {
                 true => StanzaError::with_text(Condition::NotAllowed, "guests cannot store data"),
-                false => no_node(),
+                false => node_not_found(),
             });
         }
 
-        let is_completed = request.is_own() && self.follow_old_bookmarks(request, account, &mut parsed).await?;
+        let is_rewritten = request.is_own() && self.intercept_legacy_bookmarks(request, account, &mut parsed).await?;
         if request.is_set() {
             // A rewritten request must be handled locally, because a peer would receive the original stanza.
-            if !is_completed && delegate(request, account).await? {
+            if !is_rewritten && delegate(request, account).await? {
                 return Ok(None);
             }
             self.lock(request, account).await;
@@ -90,19 +90,19 @@ impl Pubsub {
 
     /// Records a read of the legacy bookmarks node, or reconciles a list being published to it. Returns whether the
     /// request was modified.
-    async fn follow_old_bookmarks(
+    async fn intercept_legacy_bookmarks(
         &self,
         request: &Request,
         account: &Arc<Account>,
         parsed: &mut NodeRequest,
     ) -> Result<bool, StanzaError> {
         match parsed {
-            NodeRequest::Items { node, .. } if node == ns::OLD_BOOKMARKS => self.note_bookmarks_read(request).await?,
+            NodeRequest::Items { node, .. } if node == ns::OLD_BOOKMARKS => self.record_bookmarks_read(request).await?,
             NodeRequest::Publish { node, items, .. } if node == ns::OLD_BOOKMARKS => {
                 let list = items.iter_mut().find_map(|item| item.payload.as_mut());
                 if let Some(list) = list.filter(|list| list.is("storage", ns::OLD_BOOKMARKS)) {
-                    let completed = self.complete_bookmarks(request, account, list).await?;
-                    return Ok(std::mem::replace(list, completed) != *list);
+                    let reconciled = self.reconcile_bookmarks(request, account, list).await?;
+                    return Ok(std::mem::replace(list, reconciled) != *list);
                 }
             }
             _ => {}
@@ -111,7 +111,7 @@ impl Pubsub {
     }
 
     /// Sends a request's notifications and returns its response payload.
-    async fn finish(&self, request: &Request, call: &Call<'_>, done: Done) -> Option<Element> {
+    async fn finish(&self, request: &Request, call: &Call<'_>, done: Outcome) -> Option<Element> {
         let announced = self.engine.announce(call, &done.notifications).await;
         if let Some(sender) = &request.sender {
             sender.add_cost(announced.recipients * RECIPIENT_COST);
@@ -131,7 +131,7 @@ impl Pubsub {
                 announce::send(&request.cx, requester, message).await;
             }
         }
-        done.answer
+        done.response
     }
 }
 
@@ -140,7 +140,7 @@ impl Pubsub {
     /// Blocks other writes to the account's nodes until the response to `request` has been sent. Must be called at most
     /// once per request.
     pub async fn lock(&self, request: &Request, account: &Arc<Account>) {
-        request.keep(self.engine.lock(&Owner::account(account)).await);
+        request.hold_lock(self.engine.lock(&Owner::account(account)).await);
     }
 
     /// Updates the account's nodes to match a vCard (XEP-0054) that is about to be stored. The request must hold the
@@ -148,13 +148,18 @@ impl Pubsub {
     ///
     /// # Errors
     /// Fails if the database is unavailable or the nodes would exceed a size limit.
-    pub async fn set_card(&self, request: &Request, account: &Arc<Account>, card: &Element) -> Result<(), StanzaError> {
+    pub async fn set_vcard(
+        &self,
+        request: &Request,
+        account: &Arc<Account>,
+        card: &Element,
+    ) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
-        let actor = legacy::itself(account);
+        let actor = legacy::owner_actor(account);
         let mut call = self.engine.call(&request.cx, &owner, actor, None).await?;
         // vCards have their own size limit.
         call.settings.item_bytes = usize::MAX;
-        let done = legacy::set_card(&self.engine, &call, card, true).await?;
+        let done = legacy::set_vcard(&self.engine, &call, card, true).await?;
         self.finish(request, &call, done).await;
         Ok(())
     }
@@ -163,9 +168,9 @@ impl Pubsub {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn note_bookmarks_read(&self, request: &Request) -> Result<(), StanzaError> {
+    pub async fn record_bookmarks_read(&self, request: &Request) -> Result<(), StanzaError> {
         match &request.sender {
-            Some(session) => self.engine.group_bookmarks.note_read(&request.cx, session).await,
+            Some(session) => self.engine.group_bookmarks.record_read(&request.cx, session).await,
             None => Ok(()),
         }
     }
@@ -174,7 +179,7 @@ impl Pubsub {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn complete_bookmarks(
+    pub async fn reconcile_bookmarks(
         &self,
         request: &Request,
         account: &Arc<Account>,
@@ -183,9 +188,9 @@ impl Pubsub {
         let Some(session) = &request.sender else {
             return Ok(list.clone());
         };
-        let (owner, actor) = (Owner::account(account), legacy::itself(account));
+        let (owner, actor) = (Owner::account(account), legacy::owner_actor(account));
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        group_bookmarks::complete(&self.engine, &call, session, list).await
+        group_bookmarks::reconcile(&self.engine, &call, session, list).await
     }
 
     /// Updates the account's nodes to match bookmarks in private XML (XEP-0049). The request must hold the lock.
@@ -199,7 +204,7 @@ impl Pubsub {
         storage: &Element,
     ) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
-        let actor = legacy::itself(account);
+        let actor = legacy::owner_actor(account);
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
         let done = legacy::set_bookmarks(&call, storage).await?;
         self.finish(request, &call, done).await;
@@ -211,7 +216,7 @@ impl Pubsub {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn visible_card(
+    pub async fn visible_vcard(
         &self,
         request: &Request,
         account: &Arc<Account>,
@@ -219,14 +224,19 @@ impl Pubsub {
     ) -> Result<Option<Element>, StanzaError> {
         let owner = Owner::account(account);
         let call = self.engine.call(&request.cx, &owner, actor(request), None).await?;
-        legacy::visible_card(&call, card).await
+        legacy::visible_vcard(&call, card).await
     }
 
     /// Returns whether `reader`, who must not be a guest, may see the names and contact details in the account's vCard.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn shows_names(&self, cx: &Context, reader: &Jid, account: &Arc<Account>) -> Result<bool, StanzaError> {
+    pub async fn may_read_profile(
+        &self,
+        cx: &Context,
+        reader: &Jid,
+        account: &Arc<Account>,
+    ) -> Result<bool, StanzaError> {
         let owner = Owner::account(account);
         let actor = Actor {
             jid: reader.clone(),
@@ -235,7 +245,7 @@ impl Pubsub {
             is_owner: false,
         };
         let call = self.engine.call(cx, &owner, actor, None).await?;
-        legacy::shows_names(&call).await
+        legacy::may_read_profile(&call).await
     }
 }
 
@@ -253,14 +263,14 @@ async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaEr
     let change = ServiceRequest {
         stanza: &stanza,
         is_guest: false,
-        begins_before: None,
+        start_deadline: None,
     };
-    let writer = writer::of_account(&request.cx, &account.jid);
+    let writer = writer::for_account(&request.cx, &account.jid);
     let Some(cost) = writer::delegate(&request.cx, writer, &change).await else {
         return Ok(false);
     };
     sender.add_cost(cost?);
-    request.mark_answered();
+    request.mark_response_sent();
     Ok(true)
 }
 
@@ -268,7 +278,7 @@ async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaEr
 /// rate limit.
 ///
 /// The write is never started after `deadline`.
-pub(crate) async fn change_for_client(
+pub(crate) async fn handle_delegated(
     engine: &Arc<Engine>,
     cx: &Context,
     stanza: &Stanza,
@@ -280,18 +290,18 @@ pub(crate) async fn change_for_client(
     let account = cx.find_account(&from.to_bare()).await;
     let account = account
         .map_err(|error| storage_error(cx, &error))?
-        .ok_or_else(no_node)?;
+        .ok_or_else(node_not_found)?;
 
     let owner = Owner::account(&account);
     let _lock = engine.lock_before(&owner, Some(deadline)).await?;
     let actor = Actor {
         jid: from.clone(),
-        ..legacy::itself(&account)
+        ..legacy::owner_actor(&account)
     };
     let call = engine.call(cx, &owner, actor, None).await?;
     let done = legacy::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
 
-    cx.send(stanza.result(done.answer.as_ref())).await;
+    cx.send(stanza.result(done.response.as_ref())).await;
     let announced = engine.announce(&call, &done.notifications).await;
     if let Some(to_owners) = done.to_owners {
         to_owners.send(&call).await;
@@ -308,8 +318,7 @@ pub(crate) async fn change_for_client(
 /// Identifies the sender of a request. Requests that the server makes on an account's behalf come from its bare JID.
 fn actor(request: &Request) -> Actor {
     let from = request.from();
-    let is_own_server =
-        request.sender.is_none() && request.account.as_ref().is_some_and(|account| account.jid == *from);
+    let is_internal = request.sender.is_none() && request.account.as_ref().is_some_and(|account| account.jid == *from);
     let is_guest = request
         .sender
         .as_ref()
@@ -318,7 +327,7 @@ fn actor(request: &Request) -> Actor {
         jid: from.clone(),
         is_account: !is_guest && from.local().is_some() && request.cx.hosts().contains(from.domain()),
         is_guest,
-        is_owner: request.to == To::OwnAccount || is_own_server,
+        is_owner: request.to == To::OwnAccount || is_internal,
     }
 }
 
@@ -347,7 +356,7 @@ impl Feature for Pubsub {
         ]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "pubsub", ns::PUBSUB),
             (To::AnyAccount, "pubsub", ns::PUBSUB),
@@ -356,7 +365,7 @@ impl Feature for Pubsub {
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         self.handle(request).await
     }
 
@@ -378,17 +387,17 @@ impl Feature for Pubsub {
         }
     }
 
-    async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
+    async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
         let account = request.account.as_ref().filter(|account| !account.is_anonymous)?;
         let owner = Owner::account(account);
-        let answer = match self.engine.call(&request.cx, &owner, actor(request), None).await {
+        let response = match self.engine.call(&request.cx, &owner, actor(request), None).await {
             Ok(call) => disco::node(&call, node, &request.payload).await,
             Err(error) => Err(error),
         };
-        match answer {
+        match response {
             // Treat a hidden node as nonexistent, which lets another feature claim the name.
             Err(error) if error.condition != Condition::InternalServerError => None,
-            answer => Some(answer.map(Some)),
+            response => Some(response.map(Some)),
         }
     }
 
@@ -413,7 +422,7 @@ impl Feature for Pubsub {
         if !is_to_itself {
             return FilterResult::Continue;
         }
-        let Some(approval) = approval::answer(&flow.stanza) else {
+        let Some(approval) = approval::parse_response(&flow.stanza) else {
             return FilterResult::Continue;
         };
         let request = Stanza::iq(IqType::Set).from(account.clone()).to(account.clone());
@@ -444,15 +453,15 @@ impl Feature for Pubsub {
     }
 
     async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
-        self.engine.clients.forget(&session.jid);
-        self.engine.waiting_items.forget(session.generation);
+        self.engine.clients.remove(&session.jid);
+        self.engine.waiting_items.remove(session.generation);
         if cx
             .local_sessions(&session.account.jid)
             .iter()
             .all(|other| other.generation == session.generation)
         {
             self.engine.remote_clients.remove_account(&session.account.jid);
-            self.engine.avatars.forget(&session.account.jid);
+            self.engine.avatars.evict(&session.account.jid);
         }
     }
 
@@ -461,7 +470,7 @@ impl Feature for Pubsub {
         let Some(client) = &presence.from else { return };
         let (clients, bare) = (&self.engine.remote_clients, client.bare_str());
         let is_watcher = account.may_be_seen_by(bare);
-        match (presence.kind, Capabilities::of(presence)) {
+        match (presence.kind, Capabilities::from_presence(presence)) {
             (Kind::Presence(PresenceType::Available), Some(capabilities)) if is_watcher || account.sees(bare) => {
                 let is_new = clients.add(&account.jid, client, capabilities.clone());
                 // Querying anyone else, such as room occupants, would reveal that the account is online.
@@ -471,7 +480,7 @@ impl Feature for Pubsub {
             }
             (Kind::Presence(PresenceType::Unavailable), _) => {
                 clients.remove(&account.jid, client);
-                self.engine.clients.forget(client);
+                self.engine.clients.remove(client);
             }
             _ => {}
         }
@@ -482,7 +491,7 @@ impl Feature for Pubsub {
     }
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
-        last_items::on_node_message(&self.engine, cx, account, &stanza).await;
+        last_items::on_peer_message(&self.engine, cx, account, &stanza).await;
     }
 
     async fn sharing_changed(&self, cx: &Context, _change: &SharingChange) {
@@ -490,7 +499,7 @@ impl Feature for Pubsub {
     }
 
     async fn settings_changed(&self, cx: &Context) {
-        self.connecting.call_once(|| {
+        self.cluster_init.call_once(|| {
             writer::register_rpc(self.engine.clone(), cx);
             cx.resync()
                 .register(Arc::new(legacy::AvatarResync(self.engine.clone())));

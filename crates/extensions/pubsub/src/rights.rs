@@ -8,10 +8,10 @@ use protocol::{
 /// The roster of the account that a node belongs to.
 pub(crate) trait Roster {
     /// Returns whether `bare` may see the account's presence.
-    fn is_seen_by(&self, bare: &str) -> bool;
+    fn shares_presence_with(&self, bare: &str) -> bool;
 
     /// Returns whether `bare` is a contact in any of `groups`.
-    fn has_in_groups(&self, bare: &str, groups: &[String]) -> bool;
+    fn is_in_any_group(&self, bare: &str, groups: &[String]) -> bool;
 }
 
 /// An operation on a node that requires authorization.
@@ -37,7 +37,7 @@ enum Right {
 }
 
 /// Rights per affiliation, in the order subscribe, read, publish, manage.
-const TABLE: [(Affiliation, [Right; 4]); 6] = {
+const RIGHTS: [(Affiliation, [Right; 4]); 6] = {
     use Right::{ByModel, No, Yes};
     [
         (Affiliation::Owner, [Yes, Yes, Yes, Yes]),
@@ -64,7 +64,7 @@ impl Entity<'_> {
     /// # Errors
     /// Returns the error that XEP-0060 specifies for the denial.
     pub(crate) fn check(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), StanzaError> {
-        let row = TABLE.iter().find(|(affiliation, _)| *affiliation == self.affiliation);
+        let row = RIGHTS.iter().find(|(affiliation, _)| *affiliation == self.affiliation);
         match row.map_or(Right::No, |(_, rights)| rights[action as usize]) {
             Right::Yes => Ok(()),
             Right::No => Err(Condition::Forbidden.into()),
@@ -91,9 +91,12 @@ impl Entity<'_> {
     fn check_access_model(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), Problem> {
         let (is_allowed, problem) = match config.access {
             AccessModel::Open => return Ok(()),
-            AccessModel::Presence => (roster.is_seen_by(self.bare), Problem::PresenceSubscriptionRequired),
+            AccessModel::Presence => (
+                roster.shares_presence_with(self.bare),
+                Problem::PresenceSubscriptionRequired,
+            ),
             AccessModel::Roster => (
-                roster.is_seen_by(self.bare) && roster.has_in_groups(self.bare, &config.roster_groups),
+                roster.shares_presence_with(self.bare) && roster.is_in_any_group(self.bare, &config.roster_groups),
                 Problem::NotInRosterGroup,
             ),
             // Anyone may request a subscription.
@@ -110,11 +113,11 @@ impl Entity<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::owner::NOBODY;
+    use crate::owner::EMPTY_ROSTER;
 
     /// Returns `yes` if the action is allowed, or else the name of the most specific error condition.
     fn outcome(entity: Entity<'_>, action: Action, config: &NodeConfig) -> String {
-        match entity.check(action, config, &NOBODY) {
+        match entity.check(action, config, &EMPTY_ROSTER) {
             Ok(()) => "yes".to_owned(),
             Err(error) => {
                 let (condition, detail) = (error.condition, error.application);
@@ -124,15 +127,15 @@ mod tests {
     }
 
     #[test]
-    fn affiliations_decide_before_the_models() {
+    fn affiliations_take_precedence_over_models() {
         let closed = NodeConfig {
             access: AccessModel::Whitelist,
-            ..NodeConfig::of_account()
+            ..NodeConfig::pep_default()
         };
         let open = NodeConfig {
             access: AccessModel::Open,
             publish: PublishModel::Open,
-            ..NodeConfig::of_account()
+            ..NodeConfig::pep_default()
         };
         for (affiliation, in_closed, in_open) in [
             (Affiliation::Owner, ["yes"; 4], ["yes"; 4]),
@@ -175,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn models_decide_for_everybody_else() {
+    fn models_apply_to_unaffiliated_entities() {
         use AccessModel::{Authorize, Open, Presence, Roster, Whitelist};
         let (none, pending, subscribed) = (
             SubscriptionState::None,
@@ -206,7 +209,7 @@ mod tests {
             let config = NodeConfig {
                 access,
                 publish: PublishModel::Subscribers,
-                ..NodeConfig::of_account()
+                ..NodeConfig::pep_default()
             };
             let entity = Entity {
                 bare: "romeo@montague.example",

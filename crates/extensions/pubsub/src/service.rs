@@ -17,7 +17,7 @@ use crate::{
     disco,
     engine::Engine,
     node::Node,
-    notification::Done,
+    notification::Outcome,
     owner::{self, Owner},
     pending, requests, writer,
 };
@@ -42,7 +42,7 @@ pub(crate) struct ServiceRequest<'a> {
     /// Whether the sender is a local anonymous client.
     pub(crate) is_guest: bool,
     /// Deadline for starting a write, if any.
-    pub(crate) begins_before: Option<Instant>,
+    pub(crate) start_deadline: Option<Instant>,
 }
 
 /// Registered services and their hosts, keyed by service domain.
@@ -78,9 +78,9 @@ impl Service for HostService {
         let request = ServiceRequest {
             stanza: &flow.stanza,
             is_guest: flow.sender.is_some_and(|sender| sender.account.is_anonymous),
-            begins_before: None,
+            start_deadline: None,
         };
-        let delegated = match request.is_change() {
+        let delegated = match request.is_write() {
             true => writer::delegate(cx, cx.writer_of(self.domain.as_str()).await, &request).await,
             false => None,
         };
@@ -101,10 +101,10 @@ impl Service for HostService {
 
 impl ServiceRequest<'_> {
     /// Returns whether the request may modify nodes.
-    fn is_change(&self) -> bool {
+    fn is_write(&self) -> bool {
         match self.stanza.kind {
             Kind::Iq(kind) => kind == IqType::Set,
-            Kind::Message(_) => approval::answer(self.stanza).is_some(),
+            Kind::Message(_) => approval::parse_response(self.stanza).is_some(),
             Kind::Presence(_) => false,
         }
     }
@@ -117,7 +117,7 @@ impl HostService {
         hosts.filter_map(move |host| {
             Some(Self {
                 engine: engine.clone(),
-                domain: engine.service_of(&host)?,
+                domain: engine.service_domain(&host)?,
                 id: cx.hosts().id(&host)?,
                 host,
             })
@@ -133,8 +133,8 @@ impl HostService {
     pub(crate) async fn handle(&self, cx: &Context, request: &ServiceRequest<'_>) -> Result<usize, StanzaError> {
         let cx = &cx.on_behalf_of(request.stanza.from.as_ref().ok_or(Condition::BadRequest)?);
         match request.stanza.kind {
-            Kind::Iq(IqType::Get | IqType::Set) => self.answer(cx, request).await,
-            Kind::Message(_) => match approval::answer(request.stanza) {
+            Kind::Iq(IqType::Get | IqType::Set) => self.handle_iq(cx, request).await,
+            Kind::Message(_) => match approval::parse_response(request.stanza) {
                 Some(approval) => self.approve(cx, request, &approval).await.map(|()| 0),
                 None => Ok(0),
             },
@@ -142,7 +142,7 @@ impl HostService {
         }
     }
 
-    async fn answer(&self, cx: &Context, request: &ServiceRequest<'_>) -> Result<usize, StanzaError> {
+    async fn handle_iq(&self, cx: &Context, request: &ServiceRequest<'_>) -> Result<usize, StanzaError> {
         let stanza = request.stanza;
         let payload = stanza.children.first().ok_or(Condition::BadRequest)?.to_element();
         if stanza.to.as_ref() != Some(&self.domain) {
@@ -151,13 +151,13 @@ impl HostService {
 
         let is_set = stanza.kind == Kind::Iq(IqType::Set);
         let owner = Owner::service(self.domain.clone(), &self.host, self.id);
-        let answer = match (payload.name.as_str(), payload.ns.as_str(), is_set) {
+        let response = match (payload.name.as_str(), payload.ns.as_str(), is_set) {
             ("pubsub", ns::PUBSUB | ns::PUBSUB_OWNER, _) => {
                 let parsed = NodeRequest::parse(&payload, is_set)?;
                 if self.is_push_notification(stanza, &parsed) {
                     return Err(Condition::Forbidden.into());
                 }
-                return self.handle_nodes(cx, request, &owner, parsed, is_set).await;
+                return self.handle_node_request(cx, request, &owner, parsed, is_set).await;
             }
             ("query", ns::DISCO_INFO | ns::DISCO_ITEMS, false) => {
                 let call = self.call(cx, request, &owner, payload.get("node")).await?;
@@ -165,8 +165,8 @@ impl HostService {
             }
             ("command", ns::COMMANDS, true) => {
                 let call = self.call(cx, request, &owner, None).await?;
-                let (answer, approval_requests) = pending::run(&call, &Command::parse(&payload)?).await?;
-                respond(cx, stanza, Some(&answer)).await;
+                let (response, approval_requests) = pending::run(&call, &Command::parse(&payload)?).await?;
+                respond(cx, stanza, Some(&response)).await;
                 for message in approval_requests {
                     cx.send(message).await;
                 }
@@ -178,7 +178,7 @@ impl HostService {
             }
             _ => return Err(Condition::ServiceUnavailable.into()),
         };
-        respond(cx, stanza, Some(&answer)).await;
+        respond(cx, stanza, Some(&response)).await;
         Ok(0)
     }
 
@@ -190,7 +190,7 @@ impl HostService {
     }
 
     /// Executes a PubSub request, sending the response before any notifications.
-    async fn handle_nodes(
+    async fn handle_node_request(
         &self,
         cx: &Context,
         request: &ServiceRequest<'_>,
@@ -200,17 +200,17 @@ impl HostService {
     ) -> Result<usize, StanzaError> {
         let call = self.call(cx, request, owner, parsed.node()).await?;
         let _lock = match is_set {
-            true => Some(self.engine.lock_before(owner, request.begins_before).await?),
+            true => Some(self.engine.lock_before(owner, request.start_deadline).await?),
             false => None,
         };
-        let Done {
-            answer,
+        let Outcome {
+            response,
             notifications,
             messages,
             to_owners,
         } = requests::handle(&call, parsed).await?;
 
-        respond(cx, request.stanza, answer.as_ref()).await;
+        respond(cx, request.stanza, response.as_ref()).await;
         let announced = self.engine.announce(&call, &notifications).await;
         if let Some(to_owners) = to_owners {
             to_owners.send(&call).await;
@@ -232,7 +232,7 @@ impl HostService {
         let owner = Owner::service(self.domain.clone(), &self.host, self.id);
         let parsed = NodeRequest::parse(&approval.to_request(), true)?;
         let call = self.call(cx, request, &owner, parsed.node()).await?;
-        let _lock = self.engine.lock_before(&owner, request.begins_before).await?;
+        let _lock = self.engine.lock_before(&owner, request.start_deadline).await?;
         for message in requests::handle(&call, parsed).await?.messages {
             announce::send(cx, &call.actor.jid, message).await;
         }
@@ -277,16 +277,16 @@ impl HostService {
         node: Option<&str>,
     ) -> Result<Option<Arc<Account>>, StanzaError> {
         let Some(name) = node else { return Ok(None) };
-        let stored = |error| storage_error(cx, &error);
+        let to_stanza_error = |error| storage_error(cx, &error);
         let found = cx
             .storage()
             .pubsub()
             .node(&owner.stored.jid, name, "")
             .await
-            .map_err(stored)?;
+            .map_err(to_stanza_error)?;
         let Some((node, relation)) = found else { return Ok(None) };
-        let node = Node::read("", node, &relation);
-        owner::creator(cx, &node).await.map_err(stored)
+        let node = Node::from_stored("", node, &relation);
+        owner::creator(cx, &node).await.map_err(to_stanza_error)
     }
 }
 

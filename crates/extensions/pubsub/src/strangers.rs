@@ -18,14 +18,14 @@ use crate::{call::Call, node::Node};
 /// origin.
 const ACCOUNT_SUBSCRIPTIONS_MAX: [usize; 2] = [1_000, 100];
 /// The corresponding limits for a service node, as divisors of `max_subscriptions`.
-const SERVICE_SUBSCRIPTION_PARTS: [usize; 2] = [2, 10];
+const SERVICE_SUBSCRIPTION_DIVISORS: [usize; 2] = [2, 10];
 /// Divisor that gives one remote domain's portion of the byte and item limits. The same portion is reserved for the
 /// creator.
-const ITEM_PART: usize = 4;
+const ITEM_QUOTA_DIVISOR: usize = 4;
 
 const DAY_SECS: u32 = 24 * 60 * 60;
-const REQUESTS_TO_ACCOUNT: Rate = Rate::per(200, DAY_SECS, 200);
-const REQUESTS_OF_ORIGIN: Rate = Rate::per(50, DAY_SECS, 50);
+const REQUESTS_PER_ACCOUNT: Rate = Rate::per(200, DAY_SECS, 200);
+const REQUESTS_PER_ORIGIN: Rate = Rate::per(50, DAY_SECS, 50);
 const NOTIFICATION_BYTES: Rate = Rate::per_second(1 << 20, 16 << 20);
 
 pub(crate) const ACCOUNT_SUBSCRIPTIONS: Limit = Limit {
@@ -37,7 +37,7 @@ pub(crate) const ACCOUNT_SUBSCRIPTIONS: Limit = Limit {
         ("all strangers", Bound::Fixed(ACCOUNT_SUBSCRIPTIONS_MAX[0])),
         ("one remote domain", Bound::Fixed(ACCOUNT_SUBSCRIPTIONS_MAX[1])),
     ],
-    excess: "The subscription is rejected.",
+    when_exceeded: "The subscription is rejected.",
 };
 
 pub(crate) const SERVICE_SUBSCRIPTIONS: Limit = Limit {
@@ -48,14 +48,14 @@ pub(crate) const SERVICE_SUBSCRIPTIONS: Limit = Limit {
         ("PubSub node", Bound::Property("pubsub.max_subscriptions")),
         (
             "all remote strangers",
-            Bound::PartOf("pubsub.max_subscriptions", SERVICE_SUBSCRIPTION_PARTS[0]),
+            Bound::FractionOf("pubsub.max_subscriptions", SERVICE_SUBSCRIPTION_DIVISORS[0]),
         ),
         (
             "one remote domain",
-            Bound::PartOf("pubsub.max_subscriptions", SERVICE_SUBSCRIPTION_PARTS[1]),
+            Bound::FractionOf("pubsub.max_subscriptions", SERVICE_SUBSCRIPTION_DIVISORS[1]),
         ),
     ],
-    excess: "The subscription is rejected.",
+    when_exceeded: "The subscription is rejected.",
 };
 
 pub(crate) const REQUESTS: Limit = Limit {
@@ -63,13 +63,13 @@ pub(crate) const REQUESTS: Limit = Limit {
     subject: "Messages to a PubSub node's owners about subscriptions from strangers",
     unit: Unit::Count,
     bounds: &[
-        ("all of an account's PEP nodes", Bound::Rate(REQUESTS_TO_ACCOUNT)),
+        ("all of an account's PEP nodes", Bound::Rate(REQUESTS_PER_ACCOUNT)),
         (
             "one stranger or remote domain per PubSub node",
-            Bound::Rate(REQUESTS_OF_ORIGIN),
+            Bound::Rate(REQUESTS_PER_ORIGIN),
         ),
     ],
-    excess: "No message is sent. A subscription that needs approval is rejected on a PEP node, and listed as pending \
+    when_exceeded: "No message is sent. A subscription that needs approval is rejected on a PEP node, and listed as pending \
          on the service.",
 };
 
@@ -79,9 +79,12 @@ pub(crate) const ITEM_BYTES: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("creator", Bound::Property("pubsub.max_bytes")),
-        ("one remote domain", Bound::PartOf("pubsub.max_bytes", ITEM_PART)),
+        (
+            "one remote domain",
+            Bound::FractionOf("pubsub.max_bytes", ITEM_QUOTA_DIVISOR),
+        ),
     ],
-    excess: "The item is rejected. Strangers cannot use the last quarter.",
+    when_exceeded: "The item is rejected. Strangers cannot use the last quarter.",
 };
 
 pub(crate) const NOTIFICATIONS: Limit = Limit {
@@ -89,7 +92,7 @@ pub(crate) const NOTIFICATIONS: Limit = Limit {
     subject: "Notifications for items published by remote strangers",
     unit: Unit::Bytes,
     bounds: &[("remote domain", Bound::Rate(NOTIFICATION_BYTES))],
-    excess: "The item is rejected.",
+    when_exceeded: "The item is rejected.",
 };
 
 /// Stranger rate limiters, local to this cluster node.
@@ -113,7 +116,7 @@ impl Call<'_> {
         match &self.owner.account {
             _ if self.actor.is_owner || node.affiliation != Affiliation::None => Trust::Contact,
             Some(account) => self.cx.trust_policy().trust(account, &self.actor.jid),
-            None => self.cx.trust_policy().trust_of_server(&self.actor.jid),
+            None => self.cx.trust_policy().trust_for_server(&self.actor.jid),
         }
     }
 
@@ -122,31 +125,31 @@ impl Call<'_> {
     }
 
     /// Checks the stranger quotas before adding a subscription to a node that already has `count`.
-    pub(crate) async fn check_subscription_share(
+    pub(crate) async fn check_subscription_quota(
         &self,
         change: &mut PubsubChange,
         node: &Node,
         count: u64,
     ) -> Result<(), StanzaError> {
-        let parts = SERVICE_SUBSCRIPTION_PARTS.map(|part| self.settings.max_subscriptions.div_ceil(part));
-        let (limit, [all, one]) = match (self.trust(node), self.owner.is_service()) {
-            (Trust::RemoteStranger, true) => (&SERVICE_SUBSCRIPTIONS, parts),
+        let quotas = SERVICE_SUBSCRIPTION_DIVISORS.map(|part| self.settings.max_subscriptions.div_ceil(part));
+        let (limit, [total_max, origin_max]) = match (self.trust(node), self.owner.is_service()) {
+            (Trust::RemoteStranger, true) => (&SERVICE_SUBSCRIPTIONS, quotas),
             (Trust::RemoteStranger | Trust::LocalStranger, false) => {
-                let [all, one] = ACCOUNT_SUBSCRIPTIONS_MAX;
-                (&ACCOUNT_SUBSCRIPTIONS, [all.min(parts[0]), one])
+                let [total_max, origin_max] = ACCOUNT_SUBSCRIPTIONS_MAX;
+                (&ACCOUNT_SUBSCRIPTIONS, [total_max.min(quotas[0]), origin_max])
             }
             // Local users are exempt on the service, since it exists for them.
             _ => return Ok(()),
         };
 
-        let is_over_share =
-            self.stored(change.count_subscriptions_from(&node.stored, self.origin()).await)? >= one as u64;
-        if is_over_share {
-            self.cx.note_excess(&self.actor.jid, limit);
-        } else if count < all as u64 {
+        let is_over_quota =
+            self.map_db_err(change.count_subscriptions_from(&node.stored, self.origin()).await)? >= origin_max as u64;
+        if is_over_quota {
+            self.cx.record_limit_hit(&self.actor.jid, limit);
+        } else if count < total_max as u64 {
             return Ok(());
         }
-        limit.count_refusal();
+        limit.count_rejection();
         Err(Problem::TooManySubscriptions.into())
     }
 
@@ -159,57 +162,57 @@ impl Call<'_> {
         let spend = |key: &str, rate| self.rates.requests.try_spend(key, rate, now, 1).is_ok();
         if !spend(
             &format!("{} {}", node.stored.number(), self.origin()),
-            REQUESTS_OF_ORIGIN,
+            REQUESTS_PER_ORIGIN,
         ) {
-            self.cx.note_excess(&self.actor.jid, &REQUESTS);
+            self.cx.record_limit_hit(&self.actor.jid, &REQUESTS);
             return false;
         }
         // On a PEP node these messages come from the account itself, so no other stranger quota covers them.
-        self.owner.is_service() || spend(self.owner.jid.as_str(), REQUESTS_TO_ACCOUNT)
+        self.owner.is_service() || spend(self.owner.jid.as_str(), REQUESTS_PER_ACCOUNT)
     }
 
     /// Checks a stranger's storage quota after a publish. `used` is the new total size, in bytes, of all the creator's
     /// nodes.
-    pub(crate) async fn check_item_share(
+    pub(crate) async fn check_item_quota(
         &self,
         change: &mut PubsubChange,
         node: &Node,
         used: u64,
     ) -> Result<(), StanzaError> {
-        let (trust, part) = (self.trust(node), self.settings.max_bytes / ITEM_PART as u64);
-        let is_over_share = trust == Trust::RemoteStranger
-            && used > part
-            && self.stored(change.bytes_from(&node.stored.creator, self.origin()).await)? > part;
-        if is_over_share {
-            self.cx.note_excess(&self.actor.jid, &ITEM_BYTES);
-        } else if !trust.is_stranger() || used + part <= self.settings.max_bytes {
+        let (trust, quota) = (self.trust(node), self.settings.max_bytes / ITEM_QUOTA_DIVISOR as u64);
+        let is_over_quota = trust == Trust::RemoteStranger
+            && used > quota
+            && self.map_db_err(change.bytes_from(&node.stored.creator, self.origin()).await)? > quota;
+        if is_over_quota {
+            self.cx.record_limit_hit(&self.actor.jid, &ITEM_BYTES);
+        } else if !trust.is_stranger() || used + quota <= self.settings.max_bytes {
             return Ok(());
         }
-        ITEM_BYTES.count_refusal();
+        ITEM_BYTES.count_rejection();
         let text = "the storage quota for strangers is full; remove old items or ask the owner for an affiliation";
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
     /// Makes room in an overfull node by evicting the sending domain's oldest items beyond its quota, so that one
     /// remote domain cannot displace everyone else's. Returns the evicted IDs.
-    pub(crate) async fn remove_own_surplus(
+    pub(crate) async fn evict_own_items(
         &self,
         change: &mut PubsubChange,
         node: &Node,
         count: u64,
-        most: u32,
+        capacity: u32,
     ) -> Result<Vec<String>, StanzaError> {
-        let surplus = u32::try_from(count).unwrap_or(u32::MAX).saturating_sub(most);
+        let surplus = u32::try_from(count).unwrap_or(u32::MAX).saturating_sub(capacity);
         if surplus == 0 || self.trust(node) != Trust::RemoteStranger {
             return Ok(Vec::new());
         }
 
-        let kept = (most as usize).div_ceil(ITEM_PART);
-        let limit = surplus.saturating_add(u32::try_from(kept).unwrap_or(most));
-        let mut ids = self.stored(change.items_from(&node.stored, self.origin(), limit).await)?;
+        let kept = (capacity as usize).div_ceil(ITEM_QUOTA_DIVISOR);
+        let limit = surplus.saturating_add(u32::try_from(kept).unwrap_or(capacity));
+        let mut ids = self.map_db_err(change.items_from(&node.stored, self.origin(), limit).await)?;
         ids.truncate(ids.len().saturating_sub(kept));
         for id in &ids {
-            self.stored(change.remove(&node.stored, id).await)?;
+            self.map_db_err(change.remove(&node.stored, id).await)?;
         }
         Ok(ids)
     }
@@ -221,8 +224,8 @@ impl Call<'_> {
         if self.trust(node) != Trust::RemoteStranger || spend().is_ok() {
             return Ok(());
         }
-        self.cx.note_excess(&self.actor.jid, &NOTIFICATIONS);
+        self.cx.record_limit_hit(&self.actor.jid, &NOTIFICATIONS);
         let text = "your domain is triggering too many notifications; try again later";
-        Err(StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait))
+        Err(StanzaError::with_text(Condition::ResourceConstraint, text).with_type(ErrorType::Wait))
     }
 }

@@ -56,7 +56,7 @@ impl WaitingItems {
     }
 
     /// Discards the queue for a session that has ended.
-    pub(crate) fn forget(&self, session: u64) {
+    pub(crate) fn remove(&self, session: u64) {
         self.0.lock().remove(&session);
     }
 }
@@ -99,7 +99,7 @@ async fn send(
     let Some((stored, relation)) = pubsub.node_by_number(waiting.number, bare).await? else {
         return Ok(());
     };
-    let node = Node::read(bare, stored, &relation);
+    let node = Node::from_stored(bare, stored, &relation);
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await?;
     let item = found.into_iter().next().filter(|item| item.ordinal <= position);
     let from = last_items::sender(engine, &node.stored.owner);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_waiting_items_is_limited() {
+    fn queue_length_is_limited() {
         let waiting = WaitingItems::default();
         waiting.add(7, items(0..20_000));
         waiting.add(7, items(20_000..40_000));

@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// After [`TIMEOUT`] the sender receives an error and may retry. This limit is shorter to allow for the time that the
 /// request spent in transit.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Asks the writer to execute a write. The response is the cost to charge the sender, or `None` if the stanza is
 /// malformed.
@@ -44,7 +44,7 @@ base::rpc::requests! {
 
 /// Returns the writer for a locally connected account. It is always a cluster node with one of the account's sessions,
 /// so it knows which remote contacts are online.
-pub(crate) fn of_account(cx: &Context, account: &Jid) -> u64 {
+pub(crate) fn for_account(cx: &Context, account: &Jid) -> u64 {
     let resources = cx.resources(account);
     resources.iter().map(|resource| resource.node).fold(cx.node(), u64::min)
 }
@@ -79,7 +79,7 @@ pub(crate) async fn delegate(
             Condition::RemoteServerTimeout,
             "another node in this cluster is not responding; try again later",
         )
-        .of_type(ErrorType::Wait))),
+        .with_type(ErrorType::Wait))),
     }
 }
 
@@ -93,21 +93,21 @@ pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
 
 async fn apply(engine: &Arc<Engine>, cx: &Context, change: &Change) -> Option<usize> {
     let stanza = Stanza::parse(&change.stanza).ok()?;
-    let deadline = Instant::now() + BEGIN_TIMEOUT;
+    let deadline = Instant::now() + START_TIMEOUT;
     let request = ServiceRequest {
         stanza: &stanza,
         is_guest: change.is_guest,
-        begins_before: Some(deadline),
+        start_deadline: Some(deadline),
     };
     let handled = match HostService::find(engine, cx, stanza.to.as_ref()?) {
         Some(service) => service.handle(cx, &request).await,
-        None => pep::change_for_client(engine, cx, &stanza, deadline).await,
+        None => pep::handle_delegated(engine, cx, &stanza, deadline).await,
     };
     let cost = match handled {
         Ok(cost) => cost,
         Err(error) => {
-            if let Some(answer) = stanza.bounce(&error) {
-                cx.send(answer).await;
+            if let Some(response) = stanza.bounce(&error) {
+                cx.send(response).await;
             }
             0
         }

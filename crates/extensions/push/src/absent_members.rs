@@ -26,11 +26,11 @@ use protocol::{
 };
 use router::{
     Account, Accounts, Core, Directory, Flow, Hosts, Router, Session, SessionTable, Step, Tracer, TrustPolicy,
-    UndeliveredMessage, Verdict, is_history, must_see, unavailable,
+    UndeliveredMessage, Verdict, is_history, needs_attention, unavailable,
 };
 use storage::{Storage, StorageError};
 
-use crate::{Waker, notifications, sleep::is_in_room_of};
+use crate::{Waker, hibernation::is_in_room, notifications};
 
 /// Namespace of the device assignment element, which is only ever sent between nodes.
 const ASSIGNMENT_NS: &str = "urn:hearth:push:assignment";
@@ -82,25 +82,25 @@ impl AbsentMembers {
         if !is_request || !flow.stanza.has("query", ns::REGISTER) {
             return Verdict::Continue;
         }
-        Verdict::wait(async move { self.note_room_registration(flow).await.map(|()| true) })
+        Verdict::wait(async move { self.on_registration_request(flow).await.map(|()| true) })
     }
 
     /// Tracks a client's request to opt in to or out of a room's messages, or to fetch its registration form.
-    async fn note_room_registration(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
+    async fn on_registration_request(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Some(sender), Some(room)) = (flow.sender, &flow.stanza.to) else {
             return Ok(());
         };
-        let asked = &sender.account.registered_rooms.asked;
+        let pending_forms = &sender.account.registered_rooms.pending_forms;
         if flow.stanza.kind == Kind::Iq(IqType::Get) {
-            if is_in_room_of(sender, room) {
-                asked.lock().add(room);
+            if is_in_room(sender, room) {
+                pending_forms.lock().add(room);
             }
             return Ok(());
         }
 
         // A form that arrives late must not override this request.
-        asked.lock().remove(room);
-        let Some(registration) = self.registration_in(&flow.stanza, room) else {
+        pending_forms.lock().remove(room);
+        let Some(registration) = self.parse_registration(&flow.stanza, room) else {
             return Ok(());
         };
         let stored = self.set_registration(&sender.account, room, registration.nick()).await;
@@ -119,7 +119,7 @@ impl AbsentMembers {
             return Verdict::Continue;
         };
         Verdict::wait(async move {
-            self.note_registration_form(&session, &flow.stanza).await;
+            self.on_registration_form(&session, &flow.stanza).await;
             Ok(true)
         })
     }
@@ -127,14 +127,17 @@ impl AbsentMembers {
     /// Records a registration if the room's form shows that the user already receives its messages. Snikket rooms
     /// enable this by default, so the app never opts in explicitly. The form is ignored unless the session is in the
     /// room and requested it.
-    async fn note_registration_form(&self, session: &Session, answer: &Stanza) {
-        let (account, asked) = (&session.account, &session.account.registered_rooms.asked);
-        let Some(room) = &answer.from else { return };
-        if !is_in_room_of(session, room) || !session.has_asked_for(answer) || !asked.lock().contains(room) {
+    async fn on_registration_form(&self, session: &Session, response: &Stanza) {
+        let (account, pending_forms) = (&session.account, &session.account.registered_rooms.pending_forms);
+        let Some(room) = &response.from else { return };
+        if !is_in_room(session, room)
+            || !session.is_solicited_response(response)
+            || !pending_forms.lock().contains(room)
+        {
             return;
         }
-        asked.lock().remove(room);
-        if let Some(Registration::WithMessages { nick }) = self.registration_in(answer, room)
+        pending_forms.lock().remove(room);
+        if let Some(Registration::WithMessages { nick }) = self.parse_registration(response, room)
             && !account.registered_rooms.contains(room.as_str())
             && let Err(error) = self.set_registration(account, room, Some(&nick)).await
         {
@@ -143,7 +146,7 @@ impl AbsentMembers {
     }
 
     /// Extracts the registration state from an IQ. Returns `None` if it has none or `room` is not a remote room.
-    fn registration_in(&self, iq: &Stanza, room: &Jid) -> Option<Registration> {
+    fn parse_registration(&self, iq: &Stanza, room: &Jid) -> Option<Registration> {
         let query = iq.find("query", ns::REGISTER)?;
         if !room.is_bare()
             || room.local().is_none()
@@ -169,8 +172,8 @@ impl AbsentMembers {
 
     async fn set_registration(&self, account: &Account, room: &Jid, nick: Option<&str>) -> Result<(), StorageError> {
         let rooms = &account.registered_rooms;
-        let is_known = rooms.nicks.load().get(room.as_str()).map(String::as_str) == nick;
-        if is_known || account.is_anonymous {
+        let is_unchanged = rooms.nicks.load().get(room.as_str()).map(String::as_str) == nick;
+        if is_unchanged || account.is_anonymous {
             return Ok(());
         }
         account
@@ -216,7 +219,7 @@ impl AbsentMembers {
         // waking.
         let sessions = self.directory.sessions(to.bare_str());
         let is_own = from.resource() == Some(&nick) || sessions.iter().any(|session| session.has_directed(from));
-        let is_new = !is_own && !is_history(message) && must_see(message);
+        let is_new = !is_own && !is_history(message) && needs_attention(message);
         if is_new && account.registered_rooms.note_message(message, &from.to_bare()) {
             let assigned = self.assign_devices(router, account, message, &sessions);
             self.wake_absent(router, account, message, &sessions, &assigned);
@@ -232,10 +235,12 @@ impl AbsentMembers {
         message: &Stanza,
         sessions: &[Arc<Session>],
     ) -> Vec<String> {
-        let elsewhere = self.session_table.remote_sessions(&account.jid);
+        let peer_sessions = self.session_table.remote_sessions(&account.jid);
         let is_local = |resource: &str| sessions.iter().any(|session| session.jid.resource() == Some(resource));
         let node_of = |resource: &str| {
-            let entry = elsewhere.iter().find(|entry| entry.jid.resource() == Some(resource));
+            let entry = peer_sessions
+                .iter()
+                .find(|entry| entry.jid.resource() == Some(resource));
             entry.map(|entry| entry.node)
         };
         let recipient = message.to.as_ref().and_then(Jid::resource);
@@ -260,7 +265,7 @@ impl AbsentMembers {
         }
 
         // Nodes without a device still need the message, to deduplicate copies that they route themselves.
-        for entry in &elsewhere {
+        for entry in &peer_sessions {
             by_node.entry(entry.node).or_default();
         }
         for (node, devices) in by_node {
@@ -314,7 +319,7 @@ impl AbsentMembers {
         assigned: &[String],
     ) {
         let Some(from) = &message.from else { return };
-        let present = sessions.iter().filter(|session| is_in_room_of(session, from));
+        let present = sessions.iter().filter(|session| is_in_room(session, from));
         let present: Vec<&str> = present.filter_map(|session| session.jid.resource()).collect();
         self.waker.wake_devices(router, account, message, |resource| {
             present.contains(&resource) || assigned.iter().all(|other| other != resource)
@@ -334,18 +339,18 @@ impl AbsentMembers {
         self.waker.wake_devices(router, account, message, is_present);
 
         let must_store =
-            present.is_empty() && must_see(message) && !Hint::NoStore.is_in(message) && !is_archived(message);
+            present.is_empty() && needs_attention(message) && !Hint::NoStore.is_in(message) && !is_archived(message);
         if !must_store {
-        return Ok(());
+            return Ok(());
         }
         let Some(feature) = router.features().ports().message_store.as_deref() else {
-        return Ok(());
+            return Ok(());
         };
         let message = UndeliveredMessage {
             stanza: message.clone(),
             ack_guard: None,
             is_counted: false,
-            is_new: false,
+            needs_sent_event: false,
         };
         feature.store_message(&router.context(), Some(account), message).await?;
         Ok(())
@@ -360,7 +365,7 @@ impl AbsentMembers {
         if !is_registration_form(stanza) {
             return None;
         }
-        Some(Box::pin(self.note_registration_form(session, stanza)))
+        Some(Box::pin(self.on_registration_form(session, stanza)))
     }
 
     /// Handles a local room's message to the bare JID of a local member who has opted in. `present` lists the member's

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
 use router::{
-    Account, Delivery, DeviceHooks, EnteredRoom, Flow, HibernatedSession, Hibernation, LostStream, Refused, Router,
-    Session, SessionEntry, SleepingStream, TransferredSession,
+    Account, Delivery, DeviceHooks, EnqueueError, Flow, HibernatedSession, HibernatedStream, Hibernation, JoinedRoom,
+    LostStream, Router, Session, SessionEntry, TransferredSession,
 };
 use storage::StorageError;
 
@@ -20,8 +20,8 @@ impl DeviceHooks for Devices {
         router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: &dyn Fn(Delivery) -> Result<(), Refused>,
-    ) -> Result<(), Refused> {
+        put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
+    ) -> Result<(), EnqueueError> {
         self.waker.watch_queued(router, session, delivery, put)
     }
 
@@ -46,27 +46,27 @@ impl DeviceHooks for Devices {
     }
 
     fn presence_sending(&self, session: &Session, presence: &Stanza) {
-        self.rooms.note_sent_presence(session, presence);
+        self.rooms.on_presence_sending(session, presence);
     }
 
-    fn presence_refused(&self, session: &Session, presence: &Stanza) {
-        self.rooms.note_refused_presence(session, presence);
+    fn presence_rejected(&self, session: &Session, presence: &Stanza) {
+        self.rooms.on_presence_rejected(session, presence);
     }
 
     fn directed_presence(&self, router: &Arc<Router>, session: &Arc<Session>, presence: &Stanza) -> bool {
-        self.rooms.note_room_presence(router, session, presence)
+        self.rooms.on_room_presence(router, session, presence)
     }
 
     fn presence_admitted(&self, session: &Session, stanza: &Stanza) {
-        self.rooms.note_room_viewers(session, stanza);
+        self.rooms.track_room_viewers(session, stanza);
     }
 
-    fn room_entered(&self, router: &Arc<Router>, session: &Session) {
-        self.rooms.send_kept(router, session);
+    fn room_joined(&self, router: &Arc<Router>, session: &Session) {
+        self.rooms.send_buffered(router, session);
     }
 
     async fn session_available(&self, router: &Arc<Router>, session: &Arc<Session>) {
-        self.rooms.read_kept(router, session).await;
+        self.rooms.load_buffered(router, session).await;
     }
 
     fn session_changed(&self, router: &Arc<Router>, session: &Arc<Session>) {
@@ -85,12 +85,12 @@ impl DeviceHooks for Devices {
         self.waker.give_up_on_acks(router, session);
     }
 
-    fn moved_here(&self, session: &Session, rooms: Vec<EnteredRoom>) {
+    fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>) {
         self.rooms.adopt_rooms(session, rooms);
     }
 
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool {
-        self.hibernator.take_sleeping(router, transferred).await
+        self.hibernator.accept_from_peer(router, transferred).await
     }
 
     fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
@@ -106,31 +106,37 @@ impl DeviceHooks for Devices {
     }
 
     fn profile_invalidated(&self, router: &Arc<Router>, account: Arc<Account>) {
-        self.registrations.review_push(router, account);
+        self.registrations.on_profile_invalidated(router, account);
     }
 
     fn profile_reloaded(&self, router: &Arc<Router>, account: &Account) {
-        self.registrations.notify_of_push(router, account);
+        self.registrations.notify_sessions(router, account);
     }
 }
 
 #[async_trait]
 impl Hibernation for Devices {
-    fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, sleep_secs: u32) {
-        self.hibernator.set_resumable(router, session, id, sleep_secs);
+    fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, hibernation_secs: u32) {
+        self.hibernator.set_resumable(router, session, id, hibernation_secs);
     }
 
-    async fn fall_asleep(
+    async fn hibernate(
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
         stream: LostStream<'_>,
     ) -> Box<dyn HibernatedSession> {
-        Box::new(self.hibernator.fall_asleep(router, session, stream).await)
+        Box::new(self.hibernator.hibernate(router, session, stream).await)
     }
 
-    async fn find_sleeping(&self, router: &Arc<Router>, account: &Account, id: &str, h: u32) -> Option<SleepingStream> {
-        self.records.find_sleeping(router, account, id, h).await
+    async fn find_hibernated(
+        &self,
+        router: &Arc<Router>,
+        account: &Account,
+        id: &str,
+        h: u32,
+    ) -> Option<HibernatedStream> {
+        self.records.find_hibernated(router, account, id, h).await
     }
 
     async fn assign_push(
@@ -142,8 +148,8 @@ impl Hibernation for Devices {
         self.registrations.assign_push(router, session, former_resource).await
     }
 
-    async fn send_sleepers_away(&self) {
-        self.hibernator.send_sleepers_away().await;
+    async fn hand_over_hibernated(&self) {
+        self.hibernator.hand_over_hibernated().await;
     }
 
     async fn flush_records(&self, router: &Arc<Router>) {

@@ -8,32 +8,32 @@
 //! - `hooks`: dispatches router events to the other modules
 
 mod absent_members;
+mod hibernation;
 mod hooks;
 mod notifications;
 mod registrations;
 mod settings;
-mod sleep;
 mod wake;
 
 use std::{any::Any, sync::Arc};
 
 use router::{Core, Router};
 
-use sleep::RoomTracker;
+use hibernation::RoomTracker;
 
 pub use absent_members::AbsentMembers;
+pub use hibernation::{Hibernator, Records, mark_replayed};
 pub use notifications::Notifications;
 pub use registrations::Registrations;
 pub use settings::{PushSettings, PushText};
-pub use sleep::{Hibernator, Records, note_replayed};
 pub use wake::Waker;
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &sleep::BACKLOG,
-    &sleep::KEPT,
-    &sleep::UNWRITTEN,
-    &notifications::OF_STRANGERS,
+    &hibernation::BACKLOG,
+    &hibernation::BUFFERED,
+    &hibernation::UNWRITTEN,
+    &notifications::FROM_STRANGERS,
     &notifications::TASKS,
 ];
 

@@ -40,7 +40,7 @@ impl Registrations {
         change: impl Future<Output = Result<(), StorageError>> + Send,
     ) -> Result<(), StorageError> {
         if account.change_push(&self.storage, change).await? {
-            self.notify_of_push(router, account);
+            self.notify_sessions(router, account);
         }
         Ok(())
     }
@@ -71,20 +71,20 @@ impl Registrations {
     }
 
     /// Reloads a profile that another node has changed, in case a local session has lost its registration.
-    pub(crate) fn review_push(&self, router: &Arc<Router>, account: Arc<Account>) {
+    pub(crate) fn on_profile_invalidated(&self, router: &Arc<Router>, account: Arc<Account>) {
         let sessions = self.directory.sessions(account.jid.as_str());
         if sessions.iter().any(|session| session.has_push()) {
             let router = router.clone();
             self.cluster_state.spawn(async move {
                 // This cannot fail once the profile is loaded.
                 let _ = account.profile(router.storage()).await;
-                Devices::of(&router).registrations.notify_of_push(&router, &account);
+                Devices::of(&router).registrations.notify_sessions(&router, &account);
             });
         }
     }
 
     /// Notifies the account's local sessions that [`Session::has_push`] may have changed.
-    pub(crate) fn notify_of_push(&self, router: &Arc<Router>, account: &Account) {
+    pub(crate) fn notify_sessions(&self, router: &Arc<Router>, account: &Account) {
         for session in self.directory.sessions(account.jid.as_str()) {
             self.hibernator.on_push_changed(router, &session);
         }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_back_from_their_localparts() {
+    fn escaping_round_trips() {
         for (name, localpart) in [
             ("zoë", "zoë"),
             ("o'brien", r"o\27brien"),
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_escaped_only_once() {
+    fn escaped_name_is_not_escaped_again() {
         for name in ["John Doe", r"john\20doe"] {
             assert_eq!(localpart(name).as_deref(), Some(r"john\20doe"));
         }

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn case_spaces_symbols_and_directions_are_kept() {
+    fn preserves_case_spaces_symbols_and_mixed_direction() {
         for text in [
             "Anna \u{1f600}",
             "\u{1fae8}\u{1f970}",
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_texts_have_one_form() {
+    fn equivalent_strings_normalize_identically() {
         check("a\u{3000}b\u{a0}c\u{1680}d", Some("a b c d"));
         check("\u{2813}\u{2800}\u{2811}", Some("\u{2813} \u{2811}"));
         check("e\u{301}", Some("\u{e9}"));
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn controls_and_invisible_characters_are_refused() {
+    fn rejects_control_and_invisible_characters() {
         for text in [
             "\n",
             "\u{85}",

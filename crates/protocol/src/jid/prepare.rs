@@ -16,7 +16,7 @@ use super::{
 /// Maximum length of a domain label in its ASCII form (RFC 1035 §2.3.4).
 const LABEL_MAX_BYTES: usize = 63;
 /// Length of the `xn--` prefix on the ASCII form of an internationalized label.
-const PREFIX_BYTES: usize = 4;
+const ACE_PREFIX_BYTES: usize = 4;
 
 /// Bit flags that classify a byte. A part whose bytes have no flags set is already normalized.
 mod class {
@@ -105,7 +105,7 @@ pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     }
     let (classes, pairs) = (classes(text, &DOMAIN), byte_pairs(text));
     if classes & class::NOT_ASCII != 0 || pairs & pair::HYPHENS != 0 {
-        return international(text);
+        return normalize_idn(text);
     }
     if classes & class::FORBIDDEN != 0 || pairs & pair::FORBIDDEN != 0 || !has_short_labels(text) {
         return Err(JidError::Domain);
@@ -122,7 +122,7 @@ fn is_short_label(label: &str) -> bool {
     if label.is_ascii() {
         return label.len() <= LABEL_MAX_BYTES;
     }
-    let max = LABEL_MAX_BYTES - PREFIX_BYTES;
+    let max = LABEL_MAX_BYTES - ACE_PREFIX_BYTES;
     // Punycode needs at least one byte per character, so an overlong label can be rejected without encoding it.
     label.chars().count() <= max && punycode::encode_str(label).is_some_and(|ascii| ascii.len() <= max)
 }
@@ -150,7 +150,7 @@ fn byte_pairs(name: &str) -> u8 {
 }
 
 /// Applies UTS 46. The Unicode form is canonical (RFC 7622 §3.2.1), so an A-label equals its U-label.
-fn international(text: &str) -> Result<Cow<'_, str>, JidError> {
+fn normalize_idn(text: &str) -> Result<Cow<'_, str>, JidError> {
     let (unicode, outcome) = Uts46::new().to_unicode(text.as_bytes(), AsciiDenyList::EMPTY, Hyphens::CheckFirstLast);
     outcome.map_err(|_| JidError::Domain)?;
     // UTS 46 maps ideographic full stops to dots, which may produce a new trailing dot.

@@ -24,13 +24,13 @@ pub(crate) enum Profile {
 ///
 /// One round is not always enough: the 2002 tables do not case-fold newer characters, but normalization can turn those
 /// into characters that do need folding.
-const ROUNDS: usize = 4;
+const MAX_ROUNDS: usize = 4;
 
 /// Applies `profile` to `text`. Returns `None` if the result is prohibited or does not converge.
 pub(crate) fn prepare(profile: Profile, text: &str) -> Option<String> {
-    let mut prepared = once(profile, text);
-    for _ in 0..ROUNDS {
-        let next = once(profile, &prepared);
+    let mut prepared = map_and_normalize(profile, text);
+    for _ in 0..MAX_ROUNDS {
+        let next = map_and_normalize(profile, &prepared);
         if next == prepared {
             return is_allowed(profile, &prepared).then_some(prepared);
         }
@@ -40,7 +40,7 @@ pub(crate) fn prepare(profile: Profile, text: &str) -> Option<String> {
 }
 
 /// Performs one round of mapping (RFC 3454 §3) and normalization (§4).
-fn once(profile: Profile, text: &str) -> String {
+fn map_and_normalize(profile: Profile, text: &str) -> String {
     let mapped = text.chars().map(|character| match profile {
         // RFC 4013 §2.1. U+200B is in both tables; like libidn, this maps it to a space.
         Profile::Saslprep if tables::non_ascii_space_character(character) => ' ',
@@ -55,7 +55,7 @@ fn once(profile: Profile, text: &str) -> String {
 
 /// Returns whether `text` is free of prohibited characters and satisfies the bidi rule.
 fn is_allowed(profile: Profile, text: &str) -> bool {
-    !text.chars().any(|character| is_prohibited(profile, character)) && keeps_bidi_rule(profile, text)
+    !text.chars().any(|character| is_prohibited(profile, character)) && satisfies_bidi_rule(profile, text)
 }
 
 /// Returns whether `c` is prohibited in the output (RFC 3454 §5).
@@ -79,11 +79,11 @@ fn is_prohibited(profile: Profile, c: char) -> bool {
 
 /// Checks the bidi rule (RFC 3454 §6): a string containing right-to-left characters must start and end with one, and
 /// must not contain left-to-right characters. A localpart may also end with a digit, as in RFC 8265 §3.3.
-fn keeps_bidi_rule(profile: Profile, text: &str) -> bool {
+fn satisfies_bidi_rule(profile: Profile, text: &str) -> bool {
     if !text.chars().any(tables::bidi_r_or_al) {
         return true;
     }
-    let may_end = |last: char| match profile {
+    let is_valid_last = |last: char| match profile {
         Profile::Nodeprep => tables::bidi_r_or_al(last) || last.is_numeric(),
         Profile::Saslprep => tables::bidi_r_or_al(last),
     };
@@ -95,7 +95,7 @@ fn keeps_bidi_rule(profile: Profile, text: &str) -> bool {
     };
     !text.chars().any(tables::bidi_l)
         && text.chars().next().is_some_and(tables::bidi_r_or_al)
-        && last.is_some_and(may_end)
+        && last.is_some_and(is_valid_last)
 }
 
 #[cfg(test)]
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn nodeprep_refuses_spaces_controls_and_separators() {
+    fn nodeprep_rejects_spaces_controls_and_separators() {
         for text in [
             "a b",
             "a\u{a0}b",
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn saslprep_follows_the_examples_of_rfc_4013() {
+    fn saslprep_matches_rfc_4013_examples() {
         check(Profile::Saslprep, "I\u{ad}X", Some("IX"));
         check(Profile::Saslprep, "user", Some("user"));
         check(Profile::Saslprep, "USER", Some("USER"));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn left_to_right_and_right_to_left_letters_cannot_be_mixed() {
+    fn rejects_mixed_direction_text() {
         for profile in [Profile::Nodeprep, Profile::Saslprep] {
             check(profile, "\u{5d0}\u{5d1}", Some("\u{5d0}\u{5d1}"));
             check(profile, "\u{5d0}1\u{5d1}", Some("\u{5d0}1\u{5d1}"));

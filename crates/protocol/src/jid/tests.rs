@@ -17,11 +17,15 @@ fn check(text: &str, expected: Result<&str, JidError>) {
         "parsing {text:?} should be idempotent"
     );
     let parts = Jid::from_parts(jid.local(), jid.domain(), jid.resource());
-    assert_eq!(parts.as_ref(), Ok(&jid), "{text:?} should equal the JID rebuilt from its parts");
+    assert_eq!(
+        parts.as_ref(),
+        Ok(&jid),
+        "{text:?} should equal the JID rebuilt from its parts"
+    );
 }
 
 #[test]
-fn jid_is_split_into_its_three_parts() {
+fn jid_splits_into_three_parts() {
     for (text, local, domain, resource) in [
         ("example.org", None, "example.org", None),
         ("juliet@example.org", Some("juliet"), "example.org", None),
@@ -68,17 +72,17 @@ fn parts_must_not_be_empty() {
 }
 
 #[test]
-fn parts_have_1023_bytes_at_most_before_and_after_preparation() {
-    let (most, more) = ("x".repeat(1023), "x".repeat(1024));
+fn parts_are_limited_to_1023_bytes_before_and_after_normalization() {
+    let (longest, too_long) = ("x".repeat(1023), "x".repeat(1024));
     let domain = vec!["x".repeat(63); 16].join(".");
     assert_eq!(domain.len(), 1023);
     check(
-        &format!("{most}@{domain}/{most}"),
-        Ok(&format!("{most}@{domain}/{most}")),
+        &format!("{longest}@{domain}/{longest}"),
+        Ok(&format!("{longest}@{domain}/{longest}")),
     );
-    check(&format!("{more}@example.org"), Err(JidError::TooLong));
+    check(&format!("{too_long}@example.org"), Err(JidError::TooLong));
     check(&format!("x{domain}"), Err(JidError::TooLong));
-    check(&format!("example.org/{more}"), Err(JidError::TooLong));
+    check(&format!("example.org/{too_long}"), Err(JidError::TooLong));
     // This four-byte character normalizes to three characters.
     check(
         &format!("example.org/{}", "\u{1d160}".repeat(200)),
@@ -87,7 +91,7 @@ fn parts_have_1023_bytes_at_most_before_and_after_preparation() {
 }
 
 #[test]
-fn labels_of_a_domain_have_63_bytes_at_most_in_their_ascii_form() {
+fn domain_labels_are_limited_to_63_ascii_bytes() {
     let label = |length: usize| "x".repeat(length);
     check(&format!("{}.example", label(63)), Ok(&format!("{}.example", label(63))));
     for domain in [
@@ -108,7 +112,7 @@ fn labels_of_a_domain_have_63_bytes_at_most_in_their_ascii_form() {
 
 /// Checks the examples in RFC 7622 §3.5. The `jid` module docs explain the deviations.
 #[test]
-fn examples_of_the_rfc_are_accepted_and_refused() {
+fn matches_rfc_7622_examples() {
     for text in [
         "juliet@example.com",
         "juliet@example.com/foo",
@@ -161,7 +165,7 @@ fn localparts_have_one_canonical_form() {
 }
 
 #[test]
-fn localparts_refuse_spaces_controls_and_separators() {
+fn localparts_reject_spaces_controls_and_separators() {
     for local in [
         "a b", "a\"b", "a&b", "a'b", "a:b", "a<b", "a>b", "a\0b", "a\nb", "a\u{7f}b",
     ] {
@@ -208,7 +212,7 @@ fn domains_have_one_canonical_form() {
 }
 
 #[test]
-fn domains_must_be_valid_host_names() {
+fn domains_must_be_valid_hostnames() {
     for domain in [
         "..",
         "example..org",
@@ -272,7 +276,7 @@ fn resources_keep_case_spaces_and_emoji() {
 }
 
 #[test]
-fn map_keys_can_be_looked_up_by_text() {
+fn map_keys_can_be_looked_up_by_str() {
     let jid: Jid = "Juliet@Example.org/Balcony".parse().unwrap();
     let map = HashMap::from([(jid.clone(), 1)]);
     assert_eq!(map.get("juliet@example.org/Balcony"), Some(&1));
@@ -301,8 +305,8 @@ fn any_jid() -> impl Strategy<Value = String> {
 }
 
 #[test]
-fn subdomains_count_as_the_domain_that_was_registered() {
-    for (address, expected) in [
+fn registrable_domain_strips_subdomains() {
+    for (input, expected) in [
         ("a@example.org/b", "example.org"),
         ("a.b.c.EXAMPLE.org.", "example.org"),
         ("rooms.example.co.uk", "example.co.uk"),
@@ -314,7 +318,7 @@ fn subdomains_count_as_the_domain_that_was_registered() {
         ("192.0.2.1", "192.0.2.1"),
         ("[::ffff:192.0.2.1]", "[::ffff:192.0.2.1]"),
     ] {
-        let jid: Jid = address.parse().unwrap();
+        let jid: Jid = input.parse().unwrap();
         assert_eq!(jid.registrable_domain(), expected);
     }
 }

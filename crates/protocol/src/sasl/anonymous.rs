@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_guests_are_recognised() {
+    fn recognizes_guest_names() {
         assert!(is_guest_name(&guest_name(&[0x0f; NAME_BYTES])));
         for other in ["juliet", &"f".repeat(31), &"g".repeat(32)] {
             assert!(!is_guest_name(other), "{other}");
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn trace_is_text_of_limited_length() {
+    fn trace_must_be_bounded_utf8_without_nul() {
         for good in ["", "sirhc", &"\u{fc}".repeat(255)] {
             assert_eq!(check(good.as_bytes()), Ok(()), "{good}");
         }

@@ -22,7 +22,7 @@ pub struct Offer<'a> {
 /// Formats the `h` and `t` attributes for a server-first-message, each with a leading comma.
 #[must_use]
 pub fn attributes(hash: Hash, offer: Offer<'_>) -> String {
-    let digest = hash.digest(offer.text().as_bytes());
+    let digest = hash.digest(offer.hash_input().as_bytes());
     let mut attributes = format!(",h={}", STANDARD.encode(&*digest));
     if let Some(version) = offer.tls_version {
         attributes.push_str(&format!(",t={version:04x}"));
@@ -33,17 +33,17 @@ pub fn attributes(hash: Hash, offer: Offer<'_>) -> String {
 impl Offer<'_> {
     /// Builds the string to hash (XEP-0474 §5.1). Each list is sorted by octet value and joined with U+001E, and the
     /// lists are separated by U+001F.
-    fn text(self) -> String {
-        let mut text = sorted(self.mechanisms);
+    fn hash_input(self) -> String {
+        let mut text = join_sorted(self.mechanisms);
         if let Some(channel_bindings) = self.channel_bindings {
             text.push('\x1f');
-            text.push_str(&sorted(channel_bindings));
+            text.push_str(&join_sorted(channel_bindings));
         }
         text
     }
 }
 
-fn sorted(names: &[&str]) -> String {
+fn join_sorted(names: &[&str]) -> String {
     let mut names = names.to_vec();
     names.sort_unstable();
     names.join("\x1e")
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_match_the_example_of_xep_0474_and_xep_0515() {
+    fn attributes_match_xep_0474_and_xep_0515_examples() {
         let offer = Offer {
             mechanisms: &["SCRAM-SHA-1-PLUS", "SCRAM-SHA-1"],
             channel_bindings: Some(&["tls-server-end-point", "tls-exporter"]),
@@ -70,7 +70,7 @@ mod tests {
             channel_bindings: None,
             tls_version: None,
         };
-        assert_eq!(offer.text(), "EXTERNAL\u{1e}PLAIN");
+        assert_eq!(offer.hash_input(), "EXTERNAL\u{1e}PLAIN");
         assert!(!attributes(Hash::Sha256, offer).contains(",t="));
     }
 }

@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn message_is_an_identity_or_empty() {
+    fn parses_optional_authzid() {
         assert_eq!(parse(b""), Ok(None));
         assert_eq!(parse(b"juliet@example.org"), Ok(Some("juliet@example.org")));
         for message in [&b"\xff"[..], b"\0", b"juliet\0"] {

@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sasl_and_sasl2_use_the_same_condition_and_their_own_text() {
+    fn condition_uses_sasl_namespace_and_text_uses_profile_namespace() {
         let failure = Failure::new(FailureCondition::AccountDisabled, "ask the operator");
         for (element, namespace) in [(failure.to_sasl(), ns::SASL), (failure.to_sasl2(), ns::SASL2)] {
             let expected = Element::new("failure", namespace)
@@ -131,12 +131,15 @@ mod tests {
     }
 
     #[test]
-    fn all_conditions_of_the_rfc_exist() {
+    fn all_rfc_conditions_are_defined() {
         let names: Vec<_> = FailureCondition::ALL
             .iter()
             .map(|condition| condition.as_str())
             .collect();
         assert_eq!(names.len(), 11);
-        assert!(names.is_sorted(), "conditions should be in alphabetical order, as in the RFC: {names:?}");
+        assert!(
+            names.is_sorted(),
+            "conditions should be in alphabetical order, as in the RFC: {names:?}"
+        );
     }
 }

@@ -37,7 +37,7 @@ impl<'a> Message<'a> {
     #[must_use]
     pub fn proves(&self, token: &str, channel_data: &[u8]) -> bool {
         HASH.hmac(token.as_bytes(), &[b"Initiator", channel_data])
-            .is(self.hashed_token)
+            .constant_time_eq(self.hashed_token)
     }
 }
 
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn proof_needs_the_same_token_and_channel() {
+    fn proof_requires_matching_token_and_channel() {
         let sent = initiator("juliet", "secret-token:a", b"channel");
         let message = Message::parse(&sent).unwrap();
         assert_eq!(message.authcid, "juliet");
@@ -75,22 +75,22 @@ mod tests {
                 .proves("secret-token:a", b"channel")
         );
         assert!(
-            !responder("secret-token:a", b"channel").is(message.hashed_token),
+            !responder("secret-token:a", b"channel").constant_time_eq(message.hashed_token),
             "server and client proofs should differ"
         );
     }
 
     #[test]
-    fn hash_is_an_hmac_over_a_label_and_the_channel() {
+    fn proof_is_hmac_of_label_and_channel_data() {
         // Expected values from Python's hmac module.
-        let initiated = initiator("j", "secret-token:a", b"");
+        let request = initiator("j", "secret-token:a", b"");
         assert_eq!(
-            HEXLOWER.encode(&initiated[2..]),
+            HEXLOWER.encode(&request[2..]),
             "55156d9745f87547f960e5a0409e375c7742a8b23a66357daaa49efdf3a8f608"
         );
-        let answered = responder("secret-token:a", &[1, 2]);
+        let response = responder("secret-token:a", &[1, 2]);
         assert_eq!(
-            HEXLOWER.encode(&answered),
+            HEXLOWER.encode(&response),
             "886f0cbbd9a9220b7156402004fb8238e60927fb37c15af8a93406727a68d3f2"
         );
     }

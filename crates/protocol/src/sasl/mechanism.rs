@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_parse_to_their_mechanism_and_others_are_unknown() {
+    fn parses_only_supported_mechanism_names() {
         for mechanism in Mechanism::ALL {
             assert_eq!(mechanism.as_str().parse(), Ok(mechanism));
         }

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_has_a_header_and_a_token() {
+    fn parses_gs2_header_and_token() {
         for (text, expected) in [
             ("n,,^auth=Bearer abc^^", Some((None, "abc"))),
             ("y,a=a=2Cb@c,^host=c^auth=bearer abc^^", Some((Some("a,b@c"), "abc"))),

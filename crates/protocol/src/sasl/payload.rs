@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn base64_is_strict_and_an_equals_sign_is_an_empty_message() {
+    fn decodes_strict_base64_and_equals_sign_as_empty() {
         const BAD: Result<Option<&[u8]>, FailureCondition> = Err(FailureCondition::IncorrectEncoding);
         check("", Ok(None));
         check("=", Ok(Some(b"")));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn encoded_messages_decode_to_the_same_bytes() {
+    fn encoding_round_trips() {
         for message in [&b""[..], b"\0", b"\0\0", b"\xff\xfe\xfd"] {
             check(&encode_initial(message), Ok(Some(message)));
         }

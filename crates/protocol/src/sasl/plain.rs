@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn message_has_two_nuls_a_name_and_a_password() {
+    fn message_requires_two_nuls_username_and_password() {
         check(b"\0juliet\0r0m30", Some(("", "juliet", "r0m30")));
         check(
             b"juliet@example.org\0juliet\0r0m30",
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_output_hides_the_password() {
+    fn debug_output_omits_password() {
         let message = Message::parse(b"\0juliet\0r0m30").expect("message is well-formed");
         assert!(!format!("{message:?}").contains("r0m30"));
     }

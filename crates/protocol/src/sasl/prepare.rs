@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_normalised_and_limited_in_length() {
+    fn passwords_are_normalized_and_length_limited() {
         check("r0m30 myr0m30", Ok("r0m30 myr0m30"));
         check("I\u{ad}X", Ok("IX"));
         check("\u{1f511}", Ok("\u{1f511}"));

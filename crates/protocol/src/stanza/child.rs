@@ -127,7 +127,7 @@ impl Child {
     /// Returns the value of an attribute without parsing the whole child.
     #[must_use]
     pub fn attr(&self, name: &str) -> Option<String> {
-        stream::first_attribute(&self.bytes, name)
+        stream::root_attribute(&self.bytes, name)
     }
 }
 

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use super::{
     Frame, Limits,
-    canonical::{Canonical, Parent, Written},
+    canonical::{Canonical, Parent, WrittenTag},
     fault,
     scope::{Mark, Ns, ParentNamespaces, Scope},
     tag::{self, Attribute, Attributes, Tag},
@@ -26,7 +26,7 @@ pub(super) struct Builder {
     scope: Scope,
     /// Qualified names of all open elements, concatenated.
     names: SmallVec<[u8; 128]>,
-    open: SmallVec<[Open; 8]>,
+    open: SmallVec<[OpenElement; 8]>,
     nodes: usize,
     /// Total length of the namespaces in the output.
     namespace_bytes: usize,
@@ -42,16 +42,16 @@ pub(super) struct Builder {
 
 /// An element whose end tag has not arrived yet.
 #[derive(Clone, Copy)]
-struct Open {
+struct OpenElement {
     /// Offset of the element's name in `names`.
-    name: u32,
+    name_start: u32,
     ns: Ns,
     /// Default namespace for the element's children.
     default: Ns,
     /// Scope to restore when the element closes.
     mark: Mark,
     /// The element's start tag in the canonical output.
-    written: Written,
+    written: WrittenTag,
 }
 
 /// The kind of frame being built.
@@ -66,7 +66,7 @@ enum Target {
 impl Builder {
     /// Creates a builder for a first-level stream element, which may or may not be a stanza.
     pub(super) fn for_stream(namespaces: &ParentNamespaces, content_ns: &'static str, limits: Limits) -> Self {
-        let mut builder = Self::new(Target::Undecided(content_ns), limits.for_peer());
+        let mut builder = Self::new(Target::Undecided(content_ns), limits.clamp_depth());
         builder.enter(namespaces);
         builder
     }
@@ -111,18 +111,18 @@ impl Builder {
     ///
     /// # Errors
     /// Returns a stream error if the element cannot be skipped.
-    pub(super) fn refuse_too_large(&mut self) -> Result<Frame, StreamError> {
+    pub(super) fn reject_too_large(&mut self) -> Result<Frame, StreamError> {
         let text = format!("stanza exceeds the limit of {} bytes", self.limits.stanza_bytes);
-        self.refuse(text.into()).ok_or_else(fault::too_large)
+        self.reject(text.into()).ok_or_else(fault::too_large)
     }
 
-    /// Rejects the stanza after [`Self::take`] failed on `token`. The caller must skip that token and the rest of the
+    /// Rejects the stanza after [`Self::feed`] failed on `token`. The caller must skip that token and the rest of the
     /// stanza.
     ///
     /// # Errors
     /// Returns `error` if the stream must be closed instead. Only limit violations are recoverable.
     #[cold]
-    pub(super) fn refuse_for(&mut self, token: &Token<'_>, error: StreamError) -> Result<Frame, StreamError> {
+    pub(super) fn reject_for(&mut self, token: &Token<'_>, error: StreamError) -> Result<Frame, StreamError> {
         if error.condition != StreamCondition::PolicyViolation {
             return Err(error);
         }
@@ -132,14 +132,14 @@ impl Builder {
         if is_head && self.start(&tag::stanza_head(&token.bytes)?).is_err() {
             return Err(error);
         }
-        self.refuse(error.text.clone().unwrap_or_default()).ok_or(error)
+        self.reject(error.text.clone().unwrap_or_default()).ok_or(error)
     }
 
     /// Builds the rejection frame, or returns `None` if the element cannot be skipped. Only a stanza whose header has
     /// been parsed is skippable.
-    fn refuse(&mut self, text: Cow<'static, str>) -> Option<Frame> {
+    fn reject(&mut self, text: Cow<'static, str>) -> Option<Frame> {
         let error = StanzaError::with_text(Condition::PolicyViolation, text);
-        (self.target == Target::Stanza && self.limits.skipped_bytes > 0).then(|| self.canonical.refuse(error))
+        (self.target == Target::Stanza && self.limits.skipped_bytes > 0).then(|| self.canonical.reject(error))
     }
 
     /// Returns `true` until the first tag has been processed.
@@ -148,7 +148,7 @@ impl Builder {
     }
 
     /// Processes a token. Returns whether the element is complete.
-    pub(super) fn take(&mut self, token: &Token<'_>) -> Result<bool, StreamError> {
+    pub(super) fn feed(&mut self, token: &Token<'_>) -> Result<bool, StreamError> {
         match token.kind {
             TokenKind::Start => self.start(&token.bytes)?,
             TokenKind::End => self.end(tag::end_name(&token.bytes))?,
@@ -172,7 +172,9 @@ impl Builder {
             prefix => self.scope.resolve(prefix)?,
         };
         if ns == Ns::Stream && !self.may_begin_stream_element() {
-            return Err(fault::bad_format("stream elements must not be nested in other elements"));
+            return Err(fault::bad_format(
+                "stream elements must not be nested in other elements",
+            ));
         }
         if ns == Ns::Server && self.is_in_bosh_body() {
             return Err(fault::invalid_namespace("wrong content namespace for this stream"));
@@ -184,8 +186,8 @@ impl Builder {
         self.scope.resolve_attributes(&mut attributes)?;
         self.count_namespace_bytes(ns, &attributes)?;
         let written = self.begin(tag.name.local(), ns, &attributes)?;
-        self.open.push(Open {
-            name: u32::try_from(self.names.len()).expect("names are bounded"),
+        self.open.push(OpenElement {
+            name_start: u32::try_from(self.names.len()).expect("names are bounded"),
             ns,
             default,
             mark,
@@ -225,13 +227,13 @@ impl Builder {
             if let Some(ns) = self.scope.declare(prefix, &uri)? {
                 default = ns;
             }
-            self.limits.check_scope(self.scope.prefixes())?;
+            self.limits.check_scope(self.scope.prefix_count())?;
         }
         Ok(default)
     }
 
     /// Passes a start tag to the stanza builder or the tree builder. The first tag decides which one is used.
-    fn begin(&mut self, local: &[u8], ns: Ns, attributes: &[Attribute<'_>]) -> Result<Written, StreamError> {
+    fn begin(&mut self, local: &[u8], ns: Ns, attributes: &[Attribute<'_>]) -> Result<WrittenTag, StreamError> {
         if let Target::Undecided(content_ns) = self.target {
             self.target = match stanza_name(local, ns, content_ns)? {
                 Some(name) => {
@@ -243,7 +245,7 @@ impl Builder {
         }
         if self.target == Target::Tree {
             self.tree.start(&self.scope, local, ns, attributes)?;
-            return Ok(Written::default());
+            return Ok(WrittenTag::default());
         }
         match self.open.last() {
             None => self.canonical.head(attributes),
@@ -261,7 +263,7 @@ impl Builder {
 
     fn end(&mut self, name: &[u8]) -> Result<(), StreamError> {
         match self.open.last() {
-            Some(open) if &self.names[open.name as usize..] == name => {
+            Some(open) if &self.names[open.name_start as usize..] == name => {
                 self.close();
                 Ok(())
             }
@@ -271,7 +273,7 @@ impl Builder {
 
     fn close(&mut self) {
         let Some(open) = self.open.pop() else { return };
-        let name = &self.names[open.name as usize..];
+        let name = &self.names[open.name_start as usize..];
         if self.target == Target::Tree {
             self.tree.end();
         } else if !self.open.is_empty() {
@@ -279,7 +281,7 @@ impl Builder {
             self.canonical
                 .end(local, open.written.content as usize, self.open.len() == 1);
         }
-        self.names.truncate(open.name as usize);
+        self.names.truncate(open.name_start as usize);
         self.scope.restore(open.mark);
     }
 
@@ -326,7 +328,7 @@ impl Builder {
             let text = "stanza is too large after escaping special characters and expanding namespaces";
             return self
                 .canonical
-                .refuse(StanzaError::with_text(Condition::PolicyViolation, text));
+                .reject(StanzaError::with_text(Condition::PolicyViolation, text));
         }
         self.canonical.finish()
     }

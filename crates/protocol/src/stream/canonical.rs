@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Large enough for most stanzas.
-const FIRST_BYTES: usize = 384;
+const INITIAL_CAPACITY: usize = 384;
 /// Maximum size of a buffer shared by all children. A shared buffer lives until the last child is dropped, so filtering
 /// out a large child would otherwise free no memory.
 const SHARED_BYTES_MAX: usize = 1024;
@@ -46,12 +46,12 @@ struct Span {
 pub(super) struct Parent {
     pub(super) ns: Ns,
     pub(super) is_stanza: bool,
-    pub(super) written: Written,
+    pub(super) written: WrittenTag,
 }
 
 /// A start tag in the output.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Written {
+pub(super) struct WrittenTag {
     /// Offset of the element's content.
     pub(super) content: u32,
     /// Number of prefixes declared by the element and its ancestors.
@@ -62,11 +62,11 @@ impl Canonical {
     /// Starts a stanza of the given kind.
     pub(super) fn begin(&mut self, name: Name) {
         self.head.begin(name);
-        self.out.reserve(FIRST_BYTES);
+        self.out.reserve(INITIAL_CAPACITY);
     }
 
     /// Processes the stanza's own start tag.
-    pub(super) fn head(&mut self, attributes: &[Attribute<'_>]) -> Result<Written, StreamError> {
+    pub(super) fn head(&mut self, attributes: &[Attribute<'_>]) -> Result<WrittenTag, StreamError> {
         for attribute in attributes {
             if attribute.declared_prefix().is_some() {
                 continue;
@@ -78,7 +78,7 @@ impl Canonical {
                 _ => {}
             }
         }
-        Ok(Written::default())
+        Ok(WrittenTag::default())
     }
 
     /// Writes the start tag of an element inside the stanza. The tag redeclares each namespace it uses, so it can
@@ -91,7 +91,7 @@ impl Canonical {
         ns: Ns,
         parent: Parent,
         attributes: &[Attribute<'_>],
-    ) -> Result<Written, StreamError> {
+    ) -> Result<WrittenTag, StreamError> {
         let start = to_u32(self.out.len());
         self.out.push(b'<');
         self.out.extend_from_slice(local);
@@ -128,15 +128,15 @@ impl Canonical {
                 ns_len,
             });
         }
-        Ok(Written {
+        Ok(WrittenTag {
             content: to_u32(self.out.len()),
             prefixes: to_u32(in_scope),
         })
     }
 
     /// Writes a namespace declaration. Returns the length of its value.
-    fn declare(&mut self, front: &[u8], uri: &[u8]) -> Result<u32, StreamError> {
-        self.out.extend_from_slice(front);
+    fn declare(&mut self, opening: &[u8], uri: &[u8]) -> Result<u32, StreamError> {
+        self.out.extend_from_slice(opening);
         let start = self.out.len();
         if text::is_canonical_attribute(uri) {
             self.out.extend_from_slice(uri);
@@ -180,7 +180,7 @@ impl Canonical {
         Ok(())
     }
 
-    /// Validates text and writes it if `is_kept`. Text between children is meaningless (RFC 6120 §8.1) and is dropped.
+    /// Validates text and writes it if `should_log`. Text between children is meaningless (RFC 6120 §8.1) and is dropped.
     pub(super) fn text(&mut self, raw: &[u8], context: Context, is_kept: bool) -> Result<(), StreamError> {
         if text::is_plain(raw) || text::is_canonical_text(text::utf_8(raw)?) {
             if is_kept {
@@ -216,7 +216,7 @@ impl Canonical {
     }
 
     /// Discards the children and returns the stanza's header with the error to bounce.
-    pub(super) fn refuse(&mut self, error: StanzaError) -> Frame {
+    pub(super) fn reject(&mut self, error: StanzaError) -> Frame {
         let stanza = self.head.finish(Children::new());
         Frame::Malformed(Malformed { stanza, error })
     }
@@ -224,7 +224,7 @@ impl Canonical {
     /// Returns the complete stanza.
     pub(super) fn finish(&mut self) -> Frame {
         if let Some(error) = self.head.check(self.children.len()) {
-            return self.refuse(error);
+            return self.reject(error);
         }
         let out = std::mem::take(&mut self.out);
         let children = if out.len() > SHARED_BYTES_MAX {

@@ -3,7 +3,7 @@
 use super::{
     Limits, fault,
     tag::{Attributes, Tag},
-    text::is_blank,
+    text::is_whitespace,
 };
 use crate::StreamError;
 
@@ -13,7 +13,7 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), StreamError> {
         .strip_prefix(b"<?")
         .and_then(|inner| inner.strip_suffix(b"?>"))
         .ok_or_else(|| fault::not_well_formed("unterminated XML declaration"))?;
-    if !matches!(inner.strip_prefix(b"xml"), Some(rest) if rest.first().is_none_or(|&byte| is_blank(byte))) {
+    if !matches!(inner.strip_prefix(b"xml"), Some(rest) if rest.first().is_none_or(|&byte| is_whitespace(byte))) {
         return Err(fault::restricted("processing instructions are not allowed"));
     }
     // Apart from the question marks, a declaration has the same syntax as a start tag.

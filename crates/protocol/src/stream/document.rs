@@ -5,14 +5,14 @@ use super::{
     builder::Builder,
     declaration, fault,
     scope::ParentNamespaces,
-    text::is_blank,
+    text::is_whitespace,
     token::{Scanned, Scanner, TokenKind},
 };
 use crate::{Stanza, StreamError, ns};
 
 /// A stanza with fewer `<` and `=` characters than this cannot trip [`is_too_complex`], even after being rewritten or
 /// wrapped.
-const HARMLESS_MARKS: usize = 48;
+const COMPLEXITY_CHECK_THRESHOLD: usize = 48;
 
 /// Parses a standalone element, returning a stanza if it is one in `content_ns` and a tree otherwise. If `limits`
 /// allows skipping, a stanza that exceeds a limit is returned as [`Frame::Malformed`].
@@ -42,13 +42,14 @@ pub(crate) fn parse_stored(xml: &[u8], limits: Limits) -> Result<Frame, StreamEr
 #[must_use]
 pub fn is_too_complex(stanza: &Stanza) -> bool {
     let children = stanza.children.iter();
-    let marks = children.map(|child| memchr::memchr2_iter(b'<', b'=', child.bytes()).count());
+    let markup_counts = children.map(|child| memchr::memchr2_iter(b'<', b'=', child.bytes()).count());
     let limits = Limits {
-        stanza_bytes: Limits::own().stanza_bytes,
-        nodes: Limits::own().nodes,
+        stanza_bytes: Limits::trusted().stanza_bytes,
+        nodes: Limits::trusted().nodes,
         ..Limits::server()
     };
-    marks.sum::<usize>() >= HARMLESS_MARKS && parse_stored(stanza.to_xml().as_bytes(), limits).is_err()
+    markup_counts.sum::<usize>() >= COMPLEXITY_CHECK_THRESHOLD
+        && parse_stored(stanza.to_xml().as_bytes(), limits).is_err()
 }
 
 /// Passes all tokens of a single element to `builder`.
@@ -60,20 +61,20 @@ pub(super) fn parse_single(xml: &[u8], mut builder: Builder) -> Result<Frame, St
         let is_first = rest.len() == xml.len();
         let token = match scanner.next(&mut rest, bytes_max)? {
             Scanned::Token(token) => token,
-            Scanned::More => return Err(fault::not_well_formed("unterminated element")),
-            Scanned::TooLarge => return builder.refuse_too_large(),
+            Scanned::Incomplete => return Err(fault::not_well_formed("unterminated element")),
+            Scanned::TooLarge => return builder.reject_too_large(),
         };
         match token.kind {
             TokenKind::Declaration if is_first => declaration::check(&token.bytes)?,
-            TokenKind::Text if builder.is_fresh() && token.bytes.iter().copied().all(is_blank) => {}
-            _ => match builder.take(&token) {
+            TokenKind::Text if builder.is_fresh() && token.bytes.iter().copied().all(is_whitespace) => {}
+            _ => match builder.feed(&token) {
                 Ok(false) => {}
                 Ok(true) => break,
-                Err(error) => return builder.refuse_for(&token, error),
+                Err(error) => return builder.reject_for(&token, error),
             },
         }
     }
-    if !rest.iter().copied().all(is_blank) {
+    if !rest.iter().copied().all(is_whitespace) {
         return Err(fault::not_well_formed("trailing data after the element"));
     }
     Ok(builder.finish())

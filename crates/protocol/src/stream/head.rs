@@ -47,8 +47,8 @@ impl Head {
     /// Processes an unprefixed attribute. Unknown attributes are dropped.
     pub(super) fn set(&mut self, name: &[u8], value: &str) {
         match name {
-            b"to" => self.to = self.address("to", value),
-            b"from" => self.from = self.address("from", value),
+            b"to" => self.to = self.parse_jid("to", value),
+            b"from" => self.from = self.parse_jid("from", value),
             b"id" if value.len() > ID_BYTES => self.set_error(Condition::PolicyViolation, "stanza ID is too long"),
             b"id" => self.id = Some(value.into()),
             b"type" => self.set_type(value),
@@ -63,7 +63,7 @@ impl Head {
         }
     }
 
-    fn address(&mut self, name: &str, value: &str) -> Option<Jid> {
+    fn parse_jid(&mut self, name: &str, value: &str) -> Option<Jid> {
         match value.parse() {
             Ok(jid) => Some(jid),
             Err(reason) => {

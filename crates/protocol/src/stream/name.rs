@@ -8,13 +8,13 @@ use crate::StreamError;
 pub(super) struct QName<'a> {
     whole: &'a [u8],
     /// Length of the prefix without the colon; 0 if there is none.
-    prefix: usize,
+    prefix_len: usize,
 }
 
 impl<'a> QName<'a> {
     /// Parses the name at the start of `text`, stopping at the first byte that is not a name character. `text` must be
     /// valid UTF-8.
-    pub(super) fn at_start(text: &'a [u8]) -> Result<Self, StreamError> {
+    pub(super) fn parse_leading(text: &'a [u8]) -> Result<Self, StreamError> {
         Self::scan(text).ok_or_else(|| fault::not_well_formed("missing or invalid name"))
     }
 
@@ -28,7 +28,7 @@ impl<'a> QName<'a> {
         let (mut union, mut colon, mut end) = (0, 0, text.len());
         for (at, &byte) in text.iter().enumerate() {
             let class = CLASSES[usize::from(byte)];
-            if class & INSIDE == 0 {
+            if class & NAME_CHAR == 0 {
                 if byte != b':' {
                     end = at;
                     break;
@@ -50,8 +50,11 @@ impl<'a> QName<'a> {
         };
         let is_name = starts(0)
             && starts(local)
-            && (union & WIDE == 0 || (is_wide_name(&whole[..colon]) && is_wide_name(&whole[local..])));
-        is_name.then_some(Self { whole, prefix: colon })
+            && (union & NON_ASCII == 0 || (is_unicode_name(&whole[..colon]) && is_unicode_name(&whole[local..])));
+        is_name.then_some(Self {
+            whole,
+            prefix_len: colon,
+        })
     }
 
     /// Returns the qualified name as it appeared in the input.
@@ -61,14 +64,14 @@ impl<'a> QName<'a> {
 
     /// Returns the prefix without the colon, or an empty slice if there is none.
     pub(super) fn prefix(&self) -> &'a [u8] {
-        &self.whole[..self.prefix]
+        &self.whole[..self.prefix_len]
     }
 
     pub(super) fn local(&self) -> &'a [u8] {
-        if self.prefix == 0 {
+        if self.prefix_len == 0 {
             self.whole
         } else {
-            &self.whole[self.prefix + 1..]
+            &self.whole[self.prefix_len + 1..]
         }
     }
 }
@@ -76,9 +79,9 @@ impl<'a> QName<'a> {
 /// Flags bytes that can start a name.
 const START: u8 = 1;
 /// Flags bytes that can appear in a name.
-const INSIDE: u8 = 2;
+const NAME_CHAR: u8 = 2;
 /// Flags bytes that must be decoded and validated as characters.
-const WIDE: u8 = 4;
+const NON_ASCII: u8 = 4;
 
 static CLASSES: [u8; 256] = classes();
 
@@ -87,9 +90,9 @@ const fn classes() -> [u8; 256] {
     let mut byte = 0_u8;
     loop {
         classes[byte as usize] = match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'_' => START | INSIDE,
-            b'0'..=b'9' | b'-' | b'.' => INSIDE,
-            0x80.. => START | INSIDE | WIDE,
+            b'a'..=b'z' | b'A'..=b'Z' | b'_' => START | NAME_CHAR,
+            b'0'..=b'9' | b'-' | b'.' => NAME_CHAR,
+            0x80.. => START | NAME_CHAR | NON_ASCII,
             _ => 0,
         };
         if byte == u8::MAX {
@@ -100,17 +103,17 @@ const fn classes() -> [u8; 256] {
 }
 
 /// Validates a prefix or local name that may contain non-ASCII characters.
-fn is_wide_name(part: &[u8]) -> bool {
+fn is_unicode_name(part: &[u8]) -> bool {
     let Ok(part) = std::str::from_utf8(part) else {
         return false;
     };
     let mut characters = part.chars();
-    characters.next().is_none_or(is_start) && characters.all(is_inside)
+    characters.next().is_none_or(is_name_start_char) && characters.all(is_name_char)
 }
 
 /// Matches `NameStartChar` (XML 1.0 production 4), except for the colon and the compatibility forms starting at U+FDF0.
 /// Some parsers, such as rxml, reject those forms, so forwarding them could terminate the recipient's stream.
-fn is_start(character: char) -> bool {
+fn is_name_start_char(character: char) -> bool {
     matches!(character,
         'a'..='z' | 'A'..='Z' | '_'
         | '\u{c0}'..='\u{d6}' | '\u{d8}'..='\u{f6}' | '\u{f8}'..='\u{2ff}' | '\u{370}'..='\u{37d}'
@@ -120,8 +123,8 @@ fn is_start(character: char) -> bool {
 }
 
 /// Matches `NameChar` (XML 1.0 production 4a), except for the colon.
-fn is_inside(character: char) -> bool {
-    is_start(character)
+fn is_name_char(character: char) -> bool {
+    is_name_start_char(character)
         || matches!(character,
             '0'..='9' | '-' | '.' | '\u{b7}' | '\u{300}'..='\u{36f}' | '\u{203f}'..='\u{2040}')
 }
@@ -131,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_split_at_the_colon() {
+    fn splits_prefix_from_local_name() {
         for (text, prefix, local) in [
             ("a", "", "a"),
             ("a:b", "a", "b"),
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_names_are_refused() {
+    fn rejects_invalid_names() {
         for text in [
             "",
             ":",

@@ -24,10 +24,10 @@ pub(crate) fn plain_content(canonical: &[u8]) -> Option<Cow<'_, str>> {
 }
 
 /// Returns the value of the attribute `name` on the outermost element.
-pub(crate) fn first_attribute(canonical: &[u8], name: &str) -> Option<String> {
+pub(crate) fn root_attribute(canonical: &[u8], name: &str) -> Option<String> {
     let end = memchr::memchr(b'>', canonical)?;
     let mut attributes = Attributes::new();
-    Tag::parse(&canonical[..=end], &Limits::own(), &mut attributes).ok()?;
+    Tag::parse(&canonical[..=end], &Limits::trusted(), &mut attributes).ok()?;
     let attribute = attributes
         .iter()
         .find(|attribute| attribute.name.bytes() == name.as_bytes())?;

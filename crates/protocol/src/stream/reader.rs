@@ -90,19 +90,19 @@ impl DocumentReader {
             let bytes_max = self.limits.stanza_bytes.saturating_sub(used);
             let token = match self.scanner.next(input, bytes_max)? {
                 Scanned::Token(token) => token,
-                Scanned::More => return Ok(None),
+                Scanned::Incomplete => return Ok(None),
                 Scanned::TooLarge => return Err(fault::too_large()),
             };
-            if let Some(part) = self.take(&token)? {
+            if let Some(part) = self.feed(&token)? {
                 return Ok(Some(part));
             }
         }
     }
 
-    fn take(&mut self, token: &Token<'_>) -> Result<Option<DocumentPart>, StreamError> {
+    fn feed(&mut self, token: &Token<'_>) -> Result<Option<DocumentPart>, StreamError> {
         if let Some(partial) = &mut self.partial {
             partial.used += token.bytes.len();
-            if !partial.builder.take(token)? {
+            if !partial.builder.feed(token)? {
                 return Ok(None);
             }
             let element = finish(&mut partial.builder);
@@ -128,7 +128,7 @@ impl DocumentReader {
         (self.has_begun, self.has_root) = (true, true);
 
         let mut builder = self.builder();
-        if builder.take(token)? {
+        if builder.feed(token)? {
             return Ok(Some(DocumentPart::Element(finish(&mut builder))));
         }
 
@@ -149,7 +149,7 @@ impl DocumentReader {
     fn head(&self, token: &Token<'_>) -> Result<Element, StreamError> {
         let tag = token.bytes.strip_suffix(b">").unwrap_or_default();
         let mut builder = self.builder();
-        builder.take(&Token {
+        builder.feed(&Token {
             kind: TokenKind::Start,
             bytes: Cow::Owned([tag, b"/>"].concat()),
         })?;
@@ -186,7 +186,7 @@ impl DocumentReader {
     /// Rejects anything but whitespace outside the root element. Text directly inside a container is ignored.
     fn check_text(&self, bytes: &[u8]) -> Result<(), StreamError> {
         let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
-        if self.containers.is_empty() && !bytes.iter().copied().all(text::is_blank) {
+        if self.containers.is_empty() && !bytes.iter().copied().all(text::is_whitespace) {
             return Err(fault::not_well_formed("input is not XML"));
         }
         Ok(())
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_are_returned_in_parts_and_other_elements_whole() {
+    fn streams_containers_and_yields_other_elements_whole() {
         check(
             "\u{feff}<?xml version='1.0'?>\n<x xmlns='urn:a' xmlns:p='urn:b' n='1'> <a><x>t</x></a>\n\
              <p:x xmlns:q='urn:c'><q:a/><p:a></p:a><a/></p:x><x/></x>\n",
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_documents_are_refused() {
+    fn rejects_invalid_documents() {
         use StreamCondition::{NotWellFormed, PolicyViolation, RestrictedXml};
         check("<x></y>", &["start <x/>"], Err(NotWellFormed));
         check("<x></x><x>", &["start <x/>", "end"], Err(NotWellFormed));

@@ -103,7 +103,7 @@ impl Scope {
         Ok(None)
     }
 
-    pub(super) fn prefixes(&self) -> usize {
+    pub(super) fn prefix_count(&self) -> usize {
         self.bindings.len()
     }
 
@@ -207,13 +207,13 @@ pub(super) fn to_u32(len: usize) -> u32 {
 /// Validates a declaration (Namespaces in XML §3). We also forbid rebinding the `stream` prefix, because XMPP software
 /// relies on its conventional meaning.
 fn check(prefix: &[u8], uri: &[u8]) -> Result<(), StreamError> {
-    let wrong = match (prefix, uri) {
+    let is_forbidden = match (prefix, uri) {
         (b"xml", XML) | (b"stream", STREAM) => false,
         (b"xml" | b"xmlns" | b"stream", _) | (_, XML | XMLNS) => true,
         (prefix, b"") => !prefix.is_empty(),
         _ => false,
     };
-    if wrong {
+    if is_forbidden {
         return Err(fault::bad_prefix("forbidden prefix or namespace declaration"));
     }
     Ok(())

@@ -28,9 +28,9 @@ pub(super) struct Skipper {
 impl Skipper {
     /// Creates a skipper that discards at most `bytes_max` bytes.
     ///
-    /// `depth` is the number of open elements, and `begun` is the part of the current token that has already been read.
-    /// If `depth` is 0, `begun` is the stanza's own start tag.
-    pub(super) fn new(depth: usize, bytes_max: usize, mut begun: &[u8]) -> Result<Self, StreamError> {
+    /// `depth` is the number of open elements, and `consumed` is the part of the current token that has already been read.
+    /// If `depth` is 0, `consumed` is the stanza's own start tag.
+    pub(super) fn new(depth: usize, bytes_max: usize, mut consumed: &[u8]) -> Result<Self, StreamError> {
         let mut skipper = Self {
             depth,
             bytes_left: bytes_max,
@@ -38,9 +38,9 @@ impl Skipper {
             seen: SmallVec::new(),
         };
         if depth == 0 {
-            skipper.depth = usize::from(!begun.ends_with(b"/>"));
+            skipper.depth = usize::from(!consumed.ends_with(b"/>"));
         } else {
-            skipper.advance(&mut begun)?;
+            skipper.advance(&mut consumed)?;
         }
         Ok(skipper)
     }
@@ -85,7 +85,7 @@ impl Skipper {
         };
         self.keep_tail(&window[..end]);
         *window = &window[end..];
-        self.count(self.search.kind())?;
+        self.update_depth(self.search.kind())?;
         self.search = Search::Kind;
         self.seen.clear();
         Ok(())
@@ -100,7 +100,7 @@ impl Skipper {
     }
 
     /// Adjusts the nesting depth after a complete token.
-    fn count(&mut self, kind: TokenKind) -> Result<(), StreamError> {
+    fn update_depth(&mut self, kind: TokenKind) -> Result<(), StreamError> {
         match kind {
             TokenKind::Start if self.seen.ends_with(b"/>") => {}
             TokenKind::Start => self.depth += 1,

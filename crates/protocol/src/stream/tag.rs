@@ -8,7 +8,7 @@ use super::{
     Limits, fault,
     name::QName,
     scope::Ns,
-    text::{self, is_blank},
+    text::{self, is_whitespace},
 };
 use crate::StreamError;
 
@@ -81,11 +81,11 @@ impl<'a> Tag<'a> {
             text::utf_8(inner)?;
         }
 
-        let name = QName::at_start(inner)?;
+        let name = QName::parse_leading(inner)?;
         limits.check_name(name.bytes().len())?;
         let mut rest = &inner[name.bytes().len()..];
-        while let Some((attribute, after)) = attribute(rest, is_plain)? {
-            add(attribute, attributes, limits)?;
+        while let Some((attribute, after)) = parse_attribute(rest, is_plain)? {
+            push_attribute(attribute, attributes, limits)?;
             rest = after;
         }
         Ok(Self { name, is_empty })
@@ -97,9 +97,9 @@ pub(super) fn stanza_head(bytes: &[u8]) -> Result<Vec<u8>, StreamError> {
     let inner = &bytes[1..bytes.len() - 1];
     let inner = inner.strip_suffix(b"/").unwrap_or(inner);
     text::utf_8(inner)?;
-    let (name, mut rest) = inner.split_at(QName::at_start(inner)?.bytes().len());
+    let (name, mut rest) = inner.split_at(QName::parse_leading(inner)?.bytes().len());
     let mut head = [b"<", name].concat();
-    while let Some((attribute, after)) = attribute(rest, false)? {
+    while let Some((attribute, after)) = parse_attribute(rest, false)? {
         if matches!(attribute.name.bytes(), b"xmlns" | b"to" | b"from" | b"id" | b"type") {
             head.extend_from_slice(&rest[..rest.len() - after.len()]);
         }
@@ -109,7 +109,11 @@ pub(super) fn stanza_head(bytes: &[u8]) -> Result<Vec<u8>, StreamError> {
     Ok(head)
 }
 
-fn add<'a>(attribute: Attribute<'a>, attributes: &mut Attributes<'a>, limits: &Limits) -> Result<(), StreamError> {
+fn push_attribute<'a>(
+    attribute: Attribute<'a>,
+    attributes: &mut Attributes<'a>,
+    limits: &Limits,
+) -> Result<(), StreamError> {
     limits.check_name(attribute.name.bytes().len())?;
     limits.check_attributes(attributes.len() + 1)?;
     let name = attribute.name.bytes();
@@ -122,8 +126,8 @@ fn add<'a>(attribute: Attribute<'a>, attributes: &mut Attributes<'a>, limits: &L
 
 /// Parses the next attribute and returns it with the remaining input, or `None` if there are no more. `is_plain`
 /// describes the whole tag.
-fn attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>, &[u8])>, StreamError> {
-    let trimmed = skip_blank(text);
+fn parse_attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>, &[u8])>, StreamError> {
+    let trimmed = skip_whitespace(text);
     if trimmed.is_empty() {
         return Ok(None);
     }
@@ -131,15 +135,14 @@ fn attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>, &[u8]
         return Err(fault::not_well_formed("missing whitespace before attribute"));
     }
 
-    let name = QName::at_start(trimmed)?;
-    let [b'=', rest @ ..] = skip_blank(&trimmed[name.bytes().len()..]) else {
+    let name = QName::parse_leading(trimmed)?;
+    let [b'=', rest @ ..] = skip_whitespace(&trimmed[name.bytes().len()..]) else {
         return Err(fault::not_well_formed("missing attribute value"));
     };
-    let [quote @ (b'\'' | b'"'), rest @ ..] = skip_blank(rest) else {
+    let [quote @ (b'\'' | b'"'), rest @ ..] = skip_whitespace(rest) else {
         return Err(fault::not_well_formed("attribute value must be quoted"));
     };
-    let end =
-        memchr::memchr(*quote, rest).ok_or_else(|| fault::not_well_formed("unterminated attribute value"))?;
+    let end = memchr::memchr(*quote, rest).ok_or_else(|| fault::not_well_formed("unterminated attribute value"))?;
 
     let raw = &rest[..end];
     let attribute = Attribute {
@@ -151,10 +154,10 @@ fn attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>, &[u8]
     Ok(Some((attribute, &rest[end + 1..])))
 }
 
-fn skip_blank(text: &[u8]) -> &[u8] {
+fn skip_whitespace(text: &[u8]) -> &[u8] {
     match text {
-        [first, ..] if is_blank(*first) => {
-            let blank = text.iter().take_while(|&&byte| is_blank(byte)).count();
+        [first, ..] if is_whitespace(*first) => {
+            let blank = text.iter().take_while(|&&byte| is_whitespace(byte)).count();
             &text[blank..]
         }
         _ => text,
@@ -164,6 +167,6 @@ fn skip_blank(text: &[u8]) -> &[u8] {
 /// Extracts the name from a complete end tag.
 pub(super) fn end_name(bytes: &[u8]) -> &[u8] {
     let inner = &bytes[2..bytes.len() - 1];
-    let blank = inner.iter().rev().take_while(|&&byte| is_blank(byte)).count();
+    let blank = inner.iter().rev().take_while(|&&byte| is_whitespace(byte)).count();
     &inner[..inner.len() - blank]
 }

@@ -7,29 +7,29 @@ use crate::StreamError;
 
 /// Bit flags for bytes that may need special handling.
 const CONTROL: u8 = 1;
-const BLANK: u8 = 2;
+const WHITESPACE: u8 = 2;
 const AMPERSAND: u8 = 4;
 const LESS: u8 = 8;
 const GREATER: u8 = 16;
 /// The UTF-8 lead byte of the forbidden U+FFFE and U+FFFF, which valid characters share.
-const HIGH: u8 = 32;
-const WIDE: u8 = 64;
+const MAYBE_NONCHARACTER: u8 = 32;
+const NON_ASCII: u8 = 64;
 
 /// Byte classes that must be inspected before being copied into canonical text.
-const NOT_TEXT: u8 = CONTROL | AMPERSAND | LESS | GREATER | HIGH;
+const SPECIAL_IN_TEXT: u8 = CONTROL | AMPERSAND | LESS | GREATER | MAYBE_NONCHARACTER;
 
 static CLASSES: [u8; 256] = {
     let mut classes = [0; 256];
     let mut byte = 0_u8;
     loop {
         classes[byte as usize] = match byte {
-            b'\n' | b'\t' => BLANK,
+            b'\n' | b'\t' => WHITESPACE,
             0..b' ' => CONTROL,
             b'&' => AMPERSAND,
             b'<' => LESS,
             b'>' => GREATER,
-            0xef => HIGH | WIDE,
-            0x80.. => WIDE,
+            0xef => MAYBE_NONCHARACTER | NON_ASCII,
+            0x80.. => NON_ASCII,
             _ => 0,
         };
         if byte == u8::MAX {
@@ -55,14 +55,14 @@ fn classes_in(bytes: &[u8]) -> u8 {
 pub(super) fn is_plain(bytes: &[u8]) -> bool {
     match bytes.last_chunk::<16>() {
         // The last chunk may overlap the previous one, which is harmless.
-        Some(last) => are_plain(bytes.as_chunks::<16>().0.as_flattened()) && are_plain(last),
+        Some(last) => is_plain_vectorized(bytes.as_chunks::<16>().0.as_flattened()) && is_plain_vectorized(last),
         None => classes_in(bytes) == 0,
     }
 }
 
 /// Must not be inlined: the compiler does not vectorize the loop if the length is known at compile time.
 #[inline(never)]
-fn are_plain(bytes: &[u8]) -> bool {
+fn is_plain_vectorized(bytes: &[u8]) -> bool {
     let special = |byte: u8| {
         // Non-ASCII bytes are negative when signed, and `<` and `>` differ by a single bit.
         (byte.cast_signed() < 32) | (byte == b'&') | (byte | 2 == b'>')
@@ -72,7 +72,7 @@ fn are_plain(bytes: &[u8]) -> bool {
 
 /// Returns whether `text` can be copied verbatim into canonical XML. Newlines and tabs can, but `>` may need escaping.
 pub(super) fn is_canonical_text(text: &str) -> bool {
-    classes_in(text.as_bytes()) & NOT_TEXT == 0
+    classes_in(text.as_bytes()) & SPECIAL_IN_TEXT == 0
 }
 
 /// Returns whether an attribute value can be copied verbatim into canonical XML.
@@ -97,9 +97,9 @@ impl Context {
     /// Returns the byte classes that need special handling in this context.
     fn classes(self) -> u8 {
         match self {
-            Self::Text => NOT_TEXT,
-            Self::CData => CONTROL | HIGH,
-            Self::Attribute => CONTROL | BLANK | AMPERSAND | LESS | HIGH,
+            Self::Text => SPECIAL_IN_TEXT,
+            Self::CData => CONTROL | MAYBE_NONCHARACTER,
+            Self::Attribute => CONTROL | WHITESPACE | AMPERSAND | LESS | MAYBE_NONCHARACTER,
         }
     }
 }
@@ -118,17 +118,17 @@ pub(super) fn decode(raw: &[u8], context: Context) -> Result<Cow<'_, str>, Strea
     {
         let at = done + skip;
         out.push_str(&raw[done..at]);
-        done = at + special(raw, at, context, &mut out)?;
+        done = at + decode_special(raw, at, context, &mut out)?;
     }
     out.push_str(&raw[done..]);
     Ok(Cow::Owned(out))
 }
 
 /// Decodes the special byte at `at` and returns the number of bytes read.
-fn special(raw: &str, at: usize, context: Context, out: &mut String) -> Result<usize, StreamError> {
+fn decode_special(raw: &str, at: usize, context: Context, out: &mut String) -> Result<usize, StreamError> {
     let rest = &raw[at..];
     match rest.as_bytes()[0] {
-        b'&' => return reference(rest, out),
+        b'&' => return decode_reference(rest, out),
         b'<' => return Err(fault::not_well_formed("attribute value must not contain `<`")),
         b'>' if raw[..at].ends_with("]]") => return Err(fault::not_well_formed("text must not contain `]]>`")),
         b'>' => out.push('>'),
@@ -139,7 +139,7 @@ fn special(raw: &str, at: usize, context: Context, out: &mut String) -> Result<u
         b'\n' | b'\t' => out.push(' '),
         0xef => {
             let character = rest.chars().next().expect("`rest` is not empty");
-            if !is_character(character) {
+            if !is_xml_char(character) {
                 return Err(fault::not_well_formed("invalid XML character"));
             }
             out.push(character);
@@ -150,7 +150,7 @@ fn special(raw: &str, at: usize, context: Context, out: &mut String) -> Result<u
     Ok(1)
 }
 
-fn reference(rest: &str, out: &mut String) -> Result<usize, StreamError> {
+fn decode_reference(rest: &str, out: &mut String) -> Result<usize, StreamError> {
     let Some(end) = rest.find(';') else {
         return Err(fault::not_well_formed("unterminated reference"));
     };
@@ -162,14 +162,16 @@ fn reference(rest: &str, out: &mut String) -> Result<usize, StreamError> {
         "apos" => '\'',
         "quot" => '"',
         _ => match name.strip_prefix('#') {
-            Some(number) => numbered(number).ok_or_else(|| fault::not_well_formed("invalid character reference"))?,
+            Some(number) => {
+                parse_char_reference(number).ok_or_else(|| fault::not_well_formed("invalid character reference"))?
+            }
             None => return Err(fault::restricted("only the five predefined entities are allowed")),
         },
     });
     Ok(end + 1)
 }
 
-fn numbered(number: &str) -> Option<char> {
+fn parse_char_reference(number: &str) -> Option<char> {
     let (digits, radix) = match number.strip_prefix('x') {
         Some(digits) => (digits, 16),
         None => (number, 10),
@@ -179,12 +181,12 @@ fn numbered(number: &str) -> Option<char> {
         return None;
     }
     let code = u32::from_str_radix(digits, radix).ok()?;
-    char::from_u32(code).filter(|&character| is_character(character))
+    char::from_u32(code).filter(|&character| is_xml_char(character))
 }
 
 /// Returns whether `character` is allowed in XML (XML 1.0 production 2).
 #[must_use]
-pub fn is_character(character: char) -> bool {
+pub fn is_xml_char(character: char) -> bool {
     match character {
         '\t' | '\n' | '\r' => true,
         '\u{fffe}' | '\u{ffff}' => false,
@@ -193,7 +195,7 @@ pub fn is_character(character: char) -> bool {
 }
 
 /// Returns whether `byte` is XML whitespace (XML 1.0 production 3).
-pub(super) fn is_blank(byte: u8) -> bool {
+pub(super) fn is_whitespace(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n')
 }
 
@@ -204,8 +206,8 @@ mod tests {
     use crate::StreamCondition;
 
     #[test]
-    fn references_line_ends_and_white_space_are_decoded() {
-        for (context, raw, meaning) in [
+    fn decodes_references_line_endings_and_whitespace() {
+        for (context, raw, expected) in [
             (Context::Text, "plain", "plain"),
             (Context::Text, "a&lt;&gt;&amp;&apos;&quot;b", "a<>&'\"b"),
             (Context::Text, "&#65;&#x42;&#x1F600;&#0067;", "AB\u{1f600}C"),
@@ -218,12 +220,16 @@ mod tests {
             (Context::Attribute, "&#9;&#10;&#13;", "\t\n\r"),
             (Context::Attribute, "]]>", "]]>"),
         ] {
-            assert_eq!(decode(raw.as_bytes(), context).unwrap(), meaning, "{context:?} {raw:?}");
+            assert_eq!(
+                decode(raw.as_bytes(), context).unwrap(),
+                expected,
+                "{context:?} {raw:?}"
+            );
         }
     }
 
     #[test]
-    fn invalid_characters_and_references_are_refused() {
+    fn rejects_invalid_characters_and_references() {
         use StreamCondition::{NotWellFormed, RestrictedXml};
         for (context, raw, condition) in [
             (Context::Text, "&foo;", RestrictedXml),

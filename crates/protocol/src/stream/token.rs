@@ -37,8 +37,8 @@ pub(super) enum TokenKind {
 pub(super) enum Scanned<'a> {
     Token(Token<'a>),
     /// All of the input was consumed, and more is needed.
-    More,
-    /// The token exceeds the size limit. [`Scanner::into_begun`] returns the part already consumed.
+    Incomplete,
+    /// The token exceeds the size limit. [`Scanner::into_buffered`] returns the part already consumed.
     TooLarge,
 }
 
@@ -75,8 +75,8 @@ impl Scanner {
             return self.resume(input, bytes_max);
         }
         let window = &input[..input.len().min(bytes_max)];
-        let Some(mut search) = recognise(window)? else {
-            return Ok(self.keep(input, bytes_max));
+        let Some(mut search) = classify(window)? else {
+            return Ok(self.buffer(input, bytes_max));
         };
         match search.find(&[], window) {
             Some(end) => {
@@ -86,20 +86,20 @@ impl Scanner {
             }
             None => {
                 self.search = search;
-                Ok(self.keep(input, bytes_max))
+                Ok(self.buffer(input, bytes_max))
             }
         }
     }
 
     /// Returns the buffered part of an incomplete token.
-    pub(super) fn into_begun(self) -> Vec<u8> {
+    pub(super) fn into_buffered(self) -> Vec<u8> {
         self.stash
     }
 
     fn resume<'a>(&mut self, input: &mut &'a [u8], bytes_max: usize) -> Result<Scanned<'a>, StreamError> {
         while matches!(self.search, Search::Kind) {
             let Some((first, rest)) = input.split_first() else {
-                return Ok(Scanned::More);
+                return Ok(Scanned::Incomplete);
             };
             self.stash.push(*first);
             *input = rest;
@@ -112,7 +112,7 @@ impl Scanner {
 
         let window = &input[..input.len().min(bytes_max.saturating_sub(self.stash.len()))];
         let Some(end) = self.search.find(&self.stash, window) else {
-            return Ok(self.keep(input, bytes_max));
+            return Ok(self.buffer(input, bytes_max));
         };
         self.stash.extend_from_slice(&input[..end]);
         *input = &input[end..];
@@ -122,13 +122,13 @@ impl Scanner {
     }
 
     /// Buffers all of `input` as part of an incomplete token, unless that would exceed `bytes_max`.
-    fn keep(&mut self, input: &mut &[u8], bytes_max: usize) -> Scanned<'static> {
+    fn buffer(&mut self, input: &mut &[u8], bytes_max: usize) -> Scanned<'static> {
         if self.is_too_large(input.len(), bytes_max) {
             return Scanned::TooLarge;
         }
         self.stash.extend_from_slice(input);
         *input = &[];
-        Scanned::More
+        Scanned::Incomplete
     }
 
     /// Returns whether a token that is still incomplete after `more` additional bytes is bound to exceed `bytes_max`.
@@ -138,7 +138,7 @@ impl Scanner {
 }
 
 /// Determines a token's kind from its leading bytes. Returns `None` if more bytes are needed.
-fn recognise(bytes: &[u8]) -> Result<Option<Search>, StreamError> {
+fn classify(bytes: &[u8]) -> Result<Option<Search>, StreamError> {
     Ok(match bytes {
         [] | [b'<'] => None,
         [b'<', b'/', ..] => Some(Search::End(TokenKind::End)),
@@ -161,7 +161,7 @@ fn recognise(bytes: &[u8]) -> Result<Option<Search>, StreamError> {
 impl Search {
     /// Starts a search from a token's leading bytes. Returns `None` if more bytes are needed to determine its kind.
     pub(super) fn begin(bytes: &[u8]) -> Result<Option<Self>, StreamError> {
-        let Some(mut search) = recognise(bytes)? else {
+        let Some(mut search) = classify(bytes)? else {
             return Ok(None);
         };
         let end = search.find(&[], bytes);

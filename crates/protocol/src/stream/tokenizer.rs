@@ -6,19 +6,22 @@ use super::{
     Limits, StreamHeader,
     builder::Builder,
     declaration, fault,
-    limits::{BLANK_FACTOR, within},
+    limits::{WHITESPACE_FACTOR, check_limit},
     root::Root,
     scope::ParentNamespaces,
     skipper::Skipper,
     tag,
-    text::is_blank,
+    text::is_whitespace,
     token::{Scanned, Scanner, Token, TokenKind},
 };
 use crate::{Element, Stanza, StanzaError, StreamError};
 
 /// A first-level element, or the stream's opening or closing tag.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "most frames are stanzas, and frames are never stored")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "most frames are stanzas, and frames are never stored"
+)]
 pub enum Frame {
     /// The stream's opening tag. Its namespaces have been validated.
     Open(StreamHeader),
@@ -51,7 +54,7 @@ pub struct Tokenizer {
     content_ns: &'static str,
     state: State,
     /// Bytes consumed outside any element since the last frame.
-    blank: usize,
+    gap_bytes: usize,
     root: Option<Box<Root>>,
     partial: Option<Box<Partial>>,
     /// Present while discarding the rest of a stanza that exceeded a limit.
@@ -90,7 +93,7 @@ impl Tokenizer {
             limits,
             content_ns,
             state: State::Start(0),
-            blank: 0,
+            gap_bytes: 0,
             root: None,
             partial: None,
             skipper: None,
@@ -152,7 +155,7 @@ impl Tokenizer {
             match self.read(&mut partial, input)? {
                 Read::Element => return Ok(Some(partial.builder.finish())),
                 Read::Other(frame) => return Ok(Some(*frame)),
-                Read::More => {
+                Read::Incomplete => {
                     self.partial = Some(partial);
                     return Ok(None);
                 }
@@ -160,12 +163,12 @@ impl Tokenizer {
             }
         }
 
-        while self.skip(input)? {
-            let mut partial = self.partial();
+        while self.skip_whitespace(input)? {
+            let mut partial = self.new_partial();
             match self.read(&mut partial, input)? {
                 Read::Element => return Ok(Some(partial.builder.finish())),
                 Read::Other(frame) => return Ok(Some(*frame)),
-                Read::More => {
+                Read::Incomplete => {
                     self.partial = Some(Box::new(partial));
                     return Ok(None);
                 }
@@ -176,19 +179,19 @@ impl Tokenizer {
     }
 
     /// Skips whitespace between elements and returns whether a tag follows.
-    fn skip(&mut self, input: &mut &[u8]) -> Result<bool, StreamError> {
+    fn skip_whitespace(&mut self, input: &mut &[u8]) -> Result<bool, StreamError> {
         if self.state == State::Closed {
             return Ok(false);
         }
         self.skip_byte_order_mark(input)?;
-        let blank = input.iter().take_while(|&&byte| is_blank(byte)).count();
-        *input = &input[blank..];
-        self.blank += blank;
-        let most = match self.state {
-            State::Open => self.limits.stanza_bytes.saturating_mul(BLANK_FACTOR),
+        let whitespace = input.iter().take_while(|&&byte| is_whitespace(byte)).count();
+        *input = &input[whitespace..];
+        self.gap_bytes += whitespace;
+        let max = match self.state {
+            State::Open => self.limits.stanza_bytes.saturating_mul(WHITESPACE_FACTOR),
             _ => self.limits.stanza_bytes,
         };
-        within(self.blank, most, "too much whitespace")?;
+        check_limit(self.gap_bytes, max, "too much whitespace")?;
 
         match (input.first(), self.state) {
             (None, _) => Ok(false),
@@ -204,7 +207,7 @@ impl Tokenizer {
         let State::Start(read) = &mut self.state else {
             return Ok(());
         };
-        if self.blank > 0 {
+        if self.gap_bytes > 0 {
             return Ok(());
         }
         while let Some((first, rest)) = input.split_first()
@@ -220,13 +223,13 @@ impl Tokenizer {
     }
 
     /// Starts a new element or header. Any bytes preceding the header count toward its size.
-    fn partial(&self) -> Partial {
+    fn new_partial(&self) -> Partial {
         let no_namespaces = ParentNamespaces::default();
         let namespaces = self.root.as_ref().map_or(&no_namespaces, |root| &root.namespaces);
         Partial {
             scanner: Scanner::default(),
             builder: Builder::for_stream(namespaces, self.content_ns, self.limits),
-            used: if self.state == State::Open { 0 } else { self.blank },
+            used: if self.state == State::Open { 0 } else { self.gap_bytes },
         }
     }
 
@@ -234,16 +237,16 @@ impl Tokenizer {
         loop {
             let token = match partial.token(input)? {
                 Scanned::Token(token) => token,
-                Scanned::More => return Ok(Read::More),
+                Scanned::Incomplete => return Ok(Read::Incomplete),
                 Scanned::TooLarge => {
-                    let begun = std::mem::take(&mut partial.scanner).into_begun();
-                    let frame = partial.builder.refuse_too_large()?;
-                    return self.read_past(&partial.builder, &begun, frame);
+                    let consumed = std::mem::take(&mut partial.scanner).into_buffered();
+                    let frame = partial.builder.reject_too_large()?;
+                    return self.start_skipping(&partial.builder, &consumed, frame);
                 }
             };
             match (self.state, token.kind) {
                 _ if !partial.builder.is_fresh() => {}
-                (State::Open, TokenKind::Start) => self.blank = 0,
+                (State::Open, TokenKind::Start) => self.gap_bytes = 0,
                 (State::Open, TokenKind::End) => return self.close(&token),
                 (State::Open, TokenKind::Declaration) => {
                     return Err(fault::restricted("processing instructions are not allowed"));
@@ -253,33 +256,33 @@ impl Tokenizer {
                 (_, TokenKind::Start) => return self.open(&token),
                 _ => return Err(fault::not_well_formed("expected a stream header")),
             }
-            match partial.builder.take(&token) {
+            match partial.builder.feed(&token) {
                 Ok(false) => {}
                 Ok(true) => return Ok(Read::Element),
                 Err(error) => {
-                    let frame = partial.builder.refuse_for(&token, error)?;
-                    return self.read_past(&partial.builder, &token.bytes, frame);
+                    let frame = partial.builder.reject_for(&token, error)?;
+                    return self.start_skipping(&partial.builder, &token.bytes, frame);
                 }
             }
         }
     }
 
-    /// Starts skipping a rejected stanza and yields `frame`, which reports the rejection. `begun` is the part of the
+    /// Starts skipping a rejected stanza and yields `frame`, which reports the rejection. `consumed` is the part of the
     /// current token that has already been read.
-    fn read_past(&mut self, builder: &Builder, begun: &[u8], frame: Frame) -> Result<Read, StreamError> {
-        let skipper = Skipper::new(builder.depth(), builder.limits().skipped_bytes, begun)?;
+    fn start_skipping(&mut self, builder: &Builder, consumed: &[u8], frame: Frame) -> Result<Read, StreamError> {
+        let skipper = Skipper::new(builder.depth(), builder.limits().skipped_bytes, consumed)?;
         self.skipper = Some(Box::new(skipper));
         Ok(Read::Other(Box::new(frame)))
     }
 
     fn declaration(&mut self, token: &Token<'_>) -> Result<Read, StreamError> {
-        let is_first = matches!(self.state, State::Start(_)) && self.blank == 0;
+        let is_first = matches!(self.state, State::Start(_)) && self.gap_bytes == 0;
         if !is_first && self.state != State::Restarted {
             return Err(fault::restricted("XML declaration must come first"));
         }
         declaration::check(&token.bytes)?;
         self.state = State::Header;
-        self.blank += token.bytes.len();
+        self.gap_bytes += token.bytes.len();
         Ok(Read::Declaration)
     }
 
@@ -287,7 +290,7 @@ impl Tokenizer {
         let (root, header) = Root::open(&token.bytes, self.content_ns, &self.limits)?;
         self.root = Some(Box::new(root));
         self.state = State::Open;
-        self.blank = 0;
+        self.gap_bytes = 0;
         Ok(Read::Other(Box::new(Frame::Open(header))))
     }
 
@@ -308,7 +311,7 @@ enum Read {
     Other(Box<Frame>),
     /// An XML declaration, which is not a frame.
     Declaration,
-    More,
+    Incomplete,
 }
 
 impl Partial {

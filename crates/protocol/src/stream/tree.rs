@@ -15,14 +15,14 @@ use crate::{Element, StreamError, element::Node};
 /// # Errors
 /// Fails unless `xml` is exactly one well-formed element.
 pub fn parse(xml: &[u8], parent_ns: &str) -> Result<Element, StreamError> {
-    parse_within(xml, parent_ns, Limits::own())
+    parse_with_limits(xml, parent_ns, Limits::trusted())
 }
 
 /// Parses an untrusted element, using `parent_ns` as the inherited default namespace.
 ///
 /// # Errors
 /// Fails unless `xml` is exactly one well-formed element within `limits`.
-pub fn parse_within(xml: &[u8], parent_ns: &str, limits: Limits) -> Result<Element, StreamError> {
+pub fn parse_with_limits(xml: &[u8], parent_ns: &str, limits: Limits) -> Result<Element, StreamError> {
     let namespaces = ParentNamespaces {
         default: parent_ns.into(),
         prefixes: Vec::new(),

@@ -27,17 +27,17 @@ pub fn escape_attribute(out: &mut Vec<u8>, value: &str) {
     }
 }
 
-fn escape(out: &mut Vec<u8>, text: &str, is_value: bool) {
+fn escape(out: &mut Vec<u8>, text: &str, in_attribute: bool) {
     let mut done = 0;
     for (at, character) in text.char_indices() {
-        let Some(reference) = reference(character, is_value) else {
+        let Some(reference) = reference(character, in_attribute) else {
             continue;
         };
         out.extend_from_slice(&text.as_bytes()[done..at]);
         done = at;
         // XML 1.0 §2.4: in text, `>` only needs escaping after `]]`. We always escape it in attribute values, so that a
         // tag ends at its first `>`.
-        if character == '>' && !is_value && !out.ends_with(b"]]") {
+        if character == '>' && !in_attribute && !out.ends_with(b"]]") {
             continue;
         }
         out.extend_from_slice(reference.as_bytes());
@@ -47,16 +47,16 @@ fn escape(out: &mut Vec<u8>, text: &str, is_value: bool) {
 }
 
 /// Returns the replacement for `character`, or `None` if it can be written as is.
-fn reference(character: char, is_value: bool) -> Option<&'static str> {
+fn reference(character: char, in_attribute: bool) -> Option<&'static str> {
     Some(match character {
         '<' => "&lt;",
         '>' => "&gt;",
         '&' => "&amp;",
         '\r' => "&#13;",
-        '\'' if is_value => "&apos;",
-        '\n' if is_value => "&#10;",
-        '\t' if is_value => "&#9;",
-        _ if text::is_character(character) => return None,
+        '\'' if in_attribute => "&apos;",
+        '\n' if in_attribute => "&#10;",
+        '\t' if in_attribute => "&#9;",
+        _ if text::is_xml_char(character) => return None,
         _ => "\u{fffd}",
     })
 }
@@ -111,7 +111,7 @@ fn attributes(out: &mut Vec<u8>, element: &Element) {
 pub(super) fn prefix(index: usize) -> Cow<'static, str> {
     const LETTERS: &str = "abcdefghijklmnopqrstuvw";
     match LETTERS.get(index..=index) {
-        Some(letter) => letter.into(),
+        Some(ch) => ch.into(),
         None => format!("x{index}").into(),
     }
 }

@@ -19,22 +19,22 @@ pub struct Avatar {
 impl Avatar {
     /// Extracts the photo embedded in a vCard. Returns `None` if there is no photo or only a link to one.
     #[must_use]
-    pub fn of_vcard(card: &Element) -> Option<Self> {
+    pub fn from_vcard(card: &Element) -> Option<Self> {
         let photo = card.find("PHOTO", ns::VCARD)?;
         let image = decode(&photo.find("BINVAL", ns::VCARD)?.own_text())?;
-        let stated = photo.find("TYPE", ns::VCARD).map(Element::own_text);
+        let declared = photo.find("TYPE", ns::VCARD).map(Element::own_text);
         Some(Self {
-            kind: media_type(&image).map(str::to_owned).or(stated)?,
+            kind: media_type(&image).map(str::to_owned).or(declared)?,
             image,
         })
     }
 
     /// Combines a metadata item and a data item. Returns `None` if the data does not match the hash in the metadata.
     #[must_use]
-    pub fn of_items(metadata: &Element, data: &Element) -> Option<Self> {
+    pub fn from_items(metadata: &Element, data: &Element) -> Option<Self> {
         let info = main_info(metadata)?;
         if !data.is("data", ns::AVATAR_DATA) {
-        return None;
+            return None;
         }
         let image = decode(&data.own_text())?;
         let avatar = Self {
@@ -88,7 +88,7 @@ pub fn with_photo(mut card: Element, photo: Option<Element>) -> Element {
 
 /// Returns the current avatar's ID from `metadata`, or `None` if the user has no avatar.
 #[must_use]
-pub fn id_in(metadata: &Element) -> Option<&str> {
+pub fn current_id(metadata: &Element) -> Option<&str> {
     main_info(metadata)?.get("id")
 }
 
@@ -160,31 +160,31 @@ mod tests {
     }
 
     #[test]
-    fn a_picture_is_the_same_in_all_places() {
+    fn avatar_round_trips_through_vcard_and_pep() {
         let avatar = avatar();
         let card = parse("<vCard xmlns='vcard-temp'><PHOTO><EXTVAL>https://x</EXTVAL></PHOTO><FN>J</FN></vCard>");
-        assert_eq!(Avatar::of_vcard(&card), None);
+        assert_eq!(Avatar::from_vcard(&card), None);
         let card = with_photo(card, Some(avatar.to_photo()));
-        assert_eq!(Avatar::of_vcard(&card), Some(avatar.clone()));
+        assert_eq!(Avatar::from_vcard(&card), Some(avatar.clone()));
         assert_eq!(
             with_photo(card, None).to_xml(),
             "<vCard xmlns='vcard-temp'><FN>J</FN></vCard>"
         );
         let (metadata, data) = (avatar.to_metadata(), avatar.to_data());
-        assert_eq!(Avatar::of_items(&metadata, &data), Some(avatar.clone()));
-        assert_eq!(id_in(&metadata), Some(avatar.id().as_str()));
+        assert_eq!(Avatar::from_items(&metadata, &data), Some(avatar.clone()));
+        assert_eq!(current_id(&metadata), Some(avatar.id().as_str()));
         let other = parse("<data xmlns='urn:xmpp:avatar:data'>AAAA</data>");
-        assert_eq!(Avatar::of_items(&metadata, &other), None);
-        assert_eq!(id_in(&parse("<metadata xmlns='urn:xmpp:avatar:metadata'/>")), None);
+        assert_eq!(Avatar::from_items(&metadata, &other), None);
+        assert_eq!(current_id(&parse("<metadata xmlns='urn:xmpp:avatar:metadata'/>")), None);
     }
 
     #[test]
-    fn the_type_is_that_of_the_content() {
+    fn media_type_is_sniffed_from_content() {
         let card = |kind: &str, base64: &str| {
             let xml = format!(
                 "<vCard xmlns='vcard-temp'><PHOTO><TYPE>{kind}</TYPE><BINVAL>\n {base64}\n</BINVAL></PHOTO></vCard>"
             );
-            Avatar::of_vcard(&parse(&xml)).map(|avatar| avatar.kind)
+            Avatar::from_vcard(&parse(&xml)).map(|avatar| avatar.kind)
         };
         assert_eq!(card("image/png", "/9j/4AAQ").as_deref(), Some("image/jpeg"));
         assert_eq!(card("image/bmp", "Qk0=").as_deref(), Some("image/bmp"));
@@ -194,7 +194,7 @@ mod tests {
 
     /// XEP-0398 §3.3.
     #[test]
-    fn the_hash_is_added_unless_the_client_shows_no_picture() {
+    fn hash_is_added_unless_client_advertises_no_avatar() {
         let hash = "<x xmlns='vcard-temp:x:update'><photo>h</photo></x>";
         for (before, after) in [
             ("", hash),

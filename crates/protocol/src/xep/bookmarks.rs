@@ -38,7 +38,7 @@ impl Bookmark {
 
     /// Parses a PEP item. Returns `None` if it is not a valid bookmark.
     #[must_use]
-    pub fn of_item(id: &str, payload: &Element) -> Option<Self> {
+    pub fn from_item(id: &str, payload: &Element) -> Option<Self> {
         if !payload.is("conference", ns::BOOKMARKS) {
             return None;
         }
@@ -82,7 +82,7 @@ impl Bookmark {
 
 /// Parses a legacy `<storage/>` element, skipping bookmarks without a valid JID.
 #[must_use]
-pub fn of_storage(storage: &Element) -> Vec<Bookmark> {
+pub fn from_storage(storage: &Element) -> Vec<Bookmark> {
     let conferences = storage
         .elements()
         .filter(|part| part.is("conference", ns::OLD_BOOKMARKS));
@@ -105,8 +105,8 @@ pub fn to_storage(bookmarks: &[Bookmark], before: Option<&Element>) -> Element {
         .collect();
 
     let rooms = bookmarks.iter().map(|room| match (known.get(&room.jid), write(room)) {
-        (Some((was, part)), now) if *was == now => Element::clone(part),
-        (_, now) => now,
+        (Some((old, part)), new) if *old == new => Element::clone(part),
+        (_, new) => new,
     });
     let others = before.into_iter().flat_map(Element::elements);
     let others = others.filter(|part| !part.is("conference", ns::OLD_BOOKMARKS)).cloned();
@@ -126,13 +126,13 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_have_the_same_content() {
+    fn native_and_legacy_formats_are_equivalent() {
         let new = "<conference xmlns='urn:xmpp:bookmarks:1' name='Orchard' autojoin='true'><nick>J</nick>\
                    <password>p</password><extensions><a xmlns='urn:a'/></extensions></conference>";
         let old = "<storage xmlns='storage:bookmarks'><conference jid='orchard@rooms.example' name='Orchard' \
                    autojoin='true'><nick>J</nick><password>p</password></conference>\
                    <url name='Home' url='https://example.org'/></storage>";
-        let bookmark = Bookmark::of_item("orchard@rooms.example", &parse(new)).unwrap();
+        let bookmark = Bookmark::from_item("orchard@rooms.example", &parse(new)).unwrap();
         assert_eq!(bookmark.to_payload().to_xml(), new);
         let bookmarks = [bookmark];
         assert_eq!(to_storage(&bookmarks, Some(&parse(old))).to_xml(), old);
@@ -140,15 +140,15 @@ mod tests {
             extensions: None,
             ..bookmarks[0].clone()
         };
-        assert_eq!(of_storage(&parse(old)), [expected]);
+        assert_eq!(from_storage(&parse(old)), [expected]);
     }
 
     #[test]
-    fn entries_without_an_address_are_left_out() {
+    fn skips_entries_without_valid_jid() {
         let old = "<storage xmlns='storage:bookmarks'><conference name='x'/><conference jid='@'/>\
                    <conference jid='a@b' autojoin='1'/></storage>";
-        let found = of_storage(&parse(old));
+        let found = from_storage(&parse(old));
         assert_eq!((found.len(), found[0].autojoin), (1, true));
-        assert_eq!(Bookmark::of_item("a@b", &parse("<x xmlns='urn:x'/>")), None);
+        assert_eq!(Bookmark::from_item("a@b", &parse("<x xmlns='urn:x'/>")), None);
     }
 }

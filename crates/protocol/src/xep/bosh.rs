@@ -140,8 +140,8 @@ fn number(body: &Element, name: &str) -> Result<Option<u64>, StreamError> {
     let Some(text) = body.get(name) else { return Ok(None) };
     let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<u64>() {
-    Ok(number) if is_digits => Ok(Some(number)),
-    _ => Err(invalid("invalid numeric attribute")),
+        Ok(number) if is_digits => Ok(Some(number)),
+        _ => Err(invalid("invalid numeric attribute")),
     }
 }
 
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_request_has_its_parameters_and_the_stream_header() {
+    fn parses_session_parameters_and_stream_header() {
         let request = parse(
             "<body content='text/xml; charset=utf-8' from='user@example.com' hold='1' rid='1573741820' \
              to='example.com' route='xmpp:example.com:9999' ver='1.6' wait='60' ack='1' xml:lang='en' \
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn payloads_get_their_own_namespaces() {
+    fn payloads_declare_their_namespaces() {
         let request = parse(
             "<body xmlns='http://jabber.org/protocol/httpbind' rid='5' sid='a'> \
              <message xmlns='jabber:client'><body>Hi</body></message>\
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn actions_are_recognised() {
+    fn parses_actions() {
         for (attributes, expected) in [
             ("", Action::None),
             ("type='terminate'", Action::Terminate),
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_requests_are_refused() {
+    fn rejects_invalid_requests() {
         let body = |rest: &str| format!("<body xmlns='http://jabber.org/protocol/httpbind'{rest}");
         for (xml, condition) in [
             (String::new(), StreamCondition::NotWellFormed),
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_of_the_stream_may_be_in_a_body_but_not_deeper() {
+    fn stream_elements_are_allowed_only_directly_in_body() {
         let features =
             "<stream:features xmlns:stream='http://etherx.jabber.org/streams'><a xmlns='b'/></stream:features>";
         let body = tree::parse(&write_response(&[], &[features]), "").unwrap();

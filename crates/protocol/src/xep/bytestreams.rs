@@ -65,20 +65,20 @@ mod tests {
     }
 
     #[test]
-    fn requests_need_all_their_parts() {
+    fn activation_requires_sid_and_target() {
         let expected = ProxyRequest::Activate {
             stream: "s1".to_owned(),
             target: "juliet@capulet.lit/balcony".to_owned(),
         };
         assert_eq!(ProxyRequest::parse(&activation(Some("s1")), true), Ok(expected));
         assert!(ProxyRequest::parse(&activation(None), true).is_err());
-        let question = Element::new("query", ns::BYTESTREAMS);
-        assert_eq!(ProxyRequest::parse(&question, false), Ok(ProxyRequest::Address));
-        assert!(ProxyRequest::parse(&question, true).is_err());
+        let query = Element::new("query", ns::BYTESTREAMS);
+        assert_eq!(ProxyRequest::parse(&query, false), Ok(ProxyRequest::Address));
+        assert!(ProxyRequest::parse(&query, true).is_err());
     }
 
     #[test]
-    fn the_destination_is_a_sha_1_hash_in_hexadecimal_digits() {
+    fn destination_is_hex_encoded_sha1() {
         // printf abc | sha1sum
         assert_eq!(destination("a", "b", "c"), "a9993e364706816aba3e25717850c26c9cd0d89d");
     }

@@ -18,7 +18,7 @@ const SHA_256: &str = "sha-256";
 /// Extracts the base64 SHA-256 hash from a `<c/>` element. Returns `None` if `caps` is a different element or has no
 /// SHA-256 hash.
 #[must_use]
-pub fn sha256_of(caps: &Element) -> Option<String> {
+pub fn find_sha256(caps: &Element) -> Option<String> {
     if !caps.is("c", ns::CAPS2) {
         return None;
     }
@@ -37,29 +37,34 @@ pub fn node(sha256: &str) -> String {
 /// result table.
 #[must_use]
 pub fn hash(info: &Info) -> Option<String> {
-    let features = info.features.iter().map(|feature| text(feature));
+    let features = info.features.iter().map(|feature| encode_text(feature));
     let identities = info.identities.iter().map(|identity| {
         let optional = |text: &Option<String>| text.clone().unwrap_or_default();
         let (lang, name) = (optional(&identity.lang), optional(&identity.name));
         let mut entry = [&identity.category, &identity.kind, &lang, &name]
-            .map(|part| text(part))
+            .map(|part| encode_text(part))
             .concat();
         entry.push(ENTRY_END);
         entry
     });
-    let forms: Option<Vec<Vec<u8>>> = info.forms.iter().map(form).collect();
-    let input = [sorted(features), sorted(identities), sorted(forms?.into_iter())].concat();
+    let forms: Option<Vec<Vec<u8>>> = info.forms.iter().map(encode_form).collect();
+    let input = [
+        encode_group(features),
+        encode_group(identities),
+        encode_group(forms?.into_iter()),
+    ]
+    .concat();
     Some(STANDARD.encode(Sha256::digest(input)))
 }
 
-fn form(form: &Form) -> Option<Vec<u8>> {
+fn encode_form(form: &Form) -> Option<Vec<u8>> {
     if form.form_type().is_none() || !form.reported.is_empty() || !form.items.is_empty() {
         return None;
     }
     let fields = form.fields.iter().map(|field| {
-        let mut values: Vec<Vec<u8>> = field.values.iter().map(|value| text(value)).collect();
+        let mut values: Vec<Vec<u8>> = field.values.iter().map(|value| encode_text(value)).collect();
         values.sort_unstable();
-        let mut entry = text(field.var.as_deref().unwrap_or_default());
+        let mut entry = encode_text(field.var.as_deref().unwrap_or_default());
         entry.extend(values.concat());
         entry.push(ENTRY_END);
         entry
@@ -71,13 +76,13 @@ fn form(form: &Form) -> Option<Vec<u8>> {
     Some(form)
 }
 
-fn text(text: &str) -> Vec<u8> {
+fn encode_text(text: &str) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();
     bytes.push(TEXT_END);
     bytes
 }
 
-fn sorted(entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
+fn encode_group(entries: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let mut entries: Vec<Vec<u8>> = entries.collect();
     entries.sort_unstable();
     let mut group = entries.concat();
@@ -93,7 +98,7 @@ mod tests {
 
     /// Uses the examples in §5.
     #[test]
-    fn hashes_match_the_examples_of_the_xep() {
+    fn hashes_match_xep_examples() {
         let simple = "http://jabber.org/protocol/si http://jabber.org/protocol/bytestreams \
                       http://jabber.org/protocol/chatstates http://jabber.org/protocol/disco#info \
                       http://jabber.org/protocol/disco#items urn:xmpp:ping jabber:iq:time jabber:iq:privacy \
@@ -147,16 +152,16 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_found_in_a_presence() {
+    fn extracts_sha256_from_caps_element() {
         let caps = |hashes: &str| {
             let xml = format!("<c xmlns='urn:xmpp:caps'>{hashes}</c>");
-            sha256_of(&tree::parse(xml.as_bytes(), "").unwrap())
+            find_sha256(&tree::parse(xml.as_bytes(), "").unwrap())
         };
         let other = "<hash xmlns='urn:xmpp:hashes:2' algo='sha3-256'>b</hash>";
         let ours = "<hash xmlns='urn:xmpp:hashes:2' algo='sha-256'>a=</hash>";
         assert_eq!(caps(&format!("{other}{ours}")).as_deref(), Some("a="));
         assert_eq!(caps(other), None);
-        assert_eq!(sha256_of(&Element::new("c", ns::CAPS)), None);
+        assert_eq!(find_sha256(&Element::new("c", ns::CAPS)), None);
         assert_eq!(node("a="), "urn:xmpp:caps#sha-256.a=");
     }
 }

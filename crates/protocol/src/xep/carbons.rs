@@ -22,7 +22,7 @@ impl Carbon {
 
     /// Wraps `message` in a carbon for the sessions of `account`. The caller sets the recipient.
     #[must_use]
-    pub fn of(self, message: &Stanza, account: &Jid) -> Stanza {
+    pub fn wrap(self, message: &Stanza, account: &Jid) -> Stanza {
         let wrapper = Element::new(self.name(), ns::CARBONS);
         let mut copy = Stanza::new(message.kind).from(account.to_bare());
         copy.children.push(forward::wrap(&wrapper, None, message));
@@ -38,7 +38,7 @@ pub fn is_carbon(message: &Stanza) -> bool {
 
 /// Returns a carbon's direction and original message, or `None` if `message` is not a carbon.
 #[must_use]
-pub fn copied(message: &Stanza) -> Option<(Carbon, Stanza)> {
+pub fn unwrap_carbon(message: &Stanza) -> Option<(Carbon, Stanza)> {
     let copy = message.children.iter().find(|child| is_copy(child))?;
     let direction = match copy.name() {
         "sent" => Carbon::Sent,
@@ -64,16 +64,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_has_the_type_and_the_content_of_the_message() {
+    fn carbon_preserves_message_type_and_content() {
         let message =
             Stanza::parse(b"<message type='chat' from='a@b/c' to='d@e/f' id='1'><body>hi</body></message>").unwrap();
         let account: Jid = "d@e/f".parse().unwrap();
         for (carbon, name) in [(Carbon::Received, "received"), (Carbon::Sent, "sent")] {
-            let copy = carbon.of(&message, &account);
+            let copy = carbon.wrap(&message, &account);
             assert!(is_carbon(&copy) && !is_carbon(&message));
-            let (direction, copied_message) = copied(&copy).unwrap();
+            let (direction, copied_message) = unwrap_carbon(&copy).unwrap();
             assert_eq!((direction, copied_message.to_xml()), (carbon, message.to_xml()));
-            assert!(copied(&message).is_none());
+            assert!(unwrap_carbon(&message).is_none());
             assert_eq!(
                 copy.to_xml(),
                 format!(
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sender_can_forbid_copies() {
+    fn sender_can_suppress_carbons() {
         for (inside, expected) in [
             ("<body>hi</body>", false),
             ("<private xmlns='urn:xmpp:carbons:2'/>", true),

@@ -52,9 +52,9 @@ impl ChannelSearch {
         };
         // COMPAT(Converse.js, 14): sends the sort key without its namespace.
         if form.get("key").is_some_and(|key| key != BY_ADDRESS && key != "address") {
-            return Err(refusal(Condition::FeatureNotImplemented, "invalid-sort-key"));
+            return Err(search_error(Condition::FeatureNotImplemented, "invalid-sort-key"));
         }
-        let words = words(&form)?;
+        let words = parse_keywords(&form)?;
         let searches = |var: &str| form.get_bool(var).unwrap_or(true);
         Ok(Some(Self {
             words,
@@ -67,15 +67,15 @@ impl ChannelSearch {
     /// Returns whether every keyword occurs in at least one of the searched fields.
     #[must_use]
     pub fn matches(&self, channel: &Channel) -> bool {
-        let texts = [
+        let fields = [
             (self.in_address, channel.address.as_str()),
             (self.in_name, channel.name.as_str()),
             (self.in_description, channel.description.as_str()),
         ];
-        let texts = texts.into_iter().filter(|(is_searched, _)| *is_searched);
-        let texts: Vec<String> = texts.map(|(_, text)| text.to_lowercase()).collect();
-        let has = |word: &String| texts.iter().any(|text| text.contains(word.as_str()));
-        self.words.iter().all(has)
+        let fields = fields.into_iter().filter(|(is_searched, _)| *is_searched);
+        let fields: Vec<String> = fields.map(|(_, text)| text.to_lowercase()).collect();
+        let occurs = |word: &String| fields.iter().any(|text| text.contains(word.as_str()));
+        self.words.iter().all(occurs)
     }
 }
 
@@ -106,38 +106,38 @@ impl Channel {
 /// Builds the `<search/>` response that carries the search form.
 #[must_use]
 pub fn channel_search_form() -> Element {
-    let yes_or_no =
+    let boolean =
         |var: &str, label: &str, default: &str| Field::new(var, FieldKind::Boolean).label(label).value(default);
     let order = Field::new("key", FieldKind::ListSingle)
         .label("Sort by")
         .value(BY_ADDRESS);
-    let form = Form::of_type(FormKind::Form, PARAMS)
+    let form = Form::with_form_type(FormKind::Form, PARAMS)
         .field(Field::new("q", FieldKind::TextSingle).label("Keywords"))
-        .field(yes_or_no("all", "All rooms", "false"))
-        .field(yes_or_no("sinname", "Search in names", "true"))
-        .field(yes_or_no("sindescription", "Search in descriptions", "true"))
-        .field(yes_or_no("sinaddress", "Search in addresses", "true"))
+        .field(boolean("all", "All rooms", "false"))
+        .field(boolean("sinname", "Search in names", "true"))
+        .field(boolean("sindescription", "Search in descriptions", "true"))
+        .field(boolean("sinaddress", "Search in addresses", "true"))
         .field(order.option("Address", BY_ADDRESS));
     Element::new("search", ns::CHANNEL_SEARCH).child(form.to_element())
 }
 
 /// Extracts the keywords from the form. The list is empty if the client requested all rooms.
-fn words(form: &Form) -> Result<Vec<String>, StanzaError> {
+fn parse_keywords(form: &Form) -> Result<Vec<String>, StanzaError> {
     let text = form.get("q").unwrap_or_default().to_lowercase();
     let words: Vec<String> = text.split_whitespace().map(str::to_owned).collect();
     let wants_all = form.get_bool("all") == Some(true);
-    let mistake = match (text.is_empty(), wants_all) {
+    let error_name = match (text.is_empty(), wants_all) {
         (true, false) => "no-search-conditions",
         (false, true) => "conflicting-fields",
         (false, false) if words.is_empty() || text.len() > TEXT_BYTES_MAX => "invalid-search-terms",
         _ => return Ok(words),
     };
-    Err(refusal(Condition::BadRequest, mistake))
+    Err(search_error(Condition::BadRequest, error_name))
 }
 
-fn refusal(condition: Condition, name: &str) -> StanzaError {
+fn search_error(condition: Condition, name: &str) -> StanzaError {
     StanzaError::new(condition)
-        .of_type(ErrorType::Modify)
+        .with_type(ErrorType::Modify)
         .with_application(Element::new(name, ERRORS))
 }
 
@@ -150,12 +150,12 @@ mod tests {
     fn search(fields: &str) -> Result<Option<ChannelSearch>, StanzaError> {
         let fields = fields.split(';').filter_map(|field| field.split_once('='));
         let fields = fields.map(|(var, value)| Field::new(var, FieldKind::TextSingle).value(value));
-        let form = fields.fold(Form::of_type(FormKind::Submit, PARAMS), Form::field);
+        let form = fields.fold(Form::with_form_type(FormKind::Submit, PARAMS), Form::field);
         ChannelSearch::parse(&Element::new("search", ns::CHANNEL_SEARCH).child(form.to_element()))
     }
 
     #[test]
-    fn a_room_must_have_all_words_in_the_chosen_texts() {
+    fn all_keywords_must_match_in_searched_fields() {
         let channel = Channel {
             address: "cave@conference.example.org".parse().unwrap(),
             name: "A Dark Cave".to_owned(),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn searches_without_words_or_with_too_many_or_in_another_order_are_refused() {
+    fn rejects_invalid_keywords_and_sort_keys() {
         let long = format!("q={}", "a ".repeat(TEXT_BYTES_MAX));
         for (fields, expected) in [
             (long.as_str(), "invalid-search-terms"),

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_written_as_in_the_xep() {
+    fn serialization_matches_xep_example() {
         let client = Client {
             id: "7".to_owned(),
             is_connected: true,

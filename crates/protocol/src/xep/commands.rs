@@ -83,7 +83,7 @@ impl Command {
             Some("prev") => Action::Prev,
             Some("next") => Action::Next,
             Some("complete") => Action::Complete,
-            Some(_) => return Err(refusal("malformed-action")),
+            Some(_) => return Err(bad_command_request("malformed-action")),
         };
         let node = command.get("node").filter(|node| !node.is_empty());
         Ok(Self {
@@ -159,7 +159,7 @@ impl Note {
 /// Builds a `bad-request` error with an application-specific condition from XEP-0050 §4: `bad-action`, `bad-payload`,
 /// `bad-sessionid` or `malformed-action`.
 #[must_use]
-pub fn refusal(condition: &'static str) -> StanzaError {
+pub fn bad_command_request(condition: &'static str) -> StanzaError {
     StanzaError::new(Condition::BadRequest).with_application(Element::new(condition, ns::COMMANDS))
 }
 
@@ -181,9 +181,9 @@ mod tests {
 
     #[test]
     fn requests_are_parsed() {
-        let begun = parse("<command xmlns='http://jabber.org/protocol/commands' node='n'/>").unwrap();
+        let initial = parse("<command xmlns='http://jabber.org/protocol/commands' node='n'/>").unwrap();
         assert_eq!(
-            (begun.node.as_str(), begun.session, begun.action),
+            (initial.node.as_str(), initial.session, initial.action),
             ("n", None, Action::Execute)
         );
         let continued = parse(
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn response_lists_the_allowed_actions() {
+    fn response_lists_allowed_actions() {
         let step = |has_prev, is_last| Status::Executing { has_prev, is_last };
         check(step(false, false), "execute='next'><next/></actions>");
         check(step(true, false), "execute='next'><prev/><next/></actions>");

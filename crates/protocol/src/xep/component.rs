@@ -12,7 +12,7 @@ pub fn handshake(stream_id: &str, secret: &str) -> String {
 
 /// Returns whether `claimed` is the correct handshake. The comparison is constant-time.
 #[must_use]
-pub fn is_handshake(claimed: &str, stream_id: &str, secret: &str) -> bool {
+pub fn verify_handshake(claimed: &str, stream_id: &str, secret: &str) -> bool {
     let expected = handshake(stream_id, secret);
     let claimed = claimed.trim().to_ascii_lowercase();
     expected.as_bytes().ct_eq(claimed.as_bytes()).into()
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_handshake_depends_on_stream_and_secret() {
+    fn handshake_depends_on_stream_id_and_secret() {
         // `printf 3BF96D32secret | sha1sum`
         let expected = "b09ea9b3b7f586be8a08d0a3dd7466f110aeb136";
         assert_eq!(handshake("3BF96D32", "secret"), expected);
@@ -35,7 +35,11 @@ mod tests {
             (handshake("3BF96D32", "Secret"), false),
             (String::new(), false),
         ] {
-            assert_eq!(is_handshake(&claimed, "3BF96D32", "secret"), is_valid, "{claimed:?}");
+            assert_eq!(
+                verify_handshake(&claimed, "3BF96D32", "secret"),
+                is_valid,
+                "{claimed:?}"
+            );
         }
     }
 }

@@ -22,7 +22,7 @@ pub struct Form {
     /// Rows of a result table.
     pub items: Vec<Vec<Field>>,
     /// Child elements in other namespaces, which some XEPs embed in forms.
-    pub others: Vec<Element>,
+    pub extensions: Vec<Element>,
 }
 
 /// Type of a form (XEP-0004 §3.1).
@@ -53,13 +53,13 @@ impl Form {
             fields: Vec::new(),
             reported: Vec::new(),
             items: Vec::new(),
-            others: Vec::new(),
+            extensions: Vec::new(),
         }
     }
 
     /// Creates a form with a `FORM_TYPE` (XEP-0068).
     #[must_use]
-    pub fn of_type(kind: FormKind, form_type: &str) -> Self {
+    pub fn with_form_type(kind: FormKind, form_type: &str) -> Self {
         Self::new(kind).field(Field::new("FORM_TYPE", FieldKind::Hidden).value(form_type))
     }
 
@@ -92,7 +92,7 @@ impl Form {
     pub fn form_type(&self) -> Option<&str> {
         let field = self.find("FORM_TYPE")?;
         if field.kind != Some(FieldKind::Hidden) && self.kind != FormKind::Submit {
-        return None;
+            return None;
         }
         field.values.first().map(String::as_str)
     }
@@ -128,7 +128,7 @@ impl Form {
     /// Converts the form to XML.
     #[must_use]
     pub fn to_element(&self) -> Element {
-        let mut form = Element::new("x", ns::DATA_FORMS).attr("type", name(&FORM_KINDS, self.kind));
+        let mut form = Element::new("x", ns::DATA_FORMS).attr("type", kind_name(&FORM_KINDS, self.kind));
         form = form.children_from(self.title.iter().map(|title| leaf("title", title)));
         form = form.children_from(self.instructions.iter().map(|text| leaf("instructions", text)));
         if !self.reported.is_empty() {
@@ -136,7 +136,7 @@ impl Form {
         }
         form.children_from(self.items.iter().map(|item| row("item", item)))
             .children_from(self.fields.iter().map(Field::to_element))
-            .children_from(self.others.iter().cloned())
+            .children_from(self.extensions.iter().cloned())
     }
 
     /// Parses a form. Returns `None` if `element` is not a form or has an unknown type.
@@ -146,16 +146,16 @@ impl Form {
             return None;
         }
         Some(Self {
-            kind: kind(&FORM_KINDS, element.get("type")?)?,
-            title: text_of(element, "title"),
-            instructions: texts_of(element, "instructions"),
-            fields: fields_of(element),
+            kind: parse_kind(&FORM_KINDS, element.get("type")?)?,
+            title: child_text(element, "title"),
+            instructions: child_texts(element, "instructions"),
+            fields: parse_fields(element),
             reported: element
                 .find("reported", ns::DATA_FORMS)
-                .map(fields_of)
+                .map(parse_fields)
                 .unwrap_or_default(),
-            items: children(element, "item").map(fields_of).collect(),
-            others: element
+            items: children(element, "item").map(parse_fields).collect(),
+            extensions: element
                 .elements()
                 .filter(|child| child.ns != ns::DATA_FORMS)
                 .cloned()
@@ -182,26 +182,26 @@ fn children<'a>(element: &'a Element, name: &'a str) -> impl Iterator<Item = &'a
     element.elements().filter(move |child| child.is(name, ns::DATA_FORMS))
 }
 
-fn fields_of(element: &Element) -> Vec<Field> {
+fn parse_fields(element: &Element) -> Vec<Field> {
     children(element, "field").map(Field::parse).collect()
 }
 
-fn text_of(element: &Element, name: &str) -> Option<String> {
+fn child_text(element: &Element, name: &str) -> Option<String> {
     element.find(name, ns::DATA_FORMS).map(Element::own_text)
 }
 
-fn texts_of(element: &Element, name: &str) -> Vec<String> {
+fn child_texts(element: &Element, name: &str) -> Vec<String> {
     children(element, name).map(Element::own_text).collect()
 }
 
-fn name<K: Copy + PartialEq>(table: &[(K, &'static str)], kind: K) -> &'static str {
+fn kind_name<K: Copy + PartialEq>(table: &[(K, &'static str)], kind: K) -> &'static str {
     table
         .iter()
         .find(|(known, _)| *known == kind)
         .map_or("", |(_, name)| name)
 }
 
-fn kind<K: Copy>(table: &[(K, &'static str)], name: &str) -> Option<K> {
+fn parse_kind<K: Copy>(table: &[(K, &'static str)], name: &str) -> Option<K> {
     table.iter().find(|(_, known)| *known == name).map(|(kind, _)| *kind)
 }
 
@@ -216,8 +216,8 @@ mod tests {
     }
 
     #[test]
-    fn written_forms_parse_to_the_same_form() {
-        let question = Form::of_type(FormKind::Form, "urn:example")
+    fn forms_round_trip() {
+        let questionnaire = Form::with_form_type(FormKind::Form, "urn:example")
             .title("Your bot")
             .instruction("Fill in.")
             .field(Field::fixed("About you"))
@@ -239,10 +239,10 @@ mod tests {
             ..Form::new(FormKind::Result)
         };
         let roster = Form {
-            others: vec![Element::new("query", ns::ROSTER)],
+            extensions: vec![Element::new("query", ns::ROSTER)],
             ..Form::new(FormKind::Result)
         };
-        for form in [question, table, roster, Form::new(FormKind::Cancel)] {
+        for form in [questionnaire, table, roster, Form::new(FormKind::Cancel)] {
             assert_eq!(parse(&form.to_element().to_xml()), Some(form));
         }
     }

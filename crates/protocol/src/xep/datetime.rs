@@ -16,10 +16,10 @@ pub fn format(time: Timestamp) -> String {
 #[must_use]
 pub fn parse(text: &str) -> Option<Timestamp> {
     // jiff accepts many formats that the XEP does not, so check the syntax first.
-    has_format(text.as_bytes()).then(|| text.parse().ok()).flatten()
+    is_valid_syntax(text.as_bytes()).then(|| text.parse().ok()).flatten()
 }
 
-fn has_format(text: &[u8]) -> bool {
+fn is_valid_syntax(text: &[u8]) -> bool {
     const DATE_TIME: &[u8] = b"0000-00-00T00:00:00";
     let Some((date_time, rest)) = text.split_at_checked(DATE_TIME.len()) else {
         return false;
@@ -28,13 +28,13 @@ fn has_format(text: &[u8]) -> bool {
         Some(rest) => rest.split_at(rest.iter().take_while(|byte| byte.is_ascii_digit()).count()),
         None => (&b"0"[..], rest),
     };
-    has_pattern(date_time, DATE_TIME)
+    matches_pattern(date_time, DATE_TIME)
         && !decimals.is_empty()
-        && (zone == b"Z" || has_pattern(zone, b"+00:00") || has_pattern(zone, b"-00:00"))
+        && (zone == b"Z" || matches_pattern(zone, b"+00:00") || matches_pattern(zone, b"-00:00"))
 }
 
 /// Matches `text` against a pattern in which `0` stands for any digit.
-fn has_pattern(text: &[u8], pattern: &[u8]) -> bool {
+fn matches_pattern(text: &[u8], pattern: &[u8]) -> bool {
     text.len() == pattern.len()
         && text.iter().zip(pattern).all(|(byte, expected)| match expected {
             b'0' => byte.is_ascii_digit(),
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_times_in_the_format_of_the_xep_are_parsed() {
+    fn parses_only_xep_0082_format() {
         for (text, micros) in [
             ("1970-01-01T00:00:00Z", Some(0)),
             ("1969-07-21T02:56:15Z", Some(-14_159_025_000_000)),
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_formatted_with_the_decimals_they_need() {
+    fn formats_fractional_seconds_only_when_needed() {
         for (micros, text) in [
             (0, "1970-01-01T00:00:00Z"),
             (1_031_699_305_500_000, "2002-09-10T23:08:25.500Z"),

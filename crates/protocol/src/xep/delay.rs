@@ -39,7 +39,7 @@ impl Delay {
 
     /// Sets the reason.
     #[must_use]
-    pub fn because(self, reason: &str) -> Self {
+    pub fn with_reason(self, reason: &str) -> Self {
         Self {
             reason: Some(reason.to_owned()),
             ..self
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn delays_are_parsed_and_written() {
+    fn delays_round_trip() {
         check(
             "<delay xmlns='urn:xmpp:delay' from='capulet.com' stamp='2002-09-10T23:08:25Z'>Offline Storage</delay>",
             Some(("capulet.com", "Offline Storage")),

@@ -30,7 +30,7 @@ pub enum Dialback {
         key: String,
     },
     /// `<db:result/>` with a type: the response to a claim (§2.1.2).
-    ClaimAnswer {
+    ClaimResponse {
         /// From the receiving server to the claimed domain.
         domains: Domains,
         /// Whether the claim was accepted.
@@ -46,7 +46,7 @@ pub enum Dialback {
         key: String,
     },
     /// `<db:verify/>` with a type: the response to a verification request (§2.2.2).
-    VerifyAnswer {
+    VerifyResponse {
         /// From the claimed domain to the receiving server.
         domains: Domains,
         /// ID of the stream on which the claim was made.
@@ -78,7 +78,7 @@ pub fn key(secret: &[u8], receiving: &str, originating: &str, stream_id: &str) -
 
 /// Returns whether `claimed` is the correct key for these parameters. The comparison is constant-time.
 #[must_use]
-pub fn is_key(claimed: &str, secret: &[u8], receiving: &str, originating: &str, stream_id: &str) -> bool {
+pub fn verify_key(claimed: &str, secret: &[u8], receiving: &str, originating: &str, stream_id: &str) -> bool {
     let expected = key(secret, receiving, originating, stream_id);
     expected.as_bytes().ct_eq(claimed.as_bytes()).into()
 }
@@ -143,7 +143,7 @@ impl Dialback {
                 domains,
                 key: element.own_text(),
             },
-            ("result", true) => Self::ClaimAnswer {
+            ("result", true) => Self::ClaimResponse {
                 domains,
                 outcome: Outcome::parse(element),
             },
@@ -152,7 +152,7 @@ impl Dialback {
                 id: id()?,
                 key: element.own_text(),
             },
-            ("verify", true) => Self::VerifyAnswer {
+            ("verify", true) => Self::VerifyResponse {
                 domains,
                 id: id()?,
                 outcome: Outcome::parse(element),
@@ -168,9 +168,9 @@ impl Dialback {
         // `content` is `Err(key)` for a request and `Ok(outcome)` for a response.
         let (tag, domains, id, content) = match self {
             Self::Claim { domains, key } => ("db:result", domains, None, Err(key)),
-            Self::ClaimAnswer { domains, outcome } => ("db:result", domains, None, Ok(outcome)),
+            Self::ClaimResponse { domains, outcome } => ("db:result", domains, None, Ok(outcome)),
             Self::Verify { domains, id, key } => ("db:verify", domains, Some(id), Err(key)),
-            Self::VerifyAnswer { domains, id, outcome } => ("db:verify", domains, Some(id), Ok(outcome)),
+            Self::VerifyResponse { domains, id, outcome } => ("db:verify", domains, Some(id), Ok(outcome)),
         };
 
         let mut out = format!("<{tag}").into_bytes();
@@ -204,22 +204,31 @@ mod tests {
 
     /// XEP-0185 §4.
     #[test]
-    fn a_key_is_that_of_the_example() {
+    fn key_matches_xep_0185_example() {
         let secret = b"s3cr3tf0rd14lb4ck";
         let key = key(secret, "xmpp.example.com", "example.org", "D60000229F");
         assert_eq!(key, "37c69b1cf07a3f67c04a5ef5902fa5114f2c76fe4a2686482ba5b89323075643");
-        assert!(is_key(&key, secret, "xmpp.example.com", "example.org", "D60000229F"));
+        assert!(verify_key(
+            &key,
+            secret,
+            "xmpp.example.com",
+            "example.org",
+            "D60000229F"
+        ));
         for (receiving, originating, id) in [
             ("xmpp.example.com", "example.org", "D60000229"),
             ("xmpp.example.com", "example.or", "gD60000229F"),
             ("example.org", "xmpp.example.com", "D60000229F"),
         ] {
-            assert!(!is_key(&key, secret, receiving, originating, id), "{originating} {id}");
+            assert!(
+                !verify_key(&key, secret, receiving, originating, id),
+                "{originating} {id}"
+            );
         }
-        assert!(!is_key("", secret, "xmpp.example.com", "example.org", "D60000229F"));
+        assert!(!verify_key("", secret, "xmpp.example.com", "example.org", "D60000229F"));
     }
 
-    fn on_stream(xml: &[u8]) -> Element {
+    fn parse_on_stream(xml: &[u8]) -> Element {
         let mut tokenizer = Tokenizer::new(ns::SERVER, Limits::before_authentication());
         let mut bytes = Vec::new();
         writer::stream_open(&mut bytes, &StreamHeader::default(), ns::SERVER);
@@ -233,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_the_same_after_a_stream() {
+    fn elements_round_trip_through_stream() {
         let domains = Domains {
             from: "a.example".to_owned(),
             to: "b.example".to_owned(),
@@ -245,7 +254,7 @@ mod tests {
                 domains: domains.clone(),
                 key: key.clone(),
             },
-            Dialback::ClaimAnswer {
+            Dialback::ClaimResponse {
                 domains: domains.clone(),
                 outcome: error.clone(),
             },
@@ -254,18 +263,18 @@ mod tests {
                 id: id.clone(),
                 key,
             },
-            Dialback::VerifyAnswer {
+            Dialback::VerifyResponse {
                 domains,
                 id,
                 outcome: Outcome::Valid,
             },
         ] {
-            assert_eq!(Dialback::parse(&on_stream(&dialback.to_xml())), Some(dialback));
+            assert_eq!(Dialback::parse(&parse_on_stream(&dialback.to_xml())), Some(dialback));
         }
     }
 
     #[test]
-    fn the_prefix_is_free_and_addresses_are_domains() {
+    fn accepts_any_prefix_but_only_domain_jids() {
         for (xml, is_valid) in [
             (
                 "<result xmlns='jabber:server:dialback' from='a.example' to='b.example'>k</result>",
@@ -285,7 +294,7 @@ mod tests {
                 false,
             ),
         ] {
-            let dialback = Dialback::parse(&on_stream(xml.as_bytes()));
+            let dialback = Dialback::parse(&parse_on_stream(xml.as_bytes()));
             assert_eq!(dialback.is_some(), is_valid, "{xml}");
             if let Some(Dialback::Claim { domains, key }) = dialback {
                 assert_eq!((domains.from.as_str(), key.as_str()), ("a.example", "k"));

@@ -90,9 +90,11 @@ impl Info {
         }
         let named = |name: &'static str| element.elements().filter(move |child| child.is(name, ns::DISCO_INFO));
         Some(Self {
-            node: owned(element, "node"),
+            node: owned_attr(element, "node"),
             identities: named("identity").filter_map(Identity::parse).collect(),
-            features: named("feature").filter_map(|feature| owned(feature, "var")).collect(),
+            features: named("feature")
+                .filter_map(|feature| owned_attr(feature, "var"))
+                .collect(),
             forms: element.elements().filter_map(Form::parse).collect(),
         })
     }
@@ -108,16 +110,16 @@ impl Info {
 
     fn hash_input(&self) -> Option<String> {
         let mut text = String::new();
-        for identity in sorted(self.identities.iter().map(Identity::hash_input))? {
+        for identity in sorted_unique(self.identities.iter().map(Identity::hash_input))? {
             append(&mut text, &identity);
         }
-        for feature in sorted(self.features.iter().cloned())? {
+        for feature in sorted_unique(self.features.iter().cloned())? {
             append(&mut text, &feature);
         }
 
         let mut forms = Vec::new();
         for form in self.forms.iter().filter(|form| form.form_type().is_some()) {
-            forms.push((form.form_type()?, form_text(form)?));
+            forms.push((form.form_type()?, form_hash_input(form)?));
         }
         forms.sort_unstable();
         if forms.windows(2).any(|pair| pair[0].0 == pair[1].0) {
@@ -129,10 +131,10 @@ impl Info {
 }
 
 /// Sorts strings by octet value (RFC 4790 §9.3). Returns `None` if there are duplicates.
-fn sorted(texts: impl Iterator<Item = String>) -> Option<Vec<String>> {
-    let mut texts: Vec<_> = texts.collect();
-    texts.sort_unstable();
-    texts.windows(2).all(|pair| pair[0] != pair[1]).then_some(texts)
+fn sorted_unique(strings: impl Iterator<Item = String>) -> Option<Vec<String>> {
+    let mut strings: Vec<_> = strings.collect();
+    strings.sort_unstable();
+    strings.windows(2).all(|pair| pair[0] != pair[1]).then_some(strings)
 }
 
 fn append(text: &mut String, part: &str) {
@@ -140,7 +142,7 @@ fn append(text: &mut String, part: &str) {
     text.push('<');
 }
 
-fn form_text(form: &Form) -> Option<String> {
+fn form_hash_input(form: &Form) -> Option<String> {
     let types = form
         .fields
         .iter()
@@ -180,10 +182,10 @@ impl Identity {
 
     fn parse(element: &Element) -> Option<Self> {
         Some(Self {
-            category: owned(element, "category")?,
-            kind: owned(element, "type")?,
-            lang: owned(element, "xml:lang"),
-            name: owned(element, "name"),
+            category: owned_attr(element, "category")?,
+            kind: owned_attr(element, "type")?,
+            lang: owned_attr(element, "xml:lang"),
+            name: owned_attr(element, "name"),
         })
     }
 
@@ -217,7 +219,7 @@ impl Items {
         }
         let items = element.elements().filter(|item| item.is("item", ns::DISCO_ITEMS));
         Some(Self {
-            node: owned(element, "node"),
+            node: owned_attr(element, "node"),
             items: items.filter_map(Item::parse).collect(),
         })
     }
@@ -227,8 +229,8 @@ impl Item {
     fn parse(element: &Element) -> Option<Self> {
         Some(Self {
             jid: element.get("jid")?.parse().ok()?,
-            node: owned(element, "node"),
-            name: owned(element, "name"),
+            node: owned_attr(element, "node"),
+            name: owned_attr(element, "name"),
         })
     }
 }
@@ -250,14 +252,14 @@ impl Caps {
             return None;
         }
         Some(Self {
-            hash: owned(element, "hash"),
-            node: owned(element, "node")?,
-            ver: owned(element, "ver")?,
+            hash: owned_attr(element, "hash"),
+            node: owned_attr(element, "node")?,
+            ver: owned_attr(element, "ver")?,
         })
     }
 }
 
-fn owned(element: &Element, name: &str) -> Option<String> {
+fn owned_attr(element: &Element, name: &str) -> Option<String> {
     element.get(name).map(str::to_owned)
 }
 

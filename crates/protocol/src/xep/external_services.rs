@@ -166,7 +166,7 @@ fn parse(text: &str) -> Option<ExternalService> {
         Some((address, "transport=tcp")) => (address, Transport::Tcp),
         Some(_) => return None,
     };
-    let (host, port) = parse_address(address)?;
+    let (host, port) = parse_host_port(address)?;
     Some(ExternalService {
         kind,
         host,
@@ -176,7 +176,7 @@ fn parse(text: &str) -> Option<ExternalService> {
 }
 
 /// Parses `<host>[:<port>]`. An IPv6 address must be enclosed in brackets.
-fn parse_address(text: &str) -> Option<(String, Option<u16>)> {
+fn parse_host_port(text: &str) -> Option<(String, Option<u16>)> {
     let (host, port) = match text.strip_prefix('[') {
         Some(text) => {
             let (address, port) = text.split_once(']')?;
@@ -208,7 +208,7 @@ mod tests {
     use crate::ns;
 
     #[test]
-    fn uris_get_the_standard_port_and_transport() {
+    fn uris_default_to_standard_port_and_transport() {
         for (text, full) in [
             ("stun:example.org", "stun:example.org:3478?transport=udp"),
             ("turns:example.org", "turns:example.org:5349?transport=tcp"),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn rejects_invalid_uris() {
         for text in [
             "",
             "example.org",
@@ -248,7 +248,7 @@ mod tests {
 
     /// The password was computed with Python's `hmac` module.
     #[test]
-    fn credentials_are_signed_with_the_secret() {
+    fn credentials_are_signed_with_shared_secret() {
         let credentials = Credentials::new("north", "romeo@montague.lit", Timestamp::constant(1_433_895_918, 0));
         assert_eq!(credentials.username, "1433895918:romeo@montague.lit");
         assert_eq!(credentials.password, "EECLEmHEzJEMHf8pMa238JbOXF0=");

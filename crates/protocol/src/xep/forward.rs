@@ -47,7 +47,7 @@ mod tests {
     const MESSAGE: &str = "<message from='a@b/c' type='chat'><body>1 &lt; 2</body><x xmlns='urn:x'/></message>";
 
     #[test]
-    fn a_wrapped_stanza_is_canonical_and_can_be_unwrapped() {
+    fn wrapped_stanza_is_canonical_and_round_trips() {
         let message = Stanza::parse(MESSAGE.as_bytes()).unwrap();
         let delay = Delay::new("b".parse().unwrap(), jiff::Timestamp::UNIX_EPOCH);
         for delay in [None, Some(&delay)] {
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_without_a_stanza_are_not_unwrapped() {
+    fn unwrap_without_stanza_returns_none() {
         let empty = Element::new("sent", "urn:w");
         let other = empty.clone().child(Element::new("forwarded", ns::FORWARD));
         assert!(unwrap(&empty).is_none() && unwrap(&other).is_none());

@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readable_messages_have_a_text() {
+    fn only_unencrypted_messages_are_searchable() {
         for (xml, expected) in [
             (
                 "<message><subject>Balcony</subject><body>Ay &amp; me</body></message>",

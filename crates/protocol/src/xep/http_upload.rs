@@ -44,16 +44,16 @@ impl Request {
 /// Builds the `<slot/>` response from the upload and download URLs.
 #[must_use]
 pub fn slot(put: &str, get: &str) -> Element {
-    let address = |name: &str, url: &str| Element::new(name, ns::HTTP_UPLOAD).attr("url", url);
+    let url_element = |name: &str, url: &str| Element::new(name, ns::HTTP_UPLOAD).attr("url", url);
     Element::new("slot", ns::HTTP_UPLOAD)
-        .child(address("put", put))
-        .child(address("get", get))
+        .child(url_element("put", put))
+        .child(url_element("get", get))
 }
 
 /// Builds the disco extension form that advertises the maximum file size (§3).
 #[must_use]
 pub fn limits(max_bytes: u64) -> Form {
-    Form::of_type(FormKind::Result, ns::HTTP_UPLOAD)
+    Form::with_form_type(FormKind::Result, ns::HTTP_UPLOAD)
         .field(Field::new("max-file-size", FieldKind::TextSingle).value(max_bytes.to_string()))
 }
 
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_need_a_name_and_a_size() {
+    fn request_requires_filename_and_size() {
         let expected = Request {
             filename: "très cool.jpg".to_owned(),
             size: 23_456,
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_have_the_addresses_and_the_limits() {
+    fn responses_include_urls_and_limits() {
         assert_eq!(
             slot("https://a/b?c=d", "https://a/b").to_xml(),
             "<slot xmlns='urn:xmpp:http:upload:0'><put url='https://a/b?c=d'/><get url='https://a/b'/></slot>"

@@ -72,20 +72,20 @@ impl Query {
             return Err(invalid("FORM_TYPE must be urn:xmpp:mam:2"));
         }
         for field in &form.fields {
-            parsed.set(field)?;
+            parsed.apply_field(field)?;
         }
         Ok(parsed)
     }
 
     /// Applies a form field to the query. Known fields without a value are ignored.
-    fn set(&mut self, field: &Field) -> Result<(), StanzaError> {
+    fn apply_field(&mut self, field: &Field) -> Result<(), StanzaError> {
         let var = field.var.as_deref().unwrap_or_default();
         let value = field.values.first().filter(|value| !value.is_empty());
         match (var, value) {
             ("FORM_TYPE" | "include-groupchat", _) => {}
             ("with", Some(value)) => self.with = Some(value.parse().map_err(|_| invalid("invalid JID in 'with'"))?),
-            ("start", Some(value)) => self.start = Some(time(value)?),
-            ("end", Some(value)) => self.end = Some(time(value)?),
+            ("start", Some(value)) => self.start = Some(parse_time(value)?),
+            ("end", Some(value)) => self.end = Some(parse_time(value)?),
             ("after-id", Some(value)) => self.after_id = Some(value.clone()),
             ("before-id", Some(value)) => self.before_id = Some(value.clone()),
             ("ids", _) => self.ids.clone_from(&field.values),
@@ -105,7 +105,7 @@ impl Query {
     }
 }
 
-fn time(text: &str) -> Result<Timestamp, StanzaError> {
+fn parse_time(text: &str) -> Result<Timestamp, StanzaError> {
     datetime::parse(text).ok_or_else(|| invalid("timestamp must be in XEP-0082 format"))
 }
 
@@ -117,9 +117,9 @@ fn too_long(text: &'static str) -> StanzaError {
     StanzaError::with_text(Condition::PolicyViolation, text)
 }
 
-/// Builds the form that lists the supported query fields (§4.1.5), including full-text search if `has_text` is set.
+/// Builds the form that lists the supported query fields (§4.1.5), including full-text search if `with_full_text` is set.
 #[must_use]
-pub fn query_form(has_text: bool) -> Element {
+pub fn query_form(with_full_text: bool) -> Element {
     let fields = [
         ("with", FieldKind::JidSingle),
         ("start", FieldKind::TextSingle),
@@ -129,8 +129,8 @@ pub fn query_form(has_text: bool) -> Element {
         ("ids", FieldKind::ListMulti),
         ("include-groupchat", FieldKind::Boolean),
     ];
-    let text = has_text.then_some((full_text::FIELD, FieldKind::TextSingle));
-    let mut form = Form::of_type(FormKind::Form, ns::MAM);
+    let text = with_full_text.then_some((full_text::FIELD, FieldKind::TextSingle));
+    let mut form = Form::with_form_type(FormKind::Form, ns::MAM);
     for (var, kind) in fields.into_iter().chain(text) {
         form = form.field(Field::new(var, kind));
     }
@@ -153,9 +153,9 @@ pub fn query_form(has_text: bool) -> Element {
 /// Wraps an archived message in a `<result/>` (§4.2). `id` and `received_at` are the message's archive ID and
 /// timestamp.
 #[must_use]
-pub fn result(query: Option<&str>, id: &str, received_at: Timestamp, message: &Stanza) -> Child {
+pub fn result(query_id: Option<&str>, id: &str, received_at: Timestamp, message: &Stanza) -> Child {
     let result = Element::new("result", ns::MAM)
-        .maybe_attr("queryid", query)
+        .maybe_attr("queryid", query_id)
         .attr("id", id);
     let delay = Delay::at(received_at);
     forward::wrap(&result, Some(&delay), message)
@@ -163,14 +163,14 @@ pub fn result(query: Option<&str>, id: &str, received_at: Timestamp, message: &S
 
 /// The `<fin/>` element that concludes a page of results (§4.3).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct End {
+pub struct Fin {
     /// Whether this is the last page.
     pub is_complete: bool,
     /// Pagination details for the returned page.
     pub page: PageInfo,
 }
 
-impl End {
+impl Fin {
     /// Builds the `<fin/>` element.
     #[must_use]
     pub fn to_element(&self) -> Element {
@@ -233,11 +233,11 @@ impl Preferences {
         };
         let list = |name: &str| {
             let list = prefs.find(name, ns::MAM).into_iter().flat_map(Element::elements);
-            let addresses = list.filter(|item| item.is("jid", ns::MAM)).map(|item| {
+            let jids = list.filter(|item| item.is("jid", ns::MAM)).map(|item| {
                 let jid = item.own_text().trim().parse::<Jid>();
                 jid.map_err(|_| StanzaError::from(Condition::JidMalformed))
             });
-            addresses.collect::<Result<Vec<Jid>, StanzaError>>()
+            jids.collect::<Result<Vec<Jid>, StanzaError>>()
         };
         Ok(Self {
             default: *default,
@@ -250,8 +250,8 @@ impl Preferences {
     #[must_use]
     pub fn to_element(&self) -> Element {
         let name = DEFAULT_RULES.iter().find(|(rule, _)| *rule == self.default);
-        let list = |name: &str, addresses: &[Jid]| {
-            let items = addresses.iter().map(|jid| Element::new("jid", ns::MAM).text(jid));
+        let list = |name: &str, jids: &[Jid]| {
+            let items = jids.iter().map(|jid| Element::new("jid", ns::MAM).text(jid));
             Element::new(name, ns::MAM).children_from(items)
         };
         Element::new("prefs", ns::MAM)
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_of_a_query_are_parsed() {
+    fn parses_query_fields() {
         let default = Query::default;
         for (fields, expected) in [
             (&[][..], Ok(default())),
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_may_have_no_form() {
+    fn query_form_is_optional() {
         let parsed = Query::parse(&payload(
             "<query xmlns='urn:xmpp:mam:2' queryid='q'><set xmlns='http://jabber.org/protocol/rsm'><max>5</max>\
              <before/></set><flip-page/></query>",
@@ -343,14 +343,14 @@ mod tests {
     }
 
     #[test]
-    fn long_ids_and_texts_are_refused() {
+    fn rejects_overlong_query_id_and_search_text() {
         for (length, expected) in [
             (QUERY_ID_BYTES_MAX, None),
             (QUERY_ID_BYTES_MAX + 1, Some(Condition::PolicyViolation)),
         ] {
             let xml = format!("<query xmlns='urn:xmpp:mam:2' queryid='{}'/>", "x".repeat(length));
-            let refused = Query::parse(&payload(&xml)).err();
-            assert_eq!(refused.map(|error| error.condition), expected, "{length}");
+            let rejected = Query::parse(&payload(&xml)).err();
+            assert_eq!(rejected.map(|error| error.condition), expected, "{length}");
         }
         let text = "x".repeat(TEXT_BYTES_MAX + 1);
         assert_eq!(
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_of_the_form_can_be_submitted() {
+    fn all_advertised_fields_are_accepted() {
         let form = query_form(true).to_xml();
         for var in ["with", "start", "end", "before-id", "after-id", "ids", full_text::FIELD] {
             assert!(form.contains(&format!("var='{var}'")), "{form}");
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn results_and_their_end_are_written() {
+    fn serializes_result_fin_and_metadata() {
         let message = Stanza::parse(b"<message from='a@b'><body>hi</body></message>").unwrap();
         let result = result(Some("q"), "1", Timestamp::UNIX_EPOCH, &message);
         assert_eq!(
@@ -383,7 +383,7 @@ mod tests {
              <delay xmlns='urn:xmpp:delay' stamp='1970-01-01T00:00:00Z'/>\
              <message xmlns='jabber:client' from='a@b'><body>hi</body></message></forwarded></result>"
         );
-        let end = End {
+        let end = Fin {
             is_complete: true,
             page: PageInfo::default(),
         };
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn preferences_are_parsed_and_written() {
+    fn preferences_round_trip() {
         const PREFS: &str = "<prefs xmlns='urn:xmpp:mam:2' default='roster'>\
                              <always><jid>romeo@montague.lit</jid></always><never/></prefs>";
         let preferences = Preferences::parse(&payload(PREFS)).unwrap();

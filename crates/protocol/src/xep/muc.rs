@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn written_items_parse_to_the_same_item() {
+    fn items_round_trip() {
         let item = Item {
             affiliation: Some(Affiliation::Member),
             role: Some(Role::Visitor),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn items_with_unknown_words_or_bad_addresses_are_refused() {
+    fn rejects_invalid_affiliation_role_or_jid() {
         for (xml, expected) in [
             ("<item affiliation='king'/>", Condition::BadRequest),
             ("<item role='Moderator'/>", Condition::BadRequest),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_reason_counts_as_none_but_an_empty_nickname_is_kept() {
+    fn empty_reason_is_dropped_but_empty_nickname_is_kept() {
         let item = parse("<item nick=''><reason/></item>").unwrap();
         assert_eq!((item.nick.as_deref(), item.reason), (Some(""), None));
     }

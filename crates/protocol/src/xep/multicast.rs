@@ -3,9 +3,9 @@
 use crate::{Child, Element, Jid, Stanza, ns};
 
 /// Size limit for `<addresses/>` when only one recipient is allowed.
-const BYTES_MIN: usize = 16 * 1024;
+const BASE_BYTES: usize = 16 * 1024;
 /// How much the size limit grows for each additional recipient allowed.
-const RECIPIENT_BYTES: usize = 256;
+const BYTES_PER_RECIPIENT: usize = 256;
 
 /// The parsed `<addresses/>` of a stanza sent to a multicast service.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Addresses {
     #[must_use]
     pub fn parse(stanza: &Stanza, recipients_max: usize) -> Option<Result<Self, BadAddresses>> {
         let addresses = stanza.find("addresses", ns::ADDRESSES)?;
-        if addresses.bytes().len() > BYTES_MIN + recipients_max.saturating_sub(1) * RECIPIENT_BYTES {
+        if addresses.bytes().len() > BASE_BYTES + recipients_max.saturating_sub(1) * BYTES_PER_RECIPIENT {
             return Some(Err(BadAddresses::TooLarge));
         }
         Some(Self::read(&addresses.to_element(), recipients_max))
@@ -127,7 +127,12 @@ mod tests {
         let copies = addresses.into_copies(message);
         Ok(copies
             .map(|copy| {
-                let shown = copy.children.last().expect("copy has an <addresses/> child").to_element().to_xml();
+                let shown = copy
+                    .children
+                    .last()
+                    .expect("copy has an <addresses/> child")
+                    .to_element()
+                    .to_xml();
                 let start = "<addresses xmlns='http://jabber.org/protocol/address'>";
                 let shown = shown.trim_start_matches(start).trim_end_matches("</addresses>");
                 (copy.to.expect("copy has a recipient").to_string(), shown.to_owned())
@@ -136,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn each_recipient_sees_the_others_but_no_blind_ones() {
+    fn bcc_recipients_are_hidden_from_others() {
         let message = message(
             "<address type='to' jid='b@x' desc='B'/><address type='cc' jid='c@x'/><address type='bcc' jid='d@x'/>\
              <address type='to' jid='e@x' delivered='true'/><address type='replyto' jid='f@x'/>\
@@ -154,11 +159,11 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses_are_refused() {
+    fn rejects_invalid_address_lists() {
         let four: String = (0..4)
             .map(|number| format!("<address type='to' jid='n{number}@x'/>"))
             .collect();
-        let large = format!("<address type='replyto' desc='{}'/>", "x".repeat(2 * BYTES_MIN));
+        let large = format!("<address type='replyto' desc='{}'/>", "x".repeat(2 * BASE_BYTES));
         for (addresses, expected) in [
             ("<address type='to' uri='sip:b@x'/>", BadAddresses::Malformed),
             ("<address type='to'/>", BadAddresses::Malformed),

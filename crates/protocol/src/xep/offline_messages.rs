@@ -38,8 +38,8 @@ fn nodes(payload: &Element, action: &str) -> Option<Vec<String>> {
     let items = payload.elements().filter(|item| item.is("item", ns::OFFLINE));
     items
         .map(|item| match item.get("node") {
-        Some(node) if item.get("action") == Some(action) => Some(node.to_owned()),
-        _ => None,
+            Some(node) if item.get("action") == Some(action) => Some(node.to_owned()),
+            _ => None,
         })
         .collect()
 }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_requests_are_refused() {
+    fn rejects_invalid_requests() {
         for (inside, is_set) in [
             ("", false),
             ("", true),

@@ -13,7 +13,7 @@ pub fn token(stanza: &Stanza) -> Option<String> {
 /// invitee may choose a username.
 #[must_use]
 pub fn register_uri(jid: &Jid, token: &str) -> String {
-    format!("xmpp:{}?register;preauth={token}", escaped(jid))
+    format!("xmpp:{}?register;preauth={token}", percent_encode(jid))
 }
 
 /// Builds a URI for adding `contact` (XEP-0379 §3.2). If `can_register` is set, an invitee without an account can also
@@ -21,11 +21,11 @@ pub fn register_uri(jid: &Jid, token: &str) -> String {
 #[must_use]
 pub fn roster_uri(contact: &Jid, token: &str, can_register: bool) -> String {
     let register = if can_register { ";ibr=y" } else { "" };
-    format!("xmpp:{}?roster;preauth={token}{register}", escaped(contact))
+    format!("xmpp:{}?roster;preauth={token}{register}", percent_encode(contact))
 }
 
 /// Percent-encodes the bare JID for use in a URI (RFC 5122 §2.2).
-fn escaped(jid: &Jid) -> String {
+fn percent_encode(jid: &Jid) -> String {
     let mut escaped = String::new();
     for byte in jid.bare_str().bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~@:[]".contains(&byte) {
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stanzas_have_at_most_one_token() {
+    fn extracts_preauth_token() {
         let stanza = |inside: &str| Stanza::parse(format!("<iq type='set' id='a'>{inside}</iq>").as_bytes()).unwrap();
         assert_eq!(
             token(&stanza("<preauth xmlns='urn:xmpp:pars:0' token='abc'/>")).as_deref(),
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_those_of_the_specifications() {
+    fn uris_match_xep_formats() {
         let jid = |text: &str| text.parse::<Jid>().unwrap();
         assert_eq!(
             register_uri(&jid("example.com"), "t"),

@@ -27,7 +27,7 @@ pub struct Rule {
     /// Whether the action is `deny` rather than `allow`.
     pub is_block: bool,
     /// The entities the rule applies to.
-    pub others: Others,
+    pub target: RuleTarget,
     /// The stanza kinds the rule applies to.
     pub stanzas: Stanzas,
 }
@@ -45,11 +45,11 @@ pub enum Stanzas {
 
 /// The entities a rule applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Others {
+pub enum RuleTarget {
     /// All entities.
     All,
     /// A specific JID or an entire domain.
-    Address(Jid),
+    Jid(Jid),
     /// Contacts selected by roster group or subscription state.
     Contacts,
 }
@@ -72,7 +72,7 @@ impl PrivacyRequest {
         let name = child.get("name").map(str::to_owned);
         match (child.name.as_str(), name, is_set) {
             ("list", Some(name), false) => Ok(Self::Get(name)),
-            ("list", Some(name), true) => Ok(Self::Set(name, rules(child)?)),
+            ("list", Some(name), true) => Ok(Self::Set(name, parse_rules(child)?)),
             ("active", name, true) => Ok(Self::SetActive(name)),
             ("default", name, true) => Ok(Self::SetDefault(name)),
             _ => Err(bad_request("unknown privacy list request")),
@@ -81,7 +81,7 @@ impl PrivacyRequest {
 }
 
 /// Parses a list's rules and sorts them by `order`.
-fn rules(list: &Element) -> Result<Vec<Rule>, StanzaError> {
+fn parse_rules(list: &Element) -> Result<Vec<Rule>, StanzaError> {
     let items = list.elements().filter(|item| item.is("item", ns::PRIVACY_LISTS));
     let mut rules = items.map(Rule::parse).collect::<Result<Vec<_>, _>>()?;
     let orders: HashSet<u32> = rules.iter().map(|rule| rule.order).collect();
@@ -100,10 +100,10 @@ impl Rule {
             Some("allow") => false,
             _ => return Err(bad_request("missing or invalid item action")),
         };
-        let others = match (item.get("type"), item.get("value")) {
-            (None, _) => Others::All,
-            (Some("jid"), Some(address)) => Others::Address(address.parse().map_err(|_| malformed())?),
-            (Some("group" | "subscription"), Some(_)) => Others::Contacts,
+        let target = match (item.get("type"), item.get("value")) {
+            (None, _) => RuleTarget::All,
+            (Some("jid"), Some(jid)) => RuleTarget::Jid(jid.parse().map_err(|_| malformed())?),
+            (Some("group" | "subscription"), Some(_)) => RuleTarget::Contacts,
             _ => return Err(bad_request("invalid item type or value")),
         };
         let stanzas = match STANZAS.map(|name| item.find(name, ns::PRIVACY_LISTS).is_some()) {
@@ -114,7 +114,7 @@ impl Rule {
         Ok(Self {
             order: order.ok_or_else(|| bad_request("missing or invalid item order"))?,
             is_block,
-            others,
+            target,
             stanzas,
         })
     }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_both_types_are_parsed() {
+    fn parses_get_and_set_requests() {
         let name = || "a".to_owned();
         for (inside, is_set, expected) in [
             ("", false, PrivacyRequest::GetNames),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_requests_are_refused() {
+    fn rejects_invalid_requests() {
         let item = |attributes: &str| format!("<list name='a'><item {attributes}/></list>");
         for (inside, is_set, expected) in [
             (String::new(), true, Condition::BadRequest),
@@ -192,17 +192,17 @@ mod tests {
                       <item type='jid' value='Tybalt@Example.com' action='deny' order='3'><message/></item>\
                       <item type='group' value='Enemies' action='deny' order='5'>\
                       <message/><iq/><presence-in/><presence-out/></item></list>";
-        let rule = |order, is_block, others, stanzas| Rule {
+        let rule = |order, is_block, target, stanzas| Rule {
             order,
             is_block,
-            others,
+            target,
             stanzas,
         };
-        let tybalt = Others::Address("tybalt@example.com".parse().unwrap());
+        let tybalt = RuleTarget::Jid("tybalt@example.com".parse().unwrap());
         let rules = vec![
             rule(3, true, tybalt, Stanzas::Other),
-            rule(5, true, Others::Contacts, Stanzas::All),
-            rule(9, false, Others::All, Stanzas::All),
+            rule(5, true, RuleTarget::Contacts, Stanzas::All),
+            rule(9, false, RuleTarget::All, Stanzas::All),
         ];
         assert_eq!(parse(inside, true), Ok(PrivacyRequest::Set("a".to_owned(), rules)));
     }

@@ -83,7 +83,7 @@ impl Summary {
     }
 
     fn to_form(&self) -> Form {
-        let mut form = Form::of_type(FormKind::Submit, SUMMARY);
+        let mut form = Form::with_form_type(FormKind::Submit, SUMMARY);
         let sender = self.sender.as_ref().map(Jid::to_string);
         for (var, kind, value) in [
             ("message-count", FieldKind::TextSingle, Some(self.messages.to_string())),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_form_with_publish_options_is_kept() {
+    fn keeps_only_publish_options_form() {
         let form = |form_type: &str| {
             format!(
                 "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'><value>{form_type}</value></field>\
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_has_only_what_is_known() {
+    fn summary_omits_absent_fields() {
         let summary = Summary {
             messages: 2,
             ..Summary::default()

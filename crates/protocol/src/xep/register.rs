@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_output_hides_the_password() {
+    fn debug_output_omits_password() {
         let submitted = SubmittedForm {
             username: "bill".into(),
             password: "Calliope".into(),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn form_for_a_registered_account_has_its_name() {
+    fn form_for_registered_account_includes_username() {
         assert_eq!(
             registration_form("Choose.", None).to_xml(),
             "<query xmlns='jabber:iq:register'><instructions>Choose.</instructions><username/><password/></query>"

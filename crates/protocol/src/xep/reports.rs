@@ -3,7 +3,7 @@
 use crate::{Element, Jid, ns};
 
 /// Common prefix of the reason URNs that the XEP defines.
-const REASONS: &str = "urn:xmpp:reporting:";
+const REASON_PREFIX: &str = "urn:xmpp:reporting:";
 
 /// A spam or abuse report.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub fn reports(block: &Element) -> impl Iterator<Item = Report> {
         let text = report.find("text", ns::REPORTS).map(Element::own_text);
         Some(Report {
             jid: item.get("jid")?.parse().ok()?,
-            reason: reason.strip_prefix(REASONS).unwrap_or(reason).to_owned(),
+            reason: reason.strip_prefix(REASON_PREFIX).unwrap_or(reason).to_owned(),
             text: text.unwrap_or_default().trim().to_owned(),
         })
     })
@@ -37,7 +37,7 @@ mod tests {
     use crate::stream::tree;
 
     #[test]
-    fn reports_have_an_address_and_a_reason() {
+    fn reports_require_jid_and_reason() {
         let xml = "<block xmlns='urn:xmpp:blocking'>\
                    <item jid='a@x'><report xmlns='urn:xmpp:reporting:1' reason='urn:xmpp:reporting:spam'>\
                    <stanza-id xmlns='urn:xmpp:sid:0' by='b@x' id='1'/><text xml:lang='en'> Trouble. </text></report></item>\

@@ -38,7 +38,7 @@ pub fn origin_id(message: &Stanza) -> Option<String> {
 
 /// Builds the legacy `<retracted/>` marker for the tombstone of `original`.
 #[must_use]
-pub fn old_note(original: &Stanza, retracted_at: Timestamp) -> Element {
+pub fn legacy_marker(original: &Stanza, retracted_at: Timestamp) -> Element {
     let id = origin_id(original).map(|id| Element::new("origin-id", ns::STANZA_IDS).attr("id", id));
     Element::new("retracted", ns::OLD_RETRACT)
         .attr("stamp", datetime::format(retracted_at))
@@ -51,9 +51,9 @@ pub fn tombstone(original: &Stanza, retraction: &Stanza, retracted_at: Timestamp
     let retracted = Element::new("retracted", ns::RETRACT)
         .attr("id", retraction.id.as_deref().unwrap_or_default())
         .attr("stamp", datetime::format(retracted_at));
-    let notes = [retracted, old_note(original, retracted_at)];
+    let markers = [retracted, legacy_marker(original, retracted_at)];
     Stanza {
-        children: notes.iter().map(Child::from_element).collect(),
+        children: markers.iter().map(Child::from_element).collect(),
         ..original.clone()
     }
 }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tombstone_keeps_the_addresses_and_the_id_only() {
+    fn tombstone_keeps_header_and_drops_content() {
         let parse = |xml: &str| Stanza::parse(xml.as_bytes()).unwrap();
         let original =
             parse("<message type='chat' from='a@b/c' to='d@e' id='1'><body>oops</body><x xmlns='urn:x'/></message>");

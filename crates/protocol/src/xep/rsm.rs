@@ -126,26 +126,26 @@ mod tests {
     }
 
     #[test]
-    fn some_lists_are_only_read_forwards() {
+    fn after_supports_only_forward_paging() {
         let after = |start| {
             let after = PageRequest { max: None, start }.after().map(str::to_owned);
             after.map_err(|error| error.condition)
         };
-        let refused = Err(Condition::FeatureNotImplemented);
+        let rejected = Err(Condition::FeatureNotImplemented);
         for (start, expected) in [
             (PageStart::First, Ok(String::new())),
             (PageStart::Index(0), Ok(String::new())),
             (PageStart::After("a".to_owned()), Ok("a".to_owned())),
-            (PageStart::Before("b".to_owned()), refused.clone()),
-            (PageStart::Last, refused.clone()),
-            (PageStart::Index(1), refused),
+            (PageStart::Before("b".to_owned()), rejected.clone()),
+            (PageStart::Last, rejected.clone()),
+            (PageStart::Index(1), rejected),
         ] {
             assert_eq!(after(start.clone()), expected, "{start:?}");
         }
     }
 
     #[test]
-    fn results_are_written() {
+    fn serializes_page_info() {
         let info = PageInfo {
             first: Some(("a".to_owned(), Some(0))),
             last: Some("b".to_owned()),

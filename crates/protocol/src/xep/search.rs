@@ -16,11 +16,11 @@ const FIELDS: [(&str, &str); 4] = [
 ];
 
 /// Name of the short form's search box.
-const TEXT: &str = "search";
+const SEARCH_FIELD: &str = "search";
 
 /// The short form's checkboxes, which are also its result columns.
 // COMPAT(Spark, 3.0): expects Openfire's names and looks up columns by label.
-const PLACES: [&str; 3] = ["Username", "Name", "Email"];
+const SHORT_FIELDS: [&str; 3] = ["Username", "Name", "Email"];
 
 const INSTRUCTIONS: &str = "Fill in at least one field. Partial matches are included.";
 const SHORT_INSTRUCTIONS: &str = "Enter all or part of a name or email address. Use * as a wildcard.";
@@ -30,7 +30,7 @@ const SHORT_INSTRUCTIONS: &str = "Enter all or part of a name or email address. 
 pub struct Search {
     /// Substrings that must all occur in their respective fields. An empty string matches anything, and `*` is a
     /// wildcard.
-    pub texts: Names,
+    pub all_of: Names,
     /// The short form's search term for the username, name and email address, at least one of which must contain it. An
     /// entry is `None` if its checkbox is cleared or there is no search term.
     pub any_of: [Option<String>; 3],
@@ -47,27 +47,27 @@ impl Search {
         let form = Form::find_in(query);
         // COMPAT(Smack, 4.5): may send data form fields as plain elements.
         let value = |name: &str| {
-            let text = match &form {
+            let term = match &form {
                 Some(form) => form.get(name).map(str::to_owned),
                 None => query.find(name, ns::SEARCH).map(Element::own_text),
             };
-            text.map(|text| text.trim().to_owned())
+            term.map(|term| term.trim().to_owned())
         };
-        let texts = FIELDS.map(|(name, _)| value(name).unwrap_or_default());
-        let text = value(TEXT).filter(|text| !text.is_empty());
+        let all_of = FIELDS.map(|(name, _)| value(name).unwrap_or_default());
+        let term = value(SEARCH_FIELD).filter(|term| !term.is_empty());
 
-        let boxes = PLACES.map(value);
+        let boxes = SHORT_FIELDS.map(value);
         // If the client omits all checkboxes, they default to selected. Otherwise, omitted ones count as cleared.
         let has_boxes = boxes.iter().any(Option::is_some);
         let is_on = boxes.map(|state| !has_boxes || matches!(state.as_deref(), Some("1" | "true")));
 
-        let refusal = |text: &'static str| Err(StanzaError::with_text(Condition::NotAcceptable, text));
-        match &text {
-            None if texts.iter().all(String::is_empty) => refusal(INSTRUCTIONS),
-            Some(_) if !is_on.contains(&true) => refusal("Select at least one of Username, Name or Email."),
+        let reject = |term: &'static str| Err(StanzaError::with_text(Condition::NotAcceptable, term));
+        match &term {
+            None if all_of.iter().all(String::is_empty) => reject(INSTRUCTIONS),
+            Some(_) if !is_on.contains(&true) => reject("Select at least one of Username, Name or Email."),
             _ => Ok(Self {
-                texts,
-                any_of: is_on.map(|is_on| if is_on { text.clone() } else { None }),
+                all_of,
+                any_of: is_on.map(|is_on| if is_on { term.clone() } else { None }),
                 is_form: form.is_some(),
             }),
         }
@@ -87,7 +87,7 @@ impl Search {
         }
         // COMPAT(Spark, 3.0): requires the column headers even when there are no results.
         let table = match self.any_of.iter().any(Option::is_some) {
-            true => table(PLACES.map(|name| (name, name)), found, short_row),
+            true => table(SHORT_FIELDS.map(|name| (name, name)), found, short_row),
             false => table(FIELDS, found, |_, names| names.clone()),
         };
         query.child(table.to_element())
@@ -97,7 +97,7 @@ impl Search {
 /// Builds the standard search form, with one input per field.
 #[must_use]
 pub fn search_form() -> Element {
-    let form = Form::of_type(FormKind::Form, ns::SEARCH).instruction(INSTRUCTIONS);
+    let form = Form::with_form_type(FormKind::Form, ns::SEARCH).instruction(INSTRUCTIONS);
     let form = FIELDS.iter().fold(form, |form, (name, label)| {
         form.field(Field::new(name, FieldKind::TextSingle).label(label))
     });
@@ -107,10 +107,14 @@ pub fn search_form() -> Element {
 /// Builds the Openfire-style form, with a single search box and checkboxes that select the fields to search.
 #[must_use]
 pub fn short_search_form() -> Element {
-    let form = Form::of_type(FormKind::Form, ns::SEARCH)
+    let form = Form::with_form_type(FormKind::Form, ns::SEARCH)
         .instruction(SHORT_INSTRUCTIONS)
-        .field(Field::new(TEXT, FieldKind::TextSingle).label("Search").required());
-    let form = PLACES.iter().fold(form, |form, name| {
+        .field(
+            Field::new(SEARCH_FIELD, FieldKind::TextSingle)
+                .label("Search")
+                .required(),
+        );
+    let form = SHORT_FIELDS.iter().fold(form, |form, name| {
         form.field(Field::new(name, FieldKind::Boolean).label(name).value("1"))
     });
     with_plain_fields(&form)
@@ -146,11 +150,11 @@ fn table<const N: usize>(
     Form {
         reported: std::iter::once(jid).chain(others).collect(),
         items: found.iter().map(row).collect(),
-        ..Form::of_type(FormKind::Result, ns::SEARCH)
+        ..Form::with_form_type(FormKind::Result, ns::SEARCH)
     }
 }
 
-/// Returns a user's values for the [`PLACES`] columns.
+/// Returns a user's values for the [`SHORT_FIELDS`] columns.
 fn short_row(jid: &Jid, [first, last, nickname, email]: &Names) -> [String; 3] {
     let full_name = format!("{first} {last}");
     let name = match full_name.trim() {
@@ -194,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_has_plain_fields_or_a_form() {
+    fn parses_plain_fields_and_data_forms() {
         let form = |fields: &str| format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>");
         for (inside, expected) in [
             ("<last> Capulet </last>".to_owned(), Some(["", "Capulet", "", ""])),
@@ -208,13 +212,13 @@ mod tests {
             (String::new(), None),
         ] {
             let query = element(&format!("<query xmlns='jabber:iq:search'>{inside}</query>"));
-            let texts = Search::parse(&query).ok().map(|search| search.texts);
-            assert_eq!(texts, expected.map(names), "{inside}");
+            let terms = Search::parse(&query).ok().map(|search| search.all_of);
+            assert_eq!(terms, expected.map(names), "{inside}");
         }
     }
 
     #[test]
-    fn names_are_read_from_a_vcard() {
+    fn extracts_names_from_vcard() {
         for (inside, expected) in [
             (
                 "<FN>J. C.</FN><N><GIVEN>Juliet</GIVEN><FAMILY>Capulet</FAMILY></N><NICKNAME>Jul</NICKNAME>\

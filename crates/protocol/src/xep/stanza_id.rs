@@ -62,8 +62,8 @@ mod tests {
     }
 
     #[test]
-    fn strip_removes_all_ids_of_an_entity() {
-        for (ids, left) in [
+    fn strip_removes_spoofed_and_invalid_ids() {
+        for (ids, remaining) in [
             (&[][..], 2),
             (&[("1", "romeo@example.org")], 2),
             (
@@ -79,13 +79,13 @@ mod tests {
             let mut message = message(ids);
             let by = "romeo@example.org".parse().unwrap();
             strip(&mut message, &by);
-            assert_eq!(message.children.len(), left, "{ids:?}");
+            assert_eq!(message.children.len(), remaining, "{ids:?}");
             assert_eq!(StanzaId::find(&message, &by), None);
         }
     }
 
     #[test]
-    fn ids_are_parsed_and_written() {
+    fn ids_round_trip() {
         let by: Jid = "room@muc.example.org".parse().unwrap();
         let message = message(&[("1", "romeo@example.org"), ("2", "room@muc.example.org")]);
         let id = StanzaId::find(&message, &by).unwrap();

@@ -49,11 +49,11 @@ const KINDS: &[&str] = &["home", "work", "voice", "fax", "cell", "video", "pager
 struct Field {
     new: &'static str,
     old: &'static str,
-    texts: &'static [Text],
+    components: &'static [Component],
 }
 
 /// Maps one text component of a field.
-struct Text {
+struct Component {
     /// Element name in vCard4.
     new: &'static str,
     /// URI scheme that prefixes the value in vCard4 only.
@@ -62,16 +62,16 @@ struct Text {
     old: &'static str,
 }
 
-const fn field(new: &'static str, old: &'static str, texts: &'static [Text]) -> Field {
-    Field { new, old, texts }
+const fn field(new: &'static str, old: &'static str, components: &'static [Component]) -> Field {
+    Field { new, old, components }
 }
 
-const fn text(new: &'static str, old: &'static str) -> Text {
-    Text { new, scheme: "", old }
+const fn text(new: &'static str, old: &'static str) -> Component {
+    Component { new, scheme: "", old }
 }
 
-const fn uri(scheme: &'static str, old: &'static str) -> Text {
-    Text {
+const fn uri(scheme: &'static str, old: &'static str) -> Component {
+    Component {
         new: "uri",
         scheme,
         old,
@@ -80,13 +80,13 @@ const fn uri(scheme: &'static str, old: &'static str) -> Text {
 
 /// Converts a vCard4 to vcard-temp, carrying over unmapped fields from the existing vcard-temp in `before`.
 #[must_use]
-pub fn to_old(card: &Element, before: Option<&Element>) -> Element {
+pub fn to_vcard_temp(card: &Element, before: Option<&Element>) -> Element {
     let fields = card.elements().filter(|part| part.ns == ns::VCARD4).filter_map(|part| {
         let field = FIELDS.iter().find(|field| part.name == field.new)?;
-        Some(field.to_old(part)).filter(|old| !old.nodes.is_empty())
+        Some(field.to_vcard_temp(part)).filter(|old| !old.nodes.is_empty())
     });
-    let is_other = |part: &&Element| FIELDS.iter().all(|field| part.name != field.old);
-    let others = before.into_iter().flat_map(Element::elements).filter(is_other);
+    let is_unmapped = |part: &&Element| FIELDS.iter().all(|field| part.name != field.old);
+    let others = before.into_iter().flat_map(Element::elements).filter(is_unmapped);
     Element::new("vCard", ns::VCARD)
         .children_from(fields)
         .children_from(others.cloned())
@@ -94,20 +94,20 @@ pub fn to_old(card: &Element, before: Option<&Element>) -> Element {
 
 /// Converts a vcard-temp to vCard4, carrying over unmapped fields from the existing vCard4 in `before`.
 #[must_use]
-pub fn to_new(card: &Element, before: Option<&Element>) -> Element {
+pub fn to_vcard4(card: &Element, before: Option<&Element>) -> Element {
     let fields = card.elements().filter_map(|part| {
         let field = FIELDS.iter().find(|field| part.name == field.old)?;
-        Some(field.to_new(part)).filter(|new| !new.nodes.is_empty())
+        Some(field.to_vcard4(part)).filter(|new| !new.nodes.is_empty())
     });
-    let is_other = |part: &&Element| FIELDS.iter().all(|field| part.name != field.new);
-    let others = before.into_iter().flat_map(Element::elements).filter(is_other);
+    let is_unmapped = |part: &&Element| FIELDS.iter().all(|field| part.name != field.new);
+    let others = before.into_iter().flat_map(Element::elements).filter(is_unmapped);
     Element::new("vcard", ns::VCARD4)
         .children_from(fields)
         .children_from(others.cloned())
 }
 
 impl Field {
-    fn to_old(&self, part: &Element) -> Element {
+    fn to_vcard_temp(&self, part: &Element) -> Element {
         let kinds = part
             .find("parameters", ns::VCARD4)
             .and_then(|parameters| parameters.find("type", ns::VCARD4));
@@ -120,18 +120,18 @@ impl Field {
 
         let mut old = Element::new(self.old, ns::VCARD);
         let mut seen = Vec::new();
-        for text in self.texts {
+        for component in self.components {
             let content = part
-                .find(text.new, ns::VCARD4)
+                .find(component.new, ns::VCARD4)
                 .map(Element::own_text)
                 .unwrap_or_default();
             let content = content.trim();
-            let content = content.strip_prefix(text.scheme).unwrap_or(content);
-            if content.is_empty() || seen.contains(&text.old) {
+            let content = content.strip_prefix(component.scheme).unwrap_or(content);
+            if content.is_empty() || seen.contains(&component.old) {
                 continue;
             }
-            seen.push(text.old);
-            old = match text.old {
+            seen.push(component.old);
+            old = match component.old {
                 "" => old.text(content),
                 name => old.child(Element::new(name, ns::VCARD).text(content)),
             };
@@ -141,42 +141,42 @@ impl Field {
             true => old,
             false => {
                 let kinds = kinds.map(|kind| Element::new(&kind.to_uppercase(), ns::VCARD));
-                let texts = std::mem::take(&mut old.nodes);
+                let values = std::mem::take(&mut old.nodes);
                 old.nodes.extend(kinds.map(Node::Element));
-                old.nodes.extend(texts);
+                old.nodes.extend(values);
                 old
             }
         }
     }
 
-    fn to_new(&self, part: &Element) -> Element {
+    fn to_vcard4(&self, part: &Element) -> Element {
         let kinds = KINDS
             .iter()
             .filter(|kind| part.find(&kind.to_uppercase(), ns::VCARD).is_some());
         let kinds: Vec<Element> = kinds.map(|kind| Element::new("text", ns::VCARD4).text(kind)).collect();
 
-        let mut texts: Vec<Element> = Vec::new();
+        let mut values: Vec<Element> = Vec::new();
         let mut seen = Vec::new();
-        for text in self.texts {
-            let content = match text.old {
+        for component in self.components {
+            let content = match component.old {
                 "" => part.own_text(),
                 name => part.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default(),
             };
-            if content.trim().is_empty() || seen.contains(&text.old) {
+            if content.trim().is_empty() || seen.contains(&component.old) {
                 continue;
             }
-            seen.push(text.old);
-            let content = format!("{}{}", text.scheme, content.trim());
-            texts.push(Element::new(text.new, ns::VCARD4).text(content));
+            seen.push(component.old);
+            let content = format!("{}{}", component.scheme, content.trim());
+            values.push(Element::new(component.new, ns::VCARD4).text(content));
         }
 
         let new = Element::new(self.new, ns::VCARD4);
-        if texts.is_empty() || kinds.is_empty() {
-            return new.children_from(texts);
+        if values.is_empty() || kinds.is_empty() {
+            return new.children_from(values);
         }
         let kinds = Element::new("type", ns::VCARD4).children_from(kinds);
         new.child(Element::new("parameters", ns::VCARD4).child(kinds))
-            .children_from(texts)
+            .children_from(values)
     }
 }
 
@@ -200,36 +200,36 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_have_the_same_fields() {
-        assert_eq!(to_new(&parse(OLD), None).to_xml(), NEW);
-        assert_eq!(to_old(&parse(NEW), None).to_xml(), OLD);
+    fn common_fields_convert_both_ways() {
+        assert_eq!(to_vcard4(&parse(OLD), None).to_xml(), NEW);
+        assert_eq!(to_vcard_temp(&parse(NEW), None).to_xml(), OLD);
     }
 
     #[test]
-    fn fields_of_one_form_alone_stay() {
+    fn unmapped_fields_are_preserved() {
         let old = parse("<vCard xmlns='vcard-temp'><FN>Old</FN><PHOTO><BINVAL>AA</BINVAL></PHOTO></vCard>");
         let new = parse(
             "<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><fn><text>New</text></fn>\
              <gender><sex>F</sex></gender></vcard>",
         );
         let expected = "<vCard xmlns='vcard-temp'><FN>New</FN><PHOTO><BINVAL>AA</BINVAL></PHOTO></vCard>";
-        assert_eq!(to_old(&new, Some(&old)).to_xml(), expected);
+        assert_eq!(to_vcard_temp(&new, Some(&old)).to_xml(), expected);
         let expected = "<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><fn><text>Old</text></fn>\
                         <gender><sex>F</sex></gender></vcard>";
-        assert_eq!(to_new(&old, Some(&new)).to_xml(), expected);
+        assert_eq!(to_vcard4(&old, Some(&new)).to_xml(), expected);
     }
 
     #[test]
-    fn other_forms_of_a_text_are_read_and_empty_fields_left_out() {
+    fn accepts_text_values_and_omits_empty_fields() {
         let new = parse(
             "<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><tel><text>1</text></tel><bday><text>in July</text></bday>\
              <n><given/></n><unknown><text>x</text></unknown></vcard>",
         );
         let expected = "<vCard xmlns='vcard-temp'><TEL><NUMBER>1</NUMBER></TEL><BDAY>in July</BDAY></vCard>";
-        assert_eq!(to_old(&new, None).to_xml(), expected);
+        assert_eq!(to_vcard_temp(&new, None).to_xml(), expected);
         let old = parse("<vCard xmlns='vcard-temp'><FN> </FN><N/><TEL><HOME/></TEL></vCard>");
         assert_eq!(
-            to_new(&old, None).to_xml(),
+            to_vcard4(&old, None).to_xml(),
             "<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'/>"
         );
     }

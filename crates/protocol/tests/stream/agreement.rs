@@ -26,7 +26,7 @@ proptest! {
 
 /// Covers inputs that have tripped up this parser or others in the past.
 #[test]
-fn on_known_difficult_inputs() {
+fn agrees_on_known_edge_cases() {
     let open = super::OPEN;
     for inside in [
         "<message><body>\u{1f600}</body></message>",

@@ -8,7 +8,7 @@ use protocol::{
 use super::{OPEN, read};
 
 #[test]
-fn equal_children_have_the_same_canonical_form() {
+fn equivalent_children_share_canonical_form() {
     for (child, canonical) in [
         ("<a></a>", "<a/>"),
         ("<a  ></a\n>", "<a/>"),
@@ -87,7 +87,7 @@ fn equal_children_have_the_same_canonical_form() {
 
 /// If the children shared a buffer, a sender could pin memory with elements that the server strips.
 #[test]
-fn a_removed_child_leaves_the_memory() {
+fn children_of_large_stanza_do_not_share_buffer() {
     let large = "x".repeat(10_000);
     let stanza = format!("<message><body>hi</body><a xmlns='u'>{large}</a><b xmlns='u'/></message>");
     let stanza = Stanza::parse(stanza.as_bytes()).expect("test XML is well-formed");

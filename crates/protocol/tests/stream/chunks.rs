@@ -66,7 +66,7 @@ proptest! {
 }
 
 #[test]
-fn a_chunk_may_end_at_any_byte() {
+fn chunk_can_end_at_any_byte() {
     for inside in [
         "<>",
         "</>",

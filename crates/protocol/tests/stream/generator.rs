@@ -27,10 +27,10 @@ pub(crate) fn stream() -> impl Strategy<Value = String> {
 
 /// Generates a stream and corrupts it by deleting, repeating or altering bytes, or by inserting XML fragments.
 pub(crate) fn damaged() -> impl Strategy<Value = Vec<u8>> {
-    let damage = (0..5_u8, any::<prop::sample::Index>(), 0..12_usize, select(PIECES));
-    (stream(), vec(damage, 0..4)).prop_map(|(stream, damages)| {
+    let mutation = (0..5_u8, any::<prop::sample::Index>(), 0..12_usize, select(FRAGMENTS));
+    (stream(), vec(mutation, 0..4)).prop_map(|(stream, mutations)| {
         let mut bytes = stream.into_bytes();
-        for (kind, at, len, piece) in damages {
+        for (kind, at, len, piece) in mutations {
             let at = at.index(bytes.len());
             let end = (at + len).min(bytes.len());
             match kind {
@@ -86,7 +86,7 @@ fn attribute() -> impl Strategy<Value = String> {
     let declaration = (select(DECLARED), select(NAMESPACES)).prop_map(|(name, ns)| format!(" {name}='{ns}'"));
     let value = (
         select(ATTRIBUTES),
-        select(BLANKS),
+        select(WHITESPACE),
         vec(select(VALUES), 0..3),
         any::<bool>(),
     )
@@ -181,7 +181,7 @@ const VALUES: &[&str] = &[
     "]]>",
     " ",
 ];
-const BLANKS: &[&str] = &["", "", " ", "\n\t"];
+const WHITESPACE: &[&str] = &["", "", " ", "\n\t"];
 const TEXTS: &[&str] = &[
     "",
     "text",
@@ -201,7 +201,7 @@ const TEXTS: &[&str] = &[
     "\"'",
     "&apos;",
 ];
-const PIECES: &[&[u8]] = &[
+const FRAGMENTS: &[&[u8]] = &[
     b"<",
     b">",
     b"/",

@@ -45,7 +45,7 @@ fn header_attributes_are_parsed() {
 }
 
 #[test]
-fn any_prefix_is_accepted_but_namespaces_must_be_right() {
+fn accepts_any_prefix_but_validates_namespaces() {
     const STREAM: &str = ns::STREAM;
     for (content_ns, header, condition) in [
         (
@@ -129,7 +129,7 @@ fn any_prefix_is_accepted_but_namespaces_must_be_right() {
 }
 
 #[test]
-fn prefixes_of_the_root_are_valid_in_every_stanza() {
+fn stanzas_inherit_root_prefixes() {
     let stream = "<s:stream xmlns='jabber:client' xmlns:s='http://etherx.jabber.org/streams' xmlns:p='urn:p'>\
         <message><p:a p:b='c'/></message><p:x/><s:error/></s:stream>";
     assert_eq!(
@@ -151,7 +151,7 @@ fn prefixes_of_the_root_are_valid_in_every_stanza() {
 }
 
 #[test]
-fn bytes_after_the_end_of_the_stream_are_discarded() {
+fn input_after_stream_end_is_discarded() {
     for end in ["</stream:stream>", "</stream:stream \n>"] {
         let stream = format!("{OPEN}<presence/>{end}<presence/></x><!-- ");
         for chunk in [1, 6, 1000] {
@@ -173,7 +173,7 @@ fn bytes_after_the_end_of_the_stream_are_discarded() {
 }
 
 #[test]
-fn restart_requires_a_new_header() {
+fn restart_requires_new_header() {
     let mut tokenizer = Tokenizer::new(ns::CLIENT, Limits::before_authentication());
     let begin = [OPEN, "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>=</auth>"].concat();
     let mut input = begin.as_bytes();
@@ -190,7 +190,7 @@ fn restart_requires_a_new_header() {
 }
 
 #[test]
-fn written_headers_are_parsed() {
+fn headers_round_trip() {
     let header = StreamHeader {
         to: Some("juliet@example.org".into()),
         from: Some("it's <example>".into()),

@@ -10,12 +10,12 @@ use protocol::{
 use super::{OPEN, read, read_with};
 
 /// Asserts that sending `inside` after the stream header fails with one of the `allowed` conditions.
-fn refused(item: u32, inside: impl AsRef<[u8]>, allowed: &[StreamCondition]) {
-    refused_raw(item, [OPEN.as_bytes(), inside.as_ref()].concat(), allowed);
+fn assert_rejected(item: u32, inside: impl AsRef<[u8]>, allowed: &[StreamCondition]) {
+    assert_rejected_raw(item, [OPEN.as_bytes(), inside.as_ref()].concat(), allowed);
 }
 
 /// Asserts that a stream starting with `bytes` fails with one of the `allowed` conditions.
-fn refused_raw(item: u32, bytes: impl AsRef<[u8]>, allowed: &[StreamCondition]) {
+fn assert_rejected_raw(item: u32, bytes: impl AsRef<[u8]>, allowed: &[StreamCondition]) {
     let bytes = bytes.as_ref();
     for limits in [Limits::before_authentication(), Limits::client()] {
         for chunk in [bytes.len(), 1, 7] {
@@ -32,7 +32,7 @@ fn refused_raw(item: u32, bytes: impl AsRef<[u8]>, allowed: &[StreamCondition]) 
 }
 
 /// Asserts that sending `inside` after the stream header yields `frames`.
-fn accepted(item: u32, inside: impl AsRef<[u8]>, frames: &[&str]) {
+fn assert_accepted(item: u32, inside: impl AsRef<[u8]>, frames: &[&str]) {
     let bytes = [OPEN.as_bytes(), inside.as_ref()].concat();
     for chunk in [bytes.len(), 1, 7] {
         let outcome = read(&bytes, chunk, Limits::client());
@@ -42,7 +42,7 @@ fn accepted(item: u32, inside: impl AsRef<[u8]>, frames: &[&str]) {
 }
 
 /// Asserts that unbounded input is rejected within one chunk of reaching the size limit.
-fn bounded(item: u32, begin: &str, next: impl Fn(usize) -> String, allowed: &[StreamCondition]) {
+fn assert_bounded(item: u32, begin: &str, next: impl Fn(usize) -> String, allowed: &[StreamCondition]) {
     const CHUNK: usize = 1024;
     for limits in [Limits::before_authentication(), Limits::client()] {
         let mut bytes = [OPEN, begin].concat();
@@ -58,7 +58,7 @@ fn bounded(item: u32, begin: &str, next: impl Fn(usize) -> String, allowed: &[St
             "item {item}: {outcome:?}"
         );
         assert!(
-            outcome.taken <= OPEN.len() + limits.stanza_bytes + CHUNK,
+            outcome.consumed <= OPEN.len() + limits.stanza_bytes + CHUNK,
             "item {item}: {outcome:?}"
         );
         let whole = read(bytes.as_bytes(), bytes.len(), limits);
@@ -67,52 +67,52 @@ fn bounded(item: u32, begin: &str, next: impl Fn(usize) -> String, allowed: &[St
 }
 
 #[test]
-fn document_types_and_custom_entities_are_refused() {
+fn rejects_dtds_and_custom_entities() {
     let doctype = "<!DOCTYPE lolz [<!ENTITY a 'ha'><!ENTITY b '&a;&a;'>]>";
     let body = "<message><body>&b;</body></message>";
-    refused(1, "<!DOCTYPE stream>", &[RestrictedXml]);
-    refused(1, "<!doctype stream>", &[RestrictedXml]);
-    refused(1, "<message><!DOCTYPE x></message>", &[RestrictedXml]);
-    refused_raw(1, format!("<!DOCTYPE stream>{OPEN}"), &[RestrictedXml]);
-    refused_raw(
+    assert_rejected(1, "<!DOCTYPE stream>", &[RestrictedXml]);
+    assert_rejected(1, "<!doctype stream>", &[RestrictedXml]);
+    assert_rejected(1, "<message><!DOCTYPE x></message>", &[RestrictedXml]);
+    assert_rejected_raw(1, format!("<!DOCTYPE stream>{OPEN}"), &[RestrictedXml]);
+    assert_rejected_raw(
         1,
         format!("<?xml version='1.0'?>\n<!DOCTYPE stream>{OPEN}"),
         &[RestrictedXml],
     );
-    refused_raw(2, format!("{doctype}{OPEN}{body}"), &[RestrictedXml]);
-    refused(2, body, &[RestrictedXml]);
-    refused_raw(3, OPEN.replace("example.org'", "&b;'"), &[RestrictedXml]);
-    refused(3, "<message to='&b;'/>", &[RestrictedXml]);
-    refused(4, "<!DOCTYPE x SYSTEM 'file:///etc/passwd'>", &[RestrictedXml]);
-    refused(4, "<!ENTITY x SYSTEM 'http://127.0.0.1/'>", &[RestrictedXml]);
-    refused(5, "<!DOCTYPE x [<!ENTITY % p 'x'> %p;]>", &[RestrictedXml]);
-    refused(6, "<message><body>&foo;</body></message>", &[RestrictedXml]);
-    refused(6, "<message><body>&foo</body></message>", &[NotWellFormed]);
-    refused(6, "<message><body>&</body></message>", &[NotWellFormed]);
-    refused(6, "<message><body>& amp;</body></message>", &[RestrictedXml]);
+    assert_rejected_raw(2, format!("{doctype}{OPEN}{body}"), &[RestrictedXml]);
+    assert_rejected(2, body, &[RestrictedXml]);
+    assert_rejected_raw(3, OPEN.replace("example.org'", "&b;'"), &[RestrictedXml]);
+    assert_rejected(3, "<message to='&b;'/>", &[RestrictedXml]);
+    assert_rejected(4, "<!DOCTYPE x SYSTEM 'file:///etc/passwd'>", &[RestrictedXml]);
+    assert_rejected(4, "<!ENTITY x SYSTEM 'http://127.0.0.1/'>", &[RestrictedXml]);
+    assert_rejected(5, "<!DOCTYPE x [<!ENTITY % p 'x'> %p;]>", &[RestrictedXml]);
+    assert_rejected(6, "<message><body>&foo;</body></message>", &[RestrictedXml]);
+    assert_rejected(6, "<message><body>&foo</body></message>", &[NotWellFormed]);
+    assert_rejected(6, "<message><body>&</body></message>", &[NotWellFormed]);
+    assert_rejected(6, "<message><body>& amp;</body></message>", &[RestrictedXml]);
 }
 
 #[test]
-fn comments_and_processing_instructions_are_refused() {
-    refused(7, "<!-- hi -->", &[RestrictedXml]);
-    refused(7, "<message><!-- hi --></message>", &[RestrictedXml]);
-    refused_raw(7, format!("<!-- hi -->{OPEN}"), &[RestrictedXml]);
-    refused(7, "<message><![INCLUDE[x]]></message>", &[RestrictedXml]);
-    refused(8, "<?php echo 1 ?>", &[RestrictedXml]);
-    refused(8, "<message><?x y?></message>", &[RestrictedXml]);
-    refused_raw(8, format!("<?xml-stylesheet href='x'?>{OPEN}"), &[RestrictedXml]);
-    refused(9, "<?xml version='1.0'?>", &[RestrictedXml, NotWellFormed]);
-    refused(
+fn rejects_comments_and_processing_instructions() {
+    assert_rejected(7, "<!-- hi -->", &[RestrictedXml]);
+    assert_rejected(7, "<message><!-- hi --></message>", &[RestrictedXml]);
+    assert_rejected_raw(7, format!("<!-- hi -->{OPEN}"), &[RestrictedXml]);
+    assert_rejected(7, "<message><![INCLUDE[x]]></message>", &[RestrictedXml]);
+    assert_rejected(8, "<?php echo 1 ?>", &[RestrictedXml]);
+    assert_rejected(8, "<message><?x y?></message>", &[RestrictedXml]);
+    assert_rejected_raw(8, format!("<?xml-stylesheet href='x'?>{OPEN}"), &[RestrictedXml]);
+    assert_rejected(9, "<?xml version='1.0'?>", &[RestrictedXml, NotWellFormed]);
+    assert_rejected(
         9,
         "<message><?xml version='1.0'?></message>",
         &[RestrictedXml, NotWellFormed],
     );
-    refused_raw(
+    assert_rejected_raw(
         9,
         format!("<?xml version='1.0'?><?xml version='1.0'?>{OPEN}"),
         &[RestrictedXml, NotWellFormed],
     );
-    refused_raw(
+    assert_rejected_raw(
         9,
         format!(" <?xml version='1.0'?>{OPEN}"),
         &[RestrictedXml, NotWellFormed],
@@ -121,8 +121,8 @@ fn comments_and_processing_instructions_are_refused() {
 
 #[test]
 fn only_xml_1_0_in_utf_8_is_accepted() {
-    refused_raw(10, format!("<?xml version='1.1'?>{OPEN}"), &[NotWellFormed]);
-    refused_raw(
+    assert_rejected_raw(10, format!("<?xml version='1.1'?>{OPEN}"), &[NotWellFormed]);
+    assert_rejected_raw(
         11,
         format!("<?xml version='1.0' encoding='ISO-8859-1'?>{OPEN}"),
         &[UnsupportedEncoding],
@@ -133,23 +133,23 @@ fn only_xml_1_0_in_utf_8_is_accepted() {
         b"\xff\xfe<\0s\0".to_vec(),
         b"\xfe\xff\0<\0s".to_vec(),
     ] {
-        refused_raw(11, wide, &[UnsupportedEncoding]);
+        assert_rejected_raw(11, wide, &[UnsupportedEncoding]);
     }
-    let marked = format!("\u{feff}{OPEN}<presence/>");
+    let with_bom = format!("\u{feff}{OPEN}<presence/>");
     for chunk in [1, 2, 1000] {
         assert_eq!(
-            read(marked.as_bytes(), chunk, Limits::client()).frames,
+            read(with_bom.as_bytes(), chunk, Limits::client()).frames,
             ["open", "<presence/>"],
             "item 12"
         );
     }
-    refused_raw(12, format!("\u{feff}\u{feff}{OPEN}"), &[NotWellFormed]);
-    refused_raw(12, b"\xef\xbb<", &[NotWellFormed]);
-    refused(12, "\u{feff}<presence/>", &[BadFormat]);
+    assert_rejected_raw(12, format!("\u{feff}\u{feff}{OPEN}"), &[NotWellFormed]);
+    assert_rejected_raw(12, b"\xef\xbb<", &[NotWellFormed]);
+    assert_rejected(12, "\u{feff}<presence/>", &[BadFormat]);
 }
 
 #[test]
-fn invalid_characters_are_refused() {
+fn rejects_invalid_characters() {
     for (item, bytes) in [
         (13, &b"\xc0\x80"[..]),
         (13, b"\xe0\x80\xbc"),
@@ -172,32 +172,32 @@ fn invalid_characters_are_refused() {
         (16, b"\xef\xbf\xbf"),
     ] {
         let with = |before: &str, after: &str| [before.as_bytes(), bytes, after.as_bytes()].concat();
-        refused(item, with("<message><body>", "</body></message>"), &[NotWellFormed]);
+        assert_rejected(item, with("<message><body>", "</body></message>"), &[NotWellFormed]);
         if bytes[0] != b'&' {
-            refused(
+            assert_rejected(
                 item,
                 with("<message><body><![CDATA[", "]]></body></message>"),
                 &[NotWellFormed],
             );
         }
-        refused(item, with("<message id='", "'/>"), &[NotWellFormed]);
-        refused(item, with("<message id=\"", "\"/>"), &[NotWellFormed]);
-        refused(item, with("<message><a", "/></message>"), &[NotWellFormed]);
-        refused(item, with("<message><a ", "='x'/></message>"), &[NotWellFormed]);
-        refused(item, with("<message><a xmlns='", "'/></message>"), &[NotWellFormed]);
+        assert_rejected(item, with("<message id='", "'/>"), &[NotWellFormed]);
+        assert_rejected(item, with("<message id=\"", "\"/>"), &[NotWellFormed]);
+        assert_rejected(item, with("<message><a", "/></message>"), &[NotWellFormed]);
+        assert_rejected(item, with("<message><a ", "='x'/></message>"), &[NotWellFormed]);
+        assert_rejected(item, with("<message><a xmlns='", "'/></message>"), &[NotWellFormed]);
     }
     for bytes in ["\u{7f}", "\u{85}", "\u{fffd}", "\u{1ffff}", "\u{e000}"] {
         let message = format!("<message><body>{bytes}</body></message>");
-        accepted(16, &message, &[&message]);
+        assert_accepted(16, &message, &[&message]);
     }
 }
 
 #[test]
-fn input_in_single_bytes_takes_linear_time() {
+fn byte_by_byte_input_takes_linear_time() {
     let text = "\u{43e}\u{1f600}".repeat(20_000);
     let message = format!("<message to='romeo@example.org'><body>{text}</body></message>");
-    accepted(17, &message, &[&message]);
-    accepted(18, &message, &[&message]);
+    assert_accepted(17, &message, &[&message]);
+    assert_accepted(18, &message, &[&message]);
 }
 
 #[test]
@@ -210,32 +210,32 @@ fn depth_and_counts_are_limited() {
         )
     };
     let canonical = |depth: usize| nested(depth).replace("<a></a>", "<a/>");
-    accepted(19, nested(64), &[&canonical(64)]);
+    assert_accepted(19, nested(64), &[&canonical(64)]);
     for depth in [65, 10_000] {
-        refused(19, nested(depth), &[PolicyViolation]);
+        assert_rejected(19, nested(depth), &[PolicyViolation]);
     }
-    refused(19, ["<message>", &"<a>".repeat(1_000_000)].concat(), &[PolicyViolation]);
+    assert_rejected(19, ["<message>", &"<a>".repeat(1_000_000)].concat(), &[PolicyViolation]);
     let attributes = |count: usize| (0..count).map(|at| format!(" a{at}='x'")).collect::<String>();
-    accepted(
+    assert_accepted(
         21,
         format!("<message><a{}/></message>", attributes(128)),
         &[&format!("<message><a{}/></message>", attributes(128))],
     );
     for count in [129, 1000, 10_000, 100_000] {
-        refused(
+        assert_rejected(
             21,
             format!("<message><a{}/></message>", attributes(count)),
             &[PolicyViolation],
         );
     }
     let declarations = |count: usize| (0..count).map(|at| format!(" xmlns:a{at}='u'")).collect::<String>();
-    accepted(
+    assert_accepted(
         22,
         format!("<message><a{}/></message>", declarations(32)),
         &["<message><a/></message>"],
     );
     for count in [33, 100_000] {
-        refused(
+        assert_rejected(
             22,
             format!("<message><a{}/></message>", declarations(count)),
             &[PolicyViolation],
@@ -244,18 +244,18 @@ fn depth_and_counts_are_limited() {
     let spread = (0..12)
         .map(|at| format!("<a{}>", declarations(32).replace(":a", &format!(":b{at}"))))
         .collect::<String>();
-    refused(22, format!("<message>{spread}"), &[PolicyViolation]);
-    refused(
+    assert_rejected(22, format!("<message>{spread}"), &[PolicyViolation]);
+    assert_rejected(
         25,
         format!("<message>{}</message>", "<a/>".repeat(16_384)),
         &[PolicyViolation],
     );
-    refused(
+    assert_rejected(
         25,
         format!("<message><a>{}</a></message>", "<![CDATA[]]>".repeat(8192)),
         &[PolicyViolation],
     );
-    accepted(
+    assert_accepted(
         25,
         format!("<message>{}</message>", "<a/>".repeat(8191)),
         &[&format!("<message>{}</message>", "<a/>".repeat(8191))],
@@ -263,25 +263,25 @@ fn depth_and_counts_are_limited() {
 }
 
 #[test]
-fn endless_input_is_refused_before_it_is_stored() {
+fn rejects_unbounded_input_without_buffering_it() {
     let x = |_| "x".repeat(100);
-    bounded(20, "<message id='", x, &[PolicyViolation]);
-    bounded(20, "<message><a b=\"", x, &[PolicyViolation]);
-    bounded(22, "<message", |at| format!(" xmlns:a{at}='u'"), &[PolicyViolation]);
-    bounded(23, "<message><", x, &[PolicyViolation]);
-    bounded(23, "<", x, &[PolicyViolation]);
-    bounded(23, "<message></", x, &[PolicyViolation]);
-    bounded(24, "<message><body>", x, &[PolicyViolation]);
-    bounded(24, "<message><body><![CDATA[", x, &[PolicyViolation]);
-    bounded(
+    assert_bounded(20, "<message id='", x, &[PolicyViolation]);
+    assert_bounded(20, "<message><a b=\"", x, &[PolicyViolation]);
+    assert_bounded(22, "<message", |at| format!(" xmlns:a{at}='u'"), &[PolicyViolation]);
+    assert_bounded(23, "<message><", x, &[PolicyViolation]);
+    assert_bounded(23, "<", x, &[PolicyViolation]);
+    assert_bounded(23, "<message></", x, &[PolicyViolation]);
+    assert_bounded(24, "<message><body>", x, &[PolicyViolation]);
+    assert_bounded(24, "<message><body><![CDATA[", x, &[PolicyViolation]);
+    assert_bounded(
         24,
         "<message><body>",
         |_| "<![CDATA[>]]>&amp;".into(),
         &[PolicyViolation],
     );
-    bounded(41, "<message", |_| " ".repeat(100), &[PolicyViolation]);
-    bounded(41, "<message>", |_| "\n".repeat(100), &[PolicyViolation]);
-    bounded(8, "<?", x, &[PolicyViolation]);
+    assert_bounded(41, "<message", |_| " ".repeat(100), &[PolicyViolation]);
+    assert_bounded(41, "<message>", |_| "\n".repeat(100), &[PolicyViolation]);
+    assert_bounded(8, "<?", x, &[PolicyViolation]);
 }
 
 /// A one-character prefix can stand for a long namespace, which would otherwise allow an amplification attack.
@@ -290,33 +290,33 @@ fn small_input_cannot_become_large_output() {
     let long = "u".repeat(1000);
     let (elements, attributes) = ("<p:a/>".repeat(8000), "<a p:b=''/>".repeat(8000));
     for inside in [&elements, &attributes] {
-        refused(
+        assert_rejected(
             25,
             format!("<message xmlns:p='{long}'>{inside}</message>"),
             &[PolicyViolation],
         );
-        refused(
+        assert_rejected(
             25,
             format!("<x xmlns='u' xmlns:p='{long}'>{inside}</x>"),
             &[PolicyViolation],
         );
     }
-    refused(
+    assert_rejected(
         25,
         format!("<x xmlns='{long}'>{}</x>", "<a/>".repeat(8000)),
         &[PolicyViolation],
     );
-    refused(25, format!("<message xmlns:p='{long}{long}'/>"), &[PolicyViolation]);
-    refused_raw(
+    assert_rejected(25, format!("<message xmlns:p='{long}{long}'/>"), &[PolicyViolation]);
+    assert_rejected_raw(
         25,
         OPEN.replace(" to=", &format!(" xmlns:p='{long}{long}' to=")),
         &[PolicyViolation],
     );
-    let usual = format!(
+    let typical = format!(
         "<message>{}</message>",
         "<a xmlns='http://jabber.org/protocol/disco#items'/>".repeat(4000)
     );
-    accepted(25, &usual, &[&usual]);
+    assert_accepted(25, &typical, &[&typical]);
 }
 
 #[test]
@@ -339,7 +339,7 @@ fn stanza_size_limit_is_exact() {
 }
 
 #[test]
-fn white_space_is_limited_too() {
+fn whitespace_is_limited() {
     let limits = Limits::before_authentication();
     let blank = " ".repeat(limits.stanza_bytes + 1);
     for begin in ["", "<stream:stream", "<?xml version='1.0'?>"] {
@@ -411,12 +411,12 @@ fn names_and_attributes_must_be_namespace_well_formed() {
         (48, "<a:/>", NotWellFormed),
         (48, "<message :a='u'/>", NotWellFormed),
     ] {
-        refused(item, inside, &[condition]);
+        assert_rejected(item, inside, &[condition]);
     }
 }
 
 #[test]
-fn malformed_tags_are_refused() {
+fn rejects_malformed_tags() {
     for (item, inside) in [
         (35, "<message></presence>"),
         (35, "<message><a><b></a></b></message>"),
@@ -478,17 +478,17 @@ fn namespaces_are_compared_literally() {
             "item 30: {ns:?} {first:?}"
         );
     }
-    accepted(
+    assert_accepted(
         33,
         "<message><a xmlns=''><b/></a></message>",
         &["<message><a xmlns=''><b/></a></message>"],
     );
-    accepted(
+    assert_accepted(
         33,
         "<message><a xmlns='u'><b xmlns=''/></a></message>",
         &["<message><a xmlns='u'><b xmlns=''/></a></message>"],
     );
-    accepted(
+    assert_accepted(
         34,
         "<c:message xmlns:c='jabber:client' type='chat'><c:body>hi</c:body><x xmlns='u'/></c:message>",
         &["<message type='chat'><body>hi</body><x xmlns='u'/></message>"],
@@ -496,42 +496,42 @@ fn namespaces_are_compared_literally() {
 }
 
 #[test]
-fn meaning_is_kept_in_canonical_form() {
-    accepted(
+fn canonical_form_preserves_meaning() {
+    assert_accepted(
         38,
         "<message><body><![CDATA[<b>&amp;]]>!</body></message>",
         &["<message><body>&lt;b>&amp;amp;!</body></message>"],
     );
-    accepted(
+    assert_accepted(
         39,
         "<message><a b='1\r\n2\r3\n4\t5'>\r\n6\r7&#13;</a></message>",
         &["<message><a b='1 2 3 4 5'>\n6\n7&#13;</a></message>"],
     );
-    accepted(
+    assert_accepted(
         39,
         "<message><a b='&#10;&#9;&#13;'/></message>",
         &["<message><a b='&#10;&#9;&#13;'/></message>"],
     );
-    accepted(
+    assert_accepted(
         48,
         "<message><\u{e9}.\u{b7}-1 \u{65e5}='\u{672c}'/></message>",
         &["<message><\u{e9}.\u{b7}-1 \u{65e5}='\u{672c}'/></message>"],
     );
     let long = "n".repeat(1024);
-    accepted(
+    assert_accepted(
         48,
         format!("<message><{long} {long}=''/></message>"),
         &[&format!("<message><{long} {long}=''/></message>")],
     );
-    refused(48, format!("<message><{long}n/></message>"), &[PolicyViolation]);
-    refused(48, format!("<message><a {long}n=''/></message>"), &[PolicyViolation]);
+    assert_rejected(48, format!("<message><{long}n/></message>"), &[PolicyViolation]);
+    assert_rejected(48, format!("<message><a {long}n=''/></message>"), &[PolicyViolation]);
 }
 
 #[test]
 fn first_level_allows_elements_only() {
-    refused(40, "hello<presence/>", &[BadFormat]);
-    refused(40, "&#32;", &[BadFormat]);
-    refused(40, "<![CDATA[ ]]>", &[BadFormat]);
+    assert_rejected(40, "hello<presence/>", &[BadFormat]);
+    assert_rejected(40, "&#32;", &[BadFormat]);
+    assert_rejected(40, "<![CDATA[ ]]>", &[BadFormat]);
     for inside in [
         "<message><body><stream:stream/></body></message>",
         "<message><stream:features/></message>",
@@ -542,23 +542,23 @@ fn first_level_allows_elements_only() {
         "<stream:error><stream:stream/></stream:error>",
         "<x xmlns='u'><stream:error/></x>",
     ] {
-        refused(42, inside, &[BadFormat]);
+        assert_rejected(42, inside, &[BadFormat]);
     }
-    refused(57, OPEN, &[BadFormat]);
-    refused(57, "<stream:stream/>", &[BadFormat]);
+    assert_rejected(57, OPEN, &[BadFormat]);
+    assert_rejected(57, "<stream:stream/>", &[BadFormat]);
 }
 
 #[test]
-fn other_protocols_are_refused_at_the_first_byte() {
-    for (bytes, taken) in [
+fn rejects_other_protocols_at_first_byte() {
+    for (bytes, consumed) in [
         (&b"GET / HTTP/1.1\r\nHost: example.org\r\n\r\n"[..], 1),
         (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 1),
         (b"SSH-2.0-OpenSSH_9.2\r\n", 1),
     ] {
         let outcome = read(bytes, 1, Limits::before_authentication());
         assert_eq!(
-            (outcome.error, outcome.taken),
-            (Some(NotWellFormed), taken),
+            (outcome.error, outcome.consumed),
+            (Some(NotWellFormed), consumed),
             "item 43: {bytes:?}"
         );
     }

@@ -44,12 +44,12 @@ fn header(frame: &Frame) -> String {
     }
 }
 
-fn is_refused(frame: &Frame) -> bool {
+fn is_rejected(frame: &Frame) -> bool {
     matches!(frame, Frame::Malformed(malformed) if malformed.error.condition == Condition::PolicyViolation)
 }
 
 #[test]
-fn a_large_stanza_is_refused_and_the_next_one_is_read() {
+fn oversized_stanza_is_rejected_and_stream_continues() {
     let text = "x".repeat(200);
     for inside in [
         format!("<body>{text}</body>"),
@@ -75,13 +75,13 @@ fn a_large_stanza_is_refused_and_the_next_one_is_read() {
                 ["<message to='romeo@example.org' id='1'/>", "<presence/>"],
                 "{inside} in chunks of {chunk}"
             );
-            assert!(is_refused(&frames[1]), "{inside} in chunks of {chunk}");
+            assert!(is_rejected(&frames[1]), "{inside} in chunks of {chunk}");
         }
     }
 }
 
 #[test]
-fn a_stanza_with_too_many_elements_is_refused_too() {
+fn stanza_with_too_many_elements_is_rejected() {
     let limits = Limits {
         nodes: 4,
         skipped_bytes: 1000,
@@ -97,13 +97,13 @@ fn a_stanza_with_too_many_elements_is_refused_too() {
         for chunk in [1, 1000] {
             let (frames, error) = read_stanzas(stanzas.as_bytes(), chunk, limits);
             assert_eq!((frames.len(), error), (3, None), "{inside}");
-            assert_eq!(is_refused(&frames[1]), expected, "{inside}");
+            assert_eq!(is_rejected(&frames[1]), expected, "{inside}");
         }
     }
 }
 
 #[test]
-fn a_stanza_is_incomplete_until_its_end_was_read_past() {
+fn tokenizer_is_partial_while_skipping() {
     let mut tokenizer = Tokenizer::new(ns::CLIENT, Limits::client());
     let mut next = |bytes: &str| {
         let mut input = bytes.as_bytes();
@@ -114,7 +114,7 @@ fn a_stanza_is_incomplete_until_its_end_was_read_past() {
     assert!(next(OPEN).0.is_some());
     let (frame, is_partial) = next(&format!("<message><body>{}", "x".repeat(200)));
     assert!(
-        frame.as_ref().is_some_and(is_refused),
+        frame.as_ref().is_some_and(is_rejected),
         "rejection should be reported before the stanza ends"
     );
     assert!(is_partial);
@@ -124,7 +124,7 @@ fn a_stanza_is_incomplete_until_its_end_was_read_past() {
 }
 
 #[test]
-fn the_stream_ends_if_nothing_can_be_refused_or_no_end_comes() {
+fn stream_fails_if_element_cannot_be_skipped() {
     let text = "x".repeat(200);
     for (inside, condition) in [
         // An element cannot be identified without its complete start tag.
@@ -172,7 +172,7 @@ proptest! {
         let limits = Limits { stanza_bytes, skipped_bytes: 1 << 20, ..Limits::client() };
         let (frames, error) = read_stanzas(stream.as_bytes(), stream.len(), limits);
         for (frame, expected) in frames.iter().zip(&whole) {
-            if is_refused(frame) {
+            if is_rejected(frame) {
                 prop_assert_eq!(header(frame), header(expected));
             } else {
                 prop_assert_eq!(format!("{frame:?}"), format!("{expected:?}"));
@@ -188,7 +188,7 @@ proptest! {
 }
 
 #[test]
-fn the_announced_limit_is_exact() {
+fn advertised_limit_is_exact() {
     let limits = Limits {
         skipped_bytes: 1 << 24,
         ..Limits::client()
@@ -204,7 +204,7 @@ fn the_announced_limit_is_exact() {
 
 /// A stanza within the size limit can take far more space in memory than on the wire.
 #[test]
-fn a_stanza_that_grows_too_much_is_refused_and_the_next_one_is_read() {
+fn excessive_expansion_is_rejected_and_stream_continues() {
     let children = |namespace: usize| format!("<x xmlns='{}'>{}</x>", "n".repeat(namespace), "<a/>".repeat(8000));
     for (inside, is_too_large) in [
         (format!("<body><![CDATA[{}]]></body>", "&".repeat(100_000)), true),
@@ -215,13 +215,18 @@ fn a_stanza_that_grows_too_much_is_refused_and_the_next_one_is_read() {
     ] {
         let stream = format!("{OPEN}<message id='1'>{inside}</message><message id='2'/>");
         let (frames, error) = read_stanzas(stream.as_bytes(), 4096, Limits::client());
-        let refused: Vec<bool> = frames[1..].iter().map(is_refused).collect();
-        assert_eq!((refused, error), (vec![is_too_large, false], None), "{}", &inside[..20]);
+        let rejected: Vec<bool> = frames[1..].iter().map(is_rejected).collect();
+        assert_eq!(
+            (rejected, error),
+            (vec![is_too_large, false], None),
+            "{}",
+            &inside[..20]
+        );
     }
 }
 
 /// Repeats `pattern` for each of `numbers`, substituting the number for `#`.
-fn each(numbers: std::ops::Range<usize>, pattern: &str) -> String {
+fn numbered(numbers: std::ops::Range<usize>, pattern: &str) -> String {
     numbers.map(|at| pattern.replace('#', &at.to_string())).collect()
 }
 
@@ -231,30 +236,30 @@ fn nested(tag: &str, depth: usize) -> String {
 
 /// Returns payloads that are within the limits as received but exceed one when re-serialized.
 fn growing_payloads() -> [String; 5] {
-    let declare = |numbers| each(numbers, " xmlns:p#='u:#'");
-    let using = |count| each(0..count, " p#:k=''");
+    let declare = |numbers| numbered(numbers, " xmlns:p#='u:#'");
+    let using = |count| numbered(0..count, " p#:k=''");
     let within = |inside: String| format!("<x{}><y{}>{inside}</y></x>", declare(0..20), declare(20..40));
     [
         within(format!("<a{}/>", using(40))),
-        within(format!("<a{}{}/>", using(20), each(0..100, " k#=''"))),
-        within(format!("<p0:a{}/>", each(0..128, " k#=''"))),
+        within(format!("<a{}{}/>", using(20), numbered(0..100, " k#=''"))),
+        within(format!("<p0:a{}/>", numbered(0..128, " k#=''"))),
         within(format!("<a xmlns:q='q'{} q:{}=''/>", using(23), "n".repeat(1022))),
         within(nested(&using(30), 9)),
     ]
 }
 
 #[test]
-fn a_stanza_that_exceeds_any_limit_before_or_after_rewriting_is_refused_and_the_next_one_is_read() {
+fn limit_violations_before_or_after_rewriting_are_recoverable() {
     let limits = Limits {
         skipped_bytes: 1 << 20,
         ..Limits::server()
     };
-    let (attributes, declarations) = (each(0..129, " k#='/>'"), each(0..33, " xmlns:p#='u'"));
+    let (attributes, declarations) = (numbered(0..129, " k#='/>'"), numbered(0..33, " xmlns:p#='u'"));
     let payloads = [
         nested("", 64),
         format!("<a{attributes}/>"),
         format!("<a{declarations}><b/></a>"),
-        nested(&each(0..32, " xmlns:p#='u'"), 9),
+        nested(&numbered(0..32, " xmlns:p#='u'"), 9),
         format!("<{}/>", "n".repeat(1025)),
         format!("<a xmlns='{}'/>", "n".repeat(1025)),
         format!("<a xmlns:p='{}'>{}</a>", "n".repeat(1000), "<p:b/>".repeat(600)),
@@ -272,16 +277,16 @@ fn a_stanza_that_exceeds_any_limit_before_or_after_rewriting_is_refused_and_the_
             let headers: Vec<String> = frames[1..].iter().map(header).collect();
             assert_eq!(error, None, "{stanza}");
             assert_eq!(headers, ["<message to='romeo@example.org' id='1'/>", "<presence/>"]);
-            assert!(is_refused(&frames[1]), "{stanza}");
+            assert!(is_rejected(&frames[1]), "{stanza}");
         }
-        assert!(is_refused(&document(stanza.as_bytes(), ns::CLIENT, limits).unwrap()));
+        assert!(is_rejected(&document(stanza.as_bytes(), ns::CLIENT, limits).unwrap()));
         assert!(document(stanza.as_bytes(), ns::CLIENT, Limits::server()).is_err());
     }
 }
 
 /// Earlier versions accepted and stored such stanzas.
 #[test]
-fn a_stored_stanza_that_exceeds_a_limit_can_be_read_and_is_known_as_too_complex() {
+fn stored_stanza_over_limit_parses_but_is_too_complex() {
     let stored = |inside: &str| Stanza::parse(format!("<message>{inside}</message>").as_bytes()).unwrap();
     for inside in growing_payloads().into_iter().chain([nested("", 64)]) {
         let stanza = stored(&stored(&inside).to_xml());

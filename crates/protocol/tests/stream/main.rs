@@ -28,7 +28,7 @@ struct Outcome {
     frames: Vec<String>,
     error: Option<StreamCondition>,
     /// Bytes fed to the tokenizer before the input ran out or an error occurred.
-    taken: usize,
+    consumed: usize,
 }
 
 /// Tokenizes `bytes` as a client stream, in chunks of `chunk` bytes.
@@ -40,10 +40,10 @@ fn read_with(tokenizer: &mut Tokenizer, bytes: &[u8], chunk: usize) -> Outcome {
     let mut outcome = Outcome {
         frames: Vec::new(),
         error: None,
-        taken: 0,
+        consumed: 0,
     };
     for part in bytes.chunks(chunk) {
-        outcome.taken += part.len();
+        outcome.consumed += part.len();
         let mut input = part;
         loop {
             match tokenizer.next(&mut input) {

@@ -50,7 +50,7 @@ struct RxmlResult {
     elements: Vec<Element>,
     is_open: bool,
     is_closed: bool,
-    is_refused: bool,
+    is_rejected: bool,
 }
 
 fn run_rxml(bytes: &[u8]) -> RxmlResult {
@@ -63,16 +63,16 @@ fn run_rxml(bytes: &[u8]) -> RxmlResult {
         elements: Vec::new(),
         is_open: false,
         is_closed: false,
-        is_refused: false,
+        is_rejected: false,
     };
     let mut stack: Vec<Element> = Vec::new();
     let mut input = bytes;
     while !theirs.is_closed {
         match parser.parse(&mut input, false) {
-            Ok(Some(event)) => theirs.take(event, &mut stack),
+            Ok(Some(event)) => theirs.handle_event(event, &mut stack),
             Ok(None) | Err(EndOrError::NeedMoreData) => break,
             Err(EndOrError::Error(_)) => {
-                theirs.is_refused = true;
+                theirs.is_rejected = true;
                 break;
             }
         }
@@ -81,14 +81,14 @@ fn run_rxml(bytes: &[u8]) -> RxmlResult {
 }
 
 impl RxmlResult {
-    fn take(&mut self, event: Event, stack: &mut Vec<Element>) {
+    fn handle_event(&mut self, event: Event, stack: &mut Vec<Element>) {
         match event {
             Event::XmlDeclaration(..) => {}
             Event::StartElement(..) if !self.is_open => self.is_open = true,
             Event::StartElement(_, (ns, name), attributes) => {
-                let mut element = Element::new(name.as_str(), folded(ns.as_str()));
+                let mut element = Element::new(name.as_str(), normalize_ns(ns.as_str()));
                 for ((ns, name), value) in &attributes {
-                    let name = match folded(ns.as_str()) {
+                    let name = match normalize_ns(ns.as_str()) {
                         "" => name.to_string(),
                         ns::XML => format!("xml:{name}"),
                         ns => format!("{{{ns}}}{name}"),
@@ -104,7 +104,7 @@ impl RxmlResult {
             }
             Event::EndElement(_) => match (stack.pop(), stack.last_mut()) {
                 (Some(element), Some(parent)) => parent.nodes.push(Node::Element(element)),
-                (Some(element), None) => self.elements.push(normal(&element)),
+                (Some(element), None) => self.elements.push(normalize(&element)),
                 (None, _) => self.is_closed = true,
             },
         }
@@ -113,7 +113,7 @@ impl RxmlResult {
 
 /// Normalizes line endings ahead of parsing, as XML 1.0 §2.11 specifies. rxml does this during parsing instead, and
 /// fails on a carriage return in an attribute.
-fn with_normal_line_ends(bytes: &[u8]) -> Vec<u8> {
+fn normalize_line_endings(bytes: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes.len());
     for (at, &byte) in bytes.iter().enumerate() {
         match byte {
@@ -127,19 +127,19 @@ fn with_normal_line_ends(bytes: &[u8]) -> Vec<u8> {
 
 /// Strips leading input that is valid (XML 1.0 §2.8) but that rxml rejects: a byte order mark, or whitespace not
 /// followed by an XML declaration.
-fn without_lead(bytes: &[u8]) -> &[u8] {
+fn strip_preamble(bytes: &[u8]) -> &[u8] {
     let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let trimmed = bytes.trim_ascii_start();
     if trimmed.starts_with(b"<?") { bytes } else { trimmed }
 }
 
 /// Maps `jabber:server` to `jabber:client`, as the tokenizer does.
-fn folded(ns: &str) -> &str {
+fn normalize_ns(ns: &str) -> &str {
     if ns == ns::SERVER { ns::CLIENT } else { ns }
 }
 
 /// Returns a copy of the tree with attributes sorted and adjacent text nodes merged.
-fn normal(element: &Element) -> Element {
+fn normalize(element: &Element) -> Element {
     let mut out = Element::new(&element.name, &element.ns);
     out.attributes = element.attributes.clone();
     out.attributes.sort_unstable();
@@ -148,7 +148,7 @@ fn normal(element: &Element) -> Element {
             (Node::Text(text), _) if text.is_empty() => {}
             (Node::Text(text), Some(Node::Text(before))) => before.push_str(text),
             (Node::Text(_), _) => out.nodes.push(node.clone()),
-            (Node::Element(child), _) => out.nodes.push(Node::Element(normal(child))),
+            (Node::Element(child), _) => out.nodes.push(Node::Element(normalize(child))),
         }
     }
     out
@@ -160,19 +160,19 @@ pub(crate) fn check(bytes: &[u8]) {
     let ours = run_tokenizer(bytes, bytes.len());
     check_chunks(bytes, &ours);
 
-    let theirs = run_rxml(&with_normal_line_ends(without_lead(bytes)));
+    let theirs = run_rxml(&normalize_line_endings(strip_preamble(bytes)));
     let elements = ours
         .frames
         .iter()
         .filter(|frame| !matches!(frame, Frame::Open(_) | Frame::Close));
-    let mut understood = 0;
+    let mut matched = 0;
     for (at, frame) in elements.enumerate() {
         let element = theirs
             .elements
             .get(at)
             .unwrap_or_else(|| panic!("only the tokenizer accepts {frame:?}"));
         check_frame(frame, element);
-        understood += 1;
+        matched += 1;
     }
 
     assert!(
@@ -181,18 +181,18 @@ pub(crate) fn check(bytes: &[u8]) {
     );
     if ours.error.is_none() && !ours.is_partial {
         assert!(
-            !theirs.is_refused,
-            "only the tokenizer accepts the input after {understood} elements"
+            !theirs.is_rejected,
+            "only the tokenizer accepts the input after {matched} elements"
         );
-        assert_eq!(theirs.elements.len(), understood, "only rxml accepts an element");
+        assert_eq!(theirs.elements.len(), matched, "only rxml accepts an element");
     }
     // Errors before the header are exempt, because there the tokenizer fails on the first byte that cannot start a
     // header.
     if ours.error == Some(StreamCondition::NotWellFormed) && !ours.frames.is_empty() && !ours.is_repeated_attribute {
         // rxml may still be waiting for the end of a construct that can never become valid.
         assert!(
-            theirs.is_refused || theirs.elements.len() <= understood,
-            "only rxml accepts the input after {understood} elements"
+            theirs.is_rejected || theirs.elements.len() <= matched,
+            "only rxml accepts the input after {matched} elements"
         );
     }
 }
@@ -213,7 +213,7 @@ fn check_chunks(bytes: &[u8], whole: &TokenizerResult) {
 fn check_frame(frame: &Frame, theirs: &Element) {
     match frame {
         Frame::Element(element) => {
-            assert_eq!(normal(element), *theirs);
+            assert_eq!(normalize(element), *theirs);
             assert_eq!(
                 protocol::stream::tree::parse(element.to_xml().as_bytes(), "").as_ref(),
                 Ok(element)
@@ -244,9 +244,12 @@ fn check_stanza(stanza: &Stanza, theirs: &Element) {
     let children: Vec<_> = stanza
         .children
         .iter()
-        .map(|child| normal(&child.to_element()))
+        .map(|child| normalize(&child.to_element()))
         .collect();
-    assert!(children.iter().eq(theirs.elements()), "children differ: {children:?} vs. {theirs:?}");
+    assert!(
+        children.iter().eq(theirs.elements()),
+        "children differ: {children:?} vs. {theirs:?}"
+    );
 }
 
 /// Asserts that both parsers agree on a serialized stanza, and that it round-trips byte for byte.
@@ -254,10 +257,10 @@ fn check_canonical(stanza: &Stanza) {
     let mut xml = b"<stream:stream xmlns='jabber:client' xmlns:stream='http://etherx.jabber.org/streams'>".to_vec();
     stanza.write(&mut xml);
     let theirs = run_rxml(&xml);
-    assert!(!theirs.is_refused, "rxml rejected {}", String::from_utf8_lossy(&xml));
-    assert_eq!(theirs.elements, [normal(&stanza.to_element())]);
-    let again = Stanza::parse(stanza.to_xml().as_bytes()).expect("serialized stanza should parse");
-    assert_eq!(again.to_xml(), stanza.to_xml());
+    assert!(!theirs.is_rejected, "rxml rejected {}", String::from_utf8_lossy(&xml));
+    assert_eq!(theirs.elements, [normalize(&stanza.to_element())]);
+    let reparsed = Stanza::parse(stanza.to_xml().as_bytes()).expect("serialized stanza should parse");
+    assert_eq!(reparsed.to_xml(), stanza.to_xml());
     for child in &stanza.children {
         assert_eq!(Child::from_element(&child.to_element()), *child);
         assert_eq!(Child::from_canonical(child.bytes().clone()), *child);

@@ -9,7 +9,7 @@ use protocol::{
 
 use super::{OPEN, describe, read, read_with};
 
-fn frames(inside: &str, expected: &[&str]) {
+fn assert_frames(inside: &str, expected: &[&str]) {
     for chunk in [1, 3, 1000] {
         let outcome = read([OPEN, inside].concat().as_bytes(), chunk, Limits::client());
         assert_eq!(outcome.error, None, "{inside}");
@@ -18,37 +18,37 @@ fn frames(inside: &str, expected: &[&str]) {
 }
 
 #[test]
-fn headers_are_parsed_and_normalised() {
-    frames(
+fn headers_are_parsed_and_normalized() {
+    assert_frames(
         "<message type='chat' xml:lang='en' id='a&amp;b' to='Romeo@EXAMPLE.org/It&apos;s' from='c'/>",
         &["<message from='c' to='romeo@example.org/It&apos;s' id='a&amp;b' type='chat' xml:lang='en'/>"],
     );
-    frames(
+    assert_frames(
         "<message type='unknown'/><message type='normal'/>",
         &["<message/>", "<message/>"],
     );
-    frames("<presence type='unavailable'/>", &["<presence type='unavailable'/>"]);
-    frames("<iq type='result' id='1'/>", &["<iq id='1' type='result'/>"]);
-    frames(
+    assert_frames("<presence type='unavailable'/>", &["<presence type='unavailable'/>"]);
+    assert_frames("<iq type='result' id='1'/>", &["<iq id='1' type='result'/>"]);
+    assert_frames(
         "<iq type='set' id='1'> <a xmlns='u'/>\n</iq>",
         &["<iq id='1' type='set'><a xmlns='u'/></iq>"],
     );
-    frames(
+    assert_frames(
         "<presence unknown='x' xml:space='preserve' xmlns:a='u' a:to='b'/>",
         &["<presence/>"],
     );
-    frames(
+    assert_frames(
         "<message xml:lang='de_AT'/><message xml:lang=''/>",
         &["<message/>", "<message/>"],
     );
-    frames(
+    assert_frames(
         "<message>\n <body>x</body> text <![CDATA[more]]>&lt;</message>",
         &["<message><body>x</body></message>"],
     );
 }
 
 #[test]
-fn invalid_headers_are_reported_and_the_stream_continues() {
+fn invalid_headers_are_reported_and_stream_continues() {
     let long = "x".repeat(1024);
     for (inside, expected) in [
         (
@@ -72,28 +72,28 @@ fn invalid_headers_are_reported_and_the_stream_continues() {
         ),
         (&format!("<message id='{long}'/>"), "policy-violation <message/>"),
     ] {
-        frames(&[inside, "<presence/>"].concat(), &[expected, "<presence/>"]);
+        assert_frames(&[inside, "<presence/>"].concat(), &[expected, "<presence/>"]);
     }
 }
 
 #[test]
 fn other_elements_become_trees() {
-    frames(
+    assert_frames(
         "<r xmlns='urn:xmpp:sm:3'/><a xmlns='urn:xmpp:sm:3' h='1'>x<![CDATA[y]]>&amp;z<b/></a>",
         &[
             "<r xmlns='urn:xmpp:sm:3'/>",
             "<a xmlns='urn:xmpp:sm:3' h='1'>xy&amp;z<b/></a>",
         ],
     );
-    frames("<message xmlns=''/>", &["<message xmlns=''/>"]);
-    frames(
+    assert_frames("<message xmlns=''/>", &["<message xmlns=''/>"]);
+    assert_frames(
         "<stream:error><a xmlns='u'/></stream:error>",
         &["<error xmlns='http://etherx.jabber.org/streams'><a xmlns='u'/></error>"],
     );
 }
 
 #[test]
-fn unknown_elements_in_the_content_namespace_end_the_stream() {
+fn unknown_element_in_content_namespace_closes_stream() {
     for (inside, condition) in [
         ("<pubsub/>", UnsupportedStanzaType),
         ("<Message/>", UnsupportedStanzaType),
@@ -108,7 +108,7 @@ fn unknown_elements_in_the_content_namespace_end_the_stream() {
 }
 
 #[test]
-fn both_content_namespaces_have_the_same_canonical_form() {
+fn content_namespaces_share_canonical_form() {
     let server = OPEN.replace("jabber:client", "jabber:server");
     for (inside, expected) in [
         ("<message><body>x</body></message>", "<message><body>x</body></message>"),
@@ -191,20 +191,20 @@ fn document_must_be_one_element() {
 }
 
 #[test]
-fn stored_stanzas_parse_to_the_same_stanza() {
+fn stored_stanzas_round_trip() {
     let xml =
         "<message from='a@b/c' to='d' id='1' type='chat' xml:lang='en'><body>x &amp; y</body><a xmlns='u'/></message>";
     let stanza = Stanza::parse(xml.as_bytes()).unwrap();
     assert_eq!(stanza.to_xml(), xml);
-    let mut alone = Vec::new();
-    stanza.write_standalone(&mut alone);
-    assert!(alone.starts_with(b"<message xmlns='jabber:client' from='a@b/c'"));
-    assert_eq!(Stanza::parse(&alone).unwrap().to_xml(), xml);
+    let mut standalone = Vec::new();
+    stanza.write_standalone(&mut standalone);
+    assert!(standalone.starts_with(b"<message xmlns='jabber:client' from='a@b/c'"));
+    assert_eq!(Stanza::parse(&standalone).unwrap().to_xml(), xml);
     assert_eq!(
         Stanza::from_element(&stanza.to_element()).unwrap().unwrap().to_xml(),
         xml
     );
-    for wrong in [
+    for invalid in [
         "",
         "<a/>",
         "<message xmlns='u'/>",
@@ -212,15 +212,15 @@ fn stored_stanzas_parse_to_the_same_stanza() {
         "<message/><message/>",
         "<iq type='get' id='1'/>",
     ] {
-        assert!(Stanza::parse(wrong.as_bytes()).is_err(), "{wrong}");
+        assert!(Stanza::parse(invalid.as_bytes()).is_err(), "{invalid}");
     }
     assert!(Stanza::from_element(&Element::new("message", "u")).is_none());
-    let wrong = Stanza::from_element(&Element::new("iq", ns::CLIENT).attr("type", "get")).unwrap();
-    assert_eq!(wrong.unwrap_err().stanza.to_xml(), "<iq type='get'/>");
+    let invalid = Stanza::from_element(&Element::new("iq", ns::CLIENT).attr("type", "get")).unwrap();
+    assert_eq!(invalid.unwrap_err().stanza.to_xml(), "<iq type='get'/>");
 }
 
 #[test]
-fn text_and_attributes_of_children_are_read_without_a_tree() {
+fn child_text_and_attributes_are_readable_without_tree() {
     let xml = "<message><body>a &lt;b&gt;&#13;</body><a xmlns='u&amp;v' id='x&quot;y'><b/>text</a><e/></message>";
     let stanza = Stanza::parse(xml.as_bytes()).unwrap();
     let children = &stanza.children;
@@ -238,7 +238,7 @@ fn text_and_attributes_of_children_are_read_without_a_tree() {
 }
 
 #[test]
-fn the_size_of_a_stanza_includes_long_headers_and_many_small_children() {
+fn stanza_size_counts_long_headers_and_many_small_children() {
     let size = |xml: String| Stanza::parse(xml.as_bytes()).unwrap().size();
     let long = "x".repeat(1000);
     assert!(size(format!("<message id='{long}'/>")) >= 1000);

@@ -21,12 +21,14 @@ fn main() {
 async fn measure() {
     println!(
         "{:>6.2} µs  SCRAM parsing and hashing only",
-        micros(scram_only())
+        micros(measure_scram_only())
     );
-    let folder = std::env::temp_dir().join(format!("login_cost-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).expect("failed to create the temporary directory");
-    let url = format!("sqlite:{}", folder.join("hearth.db").display());
-    let storage = Storage::open(&Options::new(url)).await.expect("failed to open the database");
+    let directory = std::env::temp_dir().join(format!("login_cost-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).expect("failed to create the temporary directory");
+    let url = format!("sqlite:{}", directory.join("hearth.db").display());
+    let storage = Storage::open(&Options::new(url))
+        .await
+        .expect("failed to open the database");
     let settings = Settings {
         iterations: 1,
         failures_per_address: u32::MAX,
@@ -45,9 +47,13 @@ async fn measure() {
     )
     .await;
     let authenticator = authenticator.expect("failed to create the authenticator");
-    let host = storage.hosts().add("example.org").await.expect("failed to add the host");
+    let host = storage
+        .hosts()
+        .add("example.org")
+        .await
+        .expect("failed to add the host");
     let credentials = authenticator
-        .make_credentials("pencil")
+        .derive_credentials("pencil")
         .await
         .expect("failed to derive credentials");
     for user in 0..1_000 {
@@ -55,16 +61,18 @@ async fn measure() {
             .accounts()
             .create(host, &format!("user{user}"), &credentials)
             .await;
-        created.expect("failed to create an account").expect("account already exists");
+        created
+            .expect("failed to create an account")
+            .expect("account already exists");
     }
     for round in 1..=3 {
         println!("round {round}");
         println!(
             "{:>6.2} µs  to read an account with its keys",
-            micros(reads(&storage, host).await)
+            micros(measure_reads(&storage, host).await)
         );
         for (prefix, label) in [("user", "existing account"), ("nobody", "nonexistent account")] {
-            let [first, last] = logins(&authenticator, prefix).await.map(micros);
+            let [first, last] = measure_logins(&authenticator, prefix).await.map(micros);
             println!(
                 "{:>6.2} µs  {label}: {first:.2} for the first message, {last:.2} for the last",
                 first + last
@@ -72,15 +80,16 @@ async fn measure() {
         }
     }
     storage.close().await.expect("failed to close the database");
-    std::fs::remove_dir_all(&folder).expect("failed to remove the temporary directory");
+    std::fs::remove_dir_all(&directory).expect("failed to remove the temporary directory");
 }
 
 fn client(user: &str) -> Client {
-    Client::new(Hash::Sha256, user, "fyko+d2lbbFgONRv9qkxdawL").bound(ChannelBinding::TlsExporter, &EXPORTER)
+    Client::new(Hash::Sha256, user, "fyko+d2lbbFgONRv9qkxdawL")
+        .with_channel_binding(ChannelBinding::TlsExporter, &EXPORTER)
 }
 
 /// Measures the CPU time of `LOGINS` account lookups.
-async fn reads(storage: &Storage, host: HostId) -> Duration {
+async fn measure_reads(storage: &Storage, host: HostId) -> Duration {
     let names: Vec<_> = (0..LOGINS).map(|login| format!("user{}", login % 1_000)).collect();
     let start = cpu_time();
     for name in &names {
@@ -91,7 +100,7 @@ async fn reads(storage: &Storage, host: HostId) -> Duration {
 }
 
 /// Measures the CPU time spent on client-first and client-final messages in `LOGINS` logins across 1,000 usernames.
-async fn logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
+async fn measure_logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
     let connection = ConnectionInfo {
         host: "example.org".to_owned(),
         encrypted: true,
@@ -120,14 +129,14 @@ async fn logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
         challenges.push((challenge, exchange));
     }
     let first_messages = cpu_time() - start;
-    let answers: Vec<(String, Box<Exchange>)> = clients
+    let responses: Vec<(String, Box<Exchange>)> = clients
         .iter()
         .zip(challenges)
         .map(|(client, (challenge, exchange))| {
             let challenge = String::from_utf8(challenge).expect("challenges are ASCII");
             (
                 client
-                    .answer(&challenge, "pencil")
+                    .respond(&challenge, "pencil")
                     .expect("the challenge is well-formed")
                     .0,
                 exchange,
@@ -135,14 +144,14 @@ async fn logins(authenticator: &Authenticator, prefix: &str) -> [Duration; 2] {
         })
         .collect();
     let start = cpu_time();
-    for (answer, exchange) in answers {
-        drop(exchange.respond(answer.as_bytes()).await);
+    for (response, exchange) in responses {
+        drop(exchange.respond(response.as_bytes()).await);
     }
     [first_messages, cpu_time() - start]
 }
 
 /// Measures the CPU time of SCRAM parsing and hashing, excluding the database, settings and lockout tracking.
-fn scram_only() -> Duration {
+fn measure_scram_only() -> Duration {
     let derived = DerivedKeys::from_password(Hash::Sha256, "pencil", &[1; 16], 1);
     let keys = Keys {
         salt: &[1; 16],
@@ -154,7 +163,7 @@ fn scram_only() -> Duration {
         tls_exporter: Some(&EXPORTER),
         tls_server_end_point: None,
     };
-    let terms = ChannelContext {
+    let context = ChannelContext {
         plus: true,
         plus_offered: true,
         channel,
@@ -162,16 +171,16 @@ fn scram_only() -> Duration {
     let client = client("user");
     let first = client.first();
     let challenge = || {
-        let first = ClientFirst::parse(first.as_bytes(), terms).expect("the client-first message is well-formed");
+        let first = ClientFirst::parse(first.as_bytes(), context).expect("the client-first message is well-formed");
         first.challenge(Hash::Sha256, &keys, "3rfcNHYJY1ZVvWVs7j012345", "")
     };
-    let (answer, _) = client
-        .answer(&challenge().0, "pencil")
+    let (response, _) = client
+        .respond(&challenge().0, "pencil")
         .expect("the challenge is well-formed");
     let start = cpu_time();
     for _ in 0..LOGINS {
         let (_, exchange) = challenge();
-        exchange.finish(answer.as_bytes()).expect("the password is correct");
+        exchange.finish(response.as_bytes()).expect("the password is correct");
     }
     cpu_time() - start
 }

@@ -43,7 +43,7 @@ impl Exchange {
     ) -> Result<(AccountLookup, Vec<Token>), Failure> {
         let host = &self.connection.host;
         let mut jid = Jid::from_parts(Some(username), host, None);
-        if jid.is_err() && self.inner.source_needs(host).is_some() {
+        if jid.is_err() && self.inner.backend_requirements(host).is_some() {
             // Users type their backend username unescaped, for example `o'brien`.
             let without_host = username.strip_suffix(host).and_then(|name| name.strip_suffix('@'));
             jid = Jid::from_parts(Some(&escaping::escape(without_host.unwrap_or(username))), host, None);
@@ -106,7 +106,7 @@ impl Exchange {
         self.inner.lockout.record_success(self.attempt(lookup), now);
 
         if is_locked {
-            let (reason, text) = if found.login.lock.as_ref().is_some_and(Lock::is_until_approval) {
+            let (reason, text) = if found.login.lock.as_ref().is_some_and(Lock::is_pending_approval) {
                 let text = "this account is waiting for approval by an administrator; try again later";
                 (LoginFailure::NotApproved, text)
             } else {
@@ -117,10 +117,10 @@ impl Exchange {
         }
         // Removing a backend must not restore access for users it had deprovisioned.
         let link = &found.login.link;
-        if link.left_at.is_some() && self.inner.source_of(&self.connection.host, link).is_none() {
-            return Err(self.not_in_source(lookup, LoginFailure::NotInSource));
+        if link.left_at.is_some() && self.inner.backend_of(&self.connection.host, link).is_none() {
+            return Err(self.inactive_in_backend(lookup, LoginFailure::NotInBackend));
         }
-        if authzid.is_some_and(|authzid| !is_same(authzid, &found.jid)) {
+        if authzid.is_some_and(|authzid| !authzid_matches(authzid, &found.jid)) {
             return Err(Failure::new(
                 FailureCondition::InvalidAuthzid,
                 "you cannot log in on behalf of another account",
@@ -135,12 +135,12 @@ impl Exchange {
             jid: found.jid,
             credentials_version: found.login.credentials_version,
             revocations_version: found.login.revocations_version,
-            young_until: found.login.young_until,
+            new_until: found.login.young_until,
             mechanism: self.mechanism,
             device: None,
             additional_data: None,
             upgrades: Vec::new(),
-            proven: None,
+            verified_key: None,
             used_token: None,
             is_self_test: false,
         })
@@ -155,12 +155,12 @@ impl Authenticated {
             jid,
             credentials_version: 0,
             revocations_version: 0,
-            young_until: None,
+            new_until: None,
             mechanism: Mechanism::Anonymous,
             device: None,
             additional_data: None,
             upgrades: Vec::new(),
-            proven: None,
+            verified_key: None,
             used_token: None,
             is_self_test: false,
         }
@@ -168,6 +168,6 @@ impl Authenticated {
 }
 
 /// RFC 6120 §6.3.8: the authorization identity is a bare JID, compared after preparation.
-fn is_same(authzid: &str, jid: &Jid) -> bool {
+fn authzid_matches(authzid: &str, jid: &Jid) -> bool {
     authzid.parse::<Jid>().is_ok_and(|authzid| authzid == *jid)
 }

@@ -19,10 +19,10 @@ use crate::fake_credentials::FakeCredentials;
 use crate::guess_limits::GuessSlots;
 use crate::key_derivation::KeyDerivationPool;
 use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSource};
-use crate::refusal_time::RefusalTime;
+use crate::rejection_delay::RejectionDelay;
 use crate::token::{TokenPepper, TokenUse};
 use crate::{
-    Authenticated, ConnectionInfo, PasswordRules, Random, Settings, SharedFailures, Sources, Step, Upgrade,
+    AuthBackends, Authenticated, ConnectionInfo, PasswordRules, Random, Settings, SharedFailures, Step, Upgrade,
     certificate, random,
 };
 
@@ -54,9 +54,9 @@ pub(crate) struct Inner {
     pub(crate) allowed_networks: ArcSwap<AllowedNetworks>,
     disabled_hosts: RwLock<HashSet<String>>,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
-    pub(crate) sources: OnceLock<Arc<dyn Sources>>,
+    pub(crate) backends: OnceLock<Arc<dyn AuthBackends>>,
     pub(crate) screening: OnceLock<Arc<dyn crate::Screening>>,
-    pub(crate) refusal_time: RefusalTime,
+    pub(crate) rejection_delay: RejectionDelay,
     /// Host IDs by domain. IDs never change, so the cache is only replaced when hosts are added or deleted.
     hosts: RwLock<HashMap<String, HostId>>,
 }
@@ -89,9 +89,9 @@ impl Authenticator {
             random,
             lockout: Lockout::new(secret.clone()),
             failure_reports: Batcher::new(&failure_report::UNWRITTEN, failure_report::UNWRITTEN_MAX),
-            sources: OnceLock::new(),
+            backends: OnceLock::new(),
             screening: OnceLock::new(),
-            refusal_time: RefusalTime::default(),
+            rejection_delay: RejectionDelay::default(),
             fake_credentials: FakeCredentials::new(secret),
             iterations_changed: Notify::new(),
             token_secret,
@@ -168,8 +168,8 @@ impl Authenticator {
 
     /// Clears this node's failed login counts for `address` (for IPv6, its /64), or all of them if it is `None`.
     /// Cluster-wide counts are unaffected.
-    pub fn forget_failures(&self, address: Option<IpAddr>) {
-        self.inner.lockout.forget(address);
+    pub fn clear_failures(&self, address: Option<IpAddr>) {
+        self.inner.lockout.clear(address);
     }
 
     /// Returns the mechanisms to advertise in `<mechanisms/>` (RFC 6120 §6.4.1) and `<authentication/>` (XEP-0388
@@ -195,7 +195,11 @@ impl Authenticator {
     /// verifies the host's passwords.
     #[must_use]
     pub fn offered_upgrades(&self, host: &str) -> &'static [Upgrade] {
-        match self.inner.source_needs(host).filter(|needs| needs.sees_passwords) {
+        match self
+            .inner
+            .backend_requirements(host)
+            .filter(|requirements| requirements.needs_plaintext)
+        {
             Some(_) => &[],
             None => &Upgrade::ALL,
         }
@@ -282,13 +286,13 @@ impl Authenticator {
 
     /// Counts a rejected registration (XEP-0077) against the IP address like a wrong password, because the response may
     /// reveal that a name is taken.
-    pub(crate) fn count_refused_registration(&self, host: &str, username: &str, address: IpAddr) {
+    pub(crate) fn count_rejected_registration(&self, host: &str, username: &str, address: IpAddr) {
         self.count_guess(LoginKind::Xmpp, address, host, &format!("{username}\0registration"));
     }
 
     /// Rate-limits log lines about over-quota registrations from `address`. Returns `true` if this one should be
     /// logged.
-    pub(crate) fn mark_refusal_logged(&self, address: IpAddr) -> bool {
+    pub(crate) fn mark_rejection_logged(&self, address: IpAddr) -> bool {
         let attempt = Attempt {
             source: LoginSource::new(LoginKind::Xmpp, address),
             target: self.inner.lockout.target("", "\0registration"),
@@ -370,19 +374,19 @@ impl Inner {
     fn offered(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
         let settings = self.settings.load();
         let can_bind = !connection.channel_binding_types().is_empty();
-        let sources = self.source_needs(&connection.host);
-        let needs = sources.unwrap_or_default();
-        let has_old_keys = settings.scram_sha_1_hosts.contains(&connection.host);
+        let backends = self.backend_requirements(&connection.host);
+        let requirements = backends.unwrap_or_default();
+        let is_sha_1_only = settings.scram_sha_1_hosts.contains(&connection.host);
         let has_keys = |hash| match hash {
-            Hash::Sha1 => settings.scram_sha_1 || has_old_keys,
-            Hash::Sha256 => !has_old_keys,
+            Hash::Sha1 => settings.scram_sha_1 || is_sha_1_only,
+            Hash::Sha256 => !is_sha_1_only,
         };
         let is_offered = |mechanism: &Mechanism| match *mechanism {
             // A backend may need the plaintext password, which only PLAIN sends, and clients prefer SCRAM if offered.
-            Mechanism::Scram { hash, plus } => !needs.sees_passwords && has_keys(hash) && (!plus || can_bind),
+            Mechanism::Scram { hash, plus } => !requirements.needs_plaintext && has_keys(hash) && (!plus || can_bind),
             Mechanism::External => settings.external && !certificate::accounts(connection, &settings).is_empty(),
-            Mechanism::Plain => (settings.plain || sources.is_some()) && connection.encrypted,
-            Mechanism::OAuthBearer => needs.takes_tokens && connection.encrypted,
+            Mechanism::Plain => (settings.plain || backends.is_some()) && connection.encrypted,
+            Mechanism::OAuthBearer => requirements.accepts_tokens && connection.encrypted,
             Mechanism::Anonymous => settings.anonymous_hosts.contains(&connection.host),
             Mechanism::HashedToken(_) => false,
         };

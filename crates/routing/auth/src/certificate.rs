@@ -10,12 +10,12 @@ use crate::{ConnectionInfo, Settings};
 /// common name is never used, because the CA has not verified it as a JID.
 pub(crate) fn accounts(connection: &ConnectionInfo, settings: &Settings) -> Vec<Jid> {
     if !connection.encrypted {
-    return Vec::new();
+        return Vec::new();
     }
     let Some(certificate) = &connection.client_certificate else {
         return Vec::new();
     };
-    let own = certificate
+    let embedded = certificate
         .xmpp_addresses
         .iter()
         .filter_map(|address| address.parse().ok());
@@ -23,7 +23,7 @@ pub(crate) fn accounts(connection: &ConnectionInfo, settings: &Settings) -> Vec<
     let mapped = mapped
         .filter(|entry| entry.fingerprint == certificate.fingerprint)
         .map(|entry| entry.account.clone());
-    let mut accounts: Vec<Jid> = own
+    let mut accounts: Vec<Jid> = embedded
         .chain(mapped)
         .filter(|jid| is_account_at(jid, &connection.host))
         .collect();

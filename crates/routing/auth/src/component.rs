@@ -11,7 +11,7 @@ impl Authenticator {
     /// Returns `false` if that IP address has made too many attempts, in which case the caller must reject even a
     /// correct handshake.
     #[crate::boxed]
-    pub async fn admit_component(&self, domain: &str, peer: SocketAddr, is_right: bool) -> bool {
+    pub async fn admit_component(&self, domain: &str, peer: SocketAddr, is_correct: bool) -> bool {
         let (inner, settings) = (&self.inner, self.settings());
         let (lockout, now) = (&inner.lockout, || inner.clock.now());
         let attempt = Attempt {
@@ -26,7 +26,7 @@ impl Authenticator {
         if lockout.is_blocked(attempt, now(), &settings) {
             return false;
         }
-        if is_right {
+        if is_correct {
             lockout.record_success(attempt, now());
         } else {
             lockout.record_failure(attempt, None, Guess::Stream(peer), now(), &settings);

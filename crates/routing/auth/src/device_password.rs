@@ -28,12 +28,12 @@ impl DeviceSecret {
     #[must_use]
     pub fn new(random: &[u8; 32]) -> Self {
         // Replace `l` and `o`, which are easily mistaken for digits.
-        let letters = BASE32_NOPAD
+        let chars = BASE32_NOPAD
             .encode(random)
             .to_lowercase()
             .replace('l', "8")
             .replace('o', "9");
-        Self((0..GROUPS).fold(PREFIX.to_owned(), |text, group| text + "-" + &letters[4 * group..][..4]))
+        Self((0..GROUPS).fold(PREFIX.to_owned(), |text, group| text + "-" + &chars[4 * group..][..4]))
     }
 
     /// Parses `password`, returning `None` if it is not in device password format.
@@ -62,7 +62,7 @@ impl DeviceSecret {
         Sha256::digest(&self.0).into()
     }
 
-    pub(crate) fn is_for(&self, device: &DevicePassword) -> bool {
+    pub(crate) fn matches(&self, device: &DevicePassword) -> bool {
         self.hash().as_slice().ct_eq(&device.hash).into()
     }
 }
@@ -78,7 +78,7 @@ impl Authenticator {
     pub async fn add_device_password(
         &self,
         account: &Account,
-        source: &str,
+        backend: &str,
         name: &str,
         secret: &DeviceSecret,
         expires_at: Option<Timestamp>,
@@ -88,18 +88,18 @@ impl Authenticator {
         if expires_at.is_none() {
             let others = devices.passwords(account.id).await?;
             let own = self.inner.storage.accounts().credentials(account.id).await?;
-            let like = own
+            let template = own
                 .iter()
                 .chain(others.iter().map(|other| &other.credentials))
                 .find(|keys| !keys.is_empty());
-            let made = self.inner.make_credentials(secret.reveal(), like).await;
-            credentials = made.map_err(|_| PasswordError::Busy)?;
+            let derived = self.inner.derive_credentials(secret.reveal(), template).await;
+            credentials = derived.map_err(|_| PasswordError::Busy)?;
         }
         let password = DevicePassword {
             client: secret.client(),
             hash: secret.hash().to_vec(),
             credentials,
-            source: source.to_owned(),
+            backend: backend.to_owned(),
             expires_at,
         };
         let is_added = devices
@@ -130,7 +130,8 @@ impl Exchange {
         let read = within_login_timeout(self.inner.storage.devices().passwords(found.login.account));
         let mut devices = read.await.map_err(|error| unavailable(&error))?;
         devices.retain(|device| {
-            device.source == DevicePassword::OWN_SOURCE || self.inner.has_source(&self.connection.host, &device.source)
+            device.backend == DevicePassword::NO_BACKEND
+                || self.inner.has_backend(&self.connection.host, &device.backend)
         });
         Ok(devices)
     }
@@ -142,7 +143,7 @@ impl Exchange {
         device: DevicePassword,
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
-        self.require_in_source(lookup).await?;
+        self.require_active_in_backend(lookup).await?;
         // If another backend has just adopted the account, these credentials are stale and resource binding will fail.
         let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
         Ok(Authenticated {

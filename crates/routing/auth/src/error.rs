@@ -8,13 +8,13 @@ use storage::StorageError;
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PasswordError {
     /// The string is not a valid password.
-    Bad(#[from] BadPassword),
+    Invalid(#[from] BadPassword),
     /// The password is shorter than the given number of characters.
     TooShort(usize),
     /// The password is on the blocklist.
     Common,
     /// The password matches the account name.
-    Name,
+    SameAsName,
     /// The key derivation queue is full. The caller may retry later.
     Busy,
     /// The account does not exist, or was deleted.
@@ -22,7 +22,7 @@ pub enum PasswordError {
     /// The password was changed after the client logged in.
     OutdatedLogin,
     /// The password is managed by the named authentication backend.
-    InSource(String),
+    ManagedByBackend(String),
     /// The database failed.
     Storage(#[from] StorageError),
 }
@@ -30,16 +30,16 @@ pub enum PasswordError {
 impl Translatable for PasswordError {
     fn text(&self) -> Text {
         match self {
-            Self::Bad(error) => error.text(),
+            Self::Invalid(error) => error.text(),
             Self::TooShort(min) => text!("the password is too short: it needs at least {min} characters"),
             Self::Common => {
                 text!("this password is too common and easy to guess; choose another one")
             }
-            Self::Name => text!("the password must not be the same as the account name"),
+            Self::SameAsName => text!("the password must not be the same as the account name"),
             Self::Busy => text!("the server is busy checking other passwords; try again later"),
             Self::NoAccount => text!("account not found"),
             Self::OutdatedLogin => text!("the password has changed since you logged in; log in again"),
-            Self::InSource(source) => {
+            Self::ManagedByBackend(source) => {
                 text!("this account is managed by {source}; change its password there")
             }
             Self::Storage(error) => error.text(),

@@ -29,7 +29,7 @@ enum State {
     /// The SCRAM challenge was sent.
     Scram(Box<scram::Challenged>),
     /// An error challenge was sent. The exchange ends with this failure once the client responds.
-    Refused(Failure),
+    Rejected(Failure),
     Ended,
 }
 
@@ -37,7 +37,7 @@ enum State {
 pub(crate) enum Progress {
     Challenge(String, Box<scram::Challenged>),
     /// An error challenge, and the failure to send however the client responds.
-    Refusal(String, Failure),
+    ErrorChallenge(String, Failure),
     Done(Box<Authenticated>),
 }
 
@@ -67,8 +67,8 @@ impl Exchange {
                 self.state = State::Scram(challenged);
                 Step::Challenge(challenge.into_bytes(), self)
             }
-            Ok(Progress::Refusal(challenge, failure)) => {
-                self.state = State::Refused(failure);
+            Ok(Progress::ErrorChallenge(challenge, failure)) => {
+                self.state = State::Rejected(failure);
                 Step::Challenge(challenge.into_bytes(), self)
             }
             Ok(Progress::Done(authenticated)) => {
@@ -98,7 +98,7 @@ impl Exchange {
                 Mechanism::Anonymous => self.anonymous(message)?,
                 Mechanism::HashedToken(bound) => self.hashed_token(bound, token, message).await?,
             },
-            State::Refused(failure) => return Err(failure),
+            State::Rejected(failure) => return Err(failure),
             State::Ended => return Err(FailureCondition::MalformedRequest.into()),
         };
         Ok(Progress::Done(Box::new(done)))

@@ -14,8 +14,8 @@ impl Exchange {
         let username = jid.local().expect("certificate accounts always have a localpart");
         let lookup = self.look_up_account(username).await?;
         lookup.found.as_ref().ok_or(Failure::not_authorized())?;
-        let change = self.require_in_source(&lookup).await?;
-        let found = self.account_after(&lookup, change).await?;
+        let change = self.require_active_in_backend(&lookup).await?;
+        let found = self.reload_if_changed(&lookup, change).await?;
         self.authorize(&lookup, found, None)
     }
 }
@@ -25,11 +25,15 @@ fn choose_account(mut accounts: Vec<Jid>, authzid: Option<&str>) -> Result<Jid, 
     let invalid = |text| Failure::new(FailureCondition::InvalidAuthzid, text);
     let Some(authzid) = authzid else {
         if accounts.len() != 1 {
-        return Err(invalid("the certificate names multiple accounts; specify which one to use"));
+            return Err(invalid(
+                "the certificate names multiple accounts; specify which one to use",
+            ));
         }
         return Ok(accounts.remove(0));
     };
-    let authzid: Jid = authzid.parse().map_err(|_| invalid("the authorization identity is not a valid JID"))?;
+    let authzid: Jid = authzid
+        .parse()
+        .map_err(|_| invalid("the authorization identity is not a valid JID"))?;
     accounts
         .into_iter()
         .find(|jid| *jid == authzid)

@@ -27,7 +27,7 @@ pub(crate) const UNWRITTEN: Limit = Limit {
     subject: "Failed logins queued for storage",
     unit: Unit::Count,
     bounds: &[("node", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "Further failures are logged but not stored.",
+    when_exceeded: "Further failures are logged but not stored.",
 };
 
 impl Exchange {
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_written_for_a_limited_number_of_accounts_with_their_count() {
+    fn batch_coalesces_failures_and_caps_accounts() {
         let accounts = (0..1000).chain([0]).map(AccountId::new);
         let failures = by_account(accounts.zip((0..).map(login)).collect());
         assert_eq!(failures.len(), ACCOUNTS_MAX);

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_salts_have_the_length_of_real_ones() {
+    fn fake_keys_and_salts_have_realistic_lengths() {
         let fake = fake(&[]);
         for hash in [Hash::Sha1, Hash::Sha256] {
             for salt_bytes in [1, 16, 24, 32, 33, 36, 1024] {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn salts_like_those_of_prosody_are_uuids() {
+    fn prosody_style_salts_are_uuids() {
         let keys = fake(&[]).keys(Hash::Sha1, HOST, "romeo", shape(10_000, UUID_BYTES));
         let salt = String::from_utf8(keys.salt).expect("UUIDs are ASCII");
         let lengths: Vec<_> = salt.split('-').map(str::len).collect();
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_accounts_have_the_shapes_of_the_hosts_accounts_in_the_same_proportions() {
+    fn fake_shapes_follow_host_distribution() {
         let (old, imported) = (shape(4096, SALT_BYTES), shape(10_000, UUID_BYTES));
         for (counts, expected) in [
             (vec![], vec![]),
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn new_accounts_seldom_change_the_shapes_of_a_missing_one() {
+    fn adding_accounts_rarely_changes_fake_shapes() {
         let (old, imported) = (shape(4096, SALT_BYTES), shape(10_000, UUID_BYTES));
         let counts = |more: u64| [count(Some(old), Some(old), 600 + more), count(Some(imported), None, 70)];
         let before = chosen(&fake(&counts(0)), NEW);
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn some_missing_accounts_look_like_new_ones_as_soon_as_the_setting_changes() {
+    fn some_fake_shapes_adopt_new_iteration_count_immediately() {
         let stronger = shape(20_000, SALT_BYTES);
         let fake = fake(&[count(Some(NEW), Some(NEW), 1 << 20)]);
         let (before, after) = (chosen(&fake, NEW), chosen(&fake, stronger));

@@ -15,7 +15,7 @@ use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource, is_e
 use crate::scram::keys_for;
 
 /// How long after its creation an imported or backend-provisioned account can still count as migrating.
-const MOVING_IN_TIME: Duration = storage::days(30);
+const MIGRATION_PERIOD: Duration = storage::days(30);
 
 /// Maximum concurrent password checks per account and IP address.
 const CONCURRENT_MAX: usize = 4;
@@ -27,7 +27,7 @@ pub(crate) const CONCURRENT_GUESSES: Limit = Limit {
     subject: "Concurrent password checks",
     unit: Unit::Count,
     bounds: &[("account, from one IP address", Bound::Fixed(CONCURRENT_MAX))],
-    excess: "Further checks wait, and are rejected if the wrong password limit is reached in the meantime.",
+    when_exceeded: "Further checks wait, and are rejected if the wrong password limit is reached in the meantime.",
 };
 
 pub(crate) const FIRST_LOGINS: Limit = Limit {
@@ -35,7 +35,7 @@ pub(crate) const FIRST_LOGINS: Limit = Limit {
     subject: "Concurrent password checks for accounts with no previous login from the IP address",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Property("lockout.failures_per_ip"))],
-    excess: "Further checks wait, and are rejected if the IP address is blocked in the meantime.",
+    when_exceeded: "Further checks wait, and are rejected if the IP address is blocked in the meantime.",
 };
 
 /// Bounds in-flight password checks. The lockout only counts completed checks, so concurrent guesses could otherwise
@@ -59,27 +59,27 @@ impl Exchange {
     pub(crate) async fn reserve_guess(&self, lookup: &AccountLookup) -> Result<Permit<Attempt>, Failure> {
         let inner = &self.inner;
         let attempt = self.attempt(lookup);
-        let left = || {
+        let guesses_left = || {
             inner
                 .lockout
                 .guesses_left(attempt, inner.clock.now(), &inner.settings.load()) as usize
         };
-        let was_over_limit = left() == 0;
+        let was_over_limit = guesses_left() == 0;
         self.wait_for_turn(lookup).await?;
 
         let reserve = async {
             let slot = inner.guess_slots.accounts.take(attempt, 1).await;
-            if left() >= CONCURRENT_MAX {
+            if guesses_left() >= CONCURRENT_MAX {
                 return slot;
             }
             // Near the limit, take every slot so that guesses are serialized.
             drop(slot);
             inner.guess_slots.accounts.take(attempt, CONCURRENT_MAX).await
         };
-        let slot = timeout(SLOT_TIMEOUT, reserve).await.map_err(|_| too_many_tries())?;
-        if left() == 0 && !was_over_limit {
-            GUESSES.count_refusal();
-            return Err(too_many_tries());
+        let slot = timeout(SLOT_TIMEOUT, reserve).await.map_err(|_| too_many_attempts())?;
+        if guesses_left() == 0 && !was_over_limit {
+            GUESSES.count_rejection();
+            return Err(too_many_attempts());
         }
         self.check_block(lookup)?;
         Ok(slot)
@@ -109,7 +109,7 @@ impl Exchange {
         let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         if self.inner.lockout.is_blocked(self.attempt(lookup), now, &settings) {
             self.report(lookup, LoginFailure::Blocked);
-            FAILED_ACCOUNTS.count_refusal();
+            FAILED_ACCOUNTS.count_rejection();
             Err(address_blocked())
         } else {
             Ok(())
@@ -123,9 +123,9 @@ impl Exchange {
             .inner
             .lockout
             .reserve_turn(self.attempt(lookup), now, &self.inner.settings.load());
-        let delay = turn.ok_or_else(too_many_tries)?;
+        let delay = turn.ok_or_else(too_many_attempts)?;
         if !delay.is_zero() {
-            GUESSES.count_refusal();
+            GUESSES.count_rejection();
             tokio::time::sleep(delay).await;
         }
         Ok(())
@@ -134,21 +134,21 @@ impl Exchange {
     /// Records a wrong password. The returned failure is the same for every cause, so it reveals nothing to an
     /// attacker.
     pub(crate) fn fail(&self, lookup: &AccountLookup, guess: Guess<'_>) -> Failure {
-        self.fail_because(lookup, guess, self.reason(lookup))
+        self.fail_with_reason(lookup, guess, self.reason(lookup))
     }
 
     /// Like `fail`, but with an explicit reason to show to administrators.
-    pub(crate) fn fail_because(&self, lookup: &AccountLookup, guess: Guess<'_>, reason: LoginFailure) -> Failure {
+    pub(crate) fn fail_with_reason(&self, lookup: &AccountLookup, guess: Guess<'_>, reason: LoginFailure) -> Failure {
         let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
         self.report(lookup, reason);
         let (attempt, address) = (self.attempt(lookup), self.connection.address);
         let account = lookup.found.as_ref().map(|found| found.login.account);
         let is_blocked = self.inner.lockout.is_address_blocked(attempt.source, now, &settings);
-        let is_moving_in = match &lookup.found {
+        let is_migrating = match &lookup.found {
             Some(found) => found
                 .login
                 .moving_in_since
-                .is_some_and(|since| self.inner.clock.now() - MOVING_IN_TIME < since),
+                .is_some_and(|since| self.inner.clock.now() - MIGRATION_PERIOD < since),
             // The user exists in a backend, and their first successful login will create the account.
             None => reason == LoginFailure::WrongPassword,
         };
@@ -158,7 +158,7 @@ impl Exchange {
         if matches!(guess, Guess::Secret(_)) {
             lockout.charge_failure(attempt, now, &settings);
         }
-        let alarm = lockout.record_failed_login(attempt, (account, is_moving_in), guess, now, &settings);
+        let alarm = lockout.record_failed_login(attempt, (account, is_migrating), guess, now, &settings);
         if alarm.is_address_blocked {
             tracing::warn!(target: "auth", %address, "failed logins to too many accounts; IP address blocked temporarily");
             base::metrics::AUTH_ADDRESS_BLOCKS.increment();
@@ -195,7 +195,7 @@ impl Exchange {
 
     /// Identifies a guess by the client's socket address, for mechanisms that do not reveal the password. All such
     /// failures on one connection count once.
-    pub(crate) fn guess_of_stream(&self) -> Guess<'static> {
+    pub(crate) fn stream_guess(&self) -> Guess<'static> {
         Guess::Stream(SocketAddr::new(self.connection.address, self.connection.port))
     }
 
@@ -207,7 +207,7 @@ impl Exchange {
     }
 }
 
-fn too_many_tries() -> Failure {
+fn too_many_attempts() -> Failure {
     Failure::new(
         FailureCondition::TemporaryAuthFailure,
         "too many logins to this account at the same time; try again in a minute",

@@ -53,7 +53,7 @@ mod tests {
     use crate::SystemRandom;
 
     #[test]
-    fn only_texts_like_a_token_are_looked_up() {
+    fn only_well_formed_tokens_parse() {
         let token = InvitationToken::generate(&SystemRandom);
         assert_eq!(InvitationToken::parse(token.reveal()).as_ref(), Some(&token));
         assert_ne!(InvitationToken::generate(&SystemRandom), token);

@@ -10,22 +10,22 @@ use protocol::sasl::scram::{DerivedKeys, Hash};
 use tokio::sync::Semaphore;
 
 /// Minimum number of IP addresses needed to fill the queue.
-const SHARES: usize = 16;
+const QUOTA_DIVISOR: usize = 16;
 
 pub(crate) const QUEUE: Limit = Limit {
     name: "auth_password_queue",
     subject: "Passwords queued for hashing",
     unit: Unit::Count,
     bounds: &[("node", Bound::Property("sasl.password_queue"))],
-    excess: "The client is told to try again later.",
+    when_exceeded: "The client is told to try again later.",
 };
 
-pub(crate) const QUEUE_SHARE: Limit = Limit {
+pub(crate) const QUEUE_QUOTA: Limit = Limit {
     name: "auth_password_share",
     subject: "Passwords in the hashing queue from one IP address",
     unit: Unit::Count,
-    bounds: &[("IP address", Bound::PartOf("sasl.password_queue", SHARES))],
-    excess: "Further passwords wait outside the queue.",
+    bounds: &[("IP address", Bound::FractionOf("sasl.password_queue", QUOTA_DIVISOR))],
+    when_exceeded: "Further passwords wait outside the queue.",
 };
 
 /// Runs at most one key derivation per core, with a bounded queue, so that a flood of PLAIN logins only slows down
@@ -34,7 +34,7 @@ pub(crate) struct KeyDerivationPool {
     cores: Arc<Semaphore>,
     waiting: AtomicUsize,
     /// Per-IP quotas for queue slots.
-    shares: Budget<Option<IpAddr>>,
+    quotas: Budget<Option<IpAddr>>,
 }
 
 /// The queue is full.
@@ -54,7 +54,7 @@ impl KeyDerivationPool {
         Self {
             cores: Arc::new(Semaphore::new(cores)),
             waiting: AtomicUsize::new(0),
-            shares: Budget::new(&QUEUE_SHARE, UNLIMITED, 1),
+            quotas: Budget::new(&QUEUE_QUOTA, UNLIMITED, 1),
         }
     }
 
@@ -68,10 +68,10 @@ impl KeyDerivationPool {
         params: Vec<KeyDerivationParams>,
         queue: usize,
     ) -> Result<Vec<DerivedKeys>, Busy> {
-        self.shares.resize(UNLIMITED, queue.div_ceil(SHARES));
-        let _share = self.shares.take(base::limits::current_client(), 1).await;
+        self.quotas.resize(UNLIMITED, queue.div_ceil(QUOTA_DIVISOR));
+        let _quota = self.quotas.take(base::limits::current_client(), 1).await;
         let slot = QueueSlot::take(&self.waiting, queue + self.cores.available_permits());
-        let slot = slot.ok_or(Busy).inspect_err(|_| QUEUE.count_refusal())?;
+        let slot = slot.ok_or(Busy).inspect_err(|_| QUEUE.count_rejection())?;
         let core = Arc::clone(&self.cores).acquire_owned().await;
         let core = core.expect("the semaphore is never closed");
         drop(slot);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_queue_rejects_new_passwords_and_serves_the_waiting_ones() {
+    async fn full_queue_rejects_new_requests_and_serves_queued_ones() {
         const QUEUE: usize = 2;
         let pool = Arc::new(KeyDerivationPool::new());
         let cores = u32::try_from(pool.cores.available_permits()).expect("the core count fits in a u32");
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_core_stays_occupied_until_abandoned_work_has_ended() {
+    async fn core_stays_occupied_until_canceled_work_finishes() {
         let pool = KeyDerivationPool::new();
         let cores = pool.cores.available_permits();
         let mut abandoned = Box::pin(pool.derive("pencil", params(300_000), 1));

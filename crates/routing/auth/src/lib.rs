@@ -31,6 +31,7 @@ mod account_lookup;
 pub mod admission;
 mod anonymous;
 mod authenticator;
+mod backends;
 mod certificate;
 mod component;
 mod connection_info;
@@ -44,19 +45,18 @@ mod guess_limits;
 mod invitation;
 mod key_derivation;
 mod lockout;
-mod new_names;
 mod oauth_bearer;
 mod password_rules;
 mod passwords;
 mod plain;
 mod random;
-mod refusal_time;
 mod registration;
+mod rejection_delay;
+mod reserved_names;
 mod scram;
 mod screening;
 mod self_test;
 mod settings;
-mod sources;
 mod step;
 mod token;
 pub mod totp;
@@ -67,6 +67,7 @@ mod upgrade;
 use async_recursion::async_recursion as boxed;
 
 pub use authenticator::Authenticator;
+pub use backends::{AccountChange, AuthBackends, BackendRequirements, Decision, LoginCredential, backend_unavailable};
 pub use connection_info::{ClientIdentity, ConnectionInfo};
 pub use device_password::DeviceSecret;
 pub use error::PasswordError;
@@ -76,12 +77,11 @@ pub use lockout::{CountedLogin, LimitedSource, LoginKind, LoginSource, Outcome, 
 pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
-pub use screening::{LoginAttempt, Refusal, Screening};
+pub use screening::{LoginAttempt, PolicyRejection, Screening};
 pub use self_test::SELF_TEST_MECHANISM;
-pub use settings::{BadCertificateAccount, CertificateAccount, Settings};
-pub use sources::{AccountChange, Decision, Proof, SourceNeeds, Sources, no_source_answer};
+pub use settings::{CertificateAccount, InvalidCertificateAccount, Settings};
 pub use step::{Authenticated, Step};
-pub use token::{IssuedToken, PepperReply, TokenPepper, TokenRequest, TokenUse};
+pub use token::{IssuedToken, PepperFuture, TokenPepper, TokenRequest, TokenUse};
 pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
 
 use protocol::xep::Xep;
@@ -93,11 +93,11 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &guess_limits::CONCURRENT_GUESSES,
     &guess_limits::FIRST_LOGINS,
     &key_derivation::QUEUE,
-    &key_derivation::QUEUE_SHARE,
+    &key_derivation::QUEUE_QUOTA,
     &lockout::FAILED_ACCOUNTS,
     &lockout::GUESSES,
     &registration::REGISTRATIONS,
-    &registration::WAITING,
+    &registration::AWAITING_APPROVAL,
 ];
 
 /// Authentication XEPs implemented by this crate.

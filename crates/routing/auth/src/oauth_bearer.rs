@@ -7,15 +7,15 @@ use storage::LoginFailure;
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
 use crate::lockout::Guess;
-use crate::{Authenticated, Decision, Proof};
+use crate::{Authenticated, Decision, LoginCredential};
 
 impl Exchange {
     pub(crate) async fn oauth_bearer(&self, message: &[u8]) -> Result<Progress, Failure> {
         let message = oauth_bearer::Message::parse(message)?;
-        let (host, sources) = (&self.connection.host, self.inner.sources.get());
-        let sources = sources.ok_or(FailureCondition::InvalidMechanism)?;
+        let (host, backends) = (&self.connection.host, self.inner.backends.get());
+        let backends = backends.ok_or(FailureCondition::InvalidMechanism)?;
         let login = async {
-            let jid = sources.name_in_token(host, message.token)?;
+            let jid = backends.jid_from_token(host, message.token)?;
             let lookup = self.look_up_account(jid.local().unwrap_or_default()).await?;
             self.check_block(&lookup)?;
             // Email SASL libraries send the username without its domain.
@@ -27,7 +27,7 @@ impl Exchange {
             // Skip the error challenge so that the client keeps its token.
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Err(failure),
             // RFC 7628 §3.2.2: send the error as a challenge, and fail once the client responds.
-            Err(failure) => Ok(Progress::Refusal(sources.token_challenge(host), failure)),
+            Err(failure) => Ok(Progress::ErrorChallenge(backends.token_challenge(host), failure)),
         }
     }
 
@@ -39,20 +39,20 @@ impl Exchange {
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
         let _guess = self.reserve_guess(lookup).await?;
-        let decision = self.decide(lookup, Proof::Token(token)).await;
-        if decision == Decision::NoAnswer {
-            return Err(self.no_answer(lookup));
+        let decision = self.decide(lookup, LoginCredential::Token(token)).await;
+        if decision == Decision::Unavailable {
+            return Err(self.report_backend_unavailable(lookup));
         }
         self.check_block(lookup)?;
         let Decision::Accepted(change) = decision else {
-            let failure = self.fail_because(lookup, Guess::Secret(token), LoginFailure::BadToken);
+            let failure = self.fail_with_reason(lookup, Guess::Secret(token), LoginFailure::BadToken);
             return Err(if let Decision::BadToken(why) = decision {
                 why
             } else {
                 failure
             });
         };
-        let found = self.account_after(lookup, change).await?;
+        let found = self.reload_if_changed(lookup, change).await?;
         Ok(Authenticated {
             mechanism: Mechanism::OAuthBearer,
             ..self.authorize(lookup, found, authzid)?
@@ -61,7 +61,7 @@ impl Exchange {
 }
 
 /// Returns whether `password` is structured like a JWT (RFC 7519 §7.2).
-pub(crate) fn is_token(password: &str) -> bool {
+pub(crate) fn looks_like_jwt(password: &str) -> bool {
     let mut parts = password.split('.');
     let header = URL_SAFE_NO_PAD.decode(parts.next().unwrap_or_default());
     parts.count() == 2 && header.is_ok_and(|header| header.starts_with(b"{") && header.trim_ascii().ends_with(b"}"))

@@ -23,7 +23,7 @@ pub struct PasswordRules {
     #[property("passwords.blocklist", "Password blocklist", list = PASSWORDS)]
     #[effects(none)]
     #[default(COMMON.map(str::to_owned).into())]
-    pub refused: Vec<String>,
+    pub blocklist: Vec<String>,
 }
 
 /// The most common passwords that meet the default minimum length, which attackers try first.
@@ -75,7 +75,7 @@ const COMMON: [&str; 44] = [
 ];
 
 impl PasswordRules {
-    fn min_length_of_administrators(&self) -> usize {
+    fn effective_admin_min_length(&self) -> usize {
         self.min_length.max(self.admin_min_length)
     }
 
@@ -83,7 +83,7 @@ impl PasswordRules {
     /// leading and trailing digits and symbols.
     fn check(&self, name: &str, password: &str, is_administrator: bool) -> Result<(), PasswordError> {
         let min = if is_administrator {
-            self.min_length_of_administrators()
+            self.effective_admin_min_length()
         } else {
             self.min_length
         };
@@ -93,10 +93,10 @@ impl PasswordRules {
         let folded = password.to_lowercase();
         let word = folded.trim_matches(|character: char| !character.is_alphabetic());
         if word == name {
-            return Err(PasswordError::Name);
+            return Err(PasswordError::SameAsName);
         }
-        let is_refused = |text: &str| self.refused.iter().any(|entry| entry.to_lowercase() == text);
-        if is_refused(&folded) || is_administrator && is_refused(word) {
+        let is_blocklisted = |text: &str| self.blocklist.iter().any(|entry| entry.to_lowercase() == text);
+        if is_blocklisted(&folded) || is_administrator && is_blocklisted(word) {
             return Err(PasswordError::Common);
         }
         Ok(())
@@ -113,7 +113,7 @@ impl Authenticator {
     #[must_use]
     pub fn admin_password_min_length(&self) -> usize {
         match &*self.inner.password_rules.load() {
-            Some(rules) => rules.min_length_of_administrators(),
+            Some(rules) => rules.effective_admin_min_length(),
             None => 1,
         }
     }
@@ -139,13 +139,13 @@ const PASSWORDS: Check = Check {
 mod tests {
     use super::*;
 
-    fn refusal(password: &str, is_administrator: bool) -> String {
+    fn verdict(password: &str, is_administrator: bool) -> String {
         let checked = PasswordRules::default().check("juliet", password, is_administrator);
         checked.map_or_else(|error| error.to_string(), |()| "allowed".to_owned())
     }
 
     #[test]
-    fn short_and_common_passwords_are_refused() {
+    fn short_and_common_passwords_are_rejected() {
         const SHORT: &str = "the password is too short: it needs at least 8 characters";
         const SHORT_FOR_ADMINISTRATORS: &str = "the password is too short: it needs at least 12 characters";
         const COMMON: &str = "this password is too common and easy to guess; choose another one";
@@ -163,13 +163,13 @@ mod tests {
             // No alphabetic characters.
             ("7391-5528-0046", "allowed", "allowed"),
         ] {
-            assert_eq!(refusal(password, false), for_users, "{password:?}");
-            assert_eq!(refusal(password, true), for_administrators, "{password:?}");
+            assert_eq!(verdict(password, false), for_users, "{password:?}");
+            assert_eq!(verdict(password, true), for_administrators, "{password:?}");
         }
     }
 
     #[test]
-    fn administrators_never_get_a_weaker_rule_than_users() {
+    fn admin_minimum_is_never_below_user_minimum() {
         let rules = PasswordRules {
             min_length: 20,
             ..PasswordRules::default()

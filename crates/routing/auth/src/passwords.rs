@@ -21,24 +21,24 @@ impl Authenticator {
     /// # Errors
     /// Fails if the password is invalid or the key derivation queue is full.
     #[crate::boxed]
-    pub async fn make_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
+    pub async fn derive_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
         let password = saslprep(password)?;
         self.inner
-            .make_credentials(&password, None)
+            .derive_credentials(&password, None)
             .await
             .map_err(|Busy| PasswordError::Busy)
     }
 
-    /// Like [`Self::make_credentials`], but for an imported password, which may contain any characters.
+    /// Like [`Self::derive_credentials`], but for an imported password, which may contain any characters.
     ///
     /// # Errors
     /// Fails if the password is empty or too long, or the key derivation queue is full.
     #[crate::boxed]
     pub async fn import_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
-        let Some(password) = crate::plain::forms_of(password).into_iter().next() else {
-            return self.make_credentials(password).await;
+        let Some(password) = crate::plain::password_variants(password).into_iter().next() else {
+            return self.derive_credentials(password).await;
         };
-        let credentials = self.inner.make_credentials(&password, None).await;
+        let credentials = self.inner.derive_credentials(&password, None).await;
         credentials.map_err(|Busy| PasswordError::Busy)
     }
 
@@ -49,8 +49,8 @@ impl Authenticator {
     /// queue is full, or a database error occurs.
     #[crate::boxed]
     pub async fn change_password(&self, account: AccountId, password: &str) -> Result<(), PasswordError> {
-        self.require_own_password(account).await?;
-        let credentials = self.make_credentials(password).await?;
+        self.require_local_password(account).await?;
+        let credentials = self.derive_credentials(password).await?;
         let accounts = self.inner.storage.accounts();
         if !accounts.change_credentials(account, &credentials).await? {
             return Err(PasswordError::NoAccount);
@@ -72,8 +72,8 @@ impl Authenticator {
         password: &str,
     ) -> Result<bool, PasswordError> {
         let account = **grant;
-        self.require_own_password(account).await?;
-        let credentials = on_behalf_of(grant.address(), self.make_credentials(password)).await?;
+        self.require_local_password(account).await?;
+        let credentials = on_behalf_of(grant.address(), self.derive_credentials(password)).await?;
         let accounts = self.inner.storage.accounts();
         let changed = accounts.change_credentials_with_link(account, token_hash, &credentials);
         Ok(changed.await?)
@@ -93,8 +93,8 @@ impl Authenticator {
         device: &PushDevice<'_>,
         password: &str,
     ) -> Result<i64, PasswordError> {
-        self.require_own_password(account).await?;
-        let credentials = self.make_credentials(password).await?;
+        self.require_local_password(account).await?;
+        let credentials = self.derive_credentials(password).await?;
         let accounts = self.inner.storage.accounts();
         let changed = accounts.change_own_credentials(account, credentials_version, device, &credentials);
         changed.await?.ok_or(PasswordError::OutdatedLogin)
@@ -107,28 +107,29 @@ impl Inner {
     /// Upgrades are skipped during a database outage, because the failed write would evict the account from the cache
     /// that is serving its logins.
     pub(crate) fn due_upgrades(&self, credentials: &Credentials) -> Vec<Upgrade> {
-        if self.storage.is_away() {
+        if self.storage.is_unavailable() {
             return Vec::new();
         }
         Upgrade::due(credentials, &self.settings.load())
     }
 
     /// Derives SCRAM keys, reusing the salts and iteration counts from `template` if one is given.
-    pub(crate) async fn make_credentials(
+    pub(crate) async fn derive_credentials(
         &self,
         password: &str,
-        like: Option<&Credentials>,
+        template: Option<&Credentials>,
     ) -> Result<Credentials, Busy> {
         let settings = self.settings.load_full();
-        let shapes = [Hash::Sha1, Hash::Sha256].map(|hash| match like.and_then(|existing| keys_for(hash, existing)) {
-            Some(keys) => (hash, keys.salt.clone(), keys.iterations),
-            // XEP-0438 §3.2: each mechanism has its own salt.
-            None => (
-                hash,
-                random::bytes::<SALT_BYTES>(&*self.random).to_vec(),
-                settings.iterations,
-            ),
-        });
+        let shapes =
+            [Hash::Sha1, Hash::Sha256].map(|hash| match template.and_then(|existing| keys_for(hash, existing)) {
+                Some(keys) => (hash, keys.salt.clone(), keys.iterations),
+                // XEP-0438 §3.2: each mechanism has its own salt.
+                None => (
+                    hash,
+                    random::bytes::<SALT_BYTES>(&*self.random).to_vec(),
+                    settings.iterations,
+                ),
+            });
         let params = shapes
             .clone()
             .map(|(hash, salt, iterations)| KeyDerivationParams { hash, salt, iterations });
@@ -159,10 +160,10 @@ impl Exchange {
         let address = self.connection.address;
         tokio::spawn(async move {
             let password = saslprep(&password).unwrap_or(password.as_str().into());
-            let Ok(credentials) = on_behalf_of(address, inner.make_credentials(&password, None)).await else {
+            let Ok(credentials) = on_behalf_of(address, inner.derive_credentials(&password, None)).await else {
                 return;
             };
-            if inner.storage.is_away() {
+            if inner.storage.is_unavailable() {
                 return;
             }
             // This is a no-op if the password has changed in the meantime.

@@ -12,13 +12,13 @@ use crate::account_lookup::AccountLookup;
 use crate::exchange::Exchange;
 use crate::key_derivation::KeyDerivationParams;
 use crate::lockout::Guess;
-use crate::oauth_bearer::is_token;
-use crate::{Authenticated, Decision, DeviceSecret, LoginKind, Proof, scram};
+use crate::oauth_bearer::looks_like_jwt;
+use crate::{Authenticated, Decision, DeviceSecret, LoginCredential, LoginKind, scram};
 
 /// Returns the variants of a password that stored keys may have been derived from, starting with the SASLprep form.
 ///
 /// COMPAT(Openfire, 5.1): Openfire derives keys without SASLprep and allows characters that SASLprep forbids.
-pub(crate) fn forms_of(password: &str) -> Vec<Cow<'_, str>> {
+pub(crate) fn password_variants(password: &str) -> Vec<Cow<'_, str>> {
     match saslprep(password) {
         Ok(prepared) if prepared == password => vec![prepared],
         Ok(prepared) => vec![prepared, password.into()],
@@ -37,9 +37,9 @@ impl Exchange {
         let authzid = Some(message.authzid).filter(|authzid| !authzid.is_empty());
 
         // Bearer tokens and device passwords are only valid for chat, not for the admin console.
-        let needs = self.inner.source_needs(&self.connection.host);
+        let requirements = self.inner.backend_requirements(&self.connection.host);
         let is_chat = self.connection.kind == LoginKind::Xmpp;
-        if is_chat && needs.is_some_and(|required| required.takes_tokens) && is_token(message.password) {
+        if is_chat && requirements.is_some_and(|required| required.accepts_tokens) && looks_like_jwt(message.password) {
             return self.bearer_login(&lookup, message.password, authzid).await;
         }
 
@@ -47,10 +47,10 @@ impl Exchange {
         let _guess = self.reserve_guess(&lookup).await?;
         if is_chat && let Some(secret) = DeviceSecret::parse(message.password) {
             let devices = self.device_passwords(&lookup).await?;
-            let device = devices.into_iter().find(|device| secret.is_for(device));
+            let device = devices.into_iter().find(|device| secret.matches(device));
             // Never forward a device password to a backend, where a phone retrying a revoked one would lock out its
             // user. On hosts without backends, fall through, since it may be the account password.
-            if device.is_some() || needs.is_some() {
+            if device.is_some() || requirements.is_some() {
                 return self
                     .device_login(&lookup, device.ok_or_else(|| self.fail(&lookup, guess))?, authzid)
                     .await;
@@ -58,10 +58,10 @@ impl Exchange {
         }
 
         let _first_login = self.reserve_first_login(&lookup).await?;
-        let began = Instant::now();
+        let started_at = Instant::now();
         let login = self.password_login(&lookup, message.password, authzid).await;
-        if login.is_err() && needs.is_some_and(|required| required.sees_passwords) {
-            self.inner.refusal_time.wait(began).await;
+        if login.is_err() && requirements.is_some_and(|required| required.needs_plaintext) {
+            self.inner.rejection_delay.wait(started_at).await;
         }
         login
     }
@@ -72,38 +72,38 @@ impl Exchange {
         password: &str,
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
-        let (guess, began) = (Guess::Secret(password), Instant::now());
+        let (guess, started_at) = (Guess::Secret(password), Instant::now());
         // Skip SASLprep, because external systems hash the password exactly as typed.
         let decision = self
-            .decide(lookup, Proof::Password(password, self.connection.address))
+            .decide(lookup, LoginCredential::Password(password, self.connection.address))
             .await;
         let mut correct = None;
         match &decision {
-            Decision::NoAnswer => return Err(self.no_answer(lookup)),
+            Decision::Unavailable => return Err(self.report_backend_unavailable(lookup)),
             Decision::Local => {
-                for form in forms_of(password) {
-                    if self.is_correct_password(lookup, &form).await? {
-                        correct = Some(form);
+                for variant in password_variants(password) {
+                    if self.is_correct_password(lookup, &variant).await? {
+                        correct = Some(variant);
                         break;
                     }
                 }
             }
             // Derive a key anyway, to match the timing for names that no backend knows.
-            Decision::Refused(_) => drop(self.is_correct_password(lookup, "-").await?),
+            Decision::Rejected(_) => drop(self.is_correct_password(lookup, "-").await?),
             _ => {}
         }
         if matches!(
             decision,
-            Decision::Accepted(_) | Decision::Refused(LoginFailure::WrongPassword)
+            Decision::Accepted(_) | Decision::Rejected(LoginFailure::WrongPassword)
         ) {
-            self.inner.refusal_time.note(began);
+            self.inner.rejection_delay.record(started_at);
         }
 
         // Concurrent failures may have blocked this IP address in the meantime.
         self.check_block(lookup)?;
         let found = match (decision, correct.zip(lookup.found.clone())) {
-            (Decision::Accepted(change), _) => self.account_after(lookup, change).await?,
-            (Decision::Refused(reason), _) => return Err(self.fail_because(lookup, guess, reason)),
+            (Decision::Accepted(change), _) => self.reload_if_changed(lookup, change).await?,
+            (Decision::Rejected(reason), _) => return Err(self.fail_with_reason(lookup, guess, reason)),
             (_, Some((password, found))) => {
                 self.upgrade_keys(&found, &password);
                 found

@@ -21,7 +21,7 @@ use storage::{
 };
 
 use crate::{
-    Authenticator, PasswordError, Refusal,
+    Authenticator, PasswordError, PolicyRejection,
     admission::{Denial, EntryPoint, Grant, Subject, on_behalf_of},
 };
 
@@ -34,18 +34,18 @@ pub(crate) const REGISTRATIONS: Limit = Limit {
         ("IP network", Bound::Property("registration.max_per_network")),
         ("IP address", Bound::Property("registration.max_per_ip")),
     ],
-    excess: "The registration is rejected. Open registration can use up to three quarters of the total.",
+    when_exceeded: "The registration is rejected. Open registration can use up to three quarters of the total.",
 };
 
-pub(crate) const WAITING: Limit = Limit {
+pub(crate) const AWAITING_APPROVAL: Limit = Limit {
     name: "registration_waiting",
     subject: "Accounts awaiting approval",
     unit: Unit::Count,
     bounds: &[
-        ("cluster", Bound::Fixed(Accounts::WAITING_MAX as usize)),
-        ("IP network", Bound::Fixed(Accounts::WAITING_PER_NETWORK as usize)),
+        ("cluster", Bound::Fixed(Accounts::PENDING_MAX as usize)),
+        ("IP network", Bound::Fixed(Accounts::PENDING_PER_NETWORK as usize)),
     ],
-    excess: "The registration is rejected. Open registration can use up to three quarters of the total.",
+    when_exceeded: "The registration is rejected. Open registration can use up to three quarters of the total.",
 };
 
 /// Self-registration settings.
@@ -79,16 +79,16 @@ pub struct RegistrationSettings {
     /// to future registrations.
     #[property("registration.new_account_days", "Apply new account limits for", range = 0..=365)]
     #[default(3)]
-    pub young_days: u32,
+    pub new_account_days: u32,
     /// Applies to each new account, and to all guests from one IP address combined. Contacts do not count as new
     /// recipients. Changes apply at the next login.
     #[property("registration.new_account_max_recipients", "New recipients per hour for new accounts", range = 1..=100_000)]
     #[default(30)]
-    pub young_recipients: u32,
+    pub new_account_max_recipients: u32,
     /// After this many days, the IP address an account was registered from is deleted.
     #[property("registration.ip_retention_days", "Keep registration IP addresses for", range = 1..=3650)]
     #[default(30)]
-    pub address_days: u32,
+    pub ip_retention_days: u32,
     /// For this many days, a deleted account's name and its lookalikes cannot be registered. Administrators can still
     /// create such accounts.
     #[property("registration.reserved_days", "Reserve names of deleted accounts for", range = 0..=36_500)]
@@ -116,7 +116,7 @@ pub struct Applicant<'a> {
 pub struct PreparedRegistration<'a> {
     authenticator: Authenticator,
     applicant: Applicant<'a>,
-    source: OriginKind,
+    origin: OriginKind,
     registration: NewRegistration<'a>,
     lock: Option<Lock>,
     credentials: Credentials,
@@ -137,15 +137,15 @@ pub enum RegistrationError {
     /// The name is taken or reserved.
     Taken,
     /// The name is confusable with an existing account (UTS #39). The message does not reveal which one.
-    LooksLike,
+    Lookalike,
     /// The invitation is used up or revoked, or is for another name.
     NotInvited,
     /// A registration quota is exhausted.
     TooMany(RegistrationLimit),
     /// An authentication backend that might own the name is unavailable.
-    NoSource,
+    BackendUnavailable,
     /// A rule or hook rejected the registration.
-    Refused(Refusal),
+    Rejected(PolicyRejection),
     /// The password cannot be used.
     Password(#[from] PasswordError),
     /// The database failed.
@@ -174,21 +174,23 @@ impl Authenticator {
         let applicant = *grant;
         let (settings, now) = (self.settings(), self.inner.clock.now());
         let rules = &settings.registration;
-        let source = within_login_timeout(on_behalf_of(applicant.address, self.origin_of(applicant))).await?;
-        let is_unknown = source != OriginKind::Invitation;
-        let is_limited = is_unknown && !settings.is_trusted(applicant.address);
+        let origin = within_login_timeout(on_behalf_of(applicant.address, self.origin_of(applicant))).await?;
+        let is_unvetted = origin != OriginKind::Invitation;
+        let is_limited = is_unvetted && !settings.is_trusted(applicant.address);
         let mut prepared = PreparedRegistration {
             authenticator: self.clone(),
             applicant,
-            source,
+            origin,
             registration: NewRegistration {
                 address: applicant.address,
-                invited_by: applicant.invitation.map(|(_, invitation)| invitation.made_by.as_str()),
-                young_until: is_limited.then(|| rules.young_until(now)),
+                invited_by: applicant
+                    .invitation
+                    .map(|(_, invitation)| invitation.created_by.as_str()),
+                young_until: is_limited.then(|| rules.new_until(now)),
                 quota: is_limited.then_some(rules.quota),
                 reserved_since: rules.reserved_since(now),
             },
-            lock: (is_unknown && rules.needs_approval).then(Lock::until_approval),
+            lock: (is_unvetted && rules.needs_approval).then(Lock::pending_approval),
             credentials: Credentials::default(),
         };
 
@@ -196,9 +198,9 @@ impl Authenticator {
         self.check_new_password(applicant.name(), applicant.password, false)?;
         if let Some(screening) = self.inner.screening.get() {
             let screened = screening.screen_registration(applicant.jid, applicant.address).await;
-            screened.map_err(RegistrationError::Refused)?;
+            screened.map_err(RegistrationError::Rejected)?;
         }
-        prepared.credentials = on_behalf_of(applicant.address, self.make_credentials(applicant.password)).await?;
+        prepared.credentials = on_behalf_of(applicant.address, self.derive_credentials(applicant.password)).await?;
         Ok(prepared)
     }
 
@@ -211,7 +213,7 @@ impl Authenticator {
         let Some((inviter, _)) = invitation
             .account
             .as_ref()
-            .filter(|(_, jid)| *jid == invitation.made_by)
+            .filter(|(_, jid)| *jid == invitation.created_by)
         else {
             return Ok(OriginKind::Invitation);
         };
@@ -231,14 +233,14 @@ impl PreparedRegistration<'_> {
     pub async fn complete(self) -> Result<Registered, RegistrationError> {
         let accounts = self.authenticator.inner.storage.accounts();
         let account = match Box::pin(accounts.add(&self.new_account())).await? {
-            Creation::Made(account) => account,
-            refusal => return Err(self.refuse(&refusal)),
+            Creation::Created(account) => account,
+            rejection => return Err(self.reject(&rejection)),
         };
         let is_waiting = self.lock.is_some();
         base::metrics::REGISTRATIONS.increment();
         tracing::info!(
             target: "registration", account = %self.applicant.jid, address = %self.applicant.address,
-            source = self.source.word(), invited_by = self.registration.invited_by, is_waiting,
+            source = self.origin.as_str(), invited_by = self.registration.invited_by, is_waiting,
             "account registered"
         );
         Ok(Registered { account, is_waiting })
@@ -252,8 +254,8 @@ impl PreparedRegistration<'_> {
             ..
         } = self;
         let (accounts, name) = (authenticator.inner.storage.accounts(), applicant.name());
-        if let Some(refusal) = within_login_timeout(accounts.refusal_of_registration(&self.new_account())).await? {
-            return Err(self.refuse(&refusal));
+        if let Some(rejection) = within_login_timeout(accounts.check_registration(&self.new_account())).await? {
+            return Err(self.reject(&rejection));
         }
         // Only administrators can issue an invitation for a specific name, so it may be a reserved one.
         let is_named = applicant.invitation.is_some_and(|(_, it)| it.localpart.is_some());
@@ -262,12 +264,12 @@ impl PreparedRegistration<'_> {
                 .await?
                 .is_some()
         {
-            return Err(self.refuse(&Creation::Taken));
+            return Err(self.reject(&Creation::Taken));
         }
-        match authenticator.is_in_source(applicant.jid).await {
+        match authenticator.exists_in_backend(applicant.jid).await {
             Some(false) => Ok(()),
-            Some(true) => Err(self.refuse(&Creation::Taken)),
-            None => Err(RegistrationError::NoSource),
+            Some(true) => Err(self.reject(&Creation::Taken)),
+            None => Err(RegistrationError::BackendUnavailable),
         }
     }
 
@@ -276,7 +278,7 @@ impl PreparedRegistration<'_> {
             lock: self.lock.as_ref(),
             lookalikes: self.authenticator.settings().lookalikes(),
             invitation: self.applicant.invitation.map(|(hash, _)| hash.as_slice()),
-            source: self.source,
+            source: self.origin,
             registration: Some(&self.registration),
             ..NewAccount::open(self.applicant.host, self.applicant.name(), &self.credentials)
         }
@@ -284,27 +286,27 @@ impl PreparedRegistration<'_> {
 
     /// Records a rejection and converts it to an error. An unavailable name counts against the IP address like a wrong
     /// password, because it reveals that an account exists.
-    fn refuse(&self, refusal: &Creation) -> RegistrationError {
+    fn reject(&self, rejection: &Creation) -> RegistrationError {
         let Applicant { jid, address, .. } = self.applicant;
-        let error = match *refusal {
+        let error = match *rejection {
             Creation::NotInvited => return RegistrationError::NotInvited,
             Creation::TooMany(limit) => {
                 let declared = if limit == RegistrationLimit::Waiting {
-                    &WAITING
+                    &AWAITING_APPROVAL
                 } else {
                     &REGISTRATIONS
                 };
-                declared.count_refusal();
-                if self.authenticator.mark_refusal_logged(address) {
+                declared.count_rejection();
+                if self.authenticator.mark_rejection_logged(address) {
                     tracing::warn!(target: "registration", %address, ?limit, "registration rejected: quota exceeded");
                 }
                 return RegistrationError::TooMany(limit);
             }
-            Creation::LooksLike(_) => RegistrationError::LooksLike,
-            Creation::Made(_) | Creation::Taken | Creation::Reserved => RegistrationError::Taken,
+            Creation::LooksLike(_) => RegistrationError::Lookalike,
+            Creation::Created(_) | Creation::Taken | Creation::Reserved => RegistrationError::Taken,
         };
         self.authenticator
-            .count_refused_registration(jid.domain(), self.applicant.name(), address);
+            .count_rejected_registration(jid.domain(), self.applicant.name(), address);
         error
     }
 }
@@ -318,8 +320,8 @@ impl<'a> Applicant<'a> {
 impl RegistrationSettings {
     /// Returns when the new account limits expire for an account activated at `now`.
     #[must_use]
-    pub fn young_until(&self, now: Timestamp) -> Timestamp {
-        storage::later(now, storage::days(self.young_days))
+    pub fn new_until(&self, now: Timestamp) -> Timestamp {
+        storage::later(now, storage::days(self.new_account_days))
     }
 
     /// Returns the cutoff for name reservations: accounts deleted after it still reserve their names.
@@ -337,7 +339,7 @@ impl Translatable for RegistrationError {
     fn text(&self) -> Text {
         match self {
             Self::Taken => text!("that name is already taken"),
-            Self::LooksLike => text!("that name looks too much like an existing one; choose another"),
+            Self::Lookalike => text!("that name looks too much like an existing one; choose another"),
             Self::NotInvited => text!("the invitation is no longer valid, or is for a different name"),
             Self::TooMany(RegistrationLimit::Address | RegistrationLimit::Network) => {
                 text!("too many accounts have been registered from your network; try again in an hour")
@@ -348,8 +350,8 @@ impl Translatable for RegistrationError {
             Self::TooMany(RegistrationLimit::Waiting) => {
                 text!("too many accounts are waiting for approval; try again in a few days")
             }
-            Self::NoSource => text!("the login service is unavailable; try again later"),
-            Self::Refused(refusal) => Text::untranslated(&refusal.text),
+            Self::BackendUnavailable => text!("the login service is unavailable; try again later"),
+            Self::Rejected(rejection) => Text::untranslated(&rejection.text),
             Self::Password(error) => error.text(),
             Self::Storage(error) => error.text(),
         }

@@ -8,7 +8,7 @@ use storage::{Credentials, DevicePassword, ScramKeys};
 
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
-use crate::step::Proven;
+use crate::step::VerifiedKey;
 use crate::{Authenticated, random};
 
 /// Random bytes in the server nonce: 144 bits, or 24 base64 characters.
@@ -30,18 +30,18 @@ impl Exchange {
             .offered
             .iter()
             .any(|offered| matches!(offered, Mechanism::Scram { plus: true, .. }));
-        let terms = ChannelContext {
+        let context = ChannelContext {
             plus,
             plus_offered,
             channel: self.connection.channel(),
         };
-        let first = ClientFirst::parse(message, terms)?;
+        let first = ClientFirst::parse(message, context)?;
         let lookup = self.look_up_account(&first.username).await?;
 
         // Generated unconditionally so that timing does not reveal whether the account exists.
         let fake = self.fake_keys(&lookup, Some(hash));
         let login = lookup.found.as_ref().map(|found| &found.login);
-        let devices = match login.and_then(|login| self.inner.source_of(&self.connection.host, &login.link)) {
+        let devices = match login.and_then(|login| self.inner.backend_of(&self.connection.host, &login.link)) {
             Some(_) => Some(self.device_passwords(&lookup).await?),
             None => None,
         };
@@ -53,7 +53,7 @@ impl Exchange {
 
         let nonce = STANDARD_NO_PAD.encode(random::bytes::<NONCE_BYTES>(&*self.inner.random));
         let authzid = first.authzid.clone();
-        let (challenge, exchange) = first.challenge(hash, &keys, &nonce, &self.offer(hash));
+        let (challenge, exchange) = first.challenge(hash, &keys, &nonce, &self.downgrade_attributes(hash));
         Ok(Progress::Challenge(
             challenge,
             Box::new(Challenged {
@@ -76,10 +76,10 @@ impl Exchange {
         } = challenged;
         let _guess = self.reserve_guess(&lookup).await?;
         let local_account = if devices.is_none() { lookup.found.clone() } else { None };
-        let own_result = exchange.finish(message);
+        let password_result = exchange.finish(message);
         let devices = match devices {
             // Local accounts can also have device passwords. Ignore read errors so that the guess is still counted.
-            None if own_result.is_err() && self.inner.source_needs(&self.connection.host).is_some() => {
+            None if password_result.is_err() && self.inner.backend_requirements(&self.connection.host).is_some() => {
                 self.device_passwords(&lookup).await.unwrap_or_default()
             }
             devices => devices.unwrap_or_default(),
@@ -97,13 +97,13 @@ impl Exchange {
             }
         }
 
-        let (server_final, found) = match (own_result, local_account) {
+        let (server_final, found) = match (password_result, local_account) {
             (Ok(server_final), Some(found)) => (server_final, found),
             (Err(failure), _) if failure != Failure::not_authorized() => return Err(failure),
-            _ => return Err(self.fail(&lookup, self.guess_of_stream())),
+            _ => return Err(self.fail(&lookup, self.stream_guess())),
         };
         let upgrades = self.inner.due_upgrades(&found.login.credentials);
-        let proven = keys_for(hash, &found.login.credentials).map(|keys| Proven {
+        let verified_key = keys_for(hash, &found.login.credentials).map(|keys| VerifiedKey {
             hash,
             stored_key: keys.stored_key.clone(),
         });
@@ -111,13 +111,13 @@ impl Exchange {
         Ok(Authenticated {
             additional_data: Some(server_final.into_bytes()),
             upgrades,
-            proven,
+            verified_key,
             ..authenticated
         })
     }
 
     /// Builds the challenge attributes that protect against downgrade attacks (XEP-0474, XEP-0515).
-    fn offer(&self, hash: Hash) -> String {
+    fn downgrade_attributes(&self, hash: Hash) -> String {
         let mechanisms: Vec<_> = self.offered.iter().map(|mechanism| mechanism.as_str()).collect();
         let types: Vec<_> = self
             .connection

@@ -11,10 +11,10 @@ use crate::Authenticator;
 #[async_trait]
 pub trait Screening: Send + Sync {
     /// Decides whether a client with valid credentials may log in.
-    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal>;
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), PolicyRejection>;
 
     /// Decides whether the client at `address` may register the bare JID `jid`.
-    async fn screen_registration(&self, jid: &Jid, address: IpAddr) -> Result<(), Refusal>;
+    async fn screen_registration(&self, jid: &Jid, address: IpAddr) -> Result<(), PolicyRejection>;
 }
 
 /// A login, or a request with a cookie or token, whose credentials are valid.
@@ -38,7 +38,7 @@ pub struct LoginAttempt<'a> {
 
 /// A rejection by a rule or hook.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct PolicyRejection {
     /// Explanation for the user.
     pub text: String,
     /// Whether the cause was a hook failure, in which case a retry may succeed.
@@ -47,7 +47,7 @@ pub struct Refusal {
 
 impl Authenticator {
     /// Installs the policy checks for logins and registrations. Only the first call has any effect.
-    pub fn use_screening(&self, screening: Arc<dyn Screening>) {
+    pub fn set_screening(&self, screening: Arc<dyn Screening>) {
         let _ = self.inner.screening.set(screening);
     }
 }

@@ -11,7 +11,7 @@ use protocol::Jid;
 use storage::Lookalikes;
 use transport::Network;
 
-use crate::{RegistrationSettings, new_names};
+use crate::{RegistrationSettings, reserved_names};
 
 /// Settings for SASL mechanisms, password hashing, FAST tokens and brute-force protection.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
@@ -21,14 +21,14 @@ pub struct Settings {
     /// with these names.
     #[property("registration.reserved_names", "Reserved names", list = NAMES)]
     #[effects(none)]
-    #[default(new_names::RESERVED.map(str::to_owned).into())]
+    #[default(reserved_names::RESERVED.map(str::to_owned).into())]
     pub reserved_names: Vec<String>,
     /// Rejects a new account if its name is confusable with another on the same host (UTS #39), for example because it
     /// uses a character from a different alphabet. Administrators can make exceptions.
     #[property("accounts.reject_lookalikes", "Reject lookalike account names")]
     #[effects(none)]
     #[default(true)]
-    pub refuses_lookalikes: bool,
+    pub rejects_lookalikes: bool,
     /// Self-registration settings.
     #[properties]
     pub registration: RegistrationSettings,
@@ -137,8 +137,8 @@ impl Settings {
     /// Returns the policy for new names that are confusable with existing ones.
     #[must_use]
     pub fn lookalikes(&self) -> Lookalikes {
-        if self.refuses_lookalikes {
-            Lookalikes::Refused
+        if self.rejects_lookalikes {
+            Lookalikes::Rejected
         } else {
             Lookalikes::Allowed
         }
@@ -157,22 +157,22 @@ pub struct CertificateAccount {
 /// The error returned when a certificate-to-account mapping cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not of the form \"<64 hexadecimal digits> = <user>@<domain>\"")]
-pub struct BadCertificateAccount(String);
+pub struct InvalidCertificateAccount(String);
 
 impl FromStr for CertificateAccount {
-    type Err = BadCertificateAccount;
+    type Err = InvalidCertificateAccount;
 
-    fn from_str(text: &str) -> Result<Self, BadCertificateAccount> {
+    fn from_str(text: &str) -> Result<Self, InvalidCertificateAccount> {
         let parse = || {
             let (fingerprint, account) = text.split_once('=')?;
             let account: Jid = account.trim().parse().ok()?;
             let is_account = account.local().is_some() && account.is_bare();
             is_account.then_some(Self {
-                fingerprint: sha256(fingerprint.trim())?,
+                fingerprint: parse_fingerprint(fingerprint.trim())?,
                 account,
             })
         };
-        parse().ok_or_else(|| BadCertificateAccount(text.to_owned()))
+        parse().ok_or_else(|| InvalidCertificateAccount(text.to_owned()))
     }
 }
 
@@ -183,7 +183,7 @@ impl fmt::Display for CertificateAccount {
 }
 
 /// Parses a 32-byte hex fingerprint. Colons are ignored, because most tools print them between bytes.
-fn sha256(text: &str) -> Option<[u8; 32]> {
+fn parse_fingerprint(text: &str) -> Option<[u8; 32]> {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b':').collect();
     if digits.len() != 64 {
         return None;
@@ -234,7 +234,7 @@ mod tests {
         ] {
             assert_eq!(
                 bad.parse::<CertificateAccount>(),
-                Err(BadCertificateAccount(bad.to_owned()))
+                Err(InvalidCertificateAccount(bad.to_owned()))
             );
         }
     }

@@ -38,7 +38,7 @@ pub struct Authenticated {
     pub revocations_version: i64,
     /// When the new account limits on a self-registered account expire, which may be in the past. `None` for guests and
     /// for accounts that an administrator vouches for.
-    pub young_until: Option<Timestamp>,
+    pub new_until: Option<Timestamp>,
     /// The mechanism used. Bearer tokens always report OAUTHBEARER, even when sent as a password.
     pub mechanism: Mechanism,
     /// The device ID, if the client used a [device password](storage::DevicePassword).
@@ -48,13 +48,13 @@ pub struct Authenticated {
     /// XEP-0480: upgrade tasks for keys that are missing or too weak.
     pub upgrades: Vec<Upgrade>,
     /// The key that the client's SCRAM proof was verified against.
-    pub(crate) proven: Option<Proven>,
+    pub(crate) verified_key: Option<VerifiedKey>,
     pub(crate) used_token: Option<UsedToken>,
 }
 
 /// The `StoredKey` that a SCRAM login was verified against, kept to detect a concurrent password change.
 #[derive(Clone)]
-pub(crate) struct Proven {
+pub(crate) struct VerifiedKey {
     pub(crate) hash: Hash,
     pub(crate) stored_key: Vec<u8>,
 }

@@ -29,11 +29,11 @@ pub trait TokenPepper: Send + Sync + 'static {
     fn is_available(&self) -> bool;
 
     /// Returns the pepper, creating it on first use, or `None` if it is unavailable on this node.
-    fn get(&self) -> PepperReply<'_>;
+    fn get(&self) -> PepperFuture<'_>;
 }
 
 /// The future returned by `TokenPepper::get`.
-pub type PepperReply<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
+pub type PepperFuture<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
 
 /// Values of `<fast/>` and `<user-agent/>` in a client's `<authenticate/>` (XEP-0484 §3.4).
 #[derive(Debug, Clone, Copy, Default)]
@@ -154,7 +154,7 @@ impl Exchange {
         let position = stored
             .iter()
             .position(is_match)
-            .ok_or_else(|| match self.inner.storage.is_away() {
+            .ok_or_else(|| match self.inner.storage.is_unavailable() {
                 // A peer may have issued a newer token, so the client must not discard this one.
                 true => Failure::new(
                     FailureCondition::TemporaryAuthFailure,
@@ -164,22 +164,22 @@ impl Exchange {
             })?;
         let used = &stored[position];
         if let Some(counter) = counter {
-            self.check_counter(account, used.id, counter).await?;
+            self.advance_counter(account, used.id, counter).await?;
         }
-        if self.require_in_source(&lookup).await? == AccountChange::NewCredentials {
+        if self.require_active_in_backend(&lookup).await? == AccountChange::NewCredentials {
             return Err(Failure::not_authorized());
         }
         let authenticated = self.authorize(&lookup, found, None)?;
 
         // XEP-0484 §3.5: using a token invalidates all earlier ones. During a database outage, this is deferred to the
         // next login.
-        if position == 0 && stored.len() > 1 && !self.inner.storage.is_away() {
+        if position == 0 && stored.len() > 1 && !self.inner.storage.is_unavailable() {
             within_login_timeout(tokens.confirm(account, &client, used.id))
                 .await
                 .map_err(|error| unavailable(&error))?;
         }
         let token = token_key.token(account, self.mechanism, &used.secret);
-        let answer = hashed_token::responder(&token, channel).to_vec();
+        let response = hashed_token::responder(&token, channel).to_vec();
         let used = UsedToken {
             id: used.id,
             client,
@@ -187,7 +187,7 @@ impl Exchange {
             expires_at: used.expires_at,
         };
         Ok(Authenticated {
-            additional_data: Some(answer),
+            additional_data: Some(response),
             used_token: Some(used),
             is_self_test: false,
             ..authenticated
@@ -195,7 +195,7 @@ impl Exchange {
     }
 
     /// XEP-0484 §3.4: accepts a counter only if it is greater than all earlier ones, and stores it.
-    async fn check_counter(&self, account: AccountId, token: TokenId, counter: u64) -> Result<(), Failure> {
+    async fn advance_counter(&self, account: AccountId, token: TokenId, counter: u64) -> Result<(), Failure> {
         let counter = i64::try_from(counter).map_err(|_| Failure::malformed("the counter is too large"))?;
         let tokens = self.inner.storage.tokens();
         let is_new = within_login_timeout(tokens.advance(account, token, counter)).await;
@@ -219,7 +219,7 @@ impl Authenticator {
     ) -> Result<Option<IssuedToken>, Failure> {
         // A FAST token would outlive the device password or bearer token used to obtain it.
         if authenticated.is_delegated() {
-        return Ok(None);
+            return Ok(None);
         }
         let Some(account) = authenticated.account_id else {
             return Ok(None);
@@ -233,8 +233,8 @@ impl Authenticator {
         }
 
         // During a database outage, the login succeeds without a new token.
-        if self.inner.storage.is_away() {
-        return Ok(None);
+        if self.inner.storage.is_unavailable() {
+            return Ok(None);
         }
         let Some((client, mechanism)) = self.token_to_issue(used, request) else {
             return Ok(None);
@@ -274,7 +274,7 @@ impl Authenticator {
             ));
         }
         if request.invalidate {
-        return None;
+            return None;
         }
         let used = used?;
         let rotate_below = settings.token_lifetime.saturating_sub(settings.token_rotation);

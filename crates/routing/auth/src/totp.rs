@@ -12,7 +12,7 @@ const SECRET_BYTES: usize = 20;
 const STEP_SECS: i64 = 30;
 const DIGITS: usize = 6;
 /// Steps accepted on either side of the current one, to allow for clock skew and typing time (RFC 6238 §5.2).
-const STEPS_ASIDE: i64 = 1;
+const SKEW_STEPS: i64 = 1;
 
 /// Characters that must be percent-encoded in a URI (RFC 3986 §2.3).
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -41,17 +41,22 @@ pub fn uri(secret: &[u8], account: &str) -> String {
 
 /// Returns the time step near `now` that `code` is valid for, if any. Codes are compared in constant time.
 #[must_use]
-pub fn step_of(secret: &[u8], code: &str, now: jiff::Timestamp) -> Option<i64> {
+pub fn matching_step(secret: &[u8], code: &str, now: jiff::Timestamp) -> Option<i64> {
     let now = now.as_second().div_euclid(STEP_SECS);
-    let is_it = |step: &i64| bool::from(code_of(secret, *step).as_bytes().ct_eq(code.as_bytes()));
-    (now - STEPS_ASIDE..=now + STEPS_ASIDE).filter(is_it).max()
+    let is_match = |step: &i64| bool::from(code_for_step(secret, *step).as_bytes().ct_eq(code.as_bytes()));
+    (now - SKEW_STEPS..=now + SKEW_STEPS).filter(is_match).max()
 }
 
 /// Computes the six-digit code for a time step (RFC 4226 §5.3).
-fn code_of(secret: &[u8], step: i64) -> String {
+fn code_for_step(secret: &[u8], step: i64) -> String {
     let hash = Hash::Sha1.hmac(secret, &[&step.to_be_bytes()]);
-    let at = usize::from(hash[hash.len() - 1] & 0xf);
-    let word = [hash[at] & 0x7f, hash[at + 1], hash[at + 2], hash[at + 3]];
+    let offset = usize::from(hash[hash.len() - 1] & 0xf);
+    let word = [
+        hash[offset] & 0x7f,
+        hash[offset + 1],
+        hash[offset + 2],
+        hash[offset + 3],
+    ];
     format!("{:0DIGITS$}", u32::from_be_bytes(word) % 1_000_000)
 }
 
@@ -61,7 +66,7 @@ mod tests {
 
     /// Test vectors from RFC 6238 appendix B, truncated from eight digits to the last six.
     #[test]
-    fn codes_match_the_rfc_test_vectors() {
+    fn codes_match_rfc_test_vectors() {
         let secret = b"12345678901234567890";
         for (secs, code) in [
             (59, "287082"),
@@ -71,22 +76,25 @@ mod tests {
             (2_000_000_000, "279037"),
             (20_000_000_000, "353130"),
         ] {
-            assert_eq!(code_of(secret, secs / 30), code, "{secs}");
-            assert_eq!(step_of(secret, code, storage::time(secs * 1_000_000)), Some(secs / 30));
+            assert_eq!(code_for_step(secret, secs / 30), code, "{secs}");
+            assert_eq!(
+                matching_step(secret, code, storage::time(secs * 1_000_000)),
+                Some(secs / 30)
+            );
         }
     }
 
     #[test]
     fn code_is_accepted_one_step_early_or_late() {
         let (secret, step) = (secret(), 1_000);
-        let code = code_of(&secret, step);
+        let code = code_for_step(&secret, step);
         for (now, expected) in [(997, false), (999, true), (1_000, true), (1_001, true), (1_003, false)] {
-            let found = step_of(&secret, &code, storage::time(now * STEP_SECS * 1_000_000));
+            let found = matching_step(&secret, &code, storage::time(now * STEP_SECS * 1_000_000));
             assert_eq!(found == Some(step), expected, "{now}");
         }
         for text in ["", "1", "12345", "1234567", "12345a"] {
             assert_eq!(
-                step_of(&secret, text, storage::time(step * STEP_SECS * 1_000_000)),
+                matching_step(&secret, text, storage::time(step * STEP_SECS * 1_000_000)),
                 None,
                 "{text}"
             );
@@ -94,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn secret_has_a_text_and_a_uri_form() {
+    fn secret_formats_as_text_and_uri() {
         let secret = b"12345678901234567890";
         assert_eq!(grouped(secret), "GEZD GNBV GY3T QOJQ GEZD GNBV GY3T QOJQ");
         assert_eq!(

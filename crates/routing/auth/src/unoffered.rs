@@ -16,7 +16,7 @@ impl Inner {
         mechanism: &str,
         initial: Option<&[u8]>,
     ) {
-        let name = initial.and_then(|message| username_in(mechanism, message));
+        let name = initial.and_then(|message| extract_username(mechanism, message));
         let jid = name.and_then(|name| Jid::from_parts(Some(name.as_str()), &connection.host, None).ok());
         let Some(name) = jid.as_ref().and_then(Jid::local) else {
             return;
@@ -32,7 +32,7 @@ impl Inner {
 }
 
 /// Extracts the username from the first message of PLAIN or any SCRAM variant, including unsupported ones.
-fn username_in(mechanism: &str, message: &[u8]) -> Option<String> {
+fn extract_username(mechanism: &str, message: &[u8]) -> Option<String> {
     let message = std::str::from_utf8(message).ok()?;
     if mechanism == "PLAIN" {
         return message.split('\0').nth(1).map(str::to_owned);
@@ -47,10 +47,10 @@ fn username_in(mechanism: &str, message: &[u8]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::username_in;
+    use super::extract_username;
 
     #[test]
-    fn the_username_is_found_in_messages_of_unknown_mechanisms() {
+    fn username_is_extracted_for_unsupported_mechanisms() {
         for (mechanism, message, expected) in [
             ("PLAIN", "\0juliet\0secret", Some("juliet")),
             ("PLAIN", "romeo@x\0juliet\0secret", Some("juliet")),
@@ -60,9 +60,9 @@ mod tests {
             ("SCRAM-SHA-1", "n,,r=abc", None),
             ("DIGEST-MD5", "n=juliet", None),
         ] {
-            let found = username_in(mechanism, message.as_bytes());
+            let found = extract_username(mechanism, message.as_bytes());
             assert_eq!(found.as_deref(), expected, "{mechanism} {message:?}");
         }
-        assert_eq!(username_in("PLAIN", b"\0\xff\0"), None);
+        assert_eq!(extract_username("PLAIN", b"\0\xff\0"), None);
     }
 }

@@ -105,7 +105,7 @@ impl Authenticator {
         let credentials = within_login_timeout(accounts.credentials(account)).await;
         let credentials = credentials.map_err(|error| unavailable(&error))?;
         // If the password has changed since login, keys derived from the old one must not be stored.
-        let credentials = credentials.filter(|credentials| authenticated.is_proven(credentials));
+        let credentials = credentials.filter(|credentials| authenticated.was_verified_with(credentials));
         let credentials = credentials.ok_or(Failure::not_authorized())?;
         let sha256 = Some(scram_keys(task.salt, task.iterations, &keys));
         let upgraded = Credentials {
@@ -123,8 +123,8 @@ impl Authenticator {
 
 impl Authenticated {
     /// Returns `true` if this login was verified against `credentials`.
-    fn is_proven(&self, credentials: &Credentials) -> bool {
-        let proven = self.proven.as_ref();
+    fn was_verified_with(&self, credentials: &Credentials) -> bool {
+        let proven = self.verified_key.as_ref();
         proven.is_some_and(|proven| {
             scram::keys_for(proven.hash, credentials).is_some_and(|keys| keys.stored_key == proven.stored_key)
         })

@@ -7,25 +7,25 @@ use protocol::{Element, Jid, ns, xep::search::names_in_vcard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use storage::{
-    AccountId, Creation, Credentials, HostId, ListQuota, Lookalikes, NewAccount, NewAccountData, OriginKind,
-    RevocationEvent, SourceLink,
+    AccountId, BackendLink, Creation, Credentials, HostId, ListQuota, Lookalikes, NewAccount, NewAccountData,
+    OriginKind, RevocationEvent,
 };
 
 use crate::{
-    Identity, Person, Profile, SourceError, Sources,
-    identity::{Claim, Identities, Link, looks_like},
-    registry::Existing,
-    source::Source,
+    BackendError, BackendRegistry, BackendUser, Identity, Profile,
+    backend::Backend,
+    identity::{AccountClaim, Identities, Link, lookalike_error},
+    registry::StoredAccount,
     vcard,
 };
 
 /// Maximum number of attempts to update an account when racing with concurrent logins.
 pub(crate) const ATTEMPTS: usize = 5;
 
-/// The last known backend state for a user, stored as JSON in [`SourceLink::data`].
+/// The last known backend state for a user, stored as JSON in [`BackendLink::data`].
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Remembered {
+pub(crate) struct LinkData {
     /// The name as spelled in the backend. It cannot always be recovered from the localpart, since `straße` becomes
     /// `strasse`.
     pub(crate) name: String,
@@ -41,84 +41,86 @@ pub(crate) struct Remembered {
 
 /// The event that caused an account update.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum UpdateTrigger {
     /// A fresh lookup of a single user.
     Login,
     /// A sync, which writes groups separately. If `has_profile` is false, the user has edited their vCard and the
     /// backend's profile is restored.
-    Comparison { has_profile: bool },
+    Sync { has_profile: bool },
 }
 
 /// Returns the account's username in its backend, or an empty string if it is unknown.
-pub(crate) fn known_name(account: Option<&Existing>) -> String {
+pub(crate) fn known_name(account: Option<&StoredAccount>) -> String {
     account
-        .map(|account| Remembered::of(&account.link).name)
+        .map(|account| LinkData::from_link(&account.link).name)
         .unwrap_or_default()
 }
 
-impl Sources {
+impl BackendRegistry {
     /// Creates or updates a user's account at login. The caller must have checked that this backend may claim the
     /// account.
-    pub(crate) async fn admit(
+    pub(crate) async fn provision(
         &self,
-        source: &Source,
+        backend: &Backend,
         jid: &Jid,
-        mut account: Option<Existing>,
-        person: &Person,
-    ) -> Result<AccountChange, SourceError> {
-        let is_new = account.as_ref().is_none_or(|account| !account.belongs_to(source));
-        let mut refusal = None;
+        mut account: Option<StoredAccount>,
+        user: &BackendUser,
+    ) -> Result<AccountChange, BackendError> {
+        let is_new = account.as_ref().is_none_or(|account| !account.belongs_to(backend));
+        let mut rejection = None;
         if account.is_none() {
-            self.require_identity(source, jid, None, person).await?;
+            self.require_identity(backend, jid, None, user).await?;
             let host = self.host_id(jid.domain()).await?;
-            let mut created = self.create(source, host, &[(jid, person)]).await?;
+            let mut created = self.create(backend, host, &[(jid, user)]).await?;
             match created.pop().transpose() {
                 Ok(Some(id)) => {
                     let stored = self.storage.accounts().get(id).await?;
-                    account = stored.map(Existing::from).filter(|account| account.belongs_to(source));
+                    account = stored
+                        .map(StoredAccount::from)
+                        .filter(|account| account.belongs_to(backend));
                 }
                 Ok(None) => {}
-                Err(why) => refusal = Some(why),
+                Err(why) => rejection = Some(why),
             }
         }
 
         for _ in 0..ATTEMPTS {
             if let Some(account) = &account
-                && let Some(change) = self.update(source, jid, account, person, Occasion::Login).await?
+                && let Some(change) = self.update(backend, jid, account, user, UpdateTrigger::Login).await?
             {
                 return Ok(if is_new { AccountChange::NewCredentials } else { change });
             }
-            let Some(now) = self.account(jid).await? else {
-                return Err(refusal.map_or_else(changed_meanwhile, SourceError::Entry));
+            let Some(current) = self.account(jid).await? else {
+                return Err(rejection.map_or_else(concurrent_change, BackendError::Entry));
             };
-            account = Some(Existing::from(now)).filter(|account| account.belongs_to(source));
+            account = Some(StoredAccount::from(current)).filter(|account| account.belongs_to(backend));
         }
-        Err(changed_meanwhile())
+        Err(concurrent_change())
     }
 
     /// Creates accounts and their vCards. Returns each account's ID, or the reason its name is unavailable.
     pub(crate) async fn create(
         &self,
-        source: &Source,
+        backend: &Backend,
         host: HostId,
-        people: &[(&Jid, &Person)],
-    ) -> Result<Vec<Result<AccountId, Text>>, SourceError> {
-        let parts = |(_, person): &(&Jid, &Person)| {
-            let remembered = Remembered {
-                name: person.name.clone(),
-                profile: person.profile.cleaned(),
-                password_version: person.password_version.clone(),
-                identities: Identities::of(source, person),
-                ..Remembered::default()
+        users: &[(&Jid, &BackendUser)],
+    ) -> Result<Vec<Result<AccountId, Text>>, BackendError> {
+        let parts = |(_, user): &(&Jid, &BackendUser)| {
+            let link_data = LinkData {
+                name: user.name.clone(),
+                profile: user.profile.sanitized(),
+                password_version: user.password_version.clone(),
+                identities: Identities::new(backend, user),
+                ..LinkData::default()
             };
             let card = vcard::with_profile(
                 Element::new("vCard", ns::VCARD),
                 &Profile::default(),
-                &remembered.profile,
+                &link_data.profile,
             );
-            (remembered.link(source), card.to_xml(), names_in_vcard(&card))
+            (link_data.link(backend), card.to_xml(), names_in_vcard(&card))
         };
-        let parts: Vec<_> = people.iter().map(parts).collect();
+        let parts: Vec<_> = users.iter().map(parts).collect();
         let (no_keys, no_list) = (Credentials::default(), ListQuota { items: 0, bytes: 0 });
         let data: Vec<_> = parts
             .iter()
@@ -132,12 +134,12 @@ impl Sources {
             })
             .collect();
 
-        let lookalikes = if source.common.trusts_names {
+        let lookalikes = if backend.common.trusts_names {
             Lookalikes::Allowed
         } else {
             self.name_rules.load().lookalikes()
         };
-        let new: Vec<_> = people
+        let new: Vec<_> = users
             .iter()
             .zip(&parts)
             .zip(&data)
@@ -154,12 +156,12 @@ impl Sources {
         let mut results = Vec::new();
         for (id, new) in ids.into_iter().zip(&new) {
             let creation = match id {
-                Some(id) => Creation::Made(id),
+                Some(id) => Creation::Created(id),
                 None => Box::pin(self.storage.accounts().add(new)).await?,
             };
             results.push(match creation {
-                Creation::Made(id) => Ok(id),
-                Creation::LooksLike(other) => Err(looks_like(&other)),
+                Creation::Created(id) => Ok(id),
+                Creation::LooksLike(other) => Err(lookalike_error(&other)),
                 _ => Err(text!("the name is reserved by an invitation")),
             });
         }
@@ -170,39 +172,39 @@ impl Sources {
     /// modified concurrently.
     pub(crate) async fn update(
         &self,
-        source: &Source,
+        backend: &Backend,
         jid: &Jid,
-        account: &Existing,
-        person: &Person,
-        occasion: Occasion,
-    ) -> Result<Option<AccountChange>, SourceError> {
-        let (before, is_taken_over) = (Remembered::of(&account.link), !account.belongs_to(source));
-        let mut after = Remembered {
-            name: person.name.clone(),
+        account: &StoredAccount,
+        user: &BackendUser,
+        trigger: UpdateTrigger,
+    ) -> Result<Option<AccountChange>, BackendError> {
+        let (before, is_adopted) = (LinkData::from_link(&account.link), !account.belongs_to(backend));
+        let mut after = LinkData {
+            name: user.name.clone(),
             ..before.clone()
         };
-        let link = self.identify(&Claim::new(source, jid, account, person)).await?;
-        after.identities.record(source, person, link);
-        let mut noticed = after.follow_password(person, occasion);
+        let link = self.identify(&AccountClaim::new(backend, jid, account, user)).await?;
+        after.identities.record(backend, user, link);
+        let mut revocation = after.update_password_version(user, trigger);
         if link == Link::Replacement {
-            noticed = Some(RevocationEvent::IdentityReplaced);
+            revocation = Some(RevocationEvent::IdentityReplaced);
         }
 
         // Many tokens carry no profile, in which case the stored one is kept.
-        let profile = Some(person.profile.cleaned())
+        let profile = Some(user.profile.sanitized())
             .filter(|it| *it != Profile::default())
             .unwrap_or_else(|| before.profile.clone());
         // Skip the photo if a revocation is pending, so that a failing fetch cannot delay it.
-        let photo_version = person
+        let photo_version = user
             .photo_version
             .as_ref()
-            .filter(|version| **version != before.photo_version && noticed.is_none());
+            .filter(|version| **version != before.photo_version && revocation.is_none());
         if profile != before.profile
             || photo_version.is_some()
-            || occasion == (Occasion::Comparison { has_profile: false })
+            || trigger == (UpdateTrigger::Sync { has_profile: false })
         {
             let photo = match photo_version {
-                Some(_) => Some(source.request(source.inner.photo(&person.name)).await?),
+                Some(_) => Some(backend.request(backend.inner.photo(&user.name)).await?),
                 None => None,
             };
             if Box::pin(self.update_vcard(jid, account.id, [&before.profile, &profile], photo)).await? {
@@ -211,28 +213,30 @@ impl Sources {
             }
         }
 
-        if occasion == Occasion::Login && let Some(groups) = &person.groups {
+        if trigger == UpdateTrigger::Login
+            && let Some(groups) = &user.groups
+        {
             after.groups = digest(&groups.join("\0"));
             if after.groups != before.groups || account.link.left_at.is_some() {
-                Box::pin(self.update_groups_of(source, account.id, groups)).await?;
+                Box::pin(self.update_account_groups(backend, account.id, groups)).await?;
             }
         }
 
-        if after == before && !is_taken_over && account.link.left_at.is_none() {
+        if after == before && !is_adopted && account.link.left_at.is_none() {
             return Ok(Some(AccountChange::SameCredentials));
         }
         if !self
             .storage
             .accounts()
-            .relink(account.id, &account.link, &after.link(source), noticed)
+            .relink(account.id, &account.link, &after.link(backend), revocation)
             .await?
         {
             return Ok(None);
         }
-        if is_taken_over {
-            tracing::info!(target: "sources", account = %jid, source = source.name(), "backend adopted an existing account");
+        if is_adopted {
+            tracing::info!(target: "sources", account = %jid, source = backend.name(), "backend adopted an existing account");
         }
-        Ok(Some(if is_taken_over || noticed.is_some() {
+        Ok(Some(if is_adopted || revocation.is_some() {
             self.access_changed(jid, account.id).await;
             AccountChange::NewCredentials
         } else {
@@ -244,47 +248,47 @@ impl Sources {
     /// the account as `current` saves a query.
     pub(crate) async fn link_shared(
         &self,
-        source: &Source,
+        backend: &Backend,
         jid: &Jid,
-        mut current: Option<Existing>,
-        person: &Person,
-    ) -> Result<Link, SourceError> {
+        mut current: Option<StoredAccount>,
+        user: &BackendUser,
+    ) -> Result<Link, BackendError> {
         for _ in 0..ATTEMPTS {
             let account = match current.take() {
                 Some(account) => account,
-                None => self.account(jid).await?.ok_or_else(changed_meanwhile)?.into(),
+                None => self.account(jid).await?.ok_or_else(concurrent_change)?.into(),
             };
             let link = self
-                .identify(&Claim::new(source, jid, &account, person).shared())
+                .identify(&AccountClaim::new(backend, jid, &account, user).shared())
                 .await?;
-            let linked = account.with_identities(|identities| identities.record(source, person, link));
-            let noticed = (link == Link::Replacement).then_some(RevocationEvent::IdentityReplaced);
+            let linked = account.with_identities(|identities| identities.record(backend, user, link));
+            let revocation = (link == Link::Replacement).then_some(RevocationEvent::IdentityReplaced);
             if linked.link == account.link
                 || self
                     .storage
                     .accounts()
-                    .relink(account.id, &account.link, &linked.link, noticed)
+                    .relink(account.id, &account.link, &linked.link, revocation)
                     .await?
             {
-                if noticed.is_some() {
+                if revocation.is_some() {
                     self.access_changed(jid, account.id).await;
                 }
                 return Ok(link);
             }
         }
-        Err(changed_meanwhile())
+        Err(concurrent_change())
     }
 
-    /// Stores the result of [`Existing::with_identities`], unless the account has changed since it was read.
-    pub(crate) async fn store(&self, from: &Existing, to: &Existing) -> Result<(), SourceError> {
+    /// Stores the result of [`StoredAccount::with_identities`], unless the account has changed since it was read.
+    pub(crate) async fn store(&self, from: &StoredAccount, to: &StoredAccount) -> Result<(), BackendError> {
         if self.try_store(from, to).await? {
             return Ok(());
         }
-        Err(changed_meanwhile())
+        Err(concurrent_change())
     }
 
     /// Like [`Self::store`], but returns false if the account has changed.
-    pub(crate) async fn try_store(&self, from: &Existing, to: &Existing) -> Result<bool, SourceError> {
+    pub(crate) async fn try_store(&self, from: &StoredAccount, to: &StoredAccount) -> Result<bool, BackendError> {
         let accounts = self.storage.accounts();
         Ok(from.link == to.link || accounts.relink(from.id, &from.link, &to.link, None).await?)
     }
@@ -293,53 +297,61 @@ impl Sources {
     /// they get the account back when they are enabled again. Returns whether this call revoked their access.
     pub(crate) async fn record_departure(
         &self,
-        source: &Source,
+        backend: &Backend,
         jid: &Jid,
-        account: &Existing,
-        disabled: Option<&Person>,
-    ) -> Result<bool, SourceError> {
+        account: &StoredAccount,
+        disabled: Option<&BackendUser>,
+    ) -> Result<bool, BackendError> {
         let mut accepted = None;
-        if let Some(person) = disabled {
+        if let Some(user) = disabled {
             // Users who were disabled under 0.1.0 are linked by the first sync after the upgrade.
             let mut claimed = account.clone();
-            if account.belongs_to(source) && !account.is_departure_recorded() {
+            if account.belongs_to(backend) && !account.is_departure_recorded() {
                 claimed.link.left_at = None;
             }
-            let link = self.identify(&Claim::new(source, jid, &claimed, person)).await;
-            accepted = link.ok().map(|link| (person, link));
+            let link = self.identify(&AccountClaim::new(backend, jid, &claimed, user)).await;
+            accepted = link.ok().map(|link| (user, link));
         }
-        if accepted.is_none() && !account.belongs_to(source) {
+        if accepted.is_none() && !account.belongs_to(backend) {
             return Ok(false);
         }
 
         let departed = account.with_identities(|identities| {
-            if let Some((person, link)) = accepted {
-                identities.record(source, person, link);
+            if let Some((user, link)) = accepted {
+                identities.record(backend, user, link);
             }
-            identities.record_departure(source);
+            identities.record_departure(backend);
         });
         self.store(account, &departed).await?;
-        self.mark_left(source, jid, &departed).await?;
+        self.deprovision(backend, jid, &departed).await?;
         Ok(account.link.left_at.is_none())
     }
 
     /// Revokes access for a user who is no longer active in the backend. Their data is retained.
-    pub(crate) async fn mark_left(&self, source: &Source, jid: &Jid, account: &Existing) -> Result<(), SourceError> {
-        if account.belongs_to(source) && account.link.left_at.is_some() {
+    pub(crate) async fn deprovision(
+        &self,
+        backend: &Backend,
+        jid: &Jid,
+        account: &StoredAccount,
+    ) -> Result<(), BackendError> {
+        if account.belongs_to(backend) && account.link.left_at.is_some() {
             return Ok(());
         }
-        let link = SourceLink {
-            source: Some(source.name().to_owned()),
+        let link = BackendLink {
+            source: Some(backend.name().to_owned()),
             left_at: Some(self.storage.now()),
             ..account.link.clone()
         };
 
         // The last owner must be able to return with their role. The same goes for SSO users, because an expired
-        // refresh token is indistinguishable from a removed user (RFC 6749 §5.2); `follow_role` handles roles from
+        // refresh token is indistinguishable from a removed user (RFC 6749 §5.2); `sync_role` handles roles from
         // claims. Both require a stable ID, or a successor with the same name would inherit the role.
-        let has_stable_id = matches!(Remembered::of(&link).identities.get(source), Some(Identity::Id(_)));
+        let has_stable_id = matches!(
+            LinkData::from_link(&link).identities.get(backend),
+            Some(Identity::Id(_))
+        );
         let accounts = self.storage.accounts();
-        let is_sso = source.provider().is_some();
+        let is_sso = backend.provider().is_some();
         let keeps_role = has_stable_id && (is_sso || self.storage.administrators().is_last_owner(account.id).await?);
         let is_stored = if keeps_role {
             accounts.relink_keeping_role(account.id, &account.link, &link).await?
@@ -347,9 +359,9 @@ impl Sources {
             accounts.relink(account.id, &account.link, &link, None).await?
         };
         if !is_stored {
-            return Err(changed_meanwhile());
+            return Err(concurrent_change());
         }
-        tracing::info!(target: "sources", account = %jid, source = source.name(), "user is no longer active in the backend; closing their sessions");
+        tracing::info!(target: "sources", account = %jid, source = backend.name(), "user is no longer active in the backend; closing their sessions");
         self.access_changed(jid, account.id).await;
         Ok(())
     }
@@ -361,23 +373,23 @@ impl Sources {
     }
 }
 
-impl Existing {
+impl StoredAccount {
     /// Returns a copy with `change` applied to its identities, without storing it.
     pub(crate) fn with_identities(&self, change: impl FnOnce(&mut Identities)) -> Self {
-        let mut remembered = Remembered::of(&self.link);
-        change(&mut remembered.identities);
+        let mut link_data = LinkData::from_link(&self.link);
+        change(&mut link_data.identities);
         let mut changed = self.clone();
-        changed.link.data = remembered.to_json();
+        changed.link.data = link_data.to_json();
         changed
     }
 
     pub(crate) fn is_departure_recorded(&self) -> bool {
-        self.link.left_at.is_some() && Remembered::of(&self.link).identities.is_departure_recorded
+        self.link.left_at.is_some() && LinkData::from_link(&self.link).identities.is_departure_recorded
     }
 }
 
-impl Remembered {
-    pub(crate) fn of(link: &SourceLink) -> Self {
+impl LinkData {
+    pub(crate) fn from_link(link: &BackendLink) -> Self {
         serde_json::from_str(&link.data).unwrap_or_default()
     }
 
@@ -385,15 +397,15 @@ impl Remembered {
     ///
     /// A sync reads accounts before listing the backend, so `relink` rejects a version that a concurrent login has
     /// superseded.
-    fn follow_password(&mut self, person: &Person, occasion: Occasion) -> Option<RevocationEvent> {
-        let version = person.password_version.as_ref()?;
+    fn update_password_version(&mut self, user: &BackendUser, trigger: UpdateTrigger) -> Option<RevocationEvent> {
+        let version = user.password_version.as_ref()?;
         // Some directories touch the entry on every bind, which would log the user out at each sync.
-        if person.is_password_version_coarse && occasion != Occasion::Login && self.password_version.is_some() {
+        if user.is_password_version_coarse && trigger != UpdateTrigger::Login && self.password_version.is_some() {
             return None;
         }
 
         let before = self.password_version.replace(version.clone())?;
-        let event = if person.is_password_version_coarse {
+        let event = if user.is_password_version_coarse {
             RevocationEvent::BackendEntryChanged
         } else {
             RevocationEvent::BackendPasswordChanged
@@ -405,9 +417,9 @@ impl Remembered {
         serde_json::to_string(self).expect("link data is always serializable")
     }
 
-    fn link(&self, source: &Source) -> SourceLink {
-        SourceLink {
-            source: Some(source.name().to_owned()),
+    fn link(&self, backend: &Backend) -> BackendLink {
+        BackendLink {
+            source: Some(backend.name().to_owned()),
             data: self.to_json(),
             left_at: None,
             display_name: self.profile.full_name.clone(),
@@ -420,6 +432,6 @@ pub(crate) fn digest(text: &str) -> String {
     HEXLOWER.encode(&Sha256::digest(text)[..8])
 }
 
-pub(crate) fn changed_meanwhile() -> SourceError {
+pub(crate) fn concurrent_change() -> BackendError {
     text!("an account was modified concurrently; try again").into()
 }

@@ -8,69 +8,69 @@ use protocol::Jid;
 use storage::{Account, AccountId, HostId, SignOn};
 
 use crate::{
-    Identity, Person, SourceConfig, SourceError, SourceReport, Sources,
-    accounts::Remembered,
-    comparison::{ASKED_AT_ONCE, VANISHED_MAX},
-    identity::{Claim, Link},
+    BackendConfig, BackendError, BackendRegistry, BackendUser, Identity, SourceReport,
+    accounts::LinkData,
+    backend::Backend,
+    identity::{AccountClaim, Link},
     issuer::Claims,
     kinds::oidc::Provider,
-    registry::{Existing, Order},
-    sign_on::context,
-    source::Source,
+    registry::{BackendChain, StoredAccount},
+    sso::refresh_token_context,
+    sync::{SYNC_CONCURRENCY, VANISHED_MAX},
 };
 
 /// Grace period during which a user who cannot be revalidated keeps access.
 const UNCONFIRMED_MAX: Duration = storage::days(7);
 /// Number of sign-ons read per page. The sync stops if the provider is unavailable for an entire page.
-const SIGN_ONS_AT_ONCE: u32 = 16;
+const PAGE_SIZE: u32 = 16;
 
 /// The result of revalidating one user.
-enum Standing {
+enum Revalidation {
     Confirmed(Jid),
     /// Holds the sign-on as stored after the request, which may have rotated its refresh token.
-    Refused(SignOn),
+    Rejected(SignOn),
 }
 
-impl Sources {
+impl BackendRegistry {
     /// Revalidates every user who has signed in, and revokes access for those the provider rejects.
     pub(crate) async fn confirm_sign_ons(
         &self,
-        order: &Order,
-        source: &Source,
+        chain: &BackendChain,
+        backend: &Backend,
         provider: &Provider,
         host: HostId,
         report: &mut SourceReport,
-    ) -> Result<(), SourceError> {
-        let (accounts, mut after, mut refused) = (self.storage.accounts(), AccountId::new(0), Vec::new());
+    ) -> Result<(), BackendError> {
+        let (accounts, mut after, mut rejected) = (self.storage.accounts(), AccountId::new(0), Vec::new());
         loop {
-            let page = accounts.sign_ons(host, source.name(), after, SIGN_ONS_AT_ONCE).await?;
+            let page = accounts.sign_ons(host, backend.name(), after, PAGE_SIZE).await?;
             let Some(last) = page.last() else { break };
             after = last.account;
-            let answers = stream::iter(page).map(|sign_on| self.confirm(order, source, provider, sign_on));
-            let answers: Vec<_> = answers.buffer_unordered(ASKED_AT_ONCE).collect().await;
-            let is_away = answers.iter().all(Result::is_err) && source.outage().is_some();
-            for answer in answers {
-                match answer {
-                    Ok(Standing::Confirmed(jid)) => report.add_person(&jid, &Person::default()),
-                    Ok(Standing::Refused(sign_on)) => refused.push(sign_on),
+            let responses = stream::iter(page).map(|sign_on| self.confirm(chain, backend, provider, sign_on));
+            let responses: Vec<_> = responses.buffer_unordered(SYNC_CONCURRENCY).collect().await;
+            let is_unavailable = responses.iter().all(Result::is_err) && backend.outage().is_some();
+            for response in responses {
+                match response {
+                    Ok(Revalidation::Confirmed(jid)) => report.add_user(&jid, &BackendUser::default()),
+                    Ok(Revalidation::Rejected(sign_on)) => rejected.push(sign_on),
                     Err(error) => report.add_problem(error.text()),
                 }
             }
-            if is_away {
+            if is_unavailable {
                 break;
             }
         }
 
-        if report.people_count == 0 && refused.len() > VANISHED_MAX {
+        if report.people_count == 0 && rejected.len() > VANISHED_MAX {
             report.add_problem(text!(
                 "the provider rejected every user, so logouts are suspended for 7 days; check client_id and \
                  required_claim"
             ));
-            refused.retain(|sign_on| self.is_overdue(sign_on));
+            rejected.retain(|sign_on| self.is_overdue(sign_on));
         }
-        for sign_on in refused {
-            if accounts.is_current_sign_on(&sign_on, source.name()).await? {
-                self.drop_person(source, sign_on.account, report).await?;
+        for sign_on in rejected {
+            if accounts.is_current_sign_on(&sign_on, backend.name()).await? {
+                self.drop_person(backend, sign_on.account, report).await?;
             }
         }
         Ok(())
@@ -81,11 +81,11 @@ impl Sources {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn forget(&self, source: &SourceConfig) -> Result<(), SourceError> {
-        self.revoke_roles(source).await?;
-        let (accounts, host) = (self.storage.accounts(), self.host_id(&source.host).await?);
-        for (account, name) in accounts.end_access_by_source(host, &source.name).await? {
-            if let Ok(jid) = Jid::from_parts(Some(&name), &source.host, None)
+    pub async fn revoke_backend_access(&self, backend: &BackendConfig) -> Result<(), BackendError> {
+        self.revoke_roles(backend).await?;
+        let (accounts, host) = (self.storage.accounts(), self.host_id(&backend.host).await?);
+        for (account, name) in accounts.revoke_backend_access(host, &backend.name).await? {
+            if let Ok(jid) = Jid::from_parts(Some(&name), &backend.host, None)
                 && self
                     .router()
                     .is_some_and(|router| router.session_table().has_sessions(&jid))
@@ -97,89 +97,96 @@ impl Sources {
 
         loop {
             let page = accounts
-                .sign_ons(host, &source.name, AccountId::new(0), SIGN_ONS_AT_ONCE)
+                .sign_ons(host, &backend.name, AccountId::new(0), PAGE_SIZE)
                 .await?;
             if page.is_empty() {
                 return Ok(());
             }
             for sign_on in page {
-                self.end_sign_on(source, sign_on.account).await?;
+                self.end_sign_on(backend, sign_on.account).await?;
             }
         }
     }
 
     async fn confirm(
         &self,
-        order: &Order,
-        source: &Source,
+        chain: &BackendChain,
+        backend: &Backend,
         provider: &Provider,
         mut sign_on: SignOn,
-    ) -> Result<Standing, SourceError> {
-        let claims = match self.ask_again(source, provider, &mut sign_on).await {
-            Err(SourceError::Entry(_)) if self.is_overdue(&sign_on) => None,
-            answer => answer?,
+    ) -> Result<Revalidation, BackendError> {
+        let claims = match self.refresh_claims(backend, provider, &mut sign_on).await {
+            Err(BackendError::Entry(_)) if self.is_overdue(&sign_on) => None,
+            response => response?,
         };
         let claims = claims.filter(|claims| provider.issuer.require_allowed(claims).is_ok());
-        let Some((claims, (account, jid))) = claims.zip(self.account_at(source.host(), sign_on.account).await?) else {
-            return Ok(Standing::Refused(sign_on));
+        let Some((claims, (account, jid))) = claims.zip(self.account_with_jid(backend.host(), sign_on.account).await?)
+        else {
+            return Ok(Revalidation::Rejected(sign_on));
         };
-        let (role, account) = (provider.role(&claims, account.host), Existing::from(account));
-        if !order.is_shared_with(source, &account) && !account.belongs_to(source) {
-            return Ok(Standing::Refused(sign_on));
+        let (role, account) = (provider.role(&claims, account.host), StoredAccount::from(account));
+        if !chain.is_shared_with(backend, &account) && !account.belongs_to(backend) {
+            return Ok(Revalidation::Rejected(sign_on));
         }
 
         let identity = match claims.identity() {
             // OpenID Connect Core §12.2: the ID token is optional here. The refresh token then identifies the user.
-            Identity::Name => Remembered::of(&account.link).identities.get(source).unwrap_or_default(),
+            Identity::Name => LinkData::from_link(&account.link)
+                .identities
+                .get(backend)
+                .unwrap_or_default(),
             id @ Identity::Id(_) => id,
         };
-        let subject = Person {
+        let subject = BackendUser {
             identity: identity.clone(),
-            ..Person::default()
+            ..BackendUser::default()
         };
-        if self.verdict(&Claim::new(source, &jid, &account, &subject).shared(), true) != Ok(Link::Same) {
-            return Ok(Standing::Refused(sign_on));
+        if self.verdict(&AccountClaim::new(backend, &jid, &account, &subject).shared(), true) != Ok(Link::Same) {
+            return Ok(Revalidation::Rejected(sign_on));
         }
 
-        self.follow_role(&source.config, account.id, &jid, role).await?;
-        if account.belongs_to(source)
-            && let Ok(person) = provider.issuer.person(&claims)
+        self.sync_role(&backend.config, account.id, &jid, role).await?;
+        if account.belongs_to(backend)
+            && let Ok(user) = provider.issuer.user_from_claims(&claims)
         {
-            self.admit(source, &jid, Some(account), &Person { identity, ..person })
+            self.provision(backend, &jid, Some(account), &BackendUser { identity, ..user })
                 .await?;
         }
-        Ok(Standing::Confirmed(jid))
+        Ok(Revalidation::Confirmed(jid))
     }
 
-    /// Fetches a user's current claims and updates `sign_on` with the new refresh token. Returns `None` if the provider
+    /// Fetches a user's current claims and updates `sso` with the new refresh token. Returns `None` if the provider
     /// has revoked the user's access.
-    async fn ask_again(
+    async fn refresh_claims(
         &self,
-        source: &Source,
+        backend: &Backend,
         provider: &Provider,
         sign_on: &mut SignOn,
-    ) -> Result<Option<Claims>, SourceError> {
+    ) -> Result<Option<Claims>, BackendError> {
         let Some(sealed) = &sign_on.refresh_token else {
-            return Err(SourceError::Entry(text!(
+            return Err(BackendError::Entry(text!(
                 "the provider does not issue refresh tokens, so device passwords expire 7 days after the last \
                  sign-on; allow offline_access at the provider"
             )));
         };
-        let token = self.sealing.open(&context(source, sign_on.account), sealed).await;
-        let token = token.map_err(|error| SourceError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
+        let token = self
+            .sealing
+            .open(&refresh_token_context(backend, sign_on.account), sealed)
+            .await;
+        let token = token.map_err(|error| BackendError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
         let tokens = {
-            let _uninterrupted = self.refreshes.read().await;
-            let Some(tokens) = source
+            let _cancel_guard = self.refreshes.read().await;
+            let Some(tokens) = backend
                 .request(provider.refresh(&String::from_utf8_lossy(&token)))
                 .await?
             else {
                 return Ok(None);
             };
-            let new = self.keep_tokens(source, sign_on.account, &tokens).await?;
+            let new = self.store_tokens(backend, sign_on.account, &tokens).await?;
             sign_on.refresh_token = new.or(sign_on.refresh_token.take());
             tokens
         };
-        source.request(provider.claims(&tokens)).await
+        backend.request(provider.claims(&tokens)).await
     }
 
     fn is_overdue(&self, sign_on: &SignOn) -> bool {
@@ -188,34 +195,34 @@ impl Sources {
 
     async fn drop_person(
         &self,
-        source: &Source,
+        source: &Backend,
         account: AccountId,
         report: &mut SourceReport,
-    ) -> Result<(), SourceError> {
-        let Some((account, jid)) = self.account_at(source.host(), account).await? else {
+    ) -> Result<(), BackendError> {
+        let Some((account, jid)) = self.account_with_jid(source.host(), account).await? else {
             return Ok(());
         };
-        let account = Existing::from(account);
-        self.follow_role(&source.config, account.id, &jid, None).await?;
+        let account = StoredAccount::from(account);
+        self.sync_role(&source.config, account.id, &jid, None).await?;
         if account.belongs_to(source) {
-            self.mark_left(source, &jid, &account).await?;
-            self.update_groups_of(source, account.id, &[]).await?;
+            self.deprovision(source, &jid, &account).await?;
+            self.update_account_groups(source, account.id, &[]).await?;
         }
         self.end_sign_on(&source.config, account.id).await?;
         report.add_revoked(&jid);
         Ok(())
     }
 
-    async fn end_sign_on(&self, source: &SourceConfig, account: AccountId) -> Result<(), SourceError> {
-        self.storage.accounts().end_sign_on(account, &source.name).await?;
-        if let Some((_, jid)) = self.account_at(&source.host, account).await? {
-            tracing::info!(target: "sources", account = %jid, source = source.name, "revoked an SSO login and its device passwords");
+    async fn end_sign_on(&self, backend: &BackendConfig, account: AccountId) -> Result<(), BackendError> {
+        self.storage.accounts().end_sign_on(account, &backend.name).await?;
+        if let Some((_, jid)) = self.account_with_jid(&backend.host, account).await? {
+            tracing::info!(target: "sources", account = %jid, source = backend.name, "revoked an SSO login and its device passwords");
             self.access_changed(&jid, account).await;
         }
         Ok(())
     }
 
-    async fn account_at(&self, host: &str, account: AccountId) -> Result<Option<(Account, Jid)>, SourceError> {
+    async fn account_with_jid(&self, host: &str, account: AccountId) -> Result<Option<(Account, Jid)>, BackendError> {
         let Some(account) = self.storage.accounts().get(account).await? else {
             return Ok(None);
         };

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use i18n::{Text, text};
 use storage::{AccountId, Group, GroupConfig, GroupNumber, Groups, HostId, ShownTo, StorageError};
 
-use crate::{SourceError, Sources, source::Source, vcard::clean};
+use crate::{BackendError, BackendRegistry, backend::Backend, vcard::sanitize};
 
 /// Number of members added per transaction, kept small because it blocks other writers. Reads use a multiple of this.
-const MEMBERS_AT_ONCE: u32 = 250;
+const MEMBER_BATCH_SIZE: u32 = 250;
 /// New groups larger than this start out hidden from rosters, since every login would send presence to all members.
 const SHOWN_MEMBERS_MAX: usize = 1_000;
 
@@ -23,16 +23,16 @@ pub(crate) struct Memberships {
     pub(crate) is_complete: bool,
 }
 
-impl Sources {
+impl BackendRegistry {
     /// Reconciles a backend's groups with `found`. `stored` lists the host's existing groups.
     pub(crate) async fn update_groups(
         &self,
-        source: &Source,
+        backend: &Backend,
         host: HostId,
         stored: &[Group],
         found: &Memberships,
-    ) -> Result<(), SourceError> {
-        let is_gone = |group: &Group| is_of(group, source) && !found.groups.contains_key(&group.name);
+    ) -> Result<(), BackendError> {
+        let is_gone = |group: &Group| is_managed_by(group, backend) && !found.groups.contains_key(&group.name);
         for group in stored {
             if is_gone(group) && found.is_complete {
                 self.storage.groups().delete(host, &group.name).await?;
@@ -43,99 +43,102 @@ impl Sources {
         }
         for (name, (description, members)) in &found.groups {
             let number = self
-                .own_group(source, host, stored, name, description, members.len())
+                .get_or_create_group(backend, host, stored, name, description, members.len())
                 .await?;
             self.update_members(number, members, &found.known).await?;
         }
-        self.show_groups().await
+        self.refresh_rosters().await
     }
 
     /// Sets one account's memberships in a backend's groups. Groups that cannot be synced are logged and skipped, so
     /// that they do not block the login.
-    pub(crate) async fn update_groups_of(
+    pub(crate) async fn update_account_groups(
         &self,
-        source: &Source,
+        backend: &Backend,
         account: AccountId,
         names: &[String],
-    ) -> Result<(), SourceError> {
-        let (groups, host) = (self.storage.groups(), self.host_id(source.host()).await?);
+    ) -> Result<(), BackendError> {
+        let (groups, host) = (self.storage.groups(), self.host_id(backend.host()).await?);
         let mut wanted: BTreeSet<String> = names
             .iter()
             .take(Groups::MAX_PER_HOST)
-            .map(|name| clean(name))
+            .map(|name| sanitize(name))
             .collect();
-        let mut surplus = groups.of_account(account).await?;
-        surplus.retain(|membership| !wanted.remove(&membership.group));
-        if wanted.is_empty() && surplus.is_empty() {
+        let mut stale = groups.memberships(account).await?;
+        stale.retain(|membership| !wanted.remove(&membership.group));
+        if wanted.is_empty() && stale.is_empty() {
             return Ok(());
         }
 
         let stored = groups.list(host).await?;
         for group in &stored {
-            if is_of(group, source) && surplus.iter().any(|it| it.group == group.name) {
+            if is_managed_by(group, backend) && stale.iter().any(|it| it.group == group.name) {
                 groups.remove_member(group.number, account).await?;
             }
         }
         for name in &wanted {
             let join = async {
-                self.check_group(source, &stored, name)?;
-                let number = self.own_group(source, host, &stored, name, "", 1).await?;
-                Ok::<_, SourceError>(groups.add_members(number, &[account]).await?)
+                self.check_group(backend, &stored, name)?;
+                let number = self.get_or_create_group(backend, host, &stored, name, "", 1).await?;
+                Ok::<_, BackendError>(groups.add_members(number, &[account]).await?)
             };
             if let Err(error) = join.await {
-                tracing::warn!(target: "sources", source = source.name(), group = name, %error, "failed to sync a group");
+                tracing::warn!(target: "sources", source = backend.name(), group = name, %error, "failed to sync a group");
             }
         }
-        self.show_groups().await
+        self.refresh_rosters().await
     }
 
     /// Fails if the backend may not manage a group with this name, which prevents its users from gaining an unrelated
     /// group's permissions.
-    pub(crate) fn check_group(&self, source: &Source, stored: &[Group], name: &str) -> Result<(), Text> {
+    pub(crate) fn check_group(&self, backend: &Backend, stored: &[Group], name: &str) -> Result<(), Text> {
         if name.chars().all(|character| character == '.') {
             return Err(text!("invalid group name"));
         }
         match stored
             .iter()
             .find(|group| group.name == name)
-            .map(|group| group.source.as_deref())
+            .map(|group| group.backend.as_deref())
         {
-            Some(Some(other)) if other == source.name() || self.order(source.host()).named(other).is_none() => Ok(()),
+            Some(Some(other)) if other == backend.name() || self.chain(backend.host()).named(other).is_none() => Ok(()),
             Some(_) => Err(foreign_group()),
             None => Ok(()),
         }
     }
 
     /// Finds or creates a group that has passed [`Self::check_group`].
-    async fn own_group(
+    async fn get_or_create_group(
         &self,
-        source: &Source,
+        backend: &Backend,
         host: HostId,
         stored: &[Group],
         name: &str,
         description: &str,
         members: usize,
-    ) -> Result<GroupNumber, SourceError> {
+    ) -> Result<GroupNumber, BackendError> {
         let groups = self.storage.groups();
         if let Some(group) = stored.iter().find(|group| group.name == name) {
-            if !is_of(group, source) {
-                groups.set_source(group.number, source.name()).await?;
+            if !is_managed_by(group, backend) {
+                groups.set_backend(group.number, backend.name()).await?;
             }
             return Ok(group.number);
         }
         let config = GroupConfig {
             display_name: name.to_owned(),
-            description: clean(description),
-            shown_to: if members > SHOWN_MEMBERS_MAX || !source.common.shares_groups {
+            description: sanitize(description),
+            shown_to: if members > SHOWN_MEMBERS_MAX || !backend.common.shares_groups {
                 ShownTo::Nobody
             } else {
                 ShownTo::Members
             },
             viewers: Vec::new(),
         };
-        groups.create_from(Some(source.name()), host, name, &config).await?;
+        groups.create_from(Some(backend.name()), host, name, &config).await?;
         // A concurrent login or an administrator may have created the group first.
-        let created = groups.get(host, name).await?.filter(|group| is_of(group, source));
+        let created = groups
+            .get(host, name)
+            .await?
+            .filter(|group| is_managed_by(group, backend));
         Ok(created.ok_or_else(foreign_group)?.number)
     }
 
@@ -147,7 +150,7 @@ impl Sources {
     ) -> Result<(), StorageError> {
         let (groups, mut kept, mut after) = (self.storage.groups(), HashSet::new(), String::new());
         loop {
-            let page = groups.members(group, "", &after, 10 * MEMBERS_AT_ONCE).await?;
+            let page = groups.members(group, "", &after, 10 * MEMBER_BATCH_SIZE).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.localpart);
             for member in page {
@@ -165,14 +168,14 @@ impl Sources {
             .filter(|member| !kept.contains(*member))
             .filter_map(|member| known.get(member).copied());
         let new: Vec<AccountId> = new.take(Groups::MAX_MEMBERS.saturating_sub(kept.len())).collect();
-        for some in new.chunks(MEMBERS_AT_ONCE as usize) {
-            groups.add_members(group, some).await?;
+        for batch in new.chunks(MEMBER_BATCH_SIZE as usize) {
+            groups.add_members(group, batch).await?;
         }
         Ok(())
     }
 
     /// Refreshes shared rosters on this node immediately. Peers pick up the change from the database.
-    async fn show_groups(&self) -> Result<(), SourceError> {
+    async fn refresh_rosters(&self) -> Result<(), BackendError> {
         if let Some(router) = self.router() {
             router.refresh_sharing().await?;
         }
@@ -180,8 +183,8 @@ impl Sources {
     }
 }
 
-fn is_of(group: &Group, source: &Source) -> bool {
-    group.source.as_deref() == Some(source.name())
+fn is_managed_by(group: &Group, backend: &Backend) -> bool {
+    group.backend.as_deref() == Some(backend.name())
 }
 
 fn foreign_group() -> Text {

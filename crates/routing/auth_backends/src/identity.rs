@@ -11,37 +11,39 @@ use jiff::Timestamp;
 use protocol::{Jid, jid::escaping};
 use serde::{Deserialize, Serialize};
 
-use crate::{Identity, Person, SourceError, Sources, accounts::Remembered, registry::Existing, source::Source};
+use crate::{
+    BackendError, BackendRegistry, BackendUser, Identity, accounts::LinkData, backend::Backend, registry::StoredAccount,
+};
 
 /// Decides whether a backend user may use the existing account that their name maps to.
-fn decide(facts: &Facts<'_>, person: &Person) -> Result<Link, Refusal> {
+fn decide(facts: &Facts<'_>, user: &BackendUser) -> Result<Link, IdentityConflict> {
     let is_approved = facts.approval.is_some_and(|approval| match &approval.name {
-        Some(name) => *name == person.name,
-        None => facts.is_own_name(&person.name),
+        Some(name) => *name == user.name,
+        None => facts.is_own_name(&user.name),
     });
     if facts.is_administrator && facts.relation == Relation::Takeover && !is_approved {
-        return Err(Refusal::Administrator);
+        return Err(IdentityConflict::Administrator);
     }
 
-    let mismatch = match (facts.linked_id, facts.linked_name, &person.identity) {
+    let mismatch = match (facts.linked_id, facts.linked_name, &user.identity) {
         (Some(linked), _, Identity::Id(id)) if linked == id => return Ok(Link::Same),
-        (Some(_), _, Identity::Id(_)) => Some(Refusal::OtherId),
-        (Some(_), _, Identity::Name) => Some(Refusal::MissingId),
-        (None, Some(linked), _) if linked != person.name => Some(Refusal::OtherName),
+        (Some(_), _, Identity::Id(_)) => Some(IdentityConflict::OtherId),
+        (Some(_), _, Identity::Name) => Some(IdentityConflict::MissingId),
+        (None, Some(linked), _) if linked != user.name => Some(IdentityConflict::OtherName),
         (None, Some(_), Identity::Name) => return Ok(Link::Same),
         (None, Some(_), Identity::Id(_)) | (None, None, _) => None,
     };
     match mismatch {
         Some(_) if is_approved => Ok(Link::Replacement),
-        Some(refusal) => Err(refusal),
+        Some(rejection) => Err(rejection),
         None if is_approved => Ok(Link::First),
-        None if facts.has_left => Err(Refusal::Leaver),
-        None if facts.is_administrator && facts.is_new_issuer => Err(Refusal::Administrator),
+        None if facts.has_left => Err(IdentityConflict::Leaver),
+        None if facts.is_administrator && facts.is_new_issuer => Err(IdentityConflict::Administrator),
         // The account was linked by name before the backend's IDs were known.
         None if facts.linked_name.is_some() => Ok(Link::First),
-        None if facts.is_administrator && facts.relation != Relation::Holder => Err(Refusal::Administrator),
-        None if facts.is_own_name(&person.name) => Ok(Link::First),
-        None => Err(Refusal::OtherName),
+        None if facts.is_administrator && facts.relation != Relation::Holder => Err(IdentityConflict::Administrator),
+        None if facts.is_own_name(&user.name) => Ok(Link::First),
+        None => Err(IdentityConflict::OtherName),
     }
 }
 
@@ -56,7 +58,7 @@ pub(crate) enum Link {
 
 /// The reason a backend user cannot be linked to an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum IdentityConflict {
     OtherId,
     OtherName,
     /// The user left before an ID was stored, so a returning user is indistinguishable from a successor.
@@ -139,27 +141,27 @@ impl Facts<'_> {
 }
 
 /// A backend user's claim to an existing account.
-pub(crate) struct Claim<'a> {
-    source: &'a Source,
+pub(crate) struct AccountClaim<'a> {
+    backend: &'a Backend,
     jid: &'a Jid,
-    account: &'a Existing,
-    person: &'a Person,
+    account: &'a StoredAccount,
+    user: &'a BackendUser,
     relation: Relation,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> AccountClaim<'a> {
     /// Creates a claim under which the backend keeps or adopts the account.
-    pub(crate) fn new(source: &'a Source, jid: &'a Jid, account: &'a Existing, person: &'a Person) -> Self {
-        let relation = if account.belongs_to(source) {
+    pub(crate) fn new(backend: &'a Backend, jid: &'a Jid, account: &'a StoredAccount, user: &'a BackendUser) -> Self {
+        let relation = if account.belongs_to(backend) {
             Relation::Holder
         } else {
             Relation::Takeover
         };
         Self {
-            source,
+            backend,
             jid,
             account,
-            person,
+            user,
             relation,
         }
     }
@@ -173,27 +175,27 @@ impl<'a> Claim<'a> {
     }
 }
 
-impl Sources {
+impl BackendRegistry {
     /// Evaluates a claim, querying the account's role only if the result depends on it.
-    pub(crate) async fn identify(&self, claim: &Claim<'_>) -> Result<Link, SourceError> {
+    pub(crate) async fn identify(&self, claim: &AccountClaim<'_>) -> Result<Link, BackendError> {
         let verdict = match self.verdict(claim, true) {
-            Err(Refusal::Administrator) => self.verdict(claim, self.is_protected(Some(claim.account)).await?),
+            Err(IdentityConflict::Administrator) => self.verdict(claim, self.is_protected(Some(claim.account)).await?),
             verdict => verdict,
         };
         Ok(verdict?)
     }
 
     /// Evaluates a claim without I/O. Setting `is_administrator` is always the conservative choice.
-    pub(crate) fn verdict(&self, claim: &Claim<'_>, is_administrator: bool) -> Result<Link, Refusal> {
-        let source = claim.source;
-        let stored = Remembered::of(&claim.account.link);
-        let authority = authority(source);
+    pub(crate) fn verdict(&self, claim: &AccountClaim<'_>, is_administrator: bool) -> Result<Link, IdentityConflict> {
+        let backend = claim.backend;
+        let stored = LinkData::from_link(&claim.account.link);
+        let namespace = id_namespace(backend);
         let localpart = escaping::unescape(claim.jid.local().unwrap_or_default());
         let held_name = (claim.relation == Relation::Holder && !stored.name.is_empty()).then_some(&stored.name);
-        let approval = stored.identities.approvals.get(&authority);
-        let spelling = if source.common.trusts_names {
+        let approval = stored.identities.approvals.get(&namespace);
+        let spelling = if backend.common.trusts_names {
             Spelling::Any
-        } else if source.checks_passwords {
+        } else if backend.checks_passwords {
             Spelling::AnyCase
         } else {
             Spelling::Exact
@@ -201,132 +203,135 @@ impl Sources {
 
         let facts = Facts {
             relation: claim.relation,
-            linked_id: stored.identities.subjects.get(&authority).map(String::as_str),
+            linked_id: stored.identities.subjects.get(&namespace).map(String::as_str),
             linked_name: stored
                 .identities
                 .names
-                .get(&authority)
+                .get(&namespace)
                 .or(held_name)
                 .map(String::as_str),
             approval: approval.filter(|approval| self.storage.now() < approval.expires_at),
             own_names: [held_name.unwrap_or(&localpart).as_str(), stored.name.as_str()],
             spelling,
-            is_new_issuer: source.issuer().is_some()
-                && matches!(claim.person.identity, Identity::Id(_))
+            is_new_issuer: backend.issuer().is_some()
+                && matches!(claim.user.identity, Identity::Id(_))
                 && !stored.identities.subjects.is_empty()
-                && stored.identities.get(source).is_none(),
+                && stored.identities.get(backend).is_none(),
             has_left: claim.account.link.left_at.is_some(),
             is_administrator,
         };
-        decide(&facts, claim.person)
+        decide(&facts, claim.user)
     }
 
-    /// Fails with [`SourceError::Entry`] unless the user may use or create the account at `jid`. Lookalikes of other
+    /// Fails with [`BackendError::Entry`] unless the user may use or create the account at `jid`. Lookalikes of other
     /// accounts are rejected later, by the transaction that creates the account.
     pub(crate) async fn require_identity(
         &self,
-        source: &Source,
+        backend: &Backend,
         jid: &Jid,
-        account: Option<&Existing>,
-        person: &Person,
-    ) -> Result<(), SourceError> {
+        account: Option<&StoredAccount>,
+        user: &BackendUser,
+    ) -> Result<(), BackendError> {
         if let Some(account) = account {
-            return self.identify(&Claim::new(source, jid, account, person)).await.map(drop);
+            return self
+                .identify(&AccountClaim::new(backend, jid, account, user))
+                .await
+                .map(drop);
         }
-        if source.common.trusts_names {
+        if backend.common.trusts_names {
             return Ok(());
         }
 
         let localpart = jid.local().unwrap_or_default();
         if self.name_rules.load().is_reserved_name(localpart) {
-            return Err(SourceError::Entry(text!(
+            return Err(BackendError::Entry(text!(
                 "the name is reserved (settings: registration.reserved_names, trust_names)"
             )));
         }
         let plain = escaping::unescape(localpart);
         let is_plain = |name: &str| name.to_lowercase() == plain || name.to_uppercase() == plain.to_uppercase();
-        if is_plain(&person.name) || person.name.rsplit_once('@').is_some_and(|(name, _)| is_plain(name)) {
+        if is_plain(&user.name) || user.name.rsplit_once('@').is_some_and(|(name, _)| is_plain(name)) {
             return Ok(());
         }
-        Err(SourceError::Entry(looks_like(&plain)))
+        Err(BackendError::Entry(lookalike_error(&plain)))
     }
 }
 
 impl Identities {
     /// Returns the initial identities for a new account.
-    pub(crate) fn of(source: &Source, person: &Person) -> Self {
+    pub(crate) fn new(backend: &Backend, user: &BackendUser) -> Self {
         let mut identities = Self::default();
-        identities.record(source, person, Link::First);
+        identities.record(backend, user, Link::First);
         identities
     }
 
     /// Stores an accepted identity. This consumes any pending approval, unless it was granted for a different name.
-    pub(crate) fn record(&mut self, source: &Source, person: &Person, link: Link) {
-        let authority = authority(source);
-        let awaited = self
+    pub(crate) fn record(&mut self, backend: &Backend, user: &BackendUser, link: Link) {
+        let namespace = id_namespace(backend);
+        let approved_name = self
             .approvals
-            .get(&authority)
+            .get(&namespace)
             .and_then(|approval| approval.name.as_ref());
-        if awaited.is_none_or(|name| *name == person.name) {
-            self.approvals.remove(&authority);
+        if approved_name.is_none_or(|name| *name == user.name) {
+            self.approvals.remove(&namespace);
         }
         if link == Link::Same {
             return;
         }
 
-        self.subjects.remove(&authority);
-        self.names.remove(&authority);
-        match &person.identity {
-            Identity::Id(id) => self.subjects.insert(authority, id.clone()),
-            Identity::Name => self.names.insert(authority, person.name.clone()),
+        self.subjects.remove(&namespace);
+        self.names.remove(&namespace);
+        match &user.identity {
+            Identity::Id(id) => self.subjects.insert(namespace, id.clone()),
+            Identity::Name => self.names.insert(namespace, user.name.clone()),
         };
     }
 
     /// Returns the identity stored for a backend.
-    pub(crate) fn get(&self, source: &Source) -> Option<Identity> {
-        let authority = authority(source);
-        let id = self.subjects.get(&authority).cloned().map(Identity::Id);
-        id.or_else(|| self.names.contains_key(&authority).then_some(Identity::Name))
+    pub(crate) fn get(&self, backend: &Backend) -> Option<Identity> {
+        let namespace = id_namespace(backend);
+        let id = self.subjects.get(&namespace).cloned().map(Identity::Id);
+        id.or_else(|| self.names.contains_key(&namespace).then_some(Identity::Name))
     }
 
-    pub(crate) fn approve(&mut self, source: &Source, approval: Approval) {
-        self.approvals.insert(authority(source), approval);
+    pub(crate) fn approve(&mut self, backend: &Backend, approval: Approval) {
+        self.approvals.insert(id_namespace(backend), approval);
     }
 
     /// Records that the user has left. An unused approval must not pass to a successor.
-    pub(crate) fn record_departure(&mut self, source: &Source) {
-        self.approvals.remove(&authority(source));
+    pub(crate) fn record_departure(&mut self, backend: &Backend) {
+        self.approvals.remove(&id_namespace(backend));
         self.is_departure_recorded = true;
     }
 }
 
 /// Returns the namespace for a backend's IDs. `sub` is only unique within its issuer (OpenID Connect Core §5.7).
-fn authority(source: &Source) -> String {
-    match source.issuer() {
+fn id_namespace(backend: &Backend) -> String {
+    match backend.issuer() {
         Some(issuer) => issuer.id.clone(),
-        None => format!("source {}", source.name()),
+        None => format!("source {}", backend.name()),
     }
 }
 
-pub(crate) fn looks_like(other: &str) -> Text {
+pub(crate) fn lookalike_error(other: &str) -> Text {
     text!("the name looks like {other} (setting: trust_names)")
 }
 
-impl From<Refusal> for SourceError {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::OtherId | Refusal::Leaver => Self::Entry(text!(
+impl From<IdentityConflict> for BackendError {
+    fn from(rejection: IdentityConflict) -> Self {
+        match rejection {
+            IdentityConflict::OtherId | IdentityConflict::Leaver => Self::Entry(text!(
                 "this name used to belong to someone else; an administrator must delete the old account or, if it \
                  is the same user, run `hearth auth-backend relink`"
             )),
-            Refusal::OtherName => Self::Entry(text!(
+            IdentityConflict::OtherName => Self::Entry(text!(
                 "an existing account spells this name differently; if it is the same user, an owner can run \
                  `hearth auth-backend relink` with --user"
             )),
-            Refusal::Administrator => Self::Entry(text!(
+            IdentityConflict::Administrator => Self::Entry(text!(
                 "this name belongs to an administrator: an owner must link the account with `hearth auth-backend relink`"
             )),
-            Refusal::MissingId => Self::Failed(text!(
+            IdentityConflict::MissingId => Self::Failed(text!(
                 "the backend no longer sends user IDs; check its settings and permissions, or run `hearth auth-backend \
                  relink`"
             )),

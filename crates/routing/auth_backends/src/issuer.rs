@@ -11,9 +11,9 @@ use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use crate::{
-    Identity, Person, Profile, SourceError,
-    json_client::{Encryption, JsonClient, identity_in},
-    kinds::{Network, TEXT},
+    BackendError, BackendUser, Identity, Profile,
+    json_client::{Encryption, JsonClient, identity_from_json},
+    kinds::{ConnectOptions, TEXT},
 };
 
 /// Tolerated clock skew between the issuer and this node.
@@ -36,7 +36,7 @@ pub(crate) struct ClaimSettings {
     /// Other backends on this host that have the same users under the same names, such as ldap or local. Users can then
     /// log in to those accounts through this issuer.
     #[property("linked_backends", "Linked backends", list = SHORT)]
-    pub(crate) accounts_of: Vec<String>,
+    pub(crate) linked_backends: Vec<String>,
     #[properties]
     encryption: Encryption,
 }
@@ -55,12 +55,12 @@ pub(crate) struct Issuer {
     pub(crate) client: JsonClient,
     name_claim: String,
     keys: KeySource,
-    published: ArcSwapOption<Published>,
+    cache: ArcSwapOption<IssuerInfo>,
     /// Start time and result of the latest key fetch.
-    last_fetch: tokio::sync::Mutex<Option<(Instant, Fetched)>>,
+    last_fetch: tokio::sync::Mutex<Option<(Instant, FetchResult)>>,
 }
 
-type Fetched = Result<Arc<Published>, Text>;
+type FetchResult = Result<Arc<IssuerInfo>, Text>;
 
 pub(crate) enum KeySource {
     /// A JWKS located through the discovery document (OpenID Connect Discovery §4).
@@ -72,7 +72,7 @@ pub(crate) enum KeySource {
 }
 
 /// An issuer's discovery metadata and verification keys.
-pub(crate) struct Published {
+pub(crate) struct IssuerInfo {
     pub(crate) metadata: Metadata,
     /// Verification keys, each with its optional `kid`.
     keys: Vec<(Option<String>, DecodingKey)>,
@@ -98,12 +98,12 @@ impl Issuer {
         [id, audience, name_claim]: [&str; 3],
         keys: KeySource,
         settings: ClaimSettings,
-        network: Network,
+        network: ConnectOptions,
     ) -> Result<Self, Text> {
         let client = JsonClient::new(network, settings.encryption);
         match &keys {
-            KeySource::Discovery => drop(client.checked(id)?),
-            KeySource::Url(url) => drop(client.checked(url)?),
+            KeySource::Discovery => drop(client.validate_url(id)?),
+            KeySource::Url(url) => drop(client.validate_url(url)?),
             KeySource::Secret(_) => {}
         }
         Ok(Self {
@@ -113,7 +113,7 @@ impl Issuer {
             settings,
             client,
             keys,
-            published: ArcSwapOption::empty(),
+            cache: ArcSwapOption::empty(),
             last_fetch: tokio::sync::Mutex::default(),
         })
     }
@@ -125,63 +125,66 @@ impl Issuer {
     }
 
     /// Verifies a token's signature, issuer, audience and validity period. An invalid token yields
-    /// [`SourceError::Entry`].
-    pub(crate) async fn verify(&self, token: &str, audience: &str) -> Result<Claims, SourceError> {
+    /// [`BackendError::Entry`].
+    pub(crate) async fn verify(&self, token: &str, audience: &str) -> Result<Claims, BackendError> {
         let header = jsonwebtoken::decode_header(token)
             .ok()
             .filter(|header| header.crit.is_none());
-        let header = header.ok_or_else(|| SourceError::Entry(text!("the token's signature format is not supported")))?;
+        let header =
+            header.ok_or_else(|| BackendError::Entry(text!("the token's signature format is not supported")))?;
         let mut rules = Validation::new(header.alg);
         rules.set_issuer(&[&self.id]);
         rules.set_audience(&[audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
         (rules.leeway, rules.validate_nbf) = (CLOCK_SKEW_SECS, true);
 
-        let mut result = self.published().await?.decode(token, &header, &rules);
+        let mut result = self.info().await?.decode(token, &header, &rules);
         if result.is_none() && !matches!(self.keys, KeySource::Secret(_)) {
             // The issuer may have rotated its keys.
             result = self.fetch().await?.decode(token, &header, &rules);
         }
         result
             .unwrap_or_else(|| Err(text!("the token is not signed by its issuer")))
-            .map_err(SourceError::Entry)
+            .map_err(BackendError::Entry)
     }
 
     /// Returns the cached metadata and keys, fetching them on first use. The cache stays valid while the issuer is
     /// unavailable.
-    pub(crate) async fn published(&self) -> Fetched {
-        match self.published.load_full() {
-            Some(published) => Ok(published),
+    pub(crate) async fn info(&self) -> FetchResult {
+        match self.cache.load_full() {
+            Some(info) => Ok(info),
             None => self.shared_fetch(false).await,
         }
     }
 
     /// Refetches the metadata and keys. Concurrent callers share one request.
-    pub(crate) async fn fetch(&self) -> Fetched {
+    pub(crate) async fn fetch(&self) -> FetchResult {
         self.shared_fetch(true).await
     }
 
     /// Coalesces and rate-limits fetches. Unless `needs_newest` is set, a fetch that started before this call is good
     /// enough.
-    async fn shared_fetch(&self, needs_newest: bool) -> Fetched {
-        let asked_at = Instant::now();
+    async fn shared_fetch(&self, needs_newest: bool) -> FetchResult {
+        let requested_at = Instant::now();
         let mut last = self.last_fetch.lock().await;
         match &*last {
             Some((_, result @ Ok(_))) if !needs_newest => return result.clone(),
-            Some((at, result)) if *at >= asked_at || (result.is_err() && asked_at.elapsed() > FETCH_INTERVAL) => {
+            Some((at, result))
+                if *at >= requested_at || (result.is_err() && requested_at.elapsed() > FETCH_INTERVAL) =>
+            {
                 return result.clone();
             }
             Some((at, _)) => tokio::time::sleep_until(*at + FETCH_INTERVAL).await,
             None => {}
         }
-        let (at, result) = (Instant::now(), self.read_published().await.map(Arc::new));
-        if let Ok(published) = &result {
-            self.published.store(Some(Arc::clone(published)));
+        let (at, result) = (Instant::now(), self.read_info().await.map(Arc::new));
+        if let Ok(info) = &result {
+            self.cache.store(Some(Arc::clone(info)));
         }
         last.insert((at, result)).1.clone()
     }
 
-    async fn read_published(&self) -> Result<Published, Text> {
+    async fn read_info(&self) -> Result<IssuerInfo, Text> {
         let mut metadata = Metadata::default();
         if let Some(url) = self.discovery_url() {
             metadata = self.client.send(&url, None, None).await?.success()?;
@@ -197,7 +200,7 @@ impl Issuer {
             KeySource::Url(url) => self.read_keys(url).await?,
             KeySource::Secret(key) => vec![(None, key.clone())],
         };
-        Ok(Published { metadata, keys })
+        Ok(IssuerInfo { metadata, keys })
     }
 
     async fn read_keys(&self, url: &str) -> Result<Vec<(Option<String>, DecodingKey)>, Text> {
@@ -229,7 +232,7 @@ impl Issuer {
     }
 
     /// Extracts the account name from `claims`.
-    pub(crate) fn name_in<'a>(&self, claims: &'a Claims) -> Result<&'a str, Text> {
+    pub(crate) fn account_name<'a>(&self, claims: &'a Claims) -> Result<&'a str, Text> {
         let claim = &self.name_claim;
         // Many providers let users enter an arbitrary email address.
         if claim == "email" && !claims.has("email_verified", "true") {
@@ -250,13 +253,13 @@ impl Issuer {
     }
 
     /// Builds a user record from verified claims.
-    pub(crate) fn person(&self, claims: &Claims) -> Result<Person, Text> {
+    pub(crate) fn user_from_claims(&self, claims: &Claims) -> Result<BackendUser, Text> {
         self.require_allowed(claims)?;
         let (groups, text) = (&self.settings.groups_claim, |claim| claims.text(claim).to_owned());
         // COMPAT(Keycloak, 26): groups are sent as paths with a leading slash.
         let group = |name: String| name.trim_start_matches('/').to_owned();
-        Ok(Person {
-            name: self.name_in(claims)?.to_owned(),
+        Ok(BackendUser {
+            name: self.account_name(claims)?.to_owned(),
             profile: Profile {
                 full_name: text("name"),
                 given_name: text("given_name"),
@@ -265,12 +268,12 @@ impl Issuer {
             },
             groups: (!groups.is_empty()).then(|| claims.list(groups).into_iter().map(group).collect()),
             identity: claims.identity(),
-            ..Person::default()
+            ..BackendUser::default()
         })
     }
 }
 
-impl Published {
+impl IssuerInfo {
     /// Decodes and validates a token. Returns `None` if no key matches its signature.
     fn decode(&self, token: &str, header: &Header, rules: &Validation) -> Option<Result<Claims, Text>> {
         // RFC 8725 §3.1: a key works only with algorithms of its own family.
@@ -284,7 +287,7 @@ impl Published {
                 ErrorKind::ExpiredSignature => text!("the token has expired"),
                 ErrorKind::ImmatureSignature => text!("the token is not valid yet"),
                 ErrorKind::InvalidAudience => text!("the token is for another audience"),
-                ErrorKind::InvalidIssuer => other_issuer(),
+                ErrorKind::InvalidIssuer => untrusted_issuer(),
                 ErrorKind::MissingRequiredClaim(claim) | ErrorKind::InvalidClaimFormat(claim) => {
                     text!("the token's {claim} claim is missing or invalid")
                 }
@@ -294,7 +297,7 @@ impl Published {
     }
 }
 
-pub(crate) fn other_issuer() -> Text {
+pub(crate) fn untrusted_issuer() -> Text {
     text!("the token is not from an issuer that this server trusts")
 }
 
@@ -316,7 +319,7 @@ impl Claims {
 
     /// Returns the identity in `sub`, which some applications send as a number.
     pub(crate) fn identity(&self) -> Identity {
-        identity_in(self.get("sub"))
+        identity_from_json(self.get("sub"))
     }
 
     /// Returns a string claim, or an empty string if the claim is missing or has another type.

@@ -11,11 +11,11 @@ use url::Url;
 
 use crate::{
     Identity,
-    kinds::{Network, is_this_machine},
+    kinds::{ConnectOptions, is_loopback},
 };
 
 /// Maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 pub(crate) const URL: Check = Check {
     allowed: StaticText("https:// or http:// URLs without a password"),
@@ -51,7 +51,7 @@ pub(crate) struct Reply {
 }
 
 impl JsonClient {
-    pub(crate) fn new(network: Network, encryption: Encryption) -> Self {
+    pub(crate) fn new(network: ConnectOptions, encryption: Encryption) -> Self {
         Self {
             client: transport::http_client::Client::new(network.tls),
             timeout: network.timeout,
@@ -60,12 +60,12 @@ impl JsonClient {
     }
 
     /// Parses a URL and checks that it is safe to send secrets to.
-    pub(crate) fn checked(&self, url: &str) -> Result<Url, Text> {
-        let is_private = |url: &Url| match url.scheme() {
-            "http" => self.encryption.is_optional || is_this_machine(url),
+    pub(crate) fn validate_url(&self, url: &str) -> Result<Url, Text> {
+        let is_allowed = |url: &Url| match url.scheme() {
+            "http" => self.encryption.is_optional || is_loopback(url),
             scheme => scheme == "https",
         };
-        let parsed = Url::parse(url).ok().filter(is_private);
+        let parsed = Url::parse(url).ok().filter(is_allowed);
         parsed.ok_or_else(|| {
             text!(
                 "\"{url}\" must begin with https://, unless allow_unencrypted is set",
@@ -81,7 +81,7 @@ impl JsonClient {
         authorization: Option<&str>,
         body: Option<(&str, String)>,
     ) -> Result<Reply, Text> {
-        let mut request = Request::get(self.checked(url)?.as_str())
+        let mut request = Request::get(self.validate_url(url)?.as_str())
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, "Hearth");
         if let Some(authorization) = authorization {
@@ -96,7 +96,7 @@ impl JsonClient {
         };
         let response = self
             .client
-            .fetch(request.map_err(Text::untranslated)?, self.timeout, ANSWER_BYTES_MAX)
+            .fetch(request.map_err(Text::untranslated)?, self.timeout, RESPONSE_BYTES_MAX)
             .await;
         let (head, body) = response.map_err(Text::untranslated)?.into_parts();
         Ok(Reply {
@@ -108,7 +108,7 @@ impl JsonClient {
 }
 
 /// Converts a JSON field to an identity. `7` and `"7"` are the same ID.
-pub(crate) fn identity_in(field: Option<&Value>) -> Identity {
+pub(crate) fn identity_from_json(field: Option<&Value>) -> Identity {
     match field {
         None | Some(Value::Null) => Identity::Name,
         Some(Value::String(id)) => Identity::from_id(id),

@@ -6,7 +6,7 @@
 //! Each host has an ordered chain of backends, one of which represents local accounts. An account belongs to one
 //! backend, and a backend can only adopt accounts from backends later in the chain.
 //!
-//! - `interface` defines the [`AccountSource`] trait.
+//! - `interface` defines the [`AuthBackend`] trait.
 //! - `kinds` implements it for LDAP, SQL, HTTP, JWT and OpenID Connect, using `password_hash`, `json_client` and
 //!   `issuer`.
 //! - `backend` adds name mapping, concurrency limits and outage tracking to an implementation.
@@ -17,12 +17,12 @@
 //! - `sync`, `schedule` and `report` implement the periodic sync.
 //! - `accounts`, `vcard` and `groups` write the results to the database.
 
-mod account_source;
 mod accounts;
-mod comparison;
+mod backend;
 mod confirmation;
 mod groups;
 mod identity;
+mod interface;
 mod issuer;
 mod json_client;
 mod kinds;
@@ -35,20 +35,20 @@ mod report;
 mod roles;
 mod schedule;
 mod settings;
-mod sign_on;
-mod source;
+mod sso;
+mod sync;
 mod vcard;
 
 // Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
-pub use account_source::{AccountSource, Answer, Identity, Listing, Person, Profile, SourceError};
+pub use interface::{AuthBackend, BackendError, BackendUser, Identity, Listing, LookupResult, Profile};
 pub use kinds::{KINDS, Kind};
 pub use redact::redact_urls;
-pub use registry::Sources;
+pub use registry::BackendRegistry;
 pub use report::{LeftOut, SourceReport};
-pub use settings::{Settings, SourceConfig};
-pub use sign_on::{Attempt, ProviderName, SignedOn};
+pub use settings::{BackendConfig, Settings};
+pub use sso::{ProviderName, SsoAttempt, SsoLogin};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&source::REQUESTS, &source::PASSWORDS, &logins::LOOKUPS];
+pub const LIMITS: &[&base::limits::Limit] = &[&backend::REQUESTS, &backend::PASSWORDS, &logins::LOOKUPS];

@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use auth::{AccountChange, Decision, Proof, SourceNeeds};
+use auth::{AccountChange, BackendRequirements, Decision, LoginCredential};
 use base::limits::{Bound, Limit, Rate, Unit};
 use i18n::{Text, text};
 use protocol::{
@@ -17,17 +17,17 @@ use storage::{Login, LoginFailure};
 use tokio::time::timeout;
 
 use crate::{
-    Answer, Person, SourceError, Sources,
+    BackendError, BackendRegistry, BackendUser, LookupResult,
     accounts::known_name,
-    identity::{Claim, Link},
-    issuer::{Claims, Issuer, other_issuer},
-    registry::{Existing, Order},
-    source::Source,
+    backend::Backend,
+    identity::{AccountClaim, Link},
+    issuer::{Claims, Issuer, untrusted_issuer},
+    registry::{BackendChain, StoredAccount},
 };
 
 const LOOKUP_RATE: Rate = Rate::per_second(1, 50);
 /// Maximum concurrent recipient lookups. The remaining backend request slots are left for logins.
-pub(crate) const LOOKUPS_AT_ONCE: usize = 4;
+pub(crate) const LOOKUP_CONCURRENCY: usize = 4;
 /// Kept short because a recipient lookup blocks the sender's subsequent stanzas.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,72 +36,74 @@ pub(crate) const LOOKUPS: Limit = Limit {
     subject: "Authentication backend lookups for recipients without an account",
     unit: Unit::Count,
     bounds: &[("account or remote domain", Bound::Rate(LOOKUP_RATE))],
-    excess: "Local senders get a temporary error. For remote senders, the recipient is treated as nonexistent.",
+    when_exceeded: "Local senders get a temporary error. For remote senders, the recipient is treated as nonexistent.",
 };
 
 /// The OAuth scope that grants normal client access (XEP-0493 §3).
 const CHAT_SCOPE: &str = "xmpp:client:normal";
 
 #[async_trait]
-impl auth::Sources for Sources {
-    fn needs(&self, host: &str) -> Option<SourceNeeds> {
-        self.hosts.load().get(host).map(|order| SourceNeeds {
-            sees_passwords: order.0.iter().any(|source| source.sees_passwords()),
-            takes_tokens: order.0.iter().any(|source| source.token_issuer().is_some()),
+impl auth::AuthBackends for BackendRegistry {
+    fn requirements(&self, host: &str) -> Option<BackendRequirements> {
+        self.hosts.load().get(host).map(|chain| BackendRequirements {
+            needs_plaintext: chain.0.iter().any(|backend| backend.needs_plaintext()),
+            accepts_tokens: chain.0.iter().any(|backend| backend.token_issuer().is_some()),
         })
     }
 
-    fn has(&self, host: &str, source: &str) -> bool {
-        self.order(host).named(source).is_some()
+    fn has_backend(&self, host: &str, backend: &str) -> bool {
+        self.chain(host).named(backend).is_some()
     }
 
     fn token_challenge(&self, host: &str) -> String {
         let mut challenge = serde_json::json!({"status": "invalid_token"});
         if let Some(url) = self
-            .order(host)
+            .chain(host)
             .0
             .iter()
-            .find_map(|source| source.token_issuer()?.discovery_url())
+            .find_map(|backend| backend.token_issuer()?.discovery_url())
         {
             challenge["openid-configuration"] = url.into();
         }
         challenge.to_string()
     }
 
-    fn name_in_token(&self, host: &str, token: &str) -> Result<Jid, Failure> {
-        let (order, claims) = (self.order(host), Claims::unverified(token));
-        let address =
-            issuer_of(&order, &claims).and_then(|(source, issuer)| source.address_of(issuer.name_in(&claims)?));
-        address.map_err(|why| bad_token(&why))
+    fn jid_from_token(&self, host: &str, token: &str) -> Result<Jid, Failure> {
+        let (chain, claims) = (self.chain(host), Claims::unverified(token));
+        let jid =
+            issuer_of(&chain, &claims).and_then(|(backend, issuer)| backend.jid_for(issuer.account_name(&claims)?));
+        jid.map_err(|why| bad_token(&why))
     }
 
-    async fn decide(&self, jid: &Jid, login: Option<&Login>, proof: Proof<'_>) -> Decision {
-        let (order, account) = (self.order(jid.domain()), login.map(Existing::from));
-        let decision = match proof {
-            Proof::Password(password, from) => self.log_in(&order, jid, account.as_ref(), Some((password, from))).await,
-            Proof::Checked => self.log_in(&order, jid, account.as_ref(), None).await,
-            Proof::Token(token) => match self.log_in_by_token(&order, jid, account, token).await {
-                Err(SourceError::Entry(why)) => Ok(Decision::BadToken(bad_token(&why))),
+    async fn decide(&self, jid: &Jid, login: Option<&Login>, credential: LoginCredential<'_>) -> Decision {
+        let (chain, account) = (self.chain(jid.domain()), login.map(StoredAccount::from));
+        let decision = match credential {
+            LoginCredential::Password(password, from) => {
+                self.log_in(&chain, jid, account.as_ref(), Some((password, from))).await
+            }
+            LoginCredential::Verified => self.log_in(&chain, jid, account.as_ref(), None).await,
+            LoginCredential::Token(token) => match self.log_in_by_token(&chain, jid, account, token).await {
+                Err(BackendError::Entry(why)) => Ok(Decision::BadToken(bad_token(&why))),
                 result => result.map(Decision::Accepted),
             },
         };
         decision.unwrap_or_else(|error| {
             match error {
-                SourceError::Entry(_) => {
+                BackendError::Entry(_) => {
                     tracing::info!(target: "sources", account = %jid, %error, "backend failed to verify a login");
                 }
                 // Outages are logged per backend, so individual logins only need debug level.
-                SourceError::Failed(_) => {
+                BackendError::Failed(_) => {
                     tracing::debug!(target: "sources", account = %jid, %error, "login failed because the backend is unavailable");
                 }
             }
-            Decision::NoAnswer
+            Decision::Unavailable
         })
     }
 
-    async fn knows(&self, jid: &Jid) -> Option<bool> {
-        for source in self.order(jid.domain()).with_passwords() {
-            if source.knows(jid).await.ok()? {
+    async fn has_user(&self, jid: &Jid) -> Option<bool> {
+        for backend in self.chain(jid.domain()).password_backends() {
+            if backend.has_user(jid).await.ok()? {
                 return Some(true);
             }
         }
@@ -110,11 +112,11 @@ impl auth::Sources for Sources {
 }
 
 #[async_trait]
-impl router::NewRecipients for Sources {
+impl router::RecipientProvisioner for BackendRegistry {
     async fn create(&self, recipient: &Jid, payer: &str) -> Option<bool> {
-        let order = self.order(recipient.domain());
-        let sources = order.with_passwords();
-        if sources.is_empty() {
+        let chain = self.chain(recipient.domain());
+        let backends = chain.password_backends();
+        if backends.is_empty() {
             return Some(false);
         } else if self.has_outage(recipient.domain()) {
             return None;
@@ -122,79 +124,84 @@ impl router::NewRecipients for Sources {
         self.lookup_rate.try_spend(payer, LOOKUP_RATE, Instant::now(), 1).ok()?;
         let lookup = async {
             let _permit = self.lookups.acquire().await;
-            self.log_in(&order, recipient, None, None).await
+            self.log_in(&chain, recipient, None, None).await
         };
         let decision = timeout(LOOKUP_TIMEOUT, lookup).await.ok()?.ok()?;
         Some(matches!(decision, Decision::Accepted(_)))
     }
 }
 
-impl Sources {
+impl BackendRegistry {
     /// Authenticates against the backend that is authoritative for `jid`. No other backend receives the password.
     async fn log_in(
         &self,
-        order: &Order,
+        chain: &BackendChain,
         jid: &Jid,
-        account: Option<&Existing>,
+        account: Option<&StoredAccount>,
         password: Option<(&str, IpAddr)>,
-    ) -> Result<Decision, SourceError> {
-        let Some(source) = self
-            .decider(order, jid, account)
+    ) -> Result<Decision, BackendError> {
+        let Some(backend) = self
+            .authoritative_backend(chain, jid, account)
             .await?
             .filter(|it| !it.config.is_local())
         else {
             return Ok(Decision::Local);
         };
-        let own = account.filter(|account| account.belongs_to(source));
-        if !source.checks_passwords {
-            return Ok(match (password, own.and_then(|account| account.link.left_at)) {
-                (Some(_), _) => Decision::Refused(LoginFailure::NoPassword),
-                (None, Some(_)) => Decision::Refused(LoginFailure::NotInSource),
+        let managed = account.filter(|account| account.belongs_to(backend));
+        if !backend.checks_passwords {
+            return Ok(match (password, managed.and_then(|account| account.link.left_at)) {
+                (Some(_), _) => Decision::Rejected(LoginFailure::NoPassword),
+                (None, Some(_)) => Decision::Rejected(LoginFailure::NotInBackend),
                 (None, None) => Decision::Accepted(AccountChange::SameCredentials),
             });
         }
 
-        let answer = match password {
-            Some((password, from)) => source.check_password(jid, &known_name(own), password, from).await?,
-            None => source.find(jid, &known_name(own), None).await?,
+        let response = match password {
+            Some((password, from)) => {
+                backend
+                    .check_password(jid, &known_name(managed), password, from)
+                    .await?
+            }
+            None => backend.find(jid, &known_name(managed), None).await?,
         };
-        Ok(match answer {
-            Answer::Accepted(person) => match self.admit(source, jid, account.cloned(), &person).await {
-                Err(SourceError::Entry(why)) => {
-                    tracing::info!(target: "sources", account = %jid, source = source.name(), %why, "rejected a backend identity");
-                    Decision::Refused(LoginFailure::NotInSource)
+        Ok(match response {
+            LookupResult::Accepted(user) => match self.provision(backend, jid, account.cloned(), &user).await {
+                Err(BackendError::Entry(why)) => {
+                    tracing::info!(target: "sources", account = %jid, source = backend.name(), %why, "rejected a backend identity");
+                    Decision::Rejected(LoginFailure::NotInBackend)
                 }
                 change => Decision::Accepted(change?),
             },
-            Answer::Wrong => Decision::Refused(LoginFailure::WrongPassword),
-            Answer::Disabled(_) => Decision::Refused(LoginFailure::DisabledInSource),
-            Answer::Unknown => Decision::Refused(LoginFailure::NotInSource),
+            LookupResult::WrongPassword => Decision::Rejected(LoginFailure::WrongPassword),
+            LookupResult::Disabled(_) => Decision::Rejected(LoginFailure::DisabledInBackend),
+            LookupResult::Unknown => Decision::Rejected(LoginFailure::NotInBackend),
         })
     }
 
     /// Returns the backend that manages `jid` or is about to adopt it.
-    async fn decider<'a>(
+    async fn authoritative_backend<'a>(
         &self,
-        order: &'a Order,
+        chain: &'a BackendChain,
         jid: &Jid,
-        account: Option<&Existing>,
-    ) -> Result<Option<&'a Source>, SourceError> {
-        let Some(holder) = order.holder(account) else {
+        account: Option<&StoredAccount>,
+    ) -> Result<Option<&'a Backend>, BackendError> {
+        let Some(holder) = chain.holder(account) else {
             if self.is_protected(account).await? {
                 return Ok(None);
             }
-            for source in order.with_passwords() {
-                if source.knows(jid).await? {
-                    return Ok(Some(source));
+            for backend in chain.password_backends() {
+                if backend.has_user(jid).await? {
+                    return Ok(Some(backend));
                 }
             }
             return Ok(None);
         };
-        for earlier in order.before(holder) {
+        for earlier in chain.before(holder) {
             if earlier.checks_passwords
-                && let Some(Answer::Accepted(person) | Answer::Disabled(person)) = earlier.find_at_once(jid).await
+                && let Some(LookupResult::Accepted(user) | LookupResult::Disabled(user)) =
+                    earlier.find_best_effort(jid).await
                 && !self.is_protected(account).await?
-                && self.may_take_over(earlier, jid, account, &person)
+                && self.may_adopt(earlier, jid, account, &user)
             {
                 return Ok(Some(earlier));
             }
@@ -204,57 +211,62 @@ impl Sources {
 
     /// Returns whether a backend user may adopt an account that has no role. A different user whose name maps to the
     /// same JID must neither block the real user's login nor cause their password to be sent to that backend.
-    fn may_take_over(&self, source: &Source, jid: &Jid, account: Option<&Existing>, person: &Person) -> bool {
-        account.is_none_or(|account| self.verdict(&Claim::new(source, jid, account, person), false).is_ok())
+    fn may_adopt(&self, backend: &Backend, jid: &Jid, account: Option<&StoredAccount>, user: &BackendUser) -> bool {
+        account.is_none_or(|account| {
+            self.verdict(&AccountClaim::new(backend, jid, account, user), false)
+                .is_ok()
+        })
     }
 
     async fn log_in_by_token(
         &self,
-        order: &Order,
+        chain: &BackendChain,
         jid: &Jid,
-        account: Option<Existing>,
+        account: Option<StoredAccount>,
         token: &str,
-    ) -> Result<AccountChange, SourceError> {
-        let (source, issuer) = issuer_of(order, &Claims::unverified(token)).map_err(SourceError::Entry)?;
-        let (claims, person) = person_in_token(source, issuer, token).await?;
-        if source.address_of(&person.name).as_ref() != Ok(jid) {
-            return Err(SourceError::Entry(text!("the token is for another account")));
+    ) -> Result<AccountChange, BackendError> {
+        let (backend, issuer) = issuer_of(chain, &Claims::unverified(token)).map_err(BackendError::Entry)?;
+        let (claims, user) = verify_bearer_token(backend, issuer, token).await?;
+        if backend.jid_for(&user.name).as_ref() != Ok(jid) {
+            return Err(BackendError::Entry(text!("the token is for another account")));
         }
         let left_at = account
             .as_ref()
-            .filter(|it| it.belongs_to(source))
+            .filter(|it| it.belongs_to(backend))
             .and_then(|it| it.link.left_at);
         if left_at.is_some() && claims.time("iat") <= left_at {
-            return Err(SourceError::Entry(no_active_account()));
+            return Err(BackendError::Entry(no_active_account()));
         }
-        self.admit_by_issuer(order, source, jid, account, &person).await
+        self.provision_from_issuer(chain, backend, jid, account, &user).await
     }
 
-    /// Creates or links the account for a user authenticated by an issuer. A rejection yields [`SourceError::Entry`].
-    pub(crate) async fn admit_by_issuer(
+    /// Creates or links the account for a user authenticated by an issuer. A rejection yields [`BackendError::Entry`].
+    pub(crate) async fn provision_from_issuer(
         &self,
-        order: &Order,
-        source: &Source,
+        chain: &BackendChain,
+        backend: &Backend,
         jid: &Jid,
-        account: Option<Existing>,
-        person: &Person,
-    ) -> Result<AccountChange, SourceError> {
-        let shared = source.issuer().map_or(&[][..], |issuer| &issuer.settings.accounts_of);
-        let decider = match shared {
+        account: Option<StoredAccount>,
+        user: &BackendUser,
+    ) -> Result<AccountChange, BackendError> {
+        let shared = backend
+            .issuer()
+            .map_or(&[][..], |issuer| &issuer.settings.linked_backends);
+        let authoritative = match shared {
             [] => None,
-            _ => self.decider(order, jid, account.as_ref()).await?,
+            _ => self.authoritative_backend(chain, jid, account.as_ref()).await?,
         };
-        if decider.is_none_or(|other| other.name() == source.name() || !shared.contains(&other.config.name)) {
-            self.require_claim(order, source, jid, account.as_ref()).await?;
-            return self.admit(source, jid, account, person).await;
+        if authoritative.is_none_or(|other| other.name() == backend.name() || !shared.contains(&other.config.name)) {
+            self.require_precedence(chain, backend, jid, account.as_ref()).await?;
+            return self.provision(backend, jid, account, user).await;
         }
         // The account stays with its current backend, which must also accept the user.
-        let (change, current) = match self.log_in(order, jid, account.as_ref(), None).await? {
+        let (change, current) = match self.log_in(chain, jid, account.as_ref(), None).await? {
             Decision::Local => (AccountChange::SameCredentials, account),
             Decision::Accepted(change) => (change, None),
-            _ => return Err(SourceError::Entry(no_active_account())),
+            _ => return Err(BackendError::Entry(no_active_account())),
         };
-        Ok(match self.link_shared(source, jid, current, person).await? {
+        Ok(match self.link_shared(backend, jid, current, user).await? {
             Link::Same | Link::First => change,
             Link::Replacement => AccountChange::NewCredentials,
         })
@@ -262,14 +274,14 @@ impl Sources {
 }
 
 /// Verifies a bearer token for an XMPP login, and returns its claims and user.
-pub(crate) async fn person_in_token(
-    source: &Source,
+pub(crate) async fn verify_bearer_token(
+    backend: &Backend,
     issuer: &Issuer,
     token: &str,
-) -> Result<(Claims, Person), SourceError> {
+) -> Result<(Claims, BackendUser), BackendError> {
     let verified = issuer.verify(token, &issuer.audience).await;
-    if let Err(error @ SourceError::Failed(_)) = &verified {
-        source.note(Some(error));
+    if let Err(error @ BackendError::Failed(_)) = &verified {
+        backend.record_result(Some(error));
     }
     let claims = verified?;
     // XEP-0493 §3.1: other `xmpp:` scopes do not allow chat. A token with an `events` claim is a logout notification
@@ -277,22 +289,22 @@ pub(crate) async fn person_in_token(
     let is_limited =
         claims.list("scope").iter().any(|scope| scope.starts_with("xmpp:")) && !claims.has("scope", CHAT_SCOPE);
     if is_limited || claims.0.contains_key("events") {
-        return Err(SourceError::Entry(text!("the token does not allow chat")));
+        return Err(BackendError::Entry(text!("the token does not allow chat")));
     }
-    let person = issuer.person(&claims).map_err(SourceError::Entry)?;
-    Ok((claims, person))
+    let user = issuer.user_from_claims(&claims).map_err(BackendError::Entry)?;
+    Ok((claims, user))
 }
 
 /// Selects the backend that should verify a token, matching on issuer and preferring a matching audience.
-fn issuer_of<'a>(order: &'a Order, claims: &Claims) -> Result<(&'a Source, &'a Issuer), Text> {
-    let issuers = order
+fn issuer_of<'a>(chain: &'a BackendChain, claims: &Claims) -> Result<(&'a Backend, &'a Issuer), Text> {
+    let issuers = chain
         .0
         .iter()
-        .filter_map(|source| Some((&**source, source.token_issuer()?)));
+        .filter_map(|backend| Some((&**backend, backend.token_issuer()?)));
     let named = issuers.filter(|(_, issuer)| issuer.id == claims.text("iss"));
     named
         .min_by_key(|(_, issuer)| !claims.has("aud", &issuer.audience))
-        .ok_or_else(other_issuer)
+        .ok_or_else(untrusted_issuer)
 }
 
 fn no_active_account() -> Text {

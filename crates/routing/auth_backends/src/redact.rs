@@ -38,7 +38,7 @@ mod tests {
     use super::redact_urls;
 
     #[test]
-    fn only_credentials_are_masked() {
+    fn only_credentials_are_redacted() {
         for (text, expected) in [
             (
                 r#"{"url":"HTTPS://a/b?key=k","x":"?"}"#,

@@ -12,23 +12,24 @@ use cluster::secrets::Sealing;
 use i18n::{Text, text};
 use protocol::Jid;
 use router::Router;
-use storage::{Account, AccountId, ForeignDatabase, HostId, Login, SourceLink, Storage};
+use storage::{Account, AccountId, BackendLink, ForeignDatabase, HostId, Login, Storage};
 use tokio::sync::{RwLock, Semaphore};
 use transport::http_client::TlsSource;
 
 use crate::{
-    AccountSource, Kind, Settings, SourceConfig, SourceError, logins,
-    source::{CommonSettings, Source},
+    AuthBackend, BackendConfig, BackendError, Kind, Settings,
+    backend::{Backend, CommonSettings},
+    logins,
 };
 
 /// The authentication backends configured for all hosts.
-pub struct Sources {
+pub struct BackendRegistry {
     pub(crate) storage: Storage,
     pub(crate) sealing: Sealing,
     pub(crate) tls: TlsSource,
     /// This node's name, for the audit log.
     pub(crate) node: String,
-    pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<Order>>>,
+    pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<BackendChain>>>,
     /// The rules for reserved and look-alike names.
     pub(crate) name_rules: ArcSwap<auth::Settings>,
     /// Rate limit on lookups for recipients without an account.
@@ -43,17 +44,17 @@ pub struct Sources {
 
 /// A host's backends, in order of precedence.
 #[derive(Default)]
-pub(crate) struct Order(pub(crate) Vec<Arc<Source>>);
+pub(crate) struct BackendChain(pub(crate) Vec<Arc<Backend>>);
 
 /// The parts of an existing account that are relevant to backends.
 #[derive(Clone)]
-pub(crate) struct Existing {
+pub(crate) struct StoredAccount {
     pub(crate) id: AccountId,
-    pub(crate) link: SourceLink,
+    pub(crate) link: BackendLink,
     has_keys: bool,
 }
 
-impl Sources {
+impl BackendRegistry {
     /// Creates an empty registry. `tls` supplies the CAs trusted for backend connections, and `node` is this node's
     /// name.
     #[must_use]
@@ -66,7 +67,7 @@ impl Sources {
             hosts: ArcSwap::default(),
             name_rules: ArcSwap::default(),
             lookup_rate: KeyedRate::new(&logins::LOOKUPS),
-            lookups: Semaphore::new(logins::LOOKUPS_AT_ONCE),
+            lookups: Semaphore::new(logins::LOOKUP_CONCURRENCY),
             refreshes: RwLock::default(),
             router: OnceLock::new(),
             sqlite_files: ArcSwap::default(),
@@ -76,13 +77,13 @@ impl Sources {
     /// Attaches the router, so that account changes reach its sessions and it can look up unknown recipients.
     pub fn connect(self: &Arc<Self>, router: &Arc<Router>) {
         let _ = self.router.set(Arc::downgrade(router));
-        router.accounts().use_sources(Arc::<Self>::clone(self));
+        router.accounts().set_backends(Arc::<Self>::clone(self));
     }
 
     /// Applies a new configuration. Unchanged backends keep their connections and cached keys.
     pub fn configure(&self, settings: &Settings) {
         let hosts = settings.by_host().into_iter();
-        let hosts = hosts.map(|(host, configs)| (host, Arc::new(self.order_of(&configs))));
+        let hosts = hosts.map(|(host, configs)| (host, Arc::new(self.build_chain(&configs))));
         self.hosts.store(Arc::new(hosts.collect()));
     }
 
@@ -92,25 +93,25 @@ impl Sources {
     }
 
     /// Replaces the configuration with the given backends, followed by the host's local accounts. Intended for tests.
-    pub fn configure_with(&self, host: &str, sources: Vec<(&str, Box<dyn AccountSource>)>) {
-        let local = SourceConfig::local(host);
-        let named = sources.into_iter().map(|(name, source)| {
-            let config = SourceConfig {
+    pub fn configure_with(&self, host: &str, backends: Vec<(&str, Box<dyn AuthBackend>)>) {
+        let local = BackendConfig::local(host);
+        let named = backends.into_iter().map(|(name, backend)| {
+            let config = BackendConfig {
                 name: name.to_owned(),
                 ..local.clone()
             };
-            Arc::new(Source::new(&config, CommonSettings::default(), true, source))
+            Arc::new(Backend::new(&config, CommonSettings::default(), true, backend))
         });
-        let order = Order(named.chain(self.order_of(std::slice::from_ref(&local)).0).collect());
-        self.hosts.store(Arc::new([(host.to_owned(), Arc::new(order))].into()));
+        let chain = BackendChain(named.chain(self.build_chain(std::slice::from_ref(&local)).0).collect());
+        self.hosts.store(Arc::new([(host.to_owned(), Arc::new(chain))].into()));
     }
 
     /// Validates a backend's settings without connecting to it.
     ///
     /// # Errors
     /// Describes the first invalid or missing setting.
-    pub fn check(&self, config: &SourceConfig) -> Result<(), Text> {
-        Source::open(config, &self.tls).map(drop)
+    pub fn check(&self, config: &BackendConfig) -> Result<(), Text> {
+        Backend::open(config, &self.tls).map(drop)
     }
 
     /// Sets the allowlist of SQLite files that backends may open, which is empty by default.
@@ -124,7 +125,7 @@ impl Sources {
     ///
     /// # Errors
     /// Fails if a setting is invalid or missing, or names a new SQLite file that is not allowlisted.
-    pub fn check_change(&self, before: &SourceConfig, after: &SourceConfig) -> Result<(), Text> {
+    pub fn check_change(&self, before: &BackendConfig, after: &BackendConfig) -> Result<(), Text> {
         self.check(after)?;
         if before.settings.get("url") == after.settings.get("url") {
             return Ok(());
@@ -146,51 +147,51 @@ impl Sources {
     /// Returns the latest error if the backend is currently unavailable from this node.
     #[must_use]
     pub fn outage(&self, host: &str, name: &str) -> Option<Text> {
-        self.order(host).named(name)?.outage()
+        self.chain(host).named(name)?.outage()
     }
 
     /// Returns whether `host` has a backend that supports lookups by name.
     #[must_use]
     pub fn can_look_up(&self, host: &str) -> bool {
-        !self.order(host).with_passwords().is_empty()
+        !self.chain(host).password_backends().is_empty()
     }
 
     /// Returns whether any of the host's password backends is currently unavailable from this node.
     #[must_use]
     pub fn has_outage(&self, host: &str) -> bool {
-        self.order(host)
-            .with_passwords()
+        self.chain(host)
+            .password_backends()
             .iter()
-            .any(|source| source.outage().is_some())
+            .any(|backend| backend.outage().is_some())
     }
 
     /// Builds a chain from `configs`, reusing open backends whose configuration is unchanged.
-    pub(crate) fn order_of(&self, configs: &[SourceConfig]) -> Order {
-        let open = |config: &SourceConfig| {
+    pub(crate) fn build_chain(&self, configs: &[BackendConfig]) -> BackendChain {
+        let open = |config: &BackendConfig| {
             let known = self
-                .order(&config.host)
+                .chain(&config.host)
                 .0
                 .iter()
                 .find(|known| known.config == *config)
                 .cloned();
             known.unwrap_or_else(|| {
-                Arc::new(Source::open(config, &self.tls).unwrap_or_else(|why| Source::unusable(config, why)))
+                Arc::new(Backend::open(config, &self.tls).unwrap_or_else(|why| Backend::misconfigured(config, why)))
             })
         };
-        Order(configs.iter().map(open).collect())
+        BackendChain(configs.iter().map(open).collect())
     }
 
-    pub(crate) fn order(&self, host: &str) -> Arc<Order> {
+    pub(crate) fn chain(&self, host: &str) -> Arc<BackendChain> {
         self.hosts.load().get(host).cloned().unwrap_or_default()
     }
 
     /// Returns every non-local backend, paired with its host's chain.
-    pub(crate) fn all(&self) -> Vec<(Arc<Order>, Arc<Source>)> {
+    pub(crate) fn all(&self) -> Vec<(Arc<BackendChain>, Arc<Backend>)> {
         let hosts = self.hosts.load();
         let all = hosts
             .values()
-            .flat_map(|order| order.0.iter().map(|source| (Arc::clone(order), Arc::clone(source))));
-        all.filter(|(_, source)| !source.config.is_local()).collect()
+            .flat_map(|chain| chain.0.iter().map(|backend| (Arc::clone(chain), Arc::clone(backend))));
+        all.filter(|(_, backend)| !backend.config.is_local()).collect()
     }
 
     /// Returns the router, or `None` if this process is not running a server.
@@ -198,12 +199,12 @@ impl Sources {
         self.router.get()?.upgrade()
     }
 
-    pub(crate) async fn host_id(&self, host: &str) -> Result<HostId, SourceError> {
+    pub(crate) async fn host_id(&self, host: &str) -> Result<HostId, BackendError> {
         let found = self.storage.hosts().find(host).await?;
         Ok(found.ok_or_else(|| text!("the host {host} does not exist"))?)
     }
 
-    pub(crate) async fn account(&self, jid: &Jid) -> Result<Option<Account>, SourceError> {
+    pub(crate) async fn account(&self, jid: &Jid) -> Result<Option<Account>, BackendError> {
         let host = self.host_id(jid.domain()).await?;
         Ok(self
             .storage
@@ -212,30 +213,30 @@ impl Sources {
             .await?)
     }
 
-    /// Fails with [`SourceError::Entry`] if a backend earlier in the chain owns `jid`.
-    pub(crate) async fn require_claim(
+    /// Fails with [`BackendError::Entry`] if a backend earlier in the chain owns `jid`.
+    pub(crate) async fn require_precedence(
         &self,
-        order: &Order,
-        source: &Source,
+        chain: &BackendChain,
+        source: &Backend,
         jid: &Jid,
-        account: Option<&Existing>,
-    ) -> Result<(), SourceError> {
-        let taken = |other: &Source| {
-            SourceError::Entry(text!(
+        account: Option<&StoredAccount>,
+    ) -> Result<(), BackendError> {
+        let taken = |other: &Backend| {
+            BackendError::Entry(text!(
                 "the name belongs to the backend {source}, which takes precedence",
                 source = other.name()
             ))
         };
-        match account.zip(order.holder(account)) {
+        match account.zip(chain.holder(account)) {
             Some((_, holder)) if holder.name() == source.name() => return Ok(()),
-            Some((_, holder)) if order.before(source).any(|it| it.name() == holder.name()) => {
+            Some((_, holder)) if chain.before(source).any(|it| it.name() == holder.name()) => {
                 return Err(taken(holder));
             }
             _ => {}
         }
-        for earlier in order.before(source).filter(|earlier| earlier.checks_passwords) {
-            let answer = earlier.knows(jid).await;
-            if answer.map_err(|_| {
+        for earlier in chain.before(source).filter(|earlier| earlier.checks_passwords) {
+            let response = earlier.has_user(jid).await;
+            if response.map_err(|_| {
                 text!(
                     "new users cannot be added until the backend {source} responds",
                     source = earlier.name()
@@ -251,7 +252,7 @@ impl Sources {
     ///
     /// Otherwise an attacker could gain the role by registering the same name in, say, a web shop's sign-up form.
     /// Administrators must also be able to log in to repair an unavailable backend.
-    pub(crate) async fn is_protected(&self, account: Option<&Existing>) -> Result<bool, SourceError> {
+    pub(crate) async fn is_protected(&self, account: Option<&StoredAccount>) -> Result<bool, BackendError> {
         let Some(account) = account else {
             return Ok(false);
         };
@@ -259,50 +260,50 @@ impl Sources {
     }
 }
 
-impl Order {
-    pub(crate) fn named(&self, name: &str) -> Option<&Source> {
-        self.0.iter().find(|source| source.name() == name).map(Arc::as_ref)
+impl BackendChain {
+    pub(crate) fn named(&self, name: &str) -> Option<&Backend> {
+        self.0.iter().find(|backend| backend.name() == name).map(Arc::as_ref)
     }
 
     /// Returns the backend that manages an account. Any backend may claim an account that has neither a backend nor a
     /// password.
-    pub(crate) fn holder(&self, account: Option<&Existing>) -> Option<&Source> {
+    pub(crate) fn holder(&self, account: Option<&StoredAccount>) -> Option<&Backend> {
         let account = account?;
         let linked = account.link.source.as_deref().and_then(|name| self.named(name));
         if linked.is_none() && account.has_keys {
-        return self.named(SourceConfig::LOCAL);
+            return self.named(BackendConfig::LOCAL);
         }
         linked
     }
 
     /// Returns whether an issuer may authenticate accounts from this account's backend (`linked_backends`).
-    pub(crate) fn is_shared_with(&self, source: &Source, account: &Existing) -> bool {
-        let both = source.issuer().zip(self.holder(Some(account)));
-        both.is_some_and(|(issuer, holder)| issuer.settings.accounts_of.contains(&holder.config.name))
+    pub(crate) fn is_shared_with(&self, backend: &Backend, account: &StoredAccount) -> bool {
+        let both = backend.issuer().zip(self.holder(Some(account)));
+        both.is_some_and(|(issuer, holder)| issuer.settings.linked_backends.contains(&holder.config.name))
     }
 
-    pub(crate) fn before(&self, source: &Source) -> std::slice::Iter<'_, Arc<Source>> {
-        let position = self.0.iter().position(|other| other.name() == source.name());
+    pub(crate) fn before(&self, backend: &Backend) -> std::slice::Iter<'_, Arc<Backend>> {
+        let position = self.0.iter().position(|other| other.name() == backend.name());
         self.0[..position.unwrap_or_default()].iter()
     }
 
     /// Returns the backends that look up users by name and verify passwords.
-    pub(crate) fn with_passwords(&self) -> Vec<&Source> {
+    pub(crate) fn password_backends(&self) -> Vec<&Backend> {
         self.0
             .iter()
             .map(Arc::as_ref)
-            .filter(|source| source.checks_passwords)
+            .filter(|backend| backend.checks_passwords)
             .collect()
     }
 }
 
-impl Existing {
-    pub(crate) fn belongs_to(&self, source: &Source) -> bool {
-        self.link.source.as_deref() == Some(source.name())
+impl StoredAccount {
+    pub(crate) fn belongs_to(&self, backend: &Backend) -> bool {
+        self.link.source.as_deref() == Some(backend.name())
     }
 }
 
-impl From<&Login> for Existing {
+impl From<&Login> for StoredAccount {
     fn from(login: &Login) -> Self {
         Self {
             id: login.account,
@@ -312,7 +313,7 @@ impl From<&Login> for Existing {
     }
 }
 
-impl From<Account> for Existing {
+impl From<Account> for StoredAccount {
     fn from(account: Account) -> Self {
         Self {
             id: account.id,

@@ -6,11 +6,11 @@ use i18n::text;
 use protocol::Jid;
 
 use crate::{
-    Answer, SourceError, Sources,
-    accounts::{ATTEMPTS, Remembered, changed_meanwhile, known_name},
+    BackendError, BackendRegistry, LookupResult,
+    accounts::{ATTEMPTS, LinkData, concurrent_change, known_name},
+    backend::Backend,
     identity::Approval,
-    registry::{Existing, Order},
-    source::Source,
+    registry::{BackendChain, StoredAccount},
 };
 
 /// Lifetime of an unused approval.
@@ -18,7 +18,7 @@ const APPROVAL_LIFETIME: Duration = storage::days(7);
 /// Accounts read per query.
 const PAGE_SIZE: u32 = 500;
 
-impl Sources {
+impl BackendRegistry {
     /// Links an account, including its data and role, to the user with the same name in the given backend.
     ///
     /// `name` is that user's exact name, if it is spelled differently. Backends that support lookups are linked
@@ -27,47 +27,47 @@ impl Sources {
     /// # Errors
     /// Fails if the backend, account or user does not exist, or an earlier backend manages the account.
     #[crate::boxed]
-    pub async fn relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<(), SourceError> {
+    pub async fn relink(&self, backend: &str, jid: &Jid, name: Option<&str>) -> Result<(), BackendError> {
         for _ in 0..ATTEMPTS {
-            if self.try_relink(source, jid, name).await? {
+            if self.try_relink(backend, jid, name).await? {
                 return Ok(());
             }
         }
-        Err(changed_meanwhile())
+        Err(concurrent_change())
     }
 
     /// Returns false if a concurrent login or sync changed the account, in which case all checks must be repeated.
-    async fn try_relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<bool, SourceError> {
-        let order = self.order(jid.domain());
-        let source = backend(&order, source)?;
+    async fn try_relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<bool, BackendError> {
+        let chain = self.chain(jid.domain());
+        let source = find_backend(&chain, source)?;
         if let Some(name) = name
-            && source.address_of(name)? != *jid
+            && source.jid_for(name)? != *jid
         {
             return Err(text!("the name {name} does not map to the JID {jid}").into());
         }
-        let account = self.account(jid).await?.map(Existing::from);
+        let account = self.account(jid).await?.map(StoredAccount::from);
         let account = account.ok_or_else(|| text!("account {account} not found", account = jid.to_string()))?;
-        if !order.is_shared_with(source, &account) {
-            self.require_claim(&order, source, jid, Some(&account)).await?;
+        if !chain.is_shared_with(source, &account) {
+            self.require_precedence(&chain, source, jid, Some(&account)).await?;
         }
 
-        let approved = self.approved(source, &account, name);
+        let approved = self.with_approval(source, &account, name);
         if !source.checks_passwords {
             return self.try_store(&account, &approved).await;
         }
 
-        let wanted = match name {
+        let username = match name {
             Some(name) => name.to_owned(),
             None => known_name(account.belongs_to(source).then_some(&account)),
         };
-        let Answer::Accepted(person) = source.find(jid, &wanted, None).await? else {
+        let LookupResult::Accepted(user) = source.find(jid, &username, None).await? else {
             return Err(text!("user not found in the backend").into());
         };
-        self.require_identity(source, jid, Some(&approved), &person).await?;
+        self.require_identity(source, jid, Some(&approved), &user).await?;
         if !self.try_store(&account, &approved).await? {
             return Ok(false);
         }
-        self.admit(source, jid, Some(approved), &person).await?;
+        self.provision(source, jid, Some(approved), &user).await?;
         Ok(true)
     }
 
@@ -78,43 +78,44 @@ impl Sources {
     /// # Errors
     /// Fails if the backend does not exist, or on a database error. The call is safe to retry.
     #[crate::boxed]
-    pub async fn relink_all(&self, host: &str, source: &str, includes_leavers: bool) -> Result<u64, SourceError> {
-        let order = self.order(host);
-        let source = backend(&order, source)?;
+    pub async fn relink_all(&self, host: &str, source: &str, includes_leavers: bool) -> Result<u64, BackendError> {
+        let chain = self.chain(host);
+        let source = find_backend(&chain, source)?;
         let host = self.host_id(host).await?;
         let accounts = self.storage.accounts();
 
         let mut after = String::new();
         let mut count = 0;
         loop {
-            let page = accounts.for_comparison(host, &after, PAGE_SIZE).await?;
+            let page = accounts.for_sync(host, &after, PAGE_SIZE).await?;
             let Some(last) = page.last() else { break };
             after.clone_from(&last.account.localpart);
             for stored in page {
-                let account = Existing::from(stored.account);
+                let account = StoredAccount::from(stored.account);
                 let is_linked = account.belongs_to(source)
-                    || (order.is_shared_with(source, &account)
-                        && Remembered::of(&account.link).identities.get(source).is_some());
+                    || (chain.is_shared_with(source, &account)
+                        && LinkData::from_link(&account.link).identities.get(source).is_some());
                 if is_linked && (includes_leavers || account.link.left_at.is_none()) {
-                    self.store(&account, &self.approved(source, &account, None)).await?;
+                    self.store(&account, &self.with_approval(source, &account, None))
+                        .await?;
                     count += 1;
                 }
             }
         }
-        accounts.request_comparison(host, source.name()).await?;
+        accounts.request_sync(host, source.name()).await?;
         Ok(count)
     }
 
-    fn approved(&self, source: &Source, account: &Existing, name: Option<&str>) -> Existing {
+    fn with_approval(&self, backend: &Backend, account: &StoredAccount, name: Option<&str>) -> StoredAccount {
         let approval = Approval {
             name: name.map(str::to_owned),
             expires_at: storage::later(self.storage.now(), APPROVAL_LIFETIME),
         };
-        account.with_identities(|identities| identities.approve(source, approval))
+        account.with_identities(|identities| identities.approve(backend, approval))
     }
 }
 
-fn backend<'a>(order: &'a Order, name: &str) -> Result<&'a Source, SourceError> {
-    let source = order.named(name).filter(|found| !found.config.is_local());
-    source.ok_or_else(|| text!("this host has no authentication backend named {name}").into())
+fn find_backend<'a>(chain: &'a BackendChain, name: &str) -> Result<&'a Backend, BackendError> {
+    let backend = chain.named(name).filter(|found| !found.config.is_local());
+    backend.ok_or_else(|| text!("this host has no authentication backend named {name}").into())
 }

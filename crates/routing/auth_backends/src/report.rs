@@ -5,12 +5,12 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Person, vcard::clean};
+use crate::{BackendUser, vcard::sanitize};
 
 /// Maximum number of sample users, and of sample groups, in a report.
 pub(crate) const EXAMPLES_MAX: usize = 20;
 /// Maximum number of skipped entries listed in a report.
-const LEFT_OUT_MAX: usize = 100;
+const SKIPPED_MAX: usize = 100;
 
 /// A summary of the users and groups found in an authentication backend.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -63,15 +63,18 @@ impl LeftOut {
     /// Creates an entry, sanitizing `name`, which may be arbitrary text.
     #[must_use]
     pub fn new(name: &str, why: Text) -> Self {
-        Self { name: clean(name), why }
+        Self {
+            name: sanitize(name),
+            why,
+        }
     }
 }
 
 impl SourceReport {
-    pub(crate) fn add_person(&mut self, jid: &protocol::Jid, person: &Person) {
+    pub(crate) fn add_user(&mut self, jid: &protocol::Jid, user: &BackendUser) {
         self.people_count += 1;
         if self.people.len() < EXAMPLES_MAX {
-            let profile = person.profile.cleaned();
+            let profile = user.profile.sanitized();
             let details: Vec<String> = [profile.full_name, profile.email]
                 .into_iter()
                 .filter(|it| !it.is_empty())
@@ -91,9 +94,9 @@ impl SourceReport {
         }
     }
 
-    pub(crate) fn leave_out(&mut self, name: &str, why: Text) {
+    pub(crate) fn add_skipped(&mut self, name: &str, why: Text) {
         self.left_out_count += 1;
-        if self.left_out.len() < LEFT_OUT_MAX {
+        if self.left_out.len() < SKIPPED_MAX {
             self.left_out.push(LeftOut::new(name, why));
         }
     }

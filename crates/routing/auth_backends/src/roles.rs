@@ -3,21 +3,21 @@
 use protocol::Jid;
 use storage::{AccountId, Administrators, NewAuditEntry, Role, RoleChange};
 
-use crate::{SourceConfig, SourceError, Sources};
+use crate::{BackendConfig, BackendError, BackendRegistry};
 
-impl Sources {
+impl BackendRegistry {
     /// Grants, changes or revokes a role to match `wanted`. Returns whether the user may access the admin console.
-    pub(crate) async fn follow_role(
+    pub(crate) async fn sync_role(
         &self,
-        source: &SourceConfig,
+        backend: &BackendConfig,
         account: AccountId,
         jid: &Jid,
         wanted: Option<Role>,
-    ) -> Result<bool, SourceError> {
-        let (administrators, granter) = (self.storage.administrators(), granter(source));
-        let held = administrators.role(account).await?;
-        if held == wanted {
-            return Ok(held.is_some());
+    ) -> Result<bool, BackendError> {
+        let (administrators, granter) = (self.storage.administrators(), granter(backend));
+        let current = administrators.role(account).await?;
+        if current == wanted {
+            return Ok(current.is_some());
         } else if administrators
             .list()
             .await?
@@ -42,8 +42,8 @@ impl Sources {
             }
             .to_owned(),
             target: jid.to_string(),
-            before: held.map(|role| role.word().to_owned()),
-            after: wanted.map(|role| role.word().to_owned()),
+            before: current.map(|role| role.as_str().to_owned()),
+            after: wanted.map(|role| role.as_str().to_owned()),
         };
         let id = self.storage.audit().begin(&entry).await?;
         let change = match wanted {
@@ -59,18 +59,18 @@ impl Sources {
     }
 
     /// Revokes all roles granted by a removed backend.
-    pub(crate) async fn revoke_roles(&self, source: &SourceConfig) -> Result<(), SourceError> {
+    pub(crate) async fn revoke_roles(&self, backend: &BackendConfig) -> Result<(), BackendError> {
         for holder in self.storage.administrators().list().await? {
-            if holder.granted_by == granter(source)
+            if holder.granted_by == granter(backend)
                 && let Ok(jid) = Jid::from_parts(Some(&holder.localpart), &holder.domain, None)
             {
-                self.follow_role(source, holder.account, &jid, None).await?;
+                self.sync_role(backend, holder.account, &jid, None).await?;
             }
         }
         Ok(())
     }
 }
 
-fn granter(source: &SourceConfig) -> String {
-    format!("{}{} of {}", Administrators::BY_SOURCE, source.name, source.host)
+fn granter(backend: &BackendConfig) -> String {
+    format!("{}{} of {}", Administrators::BY_BACKEND, backend.name, backend.host)
 }

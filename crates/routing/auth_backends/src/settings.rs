@@ -7,7 +7,7 @@ use base::settings::{Check, DAY, Properties, Values, is_secret_name};
 use i18n::{StaticText, Text, text};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
-use storage::SourceLink;
+use storage::BackendLink;
 
 use crate::Kind;
 
@@ -37,7 +37,7 @@ pub struct Settings {
 
 /// The stored configuration for one backend.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SourceConfig {
+pub struct BackendConfig {
     /// The host's domain.
     pub host: String,
     /// The backend's name, unique per host. Accounts are linked to the backend by this name.
@@ -56,7 +56,7 @@ const COMMAND: &str = "hearth auth-backend";
 
 const LIST: Check = Check {
     allowed: StaticText("JSON arrays of backends"),
-    is_allowed: |text| parse::<Vec<SourceConfig>>(text).is_some(),
+    is_allowed: |text| parse::<Vec<BackendConfig>>(text).is_some(),
 };
 const SECRETS: Check = Check {
     allowed: StaticText("JSON objects with string values"),
@@ -79,18 +79,18 @@ impl Settings {
     /// Returns each host's backends in order of precedence, including their secrets and the entry for local accounts.
     /// Hosts with only local accounts are omitted.
     #[must_use]
-    pub fn by_host(&self) -> BTreeMap<String, Vec<SourceConfig>> {
+    pub fn by_host(&self) -> BTreeMap<String, Vec<BackendConfig>> {
         let secrets: Secrets = parse(&self.secrets).unwrap_or_default();
-        let mut list: Vec<SourceConfig> = parse(&self.list).unwrap_or_default();
-        for source in &mut list {
-            let prefix = source.secret_prefix();
+        let mut list: Vec<BackendConfig> = parse(&self.list).unwrap_or_default();
+        for backend in &mut list {
+            let prefix = backend.secret_prefix();
             let own = secrets
                 .iter()
                 .filter_map(|(name, secret)| Some((name.strip_prefix(&prefix)?.to_owned(), secret.clone())));
-            source.settings.extend(own);
+            backend.settings.extend(own);
             for alias in NameKind::BackendSetting.aliases() {
-                if let Some(value) = source.settings.remove(alias.old) {
-                    source.settings.entry(alias.new.to_owned()).or_insert(value);
+                if let Some(value) = backend.settings.remove(alias.old) {
+                    backend.settings.entry(alias.new.to_owned()).or_insert(value);
                 }
             }
         }
@@ -98,34 +98,34 @@ impl Settings {
         list.extend(
             directories
                 .into_iter()
-                .map(|directory| self.source_of_directory(directory)),
+                .map(|directory| self.convert_legacy_directory(directory)),
         );
 
-        let locals: Vec<SourceConfig> = list.iter().map(|source| SourceConfig::local(&source.host)).collect();
-        let mut hosts: BTreeMap<String, Vec<SourceConfig>> = BTreeMap::new();
-        for source in list.into_iter().chain(locals) {
-            let sources = hosts.entry(source.host.clone()).or_default();
-            if sources.iter().all(|other| other.name != source.name) {
-                sources.push(source);
+        let locals: Vec<BackendConfig> = list.iter().map(|backend| BackendConfig::local(&backend.host)).collect();
+        let mut hosts: BTreeMap<String, Vec<BackendConfig>> = BTreeMap::new();
+        for backend in list.into_iter().chain(locals) {
+            let backends = hosts.entry(backend.host.clone()).or_default();
+            if backends.iter().all(|other| other.name != backend.name) {
+                backends.push(backend);
             }
         }
-        hosts.retain(|_, sources| sources.len() > 1);
+        hosts.retain(|_, backends| backends.len() > 1);
         hosts
     }
 
     /// Returns the property changes needed to store `hosts` as the new configuration.
     #[must_use]
-    pub fn changes_for(&self, hosts: BTreeMap<String, Vec<SourceConfig>>) -> Vec<(&'static str, String)> {
-        let mut list: Vec<SourceConfig> = hosts
+    pub fn changes_for(&self, hosts: BTreeMap<String, Vec<BackendConfig>>) -> Vec<(&'static str, String)> {
+        let mut list: Vec<BackendConfig> = hosts
             .into_values()
-            .filter(|sources| sources.len() > 1)
+            .filter(|backends| backends.len() > 1)
             .flatten()
             .collect();
         let mut secrets = Secrets::new();
-        for source in &mut list {
-            let prefix = source.secret_prefix();
+        for backend in &mut list {
+            let prefix = backend.secret_prefix();
             // Leave an empty value in the list, so that a node that cannot decrypt the secrets knows one is missing.
-            let own = source.settings.iter_mut().filter(|(name, _)| is_secret_name(name));
+            let own = backend.settings.iter_mut().filter(|(name, _)| is_secret_name(name));
             secrets.extend(own.map(|(name, secret)| (format!("{prefix}{name}"), std::mem::take(secret))));
         }
         let before = [&self.list, &self.secrets, &self.directories, &self.directory_passwords];
@@ -137,7 +137,7 @@ impl Settings {
     }
 
     /// Converts an LDAP directory from the format used before schema 14.
-    fn source_of_directory(&self, directory: Map<String, Value>) -> SourceConfig {
+    fn convert_legacy_directory(&self, directory: Map<String, Value>) -> BackendConfig {
         const GROUP_FILTER: &str = "(|(objectClass=groupOfNames)(objectClass=posixGroup)(objectClass=group))";
         let mut settings = BTreeMap::from([("name_attribute".to_owned(), "uid".to_owned())]);
         for (name, value) in directory.into_iter().filter(|(_, value)| value != GROUP_FILTER) {
@@ -146,7 +146,7 @@ impl Settings {
                 "urls" => settings.insert(
                     "url".to_owned(),
                     text.split_whitespace()
-                        .filter_map(server_of)
+                        .filter_map(url_origin)
                         .collect::<Vec<_>>()
                         .join(","),
                 ),
@@ -159,9 +159,9 @@ impl Settings {
         let password = password.filter(|password| !password.is_empty());
         settings.extend(password.map(|password| ("bind_password".to_owned(), password)));
         settings.insert("sync_interval_secs".to_owned(), self.directory_refresh_secs.to_string());
-        SourceConfig {
+        BackendConfig {
             host,
-            name: SourceLink::FIRST_SOURCE.to_owned(),
+            name: BackendLink::LEGACY_BACKEND.to_owned(),
             kind: "ldap".to_owned(),
             settings,
         }
@@ -169,7 +169,7 @@ impl Settings {
 }
 
 /// Reduces a URL to its scheme, hostname and port.
-fn server_of(url: &str) -> Option<String> {
+fn url_origin(url: &str) -> Option<String> {
     let url = url::Url::parse(url).ok()?;
     Some(format!(
         "{}://{}",
@@ -178,7 +178,7 @@ fn server_of(url: &str) -> Option<String> {
     ))
 }
 
-impl SourceConfig {
+impl BackendConfig {
     /// Name and kind of the pseudo-backend that represents local accounts.
     pub const LOCAL: &str = "local";
 
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_directory_of_an_earlier_version_is_a_source_and_moves_with_the_next_change() {
+    fn legacy_directory_loads_as_backend_and_migrates_on_next_change() {
         let before = Settings {
             directories:
                 r#"[{"host":"a.org","urls":"ldap://u:p@x:1 ldaps://y/","allows_unencrypted":true,"base_dn":"o=a"}]"#
@@ -270,13 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_not_used_without_its_secret() {
-        let source = SourceConfig {
+    fn backend_is_unusable_without_its_secret() {
+        let backend = BackendConfig {
             name: "oidc".to_owned(),
             settings: [("client_secret".to_owned(), "hush".to_owned())].into(),
-            ..SourceConfig::local("a.org")
+            ..BackendConfig::local("a.org")
         };
-        let hosts = [("a.org".to_owned(), vec![source, SourceConfig::local("a.org")])].into();
+        let hosts = [("a.org".to_owned(), vec![backend, BackendConfig::local("a.org")])].into();
         let without_key = Settings {
             list: Settings::default().changes_for(hosts).remove(0).1,
             ..Settings::default()

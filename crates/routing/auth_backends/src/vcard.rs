@@ -5,14 +5,14 @@ use data_encoding::BASE64;
 use protocol::{Element, ErrorType, Jid, ns, stream::tree};
 use storage::AccountId;
 
-use crate::{Profile, SourceError, Sources};
+use crate::{BackendError, BackendRegistry, Profile};
 
 /// Maximum photo size. Larger photos are skipped.
 const PHOTO_BYTES_MAX: usize = 100 * 1024;
 /// Maximum length of a backend-supplied string, in characters.
 const TEXT_CHARS_MAX: usize = 200;
 
-impl Sources {
+impl BackendRegistry {
     /// Applies a profile change to an account's vCard. Returns `false` if the update must be retried.
     ///
     /// `photo` is `None` to keep the current photo, and `Some(None)` to remove it.
@@ -22,7 +22,7 @@ impl Sources {
         account: AccountId,
         [before, after]: [&Profile; 2],
         photo: Option<Option<Vec<u8>>>,
-    ) -> Result<bool, SourceError> {
+    ) -> Result<bool, BackendError> {
         let Some(router) = self.router() else { return Ok(false) };
         let stored = self.storage.vcards().get(account).await?;
         let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
@@ -31,7 +31,7 @@ impl Sources {
             Some(Some(None)) => {
                 tracing::info!(target: "sources", account = %jid, "skipped a photo that is not JPEG or PNG, or exceeds 100 KiB");
             }
-            Some(photo) => card = replaced(&card, "PHOTO", photo.flatten()),
+            Some(photo) => card = replace_child(&card, "PHOTO", photo.flatten()),
             None => {}
         }
         // Submit the vCard on the user's behalf, so that contacts are notified of the new name and avatar.
@@ -49,11 +49,11 @@ impl Sources {
 }
 
 impl Profile {
-    pub(crate) fn cleaned(&self) -> Self {
+    pub(crate) fn sanitized(&self) -> Self {
         let [full_name, given_name, family_name, email] =
-            [&self.full_name, &self.given_name, &self.family_name, &self.email].map(|text| clean(text));
+            [&self.full_name, &self.given_name, &self.family_name, &self.email].map(|text| sanitize(text));
         let full_name = if full_name.is_empty() {
-            clean(&format!("{given_name} {family_name}"))
+            sanitize(&format!("{given_name} {family_name}"))
         } else {
             full_name
         };
@@ -89,7 +89,7 @@ impl Profile {
 }
 
 /// Truncates a backend-supplied string and makes it safe for XML and log output.
-pub(crate) fn clean(text: &str) -> String {
+pub(crate) fn sanitize(text: &str) -> String {
     let usable = text
         .chars()
         .filter(|it| !it.is_control() && !matches!(it, '\u{fffe}' | '\u{ffff}'));
@@ -106,11 +106,11 @@ pub(crate) fn with_profile(card: Element, before: &Profile, after: &Profile) -> 
     }
     changes
         .into_iter()
-        .fold(card, |card, (name, part)| replaced(&card, name, part))
+        .fold(card, |card, (name, part)| replace_child(&card, name, part))
 }
 
 /// Replaces or removes the first element with this name.
-fn replaced(card: &Element, name: &str, part: Option<Element>) -> Element {
+fn replace_child(card: &Element, name: &str, part: Option<Element>) -> Element {
     let mut parts: Vec<Element> = card.elements().cloned().collect();
     match parts.iter().position(|old| old.is(name, ns::VCARD)) {
         Some(position) => drop(parts.splice(position..=position, part)),
@@ -141,14 +141,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parts_of_the_source_follow_it_and_others_stay() {
+    fn backend_fields_are_overwritten_and_others_preserved() {
         let profile = |full_name: &str, email: &str| {
             Profile {
                 full_name: full_name.to_owned(),
                 email: email.to_owned(),
                 ..Profile::default()
             }
-            .cleaned()
+            .sanitized()
         };
         let own = element("vCard")
             .child(element("FN").text("Boss"))

@@ -21,18 +21,18 @@ use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::timeout};
 
 /// Number of concurrent steps, chosen to keep the CPUs and database connections busy.
-const TURNS: usize = 32;
+const PERMITS: usize = 32;
 
 /// Every nth permit goes to the longest-waiting step regardless of priority, so that a flood of wrong passwords cannot
 /// starve handshakes.
-const TURN_OF_OLDEST: u64 = 8;
+const FAIRNESS_INTERVAL: u64 = 8;
 
 pub(crate) const LOGIN_STEPS: Limit = Limit {
     name: "c2s_login_steps",
     subject: "Concurrent TLS handshakes, password checks and resource bindings",
     unit: Unit::Count,
-    bounds: &[("server", Bound::Fixed(TURNS))],
-    excess: "The client waits. Resuming clients go first, followed by those closest to completing their login.",
+    bounds: &[("server", Bound::Fixed(PERMITS))],
+    when_exceeded: "The client waits. Resuming clients go first, followed by those closest to completing their login.",
 };
 
 /// An expensive login step. Variants are in descending priority, so logins in progress finish before new ones start.
@@ -46,7 +46,7 @@ pub(crate) enum LoginStep {
 
 impl LoginStep {
     /// Returns how long the step may hold its permit while the database is not congested.
-    fn turn_max(self) -> Duration {
+    fn max_hold_time(self) -> Duration {
         match self {
             // A handshake spends most of its time waiting for the client.
             Self::Handshake => Duration::from_millis(5),
@@ -63,24 +63,24 @@ pub(crate) struct Admission {
 
 #[derive(Default)]
 struct State {
-    taken: usize,
+    in_use: usize,
     /// Waiters, indexed by `LoginStep`. Each stream has at most one entry.
     waiting: [Queue; 4],
     /// Sequence number of the most recent waiter.
     arrivals: u64,
     /// Number of times a permit has been passed to a waiter.
-    passed_on: u64,
+    handoffs: u64,
 }
 
 impl State {
     /// Dequeues the waiter that receives the next permit.
-    fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
+    fn next(&mut self) -> Option<oneshot::Sender<Permit>> {
         let mut queues = self.waiting.iter_mut().filter(|queue| !queue.order.is_empty());
-        let queue = match (self.passed_on + 1).is_multiple_of(TURN_OF_OLDEST) {
+        let queue = match (self.handoffs + 1).is_multiple_of(FAIRNESS_INTERVAL) {
             true => queues.min_by_key(|queue| queue.next_arrival())?,
             false => queues.next()?,
         };
-        self.passed_on += 1;
+        self.handoffs += 1;
         queue.pop()
     }
 }
@@ -90,11 +90,11 @@ impl State {
 struct Queue {
     order: VecDeque<IpAddr>,
     /// Waiters for each network in `order`, with their arrival sequence numbers.
-    steps: HashMap<IpAddr, VecDeque<(u64, oneshot::Sender<Turn>)>>,
+    steps: HashMap<IpAddr, VecDeque<(u64, oneshot::Sender<Permit>)>>,
 }
 
 impl Queue {
-    fn push(&mut self, network: IpAddr, arrival: u64, sender: oneshot::Sender<Turn>) {
+    fn push(&mut self, network: IpAddr, arrival: u64, sender: oneshot::Sender<Permit>) {
         let steps = self.steps.entry(network).or_default();
         if steps.is_empty() {
             self.order.push_back(network);
@@ -106,7 +106,7 @@ impl Queue {
         Some(self.steps.get(self.order.front()?)?.front()?.0)
     }
 
-    fn pop(&mut self) -> Option<oneshot::Sender<Turn>> {
+    fn pop(&mut self) -> Option<oneshot::Sender<Permit>> {
         let network = self.order.pop_front()?;
         let steps = self.steps.get_mut(&network)?;
         let (_, sender) = steps.pop_front()?;
@@ -122,7 +122,7 @@ impl Queue {
 /// Permission to run one step. Dropping it passes it to the next waiter.
 ///
 /// The field is `None` only during that handoff.
-struct Turn(Option<Arc<Admission>>);
+struct Permit(Option<Arc<Admission>>);
 
 impl Admission {
     pub(crate) fn new(is_database_congested: impl Fn() -> bool + Send + Sync + 'static) -> Arc<Self> {
@@ -134,51 +134,51 @@ impl Admission {
 
     /// Waits for a permit on behalf of the client at `address`, then runs `work`.
     pub(crate) async fn run<T>(self: Arc<Self>, address: IpAddr, step: LoginStep, work: impl Future<Output = T>) -> T {
-        let turn = Arc::clone(&self).take(address, step).await;
+        let permit = Arc::clone(&self).acquire(address, step).await;
         let mut work = pin!(work);
         loop {
-            match timeout(step.turn_max(), &mut work).await {
+            match timeout(step.max_hold_time(), &mut work).await {
                 Ok(result) => return result,
                 Err(_) if step != LoginStep::Handshake && (self.is_database_congested)() => {}
                 Err(_) => break,
             }
         }
-        drop(turn);
+        drop(permit);
         work.await
     }
 
-    async fn take(self: Arc<Self>, address: IpAddr, step: LoginStep) -> Option<Turn> {
+    async fn acquire(self: Arc<Self>, address: IpAddr, step: LoginStep) -> Option<Permit> {
         let (sender, receiver) = oneshot::channel();
         {
             let mut state = self.state.lock();
-            if state.taken < TURNS {
-                state.taken += 1;
+            if state.in_use < PERMITS {
+                state.in_use += 1;
                 drop(state);
-                return Some(Turn(Some(self)));
+                return Some(Permit(Some(self)));
             }
             state.arrivals += 1;
             let arrival = state.arrivals;
             state.waiting[step as usize].push(transport::client_network(address), arrival, sender);
         }
-        LOGIN_STEPS.count_refusal();
+        LOGIN_STEPS.count_rejection();
         receiver.await.ok()
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         let Some(admission) = self.0.take() else { return };
         loop {
             let mut state = admission.state.lock();
             let Some(next) = state.next() else {
-                state.taken -= 1;
+                state.in_use -= 1;
                 return;
             };
             drop(state);
             match next.send(Self(Some(Arc::clone(&admission)))) {
                 Ok(()) => return,
                 // The waiter's stream has closed. Disarm the permit and try the next waiter.
-                Err(mut turn) => turn.0 = None,
+                Err(mut permit) => permit.0 = None,
             }
         }
     }
@@ -195,9 +195,9 @@ mod tests {
     const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 
     /// Returns an `Admission` whose permits are all held by steps that never finish.
-    async fn busy() -> Arc<Admission> {
+    async fn saturated() -> Arc<Admission> {
         let admission = Admission::new(|| false);
-        for _ in 0..TURNS {
+        for _ in 0..PERMITS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Authenticate, pending::<()>()));
         }
         yield_now().await;
@@ -208,9 +208,9 @@ mod tests {
     async fn resumptions_go_first_and_handshakes_last() {
         use LoginStep::{Authenticate, Bind, Handshake, Resume};
         let admission = Admission::new(|| false);
-        let mut turns = Vec::new();
-        for _ in 0..TURNS {
-            turns.push(Arc::clone(&admission).take(CLIENT, Bind).await);
+        let mut permits = Vec::new();
+        for _ in 0..PERMITS {
+            permits.push(Arc::clone(&admission).acquire(CLIENT, Bind).await);
         }
         let order = Arc::new(Mutex::new(Vec::new()));
         let tasks = [Handshake, Authenticate, Resume, Bind, Resume].map(|step| {
@@ -219,7 +219,7 @@ mod tests {
         });
         yield_now().await;
         assert_eq!(*order.lock(), []);
-        turns.pop();
+        permits.pop();
         for task in tasks {
             task.await.expect("task should not panic");
         }
@@ -227,50 +227,50 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_of_passwords_does_not_keep_a_handshake_waiting() {
-        let (admission, began) = (busy().await, Instant::now());
+    async fn password_flood_does_not_starve_handshakes() {
+        let (admission, start) = (saturated().await, Instant::now());
         let handshake = tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Handshake, async {}));
-        for _ in 0..10 * TURNS {
+        for _ in 0..10 * PERMITS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Authenticate, pending::<()>()));
         }
         handshake.await.expect("task should not panic");
-        assert_eq!(began.elapsed(), LoginStep::Authenticate.turn_max());
+        assert_eq!(start.elapsed(), LoginStep::Authenticate.max_hold_time());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_flood_from_one_address_does_not_keep_another_one_waiting() {
-        let (admission, began) = (busy().await, Instant::now());
-        for _ in 0..10 * TURNS {
+    async fn flood_from_one_ip_does_not_starve_others() {
+        let (admission, start) = (saturated().await, Instant::now());
+        for _ in 0..10 * PERMITS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Authenticate, pending::<()>()));
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
         admission
             .run([192, 0, 2, 2].into(), LoginStep::Authenticate, async {})
             .await;
-        assert_eq!(began.elapsed(), LoginStep::Authenticate.turn_max());
+        assert_eq!(start.elapsed(), LoginStep::Authenticate.max_hold_time());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_further_login_begins_while_the_database_is_congested() {
-        let relief = Instant::now() + Duration::from_secs(2);
-        let admission = Admission::new(move || Instant::now() < relief);
-        for _ in 0..TURNS {
+    async fn database_congestion_delays_new_logins() {
+        let congested_until = Instant::now() + Duration::from_secs(2);
+        let admission = Admission::new(move || Instant::now() < congested_until);
+        for _ in 0..PERMITS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Bind, pending::<()>()));
         }
         yield_now().await;
         admission.run(CLIENT, LoginStep::Authenticate, async {}).await;
-        assert_eq!(Instant::now(), relief);
+        assert_eq!(Instant::now(), congested_until);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn steps_that_hang_or_are_cancelled_keep_no_turn() {
-        let (admission, began) = (busy().await, Instant::now());
+    async fn hung_and_cancelled_steps_release_permits() {
+        let (admission, start) = (saturated().await, Instant::now());
         let cancelled = tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Resume, async {}));
         yield_now().await;
         cancelled.abort();
         Arc::clone(&admission).run(CLIENT, LoginStep::Handshake, async {}).await;
-        assert_eq!(began.elapsed(), LoginStep::Authenticate.turn_max());
+        assert_eq!(start.elapsed(), LoginStep::Authenticate.max_hold_time());
         yield_now().await;
-        assert_eq!(admission.state.lock().taken, 0);
+        assert_eq!(admission.state.lock().in_use, 0);
     }
 }

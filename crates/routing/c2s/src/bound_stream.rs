@@ -81,13 +81,13 @@ impl BoundStream {
 
     /// Buffers the due stanzas for the next connection. Inactive clients still receive only the latest presence from
     /// each sender.
-    pub(crate) fn keep_due(&mut self, max_held: usize) {
+    pub(crate) fn buffer_due(&mut self, max_held: usize) {
         self.hold_back(max_held);
-        self.keep_all(VecDeque::new());
+        self.buffer_all(VecDeque::new());
     }
 
     /// Buffers the due stanzas and `stanzas` for the next connection, even if the client is inactive.
-    pub(crate) fn keep_all(&mut self, stanzas: VecDeque<Delivery>) {
+    pub(crate) fn buffer_all(&mut self, stanzas: VecDeque<Delivery>) {
         self.due.extend(stanzas);
         while !self.due.is_empty() {
             self.mark_sent();
@@ -134,17 +134,17 @@ impl Drop for BoundStream {
         // A panic may have left the state inconsistent, so it must not be resumed.
         let is_valid = !thread::panicking();
         let streams = server.streams.clone();
-        let keeping = async move {
+        let recover = async move {
             // Rearm `Drop` only once the task runs. A runtime that is shutting down drops the future immediately, and
             // that drop must not spawn yet another task.
             bound.server = Some(server.clone());
             if is_valid {
-                resume::keep(&server, bound).await;
+                resume::park(&server, bound).await;
             } else {
                 end(&server, bound).await;
             }
         };
-        streams.spawn_on(keeping, &runtime);
+        streams.spawn_on(recover, &runtime);
     }
 }
 
@@ -153,7 +153,7 @@ impl Drop for BoundStream {
 /// This function is not cancel-safe.
 pub(crate) async fn end(server: &Server, bound: BoundStream) {
     if let Some(management) = &bound.management {
-        server.resumptions.forget(management);
+        server.resumptions.mark_ended(management);
     }
     let (session, undelivered) = bound.into_parts();
     server.router.end(&session, undelivered).await;

@@ -16,7 +16,7 @@ pub(crate) struct ClientState {
     is_inactive: bool,
     /// The latest presence from each sender, with its arrival sequence number.
     held: HashMap<Jid, (usize, Delivery)>,
-    next_place: usize,
+    next_seq: usize,
     /// Total size of the stanzas in `held`.
     held_bytes: usize,
 }
@@ -67,17 +67,17 @@ impl ClientState {
 
     fn hold(&mut self, from: Jid, delivery: Delivery) {
         self.held_bytes += delivery.stanza.size();
-        if let Some((_, outdated)) = self.held.insert(from, (self.next_place, delivery)) {
+        if let Some((_, outdated)) = self.held.insert(from, (self.next_seq, delivery)) {
             self.held_bytes -= outdated.stanza.size();
         }
-        self.next_place += 1;
+        self.next_seq += 1;
     }
 
     /// Removes and returns the held stanzas in order.
     pub(crate) fn take(&mut self) -> VecDeque<Delivery> {
         self.held_bytes = 0;
         let mut held: Vec<_> = std::mem::take(&mut self.held).into_values().collect();
-        held.sort_by_key(|(place, _)| *place);
+        held.sort_by_key(|(seq, _)| *seq);
         held.into_iter().map(|(_, delivery)| delivery).collect()
     }
 }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn held_presences_are_sent_when_they_are_too_many_or_too_large() {
+    fn held_presence_is_flushed_at_count_or_size_limit() {
         const QUARTER: usize = HELD_BYTES_MAX / 4;
         for (max_held, bytes, expected) in [(2, 0, [0, 0, 3]), (9, QUARTER, [0, 0, 0]), (9, 2 * QUARTER, [0, 2, 0])] {
             let mut state = ClientState::default();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn held_presences_are_sent_in_the_order_of_their_arrival() {
+    fn held_presence_is_sent_in_arrival_order() {
         let mut state = ClientState::default();
         for from in ["a@x", "b@x", "c@x", "a@x"] {
             assert!(state.filter(presence(from, 0), 9).is_empty());
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_presence_of_a_sender_counts() {
+    fn only_latest_presence_per_sender_is_held() {
         let mut state = ClientState::default();
         for _ in 0..10 {
             assert!(state.filter(presence("a@x", HELD_BYTES_MAX / 2), 9).is_empty());

@@ -15,6 +15,7 @@ mod admission;
 mod bound_stream;
 mod client_state;
 mod fence;
+mod hibernation;
 mod negotiation;
 mod peer;
 mod pending_logins;
@@ -23,7 +24,6 @@ mod resume;
 mod session;
 mod settings;
 mod shutdown;
-mod sleep;
 mod stream_management;
 
 use std::sync::{Arc, Weak, atomic::AtomicBool};
@@ -36,7 +36,7 @@ use router::{Router, Session};
 use storage::LogId;
 use stream::{Connection, SocketConnection};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, ConnectionPermit, Io, Listener, Refusal, TlsServer};
+use transport::{Accepted, ConnectionPermit, ConnectionRejection, Io, Listener, TlsServer};
 
 pub use peer::{Encryption, Peer};
 pub use pending_logins::PendingLogin;
@@ -61,7 +61,7 @@ pub const XEPS: &[Xep] = &[
 
 /// Selects how a listener's connections negotiate TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Begin {
+pub enum TlsMode {
     /// Connections start in plaintext and are offered STARTTLS (RFC 6120 §5).
     StartTls,
     /// Connections start with the TLS handshake (XEP-0368).
@@ -70,7 +70,7 @@ pub enum Begin {
 
 /// Accepts client connections and holds the state that their streams share.
 pub struct Server {
-    myself: Weak<Self>,
+    weak_self: Weak<Self>,
     router: Arc<Router>,
     authenticator: Authenticator,
     tls: TlsServer,
@@ -97,7 +97,7 @@ impl Server {
     ) -> Arc<Self> {
         let storage = router.storage().clone();
         let server = Arc::new_cyclic(|myself| Self {
-            myself: Weak::clone(myself),
+            weak_self: Weak::clone(myself),
             router,
             authenticator,
             tls,
@@ -110,12 +110,12 @@ impl Server {
             stopping: CancellationToken::new(),
             is_handing_over: AtomicBool::new(false),
         });
-        server.router.transfers().set_streams(server.myself.clone());
+        server.router.transfers().set_streams(server.weak_self.clone());
         server
     }
 
     /// Accepts connections until the server stops.
-    pub async fn serve(self: &Arc<Self>, listener: Listener, begin: Begin) {
+    pub async fn serve(self: &Arc<Self>, listener: Listener, tls_mode: TlsMode) {
         let server = self.clone();
         let accept = move |accepted| {
             let Accepted {
@@ -125,13 +125,13 @@ impl Server {
             server.spawn_stream(
                 Box::new(connection),
                 Peer::unencrypted(peer),
-                begin,
+                tls_mode,
                 Some(Arc::new(permit)),
             );
         };
-        let listener = match begin {
-            Begin::StartTls => listener.explaining_refusals(refused_stream),
-            Begin::DirectTls => listener,
+        let listener = match tls_mode {
+            TlsMode::StartTls => listener.with_rejection_message(rejection_stream),
+            TlsMode::DirectTls => listener,
         };
         listener.serve(self.stopping.clone(), accept).await;
     }
@@ -149,19 +149,21 @@ impl Server {
         peer: Peer,
         permit: Option<Arc<ConnectionPermit>>,
     ) -> PendingLogin {
-        self.spawn_stream(connection, peer, Begin::StartTls, permit)
+        self.spawn_stream(connection, peer, TlsMode::StartTls, permit)
     }
 
     fn spawn_stream(
         self: &Arc<Self>,
         connection: Box<dyn Connection>,
         peer: Peer,
-        begin: Begin,
+        tls_mode: TlsMode,
         permit: Option<Arc<ConnectionPermit>>,
     ) -> PendingLogin {
         let limit = self.settings.load().pending_logins;
         let login = self.pending_logins.add(peer.address.ip(), limit);
-        let stream = self.clone().run_stream(connection, peer, begin, login.clone(), permit);
+        let stream = self
+            .clone()
+            .run_stream(connection, peer, tls_mode, login.clone(), permit);
         self.streams.spawn(stream);
         login
     }
@@ -170,15 +172,17 @@ impl Server {
         self: Arc<Self>,
         connection: Box<dyn Connection>,
         peer: Peer,
-        begin: Begin,
+        tls_mode: TlsMode,
         login: PendingLogin,
         permit: Option<Arc<ConnectionPermit>>,
     ) {
         // The negotiation future is much larger than the session's. Boxing it frees that memory once the stream is
         // bound.
-        let negotiated = Box::pin(Negotiation::new(self.clone(), connection, peer, login).run(begin)).await;
+        let negotiated = Box::pin(Negotiation::new(self.clone(), connection, peer, login).run(tls_mode)).await;
         if let Some((bound, connection)) = negotiated {
-            if let Some(permit) = &permit && !bound.session.account.is_self_made() {
+            if let Some(permit) = &permit
+                && !bound.session.account.is_self_registered()
+            {
                 permit.count_known_user();
             }
             session::run(self, bound, connection).await;
@@ -200,7 +204,7 @@ impl Server {
 
     /// Discards a queued stanza if its sender has since been blocked. Returns `true` if it was discarded.
     fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
-        let is_blocked = !delivery.holds_ack() && self.router.blocklist().refuses(&delivery.stanza);
+        let is_blocked = !delivery.holds_ack() && self.router.blocklist().rejects(&delivery.stanza);
         if is_blocked {
             self.router
                 .tracer()
@@ -228,11 +232,11 @@ impl Server {
 }
 
 /// Builds the complete error stream for a connection that exceeds a limit (RFC 6120 §4.9.1.2, §4.9.3.17).
-fn refused_stream(refusal: Refusal) -> String {
+fn rejection_stream(rejection: ConnectionRejection) -> String {
     let (client, streams, errors) = (ns::CLIENT, ns::STREAM, ns::STREAM_ERRORS);
     format!(
         "<?xml version='1.0'?><stream:stream xmlns='{client}' xmlns:stream='{streams}' version='1.0'><stream:error>\
-         <resource-constraint xmlns='{errors}'/><text xmlns='{errors}'>{refusal}; try again later</text>\
+         <resource-constraint xmlns='{errors}'/><text xmlns='{errors}'>{rejection}; try again later</text>\
          </stream:error></stream:stream>"
     )
 }

@@ -26,16 +26,16 @@ use transport::client_network;
 
 /// Time during which a new stream cannot be evicted, unless its IP address holds too many slots. Without it, clients of
 /// an overloaded node would keep evicting each other and no login would complete.
-const PROTECTED_TIME: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// An IP address gets no grace period if it holds more slots than the limit divided by this value.
-const ADDRESS_SHARES: usize = 50;
+const IP_QUOTA_DIVISOR: usize = 50;
 
 pub(crate) const PENDING: Limit = Limit {
     name: "c2s_pending_logins",
     subject: "Unauthenticated client streams",
     unit: Unit::Count,
     bounds: &[("server", Bound::Property("c2s.max_pending_logins"))],
-    excess: "A stream from the IP address with the most streams is closed: one that is still waiting to be admitted, \
+    when_exceeded: "A stream from the IP address with the most streams is closed: one that is still waiting to be admitted, \
          or else the oldest.",
 };
 
@@ -50,21 +50,21 @@ struct Streams {
     /// Streams queued for their first admission permit.
     unserved: BTreeSet<(IpAddr, u64)>,
     count: usize,
-    last_number: u64,
+    last_seq: u64,
 }
 
 struct Stream {
     protected_until: Instant,
-    has_had_turn: bool,
+    was_admitted: bool,
     evicted: CancellationToken,
 }
 
 /// A shared handle to an unauthenticated stream's slot. The slot is released when the client authenticates or the last
 /// clone is dropped.
 #[derive(Clone)]
-pub struct PendingLogin(Arc<Place>);
+pub struct PendingLogin(Arc<Slot>);
 
-struct Place {
+struct Slot {
     logins: Arc<PendingLogins>,
     client: IpAddr,
     number: u64,
@@ -79,7 +79,7 @@ impl PendingLogins {
     pub(crate) fn add(self: &Arc<Self>, address: IpAddr, limit: usize) -> PendingLogin {
         let (client, evicted) = (client_network(address), CancellationToken::new());
         let number = self.0.lock().add(client, evicted.clone(), limit, Instant::now());
-        PendingLogin(Arc::new(Place {
+        PendingLogin(Arc::new(Slot {
             logins: Arc::clone(self),
             client,
             number,
@@ -91,31 +91,28 @@ impl PendingLogins {
 
 impl Streams {
     fn add(&mut self, client: IpAddr, evicted: CancellationToken, limit: usize, now: Instant) -> u64 {
-        self.last_number += 1;
+        self.last_seq += 1;
         if self.count >= limit && !self.evict_one(limit, now) {
             evicted.cancel();
-            return self.last_number;
+            return self.last_seq;
         }
         let stream = Stream {
-            protected_until: now + PROTECTED_TIME,
-            has_had_turn: false,
+            protected_until: now + GRACE_PERIOD,
+            was_admitted: false,
             evicted,
         };
-        self.by_client
-            .entry(client)
-            .or_default()
-            .insert(self.last_number, stream);
+        self.by_client.entry(client).or_default().insert(self.last_seq, stream);
         self.count += 1;
-        self.last_number
+        self.last_seq
     }
 
     /// Evicts a stream from the unprotected IP address that holds the most slots: its oldest unserved stream, or else
     /// its oldest. Returns `false` if all addresses are protected.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
-        PENDING.count_refusal();
+        PENDING.count_rejection();
         let evictable = self.by_client.iter().filter_map(|(client, streams)| {
             let (number, oldest) = streams.first_key_value()?;
-            let is_protected = streams.len() <= limit / ADDRESS_SHARES && now < oldest.protected_until;
+            let is_protected = streams.len() <= limit / IP_QUOTA_DIVISOR && now < oldest.protected_until;
             (!is_protected).then_some((streams.len(), Reverse(*number), *client))
         });
         let Some((_, Reverse(oldest), client)) = evictable.max() else {
@@ -162,7 +159,7 @@ impl PendingLogin {
         let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
         if streams
             .get_mut(client, number)
-            .is_some_and(|stream| !stream.has_had_turn)
+            .is_some_and(|stream| !stream.was_admitted)
         {
             streams.unserved.insert((client, number));
         }
@@ -173,7 +170,7 @@ impl PendingLogin {
         let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
         streams.unserved.remove(&(client, number));
         if let Some(stream) = streams.get_mut(client, number) {
-            stream.has_had_turn = true;
+            stream.was_admitted = true;
             stream.protected_until += waited;
         }
     }
@@ -195,13 +192,13 @@ impl PendingLogin {
     }
 }
 
-impl Place {
+impl Slot {
     fn release(&self) {
         self.logins.0.lock().remove(self.client, self.number);
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.release();
     }
@@ -221,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_oldest_stream_of_the_address_with_the_most_makes_room() {
+    async fn evicts_oldest_stream_of_busiest_ip() {
         let logins = Arc::new(PendingLogins::default());
         let add = |last| logins.add(address(last), 5);
         let streams = [1, 2, 2, 2, 1].map(add);
@@ -244,24 +241,28 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn many_users_at_once_do_not_end_the_logins_of_each_other() {
+    async fn concurrent_logins_do_not_evict_each_other() {
         const LIMIT: usize = 100;
         let logins = Arc::new(PendingLogins::default());
         let add = |last| logins.add(address(last), LIMIT);
         let users: Vec<_> = (0..100).map(add).collect();
-        let refused = add(100);
-        refused.evicted().await;
+        let rejected = add(100);
+        rejected.evicted().await;
         assert!(users.iter().all(PendingLogin::is_pending));
 
-        tokio::time::advance(PROTECTED_TIME).await;
+        tokio::time::advance(GRACE_PERIOD).await;
         // The busiest address is still in its grace period, which must not shield the other addresses.
         let newer = [100, 100, 101].map(add);
         assert_eq!(pending(&newer), [true; 3]);
-        assert_eq!(pending(&users)[..4], [false, false, false, true], "grace period has expired");
+        assert_eq!(
+            pending(&users)[..4],
+            [false, false, false, true],
+            "grace period has expired"
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_login_whose_turn_has_come_outlasts_a_rush() {
+    async fn admitted_login_survives_login_storm() {
         const LIMIT: usize = 100;
         // Clients either share a load balancer's IP address or each have their own.
         for addresses in [1, u8::MAX] {
@@ -272,8 +273,8 @@ mod tests {
                 login
             };
             let first: Vec<_> = (0..100).map(arrive).collect();
-            tokio::time::advance(2 * PROTECTED_TIME).await;
-            first[0].end_wait(2 * PROTECTED_TIME);
+            tokio::time::advance(2 * GRACE_PERIOD).await;
+            first[0].end_wait(2 * GRACE_PERIOD);
             first[0].begin_wait();
             let later: Vec<_> = (100..250).map(arrive).collect();
             assert_eq!(pending(&first)[..3], [true, false, false], "{addresses} addresses");

@@ -42,7 +42,7 @@ struct ResumeRequest<'a> {
 
 /// The reason a peer declined to hand over a stream.
 #[derive(Serialize, Deserialize)]
-enum Refusal {
+enum Rejection {
     /// The client acked more stanzas than were sent.
     TooHigh { h: u32, sent: u32 },
     /// The stream has already ended, after handling `h` of the client's stanzas.
@@ -60,19 +60,19 @@ struct State {
 
 impl From<TransferError> for ResumeError {
     fn from(error: TransferError) -> Self {
-        let TransferError::Refused(refusal) = error else {
+        let TransferError::Rejected(rejection) = error else {
             return Self::Failed(not_found(None));
         };
-        match postcard::from_bytes(&refusal) {
-            Ok(Refusal::TooHigh { h, sent }) => HandledCountTooHigh { h, sent }.into(),
-            Ok(Refusal::Ended { h }) => Self::Failed(not_found(Some(h))),
+        match postcard::from_bytes(&rejection) {
+            Ok(Rejection::TooHigh { h, sent }) => HandledCountTooHigh { h, sent }.into(),
+            Ok(Rejection::Ended { h }) => Self::Failed(not_found(Some(h))),
             Err(_) => Self::Failed(not_found(None)),
         }
     }
 }
 
 /// Resumes a stream that is owned by another node.
-pub(crate) async fn take_over(
+pub(crate) async fn resume_from_peer(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
@@ -88,7 +88,7 @@ pub(crate) async fn take_over(
     let streams = server.streams.clone();
     let (server, account, id) = (server.clone(), account.clone(), id.to_owned());
     // Spawn a task, because the transfer must run to completion even if the login is canceled.
-    let taking_over = streams.spawn(async move {
+    let transfer = streams.spawn(async move {
         let (session, state) = server
             .router
             .transfers()
@@ -96,7 +96,7 @@ pub(crate) async fn take_over(
             .await?;
         unpack(&server, session, &state, &id).await
     });
-    taking_over
+    transfer
         .await
         .unwrap_or_else(|_| Err(ResumeError::Failed(not_found(None))))
 }
@@ -118,7 +118,7 @@ async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &
     server
         .router
         .hibernation()
-        .set_resumable(&server.router, &bound.session, id, server.settings().sleep_secs);
+        .set_resumable(&server.router, &bound.session, id, server.settings().hibernation_secs);
     Ok(Resumed {
         bound,
         reply: resumed(id, state.received),
@@ -127,7 +127,7 @@ async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &
 
 impl Streams for Server {
     fn detach(&self, request: Bytes) -> BoxFuture<DetachResult> {
-        let server = self.myself.upgrade();
+        let server = self.weak_self.upgrade();
         Box::pin(async move {
             match (server, postcard::from_bytes(&request)) {
                 (Some(server), Ok(request)) => release(&server, request).await,
@@ -145,7 +145,7 @@ async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
     let account_id = AccountId::new(request.account_id);
     let Some(resumption) = server.resumptions.find(request.id, &account, account_id) else {
         return match server.resumptions.handled(request.id, &account) {
-            Some(h) => DetachResult::Refused(encode(&Refusal::Ended { h })),
+            Some(h) => DetachResult::Rejected(encode(&Rejection::Ended { h })),
             None => DetachResult::Unknown,
         };
     };
@@ -159,7 +159,7 @@ async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
         }
         Err(HandledCountTooHigh { h, sent }) => {
             end(server, bound).await;
-            DetachResult::Refused(encode(&Refusal::TooHigh { h, sent }))
+            DetachResult::Rejected(encode(&Rejection::TooHigh { h, sent }))
         }
     }
 }
@@ -182,9 +182,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resumption_payloads_match_their_wire_snapshots() {
+    fn resumption_payloads_match_wire_snapshots() {
         testkit::node_wire::check::<ResumeRequest<'_>>("c2s.resume-request");
-        testkit::node_wire::check::<Refusal>("c2s.resume-refusal");
+        testkit::node_wire::check::<Rejection>("c2s.resume-refusal");
         testkit::node_wire::check::<State>("c2s.stream-state");
     }
 }

@@ -15,7 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Element, Jid, StreamCondition, StreamError};
-use router::{Account, ClientInfo, Delivery, InboxEvent, Session, SleepingStream};
+use router::{Account, ClientInfo, Delivery, HibernatedStream, InboxEvent, Session};
 use storage::{AccountId, LogId};
 use stream::{
     HandledCountTooHigh, random_id,
@@ -26,12 +26,12 @@ use tokio::sync::oneshot;
 use crate::{
     Server,
     bound_stream::{BoundStream, end},
-    remote_resume, sleep,
+    hibernation, remote_resume,
     stream_management::StreamManagement,
 };
 
 /// Timeout that applies first to the owning task releasing the stream, and then to commits in progress.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of ended streams to retain, so that a failed resumption can still report the handled count.
 const ENDED_MAX: usize = 1000;
 
@@ -99,7 +99,7 @@ impl Resumptions {
     }
 
     /// Unregisters an ended stream and records its final handled count, if known.
-    pub(crate) fn forget(&self, management: &StreamManagement) {
+    pub(crate) fn mark_ended(&self, management: &StreamManagement) {
         let Some(resumption) = &management.resumption else {
             return;
         };
@@ -146,7 +146,7 @@ impl Resumptions {
 }
 
 /// Holds a disconnected stream until its client resumes it, or ends the session if the resumption window expires.
-pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
+pub(crate) async fn park(server: &Server, mut bound: BoundStream) {
     if bound.is_resumable() && server.can_resume() {
         // Persist undelivered messages so that the account's other clients can receive them immediately.
         let session = bound.session.clone();
@@ -157,17 +157,19 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
                 .store_delivery(&server.router, &session, delivery)
                 .await;
         }
-        bound.keep_due(server.settings().held_presences);
+        bound.buffer_due(server.settings().held_presences);
         server.router.on_disconnected(&session);
-        if session.can_sleep() && let Some(owner) = server.myself.upgrade() {
+        if session.can_hibernate()
+            && let Some(owner) = server.weak_self.upgrade()
+        {
             // Move to a new task, because the current one uses more memory and holds a connection permit.
-            server.streams.spawn(sleep::keep(owner, bound));
+            server.streams.spawn(hibernation::park(owner, bound));
             return;
         }
     }
-    match wait(server, &mut bound).await {
+    match wait_for_resume(server, &mut bound).await {
         Some(resume_request) => resume_request.send(bound),
-        None if !server.can_resume() => sleep::end_with_server(server, bound).await,
+        None if !server.can_resume() => hibernation::end_on_shutdown(server, bound).await,
         None => end(server, bound).await,
     }
 }
@@ -175,7 +177,7 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
 /// Waits for a resume request, buffering incoming stanzas up to the unacked limit and leaving the rest in the inbox.
 ///
 /// Returns `None` if the stream is not resumable, the timeout expires or the session is closed.
-async fn wait(server: &Server, bound: &mut BoundStream) -> Option<ResumeRequest> {
+async fn wait_for_resume(server: &Server, bound: &mut BoundStream) -> Option<ResumeRequest> {
     if !bound.is_resumable() || !server.can_resume() {
         return None;
     }
@@ -202,7 +204,7 @@ async fn wait(server: &Server, bound: &mut BoundStream) -> Option<ResumeRequest>
                 InboxEvent::Rows => server.router.read_overflow(&session),
                 InboxEvent::Close(_) => return None,
             }
-            bound.keep_due(settings.held_presences);
+            bound.buffer_due(settings.held_presences);
         }
     };
     tokio::time::timeout(timeout, requested).await.ok().flatten()
@@ -219,7 +221,7 @@ pub(crate) enum ResumeError {
     /// `<failed/>` element and may bind a resource instead.
     Failed(Element),
     /// Like `Failed`, but the session bound to `resource` is still hibernating. The client's next session replaces it.
-    Asleep { failed: Element, resource: String },
+    Hibernating { failed: Element, resource: String },
     /// A fatal error, such as an ack for stanzas that were never sent.
     Stream(StreamError),
 }
@@ -233,15 +235,17 @@ impl From<HandledCountTooHigh> for ResumeError {
 /// Claims the stream identified by `<resume/>` from another connection or node.
 ///
 /// This function is cancel-safe: if it is dropped, the stream goes back to awaiting resumption.
-pub(crate) async fn take_over(
+pub(crate) async fn resume_stream(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
     request: &Element,
 ) -> Result<Resumed, ResumeError> {
     let version = client.credentials_version;
-    let resumed = match take_requested(server, account, client.clone(), request).await {
-        Err(ResumeError::Failed(failed)) => return Err(Box::pin(explain(server, account, request, failed)).await),
+    let resumed = match claim_stream(server, account, client.clone(), request).await {
+        Err(ResumeError::Failed(failed)) => {
+            return Err(Box::pin(classify_failure(server, account, request, failed)).await);
+        }
         other => other?,
     };
     resumed.bound.session.set_resumed_by(&client);
@@ -258,7 +262,7 @@ pub(crate) async fn take_over(
             Ok(resumed)
         }
         Ok(false) => {
-            end_uncancelled(server, resumed.bound).await;
+            end_cancel_safe(server, resumed.bound).await;
             Err(ResumeError::Stream(outdated_login()))
         }
         Err(error) => {
@@ -271,20 +275,20 @@ pub(crate) async fn take_over(
 }
 
 /// Refines a resumption failure by checking whether the session is still hibernating, on any node or in the database.
-async fn explain(server: &Server, account: &Account, request: &Element, failed: Element) -> ResumeError {
+async fn classify_failure(server: &Server, account: &Account, request: &Element, failed: Element) -> ResumeError {
     let h = request.get("h").and_then(|h| h.parse().ok());
     let ended = match request.get("previd").zip(h) {
         Some((id, h)) => {
             server
                 .router
                 .hibernation()
-                .find_sleeping(&server.router, account, id, h)
+                .find_hibernated(&server.router, account, id, h)
                 .await
         }
         None => None,
     };
     match ended {
-        Some(SleepingStream { resource, handled }) => ResumeError::Asleep {
+        Some(HibernatedStream { resource, handled }) => ResumeError::Hibernating {
             failed: handled.map_or(failed, |h| not_found(Some(h))),
             resource,
         },
@@ -298,7 +302,7 @@ pub(crate) fn outdated_login() -> StreamError {
     StreamError::with_text(StreamCondition::NotAuthorized, text)
 }
 
-async fn take_requested(
+async fn claim_stream(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
@@ -312,13 +316,13 @@ async fn take_requested(
     let Some(resumption) = server.resumptions.find(id, &account.jid, account.id) else {
         return match server.resumptions.handled(id, &account.jid) {
             Some(h) => Err(ResumeError::Failed(not_found(Some(h)))),
-            None => remote_resume::take_over(server, account, client, id, h).await,
+            None => remote_resume::resume_from_peer(server, account, client, id, h).await,
         };
     };
-    let mut bound = request_stream(&resumption, HAND_OVER_TIMEOUT)
+    let mut bound = request_stream(&resumption, HANDOVER_TIMEOUT)
         .await
         .ok_or_else(unknown)?;
-    match synchronize(server, &mut bound, h, HAND_OVER_TIMEOUT).await {
+    match synchronize(server, &mut bound, h, HANDOVER_TIMEOUT).await {
         Ok(h) => {
             bound.session.set_address(client.address);
             Ok(Resumed {
@@ -327,14 +331,14 @@ async fn take_requested(
             })
         }
         Err(error) => {
-            end_uncancelled(server, bound).await;
+            end_cancel_safe(server, bound).await;
             Err(error.into())
         }
     }
 }
 
 /// Ends a session in a separate task, so that teardown completes even if the caller is canceled.
-async fn end_uncancelled(server: &Arc<Server>, bound: BoundStream) {
+async fn end_cancel_safe(server: &Arc<Server>, bound: BoundStream) {
     let ending = server.clone();
     let ended = server.streams.spawn(async move { end(&ending, bound).await });
     let _ = ended.await;

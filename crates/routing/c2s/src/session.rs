@@ -11,10 +11,10 @@
 //! | Unprocessed stanzas from the client | the `postponed` module |
 //! | Stanzas waiting for the database | the router's `slow_stanzas` module |
 
-mod answers;
 mod incoming;
 mod outgoing;
 pub(crate) mod postponed;
+mod responses;
 
 use std::{
     future::poll_fn,
@@ -31,19 +31,18 @@ use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, rand
 use crate::{
     Server, Settings,
     bound_stream::{BoundStream, end},
-    close, fence,
+    close, fence, hibernation,
     resume::{self, ResumeRequest},
-    sleep,
 };
-use answers::WaitingAnswers;
 use postponed::{PostponedFrames, can_be_postponed};
+use responses::QueuedResponses;
 
 pub(crate) const BYTES: Limit = Limit {
     name: "c2s_bytes",
     subject: "Data received from a client per second",
     unit: Unit::Bytes,
     bounds: &[("connection", Bound::Property("c2s.bytes_per_second"))],
-    excess: "Reads are throttled. Reconnecting does not reset the account's burst allowance.",
+    when_exceeded: "Reads are throttled. Reconnecting does not reset the account's burst allowance.",
 };
 
 /// The reason a stream is detached from its connection.
@@ -105,14 +104,17 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
     } = *stream;
     match reason {
         Disconnect::Closed(Some(error)) if error.condition == StreamCondition::SystemShutdown => {
-            tokio::join!(sleep::end_with_server(&server, bound), close(connection, Some(&error)));
+            tokio::join!(
+                hibernation::end_on_shutdown(&server, bound),
+                close(connection, Some(&error))
+            );
         }
         Disconnect::Closed(error) => {
             // Poll `end` first, so that the stream is no longer resumable by the time the client sees it close.
             tokio::join!(end(&server, bound), close(connection, error.as_ref()));
         }
         Disconnect::LimitExceeded(error) => {
-            tokio::join!(resume::keep(&server, bound), close(connection, Some(&error)));
+            tokio::join!(resume::park(&server, bound), close(connection, Some(&error)));
         }
         Disconnect::Fenced => {
             drop(connection);
@@ -120,12 +122,15 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
         }
         Disconnect::ResumeRequested(resume_request) => {
             resume_request.send(bound);
-            let error = StreamError::with_text(StreamCondition::Conflict, "the stream was resumed on another connection");
+            let error = StreamError::with_text(
+                StreamCondition::Conflict,
+                "the stream was resumed on another connection",
+            );
             close(connection, Some(&error)).await;
         }
         Disconnect::Lost => {
             drop(connection);
-            resume::keep(&server, bound).await;
+            resume::park(&server, bound).await;
         }
     }
 }
@@ -137,7 +142,7 @@ struct ConnectedStream {
     bound: BoundStream,
     connection: Box<dyn Connection>,
     timers: StreamTimers,
-    answers: WaitingAnswers,
+    responses: QueuedResponses,
     postponed: PostponedFrames,
     /// Time at which the stream was attached to this connection.
     connected_at: Timestamp,
@@ -157,7 +162,7 @@ impl ConnectedStream {
             bound,
             connection,
             timers,
-            answers: WaitingAnswers::default(),
+            responses: QueuedResponses::default(),
             postponed: PostponedFrames::default(),
             connected_at,
         }
@@ -180,7 +185,7 @@ impl ConnectedStream {
                 Event::Frame(frame) => {
                     let before = self.bound.session.inbox.waiting_bytes();
                     let outcome = self.handle_frame(frame).await;
-                    self.answers
+                    self.responses
                         .record_handled(before, self.bound.session.inbox.waiting_bytes());
                     outcome
                 }
@@ -226,8 +231,8 @@ impl ConnectedStream {
             // Stop processing input, even if it is already buffered, while the client is not reading or is rate
             // limited.
             let may_read = !was_congested && self.timers.may_read();
-            let are_too_many = self.answers.are_too_many() || self.bound.session.has_too_many_stanzas();
-            let must_wait = are_too_many && !self.postponed.has_end();
+            let is_backlogged = self.responses.is_full() || self.bound.session.has_too_many_stanzas();
+            let must_wait = is_backlogged && !self.postponed.has_end();
             if may_read
                 && !must_wait
                 && let Some(event) = self.next_frame()
@@ -317,10 +322,10 @@ impl ConnectedStream {
     fn poll_inbox(&mut self, cx: &mut Context<'_>, is_congested: bool) -> Poll<InboxEvent> {
         let is_blocked = is_congested || self.is_outbox_full();
         // A push-enabled device that has stopped acking must hibernate before its inbox fills up.
-        let is_silent_phone = is_blocked && self.is_outbox_full() && self.bound.session.can_sleep();
+        let should_hibernate = is_blocked && self.is_outbox_full() && self.bound.session.can_hibernate();
         let inbox = &self.bound.session.inbox;
         self.timers
-            .record_overflow(is_blocked && (inbox.is_overflowing() || self.postponed.is_full()) || is_silent_phone);
+            .record_overflow(is_blocked && (inbox.is_overflowing() || self.postponed.is_full()) || should_hibernate);
         if is_blocked {
             return inbox.poll_signals(cx);
         }
@@ -335,7 +340,7 @@ impl ConnectedStream {
             TimerEvent::PingTimeout | TimerEvent::WriteTimeout if self.bound.is_resumable() => {
                 return Ok(Some(Disconnect::Lost));
             }
-            TimerEvent::OverflowTimeout if self.bound.session.can_sleep() => return Ok(Some(Disconnect::Lost)),
+            TimerEvent::OverflowTimeout if self.bound.session.can_hibernate() => return Ok(Some(Disconnect::Lost)),
             TimerEvent::PingTimeout => return Err(timed_out("ping timed out")),
             TimerEvent::WriteTimeout => return Err(timed_out("write timed out; the client is not reading")),
             TimerEvent::OverflowTimeout => return Err(slow_reader()),

@@ -36,7 +36,7 @@ pub struct Settings {
     #[property("c2s.max_auth_attempts", "Login attempts per connection", range = 1..=10)]
     // Clients that support only `tls-unique` fail every SCRAM mechanism before falling back to PLAIN.
     #[default(5)]
-    pub sasl_tries: u32,
+    pub max_auth_attempts: u32,
     /// If a resource is already in use, the new session is rejected this many times before the old session is closed. 0
     /// closes the old session immediately; -1 never closes it.
     #[property("c2s.conflict_policy", "Rejections on resource conflict", range = -1..=100)]
@@ -84,12 +84,12 @@ pub struct Settings {
     /// woken by room messages. 0 disables hibernation.
     #[property("sm.hibernation_secs", "Hibernation timeout", range = 0..=30 * DAY)]
     #[default(72 * 60 * 60)]
-    pub sleep_secs: u32,
+    pub hibernation_secs: u32,
     /// How long a draining node keeps sessions so that clients can resume them on another node. The timer restarts each
     /// time a client does so. 0 closes sessions immediately.
     #[property("sm.handover_secs", "Session handover timeout", range = 0..=15)]
     #[default(3)]
-    pub hand_over_secs: u32,
+    pub handover_secs: u32,
     /// How many sent stanzas the server buffers per client while waiting for an acknowledgment.
     #[property("sm.max_unacked", "Maximum number of unacknowledged stanzas", range = 10..=100_000)]
     #[default(1000)]
@@ -102,7 +102,7 @@ pub struct Settings {
     /// log.
     #[property("sm.slow_client_timeout_secs", "Slow client timeout", range = 1..=600)]
     #[default(30)]
-    pub behind_timeout_secs: u64,
+    pub slow_client_timeout_secs: u64,
     /// The server holds back up to this many presence updates while a client is inactive.
     #[property("csi.max_held", "Presence updates held for an inactive client", range = 0..=10_000)]
     #[default(500)]
@@ -136,7 +136,7 @@ impl Settings {
             ping: Duration::from_secs(self.ping_timeout_secs),
             write: Duration::from_secs(self.write_timeout_secs),
             element: Duration::from_secs(self.stanza_timeout_secs),
-            overflow: Duration::from_secs(self.behind_timeout_secs),
+            overflow: Duration::from_secs(self.slow_client_timeout_secs),
         }
     }
 }
@@ -148,7 +148,7 @@ mod tests {
 
     /// See the `session` module for the list of per-client buffers.
     #[test]
-    fn all_sessions_of_one_account_stay_below_60_mb() {
+    fn session_buffers_stay_below_60_mb_per_account() {
         let unacked = Settings::default().unacked_bytes;
         let session = router::INBOX_BYTES_OWN + 2 * unacked + HELD_BYTES_MAX + POSTPONED_BYTES_MAX;
         let sessions = router::Settings::default().sessions_per_account;

@@ -18,7 +18,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for forwarding the last stanzas to sessions that have moved.
 const TRANSFERS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Reserves a tenth of the shutdown timeout for persisting the sessions that outlive this node.
-const RECORDS_PART: u32 = 10;
+const PERSIST_TIME_DIVISOR: u32 = 10;
 
 impl Server {
     /// Stops accepting connections, closes all streams with `system-shutdown` and waits up to `timeout` for them to
@@ -27,24 +27,24 @@ impl Server {
     /// In a cluster, clients are first given time to resume their streams on other nodes.
     pub async fn stop(&self, timeout: Duration) {
         let end = Instant::now() + timeout;
-        let deadline = end - timeout / RECORDS_PART;
-        let hand_over_secs = if self.router.forwarder().has_other_nodes() {
-            self.settings().hand_over_secs
+        let deadline = end - timeout / PERSIST_TIME_DIVISOR;
+        let handover_secs = if self.router.forwarder().has_other_nodes() {
+            self.settings().handover_secs
         } else {
             0
         };
         // Set this before canceling, so that streams that disconnect from now on remain resumable.
-        self.is_handing_over.store(hand_over_secs > 0, Ordering::Release);
+        self.is_handing_over.store(handover_secs > 0, Ordering::Release);
         self.stopping.cancel();
         // Sessions that are already hibernating are unlikely to resume soon, so move them first.
-        let _ = timeout_at(deadline, self.router.hibernation().send_sleepers_away()).await;
-        if hand_over_secs > 0 {
+        let _ = timeout_at(deadline, self.router.hibernation().hand_over_hibernated()).await;
+        if handover_secs > 0 {
             // Reserve time to close the sessions that do not move.
             let deadline = deadline - timeout / 4;
-            self.hand_over_sessions(Duration::from_secs(hand_over_secs.into()), deadline)
+            self.hand_over_sessions(Duration::from_secs(handover_secs.into()), deadline)
                 .await;
         }
-        let _ = timeout_at(deadline, self.router.hibernation().send_sleepers_away()).await;
+        let _ = timeout_at(deadline, self.router.hibernation().hand_over_hibernated()).await;
         // Stanzas for transferred sessions may still be in flight.
         let transfers_deadline = deadline.min(Instant::now() + TRANSFERS_TIMEOUT);
         while self.router.transfers().has_pending_transfers() && Instant::now() < transfers_deadline {
@@ -67,21 +67,21 @@ impl Server {
     /// Disconnects all clients and waits for resumable streams to move to other nodes.
     ///
     /// Gives up once progress stalls, on the assumption that the remaining clients only appeared to be online.
-    async fn hand_over_sessions(&self, patience: Duration, deadline: Instant) {
+    async fn hand_over_sessions(&self, stall_timeout: Duration, deadline: Instant) {
         for batch in self.router.directory().all().chunks(BATCH_SIZE) {
             batch.iter().for_each(|session| session.inbox.notify());
             sleep(BATCH_INTERVAL).await;
         }
         self.streams.close();
-        let (mut left, mut changed_at) = (self.streams.len(), Instant::now());
-        while left > 0 && Instant::now() < deadline.min(changed_at + patience) {
+        let (mut remaining, mut changed_at) = (self.streams.len(), Instant::now());
+        while remaining > 0 && Instant::now() < deadline.min(changed_at + stall_timeout) {
             sleep(BATCH_INTERVAL).await;
-            if self.streams.len() != left {
-                (left, changed_at) = (self.streams.len(), Instant::now());
+            if self.streams.len() != remaining {
+                (remaining, changed_at) = (self.streams.len(), Instant::now());
             }
         }
-        if left > 0 {
-            tracing::info!(target: "c2s", streams = left, "some clients did not resume on another node");
+        if remaining > 0 {
+            tracing::info!(target: "c2s", streams = remaining, "some clients did not resume on another node");
         }
     }
 

@@ -32,12 +32,14 @@ impl StreamManagement {
         let resumption = (wants_resumption && can_resume).then(|| server.resumptions.open(session));
         let mut reply = Element::new("enabled", ns::STREAM_MANAGEMENT);
         if let Some(resumption) = &resumption {
-            server
-                .router
-                .hibernation()
-                .set_resumable(&server.router, session, &resumption.id, settings.sleep_secs);
-            let secs = if session.can_sleep() {
-                secs.max(settings.sleep_secs)
+            server.router.hibernation().set_resumable(
+                &server.router,
+                session,
+                &resumption.id,
+                settings.hibernation_secs,
+            );
+            let secs = if session.can_hibernate() {
+                secs.max(settings.hibernation_secs)
             } else {
                 secs
             };
@@ -61,7 +63,7 @@ impl StreamManagement {
 
     /// Responds to `<r/>` with the number of stanzas that have been handled and committed. The rest are acked later.
     pub(crate) fn send_ack(&mut self, session: &Session, connection: &mut dyn Connection) {
-        let handled = session.pending_acks.count_for_answer(self.outbox.received());
+        let handled = session.pending_acks.count_for_ack(self.outbox.received());
         self.outbox.send_ack(connection, handled);
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use cluster::{Claim, Placed};
+use cluster::{Claim, ClaimOutcome};
 use protocol::{Condition, Element, IqType, Jid, Stanza, StreamCondition, StreamError, ns};
 use router::RequestError;
 use tokio::time::sleep;
@@ -20,24 +20,24 @@ impl Server {
     /// Claims a domain for a new connection.
     pub(crate) async fn claim(&self, domain: &str) -> Result<Claim, StreamError> {
         let key = domain.to_owned();
-        let mut is_earlier_dead = false;
+        let mut is_previous_dead = false;
         for _ in 0..ATTEMPTS {
             let node = match self.placement.claim(&key).await {
-                Ok(Placed::Here(claim)) => return Ok(claim),
-                Ok(Placed::AlreadyHere) => None,
-                Ok(Placed::There(node)) => Some(node.0),
+                Ok(ClaimOutcome::Acquired(claim)) => return Ok(claim),
+                Ok(ClaimOutcome::AlreadyHeld) => None,
+                Ok(ClaimOutcome::OwnedBy(node)) => Some(node.0),
                 Err(error) => {
                     tracing::warn!(target: "component", domain, ?error, "failed to claim component domain");
                     break;
                 }
             };
-            if !is_earlier_dead {
-                if self.answers(domain).await {
+            if !is_previous_dead {
+                if self.is_responsive(domain).await {
                     let text = "this component is already connected";
                     return Err(StreamError::with_text(StreamCondition::Conflict, text));
                 }
                 tracing::info!(target: "component", domain, "replacing unresponsive component connection");
-                is_earlier_dead = true;
+                is_previous_dead = true;
             }
             match node {
                 Some(node) => self.close_at(node, domain),
@@ -57,7 +57,7 @@ impl Server {
         }
         drop(claim);
         match self.placement.claim(&domain.to_owned()).await {
-            Ok(Placed::Here(claim)) => Ok(claim),
+            Ok(ClaimOutcome::Acquired(claim)) => Ok(claim),
             _ => Err(StreamError::with_text(
                 StreamCondition::Conflict,
                 "this component is connected to another cluster node",
@@ -66,7 +66,7 @@ impl Server {
     }
 
     /// Returns whether the component responds to a ping, regardless of which node it is connected to.
-    async fn answers(&self, domain: &str) -> bool {
+    async fn is_responsive(&self, domain: &str) -> bool {
         let host = self.router.hosts().list().into_iter().next();
         let (Some(Ok(from)), Ok(to)) = (host.map(|host| host.parse::<Jid>()), domain.parse::<Jid>()) else {
             return false;
@@ -75,12 +75,12 @@ impl Server {
             .from(from)
             .to(to)
             .child(&Element::new("ping", ns::PING));
-        let limit = self.settings.load().answer_limit;
+        let limit = self.settings.load().ping_timeout;
         match self.router.request(ping, limit).await {
             Ok(_) | Err(RequestError::TooMany) => true,
             Err(RequestError::Timeout) => false,
             // We generate `remote-server-timeout` ourselves when the component is disconnected.
-            Err(RequestError::Refused(error)) => error.condition != Condition::RemoteServerTimeout,
+            Err(RequestError::Rejected(error)) => error.condition != Condition::RemoteServerTimeout,
         }
     }
 }

@@ -47,16 +47,16 @@ pub(crate) const BYTES: Limit = Limit {
     subject: "Data received from a component",
     unit: Unit::Bytes,
     bounds: &[("component", Bound::Rate(RATE))],
-    excess: "Reads are throttled.",
+    when_exceeded: "Reads are throttled.",
 };
-pub(crate) const WAITING: Limit = Limit {
+pub(crate) const QUEUED: Limit = Limit {
     name: "component_queue",
     subject: "Stanzas queued for a component",
     unit: Unit::Count,
     bounds: &[("component", Bound::Fixed(QUEUE.stanzas))],
-    excess: "The stanza is rejected.",
+    when_exceeded: "The stanza is rejected.",
 };
-pub(crate) const REMOTE_WAITING: Limit = Limit {
+pub(crate) const REMOTE_QUEUED: Limit = Limit {
     name: "component_remote_queue",
     subject: "Stanzas from remote servers queued for a component",
     unit: Unit::Bytes,
@@ -64,13 +64,13 @@ pub(crate) const REMOTE_WAITING: Limit = Limit {
         ("component", Bound::Fixed(REMOTE_BYTES_MAX)),
         ("remote domain", Bound::Fixed(DOMAIN_BYTES_MAX)),
     ],
-    excess: "The stanza is rejected.",
+    when_exceeded: "The stanza is rejected.",
 };
 
 /// A connected component.
 pub(crate) struct Component {
     pub(crate) domain: String,
-    queue: StanzaQueue<Waiting>,
+    queue: StanzaQueue<QueuedStanza>,
     /// Queue quota for remote strangers.
     remote: Budget<String>,
     /// Canceled to close the stream.
@@ -79,12 +79,12 @@ pub(crate) struct Component {
 }
 
 /// A queued stanza and the quota that it holds.
-struct Waiting {
+struct QueuedStanza {
     stanza: Stanza,
     _permit: Option<Permit<String>>,
 }
 
-impl Borrow<Stanza> for Waiting {
+impl Borrow<Stanza> for QueuedStanza {
     fn borrow(&self) -> &Stanza {
         &self.stanza
     }
@@ -101,7 +101,7 @@ struct ComponentStream<'a> {
 }
 
 /// The error to close the stream with, if any.
-type End = Option<StreamError>;
+type CloseReason = Option<StreamError>;
 
 /// Serves a component until its stream ends.
 pub(crate) async fn serve(
@@ -129,7 +129,7 @@ pub(crate) async fn serve(
     let component = Arc::new(Component {
         domain,
         queue: StanzaQueue::default(),
-        remote: Budget::new(&REMOTE_WAITING, REMOTE_BYTES_MAX, DOMAIN_BYTES_MAX),
+        remote: Budget::new(&REMOTE_QUEUED, REMOTE_BYTES_MAX, DOMAIN_BYTES_MAX),
         closing: CancellationToken::new(),
         settings_changed: Notify::new(),
     });
@@ -149,9 +149,9 @@ pub(crate) async fn serve(
     stream.announce_privileges();
     // `run` consumes the claim, releasing it before the potentially slow stream close.
     let end = stream.run(claim).await;
-    server.forget(&component);
-    for Waiting { stanza, .. } in component.queue.take_all() {
-        server.take_back(&stanza).await;
+    server.remove_connection(&component);
+    for QueuedStanza { stanza, .. } in component.queue.take_all() {
+        server.retry_or_bounce(&stanza).await;
     }
     let (domain, text) = (&component.domain, end.as_ref().and_then(|error| error.text.as_deref()));
     tracing::info!(target: "component", domain, %address, text, "component disconnected");
@@ -160,7 +160,7 @@ pub(crate) async fn serve(
 
 impl Server {
     /// Removes a disconnected component, unless a newer connection has already replaced it.
-    fn forget(&self, component: &Arc<Component>) {
+    fn remove_connection(&self, component: &Arc<Component>) {
         let mut connected = self.connected.lock();
         if connected
             .get(&component.domain)
@@ -180,30 +180,30 @@ impl Component {
                 "too many stanzas are queued for this component",
             )
         };
-        let is_stranger = |sender: &&Jid| router.trust_policy().trust_of_server(sender) == Trust::RemoteStranger;
+        let is_stranger = |sender: &&Jid| router.trust_policy().trust_for_server(sender) == Trust::RemoteStranger;
         let permit = stanza.from.as_ref().filter(is_stranger).map(|sender| {
             let bytes = stanza.size().max(STANZA_BYTES_MIN);
             let permit = self
                 .remote
                 .try_take(router.trust_policy().origin(sender).to_owned(), bytes);
-            if matches!(permit, Err(Full::Share)) {
-                router.note_excess(sender, &REMOTE_WAITING);
+            if matches!(permit, Err(Full::Quota)) {
+                router.record_limit_hit(sender, &REMOTE_QUEUED);
             }
             permit
         });
-        let waiting = Waiting {
+        let queued = QueuedStanza {
             _permit: permit.transpose().map_err(|_| full())?,
             stanza,
         };
-        self.queue.push(waiting, QUEUE).map_err(|QueueFull| {
-            WAITING.count_refusal();
+        self.queue.push(queued, QUEUE).map_err(|QueueFull| {
+            QUEUED.count_rejection();
             full()
         })
     }
 }
 
 impl ComponentStream<'_> {
-    async fn run(&mut self, mut claim: Claim) -> End {
+    async fn run(&mut self, mut claim: Claim) -> CloseReason {
         loop {
             if let Some(end) = self.serve_claim(&claim).await {
                 return end;
@@ -216,7 +216,7 @@ impl ComponentStream<'_> {
     }
 
     /// Serves the component until the stream closes. Returns `None` if the claim is lost first.
-    async fn serve_claim(&mut self, claim: &Claim) -> Option<End> {
+    async fn serve_claim(&mut self, claim: &Claim) -> Option<CloseReason> {
         let component = self.component.clone();
         let stopping = self.server.stopping.clone();
         let mut lost = claim.lost();
@@ -242,14 +242,14 @@ impl ComponentStream<'_> {
             };
             let handled = match event {
                 StreamEvent::Frame(Frame::Close) => return Some(None),
-                StreamEvent::Frame(frame) => self.frame(frame).await,
+                StreamEvent::Frame(frame) => self.handle_frame(frame).await,
                 StreamEvent::Read(_) => Ok(()),
                 StreamEvent::Failed(ConnectionError::Stream(error)) => Err(error),
                 StreamEvent::Failed(ConnectionError::Lost(error)) => {
                     tracing::debug!(target: "component", %error, "component connection lost");
                     return Some(None);
                 }
-                StreamEvent::Timer(event) => self.timer(event),
+                StreamEvent::Timer(event) => self.handle_timer(event),
             };
             if let Err(error) = handled {
                 return Some(Some(error));
@@ -257,14 +257,14 @@ impl ComponentStream<'_> {
         }
     }
 
-    async fn frame(&mut self, frame: Frame) -> Result<(), StreamError> {
+    async fn handle_frame(&mut self, frame: Frame) -> Result<(), StreamError> {
         match frame {
-            Frame::Stanza(stanza) => self.stanza(stanza).await,
+            Frame::Stanza(stanza) => self.handle_stanza(stanza).await,
             Frame::Malformed(Malformed { stanza, error }) => {
                 if (stanza.from.as_ref()).is_some_and(|from| from.domain() == self.component.domain) {
                     self.server.router.tracer().trace_malformed(&stanza, &error);
                 }
-                self.stream.connection().refuse(&stanza, &error);
+                self.stream.connection().reject(&stanza, &error);
                 Ok(())
             }
             // The component closes the stream after an error.
@@ -277,7 +277,7 @@ impl ComponentStream<'_> {
     }
 
     /// Routes a stanza after checking that its sender belongs to the component's domain.
-    async fn stanza(&mut self, mut stanza: Stanza) -> Result<(), StreamError> {
+    async fn handle_stanza(&mut self, mut stanza: Stanza) -> Result<(), StreamError> {
         let domain = &self.component.domain;
         match &stanza.from {
             // Some components omit `from`.
@@ -290,16 +290,16 @@ impl ComponentStream<'_> {
         }
         if stanza.to.is_none() {
             let error = StanzaError::with_text(Condition::BadRequest, "the stanza must have a `to` attribute");
-            self.stream.connection().refuse(&stanza, &error);
+            self.stream.connection().reject(&stanza, &error);
             return Ok(());
         }
 
         base::metrics::COMPONENT_STANZAS_RECEIVED.increment();
-        let privileged = Privileged::of(self.server, domain, &stanza);
-        let Some((sender, privileged)) = privileged.and_then(|it| Some((it.sender(&stanza)?.clone(), it))) else {
+        let privileged = Privileged::parse(self.server, domain, &stanza);
+        let Some((sender, privileged)) = privileged.and_then(|it| Some((it.queue_key(&stanza)?.clone(), it))) else {
             return self.queues.push(stanza).await;
         };
-        let (bytes, work) = (stanza.size(), self.server.clone().act(stanza, privileged));
+        let (bytes, work) = (stanza.size(), self.server.clone().handle_privileged(stanza, privileged));
         self.queues.push_work(&sender, bytes, Box::pin(work)).await
     }
 
@@ -313,14 +313,14 @@ impl ComponentStream<'_> {
         let announcements = self.server.announcements(privileges);
         let announced = Some((privileges.clone(), announcements.len()));
         if announced != self.announced {
-            for stanza in announcements.iter().chain(&self.server.present_users(privileges)) {
+            for stanza in announcements.iter().chain(&self.server.initial_presence(privileges)) {
                 self.stream.connection().write_stanza(stanza);
             }
             self.announced = announced;
         }
     }
 
-    fn timer(&mut self, event: TimerEvent) -> Result<(), StreamError> {
+    fn handle_timer(&mut self, event: TimerEvent) -> Result<(), StreamError> {
         let text = match event {
             TimerEvent::Idle => {
                 self.ping();

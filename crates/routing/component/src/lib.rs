@@ -32,15 +32,15 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{Accepted, Io, Listener};
 
 pub use presence::PrivilegedPresence;
-pub use privileges::{NoPrivilege, Privileges};
-pub use settings::{ComponentSecret, LiveSettings, NoComponentSecret, Settings};
+pub use privileges::{InvalidPrivilege, Privileges};
+pub use settings::{ComponentSecret, InvalidComponentSecret, LiveSettings, Settings};
 
 use connection::Component;
 use outage::Outages;
 use service::ComponentService;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&connection::BYTES, &connection::WAITING, &connection::REMOTE_WAITING];
+pub const LIMITS: &[&base::limits::Limit] = &[&connection::BYTES, &connection::QUEUED, &connection::REMOTE_QUEUED];
 
 /// XEPs that this crate implements.
 pub const XEPS: &[Xep] = &[Xep(114, "1.6"), Xep(356, "0.4.1")];

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use protocol::{
     Jid, StreamCondition, StreamError,
     stream::{Frame, StreamHeader},
-    xep::component::is_handshake,
+    xep::component::verify_handshake,
 };
 use stream::{Connection, ConnectionError, header};
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 struct Negotiation<'a> {
     server: &'a Server,
     connection: Box<dyn Connection>,
-    has_header: bool,
+    has_sent_header: bool,
 }
 
 /// Authenticates a new connection, then serves it until it closes.
@@ -27,14 +27,14 @@ pub(crate) async fn run(server: Arc<Server>, connection: Box<dyn Connection>, ad
     let mut negotiation = Negotiation {
         server: &server,
         connection,
-        has_header: false,
+        has_sent_header: false,
     };
     let outcome = tokio::select! {
         outcome = timeout(TIMEOUT, negotiation.authenticate(address)) => outcome,
         () = server.stopping.cancelled() => Ok(Err(shutting_down().into())),
     };
-    let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "handshake timed out");
-    match outcome.unwrap_or_else(|_| Err(too_late().into())) {
+    let timed_out = || StreamError::with_text(StreamCondition::ConnectionTimeout, "handshake timed out");
+    match outcome.unwrap_or_else(|_| Err(timed_out().into())) {
         Ok(domain) => connection::serve(&server, negotiation.connection, domain, address).await,
         Err(ConnectionError::Stream(error)) => {
             let condition = error.condition.as_str();
@@ -42,7 +42,7 @@ pub(crate) async fn run(server: Arc<Server>, connection: Box<dyn Connection>, ad
             tracing::warn!(
                 target: "component", %address, condition, text = error.text.as_deref(), "component rejected"
             );
-            negotiation.refuse(&error).await;
+            negotiation.reject(&error).await;
         }
         Err(ConnectionError::Lost(error)) => {
             tracing::debug!(target: "component", %address, %error, "connection lost before authentication");
@@ -71,13 +71,13 @@ impl Negotiation<'_> {
             return Err(not_authorized("send the handshake first").into());
         };
         let secret = settings.secret_of(&domain).unwrap_or_default();
-        let is_right = element.name == "handshake" && is_handshake(&element.own_text(), &id, secret);
+        let is_valid = element.name == "handshake" && verify_handshake(&element.own_text(), &id, secret);
         let authenticator = &self.server.authenticator;
-        if !authenticator.admit_component(&domain, address, is_right).await {
+        if !authenticator.admit_component(&domain, address, is_valid).await {
             let text = "too many failed handshakes from this IP address; try again later";
             return Err(ConnectionError::policy_violation(text));
         }
-        if !is_right {
+        if !is_valid {
             return Err(not_authorized("invalid component secret").into());
         }
         Ok(domain)
@@ -91,12 +91,12 @@ impl Negotiation<'_> {
             ..header::response(from, None::<&Jid>)
         };
         self.connection.write_header(&header);
-        self.has_header = true;
+        self.has_sent_header = true;
         header.id.unwrap_or_default()
     }
 
-    async fn refuse(mut self, error: &StreamError) {
-        if !self.has_header {
+    async fn reject(mut self, error: &StreamError) {
+        if !self.has_sent_header {
             let host = self.server.router.hosts().list().into_iter().next();
             self.write_header(host.unwrap_or_default());
         }

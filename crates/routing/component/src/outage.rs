@@ -12,12 +12,12 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, Stanza, StanzaError};
-use router::{ROOM_RETRY_TIME, drop_former_visit};
+use router::{ROOM_RETRY_TIME, drop_stale_removal};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     Server,
-    connection::{QUEUE, WAITING},
+    connection::{QUEUE, QUEUED},
     service::not_connected,
 };
 
@@ -37,17 +37,17 @@ pub(crate) struct Outages(Mutex<HashMap<String, Outage>>);
 #[derive(Default)]
 struct Outage {
     /// Oldest first.
-    stanzas: VecDeque<Waiting>,
+    stanzas: VecDeque<BufferedStanza>,
     bytes: usize,
 }
 
-struct Waiting {
+struct BufferedStanza {
     stanza: Stanza,
     /// Time after which the stanza is bounced.
-    until: Instant,
+    expires_at: Instant,
 }
 
-impl Borrow<Stanza> for Waiting {
+impl Borrow<Stanza> for BufferedStanza {
     fn borrow(&self) -> &Stanza {
         &self.stanza
     }
@@ -57,7 +57,7 @@ impl Outages {
     /// See [`router::Service::withdraw_removal`].
     pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
         if let Some(outage) = self.0.lock().get_mut(occupant.domain()) {
-            drop_former_visit(&mut outage.stanzas, room, occupant);
+            drop_stale_removal(&mut outage.stanzas, room, occupant);
             outage.bytes = outage.stanzas.iter().map(|waiting| waiting.stanza.size()).sum();
         }
     }
@@ -68,18 +68,18 @@ impl Server {
     pub(crate) fn send(self: &Arc<Self>, stanza: &Stanza) -> Result<(), StanzaError> {
         let retry_time = self.router.retry_time(stanza);
         if retry_time.is_zero() {
-            return self.pass_on(stanza);
+            return self.dispatch(stanza);
         }
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let mut outages = self.outages.0.lock();
         if !outages.contains_key(domain) {
-            match self.pass_on(stanza) {
+            match self.dispatch(stanza) {
                 Err(error) if error.condition == Condition::RemoteServerTimeout => {}
                 outcome => return outcome,
             }
-            self.tasks.spawn(Arc::clone(self).wait_for(domain.to_owned()));
+            self.tasks.spawn(Arc::clone(self).retry_loop(domain.to_owned()));
         }
-        outages.entry(domain.to_owned()).or_default().keep(stanza, retry_time)?;
+        outages.entry(domain.to_owned()).or_default().push(stanza, retry_time)?;
         self.router
             .tracer()
             .trace_outgoing(stanza, router::Step::QueuedForComponent);
@@ -87,25 +87,25 @@ impl Server {
     }
 
     /// Retries or bounces a stanza that was in flight when its connection or node was lost.
-    pub(crate) async fn take_back(self: &Arc<Self>, stanza: &Stanza) {
+    pub(crate) async fn retry_or_bounce(self: &Arc<Self>, stanza: &Stanza) {
         if self.router.retry_time(stanza).is_zero() || self.send(stanza).is_err() {
             self.router.return_to_sender(stanza, &not_connected()).await;
         }
     }
 
     /// Retries the buffered stanzas until each one has been sent, or has expired and been bounced.
-    async fn wait_for(self: Arc<Self>, domain: String) {
+    async fn retry_loop(self: Arc<Self>, domain: String) {
         loop {
             let is_stopping = self.stopping.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_none();
-            let (returned, is_over) = {
+            let (expired, is_drained) = {
                 let mut outages = self.outages.0.lock();
                 let Some(outage) = outages.get_mut(&domain) else { return };
-                outage.take_while(|stanza| self.pass_on(stanza).is_ok());
-                let returned = outage.take_expired(is_stopping);
-                (returned, outage.stanzas.is_empty() && outages.remove(&domain).is_some())
+                outage.flush(|stanza| self.dispatch(stanza).is_ok());
+                let expired = outage.take_expired(is_stopping);
+                (expired, outage.stanzas.is_empty() && outages.remove(&domain).is_some())
             };
-            self.router.return_all(returned, &not_connected()).await;
-            if is_over {
+            self.router.bounce_all(expired, &not_connected()).await;
+            if is_drained {
                 return;
             }
         }
@@ -113,14 +113,14 @@ impl Server {
 }
 
 impl Outage {
-    fn keep(&mut self, stanza: &Stanza, retry_time: Duration) -> Result<(), StanzaError> {
+    fn push(&mut self, stanza: &Stanza, retry_time: Duration) -> Result<(), StanzaError> {
         let divisor = match stanza.kind {
             _ if retry_time > ROOM_RETRY_TIME => 1,
             Kind::Presence(_) | Kind::Message(MessageType::Groupchat) => MESSAGES_DIVISOR,
             Kind::Message(_) | Kind::Iq(_) => PRIVATE_DIVISOR,
         };
         if self.stanzas.len() >= QUEUE.stanzas / divisor || self.bytes + stanza.size() > QUEUE.bytes / divisor {
-            WAITING.count_refusal();
+            QUEUED.count_rejection();
             // Unlike `not_connected`, this error does not remove the recipient from the room.
             let full = || {
                 StanzaError::with_text(
@@ -135,25 +135,25 @@ impl Outage {
             });
         }
         self.bytes += stanza.size();
-        self.stanzas.push_back(Waiting {
+        self.stanzas.push_back(BufferedStanza {
             stanza: stanza.clone(),
-            until: Instant::now() + retry_time,
+            expires_at: Instant::now() + retry_time,
         });
         Ok(())
     }
 
     /// Sends and removes stanzas in order, stopping at the first failure.
-    fn take_while(&mut self, send: impl Fn(&Stanza) -> bool) {
-        while let Some(Waiting { stanza, .. }) = self.stanzas.front().filter(|it| send(&it.stanza)) {
+    fn flush(&mut self, send: impl Fn(&Stanza) -> bool) {
+        while let Some(BufferedStanza { stanza, .. }) = self.stanzas.front().filter(|it| send(&it.stanza)) {
             self.bytes -= stanza.size();
             self.stanzas.pop_front();
         }
     }
 
-    fn take_expired(&mut self, is_all: bool) -> Vec<Stanza> {
+    fn take_expired(&mut self, expire_all: bool) -> Vec<Stanza> {
         let (now, mut expired) = (Instant::now(), Vec::new());
-        self.stanzas.retain(|Waiting { stanza, until }| {
-            let is_expired = is_all || *until <= now;
+        self.stanzas.retain(|BufferedStanza { stanza, expires_at }| {
+            let is_expired = expire_all || *expires_at <= now;
             if is_expired {
                 self.bytes -= stanza.size();
                 expired.push(stanza.clone());
@@ -170,11 +170,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn private_messages_leave_space_for_those_to_everybody() {
+    fn private_messages_leave_capacity_for_groupchat() {
         let (mut outage, private) = (Outage::default(), Stanza::message(MessageType::Chat));
-        let refusal = std::iter::repeat_with(|| outage.keep(&private, ROOM_RETRY_TIME)).find_map(Result::err);
-        assert_eq!(refusal.unwrap().condition, Condition::ResourceConstraint);
+        let rejection = std::iter::repeat_with(|| outage.push(&private, ROOM_RETRY_TIME)).find_map(Result::err);
+        assert_eq!(rejection.unwrap().condition, Condition::ResourceConstraint);
         let public = Stanza::message(MessageType::Groupchat);
-        assert!(outage.keep(&public, ROOM_RETRY_TIME).is_ok());
+        assert!(outage.push(&public, ROOM_RETRY_TIME).is_ok());
     }
 }

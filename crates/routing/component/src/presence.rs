@@ -27,7 +27,7 @@ impl PrivilegedPresence {
     fn copies(&self, presence: &Stanza) -> Vec<Stanza> {
         let (settings, host) = (self.settings.load(), presence.from.as_ref().map_or("", Jid::domain));
         let may_see =
-            |it: &&Privileges| it.sees_presence && self.hosts.get().is_some_and(|hosts| it.cover(hosts, host));
+            |it: &&Privileges| it.sees_presence && self.hosts.get().is_some_and(|hosts| it.covers(hosts, host));
         let components = settings.privileges.iter().filter(may_see);
         components
             .filter_map(|it| Some(presence.clone().to(it.domain.parse().ok()?)))
@@ -82,23 +82,24 @@ impl Server {
     /// Returns the presence of all online users, for a component that has just been granted the privilege (§7.2).
     ///
     /// Sessions on other nodes are reported with an empty presence, because only their JIDs are known here.
-    pub(crate) fn present_users(&self, privileges: &Privileges) -> Vec<Stanza> {
+    pub(crate) fn initial_presence(&self, privileges: &Privileges) -> Vec<Stanza> {
         if !privileges.sees_presence {
-        return Vec::new();
+            return Vec::new();
         }
         let Ok(to) = privileges.domain.parse::<Jid>() else {
-        return Vec::new();
+            return Vec::new();
         };
 
-        let here = self.router.directory().all().into_iter();
-        let here = here.filter_map(|session| Some(Stanza::clone(&*session.presence()?).from(session.jid.clone())));
+        let local = self.router.directory().all().into_iter();
+        let local = local.filter_map(|session| Some(Stanza::clone(&*session.presence()?).from(session.jid.clone())));
         let hosts = self.router.hosts().list().into_iter();
-        let elsewhere = hosts
+        let remote = hosts
             .flat_map(|host| self.router.session_table().remote_sessions_at(&host))
             .filter(|entry| entry.priority.is_some());
-        let elsewhere = elsewhere.map(|entry| Stanza::presence(PresenceType::Available).from(entry.jid.clone()));
-        let is_covered = |it: &Stanza| privileges.cover(self.router.hosts(), it.from.as_ref().map_or("", Jid::domain));
-        here.chain(elsewhere)
+        let remote = remote.map(|entry| Stanza::presence(PresenceType::Available).from(entry.jid.clone()));
+        let is_covered = |it: &Stanza| privileges.covers(self.router.hosts(), it.from.as_ref().map_or("", Jid::domain));
+        local
+            .chain(remote)
             .filter(is_covered)
             .map(|presence| presence.to(to.clone()))
             .collect()

@@ -9,7 +9,7 @@ use storage::{Credentials, NewAccount};
 use crate::{Privileges, Server};
 
 /// Timeout for an IQ sent on behalf of an account. The recipient may be on a remote server.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A component request that requires a privilege.
 pub(crate) enum Privileged {
@@ -25,7 +25,7 @@ pub(crate) enum Privileged {
 
 impl Privileged {
     /// Parses a privileged request. Returns `None` for a stanza that should be routed normally.
-    pub(crate) fn of(server: &Server, domain: &str, stanza: &Stanza) -> Option<Self> {
+    pub(crate) fn parse(server: &Server, domain: &str, stanza: &Stanza) -> Option<Self> {
         let (hosts, to) = (server.router.hosts(), stanza.to.as_ref()?);
         let is_local = to.is_bare() && hosts.contains(to.domain());
         let kind = match stanza.kind {
@@ -61,7 +61,7 @@ impl Privileged {
     ///
     /// A message that a user wrote on the bridged network is queued under its recipient, to keep it in order with that
     /// contact's messages.
-    pub(crate) fn sender<'a>(&'a self, stanza: &'a Stanza) -> Option<&'a Jid> {
+    pub(crate) fn queue_key<'a>(&'a self, stanza: &'a Stanza) -> Option<&'a Jid> {
         match self {
             Self::Message(Some(message)) => message.to.as_ref().or(stanza.from.as_ref()),
             _ => stanza.from.as_ref(),
@@ -83,32 +83,32 @@ impl Server {
         };
         let all = hosts.list();
         all.iter()
-            .filter(|host| privileges.cover(hosts, host))
+            .filter(|host| privileges.covers(hosts, host))
             .filter_map(message)
             .collect()
     }
 
     /// Executes a privileged request. The response is awaited in a separate task so that it does not delay later
     /// stanzas.
-    pub(crate) async fn act(self: Arc<Self>, stanza: Stanza, privileged: Privileged) {
+    pub(crate) async fn handle_privileged(self: Arc<Self>, stanza: Stanza, privileged: Privileged) {
         let wrapped_id = match &privileged {
             Privileged::Request(request) => request.as_ref().map(|request| request.id.clone()),
             _ => None,
         };
         let (sent, router) = (self.send_for_account(&stanza, privileged).await, self.router.clone());
         tokio::spawn(async move {
-            let answer = match sent {
-                Ok(Some(sent)) => sent.answer(ANSWER_TIMEOUT).await,
+            let response = match sent {
+                Ok(Some(sent)) => sent.response(RESPONSE_TIMEOUT).await,
                 other => other.map(|_| None),
             };
-            let reply = match (answer, wrapped_id) {
+            let reply = match (response, wrapped_id) {
                 (Err(error), _) => stanza.bounce(&error),
-                (Ok(Some(answer)), Some(id)) => wrap(&stanza, &Stanza { id, ..answer }),
-                (Ok(answer), _) => match answer.as_ref().and_then(StanzaError::of) {
+                (Ok(Some(response)), Some(id)) => wrap(&stanza, &Stanza { id, ..response }),
+                (Ok(response), _) => match response.as_ref().and_then(StanzaError::from_stanza) {
                     Some(error) => stanza.bounce(&error),
                     None if matches!(stanza.kind, Kind::Message(_)) => None,
                     None => Some(Stanza {
-                        children: answer.map(|answer| answer.children).unwrap_or_default(),
+                        children: response.map(|response| response.children).unwrap_or_default(),
                         ..stanza.result(None)
                     }),
                 },
@@ -132,7 +132,7 @@ impl Server {
             router.message_events().host_of(to),
             settings.privileges_of(from.domain()),
         );
-        let privileges = privileges.filter(|it| it.cover(router.hosts(), host));
+        let privileges = privileges.filter(|it| it.covers(router.hosts(), host));
         let privileges = privileges.ok_or_else(|| forbidden("this component has no privileges for this host"))?;
 
         let (account, inner) = match privileged {
@@ -156,7 +156,7 @@ impl Server {
                 check_request(privileges, stanza, &request)?;
                 (router.access().account_to_act_for(to).await?, request)
             }
-            Privileged::Upload => (self.own_account(from.domain(), host).await?, stanza.clone()),
+            Privileged::Upload => (self.upload_account(from.domain(), host).await?, stanza.clone()),
             Privileged::Message(None) | Privileged::Request(None) => {
                 return Err(StanzaError::with_text(
                     Condition::BadRequest,
@@ -172,7 +172,7 @@ impl Server {
 
     /// Returns the passwordless account that owns a component's uploads, creating it if necessary. Its username is the
     /// component's domain.
-    async fn own_account(&self, domain: &str, host: &str) -> Result<Arc<Account>, StanzaError> {
+    async fn upload_account(&self, domain: &str, host: &str) -> Result<Arc<Account>, StanzaError> {
         let (router, accounts) = (&self.router, self.router.storage().accounts());
         let jid = Jid::from_parts(Some(domain), host, None).map_err(|_| Condition::JidMalformed)?;
         let (name, host) = jid
@@ -228,12 +228,12 @@ fn check_request(privileges: &Privileges, outer: &Stanza, inner: &Stanza) -> Res
 }
 
 /// Wraps a response in the reply to a privileged IQ. The reply is an error if the wrapped response is.
-fn wrap(request: &Stanza, answer: &Stanza) -> Option<Stanza> {
-    let mut reply = match StanzaError::of(answer) {
+fn wrap(request: &Stanza, response: &Stanza) -> Option<Stanza> {
+    let mut reply = match StanzaError::from_stanza(response) {
         Some(error) => request.bounce(&error)?,
         None => request.result(None),
     };
-    let wrapped = forward::wrap(&Element::new("privilege", ns::PRIVILEGE), None, answer);
+    let wrapped = forward::wrap(&Element::new("privilege", ns::PRIVILEGE), None, response);
     reply.children.insert(0, wrapped);
     Some(reply)
 }

@@ -6,7 +6,7 @@ use protocol::{Element, IqType, Jid, ns};
 use router::Hosts;
 
 /// IQ namespaces that gateways use on behalf of their users, for bookmarks, read markers and uploads.
-const OF_GATEWAYS: [&str; 3] = [ns::PUBSUB, ns::PUBSUB_OWNER, ns::HTTP_UPLOAD];
+const GATEWAY_NAMESPACES: [&str; 3] = [ns::PUBSUB, ns::PUBSUB_OWNER, ns::HTTP_UPLOAD];
 
 /// The privileges granted to one component, written as `gateway.example.org=roster message`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,13 +35,13 @@ pub(crate) enum Access {
 /// Parse error containing the token that is not a valid domain or privilege.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid privilege {0:?}; expected a value such as gateway.example.org=roster message")]
-pub struct NoPrivilege(pub String);
+pub struct InvalidPrivilege(pub String);
 
 impl Privileges {
     /// Returns whether these privileges apply to accounts on `host`.
-    pub(crate) fn cover(&self, hosts: &Hosts, host: &str) -> bool {
+    pub(crate) fn covers(&self, hosts: &Hosts, host: &str) -> bool {
         match self.hosts.is_empty() {
-            true => hosts.above(&self.domain) == Some(host),
+            true => hosts.parent_of(&self.domain) == Some(host),
             false => hosts.contains(host) && self.hosts.iter().any(|named| named == host || named == "*"),
         }
     }
@@ -74,7 +74,7 @@ impl Privileges {
             ("gateway", "") => {
                 (self.roster, self.sends_messages, self.uploads) = (Some(Access::Both), true, true);
                 self.requests
-                    .extend(OF_GATEWAYS.map(|name| (name.to_owned(), Access::Both)));
+                    .extend(GATEWAY_NAMESPACES.map(|name| (name.to_owned(), Access::Both)));
             }
             ("roster", "") => self.roster = Some(Access::Both),
             ("roster-get", "") => _ = self.roster.get_or_insert(Access::Get),
@@ -107,11 +107,11 @@ impl Access {
 }
 
 impl FromStr for Privileges {
-    type Err = NoPrivilege;
+    type Err = InvalidPrivilege;
 
-    fn from_str(text: &str) -> Result<Self, NoPrivilege> {
-        let (domain, words) = text.split_once('=').ok_or_else(|| NoPrivilege(text.to_owned()))?;
-        let jid = Jid::from_parts(None, domain.trim(), None).map_err(|_| NoPrivilege(domain.to_owned()))?;
+    fn from_str(text: &str) -> Result<Self, InvalidPrivilege> {
+        let (domain, words) = text.split_once('=').ok_or_else(|| InvalidPrivilege(text.to_owned()))?;
+        let jid = Jid::from_parts(None, domain.trim(), None).map_err(|_| InvalidPrivilege(domain.to_owned()))?;
         let mut privileges = Self {
             domain: jid.to_string(),
             ..Self::default()
@@ -119,7 +119,7 @@ impl FromStr for Privileges {
         for word in words.split_whitespace() {
             let is_plain = word.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',');
             let added = is_plain.then(|| privileges.add(word)).flatten();
-            added.ok_or_else(|| NoPrivilege(word.to_owned()))?;
+            added.ok_or_else(|| InvalidPrivilege(word.to_owned()))?;
         }
         Ok(privileges)
     }

@@ -4,7 +4,7 @@ use std::sync::Weak;
 
 use bytes::Bytes;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::disco::Item};
-use router::{Context, Flow, Service, async_trait, expects_answer};
+use router::{Context, Flow, Service, async_trait, expects_response};
 use serde::{Deserialize, Serialize};
 
 use crate::Server;
@@ -35,10 +35,10 @@ pub(crate) fn not_connected() -> StanzaError {
 #[async_trait]
 impl Service for ComponentService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        let is_of_guest = cx.is_caused_by_guest(flow).await;
+        let is_from_guest = cx.is_caused_by_guest(flow).await;
         let domain = flow.stanza.to.as_ref().map_or("", Jid::domain);
         let sent = match self.0.upgrade() {
-            Some(server) if is_of_guest && !server.settings.load().allows_guests(domain) => {
+            Some(server) if is_from_guest && !server.settings.load().allows_guests(domain) => {
                 let text = "guests cannot use this service; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
@@ -49,7 +49,7 @@ impl Service for ComponentService {
             None => Err(not_connected()),
         };
         match sent {
-            Err(error) if expects_answer(&flow.stanza) => Err(error),
+            Err(error) if expects_response(&flow.stanza) => Err(error),
             _ => Ok(()),
         }
     }
@@ -68,10 +68,10 @@ impl Service for ComponentService {
     }
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
-        let is_of_host = domain.strip_suffix(host).is_some_and(|rest| rest.ends_with('.'));
+        let is_subdomain = domain.strip_suffix(host).is_some_and(|rest| rest.ends_with('.'));
         let is_connected = self.0.upgrade()?.node_of(domain).is_some();
-        if !is_of_host || !is_connected {
-        return None;
+        if !is_subdomain || !is_connected {
+            return None;
         }
 
         let jid = domain.parse().ok()?;
@@ -113,7 +113,7 @@ impl Service for ComponentService {
             if let Some(Message::Stanza(xml)) = base::rpc::decode(node, &message)
                 && let Ok(stanza) = Stanza::parse(xml)
             {
-                server.take_back(&stanza).await;
+                server.retry_or_bounce(&stanza).await;
             }
         }
     }
@@ -121,7 +121,7 @@ impl Service for ComponentService {
 
 impl Server {
     /// Sends a stanza to the recipient's component, whether it is connected to this node or to a peer.
-    pub(crate) fn pass_on(&self, stanza: &Stanza) -> Result<(), StanzaError> {
+    pub(crate) fn dispatch(&self, stanza: &Stanza) -> Result<(), StanzaError> {
         if let Some(pushed) = self.push(stanza) {
             return pushed;
         }

@@ -35,7 +35,7 @@ pub struct Settings {
     pub privileges: Vec<Privileges>,
     /// Time allowed for a component to respond to a ping, from 1 second to 1 minute. Defaults to 5 seconds.
     #[default(Duration::from_secs(5))]
-    pub answer_limit: Duration,
+    pub ping_timeout: Duration,
 }
 
 /// A component's shared secret, written as `gateway.example.org=secret`.
@@ -51,7 +51,7 @@ pub struct ComponentSecret {
 /// Error parsing a `ComponentSecret`. It omits the input, which may contain the secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid component secret; expected a value such as gateway.example.org=secret")]
-pub struct NoComponentSecret;
+pub struct InvalidComponentSecret;
 
 impl Settings {
     /// Wraps the settings in a shared handle that can be updated at runtime.
@@ -80,14 +80,14 @@ impl Settings {
 }
 
 impl FromStr for ComponentSecret {
-    type Err = NoComponentSecret;
+    type Err = InvalidComponentSecret;
 
-    fn from_str(text: &str) -> Result<Self, NoComponentSecret> {
-        let (domain, secret) = text.split_once('=').ok_or(NoComponentSecret)?;
-        let jid = Jid::from_parts(None, domain, None).map_err(|_| NoComponentSecret)?;
+    fn from_str(text: &str) -> Result<Self, InvalidComponentSecret> {
+        let (domain, secret) = text.split_once('=').ok_or(InvalidComponentSecret)?;
+        let jid = Jid::from_parts(None, domain, None).map_err(|_| InvalidComponentSecret)?;
         let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b",&<>'\"".contains(&byte);
         if secret.is_empty() || secret.len() > SECRET_BYTES_MAX || !secret.bytes().all(is_allowed) {
-            return Err(NoComponentSecret);
+            return Err(InvalidComponentSecret);
         }
         Ok(Self {
             domain: jid.domain().to_owned(),
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_read_as_they_are_written_and_not_logged() {
+    fn secret_round_trips_and_is_redacted_in_debug() {
         let component: ComponentSecret = "Gateway.Example.org=a=b/c+".parse().unwrap();
         assert_eq!(
             (component.domain.as_str(), component.secret.as_str()),
@@ -148,7 +148,7 @@ mod tests {
             "a.example=x,y",
             "a.example=x&y",
         ] {
-            assert_eq!(text.parse::<ComponentSecret>(), Err(NoComponentSecret), "{text:?}");
+            assert_eq!(text.parse::<ComponentSecret>(), Err(InvalidComponentSecret), "{text:?}");
         }
         assert!(
             format!("a.example={}", "x".repeat(SECRET_BYTES_MAX + 1))

@@ -65,7 +65,7 @@ impl ConnectionSlots {
     ///
     /// If the IP address is at its quota or the listener is full, evicts an idle connection, or returns `None` if none
     /// is idle. Proxies and loopback addresses have no quota, because many clients share them.
-    pub(crate) fn take(self: &Arc<Self>, address: IpAddr, is_proxy: bool) -> Option<Slot> {
+    pub(crate) fn acquire(self: &Arc<Self>, address: IpAddr, is_proxy: bool) -> Option<Slot> {
         let HttpLimits {
             connections,
             connections_per_address,
@@ -194,7 +194,7 @@ mod tests {
     /// Opens up to `count` connections from `address`, stopping at the first rejection.
     fn open(slots: &Arc<ConnectionSlots>, address: &str, count: usize, is_busy: bool) -> Vec<(Slot, Option<Busy>)> {
         let address = address.parse().unwrap();
-        let taken = (0..count).map_while(|_| slots.take(address, false));
+        let taken = (0..count).map_while(|_| slots.acquire(address, false));
         taken
             .map(|slot| {
                 let busy = is_busy.then(|| slot.begin_request());
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_its_share_and_its_oldest_idle_connection_makes_room() {
+    fn ip_at_quota_evicts_own_oldest_idle_connection() {
         let slots = slots();
         let other = open(&slots, "192.0.2.2", 1, false);
         let idle = open(&slots, "192.0.2.1", 6, false);
@@ -221,16 +221,16 @@ mod tests {
         let busy = open(&slots, "2001:db8::1", 6, true);
         assert_eq!(busy.len(), 4, "busy connections must not be evicted");
         assert!(
-            slots.take("2001:db8::ffff".parse().unwrap(), false).is_none(),
+            slots.acquire("2001:db8::ffff".parse().unwrap(), false).is_none(),
             "addresses in the same /64 share a quota"
         );
-        assert!(slots.take("2001:db8:0:1::1".parse().unwrap(), false).is_some());
+        assert!(slots.acquire("2001:db8:0:1::1".parse().unwrap(), false).is_some());
         drop(busy);
-        assert!(slots.take("2001:db8::1".parse().unwrap(), false).is_some());
+        assert!(slots.acquire("2001:db8::1".parse().unwrap(), false).is_some());
     }
 
     #[test]
-    fn a_full_listener_closes_idle_connections_of_the_address_with_the_most() {
+    fn full_listener_evicts_from_ip_with_most_connections() {
         let slots = slots();
         let few = open(&slots, "192.0.2.1", 1, false);
         let most = open(&slots, "192.0.2.2", 4, false);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_reserved_for_this_machine() {
+    fn slots_are_reserved_for_loopback() {
         let slots = slots();
         let busy = ["192.0.2.1", "192.0.2.2", "192.0.2.3"].map(|address| open(&slots, address, 4, true));
         assert_eq!(busy.iter().map(Vec::len).collect::<Vec<_>>(), [4, 4, 0]);
@@ -250,10 +250,10 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_has_no_share() {
+    fn proxy_is_exempt_from_quota() {
         let slots = slots();
         let address = "10.0.0.1".parse().unwrap();
-        let taken: Vec<_> = (0..8).map_while(|_| slots.take(address, true)).collect();
+        let taken: Vec<_> = (0..8).map_while(|_| slots.acquire(address, true)).collect();
         assert!(taken.iter().all(|slot| !slot.connection.evicted.is_cancelled()));
         assert_eq!(taken.len(), 8);
     }

@@ -49,7 +49,7 @@ fn last_client(name: &str, headers: &HeaderMap, is_proxy: impl Fn(IpAddr) -> boo
         } else {
             element
         };
-        let address = address_of(node)?;
+        let address = parse_ip(node)?;
         client = Some(address);
         if !is_proxy(address) {
             break;
@@ -65,7 +65,7 @@ fn for_node(element: &str) -> Option<&str> {
 }
 
 /// Parses an IP address that may be quoted, bracketed or followed by a port (RFC 7239 §6).
-fn address_of(node: &str) -> Option<IpAddr> {
+fn parse_ip(node: &str) -> Option<IpAddr> {
     let node = node.trim().trim_matches('"');
     let in_brackets = || node.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
     let address: Option<IpAddr> = node.parse().ok();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn without_forwarding_headers_the_peer_is_the_client() {
+    fn peer_is_client_without_forwarding_headers() {
         for peer in ["127.0.0.1", "127.0.0.2", "::1", "10.0.0.5", "198.51.100.1"] {
             check(peer, &[], Some(peer));
         }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_proxies_are_believed() {
+    fn only_listed_proxies_are_trusted() {
         let headers = [("x-forwarded-for", "192.0.2.1")];
         check("127.0.0.1", &headers, Some("192.0.2.1"));
         check("::ffff:127.0.0.1", &headers, Some("192.0.2.1"));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_address_that_is_no_proxy_counts() {
+    fn rightmost_non_proxy_address_is_client() {
         for (name, value, expected) in [
             ("x-forwarded-for", "1.1.1.1, 192.0.2.1", Some("192.0.2.1")),
             (
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn two_headers_must_name_the_same_client() {
+    fn both_headers_must_agree() {
         let both = |other| [("x-forwarded-for", "192.0.2.1"), ("forwarded", other)];
         check("127.0.0.1", &both("for=1.1.1.1, for=192.0.2.1"), Some("192.0.2.1"));
         check("127.0.0.1", &both("for=127.0.0.1"), None);

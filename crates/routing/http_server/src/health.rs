@@ -28,39 +28,42 @@ pub struct Readiness {
 #[derive(Debug)]
 struct Reason {
     text: String,
-    takes_clients: bool,
+    accepts_clients: bool,
 }
 
 impl Readiness {
     /// Marks a subsystem as not ready, which fails the readiness probe.
-    pub fn set_not_ready(&self, part: &'static str, reason: impl Into<String>) {
-        self.set(part, reason.into(), false);
+    pub fn set_not_ready(&self, subsystem: &'static str, reason: impl Into<String>) {
+        self.set(subsystem, reason.into(), false);
     }
 
     /// Marks a subsystem as degraded. The node stays in the load balancer's rotation, because no other node would do
     /// better.
-    pub fn set_degraded(&self, part: &'static str, reason: impl Into<String>) {
-        self.set(part, reason.into(), true);
+    pub fn set_degraded(&self, subsystem: &'static str, reason: impl Into<String>) {
+        self.set(subsystem, reason.into(), true);
     }
 
     /// Clears any problem that a subsystem has reported.
-    pub fn set_ready(&self, part: &'static str) {
-        self.lock().remove(part);
+    pub fn set_ready(&self, subsystem: &'static str) {
+        self.lock().remove(subsystem);
     }
 
     /// Returns the current problems by subsystem. The map is empty if the node is ready.
     #[must_use]
     pub fn reasons(&self) -> BTreeMap<&'static str, String> {
         let reasons = self.lock();
-        reasons.iter().map(|(part, it)| (*part, it.text.clone())).collect()
+        reasons
+            .iter()
+            .map(|(subsystem, it)| (*subsystem, it.text.clone()))
+            .collect()
     }
 
-    fn takes_clients(&self) -> bool {
-        self.lock().values().all(|reason| reason.takes_clients)
+    fn accepts_clients(&self) -> bool {
+        self.lock().values().all(|reason| reason.accepts_clients)
     }
 
-    fn set(&self, part: &'static str, text: String, takes_clients: bool) {
-        self.lock().insert(part, Reason { text, takes_clients });
+    fn set(&self, subsystem: &'static str, text: String, accepts_clients: bool) {
+        self.lock().insert(subsystem, Reason { text, accepts_clients });
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Reason>> {
@@ -69,23 +72,23 @@ impl Readiness {
 }
 
 pub(crate) async fn healthz() -> Response {
-    answer(StatusCode::OK, &json!({ "status": "ok" }))
+    json_response(StatusCode::OK, &json!({ "status": "ok" }))
 }
 
 pub(crate) async fn readyz(State(pages): State<MonitoringPages>) -> Response {
     let reasons = pages.readiness.reasons();
     if reasons.is_empty() {
-        return answer(StatusCode::OK, &json!({ "status": "ready" }));
+        return json_response(StatusCode::OK, &json!({ "status": "ready" }));
     }
-    if pages.readiness.takes_clients() {
-        return answer(StatusCode::OK, &json!({ "status": "degraded", "reasons": reasons }));
+    if pages.readiness.accepts_clients() {
+        return json_response(StatusCode::OK, &json!({ "status": "degraded", "reasons": reasons }));
     }
-    answer(
+    json_response(
         StatusCode::SERVICE_UNAVAILABLE,
         &json!({ "status": "not ready", "reasons": reasons }),
     )
 }
 
-fn answer(status: StatusCode, body: &Value) -> Response {
+fn json_response(status: StatusCode, body: &Value) -> Response {
     (status, [(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
 }

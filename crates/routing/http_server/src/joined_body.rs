@@ -13,7 +13,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 
 /// Minimum size of a yielded chunk, except for the last one.
-const PIECE_BYTES: usize = 8 * 1024;
+const CHUNK_BYTES: usize = 8 * 1024;
 
 /// A body in which only the final chunk may be small. Trailers are dropped, since no handler reads them.
 pub(crate) struct JoinedBody<B> {
@@ -38,12 +38,12 @@ impl<B: Body<Data = Bytes> + Unpin> Body for JoinedBody<B> {
     type Error = B::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        while !self.has_ended && self.joined.len() < PIECE_BYTES {
+        while !self.has_ended && self.joined.len() < CHUNK_BYTES {
             match ready!(Pin::new(&mut self.body).poll_frame(cx)?).map(Frame::into_data) {
-                Some(Ok(piece)) if self.joined.is_empty() && piece.len() >= PIECE_BYTES => {
-                    return Poll::Ready(Some(Ok(Frame::data(piece))));
+                Some(Ok(chunk)) if self.joined.is_empty() && chunk.len() >= CHUNK_BYTES => {
+                    return Poll::Ready(Some(Ok(Frame::data(chunk))));
                 }
-                Some(Ok(piece)) => self.joined.extend_from_slice(&piece),
+                Some(Ok(chunk)) => self.joined.extend_from_slice(&chunk),
                 Some(Err(_trailers)) => {}
                 None => self.has_ended = true,
             }
@@ -78,29 +78,29 @@ mod tests {
 
     /// Returns the chunk sizes that a handler sees for the given input sizes. `None` represents an error.
     async fn joined(sizes: Vec<Option<usize>>) -> Vec<Option<usize>> {
-        let pieces = sizes.into_iter().map(|size| match size {
+        let chunks = sizes.into_iter().map(|size| match size {
             Some(size) => Ok(vec![b'x'; size]),
             None => Err(io::Error::from(io::ErrorKind::ConnectionReset)),
         });
-        let body = JoinedBody::new(AnyBody::from_stream(stream::iter(pieces)));
-        let mut pieces = AnyBody::new(body).into_data_stream();
+        let body = JoinedBody::new(AnyBody::from_stream(stream::iter(chunks)));
+        let mut chunks = AnyBody::new(body).into_data_stream();
         let mut sizes = Vec::new();
         while sizes.last() != Some(&None)
-            && let Some(chunk) = pieces.next().await
-            {
+            && let Some(chunk) = chunks.next().await
+        {
             sizes.push(chunk.ok().map(|chunk| chunk.len()));
         }
         sizes
     }
 
     #[tokio::test]
-    async fn only_the_last_piece_is_small() {
-        const LARGE: Option<usize> = Some(PIECE_BYTES);
+    async fn only_last_chunk_is_small() {
+        const LARGE: Option<usize> = Some(CHUNK_BYTES);
         for (sent, expected) in [
             (vec![], vec![]),
-            (vec![Some(1); 2 * PIECE_BYTES + 3], vec![LARGE, LARGE, Some(3)]),
+            (vec![Some(1); 2 * CHUNK_BYTES + 3], vec![LARGE, LARGE, Some(3)]),
             (vec![LARGE, Some(0), Some(20_000)], vec![LARGE, Some(20_000)]),
-            (vec![Some(1), LARGE, Some(1)], vec![Some(PIECE_BYTES + 1), Some(1)]),
+            (vec![Some(1), LARGE, Some(1)], vec![Some(CHUNK_BYTES + 1), Some(1)]),
             (vec![Some(1), None], vec![None]),
         ] {
             assert_eq!(joined(sent).await, expected);

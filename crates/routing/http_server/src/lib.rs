@@ -27,8 +27,8 @@ use async_recursion::async_recursion as boxed;
 
 pub use bosh::{BOSH_REQUEST_BYTES, Bosh, BoshCondition, BoshNodes, BoshResponse, BoshSettings, BoxFuture};
 pub use clients::{
-    ClientListener, ClientPages, DirectTlsPorts, ProviderFileError, ProviderFiles, provider_file_route, serve_clients,
-    unknown_details,
+    ClientListener, ClientPages, DirectTlsPorts, ProviderFileError, ProviderFiles, default_provider_details,
+    provider_file_route, serve_clients,
 };
 pub use file_pages::file_routes;
 pub use health::Readiness;
@@ -63,7 +63,7 @@ pub struct MonitoringPages {
 
 impl MonitoringPages {
     /// Builds the monitoring router. It returns 405 for methods other than GET and HEAD, and 404 for unknown paths.
-    pub fn pages(self) -> Router {
+    pub fn into_router(self) -> Router {
         Router::new()
             .route("/healthz", get(health::healthz))
             .route("/readyz", get(health::readyz))

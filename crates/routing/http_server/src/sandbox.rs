@@ -13,7 +13,7 @@ use axum::http::{
 const POLICY: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
 
 /// Adds the sandbox policy unless the response already has a policy, and disables MIME sniffing.
-pub(crate) fn by_default<B>(mut response: Response<B>) -> Response<B> {
+pub(crate) fn apply_defaults<B>(mut response: Response<B>) -> Response<B> {
     let headers = response.headers_mut();
     headers
         .entry(CONTENT_SECURITY_POLICY)

@@ -115,8 +115,8 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
     let slots = ConnectionSlots::new(limits);
     let open = TaskTracker::new();
     while let Some((stream, peer)) = accept(&listener, &stop).await {
-        let Some(slot) = slots.take(peer.ip(), server.is_proxy(peer.ip())) else {
-            base::metrics::HTTP_CONNECTIONS_REFUSED.increment();
+        let Some(slot) = slots.acquire(peer.ip(), server.is_proxy(peer.ip())) else {
+            base::metrics::HTTP_CONNECTIONS_REJECTED.increment();
             tracing::debug!(%peer, "HTTP connection rejected: too many requests in flight");
             continue;
         };
@@ -124,7 +124,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
         open.spawn(async move {
             let slot = Arc::new(slot);
             let serving = server.serve_stream(stream, peer, Arc::clone(&slot));
-            let within_time = async {
+            let with_timeout = async {
                 let mut serving = std::pin::pin!(serving);
                 let mut sent = 0;
                 while tokio::time::timeout(limits.connection_timeout, serving.as_mut())
@@ -137,7 +137,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
                     }
                 }
             };
-            slot.run(within_time).await;
+            slot.run(with_timeout).await;
         });
     }
     open.close();
@@ -195,7 +195,7 @@ impl Server {
             let response = base::limits::with_client(network, pages.call(request.map(JoinedBody::new)));
             async move {
                 let Ok(response) = response.await;
-                Ok::<_, Infallible>(sandbox::by_default(response).map(|body| BusyBody::new(body, busy)))
+                Ok::<_, Infallible>(sandbox::apply_defaults(response).map(|body| BusyBody::new(body, busy)))
             }
         });
         let connection = http.serve_connection(TokioIo::new(stream), pages);

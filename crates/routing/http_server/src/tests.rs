@@ -28,7 +28,7 @@ struct Server {
     address: SocketAddr,
     readiness: Arc<Readiness>,
     stop: CancellationToken,
-    ended: tokio::task::JoinHandle<()>,
+    task: tokio::task::JoinHandle<()>,
 }
 
 async fn start() -> Server {
@@ -45,7 +45,7 @@ async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig
         readiness: Arc::clone(&readiness),
         metrics: Arc::new(String::new),
     }
-    .pages();
+    .into_router();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let stop = CancellationToken::new();
@@ -55,12 +55,12 @@ async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig
         tls,
         settings,
     };
-    let ended = tokio::spawn(serve(listener, pages, limits, stop.clone()));
+    let task = tokio::spawn(serve(listener, pages, limits, stop.clone()));
     Server {
         address,
         readiness,
         stop,
-        ended,
+        task,
     }
 }
 
@@ -80,24 +80,24 @@ impl Server {
 }
 
 #[tokio::test]
-async fn readyz_lists_the_reasons_while_not_ready() {
+async fn readyz_lists_reasons_while_not_ready() {
     let server = start().await;
     assert!(server.get("/healthz").await.starts_with("HTTP/1.1 200 "));
     assert!(server.get("/readyz").await.starts_with("HTTP/1.1 200 "));
     server.readiness.set_not_ready("database", "it does not answer");
-    let answer = server.get("/readyz").await;
-    assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
-    assert!(answer.contains(r#""database":"it does not answer""#), "{answer}");
+    let response = server.get("/readyz").await;
+    assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
+    assert!(response.contains(r#""database":"it does not answer""#), "{response}");
     assert!(
         server.get("/healthz").await.starts_with("HTTP/1.1 200 "),
         "healthz does not depend on readiness"
     );
     server.readiness.set_degraded("database", "it does not answer");
-    let answer = server.get("/readyz").await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let response = server.get("/readyz").await;
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     assert!(
-        answer.contains("degraded") && answer.contains("it does not answer"),
-        "{answer}"
+        response.contains("degraded") && response.contains("it does not answer"),
+        "{response}"
     );
     server.readiness.set_not_ready("server", "it is stopping");
     assert!(server.get("/readyz").await.starts_with("HTTP/1.1 503 "));
@@ -107,7 +107,7 @@ async fn readyz_lists_the_reasons_while_not_ready() {
 }
 
 #[tokio::test]
-async fn unknown_paths_other_methods_and_bad_heads_are_refused() {
+async fn unknown_paths_bad_methods_and_invalid_headers_are_rejected() {
     let server = start().await;
     let long = "x".repeat(20_000);
     for (request, expected) in [
@@ -129,13 +129,13 @@ async fn unknown_paths_other_methods_and_bad_heads_are_refused() {
         ),
         ("<stream:stream to='localhost'>\r\n\r\n".to_owned(), "HTTP/1.1 400 "),
     ] {
-        let answer = server.response_to(&request).await;
-        assert!(answer.starts_with(expected), "{expected}: {answer}");
+        let response = server.response_to(&request).await;
+        assert!(response.starts_with(expected), "{expected}: {response}");
     }
 }
 
 #[tokio::test]
-async fn stop_closes_idle_connections_and_ends_the_task() {
+async fn stop_closes_idle_connections_and_ends_task() {
     let server = start().await;
     let mut idle = TcpStream::connect(server.address).await.unwrap();
     idle.write_all(b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -144,7 +144,7 @@ async fn stop_closes_idle_connections_and_ends_the_task() {
     let mut first = [0; 12];
     idle.read_exact(&mut first).await.unwrap();
     server.stop.cancel();
-    server.ended.await.unwrap();
+    server.task.await.unwrap();
     let mut rest = Vec::new();
     idle.read_to_end(&mut rest).await.unwrap();
     assert!(
@@ -154,7 +154,7 @@ async fn stop_closes_idle_connections_and_ends_the_task() {
 }
 
 #[tokio::test]
-async fn tls_listener_serves_the_same_pages_and_drops_silent_connections() {
+async fn tls_listener_serves_requests_and_drops_idle_connections() {
     let key = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let certificate = key.cert.der().clone();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -190,13 +190,13 @@ async fn tls_listener_serves_the_same_pages_and_drops_silent_connections() {
         .unwrap();
     let head = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(head).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
 }
 
 #[tokio::test]
-async fn silent_connections_time_out_and_free_their_slots() {
+async fn stalled_connections_time_out_and_release_slots() {
     let limits = HttpLimits {
         connections: 2,
         head_timeout: Duration::from_millis(100),
@@ -221,22 +221,22 @@ async fn silent_connections_time_out_and_free_their_slots() {
 }
 
 /// Returns a body that streams fixed-size chunks for `time`, followed by `end`.
-fn long_response(part_bytes: usize, time: Duration) -> Body {
-    let began = Instant::now();
+fn long_response(chunk_bytes: usize, time: Duration) -> Body {
+    let start = Instant::now();
     let parts = stream::unfold(false, move |is_over| async move {
         if is_over {
             return None;
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
-        let is_over = began.elapsed() > time;
-        let part = if is_over { b"end".to_vec() } else { vec![0; part_bytes] };
+        let is_over = start.elapsed() > time;
+        let part = if is_over { b"end".to_vec() } else { vec![0; chunk_bytes] };
         Some((Ok::<_, Infallible>(part), is_over))
     });
     Body::from_stream(parts)
 }
 
 #[tokio::test]
-async fn only_a_large_download_outlives_the_time_of_a_connection() {
+async fn only_large_download_outlives_connection_timeout() {
     const TIMEOUT: Duration = Duration::from_millis(300);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -266,7 +266,7 @@ async fn only_a_large_download_outlives_the_time_of_a_connection() {
 }
 
 #[tokio::test]
-async fn idle_connections_do_not_keep_others_out() {
+async fn idle_connections_do_not_block_new_ones() {
     let limits = HttpLimits {
         connections: 4,
         head_timeout: Duration::from_secs(3_600),
@@ -279,12 +279,12 @@ async fn idle_connections_do_not_keep_others_out() {
         stream.write_all(b"GET /").await.unwrap();
         idle.push(stream);
     }
-    let answer = tokio::time::timeout(Duration::from_secs(60), server.get("/healthz")).await;
-    assert!(answer.unwrap().starts_with("HTTP/1.1 200 "));
+    let response = tokio::time::timeout(Duration::from_secs(60), server.get("/healthz")).await;
+    assert!(response.unwrap().starts_with("HTTP/1.1 200 "));
 }
 
 #[tokio::test]
-async fn handlers_get_the_address_of_the_client_behind_a_listed_proxy() {
+async fn handlers_see_client_ip_behind_trusted_proxy() {
     async fn client(request: Request) -> String {
         let client = request.extensions().get::<ConnectInfo<IpAddr>>();
         let charged = client.map_or([127, 0, 0, 1].into(), |ConnectInfo(client)| *client);
@@ -305,7 +305,7 @@ async fn handlers_get_the_address_of_the_client_behind_a_listed_proxy() {
     };
     let pages = Router::new().route("/", get(client));
     tokio::spawn(serve(socket, pages, HttpLimits::default(), CancellationToken::new()));
-    let ask = async |header: &str| {
+    let fetch = async |header: &str| {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{header}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
@@ -314,12 +314,12 @@ async fn handlers_get_the_address_of_the_client_behind_a_listed_proxy() {
         response.split("\r\n\r\n").nth(1).unwrap().to_owned()
     };
     let forwarded = "X-Forwarded-For: 1.1.1.1, 192.0.2.1\r\n";
-    assert_eq!(ask("").await, "127.0.0.1");
-    assert_eq!(ask(forwarded).await, "unknown");
+    assert_eq!(fetch("").await, "127.0.0.1");
+    assert_eq!(fetch(forwarded).await, "unknown");
     settings.store(Arc::new(HttpSettings {
         proxies: vec!["127.0.0.1".parse().unwrap()],
         ..HttpSettings::default()
     }));
-    assert_eq!(ask(forwarded).await, "192.0.2.1");
-    assert_eq!(ask("").await, "127.0.0.1");
+    assert_eq!(fetch(forwarded).await, "192.0.2.1");
+    assert_eq!(fetch("").await, "127.0.0.1");
 }

@@ -20,16 +20,16 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use uploads::{Slot, SlotRequest};
 
 #[derive(Debug)]
-struct Time(AtomicI64);
+struct ManualClock(AtomicI64);
 
-impl Clock for Time {
+impl Clock for ManualClock {
     fn now(&self) -> jiff::Timestamp {
         storage::time(self.0.load(Ordering::SeqCst))
     }
 }
 
-struct World {
-    time: Arc<Time>,
+struct Fixture {
+    time: Arc<ManualClock>,
     uploads: Uploads,
     juliet: AccountId,
     address: SocketAddr,
@@ -37,7 +37,7 @@ struct World {
 }
 
 #[derive(Debug)]
-struct Answer {
+struct HttpResponse {
     status: u16,
     head: String,
     body: Vec<u8>,
@@ -46,9 +46,9 @@ struct Answer {
 const SECOND: i64 = 1_000_000;
 const CONTENT: &[u8] = b"0123456789";
 
-impl World {
+impl Fixture {
     async fn start() -> Self {
-        let time = Arc::new(Time(AtomicI64::new(1_800_000_000 * SECOND)));
+        let time = Arc::new(ManualClock(AtomicI64::new(1_800_000_000 * SECOND)));
         let options = Options {
             clock: Arc::clone(&time) as _,
             ..Options::new("sqlite::memory:")
@@ -104,45 +104,47 @@ impl World {
     }
 
     /// Uploads a file and returns its path.
-    async fn uploaded(&self, name: &str, media_type: &str) -> String {
+    async fn upload(&self, name: &str, media_type: &str) -> String {
         let (put, get) = self.slot(name, media_type).await;
-        let answer = self.send("PUT", &put, "Content-Length: 10\r\n", CONTENT).await;
-        assert_eq!(answer.status, 201, "{answer:?}");
+        let response = self.send("PUT", &put, "Content-Length: 10\r\n", CONTENT).await;
+        assert_eq!(response.status, 201, "{response:?}");
         get
     }
 
     /// Sends a raw HTTP request with additional header lines.
-    async fn send(&self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
+    async fn send(&self, method: &str, path: &str, headers: &str, body: &[u8]) -> HttpResponse {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let head = format!("{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
         stream.write_all(&[head.as_bytes(), body].concat()).await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The server may close the connection before it has read everything.
-        let _ = stream.read_to_end(&mut answer).await;
-        let end = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap();
-        let head = String::from_utf8(answer[..end].to_vec()).unwrap().to_ascii_lowercase();
-        Answer {
+        let _ = stream.read_to_end(&mut response).await;
+        let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n").unwrap();
+        let head = String::from_utf8(response[..end].to_vec())
+            .unwrap()
+            .to_ascii_lowercase();
+        HttpResponse {
             status: head.split(' ').nth(1).unwrap().parse().unwrap(),
-            body: answer[end + 4..].to_vec(),
+            body: response[end + 4..].to_vec(),
             head,
         }
     }
 }
 
-impl Drop for World {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.stop.cancel();
     }
 }
 
 #[tokio::test]
-async fn wrong_uploads_are_refused_and_the_slot_stays_usable() {
-    let world = World::start().await;
-    let (put, get) = world.slot("cat.jpg", "image/jpeg").await;
+async fn invalid_uploads_are_rejected_and_slot_stays_usable() {
+    let fixture = Fixture::start().await;
+    let (put, get) = fixture.slot("cat.jpg", "image/jpeg").await;
     let (path, permission) = put.split_once('?').unwrap();
-    let (name, right) = ("cat.jpg", "Content-Length: 10\r\n");
+    let (name, valid_length) = ("cat.jpg", "Content-Length: 10\r\n");
     let chunked = b"a\r\n0123456789\r\n0\r\n\r\n";
-    let long = format!("X-Long: {}\r\n{right}", "x".repeat(20_000));
+    let long = format!("X-Long: {}\r\n{valid_length}", "x".repeat(20_000));
     let forged = permission.replacen("permission=", "permission=A", 1);
     for (path, headers, body, expected) in [
         (put.clone(), "Content-Length: 9\r\n", &CONTENT[..9], 413),
@@ -155,29 +157,29 @@ async fn wrong_uploads_are_refused_and_the_slot_stays_usable() {
             415,
         ),
         (put.clone(), &long, b"", 431),
-        (path.to_owned(), right, CONTENT, 403),
-        (format!("{path}?{forged}"), right, CONTENT, 403),
-        (put.replace(name, "cat.html"), right, CONTENT, 403),
-        (format!("/upload/other/{name}?{permission}"), right, CONTENT, 403),
+        (path.to_owned(), valid_length, CONTENT, 403),
+        (format!("{path}?{forged}"), valid_length, CONTENT, 403),
+        (put.replace(name, "cat.html"), valid_length, CONTENT, 403),
+        (format!("/upload/other/{name}?{permission}"), valid_length, CONTENT, 403),
     ] {
-        let answer = world.send("PUT", &path, headers, body).await;
-        assert_eq!(answer.status, expected, "{path} {answer:?}");
+        let response = fixture.send("PUT", &path, headers, body).await;
+        assert_eq!(response.status, expected, "{path} {response:?}");
     }
-    assert_eq!(world.send("GET", &get, "", b"").await.status, 404);
-    assert_eq!(world.send("PUT", &put, right, CONTENT).await.status, 201);
-    assert_eq!(world.send("PUT", &put, right, CONTENT).await.status, 409);
-    assert_eq!(world.send("GET", &get, "", b"").await.body, CONTENT);
-    let (late, _) = world.slot("dog.jpg", "").await;
-    world.time.0.fetch_add(301 * SECOND, Ordering::SeqCst);
-    assert_eq!(world.send("PUT", &late, right, CONTENT).await.status, 403);
-    assert_eq!(world.send("POST", &get, right, CONTENT).await.status, 405);
+    assert_eq!(fixture.send("GET", &get, "", b"").await.status, 404);
+    assert_eq!(fixture.send("PUT", &put, valid_length, CONTENT).await.status, 201);
+    assert_eq!(fixture.send("PUT", &put, valid_length, CONTENT).await.status, 409);
+    assert_eq!(fixture.send("GET", &get, "", b"").await.body, CONTENT);
+    let (late, _) = fixture.slot("dog.jpg", "").await;
+    fixture.time.0.fetch_add(301 * SECOND, Ordering::SeqCst);
+    assert_eq!(fixture.send("PUT", &late, valid_length, CONTENT).await.status, 403);
+    assert_eq!(fixture.send("POST", &get, valid_length, CONTENT).await.status, 405);
 }
 
 #[tokio::test]
-async fn a_file_is_sent_whole_in_parts_or_not_again() {
-    let world = World::start().await;
-    let get = world.uploaded("tr\u{e8}s cool.jpg", "image/jpeg").await;
-    let whole = world.send("GET", &get, "", b"").await;
+async fn download_supports_range_and_conditional_requests() {
+    let fixture = Fixture::start().await;
+    let get = fixture.upload("tr\u{e8}s cool.jpg", "image/jpeg").await;
+    let whole = fixture.send("GET", &get, "", b"").await;
     for line in [
         "content-type: image/jpeg",
         "content-length: 10",
@@ -191,8 +193,8 @@ async fn a_file_is_sent_whole_in_parts_or_not_again() {
     }
     assert!(whole.head.contains("sandbox"), "{}", whole.head);
     let tag = whole.head.split_once("etag: ").unwrap().1.lines().next().unwrap();
-    let same = format!("If-Range: {tag}\r\nRange: bytes=2-4\r\n");
-    let known = format!("If-None-Match: \"x\", W/{tag}\r\n");
+    let if_range = format!("If-Range: {tag}\r\nRange: bytes=2-4\r\n");
+    let if_none_match = format!("If-None-Match: \"x\", W/{tag}\r\n");
     for (method, headers, status, body, line) in [
         ("GET", "", 200, CONTENT, ""),
         ("HEAD", "", 200, b"", "content-length: 10"),
@@ -207,26 +209,30 @@ async fn a_file_is_sent_whole_in_parts_or_not_again() {
         ("HEAD", "Range: bytes=2-4\r\n", 200, b"", "content-length: 10"),
         ("GET", "Range: bytes=10-\r\n", 416, b"", "content-range: bytes */10"),
         ("GET", "If-Range: \"x\"\r\nRange: bytes=2-4\r\n", 200, CONTENT, ""),
-        ("GET", &same, 206, b"234", ""),
-        ("GET", &known, 304, b"", "cache-control: public"),
+        ("GET", &if_range, 206, b"234", ""),
+        ("GET", &if_none_match, 304, b"", "cache-control: public"),
         ("GET", "If-None-Match: \"x\"\r\n", 200, CONTENT, ""),
     ] {
-        let answer = world.send(method, &get, headers, b"").await;
+        let response = fixture.send(method, &get, headers, b"").await;
         assert_eq!(
-            (answer.status, answer.body.as_slice()),
+            (response.status, response.body.as_slice()),
             (status, body),
-            "{headers}: {answer:?}"
+            "{headers}: {response:?}"
         );
-        assert!(answer.head.contains(line), "{headers}: {}", answer.head);
+        assert!(response.head.contains(line), "{headers}: {}", response.head);
     }
-    world.time.0.fetch_add(31 * 86_400 * SECOND, Ordering::SeqCst);
-    assert_eq!(world.send("GET", &get, &known, b"").await.status, 404, "file should have expired");
+    fixture.time.0.fetch_add(31 * 86_400 * SECOND, Ordering::SeqCst);
+    assert_eq!(
+        fixture.send("GET", &get, &if_none_match, b"").await.status,
+        404,
+        "file should have expired"
+    );
 }
 
 /// The URL must work without further escaping, and browsers must save the file under its original, sanitized name.
 #[tokio::test]
-async fn a_file_with_any_name_comes_back_with_it() {
-    let world = World::start().await;
+async fn unusual_file_names_round_trip() {
+    let fixture = Fixture::start().await;
     let long = format!("{}.jpg", "x".repeat(500));
     let shortened = format!("{}.jpg", "x".repeat(196));
     for (name, expected) in [
@@ -244,19 +250,19 @@ async fn a_file_with_any_name_comes_back_with_it() {
         ("photo\u{202e}gpj.exe", "photogpj.exe"),
         (&long, &shortened),
     ] {
-        let get = world.uploaded(name, "").await;
+        let get = fixture.upload(name, "").await;
         assert!(get.is_ascii() && !get.contains([' ', '?', '#', '&', '+']), "{get}");
-        let answer = world.send("GET", &get, "", b"").await;
-        assert_eq!(answer.body, CONTENT, "{get} {answer:?}");
+        let response = fixture.send("GET", &get, "", b"").await;
+        assert_eq!(response.body, CONTENT, "{get} {response:?}");
         let offered = format!("filename*=utf-8''{}", uploads::percent_encoded(expected)).to_ascii_lowercase();
-        let lines = answer.head.lines().filter(|line| line.ends_with(&offered));
-        assert_eq!(lines.count(), 1, "{offered}: {}", answer.head);
+        let lines = response.head.lines().filter(|line| line.ends_with(&offered));
+        assert_eq!(lines.count(), 1, "{offered}: {}", response.head);
     }
 }
 
 #[tokio::test]
-async fn nothing_active_runs_at_the_address_of_the_server() {
-    let world = World::start().await;
+async fn active_content_is_served_as_attachment() {
+    let fixture = Fixture::start().await;
     for (name, media_type, expected) in [
         ("x.html", "text/html", "application/octet-stream"),
         ("x.svg", "image/svg+xml", "application/octet-stream"),
@@ -264,38 +270,44 @@ async fn nothing_active_runs_at_the_address_of_the_server() {
         // The client did not specify a type.
         ("x.html", "", "application/octet-stream"),
     ] {
-        let get = world.uploaded(name, media_type).await;
-        let answer = world.send("GET", &get, "", b"").await;
-        assert!(answer.head.contains(&format!("content-type: {expected}")), "{answer:?}");
-        assert!(answer.head.contains("content-disposition: attachment"), "{answer:?}");
+        let get = fixture.upload(name, media_type).await;
+        let response = fixture.send("GET", &get, "", b"").await;
+        assert!(
+            response.head.contains(&format!("content-type: {expected}")),
+            "{response:?}"
+        );
+        assert!(
+            response.head.contains("content-disposition: attachment"),
+            "{response:?}"
+        );
         // Changing the file name in the URL must not change how the file is served.
         let renamed = get.replace(name, "x.png");
-        assert_eq!(world.send("GET", &renamed, "", b"").await.status, 404);
+        assert_eq!(fixture.send("GET", &renamed, "", b"").await.status, 404);
     }
 }
 
 #[tokio::test]
-async fn impossible_addresses_are_not_found() {
-    let world = World::start().await;
+async fn invalid_file_ids_return_404() {
+    let fixture = Fixture::start().await;
     for id in ["x", "%00", "a%00b", "..%2f..%2fx", "%27%20OR%201=1--"] {
-        let answer = world.send("GET", &format!("/upload/{id}/cat.jpg"), "", b"").await;
-        assert_eq!(answer.status, 404, "{id}: {answer:?}");
+        let response = fixture.send("GET", &format!("/upload/{id}/cat.jpg"), "", b"").await;
+        assert_eq!(response.status, 404, "{id}: {response:?}");
     }
 }
 
 #[tokio::test]
-async fn web_clients_of_other_sites_may_upload() {
-    let world = World::start().await;
-    let (put, _) = world.slot("cat.jpg", "image/jpeg").await;
-    let asked = "Origin: https://chat.example\r\nAccess-Control-Request-Method: PUT\r\n";
-    let answer = world.send("OPTIONS", &put, asked, b"").await;
-    assert_eq!(answer.status, 204, "{answer:?}");
+async fn cross_origin_uploads_are_allowed() {
+    let fixture = Fixture::start().await;
+    let (put, _) = fixture.slot("cat.jpg", "image/jpeg").await;
+    let preflight = "Origin: https://chat.example\r\nAccess-Control-Request-Method: PUT\r\n";
+    let response = fixture.send("OPTIONS", &put, preflight, b"").await;
+    assert_eq!(response.status, 204, "{response:?}");
     for line in [
         "access-control-allow-origin: *",
         "access-control-allow-methods: get, head, put, options",
         "access-control-allow-headers: content-type",
     ] {
-        assert!(answer.head.contains(line), "{line}: {}", answer.head);
+        assert!(response.head.contains(line), "{line}: {}", response.head);
     }
-    assert!(!answer.head.contains("credentials"), "{}", answer.head);
+    assert!(!response.head.contains("credentials"), "{}", response.head);
 }

@@ -15,11 +15,11 @@ pub trait AbuseControl: Any + Send + Sync {
     /// Registers the RPC handlers that peers call. Called once, by [`Router::new`].
     fn register_rpc(&self, router: &Arc<Router>);
 
-    /// See [`Router::note_excess`].
-    fn note_excess(&self, sender: &Jid, limit: &'static Limit);
+    /// See [`Router::record_limit_hit`].
+    fn record_limit_hit(&self, sender: &Jid, limit: &'static Limit);
 
-    /// See [`Context::count_room_if_young`].
-    async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError>;
+    /// See [`Context::count_room_creation`].
+    async fn count_room_creation(&self, account: &Account) -> Result<(), StanzaError>;
 
     /// Releases withheld messages or notifies the user of them. Called after the user comes online or an administrator
     /// changes the account.
@@ -35,16 +35,16 @@ pub trait Blocklist: Send + Sync {
     /// Returns whether to reject streams with the normalized `domain`, and counts the rejection. A domain with an
     /// exempt JID is never rejected.
     #[must_use]
-    fn refuses_domain(&self, domain: &str) -> bool;
+    fn rejects_domain(&self, domain: &str) -> bool;
 
     /// Returns whether a queued stanza must be discarded because its sender has since been blocked. Errors and
     /// unavailable presence always pass, because this server sends them on behalf of blocked JIDs.
     #[must_use]
-    fn refuses(&self, stanza: &Stanza) -> bool;
+    fn rejects(&self, stanza: &Stanza) -> bool;
 
-    /// Like [`Self::refuses`], but for a stored message. Messages that were already delivered are never rejected.
+    /// Like [`Self::rejects`], but for a stored message. Messages that were already delivered are never rejected.
     #[must_use]
-    fn refuses_row(&self, row: &StoredMessage) -> bool;
+    fn rejects_row(&self, row: &StoredMessage) -> bool;
 
     /// Replaces the normalized domains that are blocked by configuration. The next refresh removes their occupants and
     /// presence.
@@ -71,8 +71,8 @@ impl Router {
     ///
     /// Repeated hits raise a warning, so do not call this for ordinary throttling. Do not call it for a limit shared
     /// between senders either, since the rejected sender may not be the one that exhausted it.
-    pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
-        self.abuse_control.note_excess(sender, limit);
+    pub fn record_limit_hit(&self, sender: &Jid, limit: &'static Limit) {
+        self.abuse_control.record_limit_hit(sender, limit);
     }
 }
 
@@ -83,16 +83,16 @@ impl Context {
         self.router.blocklist()
     }
 
-    /// Records that `sender` hit a limit. See [`Router::note_excess`].
-    pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
-        self.router.note_excess(sender, limit);
+    /// Records that `sender` hit a limit. See [`Router::record_limit_hit`].
+    pub fn record_limit_hit(&self, sender: &Jid, limit: &'static Limit) {
+        self.router.record_limit_hit(sender, limit);
     }
 
     /// Counts a room that `account` is about to create against the quota for new accounts.
     ///
     /// # Errors
     /// Returns `policy-violation` if the account is new and has created too many rooms.
-    pub async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
-        self.router.abuse_control.count_room_if_young(account).await
+    pub async fn count_room_creation(&self, account: &Account) -> Result<(), StanzaError> {
+        self.router.abuse_control.count_room_creation(account).await
     }
 }

@@ -77,7 +77,7 @@ impl AccessControl {
             Ok(SessionStart::Valid(data)) => {
                 self.check_device(session, data.revocations_version).await?;
                 resync::close_predecessors(&self.directory, account);
-                session.set_start(&data, waiting_events);
+                session.set_prefetched(&data, waiting_events);
                 if account
                     .loaded()
                     .is_some_and(|profile| profile.contacts().version() < data.roster_version)
@@ -91,7 +91,7 @@ impl AccessControl {
                 self.resync.request(Changed::Access(account.id));
                 Ok(None)
             }
-            Ok(SessionStart::Refused) => Err(outdated_login()),
+            Ok(SessionStart::Rejected) => Err(outdated_login()),
             Err(error) => Err(unavailable("binding a resource", &error)),
         }
     }
@@ -142,21 +142,21 @@ impl AccessControl {
     /// have not bound a resource yet. The local session with generation `spared` stays open.
     pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
         self.send_close(account, reason, false);
-        self.close_here(account, reason, spared)
+        self.close_local(account, reason, spared)
     }
 
-    pub(crate) fn close_here(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
+    pub(crate) fn close_local(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
         if account.is_bare()
             && let Some(account) = self.accounts.cached(account.as_str())
         {
             account.close_unbound(i64::MAX);
         }
         let sessions = self.directory.sessions(account.bare_str());
-        let meant = sessions.iter().filter(|session| {
-            let is_meant = account.is_bare() || session.jid == *account;
-            is_meant && Some(session.generation) != spared
+        let matching = sessions.iter().filter(|session| {
+            let is_match = account.is_bare() || session.jid == *account;
+            is_match && Some(session.generation) != spared
         });
-        meant.map(|session| session.close(reason.clone())).count()
+        matching.map(|session| session.close(reason.clone())).count()
     }
 
     pub(crate) fn send_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
@@ -181,11 +181,11 @@ impl AccessControl {
         };
         // The cause may be a password change or a device logout, either of which invalidates the cached login.
         if let Some((host, localpart)) = self.hosts.id(account.domain()).zip(account.local()) {
-            self.storage.accounts().forget_login(host, localpart);
+            self.storage.accounts().evict_login(host, localpart);
         }
-        self.close_here(&account, &reason, None);
+        self.close_local(&account, &reason, None);
         if is_removed {
-            self.accounts.forget(&account);
+            self.accounts.invalidate_local(&account);
         }
     }
 

@@ -1,8 +1,8 @@
 //! The in-memory state of a local account, including its roster and blocklist.
 
+mod new_account_limits;
 mod profile;
 mod registrations;
-mod young;
 
 use std::{
     collections::HashMap,
@@ -26,12 +26,12 @@ use crate::{
     database_timeout::within_timeout,
     in_flight::InFlight,
     peers::{ClusterState, frame::Frame},
-    sharing::{Share, Sharing, View},
+    sharing::{SharedSubscription, Sharing, View},
 };
 
+pub use new_account_limits::NewAccountLimits;
 pub use profile::{Blocked, Contacts, Profile};
 pub use registrations::RegisteredRooms;
-pub use young::YoungLimits;
 
 /// A local account. All of its sessions on this node share one instance.
 #[derive(Debug)]
@@ -45,16 +45,16 @@ pub struct Account {
     /// Whether the server is using this account to test its own services as a client.
     pub is_self_test: bool,
     /// Limits for a guest or a self-registered account, set at login.
-    pub(crate) young: ArcSwapOption<YoungLimits>,
+    pub(crate) new_account_limits: ArcSwapOption<NewAccountLimits>,
     /// Time at which the account stops counting as new. `None` until a login or a database query has determined it.
-    pub(crate) young_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
+    pub(crate) new_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
     /// JIDs that the user has written to. Stored ones are merged in when the profile is loaded.
     pub(crate) correspondents: Arc<Correspondents>,
     /// Remote rooms that deliver their messages even while the user has not joined. Loaded with the profile.
     pub registered_rooms: RegisteredRooms,
     /// Serializes profile changes, so that they apply to memory and to the database in the same order.
-    changing: tokio::sync::Mutex<()>,
+    change_lock: tokio::sync::Mutex<()>,
     /// Number of times the profile was invalidated, for example because a peer changed it.
     changes: AtomicU64,
     /// Value of `changes` at the last load. Sampled before the query, so that a concurrent change forces another load.
@@ -74,7 +74,7 @@ pub struct Account {
     /// Shared groups. `None` for guests, who cannot be group members.
     sharing: Option<Arc<Sharing>>,
     delivery_lock: tokio::sync::Mutex<()>,
-    pushed: Arc<tokio::sync::Mutex<Option<i64>>>,
+    pushed_version: Arc<tokio::sync::Mutex<Option<i64>>>,
     /// The [shared bytes](crate::INBOX_BYTES_SHARED) currently used by the account's inboxes.
     pub(crate) inbox_bytes: Arc<AtomicUsize>,
     /// Held while one of the account's sessions runs a memory-intensive request.
@@ -97,12 +97,12 @@ impl Account {
             jid,
             is_anonymous: false,
             is_self_test: false,
-            young: ArcSwapOption::empty(),
-            young_until: parking_lot::Mutex::default(),
+            new_account_limits: ArcSwapOption::empty(),
+            new_until: parking_lot::Mutex::default(),
             profile: OnceCell::new(),
             correspondents: Arc::default(),
             registered_rooms: RegisteredRooms::default(),
-            changing: tokio::sync::Mutex::default(),
+            change_lock: tokio::sync::Mutex::default(),
             changes: AtomicU64::new(0),
             changes_read: AtomicU64::new(0),
             in_flight: Arc::default(),
@@ -113,7 +113,7 @@ impl Account {
             cluster_state: None,
             sharing: None,
             delivery_lock: tokio::sync::Mutex::default(),
-            pushed: Arc::default(),
+            pushed_version: Arc::default(),
             inbox_bytes: Arc::default(),
             large_request: tokio::sync::Mutex::default(),
             unbound_closed: Notify::default(),
@@ -174,7 +174,7 @@ impl Account {
             Some(profile) if self.is_fresh() => Ok(profile),
             Some(profile) => {
                 let reload = async {
-                    let _guard = self.changing.lock().await;
+                    let _guard = self.change_lock.lock().await;
                     self.reload(profile, storage).await
                 };
                 if let Err(error) = within_timeout(reload).await {
@@ -217,8 +217,8 @@ impl Account {
     pub(crate) async fn resync_profile(&self, storage: &Storage) -> Result<Option<Profile>, StorageError> {
         /// A change that is stuck in the database must not hold up the resync of other accounts.
         const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
-        let one_at_a_time = tokio::time::timeout(LOCK_TIMEOUT, self.changing.lock()).await;
-        let (Ok(_), Some(profile)) = (&one_at_a_time, self.loaded()) else {
+        let guard = tokio::time::timeout(LOCK_TIMEOUT, self.change_lock.lock()).await;
+        let (Ok(_), Some(profile)) = (&guard, self.loaded()) else {
             // This also covers a first load that is in progress and may have read the old state.
             self.invalidate_profile();
             return Ok(None);
@@ -280,10 +280,10 @@ impl Account {
 
     /// Returns the subscriptions that shared groups create between the account and `bare`.
     #[must_use]
-    pub fn share(&self, bare: &str) -> Share {
+    pub fn shared_subscription(&self, bare: &str) -> SharedSubscription {
         let sharing = self.sharing.as_ref();
-        sharing.map_or_else(Share::default, |sharing| {
-            sharing.current().share(self.jid.as_str(), bare)
+        sharing.map_or_else(SharedSubscription::default, |sharing| {
+            sharing.current().subscription(self.jid.as_str(), bare)
         })
     }
 
@@ -317,7 +317,7 @@ impl Account {
         decide: impl FnOnce(Option<&RosterItem>) -> RosterEdit + Send,
     ) -> Result<RosterEdited, StorageError> {
         let profile = self.profile(storage).await?;
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let edited = storage.roster().edit(self.id, jid.as_str(), quota, decide).await?;
         self.apply(profile, &edited, |items| {
             match &edited.after {
@@ -339,7 +339,7 @@ impl Account {
             _ => RosterEdit::Keep,
         };
         let profile = self.profile(storage).await?;
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         let edited = storage.roster().edit(self.id, address, usize::MAX, decide).await?;
         self.apply(profile, &edited, |items| items.retain(|_, item| item.jid != address));
         Ok(edited)
@@ -366,7 +366,7 @@ impl Account {
     /// See [`storage::Blocking::add`].
     pub async fn block(&self, storage: &Storage, jids: &[Jid], quota: ListQuota) -> Result<(), StorageError> {
         let profile = self.profile(storage).await?;
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         storage.blocking().add(self.id, jids, quota).await?;
         let mut blocked = Blocked::clone(&profile.blocked.load());
         blocked.jids.extend(jids.iter().cloned());
@@ -381,7 +381,7 @@ impl Account {
     /// See [`storage::Blocking::remove`].
     pub async fn unblock(&self, storage: &Storage, addresses: &[String]) -> Result<(), StorageError> {
         let profile = self.profile(storage).await?;
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         self.reload(profile, storage).await?;
         let blocked = if addresses.is_empty() {
             storage.blocking().clear(self.id).await?;
@@ -405,7 +405,7 @@ impl Account {
         preferences: ArchivePreferences,
     ) -> Result<(), StorageError> {
         let profile = self.profile(storage).await?;
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         storage.archives().set_preferences(self.id, &preferences).await?;
         profile.archive.store(Some(Arc::new(preferences)));
         self.notify_nodes();
@@ -419,7 +419,7 @@ impl Account {
         change: impl Future<Output = Result<(), StorageError>>,
     ) -> Result<bool, StorageError> {
         let profile = self.profile(storage).await?;
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         change.await?;
         let stored = storage.push_services().list(self.id).await.inspect_err(|_| {
             self.invalidate_profile();
@@ -437,7 +437,7 @@ impl Account {
         &self,
         change: impl Future<Output = Result<(), StorageError>>,
     ) -> Result<(), StorageError> {
-        let _guard = self.changing.lock().await;
+        let _guard = self.change_lock.lock().await;
         // The change may have been committed even if it reports an error.
         let changed = change.await.inspect_err(|_| self.invalidate_profile());
         self.notify_nodes();
@@ -503,7 +503,7 @@ impl Account {
     /// The guarded value is the roster version up to which this node has pushed all changes, or `None` if no local
     /// session receives pushes.
     pub async fn push_lock(&self) -> PushLock {
-        self.pushed.clone().lock_owned().await
+        self.pushed_version.clone().lock_owned().await
     }
 
     /// Closes authenticated but unbound streams whose credentials version is below `valid_from`.

@@ -11,16 +11,16 @@ use protocol::Jid;
 use storage::{AccountId, Changed, Storage, StorageError};
 
 use crate::{
-    Account, Hosts, NewRecipients, Profile, Resync, YoungLimits,
+    Account, Hosts, NewAccountLimits, Profile, RecipientProvisioner, Resync,
     database_timeout::within_timeout,
     peers::{ClusterState, frame::Frame},
     sharing::Sharing,
 };
 
 /// Minimum number of insertions between eviction sweeps, each of which scans the whole cache.
-const ADDED_MIN: usize = 100;
+const SWEEP_INTERVAL_MIN: usize = 100;
 /// A large cache is swept each time it has grown by its size divided by this value.
-const ADDED_DIVISOR: usize = 20;
+const SWEEP_INTERVAL_DIVISOR: usize = 20;
 /// Budget for the contacts and blocked JIDs of unused accounts, per unit of cache capacity. An entry takes about 350
 /// bytes, and any sender can make the server load an account by writing to it.
 const ENTRIES_PER_ACCOUNT: usize = 4;
@@ -33,21 +33,21 @@ pub struct Accounts {
     sharing: Arc<Sharing>,
     resync: Arc<Resync>,
     cached: Mutex<Cache>,
-    pub(crate) sources: OnceLock<Arc<dyn NewRecipients>>,
+    pub(crate) backends: OnceLock<Arc<dyn RecipientProvisioner>>,
 }
 
 struct Cache {
     /// Keyed by bare JID.
-    accounts: HashMap<Jid, Cached>,
+    accounts: HashMap<Jid, CacheEntry>,
     /// Maximum number of unused accounts that survive a sweep.
     capacity: usize,
     /// Cache size that triggers the next sweep.
-    full_at: usize,
+    sweep_at: usize,
     /// Logical clock, incremented on every access.
     uses: u64,
 }
 
-struct Cached {
+struct CacheEntry {
     account: Arc<Account>,
     /// Value of [`Cache::uses`] at the last access.
     last_use: u64,
@@ -58,7 +58,7 @@ impl Cache {
         Self {
             accounts: HashMap::new(),
             capacity,
-            full_at: ADDED_MIN,
+            sweep_at: SWEEP_INTERVAL_MIN,
             uses: 0,
         }
     }
@@ -71,11 +71,11 @@ impl Cache {
     }
 
     fn insert(&mut self, account: &Arc<Account>) {
-        if self.accounts.len() >= self.full_at {
-            self.remove_unused();
+        if self.accounts.len() >= self.sweep_at {
+            self.evict_unused();
         }
         self.uses += 1;
-        let cached = Cached {
+        let cached = CacheEntry {
             account: account.clone(),
             last_use: self.uses,
         };
@@ -83,7 +83,7 @@ impl Cache {
     }
 
     /// Evicts unused accounts, least recently used first, until the rest fit both the capacity and the entry budget.
-    fn remove_unused(&mut self) {
+    fn evict_unused(&mut self) {
         let unused = self.accounts.values().filter(|cached| cached.is_unused());
         let mut unused: Vec<_> = unused
             .map(|cached| (Reverse(cached.last_use), cached.entries()))
@@ -91,19 +91,19 @@ impl Cache {
         unused.sort_unstable();
 
         let mut entries = 0;
-        let newest_removed = unused.iter().enumerate().find(|(newer, (_, own))| {
-            entries += own;
+        let newest_removed = unused.iter().enumerate().find(|(newer, (_, account_entries))| {
+            entries += account_entries;
             *newer >= self.capacity || entries > self.capacity * ENTRIES_PER_ACCOUNT
         });
         if let Some((_, (Reverse(last_use), _))) = newest_removed {
             self.accounts
                 .retain(|_, cached| cached.last_use > *last_use || !cached.is_unused());
         }
-        self.full_at = self.accounts.len() + ADDED_MIN.max(self.accounts.len() / ADDED_DIVISOR);
+        self.sweep_at = self.accounts.len() + SWEEP_INTERVAL_MIN.max(self.accounts.len() / SWEEP_INTERVAL_DIVISOR);
     }
 }
 
-impl Cached {
+impl CacheEntry {
     /// Returns whether the account can be evicted. Rows in flight prevent that, because peers will report their acks.
     fn is_unused(&self) -> bool {
         Arc::strong_count(&self.account) == 1 && self.account.in_flight().is_idle()
@@ -130,7 +130,7 @@ impl Accounts {
             sharing,
             resync,
             cached: Mutex::new(Cache::new(capacity)),
-            sources: OnceLock::new(),
+            backends: OnceLock::new(),
         }
     }
 
@@ -146,13 +146,13 @@ impl Accounts {
         match self
             .cluster_state
             .remote_sessions
-            .of(jid.bare_str())
+            .sessions(jid.bare_str())
             .first()
             .map(|entry| entry.account)
         {
             Some(0) => return Ok(Some(Arc::new(Account::anonymous(jid.to_bare())))),
-            Some(number) => {
-                let account = self.get_or_insert(AccountId::new(number), jid);
+            Some(id) => {
+                let account = self.get_or_insert(AccountId::new(id), jid);
                 // The account may have been deleted without the peer noticing yet.
                 self.resync.request(Changed::Access(account.id));
                 return Ok(Some(account));
@@ -188,7 +188,7 @@ impl Accounts {
         Account::new(id, jid.to_bare()).with_cluster(self.cluster_state.clone(), self.sharing.clone())
     }
 
-    /// Evicts the accounts of every host for which `is_kept` returns `false`.
+    /// Evicts the accounts of every host for which `should_log` returns `false`.
     pub(crate) fn retain_hosts(&self, is_kept: impl Fn(&str) -> bool) {
         self.cached.lock().accounts.retain(|jid, _| is_kept(jid.domain()));
     }
@@ -216,31 +216,31 @@ impl Accounts {
     }
 
     /// Evicts an account from this node's cache after it was deleted or changed directly in the database.
-    pub fn forget(&self, jid: &Jid) {
+    pub fn invalidate_local(&self, jid: &Jid) {
         self.cached.lock().accounts.remove(jid.bare_str());
     }
 
     /// Returns the limits currently in force for a new account or a guest.
-    pub fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
-        let limits = account.young.load();
+    pub fn new_account_limits(&self, account: &Account) -> Option<Arc<NewAccountLimits>> {
+        let limits = account.new_account_limits.load();
         let limits = limits.as_ref().filter(|it| self.storage.now() < it.until);
         limits.cloned()
     }
 
     /// Returns whether `sender` is a new account. No query is needed, because the sender's login cached that state.
-    pub fn is_young_sender(&self, sender: &Jid) -> bool {
+    pub fn is_new_account_sender(&self, sender: &Jid) -> bool {
         let account = self.cached(sender.bare_str());
         let until = account
             .filter(|it| !it.is_anonymous)
-            .and_then(|it| *it.young_until.lock());
+            .and_then(|it| *it.new_until.lock());
         until.is_some_and(|until| self.storage.now() < until)
     }
 
     /// Returns whether an account counts as new. Queries the database, since the user may have logged in on a peer.
-    pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
+    pub async fn is_new_account(&self, account: &Account) -> Result<bool, StorageError> {
         let origin = self.storage.accounts().origin(account.id).await?;
-        let until = origin.and_then(|origin| origin.young_until);
-        *account.young_until.lock() = Some(until.unwrap_or_default());
+        let until = origin.and_then(|origin| origin.new_until);
+        *account.new_until.lock() = Some(until.unwrap_or_default());
         Ok(until.is_some_and(|until| self.storage.now() < until))
     }
 
@@ -253,8 +253,8 @@ impl Accounts {
     }
 
     /// Evicts an account from the caches of all nodes. Call this after committing its creation or deletion.
-    pub fn forget_account(&self, account: &Jid) {
-        self.forget(account);
+    pub fn invalidate_account(&self, account: &Jid) {
+        self.invalidate_local(account);
         let account = account.bare_str();
         self.cluster_state.send_all(&Frame::ForgetAccount { account });
     }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn accounts_stay_while_they_are_in_use_or_another_node_has_their_messages() {
+    fn accounts_in_use_or_with_rows_in_flight_are_not_evicted() {
         let mut cache = Cache::new(10);
         let online = account(1);
         cache.insert(&online);
@@ -290,35 +290,45 @@ mod tests {
         for jid in ["user1@localhost", "user2@localhost"] {
             assert!(cache.accounts.contains_key(jid), "{jid}");
         }
-        assert!(cache.accounts.len() < 2 * ADDED_MIN, "unused accounts should be evicted");
+        assert!(
+            cache.accounts.len() < 2 * SWEEP_INTERVAL_MIN,
+            "unused accounts should be evicted"
+        );
     }
 
     #[test]
-    fn unused_accounts_are_seldom_looked_for_although_all_are_in_use() {
+    fn sweeps_are_rare_when_all_accounts_are_in_use() {
         let mut cache = Cache::new(10);
         let online: Vec<_> = (0..5_000).map(account).collect();
-        let mut removals = 0;
+        let mut sweeps = 0;
         for account in &online {
-            let before = cache.full_at;
+            let before = cache.sweep_at;
             cache.insert(account);
-            removals += usize::from(cache.full_at != before);
+            sweeps += usize::from(cache.sweep_at != before);
         }
         assert_eq!(cache.accounts.len(), online.len());
-        assert!((1..online.len() / 50).contains(&removals), "{removals}");
+        assert!((1..online.len() / 50).contains(&sweeps), "{sweeps}");
     }
 
     #[test]
-    fn fewer_unused_accounts_stay_if_their_lists_are_long() {
+    fn long_lists_reduce_number_of_cached_accounts() {
         let mut cache = Cache::new(10_000);
         let blocked: Vec<_> = (0..1_000).map(|number| format!("{number}.example")).collect();
-        for number in 0..=3 * ADDED_MIN {
+        for number in 0..=3 * SWEEP_INTERVAL_MIN {
             let account = account(number.try_into().unwrap());
-            account.set_profile(Profile::of(Vec::new(), 0, &blocked, None));
+            account.set_profile(Profile::from_parts(Vec::new(), 0, &blocked, None));
             cache.insert(&account);
-            assert!(cache.get("user0@localhost").is_some(), "frequently used account should stay cached");
+            assert!(
+                cache.get("user0@localhost").is_some(),
+                "frequently used account should stay cached"
+            );
         }
-        assert!(cache.accounts.len() <= 40 + ADDED_MIN);
+        assert!(cache.accounts.len() <= 40 + SWEEP_INTERVAL_MIN);
         assert!(cache.get("user1@localhost").is_none());
-        assert!(cache.get(&format!("user{}@localhost", 3 * ADDED_MIN - 1)).is_some());
+        assert!(
+            cache
+                .get(&format!("user{}@localhost", 3 * SWEEP_INTERVAL_MIN - 1))
+                .is_some()
+        );
     }
 }

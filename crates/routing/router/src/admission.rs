@@ -14,25 +14,25 @@ use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceTy
 
 use crate::{
     AbuseControl, ClusterState, Context, Core, Delivery, DeviceHooks, FilterResult, Forwarder, Router, Sender, Session,
-    Tracer, Trust, TrustPolicy, expects_answer, inbox::Part,
+    Tracer, Trust, TrustPolicy, expects_response, inbox::ClassLimit,
 };
 
-const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
-const LOCAL_STRANGERS: Part = Part { free: 12, max: 16 };
+const REMOTE_STRANGERS: ClassLimit = ClassLimit { soft: 6, hard: 12 };
+const LOCAL_STRANGERS: ClassLimit = ClassLimit { soft: 12, hard: 16 };
 /// Responses from strangers that the client has queried. Above the stranger limits, so that a flood cannot crowd them
 /// out, but below the room limit, because an entity that was queried once can keep responding.
-const ANSWERS: Part = Part { free: 16, max: 20 };
+const RESPONSES: ClassLimit = ClassLimit { soft: 16, hard: 20 };
 /// Generous, because a room sends the presence of all its occupants in one burst.
-const CONTACTS: Part = Part { free: 24, max: 30 };
+const CONTACTS: ClassLimit = ClassLimit { soft: 24, hard: 30 };
 /// Messages from any room, and presence from local rooms. A client that misses a message is removed from the room.
-const ROOMS: Part = Part { free: 28, max: 28 };
+const ROOMS: ClassLimit = ClassLimit { soft: 28, hard: 28 };
 
 pub(crate) const INBOX: Limit = Limit {
     name: "sessions_inbox",
     subject: "Stanzas queued for a client that cannot be stored, such as presence",
     unit: Unit::Count,
     bounds: &[("session", Bound::Property("sessions.inbox_stanzas"))],
-    excess: "Remote strangers can fill at most three eighths of the inbox, local strangers half, responses from \
+    when_exceeded: "Remote strangers can fill at most three eighths of the inbox, local strangers half, responses from \
          strangers five eighths, rooms seven eighths, and contacts nearly all. The same fractions apply to its 4 \
          MiB size limit. Further stanzas from these senders are rejected, and the session stays open.",
 };
@@ -68,24 +68,24 @@ impl Admission {
         }
 
         let sender = self.trust_policy.sender_of(&session.account, stanza);
-        let part = match self.part_of(&sender, stanza) {
+        let limit = match self.class_limit(&sender, stanza) {
             None => return FilterResult::Continue,
-            Some(_) if sender.trust.is_stranger() && session.has_asked_for(stanza) => ANSWERS,
-            Some(part) => part,
+            Some(_) if sender.trust.is_stranger() && session.is_solicited_response(stanza) => RESPONSES,
+            Some(limit) => limit,
         };
-        let Err(full) = session.inbox.admit(part, self.share_of(&sender, stanza), size) else {
+        let Err(full) = session.inbox.admit(limit, self.quota_key(&sender, stanza), size) else {
             return FilterResult::Continue;
         };
 
-        INBOX.count_refusal();
+        INBOX.count_rejection();
         self.tracer.trace_session(session, stanza, crate::Step::InboxFull);
         // Only blame strangers, and not for responses, which the client may have requested. A contact is rejected only
         // when the client is far behind, which need not be the contact's fault.
-        let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
-        if sender.trust.is_stranger() && full == Full::Share && !is_answer {
-            self.abuse_control.note_excess(&sender.jid, &INBOX);
+        let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
+        if sender.trust.is_stranger() && full == Full::Quota && !is_response {
+            self.abuse_control.record_limit_hit(&sender.jid, &INBOX);
         }
-        refusal(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Refuse)
+        rejection_error(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Reject)
     }
 
     /// Like [`Self::admit`], but removes the client from the room if a groupchat message is dropped.
@@ -101,7 +101,7 @@ impl Admission {
             && stanza.kind == Kind::Message(MessageType::Groupchat)
             && (stanza.has("body", ns::CLIENT) || stanza.has("subject", ns::CLIENT));
         if !is_missed {
-        return decision;
+            return decision;
         }
         let Some(room) = &stanza.from else {
             return decision;
@@ -122,7 +122,7 @@ impl Admission {
 
     /// Flags a stored message as coming [from a stranger](Delivery::is_of_stranger), unless the inbox is nearly empty.
     pub(crate) fn mark_stranger(&self, session: &Session, mut message: Delivery) -> Delivery {
-        message.is_of_stranger = message.log_id.is_some()
+        message.is_from_stranger = message.log_id.is_some()
             && !session.inbox.is_nearly_empty(message.stanza.size())
             && self
                 .trust_policy
@@ -133,20 +133,20 @@ impl Admission {
     }
 
     /// Returns whether a storable message would push the session's inbox past the soft limit for its sender's class.
-    pub(crate) fn is_crowded_for(&self, session: &Session, message: &Stanza, size: usize) -> bool {
+    pub(crate) fn is_congested_for(&self, session: &Session, message: &Stanza, size: usize) -> bool {
         if session.inbox.is_nearly_empty(size) {
             return false;
         }
         let sender = self.trust_policy.sender_of(&session.account, message);
-        let part = self.part_of(&sender, message).unwrap_or(CONTACTS);
-        session.inbox.is_crowded(part, size)
+        let limit = self.class_limit(&sender, message).unwrap_or(CONTACTS);
+        session.inbox.is_congested(limit, size)
     }
 
     /// Returns the inbox limits that apply to a stanza, or `None` if it may use the whole inbox.
-    fn part_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> Option<Part> {
+    fn class_limit(&self, sender: &Sender<'_>, stanza: &Stanza) -> Option<ClassLimit> {
         match sender.trust {
             Trust::Trusted => None,
-            Trust::Contact if self.trust_policy.is_relay(&sender.jid) => (!is_own_presence(stanza)).then_some(ROOMS),
+            Trust::Contact if self.trust_policy.is_relay(&sender.jid) => (!is_self_presence(stanza)).then_some(ROOMS),
             Trust::Contact if stanza.kind == Kind::Message(MessageType::Groupchat) => Some(ROOMS),
             Trust::Contact => Some(CONTACTS),
             Trust::LocalStranger => Some(LOCAL_STRANGERS),
@@ -155,11 +155,11 @@ impl Admission {
     }
 
     /// Returns the key of the per-sender quota that a stanza is charged to.
-    fn share_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> u64 {
+    fn quota_key(&self, sender: &Sender<'_>, stanza: &Stanza) -> u64 {
         let mut hasher = DefaultHasher::new();
         match sender.trust {
             Trust::RemoteStranger => self.trust_policy.origin(&sender.jid).hash(&mut hasher),
-            _ => (sender.jid.bare_str(), is_own_presence(stanza)).hash(&mut hasher),
+            _ => (sender.jid.bare_str(), is_self_presence(stanza)).hash(&mut hasher),
         }
         hasher.finish()
     }
@@ -167,9 +167,9 @@ impl Admission {
 
 /// Returns whether the stanza is a MUC self-presence (XEP-0045 §7.2.2), which a client needs in order to know whether
 /// it is in the room.
-fn is_own_presence(stanza: &Stanza) -> bool {
+fn is_self_presence(stanza: &Stanza) -> bool {
     if !matches!(stanza.kind, Kind::Presence(_)) {
-    return false;
+        return false;
     }
     let x = stanza.find("x", ns::MUC_USER);
     x.is_some_and(|x| {
@@ -190,21 +190,21 @@ pub fn removed_from_room(occupant: Jid) -> Stanza {
 }
 
 /// Returns the error to bounce a rejected stanza with, or `None` to drop it silently.
-fn refusal(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
+fn rejection_error(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
     match stanza.kind {
         // A room may treat an error as a sign that the occupant has left.
         Kind::Message(MessageType::Groupchat) | Kind::Presence(_) => None,
         // Respond as if the account were offline, so that its presence does not leak to a stranger.
         Kind::Message(_) if trust.is_stranger() => {
-            let has_text = expects_answer(stanza) && stanza.has("body", ns::CLIENT);
+            let has_text = expects_response(stanza) && stanza.has("body", ns::CLIENT);
             has_text.then(|| match stanza.has("x", ns::MUC_USER) {
                 true => Condition::ResourceConstraint.into(),
                 false => Condition::ServiceUnavailable.into(),
             })
         }
-        Kind::Message(_) | Kind::Iq(_) => expects_answer(stanza).then(|| {
+        Kind::Message(_) | Kind::Iq(_) => expects_response(stanza).then(|| {
             let text = "too many stanzas are queued for the recipient; try again later";
-            StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
+            StanzaError::with_text(Condition::ResourceConstraint, text).with_type(ErrorType::Wait)
         }),
     }
 }

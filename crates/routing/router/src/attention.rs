@@ -5,7 +5,7 @@ use protocol::{
     xep::{data_forms::Form, retraction},
 };
 
-use crate::message_rules::{is_invitation, is_readable, is_second_hand};
+use crate::message_rules::{is_carbon_or_result, is_invitation, is_readable};
 
 /// XEP-0166: calls and file transfers.
 const JINGLE: &str = "urn:xmpp:jingle:1";
@@ -21,11 +21,11 @@ const FILES: [(&str, &str); 2] = [("x", "jabber:x:oob"), ("file-sharing", "urn:x
 ///
 /// All encrypted messages qualify, because the server cannot inspect them. Carbons and query results do not.
 #[must_use]
-pub fn must_see(stanza: &Stanza) -> bool {
+pub fn needs_attention(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Groupchat) if is_moderation(stanza) => false,
         Kind::Message(MessageType::Normal | MessageType::Chat | MessageType::Groupchat) => {
-            !is_second_hand(stanza) && stanza.children.iter().any(|child| is_for_user(stanza, child))
+            !is_carbon_or_result(stanza) && stanza.children.iter().any(|child| is_user_visible(stanza, child))
         }
         Kind::Presence(PresenceType::Subscribe) => true,
         Kind::Iq(IqType::Set) => stanza.children.iter().any(is_offer),
@@ -38,7 +38,7 @@ fn is_moderation(message: &Stanza) -> bool {
     message.from.as_ref().is_some_and(Jid::is_bare) && retraction::find(message).is_some()
 }
 
-fn is_for_user(message: &Stanza, child: &Child) -> bool {
+fn is_user_visible(message: &Stanza, child: &Child) -> bool {
     match child.ns() {
         ns::CLIENT if child.name() == "body" => !child.text().is_empty(),
         // XEP-0380 marks every kind of encryption, including OMEMO key exchanges that carry no payload.

@@ -34,8 +34,8 @@ impl Context {
             return HashSet::new();
         };
         let (contacts, blocked) = (profile.contacts(), profile.blocked());
-        let own = contacts.iter().filter(|(jid, _)| is_included(&contacts, jid.as_str()));
-        let mut audience: HashSet<Jid> = own.map(|(jid, _)| jid.clone()).collect();
+        let subscribed = contacts.iter().filter(|(jid, _)| is_included(&contacts, jid.as_str()));
+        let mut audience: HashSet<Jid> = subscribed.map(|(jid, _)| jid.clone()).collect();
         let sharing = self.sharing();
         if !account.is_anonymous && !sharing.is_empty() {
             audience.extend(by_shared_groups(&sharing));

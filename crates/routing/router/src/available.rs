@@ -21,7 +21,7 @@ use storage::{LogId, Storage};
 use crate::{Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::Remaining};
 
 /// Maximum time to hold new messages while waiting for a peer to report which stored ones are free to deliver.
-const UNKNOWN_MAX: Duration = Duration::from_secs(10);
+const PEER_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The outcome of replaying one page of stored messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,16 +37,16 @@ pub enum ReplayEnd {
 }
 
 /// Guard that holds back a session's new messages until dropped.
-pub(crate) struct HeldMessages(Arc<Session>);
+pub(crate) struct HoldGuard(Arc<Session>);
 
-impl HeldMessages {
-    pub(crate) fn of(session: &Arc<Session>) -> Self {
+impl HoldGuard {
+    pub(crate) fn new(session: &Arc<Session>) -> Self {
         session.inbox.hold_messages();
         Self(session.clone())
     }
 }
 
-impl Drop for HeldMessages {
+impl Drop for HoldGuard {
     fn drop(&mut self) {
         self.0.inbox.release_messages();
     }
@@ -56,7 +56,7 @@ impl Router {
     /// Stores the session's available presence and notifies the features.
     pub async fn make_available(self: &Arc<Self>, session: &Arc<Session>, presence: Arc<Stanza>, priority: i8) {
         let before = session.presence();
-        if priority < 0 || session.takes_messages() {
+        if priority < 0 || session.accepts_messages() {
             session.set_available(presence, priority);
         } else {
             self.replayer
@@ -126,7 +126,7 @@ impl Replayer {
     /// more. The caller must hold the account's delivery lock.
     pub(crate) async fn replay(&self, router: &Arc<Router>, session: &Arc<Session>) {
         if !session.inbox.postpone_replay() {
-            self.replay_part(router, session, None).await;
+            self.replay_page(router, session, None).await;
         }
     }
 
@@ -138,8 +138,8 @@ impl Replayer {
             match session.inbox.remaining() {
                 // The session repeats the request when its client reconnects.
                 remaining if !session.stats.is_connected() => return session.inbox.set_remaining(remaining),
-                Remaining::Rows(after) if session.takes_messages() => {
-                    return self.replay_part(router, session, after).await;
+                Remaining::Rows(after) if session.accepts_messages() => {
+                    return self.replay_page(router, session, after).await;
                 }
                 Remaining::Rows(_) => session.inbox.set_remaining(Remaining::Nothing),
                 Remaining::Nothing | Remaining::Unknown => return,
@@ -150,7 +150,7 @@ impl Replayer {
     }
 
     /// Replays the page that follows row `after`, or the first page if `after` is `None`.
-    async fn replay_part(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
+    async fn replay_page(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
         let Some(feature) = self.features.ports().message_store.as_deref() else {
             return session.inbox.set_remaining(Remaining::Nothing);
         };
@@ -165,7 +165,7 @@ impl Replayer {
         let _held = self
             .is_log_readable
             .load(Ordering::Relaxed)
-            .then(|| HeldMessages::of(session));
+            .then(|| HoldGuard::new(session));
         session.account.set_has_waiting(false);
         let end = feature.replay_messages(&router.context(), session, after).await;
         if end != ReplayEnd::Complete || session.inbox.is_closed() {
@@ -174,14 +174,14 @@ impl Replayer {
         self.is_log_readable.store(end != ReplayEnd::Failed, Ordering::Relaxed);
 
         session.set_replay_pending(matches!(end, ReplayEnd::Partial(_)));
-        let is_new = session.inbox.remaining() != Remaining::Unknown;
+        let is_new_wait = session.inbox.remaining() != Remaining::Unknown;
         session.inbox.set_remaining(match end {
             ReplayEnd::Complete | ReplayEnd::Failed => Remaining::Nothing,
             ReplayEnd::Partial(last) => Remaining::Rows(Some(last)),
             ReplayEnd::Later => Remaining::Unknown,
         });
-        if end == ReplayEnd::Later && is_new {
-            tokio::spawn(limit_wait(session.clone()));
+        if end == ReplayEnd::Later && is_new_wait {
+            tokio::spawn(expire_peer_wait(session.clone()));
         }
     }
 
@@ -190,7 +190,7 @@ impl Replayer {
         let sessions = self.directory.sessions(session.account.jid.as_str());
         let mut others = sessions
             .iter()
-            .filter(|other| other.generation != session.generation && other.takes_messages());
+            .filter(|other| other.generation != session.generation && other.accepts_messages());
         others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), Remaining::Rows(_)))
     }
 
@@ -199,7 +199,7 @@ impl Replayer {
     pub async fn replay_to_any(&self, router: &Arc<Router>, account: &Account) {
         account.note_waiting_event();
         let mut sessions = self.directory.sessions(account.jid.as_str());
-        sessions.retain(|session| session.takes_messages());
+        sessions.retain(|session| session.accepts_messages());
         sessions.sort_by_key(|session| Reverse((session.stats.is_connected(), session.priority())));
         for session in &sessions {
             self.replay(router, session).await;
@@ -207,10 +207,10 @@ impl Replayer {
     }
 
     /// Holds back new messages for the account's other sessions on this node.
-    pub(crate) fn hold_messages_of_others(&self, session: &Session) -> Vec<HeldMessages> {
+    pub(crate) fn hold_for_other_sessions(&self, session: &Session) -> Vec<HoldGuard> {
         let mut others = self.directory.sessions(session.account.jid.as_str());
-        others.retain(|other| other.generation != session.generation && other.takes_messages());
-        others.iter().map(HeldMessages::of).collect()
+        others.retain(|other| other.generation != session.generation && other.accepts_messages());
+        others.iter().map(HoldGuard::new).collect()
     }
 
     /// Gives back rows that `session` held but its client never received. They are replayed to the account's other
@@ -222,8 +222,8 @@ impl Replayer {
     }
 }
 
-/// Releases a session's new messages if they are still waiting on a peer after [`UNKNOWN_MAX`].
-async fn limit_wait(session: Arc<Session>) {
-    tokio::time::sleep(UNKNOWN_MAX).await;
-    session.inbox.stop_waiting_for_answer();
+/// Releases a session's new messages if they are still waiting on a peer after [`PEER_WAIT_MAX`].
+async fn expire_peer_wait(session: Arc<Session>) {
+    tokio::time::sleep(PEER_WAIT_MAX).await;
+    session.inbox.stop_waiting_for_peer();
 }

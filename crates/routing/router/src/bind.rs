@@ -15,7 +15,7 @@ pub enum ConflictPolicy {
     /// Close the existing session.
     Kick,
     /// Reject the new session.
-    Refuse,
+    Reject,
     /// Reject the new session this many times, then close the existing one.
     KickAfter(u32),
 }
@@ -25,16 +25,16 @@ impl Slot for ConflictPolicy {
     fn get(&self) -> Value {
         Value::Int(match self {
             Self::Kick => 0,
-            Self::Refuse => -1,
-            Self::KickAfter(refusals) => i64::from(*refusals),
+            Self::Reject => -1,
+            Self::KickAfter(rejections) => i64::from(*rejections),
         })
     }
 
     fn set(&mut self, value: &Value) -> Option<()> {
         *self = match value.as_int()? {
-            -1 => Self::Refuse,
+            -1 => Self::Reject,
             0 => Self::Kick,
-            refusals => Self::KickAfter(u32::try_from(refusals).ok()?),
+            rejections => Self::KickAfter(u32::try_from(rejections).ok()?),
         };
         Some(())
     }
@@ -74,8 +74,8 @@ impl Router {
                     }
                     return Ok(session);
                 }
-                Err(BindFailure::Refused(error)) => return Err(error),
-                Err(BindFailure::Holder(holder)) => (holder, policy),
+                Err(BindFailure::Rejected(error)) => return Err(error),
+                Err(BindFailure::Conflict(holder)) => (holder, policy),
                 Err(BindFailure::TooMany) => {
                     let suspended = self.session_table.longest_suspended(&account.jid).await;
                     (suspended.ok_or_else(too_many_sessions)?, ConflictPolicy::Kick)
@@ -83,7 +83,7 @@ impl Router {
             };
 
             // A client with an outdated password must not be able to displace a session.
-            if !std::mem::take(&mut binding.is_checked) {
+            if !std::mem::take(&mut binding.is_login_checked) {
                 self.access.check_login(&binding.session).await?;
             }
             // Only displace a session if another attempt will follow, so that one of the racing clients gets the
@@ -114,8 +114,8 @@ impl Router {
         let mut binding = Binding::new(self, session.clone());
         match binding.reserve(usize::MAX).await {
             Ok(_) => binding.is_bound = true,
-            Err(BindFailure::Refused(error)) => return Err(error),
-            Err(BindFailure::Holder(_) | BindFailure::TooMany) => return Err(Condition::Conflict.into()),
+            Err(BindFailure::Rejected(error)) => return Err(error),
+            Err(BindFailure::Conflict(_) | BindFailure::TooMany) => return Err(Condition::Conflict.into()),
         }
         Ok(())
     }
@@ -128,17 +128,17 @@ struct Binding<'a> {
     is_reserved: bool,
     is_bound: bool,
     /// Whether the last attempt validated the login.
-    is_checked: bool,
+    is_login_checked: bool,
     /// Remote sessions that this bind has displaced. The cluster may keep listing them for a short time.
     displaced: Vec<SessionEntry>,
 }
 
 /// The reason a bind attempt failed.
 enum BindFailure {
-    Holder(Holder),
+    Conflict(Holder),
     /// The account is at its session limit.
     TooMany,
-    Refused(StanzaError),
+    Rejected(StanzaError),
 }
 
 /// A session that must end before another one can be bound.
@@ -154,15 +154,15 @@ impl<'a> Binding<'a> {
             session,
             is_reserved: false,
             is_bound: false,
-            is_checked: false,
+            is_login_checked: false,
             displaced: Vec::new(),
         }
     }
 
     /// Counts the account's other sessions on peers.
-    fn count_elsewhere(&self) -> usize {
+    fn count_remote_sessions(&self) -> usize {
         let (jid, remote_sessions) = (&self.session.jid, &self.router.cluster_state().remote_sessions);
-        let elsewhere = remote_sessions.of(jid.bare_str());
+        let elsewhere = remote_sessions.sessions(jid.bare_str());
         let has_ended = |entry: &SessionEntry| self.displaced.iter().any(|ended| ended.is_same(entry));
         elsewhere
             .iter()
@@ -173,7 +173,7 @@ impl<'a> Binding<'a> {
     /// Reserves the resource and notifies the features.
     async fn attempt(&mut self) -> Result<(), BindFailure> {
         let max = self.router.settings().sessions_per_account;
-        let data = self.reserve(max.saturating_sub(self.count_elsewhere())).await?;
+        let data = self.reserve(max.saturating_sub(self.count_remote_sessions())).await?;
         let cx = self.router.context();
         for feature in self.router.features().iter() {
             feature.session_bound(&cx, &self.session, data.as_ref()).await;
@@ -187,32 +187,33 @@ impl<'a> Binding<'a> {
         match router.directory().insert(session, max) {
             Ok(()) => self.is_reserved = true,
             Err(InsertError::TooMany) => return Err(BindFailure::TooMany),
-            Err(InsertError::Conflict(other)) => return Err(BindFailure::Holder(Holder::Local(other))),
+            Err(InsertError::Conflict(other)) => return Err(BindFailure::Conflict(Holder::Local(other))),
         }
 
         // Validate the login after the insertion, so that any later revocation finds the session and closes it.
-        let data = router.access.start_session(session).await.map_err(|refusal| {
+        let data = router.access.start_session(session).await.map_err(|rejection| {
             router.directory().remove(session);
             self.is_reserved = false;
             // The account may have been deleted, in which case messages to its JID must not find it in the cache.
-            if refusal.condition == Condition::NotAuthorized && !router.directory().has(session.account.jid.as_str()) {
-                router.accounts().forget(&session.account.jid);
+            if rejection.condition == Condition::NotAuthorized && !router.directory().has(session.account.jid.as_str())
+            {
+                router.accounts().invalidate_local(&session.account.jid);
             }
-            BindFailure::Refused(refusal)
+            BindFailure::Rejected(rejection)
         })?;
-        self.is_checked = true;
+        self.is_login_checked = true;
 
-        if let Err(obstacle) = router.session_table.publish(session).await {
+        if let Err(failure) = router.session_table.publish(session).await {
             router.directory().remove(session);
             self.is_reserved = false;
-            if obstacle.is_err() {
+            if failure.is_err() {
                 // The session may still have been published if this node joined a cluster in the meantime.
                 let peers = router.cluster_state().peers();
                 peers.withdraw(session.jid.clone(), session.generation).await;
             }
-            return Err(match obstacle {
-                Ok(other) => BindFailure::Holder(Holder::Remote(Box::new(other))),
-                Err(error) => BindFailure::Refused(error),
+            return Err(match failure {
+                Ok(other) => BindFailure::Conflict(Holder::Remote(Box::new(other))),
+                Err(error) => BindFailure::Rejected(error),
             });
         }
         Ok(data)
@@ -254,9 +255,9 @@ pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<
     let is_kicked = match policy {
         ConflictPolicy::Kick => true,
         // The hibernating device itself has reconnected, but could not resume its stream.
-        _ if other.is_asleep() => true,
-        ConflictPolicy::Refuse => false,
-        ConflictPolicy::KickAfter(refusals) => other.count_conflict() > refusals,
+        _ if other.is_hibernating() => true,
+        ConflictPolicy::Reject => false,
+        ConflictPolicy::KickAfter(rejections) => other.count_conflict() > rejections,
     };
     if !is_kicked {
         return Err(StanzaError::with_text(

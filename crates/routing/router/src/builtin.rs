@@ -18,7 +18,7 @@ pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) ->
         return Verdict::Continue;
     };
     if let Err(error) = check_self_test(router, sender, &flow.stanza) {
-        return Verdict::Refuse(error);
+        return Verdict::Reject(error);
     }
     note_recipient(flow);
     Verdict::wait(async move { router.dispatch(flow).await.map(|()| false) })
@@ -43,12 +43,12 @@ pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_
 
 /// Adds a message to its sender's archive, and sends carbons to the sender's other clients.
 pub fn archive_and_copy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    keep_sent(router, flow).into()
+    record_sent_message(router, flow).into()
 }
 
 /// Consumes the response to a request that this server has sent.
 pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    if router.own_requests.take_answer(&flow.stanza) {
+    if router.own_requests.take_response(&flow.stanza) {
         Verdict::Stop
     } else {
         Verdict::Continue
@@ -106,7 +106,7 @@ fn note_recipient(flow: &Flow<'_>) {
         return;
     }
     if matches!(flow.stanza.kind, Kind::Iq(kind) if kind.is_request()) {
-        sender.add_asked(to);
+        sender.add_queried(to);
     }
     match flow.stanza.kind {
         Kind::Message(_) | Kind::Presence(PresenceType::Available) => sender.add_recipient(to),
@@ -118,7 +118,7 @@ fn note_recipient(flow: &Flow<'_>) {
 
 /// Archives a message for its sender and sends carbons to the sender's other clients. Messages to the sender's own
 /// account are skipped, because they are archived and copied on receipt.
-fn keep_sent(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
+fn record_sent_message(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
     let (Kind::Message(_), Some(sender), Some(to)) = (flow.stanza.kind, flow.sender, &flow.stanza.to) else {
         return Ok(());
     };
@@ -131,13 +131,13 @@ fn keep_sent(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
         .message_log
         .is_archived(account, &flow.stanza, LogDirection::Sent);
     // For local accounts the event is emitted on delivery, and rooms emit their own events.
-    let needs_event = router.storage().events().are_wanted(EventType::MessageSent)
+    let needs_event = router.storage().events().has_subscribers(EventType::MessageSent)
         && !router.hosts().contains(to.domain())
         && !router.trust_policy.is_relay(to);
     let id = (is_archived || needs_event).then(|| router.storage().log().next_id());
     let event = match id {
-    Some(id) if needs_event => router.message_events.sent_event(&flow.stanza, id, None),
-    _ => None,
+        Some(id) if needs_event => router.message_events.sent_event(&flow.stanza, id, None),
+        _ => None,
     };
 
     let row = if is_archived { id } else { None };

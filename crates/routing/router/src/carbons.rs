@@ -51,7 +51,7 @@ impl CopiedMessages {
         self.0.push_back(fingerprint(to, id));
     }
 
-    fn is_answered_by(&self, error: &Stanza) -> bool {
+    fn matches_error(&self, error: &Stanza) -> bool {
         let from = error.from.as_ref();
         !self.0.is_empty() && from.is_some_and(|from| self.0.contains(&fingerprint(from, error.id.as_deref())))
     }
@@ -73,20 +73,20 @@ pub(crate) struct CarbonRecipients {
 
 impl CarbonRecipients {
     /// Selects the sessions that have carbons enabled, except those whose full JID and priority match the predicate.
-    pub(crate) fn among(
+    pub(crate) fn select(
         sessions: &Sessions,
         entries: &Entries,
-        is_left_out: impl Fn(&Jid, Option<i8>) -> bool,
+        is_excluded: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> Self {
         let local = sessions.iter().filter(|session| session.has_carbons());
         let remote = entries.iter().filter(|entry| entry.has_carbons);
         let mut recipients = Self {
             local: local
-                .filter(|session| !is_left_out(&session.jid, session.priority()))
+                .filter(|session| !is_excluded(&session.jid, session.priority()))
                 .cloned()
                 .collect(),
             remote: remote
-                .filter(|entry| !is_left_out(&entry.jid, entry.priority))
+                .filter(|entry| !is_excluded(&entry.jid, entry.priority))
                 .cloned()
                 .collect(),
         };
@@ -102,7 +102,7 @@ impl CarbonRecipients {
 /// Returns whether to carbon-copy a message addressed to `session`, or to the whole account if `session` is `None`.
 pub(crate) fn is_copied(stanza: &Stanza, session: Option<&Session>) -> bool {
     match (stanza.kind, session) {
-        (Kind::Message(MessageType::Error), Some(session)) => session.copied.lock().is_answered_by(stanza),
+        (Kind::Message(MessageType::Error), Some(session)) => session.copied.lock().matches_error(stanza),
         _ => should_copy(stanza, Carbon::Received),
     }
 }
@@ -112,7 +112,7 @@ pub(crate) fn waiting_row(copy: &Stanza) -> Option<LogId> {
     if !copy.has("received", ns::CARBONS) {
         return None;
     }
-    let (_, message) = carbons::copied(copy)?;
+    let (_, message) = carbons::unwrap_carbon(copy)?;
     StanzaId::find(&message, copy.from.as_ref()?)?.id.parse().ok()
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn for_session(session: &Session, message: Stanza) -> Stanza {
         .is_some_and(|to| !to.is_bare() && *to != session.jid);
     match is_for_other && session.has_carbons() {
         true => Carbon::Received
-            .of(&message, &session.account.jid)
+            .wrap(&message, &session.account.jid)
             .to(session.jid.clone()),
         false => message,
     }
@@ -217,13 +217,13 @@ impl Carbons {
         direction: Carbon,
         message: &Stanza,
         row: Option<LogId>,
-        is_left_out: impl Fn(&Jid, Option<i8>) -> bool,
+        is_excluded: impl Fn(&Jid, Option<i8>) -> bool,
     ) -> CarbonRecipients {
         let cluster_state = &self.cluster_state;
         let _guard = cluster_state.routing_guard(account.jid.as_str());
         let sessions = self.directory.sessions(account.jid.as_str());
-        let entries = cluster_state.remote_sessions.of(account.jid.as_str());
-        let recipients = CarbonRecipients::among(&sessions, &entries, is_left_out);
+        let entries = cluster_state.remote_sessions.sessions(account.jid.as_str());
+        let recipients = CarbonRecipients::select(&sessions, &entries, is_excluded);
         if recipients.is_empty() {
             return recipients;
         }
@@ -240,9 +240,10 @@ impl Carbons {
             let delivery = self
                 .tracer
                 .with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
-            if let Err(refused) = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
+            if let Err(rejected) = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
                 // The session may have just moved to another node.
-                self.forwarder.send_to_session(session, *refused.into_delivery().stanza);
+                self.forwarder
+                    .send_to_session(session, *rejected.into_delivery().stanza);
             }
         }
 
@@ -259,11 +260,11 @@ impl Carbons {
 /// Builds a carbon of `message`, including the stanza ID derived from `row`.
 fn copy_with_id(account: &Account, direction: Carbon, message: &Stanza, row: Option<LogId>) -> Stanza {
     let Some(row) = row else {
-        return direction.of(message, &account.jid);
+        return direction.wrap(message, &account.jid);
     };
     let mut message = message.clone();
     message_store::add_stanza_id(account, &mut message, row);
-    direction.of(&message, &account.jid)
+    direction.wrap(&message, &account.jid)
 }
 
 /// Converts one node's session entries to frame targets.
@@ -281,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_answers_the_message_with_its_id_and_recipient() {
+    fn error_matches_message_by_id_and_recipient() {
         let mut copied = CopiedMessages::default();
         copied.add(&"juliet@localhost".parse().unwrap(), Some("1"));
         for (from, id, expected) in [
@@ -291,13 +292,13 @@ mod tests {
             ("nurse@localhost", "1", false),
         ] {
             let error = Stanza::message(MessageType::Error).from(from.parse().unwrap()).id(id);
-            assert_eq!(copied.is_answered_by(&error), expected, "{from} {id}");
+            assert_eq!(copied.matches_error(&error), expected, "{from} {id}");
         }
         for number in 0..COPIED_MAX {
             copied.add(&"nurse@localhost".parse().unwrap(), Some(&number.to_string()));
         }
         let late = Stanza::message(MessageType::Error).from("juliet@localhost".parse().unwrap());
-        assert!(!copied.is_answered_by(&late.id("1")));
+        assert!(!copied.matches_error(&late.id("1")));
         assert_eq!(copied.0.len(), COPIED_MAX);
     }
 }

@@ -10,7 +10,7 @@ use protocol::{Jid, Stanza, StanzaError, sasl::anonymous::is_guest_name};
 use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
-    Account, AnswerPermit, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, Router,
+    Account, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError, ResponsePermit, Router,
     Service, Session, SessionEntry, SharingIndex, Tracer, TrustPolicy, UndeliveredMessage, WorkGuard,
     directory::Sessions, unavailable,
 };
@@ -82,9 +82,13 @@ impl Context {
     }
 
     /// Waits for the capacity to send a large response to a recipient that is not a local client. See
-    /// [`Service::reserve_answer`].
-    pub async fn reserve_answer(&self, from: &Jid, to: &Jid) -> Option<AnswerPermit> {
-        self.router.services().find(to.domain())?.reserve_answer(from, to).await
+    /// [`Service::reserve_response`].
+    pub async fn reserve_response(&self, from: &Jid, to: &Jid) -> Option<ResponsePermit> {
+        self.router
+            .services()
+            .find(to.domain())?
+            .reserve_response(from, to)
+            .await
     }
 
     /// Waits until the stanzas queued for a recipient that is not a local client have been sent. See
@@ -136,8 +140,13 @@ impl Context {
     /// Fails if the database is unavailable.
     pub async fn find_blocking(&self, accounts: &[Jid], other: &Jid) -> Result<HashSet<Jid>, StorageError> {
         let resource = other.resource().map(|resource| format!("/{resource}"));
-        let of_domain = format!("{}{}", other.domain(), resource.unwrap_or_default());
-        let addresses = [other.as_str(), other.bare_str(), other.domain(), of_domain.as_str()];
+        let domain_and_resource = format!("{}{}", other.domain(), resource.unwrap_or_default());
+        let patterns = [
+            other.as_str(),
+            other.bare_str(),
+            other.domain(),
+            domain_and_resource.as_str(),
+        ];
         let mut by_domain: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for account in accounts {
             by_domain.entry(account.domain()).or_default().extend(account.local());
@@ -147,7 +156,7 @@ impl Context {
         for (domain, localparts) in by_domain {
             let Some(host) = self.hosts().id(domain) else { continue };
             let blocking = self.storage().blocking();
-            let localparts = blocking.find_blocking(host, &localparts, addresses).await?;
+            let localparts = blocking.find_blocking(host, &localparts, patterns).await?;
             let jids = localparts
                 .iter()
                 .map(|local| Jid::from_parts(Some(local.as_str()), domain, None));
@@ -175,7 +184,7 @@ impl Context {
         let id = router.storage().log().next_id();
         let is_archived = router.message_log.is_archived(account, stanza, LogDirection::Received);
         let sent = message
-            .is_new
+            .needs_sent_event
             .then(|| router.message_events.sent_event(stanza, id, Some(id)))
             .flatten();
         let events = sent
@@ -283,8 +292,8 @@ impl Context {
     }
 
     /// Evicts an account from the caches of all nodes. Call this after committing its creation or deletion.
-    pub fn forget_account(&self, account: &Jid) {
-        self.router.accounts.forget_account(account);
+    pub fn invalidate_account(&self, account: &Jid) {
+        self.router.accounts.invalidate_account(account);
     }
 }
 

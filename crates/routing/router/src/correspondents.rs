@@ -41,7 +41,7 @@ pub(crate) const REMEMBERED: Limit = Limit {
     subject: "JIDs outside the roster that count as contacts because the user has written to them",
     unit: Unit::Count,
     bounds: &[("account", Bound::Fixed(PER_ACCOUNT))],
-    excess: "The oldest JID reverts to a stranger until the user writes to it again.",
+    when_exceeded: "The oldest JID reverts to a stranger until the user writes to it again.",
 };
 
 pub(crate) const UNWRITTEN: Limit = Limit {
@@ -49,7 +49,7 @@ pub(crate) const UNWRITTEN: Limit = Limit {
     subject: "JIDs that users have written to, queued for storage in the database",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
-    excess: "The JID counts as a contact only while the account stays cached.",
+    when_exceeded: "The JID counts as a contact only while the account stays cached.",
 };
 
 /// One account's correspondents. Reads are lock-free.
@@ -61,17 +61,17 @@ pub(crate) struct Correspondents {
 }
 
 impl Correspondents {
-    pub(crate) fn contains(&self, address: &str) -> bool {
+    pub(crate) fn contains(&self, jid: &str) -> bool {
         let hashes = self.hashes.load();
-        !hashes.is_empty() && hashes.contains(&self.hasher.hash_one(address))
+        !hashes.is_empty() && hashes.contains(&self.hasher.hash_one(jid))
     }
 
     /// Merges in JIDs loaded from the database, oldest first. Entries that exist only in memory are treated as newer.
-    pub(crate) fn add_stored(&self, addresses: &[String]) {
-        let hashes = addresses.iter().map(|address| self.hasher.hash_one(address.as_str()));
+    pub(crate) fn add_stored(&self, jids: &[String]) {
+        let hashes = jids.iter().map(|jid| self.hasher.hash_one(jid.as_str()));
         let stored: Vec<u64> = hashes.collect();
         if !stored.is_empty() {
-            self.hashes.rcu(|known| newest(&stored, known));
+            self.hashes.rcu(|known| merge_newest(&stored, known));
         }
     }
 
@@ -91,14 +91,14 @@ impl Correspondents {
         });
     }
 
-    fn add(&self, address: &Jid) {
-        let hash = self.hasher.hash_one(address.as_str());
-        self.hashes.rcu(|known| newest(known, &[hash]));
+    fn add(&self, jid: &Jid) {
+        let hash = self.hasher.hash_one(jid.as_str());
+        self.hashes.rcu(|known| merge_newest(known, &[hash]));
     }
 }
 
 /// Merges two lists without duplicates, keeping the newest `PER_ACCOUNT` hashes.
-fn newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
+fn merge_newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
     let mut added: HashSet<&u64> = newer.iter().collect();
     added.retain(|hash| !older.contains(hash));
     let added = newer.iter().filter(|hash| added.contains(hash));
@@ -140,7 +140,7 @@ impl CorrespondentLog {
         if matches!(flow.stanza.kind, Kind::Iq(_))
             && !self.services.is_local(to.domain())
             && !account.knows(to.bare_str())
-            && !self.is_chosen(&flow.stanza, to)
+            && !self.is_deliberate(&flow.stanza, to)
             && let Some(request) = solicited::requested_by(&flow.stanza)
             && !account.correspondents.contains(request.as_str())
         {
@@ -150,9 +150,9 @@ impl CorrespondentLog {
         // A private message in a local room only promotes that occupant. The other occupants remain strangers.
         let is_private =
             !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.trust_policy.is_relay(to);
-        let address = if is_private { to.as_str() } else { to.bare_str() };
-        if account.knows(address)
-            || !self.is_chosen(&flow.stanza, to)
+        let jid = if is_private { to.as_str() } else { to.bare_str() };
+        if account.knows(jid)
+            || !self.is_deliberate(&flow.stanza, to)
             || self.trust_policy.trust(account, to) == Trust::Trusted
         {
             return;
@@ -160,14 +160,14 @@ impl CorrespondentLog {
         self.add_correspondent(account, if is_private { to.clone() } else { to.to_bare() });
     }
 
-    fn add_correspondent(&self, account: &Account, address: Jid) {
-        account.correspondents.add(&address);
+    fn add_correspondent(&self, account: &Account, jid: Jid) {
+        account.correspondents.add(&jid);
         if account.is_anonymous {
             return;
         }
         let correspondent = Correspondent {
             account: account.id,
-            jid: address.to_string(),
+            jid: jid.to_string(),
             id: self.storage.log().next_id(),
         };
         if let Some(batches) = self.unwritten.add(correspondent, 1) {
@@ -176,13 +176,13 @@ impl CorrespondentLog {
         self.cluster_state.send_all(&Frame::FeatureMessage {
             feature: NAME,
             accounts: vec![account.jid.as_str()],
-            stanza: &frame::bytes(&Stanza::message(MessageType::Normal).to(address)),
+            stanza: &frame::bytes(&Stanza::message(MessageType::Normal).to(jid)),
         });
     }
 
     /// Returns whether the stanza reflects a deliberate user action. Clients send errors, receipts, markers, keys and
     /// most requests automatically, even to spammers.
-    fn is_chosen(&self, stanza: &Stanza, to: &Jid) -> bool {
+    fn is_deliberate(&self, stanza: &Stanza, to: &Jid) -> bool {
         match stanza.kind {
             Kind::Message(MessageType::Error | MessageType::Headline) => false,
             Kind::Message(_) => has_readable_content(stanza),
@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_correspondents_stay_also_when_the_database_is_read_again() {
+    fn newest_correspondents_survive_reload() {
         let correspondents = Correspondents::default();
         let stored: Vec<String> = (0..PER_ACCOUNT).map(|number| format!("{number}.example")).collect();
         correspondents.add(&"new.example".parse().unwrap());

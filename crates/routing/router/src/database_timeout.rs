@@ -14,8 +14,8 @@ pub(crate) const DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Returns the query's error, or [`StorageError::Unavailable`] after `DATABASE_TIMEOUT`.
 pub async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageError>>) -> Result<T, StorageError> {
-    let answer = tokio::time::timeout(DATABASE_TIMEOUT, query).await;
-    answer.unwrap_or_else(|_| Err(StorageError::timed_out("no response within 5 seconds")))
+    let response = tokio::time::timeout(DATABASE_TIMEOUT, query).await;
+    response.unwrap_or_else(|_| Err(StorageError::timed_out("no response within 5 seconds")))
 }
 
 /// Logs that the database operation `what` failed, and returns the stanza error to respond with.
@@ -27,5 +27,5 @@ pub fn unavailable(what: &str, error: &StorageError) -> StanzaError {
         Condition::InternalServerError,
         "the server's database is unavailable; try again later",
     )
-    .of_type(protocol::ErrorType::Wait)
+    .with_type(protocol::ErrorType::Wait)
 }

@@ -43,7 +43,7 @@ pub fn add_delay(stanza: &mut Stanza, host: Jid, sent_at: Timestamp, reason: Opt
     }
     let delay = Delay::new(host, sent_at);
     let delay = match reason {
-        Some(reason) => delay.because(reason),
+        Some(reason) => delay.with_reason(reason),
         None => delay,
     };
     stanza.children.push(Child::from_element(&delay.to_element()));
@@ -65,12 +65,12 @@ mod tests {
         ServerClock::new(std::sync::Arc::new(SystemClock))
     }
 
-    fn delivery(name: &str, inside: &str) -> Delivery {
-        let xml = format!("<{name} to='juliet@localhost/x' from='romeo@localhost'>{inside}</{name}>");
+    fn delivery(name: &str, children: &str) -> Delivery {
+        let xml = format!("<{name} to='juliet@localhost/x' from='romeo@localhost'>{children}</{name}>");
         Delivery::storable(Stanza::parse(xml.as_bytes()).unwrap(), LogId::first_at(SENT))
     }
 
-    fn inside(delivery: &Delivery) -> String {
+    fn children_xml(delivery: &Delivery) -> String {
         let children = delivery.stanza.children.iter();
         children
             .map(|child| String::from_utf8(child.bytes().to_vec()).unwrap())
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn delay_is_added_once_and_beside_those_of_others() {
+    fn delay_is_added_once_and_preserves_other_delays() {
         const ROOM: &str = "<delay xmlns='urn:xmpp:delay' from='room@muc.localhost' stamp='2001-01-01T00:00:00Z'/>";
         for (name, before, after) in [
             ("message", String::new(), OURS.to_owned()),
@@ -88,13 +88,13 @@ mod tests {
             let mut delivery = delivery(name, &before);
             for _ in 0..2 {
                 delivery.add_delay(&clock());
-                assert_eq!(inside(&delivery), after);
+                assert_eq!(children_xml(&delivery), after);
             }
         }
     }
 
     #[test]
-    fn only_late_stanzas_get_a_delay() {
+    fn only_late_stanzas_are_stamped() {
         let tick = SignedDuration::from_micros(1);
         for (age, is_late) in [
             (-tick, false),
@@ -104,10 +104,10 @@ mod tests {
         ] {
             let mut delivery = delivery("message", "");
             delivery.add_delay_if_late(SENT + age, &clock());
-            assert_eq!(inside(&delivery) == OURS, is_late, "{age}");
+            assert_eq!(children_xml(&delivery) == OURS, is_late, "{age}");
         }
         let mut iq = Delivery::new(Stanza::iq(protocol::IqType::Result).to("juliet@localhost".parse().unwrap()));
         iq.add_delay(&clock());
-        assert_eq!(inside(&iq), "");
+        assert_eq!(children_xml(&iq), "");
     }
 }

@@ -16,7 +16,7 @@ use storage::Storage;
 use crate::{
     Account, Accounts, Admission, ClusterState, Core, Directory, Features, FilterResult, Flow, Forwarder,
     MessageEvents, MessageLog, Point, Replayer, Router, SessionTable, Step, Tracer, UndeliveredMessage,
-    carbons::Carbons, expects_answer, message_rules::should_store,
+    carbons::Carbons, expects_response, message_rules::should_store,
 };
 use live::DeliveryOutcome;
 use recipients::Route;
@@ -77,7 +77,7 @@ impl MessageDelivery {
         };
         match to.local() {
             Some(_) => self.deliver_to_account(router, flow, &to).await,
-            None if self.deliver_to_host(router, flow).await || !expects_answer(&flow.stanza) => Ok(()),
+            None if self.deliver_to_host(router, flow).await || !expects_response(&flow.stanza) => Ok(()),
             None => Err(StanzaError::with_text(
                 Condition::ServiceUnavailable,
                 "the server does not accept messages",
@@ -127,7 +127,7 @@ impl MessageDelivery {
             return Ok(());
         }
 
-        flow.is_new = self.message_events.is_new_message(flow);
+        flow.needs_sent_event = self.message_events.needs_sent_event(flow);
         let outcome = self.deliver_to_sessions(router, flow, account.as_ref(), to)?;
         match (outcome, account) {
             (DeliveryOutcome::Done, None) => Ok(()),
@@ -162,7 +162,7 @@ impl MessageDelivery {
         account: &Arc<Account>,
     ) -> Result<bool, StanzaError> {
         if account.is_anonymous || !should_store(&flow.stanza) {
-        return Ok(true);
+            return Ok(true);
         }
         let Some(feature) = self.features.ports().message_store.as_deref() else {
             return Ok(true);
@@ -180,7 +180,7 @@ impl MessageDelivery {
                 Ok(true)
             }
             FilterResult::Drop => Ok(false),
-            FilterResult::Refuse(error) => Err(error),
+            FilterResult::Reject(error) => Err(error),
         }
     }
 
@@ -223,7 +223,7 @@ impl MessageDelivery {
             stanza: flow.stanza.clone(),
             ack_guard: flow.ack_guard(),
             is_counted: flow.is_counted,
-            is_new: flow.is_new,
+            needs_sent_event: flow.needs_sent_event,
         };
         let stored = feature
             .store_message(&router.context(), account.as_ref(), message)

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use protocol::{Jid, Stanza};
 
 use crate::{
-    Account, Context, Delivery, EnteredRoom, Flow, Refused, Router, Session, SessionEntry, TransferredSession,
+    Account, Context, Delivery, EnqueueError, Flow, JoinedRoom, Router, Session, SessionEntry, TransferredSession,
 };
 
 /// Session lifecycle and delivery callbacks. Synchronous methods may run under a routing guard and must not block.
@@ -21,8 +21,8 @@ pub trait DeviceHooks: Any + Send + Sync {
         router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: &dyn Fn(Delivery) -> Result<(), Refused>,
-    ) -> Result<(), Refused>;
+        put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
+    ) -> Result<(), EnqueueError>;
 
     /// Returns whether the session should receive a stanza that has no row in the message log.
     fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool;
@@ -43,7 +43,7 @@ pub trait DeviceHooks: Any + Send + Sync {
     fn presence_sending(&self, session: &Session, presence: &Stanza);
 
     /// Called when presence from the client was rejected.
-    fn presence_refused(&self, session: &Session, presence: &Stanza);
+    fn presence_rejected(&self, session: &Session, presence: &Stanza);
 
     /// Called when presence arrives for the session's full JID. Returns whether it means that the session joined a
     /// room.
@@ -53,7 +53,7 @@ pub trait DeviceHooks: Any + Send + Sync {
     fn presence_admitted(&self, session: &Session, stanza: &Stanza);
 
     /// Called after delivering presence for which [`Self::directed_presence`] returned `true`.
-    fn room_entered(&self, router: &Arc<Router>, session: &Session);
+    fn room_joined(&self, router: &Arc<Router>, session: &Session);
 
     /// Called when a session with a push registration sends its initial presence.
     async fn session_available(&self, router: &Arc<Router>, session: &Arc<Session>);
@@ -72,7 +72,7 @@ pub trait DeviceHooks: Any + Send + Sync {
     fn moved_away(&self, router: &Arc<Router>, session: &Session);
 
     /// Called when the session moves to this node with its joined `rooms`, before it is published.
-    fn moved_here(&self, session: &Session, rooms: Vec<EnteredRoom>);
+    fn moved_here(&self, session: &Session, rooms: Vec<JoinedRoom>);
 
     /// Called when a stopping peer offers a disconnected session. Returns whether this node accepted it.
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool;
@@ -118,10 +118,10 @@ pub trait DeviceState: Any + std::fmt::Debug + Send + Sync {
     fn is_resumable(&self) -> bool;
 
     /// Returns whether the session is hibernating.
-    fn is_asleep(&self) -> bool;
+    fn is_hibernating(&self) -> bool;
 
     /// Returns the rooms that the session has joined.
-    fn entered_rooms(&self) -> Vec<EnteredRoom>;
+    fn joined_rooms(&self) -> Vec<JoinedRoom>;
 
     /// Returns whether a joined room has revealed the session's full JID to the stranger `sender`.
     fn is_shown_to(&self, sender: &Jid) -> bool;
@@ -160,21 +160,21 @@ impl Session {
 
     /// Returns whether the session will hibernate if it loses its connection.
     #[must_use]
-    pub fn can_sleep(&self) -> bool {
+    pub fn can_hibernate(&self) -> bool {
         self.has_push() && self.device.get().is_some_and(|device| device.is_resumable())
     }
 
     /// Returns whether the session is currently hibernating.
     #[must_use]
-    pub fn is_asleep(&self) -> bool {
-        self.device.get().is_some_and(|device| device.is_asleep())
+    pub fn is_hibernating(&self) -> bool {
+        self.device.get().is_some_and(|device| device.is_hibernating())
     }
 
     /// Returns the session's joined rooms, for handover to another node.
-    pub(crate) fn entered_rooms(&self) -> Vec<EnteredRoom> {
+    pub(crate) fn joined_rooms(&self) -> Vec<JoinedRoom> {
         self.device
             .get()
-            .map(|device| device.entered_rooms())
+            .map(|device| device.joined_rooms())
             .unwrap_or_default()
     }
 
@@ -204,8 +204,8 @@ impl Router {
         self: &Arc<Self>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: impl Fn(Delivery) -> Result<(), Refused>,
-    ) -> Result<(), Refused> {
+        put: impl Fn(Delivery) -> Result<(), EnqueueError>,
+    ) -> Result<(), EnqueueError> {
         self.device_hooks.queue(self, session, delivery, &put)
     }
 }
@@ -227,7 +227,7 @@ impl Context {
     ///
     /// # Errors
     /// Fails if the session has ended or is being closed for reading too slowly.
-    pub fn queue_watched(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), Refused> {
+    pub fn queue_watched(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), EnqueueError> {
         self.router
             .queue_watched(session, delivery, |delivery| session.inbox.push(delivery))
     }

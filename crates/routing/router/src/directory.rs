@@ -145,7 +145,7 @@ impl Directory {
     }
 
     /// Calls `visit` with each account's host and session count, excluding the self-test.
-    pub(crate) fn each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
+    pub(crate) fn for_each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
         for shard in &self.shards {
             for (account, sessions) in shard.read().iter() {
                 if sessions.first().is_some_and(|session| !session.account.is_self_test) {

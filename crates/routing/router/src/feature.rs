@@ -29,18 +29,18 @@ pub trait Feature: Any + Send + Sync {
     fn connect(self: Arc<Self>, _ports: &mut Ports) {}
 
     /// Returns the IQ payloads that the feature handles. Service discovery advertises their namespaces.
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[]
     }
 
-    /// Handles an IQ request whose payload is listed in [`Feature::answers`].
-    async fn answer(&self, _request: &Request) -> Answer {
+    /// Handles an IQ request whose payload is listed in [`Feature::iq_payloads`].
+    async fn handle_iq(&self, _request: &Request) -> IqResult {
         Err(Condition::ServiceUnavailable.into())
     }
 
     /// Handles a disco#info or disco#items request for a disco node of a host or account. Returns `None` if the feature
     /// does not own the node, or the node is hidden from the sender.
-    async fn answer_node(&self, _node: &str, _request: &Request) -> Option<Answer> {
+    async fn handle_disco_node(&self, _node: &str, _request: &Request) -> Option<IqResult> {
         None
     }
 
@@ -155,13 +155,13 @@ pub trait Feature: Any + Send + Sync {
 pub type IqPayload = (To, &'static str, &'static str);
 
 /// The response to an IQ request: an optional result payload, or an error.
-pub type Answer = Result<Option<Element>, StanzaError>;
+pub type IqResult = Result<Option<Element>, StanzaError>;
 
-/// A feature's service discovery entries (XEP-0030), in addition to the namespaces from [`Feature::answers`].
+/// A feature's service discovery entries (XEP-0030), in addition to the namespaces from [`Feature::iq_payloads`].
 #[derive(Debug, Default)]
 pub struct Disco {
     /// Whether the feature is disabled, in which case nothing is advertised for it.
-    pub is_off: bool,
+    pub is_disabled: bool,
     /// Features advertised by hosts.
     pub host: &'static [&'static str],
     /// Extended information form advertised by hosts (XEP-0128).

@@ -4,14 +4,14 @@ use std::{any::Any, sync::Arc};
 
 use protocol::Element;
 
-use crate::{Answer, Disco, Feature, FilterResult, Flow, Phase, Ports, Request, Side, To, feature::IqPayload};
+use crate::{Disco, Feature, FilterResult, Flow, IqResult, Phase, Ports, Request, Side, To, feature::IqPayload};
 
 /// All installed features, in call order.
 pub struct Features {
     all: Vec<Arc<dyn Feature>>,
     /// The filters for each side, sorted by phase.
     filters: [Vec<(Phase, Arc<dyn Feature>)>; 2],
-    answers: Vec<(IqPayload, Arc<dyn Feature>)>,
+    iq_handlers: Vec<(IqPayload, Arc<dyn Feature>)>,
     ports: Ports,
 }
 
@@ -26,7 +26,7 @@ impl Features {
         all.iter().for_each(|feature| Arc::clone(feature).connect(&mut ports));
         Self {
             filters: [Side::Sending, Side::Receiving].map(|side| filters(&all, side)),
-            answers: answers(&all),
+            iq_handlers: iq_handlers(&all),
             ports,
             all,
         }
@@ -40,17 +40,17 @@ impl Features {
     /// Returns a host's disco#info features, sorted.
     #[must_use]
     pub fn host_features(&self) -> Vec<&'static str> {
-        self.announced(&[To::Host], |disco| [disco.host, &[]])
+        self.advertised(&[To::Host], |disco| [disco.host, &[]])
     }
 
     /// Returns an account's disco#info features, sorted. Owner-only features are included if `is_own` is set.
     #[must_use]
     pub fn account_features(&self, is_own: bool) -> Vec<&'static str> {
         match is_own {
-            true => self.announced(&[To::OwnAccount, To::AnyAccount], |disco| {
+            true => self.advertised(&[To::OwnAccount, To::AnyAccount], |disco| {
                 [disco.account, disco.own_account]
             }),
-            false => self.announced(&[To::AnyAccount], |disco| [disco.account, &[]]),
+            false => self.advertised(&[To::AnyAccount], |disco| [disco.account, &[]]),
         }
     }
 
@@ -59,24 +59,24 @@ impl Features {
         self.all
             .iter()
             .map(|feature| feature.disco())
-            .filter(|disco| !disco.is_off)
+            .filter(|disco| !disco.is_disabled)
     }
 
     /// Collects the IQ namespaces handled for the recipients in `to`, plus the disco features selected by `others`.
-    fn announced(&self, to: &[To], others: fn(&Disco) -> [&'static [&'static str]; 2]) -> Vec<&'static str> {
-        let mut announced: Vec<&str> = Vec::new();
+    fn advertised(&self, to: &[To], others: fn(&Disco) -> [&'static [&'static str]; 2]) -> Vec<&'static str> {
+        let mut namespaces: Vec<&str> = Vec::new();
         for feature in &self.all {
             let disco = feature.disco();
-            if disco.is_off {
+            if disco.is_disabled {
                 continue;
             }
-            announced.extend(others(&disco).into_iter().flatten());
-            let payloads = feature.answers().iter().filter(|(at, _, _)| to.contains(at));
-            announced.extend(payloads.map(|(_, _, ns)| *ns));
+            namespaces.extend(others(&disco).into_iter().flatten());
+            let payloads = feature.iq_payloads().iter().filter(|(at, _, _)| to.contains(at));
+            namespaces.extend(payloads.map(|(_, _, ns)| *ns));
         }
-        announced.sort_unstable();
-        announced.dedup();
-        announced
+        namespaces.sort_unstable();
+        namespaces.dedup();
+        namespaces
     }
 
     /// Returns the stream features that `host` offers after authentication.
@@ -94,10 +94,10 @@ impl Features {
     }
 
     /// Handles a request for a disco node, or returns `None` if no feature owns the node.
-    pub async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
+    pub async fn handle_disco_node(&self, node: &str, request: &Request) -> Option<IqResult> {
         for feature in &self.all {
-            if let Some(answer) = feature.answer_node(node, request).await {
-                return Some(answer);
+            if let Some(response) = feature.handle_disco_node(node, request).await {
+                return Some(response);
             }
         }
         None
@@ -115,8 +115,8 @@ impl Features {
     }
 
     /// Returns the feature that handles this IQ payload.
-    pub(crate) fn answering(&self, to: To, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
-        let mut handlers = self.answers.iter();
+    pub(crate) fn iq_handler(&self, to: To, name: &str, ns: &str) -> Option<&Arc<dyn Feature>> {
+        let mut handlers = self.iq_handlers.iter();
         let found = handlers.find(|((at, own_name, own_ns), _)| *at == to && *own_name == name && *own_ns == ns);
         found.map(|(_, feature)| feature)
     }
@@ -142,10 +142,10 @@ impl Features {
 
 /// Collects the filters for one side, ordered by phase and then by feature order.
 fn filters(all: &[Arc<dyn Feature>], side: Side) -> Vec<(Phase, Arc<dyn Feature>)> {
-    let places = all
+    let registrations = all
         .iter()
-        .flat_map(|feature| feature.filters().iter().map(move |place| (place, feature)));
-    let mut filters: Vec<_> = places
+        .flat_map(|feature| feature.filters().iter().map(move |position| (position, feature)));
+    let mut filters: Vec<_> = registrations
         .filter(|((at, _), _)| *at == side)
         .map(|((_, phase), feature)| (*phase, feature.clone()))
         .collect();
@@ -154,10 +154,10 @@ fn filters(all: &[Arc<dyn Feature>], side: Side) -> Vec<(Phase, Arc<dyn Feature>
 }
 
 /// Builds the IQ dispatch table, panicking if two features claim the same payload.
-fn answers(all: &[Arc<dyn Feature>]) -> Vec<(IqPayload, Arc<dyn Feature>)> {
+fn iq_handlers(all: &[Arc<dyn Feature>]) -> Vec<(IqPayload, Arc<dyn Feature>)> {
     let mut table: Vec<(IqPayload, Arc<dyn Feature>)> = Vec::new();
     for feature in all {
-        for payload in feature.answers() {
+        for payload in feature.iq_payloads() {
             if let Some((_, other)) = table.iter().find(|(known, _)| known == payload) {
                 panic!("{} and {} both handle {payload:?}", other.name(), feature.name());
             }

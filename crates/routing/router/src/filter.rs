@@ -21,7 +21,7 @@ pub enum FilterResult {
     /// Drop the stanza silently.
     Drop,
     /// Reject the stanza and return this error to the sender.
-    Refuse(StanzaError),
+    Reject(StanzaError),
 }
 
 impl FilterResult {

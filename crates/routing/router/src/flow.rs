@@ -41,7 +41,7 @@ pub struct Flow<'a> {
     /// Whether the stanza is being routed again because its target session is gone.
     pub(crate) is_rerouted: bool,
     /// Whether the `message.sent` event has yet to be emitted.
-    pub(crate) is_new: bool,
+    pub(crate) needs_sent_event: bool,
     /// Whether the stanza may turn a stranger into a contact. Set by earlier stages for those that run after routing.
     pub may_add_contact: bool,
     /// ID under which the message was held, if it is being released.
@@ -81,7 +81,7 @@ impl<'a> Flow<'a> {
             local_only: false,
             is_counted: false,
             is_rerouted: false,
-            is_new: false,
+            needs_sent_event: false,
             may_add_contact: false,
             held_id: None,
             trace: None,
@@ -163,7 +163,7 @@ impl<'a> Flow<'a> {
     }
 
     /// Lets a bounced stanza be acknowledged without waiting for its commits.
-    pub(crate) fn release_acknowledgement(&self) {
+    pub(crate) fn release_ack(&self) {
         if let (Some(sender), Some(number)) = (self.sender, self.number)
             && sender
                 .pending_acks
@@ -199,7 +199,7 @@ pub struct UndeliveredMessage {
     /// failed attempt at live delivery.
     pub is_counted: bool,
     /// Whether the `message.sent` event has yet to be emitted.
-    pub is_new: bool,
+    pub needs_sent_event: bool,
 }
 
 /// An IQ request for a feature.
@@ -222,7 +222,7 @@ pub struct Request {
     /// Locks to hold until the response and `effects` have been sent.
     pub(crate) locks: Arc<Mutex<Locks>>,
     /// Whether a peer has already sent the response.
-    pub(crate) is_answered: Arc<AtomicBool>,
+    pub(crate) is_response_sent: Arc<AtomicBool>,
 }
 
 impl Request {
@@ -238,12 +238,12 @@ impl Request {
     }
 
     /// Records that a peer has already sent the response, which suppresses the feature's own.
-    pub fn mark_answered(&self) {
-        self.is_answered.store(true, Ordering::Release);
+    pub fn mark_response_sent(&self) {
+        self.is_response_sent.store(true, Ordering::Release);
     }
 
     /// Holds `lock` until the response and any follow-up stanzas have been sent.
-    pub fn keep(&self, lock: impl Send + Sync + 'static) {
+    pub fn hold_lock(&self, lock: impl Send + Sync + 'static) {
         self.locks.lock().push(Box::new(lock));
     }
 
@@ -253,7 +253,10 @@ impl Request {
     /// Never panics in practice, because the router sets `from` before a feature sees the stanza.
     #[must_use]
     pub fn from(&self) -> &Jid {
-        self.stanza.from.as_ref().expect("the router sets `from` on every stanza")
+        self.stanza
+            .from
+            .as_ref()
+            .expect("the router sets `from` on every stanza")
     }
 
     /// Returns whether the sender is one of the target account's own clients.

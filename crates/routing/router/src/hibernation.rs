@@ -12,10 +12,10 @@ use crate::{Account, BoxFuture, Delivery, Router, Session};
 pub trait Hibernation: Send + Sync {
     /// Marks the stream as resumable under `id`. If the device has push, it may hibernate for the given number of
     /// seconds.
-    fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, sleep_secs: u32);
+    fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, hibernation_secs: u32);
 
-    /// Hibernates an [eligible](Session::can_sleep) session. Called after [`Router::on_disconnected`].
-    async fn fall_asleep(
+    /// Hibernates an [eligible](Session::can_hibernate) session. Called after [`Router::on_disconnected`].
+    async fn hibernate(
         &self,
         router: &Arc<Router>,
         session: &Arc<Session>,
@@ -24,7 +24,13 @@ pub trait Hibernation: Send + Sync {
 
     /// Finds the hibernating session for a stream that could not be resumed. `h` is the number of stanzas that the
     /// client has received.
-    async fn find_sleeping(&self, router: &Arc<Router>, account: &Account, id: &str, h: u32) -> Option<SleepingStream>;
+    async fn find_hibernated(
+        &self,
+        router: &Arc<Router>,
+        account: &Account,
+        id: &str,
+        h: u32,
+    ) -> Option<HibernatedStream>;
 
     /// Assigns a device's push registrations to its session, including those made under `former_resource`.
     async fn assign_push(
@@ -35,7 +41,7 @@ pub trait Hibernation: Send + Sync {
     ) -> Result<(), StorageError>;
 
     /// Hands hibernating sessions over to peers or to the database before this node stops.
-    async fn send_sleepers_away(&self);
+    async fn hand_over_hibernated(&self);
 
     /// Waits until the pending session records are written.
     async fn flush_records(&self, router: &Arc<Router>);
@@ -45,11 +51,11 @@ pub trait Hibernation: Send + Sync {
 #[async_trait]
 pub trait HibernatedSession: Send {
     /// Processes stanzas and timers. While the stream is resumable, polls `wants_resume` between events and returns
-    /// [`SleepEvent::Handled`] once it is `true`. Not cancel-safe.
-    async fn sleep_until(&mut self, wants_resume: &mut (dyn FnMut() -> bool + Send)) -> SleepEvent;
+    /// [`HibernationEvent::Handled`] once it is `true`. Not cancel-safe.
+    async fn hibernate_until(&mut self, wants_resume: &mut (dyn FnMut() -> bool + Send)) -> HibernationEvent;
 
     /// Arranges for the session to be restored from its record after it ends on this stopping node.
-    fn outlast_node(&self);
+    fn outlive_node(&self);
 
     /// Ends hibernation because the client is resuming its stream, and returns the stanzas to deliver.
     #[must_use]
@@ -76,9 +82,9 @@ pub struct LostStream<'a> {
     pub resume_time: Duration,
 }
 
-/// The reason [`HibernatedSession::sleep_until`] returned.
+/// The reason [`HibernatedSession::hibernate_until`] returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SleepEvent {
+pub enum HibernationEvent {
     /// The session processed an event, and a client may be waiting to resume the stream.
     Handled,
     /// The stream is no longer resumable. Continue with [`HibernatedSession::run`].
@@ -89,7 +95,7 @@ pub enum SleepEvent {
 
 /// A stream that can no longer be resumed, but whose session is still hibernating.
 #[derive(Debug)]
-pub struct SleepingStream {
+pub struct HibernatedStream {
     /// The session's resourcepart.
     pub resource: String,
     /// Number of stanzas handled from the client, if known.

@@ -17,7 +17,7 @@ pub struct Hosts {
     /// Additional MUC services with their hosts, keyed by service domain.
     room_services: ArcSwap<HashMap<String, (String, RoomServiceConfig)>>,
     /// The hosts that have a compliance archive enabled.
-    recorded: ArcSwap<HashMap<String, (HostId, Compliance)>>,
+    compliance_hosts: ArcSwap<HashMap<String, (HostId, Compliance)>>,
 }
 
 impl Hosts {
@@ -49,7 +49,7 @@ impl Hosts {
 
         let recorded = served.iter().filter(|host| host.compliance.since.is_some());
         let recorded = recorded.map(|host| (host.domain.clone(), (host.id, host.compliance.clone())));
-        self.recorded.store(Arc::new(recorded.collect()));
+        self.compliance_hosts.store(Arc::new(recorded.collect()));
 
         let ids = served.into_iter().map(|host| (host.domain, host.id));
         self.ids.store(Arc::new(ids.collect()));
@@ -69,18 +69,18 @@ impl Hosts {
 
     /// Returns the hosts that have a compliance archive enabled, keyed by domain.
     #[must_use]
-    pub fn recorded(&self) -> Arc<HashMap<String, (HostId, Compliance)>> {
-        self.recorded.load_full()
+    pub fn compliance_hosts(&self) -> Arc<HashMap<String, (HostId, Compliance)>> {
+        self.compliance_hosts.load_full()
     }
 
     /// Returns the host's ID if its compliance archive is enabled.
-    pub fn recording(&self, domain: &str) -> Option<HostId> {
-        self.recorded.load().get(domain).map(|(id, _)| *id)
+    pub fn compliance_host_id(&self, domain: &str) -> Option<HostId> {
+        self.compliance_hosts.load().get(domain).map(|(id, _)| *id)
     }
 
     /// Returns the host that a service at `domain` belongs to, which is the closest parent domain that is a host.
     #[must_use]
-    pub fn above<'a>(&self, domain: &'a str) -> Option<&'a str> {
+    pub fn parent_of<'a>(&self, domain: &'a str) -> Option<&'a str> {
         let mut parents = domain.match_indices('.').map(|(dot, _)| &domain[dot + 1..]);
         parents.find(|parent| self.contains(parent))
     }

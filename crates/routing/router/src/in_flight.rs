@@ -337,7 +337,7 @@ impl InFlight {
     }
 
     /// Removes the nodes that match `is_gone` from all rows. Returns the released rows and their origins.
-    pub(crate) fn forget(&self, is_gone: impl Fn(u64) -> bool) -> Vec<(LogId, Origins)> {
+    pub(crate) fn remove_nodes(&self, is_gone: impl Fn(u64) -> bool) -> Vec<(LogId, Origins)> {
         let mut state = self.state.lock();
         let mut freed = Vec::new();
         for (row, entry) in &mut state.rows {
@@ -365,7 +365,7 @@ impl InFlight {
     }
 
     /// Clears the set of rows that were given back. Called once the whole log has been replayed.
-    pub(crate) fn forget_returned(&self) {
+    pub(crate) fn clear_returned(&self) {
         self.state.lock().returned.clear();
     }
 
@@ -380,7 +380,7 @@ impl InFlight {
     }
 
     /// Returns whether a local session holds the row.
-    pub(crate) fn is_here(&self, row: LogId) -> bool {
+    pub(crate) fn is_held_locally(&self, row: LogId) -> bool {
         self.state
             .lock()
             .rows

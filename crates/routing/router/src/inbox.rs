@@ -13,10 +13,10 @@
 //! The queues share a stanza limit and a size limit of [`INBOX_BYTES_MAX`]. The size limit shrinks while the account's
 //! other sessions are backlogged, but never below [`INBOX_BYTES_OWN`].
 
+mod class_limits;
 mod deferred;
 mod delivery;
 mod held;
-mod parts;
 mod permit;
 mod remote;
 mod shared;
@@ -30,16 +30,16 @@ use protocol::{Stanza, StreamError};
 use storage::LogId;
 use tokio::sync::{Notify, Semaphore};
 
+pub(crate) use class_limits::ClassLimit;
 use deferred::DeferredQueue;
-pub use deferred::Waiting;
+pub use deferred::InboxEntry;
 pub(crate) use deferred::split_rows;
-pub use delivery::{Delivery, Refused};
+pub use delivery::{Delivery, EnqueueError};
 use held::Held;
 pub(crate) use held::Remaining;
-pub(crate) use parts::Part;
 pub use permit::InboxPermit;
 pub use shared::{INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
-use shared::{SharedPart, StateLock};
+use shared::{SharedReservation, StateLock};
 
 /// Maximum size in bytes of the stanzas queued for one session. The last stanza may overshoot it, and further messages
 /// spill to the message log.
@@ -54,11 +54,11 @@ pub struct Inbox {
     capacity: usize,
     state: StateLock,
     /// Notified whenever the session dequeues stanzas.
-    taken: Notify,
+    dequeued: Notify,
     /// Budget for requests that are waiting to send a large response, at one permit per KiB.
-    waiting_answers: Semaphore,
+    request_budget: Semaphore,
     /// Held while a large response is being queued.
-    answering: tokio::sync::Mutex<()>,
+    response_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -88,11 +88,11 @@ struct State {
     is_notified: bool,
     waker: Option<Waker>,
     /// Reservation from the account's shared budget, for usage beyond [`INBOX_BYTES_OWN`].
-    shared: SharedPart,
+    shared: SharedReservation,
     /// The fill that each sender has added while the inbox was congested, keyed by class and sender hash.
-    shares: BTreeMap<(Part, u64), u64>,
+    sender_usage: BTreeMap<(ClassLimit, u64), u64>,
     /// Rows received from strangers since the inbox was last empty.
-    strangers_rows: BTreeSet<LogId>,
+    stranger_rows: BTreeSet<LogId>,
 }
 
 /// An event returned by polling an inbox.
@@ -113,9 +113,9 @@ impl Inbox {
         Self {
             capacity,
             state: StateLock::default(),
-            taken: Notify::new(),
-            waiting_answers: Semaphore::new(permit::REQUESTS_KIB_MAX as usize),
-            answering: tokio::sync::Mutex::default(),
+            dequeued: Notify::new(),
+            request_budget: Semaphore::new(permit::REQUESTS_KIB_MAX as usize),
+            response_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -155,14 +155,14 @@ impl Inbox {
     /// # Errors
     /// Fails if the session has ended, or if the queue is full and the stanza has no row. The latter closes the
     /// session, so that a slow reader never blocks senders.
-    pub fn push(&self, delivery: Delivery) -> Result<(), Refused> {
+    pub fn push(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         let mut state = self.state.lock();
         if state.is_closed {
-            return Err(Refused::Closed(delivery));
+            return Err(EnqueueError::Closed(delivery));
         }
 
-        let (space, bytes_max) = (state.free_space(self.capacity), state.bytes_max());
-        let is_for_log = state.is_for_log(&delivery, self.capacity);
+        let (space, bytes_max) = (state.stanza_limit(self.capacity), state.bytes_max());
+        let should_spill = state.should_spill(&delivery, self.capacity);
         state.note_stranger(&delivery);
         let State {
             queue,
@@ -174,7 +174,7 @@ impl Inbox {
         let result = match deferred_direct {
             Some(deferred_direct) => deferred_direct.put(delivery, space),
             None if held.must_wait(&delivery) => held.put(delivery, space, bytes_max),
-            None if is_for_log || !overflow.is_empty() || queue.len() >= space => {
+            None if should_spill || !overflow.is_empty() || queue.len() >= space => {
                 overflow.put_row_only(delivery, space.saturating_sub(queue.len()))
             }
             None => {
@@ -190,9 +190,9 @@ impl Inbox {
     }
 
     /// Closes a session that is too far behind.
-    fn evict(&self, delivery: Delivery) -> Result<(), Refused> {
+    fn evict(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         self.close_slow();
-        Err(Refused::Full(delivery))
+        Err(EnqueueError::Full(delivery))
     }
 
     fn close_slow(&self) {
@@ -207,8 +207,8 @@ impl Inbox {
     pub(crate) fn next_rows(&self, limit: usize) -> Vec<LogId> {
         let state = self.state.lock();
         let rows = state.overflow.iter().take(limit).filter_map(|waiting| match waiting {
-            Waiting::Whole(_) => None,
-            Waiting::Row(row) => Some(*row),
+            InboxEntry::Stanza(_) => None,
+            InboxEntry::Row(row) => Some(*row),
         });
         rows.collect()
     }
@@ -229,8 +229,8 @@ impl Inbox {
                 .pop_if(|row| read.contains_key(&row) || removed.contains(&row))
         {
             let delivery = match next {
-                Waiting::Whole(delivery) => Some(delivery),
-                Waiting::Row(row) => read.remove(&row).map(|stanza| Delivery::stored(stanza, row)),
+                InboxEntry::Stanza(delivery) => Some(delivery),
+                InboxEntry::Row(row) => read.remove(&row).map(|stanza| Delivery::stored(stanza, row)),
             };
             if let Some(delivery) = delivery {
                 state.enqueue(delivery);
@@ -281,7 +281,7 @@ impl Inbox {
                 return Poll::Ready(InboxEvent::Rows);
             }
             if state.overflow.is_empty() && !state.held.has_rows() {
-                state.strangers_rows.clear();
+                state.stranger_rows.clear();
             }
             state.register_waker(cx);
             return Poll::Pending;
@@ -289,7 +289,7 @@ impl Inbox {
         state.is_notified = false;
         state.take_batch(buffer);
         drop(state);
-        self.taken.notify_waiters();
+        self.dequeued.notify_waiters();
         Poll::Ready(InboxEvent::Stanzas)
     }
 
@@ -308,21 +308,21 @@ impl Inbox {
 
     /// Drains the inbox of a session whose task has stopped, returning the queued stanzas and the held messages
     /// separately. Both are taken under one lock, so that a concurrent replay cannot leave older messages behind.
-    pub(crate) fn take_parts(&self) -> (VecDeque<Waiting>, VecDeque<Waiting>) {
+    pub(crate) fn take_parts(&self) -> (VecDeque<InboxEntry>, VecDeque<InboxEntry>) {
         let mut state = self.state.lock();
         let waiting = state.drain();
         (waiting, state.take_held())
     }
 
     /// Closes the inbox and returns all stanzas in it. The session's task calls this when it ends.
-    pub fn close_and_take(&self) -> VecDeque<Waiting> {
+    pub fn close_and_take(&self) -> VecDeque<InboxEntry> {
         let (mut waiting, held) = self.close_and_take_parts();
         waiting.extend(held);
         waiting
     }
 
     /// Closes the inbox, returning the queued stanzas and the held messages separately.
-    pub(crate) fn close_and_take_parts(&self) -> (VecDeque<Waiting>, VecDeque<Waiting>) {
+    pub(crate) fn close_and_take_parts(&self) -> (VecDeque<InboxEntry>, VecDeque<InboxEntry>) {
         self.set_ending();
         let mut state = self.state.lock();
         state.is_closed = true;
@@ -342,7 +342,7 @@ impl State {
     }
 
     /// Returns the effective stanza limit: `capacity`, or 0 while the inbox is at its byte limit.
-    fn free_space(&self, capacity: usize) -> usize {
+    fn stanza_limit(&self, capacity: usize) -> usize {
         if self.bytes() < self.bytes_max() { capacity } else { 0 }
     }
 
@@ -369,20 +369,20 @@ impl State {
     }
 
     /// Appends an entry to the queue if it has space and nothing has overflowed, or to the overflow otherwise.
-    fn append(&mut self, waiting: Waiting, capacity: usize) {
+    fn append(&mut self, waiting: InboxEntry, capacity: usize) {
         match waiting {
-            Waiting::Whole(delivery) if self.overflow.is_empty() && self.queue.len() < capacity => {
+            InboxEntry::Stanza(delivery) if self.overflow.is_empty() && self.queue.len() < capacity => {
                 self.enqueue(delivery);
             }
             waiting => self.overflow.push(waiting),
         }
     }
 
-    fn drain(&mut self) -> VecDeque<Waiting> {
+    fn drain(&mut self) -> VecDeque<InboxEntry> {
         let queue = std::mem::take(&mut self.queue);
         self.queue_bytes = 0;
         let overflow = std::mem::take(&mut self.overflow);
-        queue.into_iter().map(Waiting::Whole).chain(overflow).collect()
+        queue.into_iter().map(InboxEntry::Stanza).chain(overflow).collect()
     }
 
     fn register_waker(&mut self, cx: &Context<'_>) {

@@ -45,8 +45,8 @@ impl Router {
 
             // A stranger must not be able to close a session by sending a message that another client acknowledges
             // first.
-            let is_no_gap = |row: &LogId| router.blocklist.may_be_removed(*row) || session.inbox.is_of_stranger(*row);
-            let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_no_gap);
+            let can_skip = |row: &LogId| router.blocklist.may_be_removed(*row) || session.inbox.is_from_stranger(*row);
+            let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(can_skip);
             let has_gap = !lost.is_empty() || read.len() < rows.len();
             session.inbox.refill_without(read, &removed);
             removed.into_iter().for_each(|row| session.release_message(row));

@@ -6,7 +6,8 @@ use std::sync::{Arc, atomic::Ordering};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError};
 
 use crate::{
-    Account, Answer, Delivery, FilterResult, Flow, IqSenders, Point, Request, Router, Session, SessionEntry, To, Trust,
+    Account, Delivery, FilterResult, Flow, IqResult, IqSenders, Point, Request, Router, Session, SessionEntry, To,
+    Trust,
     peers::frame::{self, Frame, Target},
     unavailable,
 };
@@ -18,12 +19,12 @@ pub const UNGUESSABLE_RESOURCE: &str = "unguessable resource";
 pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
     let Some(to) = flow.stanza.to.clone() else {
         let own = flow.sender.map(|sender| sender.account.clone());
-        return answer(router, flow, &Addressee::Account(own)).await;
+        return dispatch_to_feature(router, flow, &Addressee::Account(own)).await;
     };
     match to.local() {
-        None => answer(router, flow, &Addressee::Host).await,
+        None => dispatch_to_feature(router, flow, &Addressee::Host).await,
         Some(_) if to.is_bare() => {
-            let account = account(router, flow, &to).await?;
+            let account = find_account(router, flow, &to).await?;
             if account.is_none() && !router.run_stages(Point::ToAccount, flow).await? {
                 return Ok(());
             }
@@ -32,9 +33,9 @@ pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(
             {
                 return Ok(());
             }
-            answer(router, flow, &Addressee::Account(account)).await
+            dispatch_to_feature(router, flow, &Addressee::Account(account)).await
         }
-        Some(_) => to_client(router, flow, &to).await,
+        Some(_) => route_to_client(router, flow, &to).await,
     }
 }
 
@@ -45,7 +46,7 @@ enum Addressee {
     Account(Option<Arc<Account>>),
 }
 
-async fn account(router: &Arc<Router>, flow: &Flow<'_>, bare: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
+async fn find_account(router: &Arc<Router>, flow: &Flow<'_>, bare: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
     match flow.sender {
         Some(sender) if sender.account.jid == *bare => Ok(Some(sender.account.clone())),
         _ => router.accounts.find_recipient(flow, bare).await,
@@ -53,11 +54,11 @@ async fn account(router: &Arc<Router>, flow: &Flow<'_>, bare: &Jid) -> Result<Op
 }
 
 /// Routes an IQ to a client on this node or a peer.
-async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
+async fn route_to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
     let account = match router.directory().find(to) {
         Some(session) => Some(session.account.clone()),
         // A guest on another node has no account here, so there are no receiving filters to run.
-        None if is_on_other_node(router, flow, to) => account(router, flow, &to.to_bare()).await?,
+        None if is_on_other_node(router, flow, to) => find_account(router, flow, &to.to_bare()).await?,
         None => {
             let proceeds = router.run_stages(Point::ToAccount, flow).await?;
             return if proceeds { no_recipient(flow) } else { Ok(()) };
@@ -72,7 +73,7 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
         return Ok(());
     }
 
-    let is_stranger = is_request_of_stranger(router, flow, account.as_deref(), to);
+    let is_stranger = is_stranger_request(router, flow, account.as_deref(), to);
     if is_stranger && router.trust_policy.settings().iq_senders == IqSenders::Contacts {
         return no_recipient(flow);
     }
@@ -90,12 +91,12 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
 ///
 /// This prevents presence leaks through resource guessing (RFC 6121 §8.5.3.1, §11). Local rooms are exempt, because
 /// they only relay requests between their occupants.
-fn is_request_of_stranger(router: &Router, flow: &Flow<'_>, account: Option<&Account>, to: &Jid) -> bool {
+fn is_stranger_request(router: &Router, flow: &Flow<'_>, account: Option<&Account>, to: &Jid) -> bool {
     let (Kind::Iq(IqType::Get | IqType::Set), Some(from)) = (flow.stanza.kind, &flow.stanza.from) else {
         return false;
     };
     let trust = account.map_or_else(
-        || router.trust_policy.trust_of_server(from),
+        || router.trust_policy.trust_for_server(from),
         |account| router.trust_policy.trust(account, from),
     );
     if !trust.is_stranger() || router.trust_policy.is_relay(from) {
@@ -109,13 +110,13 @@ fn is_request_of_stranger(router: &Router, flow: &Flow<'_>, account: Option<&Acc
     }
     match settings.iq_senders {
         IqSenders::Contacts => true,
-        IqSenders::Usual => is_unusual_sender(trust, from, to),
+        IqSenders::Usual => is_foreign_stranger(trust, from, to),
         IqSenders::Everybody => false,
     }
 }
 
 /// Returns whether a sender is neither trusted, nor a contact, nor a user on the recipient's host.
-pub fn is_unusual_sender(trust: Trust, from: &Jid, to: &Jid) -> bool {
+pub fn is_foreign_stranger(trust: Trust, from: &Jid, to: &Jid) -> bool {
     trust == Trust::RemoteStranger || trust == Trust::LocalStranger && from.domain() != to.domain()
 }
 
@@ -145,13 +146,13 @@ fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: boo
         match router.admission.admit(&session, &flow.stanza) {
             FilterResult::Continue => {}
             FilterResult::Drop => return Ok(true),
-            FilterResult::Refuse(error) => return Err(error),
+            FilterResult::Reject(error) => return Err(error),
         }
         let delivery = Delivery::new(flow.take_stanza());
         match router.queue_watched(&session, delivery, |delivery| session.inbox.push(delivery)) {
             Ok(()) => return Ok(true),
             // The session may have just moved to another node.
-            Err(refused) => flow.stanza = *refused.into_delivery().stanza,
+            Err(rejected) => flow.stanza = *rejected.into_delivery().stanza,
         }
     }
 
@@ -191,7 +192,7 @@ fn no_recipient(flow: &Flow<'_>) -> Result<(), StanzaError> {
 }
 
 /// Dispatches an IQ request to the feature that handles its payload, and sends the response.
-async fn answer(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Addressee) -> Result<(), StanzaError> {
+async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Addressee) -> Result<(), StanzaError> {
     if !matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set)) {
         // RFC 6120 §8.2.3: drop unsolicited responses.
         return Ok(());
@@ -215,7 +216,7 @@ async fn answer(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Addressee) -> Re
         (Addressee::Account(_), false) => &[To::AnyAccount],
     };
     let found = candidates.iter().find_map(|to| {
-        let feature = router.features().answering(*to, child.name(), child.ns())?;
+        let feature = router.features().iq_handler(*to, child.name(), child.ns())?;
         Some((*to, feature))
     });
     let Some((to, feature)) = found else {
@@ -232,18 +233,18 @@ async fn answer(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Addressee) -> Re
         stanza: flow.stanza.clone(),
         effects: Arc::default(),
         locks: Arc::default(),
-        is_answered: Arc::default(),
+        is_response_sent: Arc::default(),
     };
     let (effects, locks) = (request.effects.clone(), request.locks.clone());
-    let payload = feature.answer(&request).await?;
-    if request.is_answered.load(Ordering::Acquire) {
+    let payload = feature.handle_iq(&request).await?;
+    if request.is_response_sent.load(Ordering::Acquire) {
         return Ok(());
     }
 
-    let answer = flow.stanza.result(payload.as_ref());
+    let response = flow.stanza.result(payload.as_ref());
     match flow.sender {
-        Some(session) => router.forwarder.send_to_session(session, answer),
-        None => flow.send(answer),
+        Some(session) => router.forwarder.send_to_session(session, response),
+        None => flow.send(response),
     }
     flow.effects.append(&mut effects.lock());
     flow.locks.append(&mut locks.lock());
@@ -256,10 +257,10 @@ impl Router {
     ///
     /// # Errors
     /// Returns the error that the client would have received.
-    pub async fn request_as_owner(self: &Arc<Self>, account: &Arc<Account>, payload: Element) -> Answer {
+    pub async fn request_as_owner(self: &Arc<Self>, account: &Arc<Account>, payload: Element) -> IqResult {
         let profile = account.profile(self.storage()).await;
         profile.map_err(|error| unavailable("looking up an account", &error))?;
-        let Some(feature) = self.features().answering(To::OwnAccount, &payload.name, &payload.ns) else {
+        let Some(feature) = self.features().iq_handler(To::OwnAccount, &payload.name, &payload.ns) else {
             return Err(Condition::ServiceUnavailable.into());
         };
 
@@ -275,23 +276,23 @@ impl Router {
             payload,
             effects: Arc::default(),
             locks: Arc::default(),
-            is_answered: Arc::default(),
+            is_response_sent: Arc::default(),
         };
         let effects = request.effects.clone();
-        let answer = feature.answer(&request).await;
+        let response = feature.handle_iq(&request).await;
         let effects = std::mem::take(&mut *effects.lock());
         for stanza in effects {
             self.route(stanza).await;
         }
         self.abuse_control.review_held(self, account).await;
-        answer
+        response
     }
 }
 
 /// Returns the error for a payload that no feature handles for this sender. For owner-only payloads, `set` is forbidden
 /// and `get` appears to be unsupported.
-fn unsupported(router: &Router, flow: &Flow<'_>, name: &str, ns: &str, of_account: bool) -> StanzaError {
-    let is_private = of_account && router.features().answering(To::OwnAccount, name, ns).is_some();
+fn unsupported(router: &Router, flow: &Flow<'_>, name: &str, ns: &str, is_for_account: bool) -> StanzaError {
+    let is_private = is_for_account && router.features().iq_handler(To::OwnAccount, name, ns).is_some();
     let condition = match flow.stanza.kind {
         Kind::Iq(IqType::Set) if is_private => Condition::Forbidden,
         _ => Condition::ServiceUnavailable,

@@ -102,11 +102,11 @@ use storage::Storage;
 
 pub use abuse::{AbuseControl, Blocklist};
 pub use access::AccessControl;
-pub use account::{Account, Blocked, Contacts, Profile, PushLock, RegisteredRooms, YoungLimits};
+pub use account::{Account, Blocked, Contacts, NewAccountLimits, Profile, PushLock, RegisteredRooms};
 pub use accounts::Accounts;
 pub use admission::{Admission, removed_from_room};
 pub use async_trait::async_trait;
-pub use attention::{is_history, must_see};
+pub use attention::{is_history, needs_attention};
 pub use available::{ReplayEnd, Replayer};
 pub use bind::ConflictPolicy;
 pub use context::Context;
@@ -116,18 +116,18 @@ pub use delay::add_delay;
 pub use devices::{DeliveryObserver, DeviceHooks, DeviceState};
 pub use directory::{Directory, Sessions};
 pub use extensions::Extensions;
-pub use feature::{Answer, Disco, Feature, IqPayload, To};
+pub use feature::{Disco, Feature, IqPayload, IqResult, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};
-pub use hibernation::{HibernatedSession, Hibernation, LostStream, SleepEvent, SleepingStream};
+pub use hibernation::{HibernatedSession, HibernatedStream, Hibernation, HibernationEvent, LostStream};
 pub use hosts::Hosts;
 pub use inbox::{
-    Delivery, INBOX_BYTES_MAX, INBOX_BYTES_OWN, INBOX_BYTES_SHARED, Inbox, InboxEvent, InboxPermit, Refused, Waiting,
-    slow_reader,
+    Delivery, EnqueueError, INBOX_BYTES_MAX, INBOX_BYTES_OWN, INBOX_BYTES_SHARED, Inbox, InboxEntry, InboxEvent,
+    InboxPermit, slow_reader,
 };
-pub use iq::{UNGUESSABLE_RESOURCE, is_unusual_sender};
-pub use message_events::{MessageEvents, content_of, is_news};
+pub use iq::{UNGUESSABLE_RESOURCE, is_foreign_stranger};
+pub use message_events::{MessageEvents, content_of, warrants_event};
 pub use message_rules::{
     has_readable_content, is_archive_result, is_transient, should_archive, should_copy, should_store,
 };
@@ -145,15 +145,15 @@ pub use policy::Policy;
 pub use ports::{Alert, Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandler, Push, Subscriptions};
 pub use protocol::xep::Xep;
 pub use recent_recipients::RecentRecipients;
-pub use recipients::NewRecipients;
+pub use recipients::RecipientProvisioner;
 pub use resync::{Holder, Resync, Stale};
 pub use sender_queues::SenderQueues;
-pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
-pub use session::{ClientInfo, ClientTls, EnteredRoom, Session, Standing};
+pub use service::{DomainTaken, Registration, ResponsePermit, Service, Services};
+pub use session::{ClientInfo, ClientTls, JoinState, JoinedRoom, Session};
 pub use session_stats::{Acks, SessionStats, Traffic};
 pub use session_table::SessionTable;
 pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
-pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, Sharing, SharingChange, SharingIndex, View};
+pub use sharing::{Affected, SHARED_CONTACTS_MAX, SharedSubscription, Sharing, SharingChange, SharingIndex, View};
 pub use solicited::is_solicited;
 pub use stage::{Point, Stage, Verdict};
 pub use stanza_capture::{
@@ -165,7 +165,7 @@ pub use trace::{
 };
 pub use trust::{Sender, Trust, TrustPolicy, inviters};
 pub use undeliverable::{
-    ROOM_RETRY_TIME, drop_former_visit, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota,
+    ROOM_RETRY_TIME, drop_stale_removal, expects_response, in_doubt, is_in_doubt, is_over_quota, over_quota,
 };
 pub use view::{Content, ContentBarrier, StanzaView, replace_body, rewrite_texts, without_error_content};
 
@@ -178,18 +178,18 @@ pub mod frame {
 
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
-    &sender_queues::BEHIND_HOOKS,
+    &sender_queues::HOOK_BACKLOG,
     &published::AWAITING_HOOKS,
     &admission::INBOX,
     &correspondents::REMEMBERED,
     &correspondents::UNWRITTEN,
-    &trace::SHARES,
+    &trace::QUOTAS,
     &trace::UNWRITTEN,
 ];
 
 /// Size in bytes at which a list in a response to a remote server is truncated. Some servers close the stream if a
 /// stanza exceeds 128 KiB.
-pub const REMOTE_ANSWER_BYTES: usize = 120 * 1024;
+pub const REMOTE_RESPONSE_BYTES: usize = 120 * 1024;
 
 /// XEPs that the router itself implements.
 pub const XEPS: &[Xep] = &[Xep(334, "1.0.0")];

@@ -9,7 +9,7 @@ use storage::{
 };
 
 use crate::{
-    Context, Core, Flow, Hosts, Services, Session, SessionTable, Waiting,
+    Context, Core, Flow, Hosts, InboxEntry, Services, Session, SessionTable,
     message_rules::{is_invitation, is_readable},
     message_store,
 };
@@ -17,7 +17,7 @@ use crate::{
 /// Returns whether a message warrants an event: it has readable content, a subject, an attachment, a reaction, a
 /// retraction or an invitation. No element can suppress the event, since a sender could add it deliberately.
 #[must_use]
-pub fn is_news(message: &Stanza) -> bool {
+pub fn warrants_event(message: &Stanza) -> bool {
     let is_content = |child: &Child| {
         is_readable(child)
             || child.is("subject", ns::CLIENT)
@@ -70,17 +70,17 @@ impl MessageEvents {
     /// Returns the host that a JID belongs to: its own domain, or the parent host of its local service. Returns an
     /// empty string if there is none.
     #[must_use]
-    pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
-        match address.domain() {
+    pub fn host_of<'a>(&self, jid: &'a Jid) -> &'a str {
+        match jid.domain() {
             domain if self.hosts.contains(domain) => domain,
-            domain if self.services.is_local(domain) => self.hosts.above(domain).unwrap_or_default(),
+            domain if self.services.is_local(domain) => self.hosts.parent_of(domain).unwrap_or_default(),
             _ => "",
         }
     }
 
     /// Returns whether a message to a local account needs a `message.sent` event. Rooms emit their own events.
-    pub(crate) fn is_new_message(&self, flow: &Flow<'_>) -> bool {
-        self.storage.events().are_wanted(EventType::MessageSent)
+    pub(crate) fn needs_sent_event(&self, flow: &Flow<'_>) -> bool {
+        self.storage.events().has_subscribers(EventType::MessageSent)
             && flow.sender.is_none_or(|sender| !sender.account.is_self_test)
             && !flow.is_rerouted
             && flow.hops == 0
@@ -91,13 +91,13 @@ impl MessageEvents {
     /// Builds a `message.sent` event. `id` identifies the message, and `stanza_id` is its row in a local recipient's
     /// log.
     pub(crate) fn sent_event(&self, message: &Stanza, id: LogId, stanza_id: Option<LogId>) -> Option<NewEvent> {
-        let is_wanted = self.storage.events().are_wanted(EventType::MessageSent);
+        let is_wanted = self.storage.events().has_subscribers(EventType::MessageSent);
         is_wanted.then(|| self.message_event(EventData::MessageSent, message, id, stanza_id))?
     }
 
     /// Builds a `message.offline` event for the message stored as `row`.
     pub(crate) fn offline_event(&self, message: &Stanza, row: LogId) -> Option<NewEvent> {
-        let is_wanted = self.storage.events().are_wanted(EventType::MessageOffline);
+        let is_wanted = self.storage.events().has_subscribers(EventType::MessageOffline);
         let id = is_wanted.then(|| self.storage.log().next_id())?;
         self.message_event(EventData::MessageOffline, message, id, Some(row))
     }
@@ -109,8 +109,8 @@ impl MessageEvents {
         id: LogId,
         stanza_id: Option<LogId>,
     ) -> Option<NewEvent> {
-        if !is_news(message) {
-        return None;
+        if !warrants_event(message) {
+            return None;
         }
 
         let from = message.from.as_ref()?;
@@ -122,7 +122,7 @@ impl MessageEvents {
             id: message.id.as_deref().map(str::to_owned),
             stanza_id: stanza_id.map(|id| id.to_string()),
         });
-        let hosts = [from, to.unwrap_or(from)].map(|address| self.host_of(address));
+        let hosts = [from, to.unwrap_or(from)].map(|jid| self.host_of(jid));
         let events = self.storage.events();
         events.create_for_message(id, hosts, &data, || Some(content_of(message)))
     }
@@ -133,17 +133,17 @@ impl MessageEvents {
     /// Fails if the message log cannot queue the event.
     pub(crate) fn publish_for(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
         let Some(event) = event else { return Ok(()) };
-        let then = message_store::settling(flow.ack_guard());
-        let queued = self.storage.log().publish_then(event, then);
-        queued.map_err(|error| message_store::not_queued(&error))?;
+        let on_commit = message_store::settle_on_commit(flow.ack_guard());
+        let queued = self.storage.log().publish_then(event, on_commit);
+        queued.map_err(|error| message_store::queue_error(&error))?;
         flow.keep_commit();
         Ok(())
     }
 
     /// Publishes `message.offline` for the new messages that are still undelivered when an account's last session ends.
-    pub(crate) fn publish_left_behind<'a>(&self, session: &Session, waiting: impl IntoIterator<Item = &'a Waiting>) {
+    pub(crate) fn publish_left_behind<'a>(&self, session: &Session, waiting: impl IntoIterator<Item = &'a InboxEntry>) {
         for waiting in waiting {
-            if let Waiting::Whole(delivery) = waiting
+            if let InboxEntry::Stanza(delivery) = waiting
                 && let Some(row) = delivery.log_id
                 && !delivery.stanza.has("delay", ns::DELAY)
                 && self.session_table.is_only_session(session)
@@ -158,7 +158,7 @@ impl MessageEvents {
 impl Context {
     /// Returns the host that a JID belongs to. See [`MessageEvents::host_of`].
     #[must_use]
-    pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
-        self.router.message_events.host_of(address)
+    pub fn host_of<'a>(&self, jid: &'a Jid) -> &'a str {
+        self.router.message_events.host_of(jid)
     }
 }

@@ -26,7 +26,7 @@ pub fn should_store(stanza: &Stanza) -> bool {
     let Kind::Message(MessageType::Normal | MessageType::Chat) = stanza.kind else {
         return false;
     };
-    if Hint::NoStore.is_in(stanza) || is_second_hand(stanza) {
+    if Hint::NoStore.is_in(stanza) || is_carbon_or_result(stanza) {
         return false;
     }
     stanza.children.iter().any(|child| match child.ns() {
@@ -51,30 +51,30 @@ pub fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
         Kind::Message(MessageType::Normal) => false,
         _ => return false,
     };
-    if carbons::is_private(stanza) || is_second_hand(stanza) {
+    if carbons::is_private(stanza) || is_carbon_or_result(stanza) {
         return false;
     }
     if direction == Carbon::Received && is_from_occupant(stanza) {
         return false;
     }
-    is_chat || stanza.children.iter().any(is_for_chats)
+    is_chat || stanza.children.iter().any(is_chat_payload)
 }
 
 /// Returns whether a message only conveys momentary state, such as typing, or is a carbon of such a message.
 #[must_use]
 pub fn is_transient(stanza: &Stanza) -> bool {
     let is_state =
-        |stanza: &Stanza| !is_second_hand(stanza) && !should_store(stanza) && !stanza.has("body", ns::CLIENT);
+        |stanza: &Stanza| !is_carbon_or_result(stanza) && !should_store(stanza) && !stanza.has("body", ns::CLIENT);
     // Ignore the metadata that rooms and their servers add to every message.
-    let is_no_content = |child: &Child| {
+    let is_metadata = |child: &Child| {
         [ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS, ns::OCCUPANT_ID, ns::DELAY].contains(&child.ns())
             || child.is("thread", ns::CLIENT)
     };
     match stanza.kind {
         Kind::Message(MessageType::Chat) => {
-            carbons::copied(stanza).map_or_else(|| is_state(stanza), |(_, copied)| is_state(&copied))
+            carbons::unwrap_carbon(stanza).map_or_else(|| is_state(stanza), |(_, copied)| is_state(&copied))
         }
-        Kind::Message(MessageType::Groupchat) => stanza.children.iter().all(is_no_content),
+        Kind::Message(MessageType::Groupchat) => stanza.children.iter().all(is_metadata),
         _ => false,
     }
 }
@@ -99,7 +99,7 @@ pub(crate) fn is_readable(child: &Child) -> bool {
 }
 
 /// Returns whether a message is a carbon, or the result of querying an archive or the offline queue (XEP-0013 §2.4).
-pub(crate) fn is_second_hand(stanza: &Stanza) -> bool {
+pub(crate) fn is_carbon_or_result(stanza: &Stanza) -> bool {
     carbons::is_carbon(stanza) || is_archive_result(stanza) || stanza.has("offline", ns::OFFLINE)
 }
 
@@ -140,7 +140,7 @@ fn is_subject(child: &Child) -> bool {
 }
 
 /// Returns whether the element is a payload typically used in instant messaging.
-fn is_for_chats(child: &Child) -> bool {
+fn is_chat_payload(child: &Child) -> bool {
     matches!(child.ns(), ns::CHAT_STATES | ns::RECEIPTS | ns::MARKERS) || is_conversation(child)
 }
 
@@ -154,7 +154,7 @@ mod tests {
     const PRIVATE: &str = "<private xmlns='urn:xmpp:carbons:2'/>";
     const OCCUPANT: &str = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
     const INVITATION: &str = "<x xmlns='http://jabber.org/protocol/muc#user'><invite from='a@b'/></x>";
-    const ASKED_FOR: &str = "<offline xmlns='http://jabber.org/protocol/offline'><item node='1'/></offline>";
+    const OFFLINE_RESULT: &str = "<offline xmlns='http://jabber.org/protocol/offline'><item node='1'/></offline>";
     const FORWARDED: &str = "<forwarded xmlns='urn:xmpp:forward:0'><message><body>hi</body></message></forwarded>";
 
     fn hint(name: &str) -> String {
@@ -164,7 +164,7 @@ mod tests {
     /// Expected flags: `w` waits in the offline queue, `a` is archived, `s` is copied when sent, `r` is copied when
     /// received.
     #[test]
-    fn each_kind_of_message_has_its_place() {
+    fn messages_are_stored_archived_and_copied_by_kind() {
         for (kind, inside, expected) in [
             ("chat", BODY.to_owned(), "wasr"),
             ("normal", BODY.to_owned(), "wasr"),
@@ -245,7 +245,7 @@ mod tests {
                 format!("<result xmlns='urn:xmpp:mam:2' id='1'>{FORWARDED}</result>"),
                 "",
             ),
-            ("chat", format!("{BODY}{ASKED_FOR}"), ""),
+            ("chat", format!("{BODY}{OFFLINE_RESULT}"), ""),
         ] {
             let xml = format!("<message type='{kind}' from='a@b/c'>{inside}</message>");
             let stanza = Stanza::parse(xml.as_bytes()).unwrap();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn chat_states_and_their_copies_are_transient() {
+    fn chat_states_and_their_carbons_are_transient() {
         let copy = |inside: &str| {
             format!(
                 "<sent xmlns='urn:xmpp:carbons:2'><forwarded xmlns='urn:xmpp:forward:0'>\
@@ -280,7 +280,7 @@ mod tests {
             ("chat", copy(BODY), false),
             (
                 "chat",
-                format!("<received xmlns='urn:xmpp:receipts' id='1'/>{ASKED_FOR}"),
+                format!("<received xmlns='urn:xmpp:receipts' id='1'/>{OFFLINE_RESULT}"),
                 false,
             ),
         ] {

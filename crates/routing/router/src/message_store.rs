@@ -59,7 +59,7 @@ impl MessageLog {
         };
         self.queue(row, events, ack_guard)?;
         if is_archived {
-            self.announce_archived(router, account, stanza, id, stranger.is_some());
+            self.notify_archived(router, account, stanza, id, stranger.is_some());
         }
         Ok(())
     }
@@ -82,14 +82,14 @@ impl MessageLog {
             ..StoredMessage::archived(account.id, id, to.as_str(), stored_bytes(stanza))
         };
         self.queue(row, Vec::from_iter(event), ack_guard)?;
-        self.announce_archived(router, account, stanza, id, false);
+        self.notify_archived(router, account, stanza, id, false);
         Ok(())
     }
 
     /// Applies backpressure to the sender's stream while the write queue is backlogged.
     pub fn throttle_sender(&self, flow: &Flow<'_>) {
         if let Some(sender) = flow.sender {
-            sender.throttle(self.storage.log().pause(flow.stanza.size()));
+            sender.throttle(self.storage.log().backpressure_delay(flow.stanza.size()));
         }
     }
 
@@ -104,27 +104,20 @@ impl MessageLog {
         events: Vec<NewEvent>,
         ack_guard: Option<AckGuard>,
     ) -> Result<(), StanzaError> {
-        let queued = self.storage.log().append_then(row, events, settling(ack_guard));
-        queued.map_err(|error| not_queued(&error))
+        let queued = self.storage.log().append_then(row, events, settle_on_commit(ack_guard));
+        queued.map_err(|error| queue_error(&error))
     }
 
     /// Returns whether a message that `account` sent or received belongs in its archive.
     pub fn is_archived(&self, account: &Account, stanza: &Stanza, direction: LogDirection) -> bool {
         if account.is_anonymous {
-        return false;
+            return false;
         }
         let archive = self.features.ports().archive.as_deref();
         archive.is_some_and(|feature| feature.should_archive(account, stanza, direction))
     }
 
-    fn announce_archived(
-        &self,
-        router: &Arc<Router>,
-        account: &Account,
-        stanza: &Stanza,
-        row: LogId,
-        is_stranger: bool,
-    ) {
+    fn notify_archived(&self, router: &Arc<Router>, account: &Account, stanza: &Stanza, row: LogId, is_stranger: bool) {
         if let Some(feature) = self.features.ports().archive.as_deref() {
             feature.message_archived(&router.context(), account, stanza, row, is_stranger);
         }
@@ -166,7 +159,7 @@ impl MessageLog {
     pub fn discard_message(&self, session: &Session, row: LogId) {
         let storage = self.storage.clone();
         self.cluster_state.spawn(async move {
-            if let Err(error) = storage.waiting().delete_messages(&[row]).await {
+            if let Err(error) = storage.pending_deliveries().delete_messages(&[row]).await {
                 tracing::warn!(target: "router", %error, "failed to delete message from blocked sender");
             }
         });
@@ -182,7 +175,7 @@ pub fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
 }
 
 /// Returns a commit callback that settles `ack_guard` on success.
-pub(crate) fn settling(ack_guard: Option<AckGuard>) -> impl FnOnce(Result<(), StorageError>) + Send + 'static {
+pub(crate) fn settle_on_commit(ack_guard: Option<AckGuard>) -> impl FnOnce(Result<(), StorageError>) + Send + 'static {
     move |result| match (result, ack_guard) {
         (Ok(()), Some(ack_guard)) => ack_guard.settle(),
         (Ok(()), None) => {}
@@ -192,7 +185,7 @@ pub(crate) fn settling(ack_guard: Option<AckGuard>) -> impl FnOnce(Result<(), St
 }
 
 /// Converts a failure to queue a message for the log into an error for its sender.
-pub(crate) fn not_queued(error: &StorageError) -> StanzaError {
+pub(crate) fn queue_error(error: &StorageError) -> StanzaError {
     match error {
         StorageError::Full | StorageError::Closed => queue_full(),
         error => unavailable("storing a message", error),
@@ -234,7 +227,7 @@ pub fn read_stored(account: &Account, row: &StoredMessage, clock: &ServerClock) 
 }
 
 fn queue_full() -> StanzaError {
-    base::metrics::MESSAGES_REFUSED_FOR_STORAGE.increment();
+    base::metrics::MESSAGES_REJECTED_FOR_STORAGE.increment();
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "the server's database is overloaded; resend the message later",

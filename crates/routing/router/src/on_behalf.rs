@@ -36,7 +36,7 @@ impl Router {
     /// # Errors
     /// Fails without sending the stanza if this node is inactive or has too many pending requests.
     pub async fn send_as(self: &Arc<Self>, account: &Arc<Account>, mut stanza: Stanza) -> Result<Sent, StanzaError> {
-        let busy = |text| StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait);
+        let busy = |text| StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait);
         if !self.is_active() {
             return Err(busy("this node is cut off from its cluster; try another node"));
         }
@@ -90,33 +90,33 @@ impl Sent {
     ///
     /// # Errors
     /// Returns [`in_doubt`] once `limit` has elapsed.
-    pub async fn answer(mut self, limit: Duration) -> Result<Option<Stanza>, StanzaError> {
+    pub async fn response(mut self, limit: Duration) -> Result<Option<Stanza>, StanzaError> {
         let (session, request_id) = (&self.session, self.request_id.as_deref());
-        let answer = async {
+        let response = async {
             tokio::select! {
                 biased;
-                Ok(answer) = &mut self.pending.answer => Some(answer),
-                Some(answer) = answer_in_inbox(session, request_id) => Some(answer),
+                Ok(response) = &mut self.pending.response => Some(response),
+                Some(response) = wait_for_response(session, request_id) => Some(response),
                 () = session.pending_acks.all_settled(), if request_id.is_none() => None,
             }
         };
-        let answer = timeout(limit, answer).await.map_err(|_| StanzaError {
+        let response = timeout(limit, response).await.map_err(|_| StanzaError {
             text: Some("timed out waiting for confirmation; the stanza may still be delivered".into()),
             ..in_doubt()
         })?;
         // Check once more, because a room sends its error just before it marks the message as handled.
-        Ok(answer.or_else(|| self.pending.answer.try_recv().ok()))
+        Ok(response.or_else(|| self.pending.response.try_recv().ok()))
     }
 }
 
 /// Waits for an error stanza or the request's result to arrive in the session's inbox.
-async fn answer_in_inbox(session: &Session, request_id: Option<&str>) -> Option<Stanza> {
-    let mut taken = VecDeque::new();
-    while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll(cx, &mut taken)).await {
-        let is_answer =
+async fn wait_for_response(session: &Session, request_id: Option<&str>) -> Option<Stanza> {
+    let mut batch = VecDeque::new();
+    while let InboxEvent::Stanzas = poll_fn(|cx| session.inbox.poll(cx, &mut batch)).await {
+        let is_response =
             |stanza: &Stanza| stanza.kind.is_error() || request_id.is_some_and(|id| stanza.id.as_deref() == Some(id));
-        if let Some(answer) = taken.drain(..).map(|delivery| *delivery.stanza).find(is_answer) {
-            return Some(answer);
+        if let Some(response) = batch.drain(..).map(|delivery| *delivery.stanza).find(is_response) {
+            return Some(response);
         }
     }
     None

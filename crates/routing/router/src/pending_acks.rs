@@ -37,7 +37,7 @@ struct State {
     /// same number.
     era: u32,
     /// Whether the last `<a/>` covered fewer stanzas than the client had sent, so that another must follow.
-    is_answer_due: bool,
+    is_ack_due: bool,
 }
 
 /// A stanza's sequence number on its stream, valid until the client resumes the stream.
@@ -71,10 +71,10 @@ impl PendingAcks {
 
     /// Returns the count for `<a/>`. If it is less than `received`, the session is woken when the count advances.
     #[must_use]
-    pub fn count_for_answer(&self, received: u32) -> u32 {
+    pub fn count_for_ack(&self, received: u32) -> u32 {
         let mut state = self.state.lock();
         let count = state.count_before_bounces(received, |bounce| !bounce.is_written);
-        state.is_answer_due = count != received;
+        state.is_ack_due = count != received;
         count
     }
 
@@ -108,7 +108,8 @@ impl PendingAcks {
             state.bounces.push(Bounce {
                 message,
                 is_written: false,
-                is_temporary: StanzaError::of(&delivery.stanza).is_some_and(|error| error.kind == ErrorType::Wait),
+                is_temporary: StanzaError::from_stanza(&delivery.stanza)
+                    .is_some_and(|error| error.kind == ErrorType::Wait),
             });
             delivery.bounced = Some(message);
         }
@@ -215,13 +216,13 @@ impl PendingAcks {
             queue.pop_front();
         }
 
-        let has_grown = queue.len() < before;
-        let must_answer = has_grown && std::mem::take(&mut state.is_answer_due);
+        let has_advanced = queue.len() < before;
+        let must_ack = has_advanced && std::mem::take(&mut state.is_ack_due);
         drop(state);
-        if has_grown {
+        if has_advanced {
             self.settled.notify_waiters();
         }
-        must_answer
+        must_ack
     }
 }
 
@@ -316,16 +317,16 @@ mod tests {
     }
 
     #[test]
-    fn stanzas_are_acknowledged_up_to_the_first_pending_one() {
+    fn ack_count_stops_at_first_pending_stanza() {
         let pending_acks = PendingAcks::default();
         assert_eq!(pending_acks.count(7), 7);
         let [third, fifth, _] = [3, 5, 5].map(|number| hold(&pending_acks, number));
-        assert_eq!(pending_acks.count_for_answer(7), 2);
+        assert_eq!(pending_acks.count_for_ack(7), 2);
         assert!(!pending_acks.settle(fifth));
         assert_eq!(pending_acks.count(7), 2);
         assert!(pending_acks.settle(third));
         assert_eq!(
-            pending_acks.count_for_answer(7),
+            pending_acks.count_for_ack(7),
             4,
             "the fifth stanza should still be waiting for its second commit"
         );
@@ -334,42 +335,42 @@ mod tests {
     }
 
     #[test]
-    fn stanza_that_is_handled_slowly_may_wait_for_more_commits_after_later_ones() {
+    fn slow_stanza_can_add_commits_after_later_stanzas() {
         let pending_acks = PendingAcks::default();
         let [slow, later] = [3, 4].map(|number| hold(&pending_acks, number));
         pending_acks.hold(slow);
         assert!(!pending_acks.settle(later));
         assert!(!pending_acks.settle(slow));
-        assert_eq!(pending_acks.count_for_answer(7), 2);
+        assert_eq!(pending_acks.count_for_ack(7), 2);
         assert!(pending_acks.settle(slow));
         assert_eq!(pending_acks.count(7), 7);
     }
 
     #[test]
-    fn refused_stanza_holds_up_no_acknowledgement() {
+    fn rejected_stanza_does_not_delay_acks() {
         let pending_acks = PendingAcks::default();
-        let [refused, later] = [3, 4].map(|number| hold(&pending_acks, number));
+        let [rejected, later] = [3, 4].map(|number| hold(&pending_acks, number));
         assert!(!pending_acks.settle(later));
-        assert_eq!(pending_acks.count_for_answer(4), 2);
-        assert!(pending_acks.release(refused, 1));
+        assert_eq!(pending_acks.count_for_ack(4), 2);
+        assert!(pending_acks.release(rejected, 1));
         assert_eq!(pending_acks.count(4), 4);
     }
 
     #[test]
-    fn session_is_woken_only_if_its_client_waits_for_an_answer() {
+    fn session_is_woken_only_when_ack_is_due() {
         let pending_acks = PendingAcks::default();
-        for (number, is_answer_due) in [(1, false), (2, true), (3, false)] {
+        for (number, is_ack_due) in [(1, false), (2, true), (3, false)] {
             let pending = hold(&pending_acks, number);
-            if is_answer_due {
-                assert_eq!(pending_acks.count_for_answer(number), number - 1);
+            if is_ack_due {
+                assert_eq!(pending_acks.count_for_ack(number), number - 1);
             }
-            assert_eq!(pending_acks.settle(pending), is_answer_due, "{number}");
-            assert_eq!(pending_acks.count_for_answer(number), number);
+            assert_eq!(pending_acks.settle(pending), is_ack_due, "{number}");
+            assert_eq!(pending_acks.count_for_ack(number), number);
         }
     }
 
     #[test]
-    fn an_error_for_one_recipient_leaves_the_commits_for_the_others() {
+    fn error_for_one_recipient_keeps_other_commits_pending() {
         let pending_acks = PendingAcks::default();
         let first = hold(&pending_acks, 1);
         pending_acks.hold(first);
@@ -381,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn late_commit_does_not_settle_a_stanza_that_was_sent_again() {
+    fn late_commit_does_not_settle_retransmitted_stanza() {
         let pending_acks = PendingAcks::default();
         let first = hold(&pending_acks, 3);
         assert_eq!(pending_acks.rewind(4), 2);
@@ -389,20 +390,24 @@ mod tests {
         assert_eq!(pending_acks.count(2), 2);
         let second = hold(&pending_acks, 3);
         assert!(!pending_acks.settle(first) && !pending_acks.release(first, 1));
-        assert_eq!(pending_acks.count_for_answer(3), 2, "the second commit should still be pending");
+        assert_eq!(
+            pending_acks.count_for_ack(3),
+            2,
+            "the second commit should still be pending"
+        );
         assert!(pending_acks.settle(second));
         assert_eq!(pending_acks.count(3), 3);
     }
 
     #[test]
-    fn resumption_stops_only_before_a_missing_temporary_bounce() {
+    fn resumption_stops_only_before_missing_temporary_bounce() {
         for (kind, has_arrived, handled) in [
             (ErrorType::Wait, false, 1),
             (ErrorType::Wait, true, 3),
             (ErrorType::Modify, false, 3),
         ] {
             let pending_acks = PendingAcks::default();
-            let error = StanzaError::new(protocol::Condition::PolicyViolation).of_type(kind);
+            let error = StanzaError::new(protocol::Condition::PolicyViolation).with_type(kind);
             let bounce = Stanza::message(protocol::MessageType::Chat).bounce(&error);
             let delivery = pending_acks.bounce_latest(Some(2), bounce.expect("a chat message can bounce"));
             pending_acks.mark_written(&delivery);
@@ -414,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn count_wraps_at_two_to_the_32() {
+    fn count_wraps_at_u32_max() {
         let pending_acks = PendingAcks::default();
         hold(&pending_acks, 0);
         assert_eq!(pending_acks.count(1), u32::MAX);

@@ -19,7 +19,7 @@ const PENDING_MAX: usize = 100_000;
 pub enum RequestError {
     /// The recipient or an intermediate server returned an error.
     #[error("the recipient returned an error: {}", .0.condition.as_str())]
-    Refused(StanzaError),
+    Rejected(StanzaError),
     /// No response arrived in time.
     #[error("request timed out")]
     Timeout,
@@ -37,23 +37,23 @@ struct Pending {
     from: Option<Jid>,
     /// The request's recipient. Responses from any other JID are ignored.
     to: Option<Jid>,
-    answer: oneshot::Sender<Stanza>,
+    response: oneshot::Sender<Stanza>,
 }
 
 /// A handle to one outstanding request, which is unregistered on drop.
 pub(crate) struct PendingRequest {
     requests: PendingRequests,
     id: String,
-    pub(crate) answer: oneshot::Receiver<Stanza>,
+    pub(crate) response: oneshot::Receiver<Stanza>,
 }
 
 impl PendingRequests {
     pub(crate) fn add(&self, id: String, request: &Stanza) -> Result<PendingRequest, RequestError> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let pending = Pending {
             from: request.from.clone(),
             to: request.to.clone(),
-            answer: sender,
+            response: sender,
         };
         let mut requests = self.0.lock();
         if requests.len() >= PENDING_MAX {
@@ -63,21 +63,21 @@ impl PendingRequests {
         Ok(PendingRequest {
             requests: self.clone(),
             id,
-            answer,
+            response,
         })
     }
 
     /// Completes the request with this ID, returning `false` if there is none. A spoofed response is dropped and leaves
     /// the request pending.
-    fn answer(&self, id: &str, answer: &Stanza) -> bool {
+    fn complete(&self, id: &str, response: &Stanza) -> bool {
         let mut requests = self.0.lock();
         let Some(pending) = requests.get(id) else { return false };
-        if answer.from == pending.to
-            && answer.to == pending.from
+        if response.from == pending.to
+            && response.to == pending.from
             && let Some(pending) = requests.remove(id)
         {
             // The caller may have just stopped waiting.
-            let _ = pending.answer.send(answer.clone());
+            let _ = pending.response.send(response.clone());
         }
         true
     }
@@ -128,23 +128,23 @@ impl OwnRequests {
         let id = new_id(self.cluster_state.me());
         request.id = Some(id.as_str().into());
         let mut pending = self.pending.add(id, &request)?;
-        let answer = async {
+        let response = async {
             router.route_for(request, initiator).await;
-            (&mut pending.answer).await
+            (&mut pending.response).await
         };
-        let answer = timeout(limit, answer).await;
-        let answer = answer.ok().and_then(Result::ok).ok_or(RequestError::Timeout)?;
-        match StanzaError::of(&answer) {
-            Some(error) => Err(RequestError::Refused(error)),
-            None => Ok(answer),
+        let response = timeout(limit, response).await;
+        let response = response.ok().and_then(Result::ok).ok_or(RequestError::Timeout)?;
+        match StanzaError::from_stanza(&response) {
+            Some(error) => Err(RequestError::Rejected(error)),
+            None => Ok(response),
         }
     }
 
     /// Consumes a response to one of this server's requests, forwarding it if a peer sent the request. Returns `false`
     /// for any other stanza.
-    pub(crate) fn take_answer(&self, stanza: &Stanza) -> bool {
+    pub(crate) fn take_response(&self, stanza: &Stanza) -> bool {
         if let (Kind::Message(MessageType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to) {
-            return to.is_bare() && self.pending.answer(&message_key(to, id), stanza);
+            return to.is_bare() && self.pending.complete(&message_key(to, id), stanza);
         }
         let (Kind::Iq(IqType::Result | IqType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to)
         else {
@@ -152,13 +152,13 @@ impl OwnRequests {
         };
         // A response to a full JID is for a client, and one to another domain is for a remote server.
         if !to.is_bare() || !self.services.is_local(to.domain()) {
-        return false;
+            return false;
         }
 
         let Some(node) = node_of(id) else {
             return false;
         };
-        if self.pending.answer(id, stanza) {
+        if self.pending.complete(id, stanza) {
             return true;
         }
 
@@ -172,9 +172,9 @@ impl OwnRequests {
     }
 
     /// Handles a response that a peer received and forwarded here.
-    pub(crate) fn on_answer(&self, answer: &Stanza) {
-        if let Some(id) = &answer.id {
-            self.pending.answer(id, answer);
+    pub(crate) fn on_response(&self, response: &Stanza) {
+        if let Some(id) = &response.id {
+            self.pending.complete(id, response);
         }
     }
 }
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_names_its_node() {
+    fn request_id_encodes_node() {
         for node in [0, 7, u64::MAX] {
             assert_eq!(node_of(&new_id(node)), Some(node));
         }

@@ -22,7 +22,7 @@ pub trait Policy: Send + Sync {
     /// Calls the hooks, returning a replacement if they rewrite the stanza. `relayed_to` holds the [final
     /// recipients](crate::Service::final_recipients) if a room relays the stanza, and `client` is the sender if it is
     /// local.
-    async fn ask_hooks(
+    async fn call_hooks(
         &self,
         router: &Router,
         view: &StanzaView<'_>,
@@ -34,7 +34,7 @@ pub trait Policy: Send + Sync {
     ///
     /// # Errors
     /// Fails if a rule rejects the stanza or would rewrite it.
-    fn check_passed_on(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError>;
+    fn check_relayed(&self, router: &Router, view: &StanzaView<'_>) -> Result<(), StanzaError>;
 
     /// Applies the join rules to a user who obtains the JID `occupant` without joining, by changing nicknames or by
     /// posting.
@@ -88,7 +88,7 @@ pub fn apply_policy<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verd
 
 /// Like [`apply_policy`], but skips stanzas that the blocklist is going to reject.
 pub fn apply_policy_unless_blocked<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
-    if router.blocklist().refuses(&flow.stanza) {
+    if router.blocklist().rejects(&flow.stanza) {
         return Verdict::Continue;
     }
     apply_policy(router, flow)
@@ -109,14 +109,16 @@ async fn consult_hooks(
     }
     let view = StanzaView::new(&flow.stanza);
     let client: Option<&Session> = flow.sender.map(AsRef::as_ref);
-    policy.ask_hooks(router, &view, &flow.screened_recipients, client).await
+    policy
+        .call_hooks(router, &view, &flow.screened_recipients, client)
+        .await
 }
 
 /// Returns whether the stanza proceeds, converting rejections that must not bounce into silent drops.
 fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) -> Result<bool, StanzaError> {
     match outcome {
-        Err(error) if is_refused_silently(router, flow) => {
-            router.tracer.trace_refusal(&flow.stanza, &error);
+        Err(error) if is_rejected_silently(router, flow) => {
+            router.tracer.trace_rejection(&flow.stanza, &error);
             Ok(false)
         }
         outcome => outcome.map(|()| true),
@@ -125,7 +127,7 @@ fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) 
 
 /// Returns whether to drop a rejected stanza instead of bouncing it. A bounce would make a client display an error for
 /// every typing notification, a remote room remove its occupant, and a PubSub service remove its subscriber.
-fn is_refused_silently(router: &Router, flow: &Flow<'_>) -> bool {
+fn is_rejected_silently(router: &Router, flow: &Flow<'_>) -> bool {
     let is_for_room = || {
         flow.stanza
             .to
@@ -158,21 +160,21 @@ fn enforce(verdict: Result<Option<Stanza>, StanzaError>, stanza: &mut Stanza) ->
         Err(_) if matches!(stanza.kind, Kind::Presence(Subscribed | Unsubscribe | Unsubscribed)) => {
             stanza.children.clear();
         }
-        Err(refusal) => *stanza = without_error_content(stanza).ok_or(refusal)?,
+        Err(rejection) => *stanza = without_error_content(stanza).ok_or(rejection)?,
     }
     Ok(())
 }
 
 /// Policy checks for rooms.
 impl Context {
-    /// See [`Policy::check_passed_on`].
+    /// See [`Policy::check_relayed`].
     ///
     /// # Errors
     /// Fails if a rule rejects the stanza.
-    pub fn check_passed_on(&self, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
+    pub fn check_relayed(&self, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
         let policy = self.router.policy();
         let view = StanzaView::new(stanza).relayed_to(to);
-        policy.map_or(Ok(()), |policy| policy.check_passed_on(&self.router, &view))
+        policy.map_or(Ok(()), |policy| policy.check_relayed(&self.router, &view))
     }
 
     /// See [`Policy::check_occupant`].

@@ -30,7 +30,7 @@ pub struct Ports {
 
 impl Ports {
     /// Returns the handler for a presence type. Errors have none, and go straight to their recipient.
-    pub fn handler_of(&self, kind: PresenceType) -> Option<&dyn PresenceHandler> {
+    pub fn presence_handler(&self, kind: PresenceType) -> Option<&dyn PresenceHandler> {
         match kind {
             PresenceType::Available | PresenceType::Unavailable | PresenceType::Probe => self.presence.as_deref(),
             PresenceType::Error => None,

@@ -53,14 +53,14 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     }
 
     for session in &sessions {
-        let is_meant = session.jid == *to || (to.is_bare() && session.priority().is_some());
-        let has_entered = session.jid == *to && router.device_hooks.directed_presence(router, session, &flow.stanza);
-        if is_meant && router.admission.admit(session, &flow.stanza).is_continue() {
+        let is_recipient = session.jid == *to || (to.is_bare() && session.priority().is_some());
+        let has_joined = session.jid == *to && router.device_hooks.directed_presence(router, session, &flow.stanza);
+        if is_recipient && router.admission.admit(session, &flow.stanza).is_continue() {
             router.device_hooks.presence_admitted(session, &flow.stanza);
             router.forwarder.send_to_session(session, flow.stanza.clone());
         }
-        if has_entered {
-            router.device_hooks.room_entered(router, session);
+        if has_joined {
+            router.device_hooks.room_joined(router, session);
         }
     }
     Ok(())
@@ -103,7 +103,7 @@ async fn handle_for_account(
     if !router.run_stages(Point::Subscription, flow).await? {
         return Ok(());
     }
-    match router.features().ports().handler_of(kind) {
+    match router.features().ports().presence_handler(kind) {
         Some(feature) => {
             let cx = router.context();
             feature

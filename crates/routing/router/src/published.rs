@@ -13,7 +13,7 @@ use protocol::{Jid, Stanza};
 use crate::{Content, Context, Flow, StanzaView, catch_panic};
 
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-const SHARE_BYTES: usize = BYTES_MAX / 4;
+const ORIGIN_BYTES_MAX: usize = BYTES_MAX / 4;
 
 pub(crate) const AWAITING_HOOKS: Limit = Limit {
     name: "hook_notifications",
@@ -21,9 +21,9 @@ pub(crate) const AWAITING_HOOKS: Limit = Limit {
     unit: Unit::Bytes,
     bounds: &[
         ("server", Bound::Fixed(BYTES_MAX)),
-        ("account or remote domain", Bound::Fixed(SHARE_BYTES)),
+        ("account or remote domain", Bound::Fixed(ORIGIN_BYTES_MAX)),
     ],
-    excess: "The notification is dropped. The item stays published.",
+    when_exceeded: "The notification is dropped. The item stays published.",
 };
 
 /// Notifications waiting for hooks, by the publisher's bare JID.
@@ -87,14 +87,14 @@ impl Context {
         while let Some(queued) = self.router.hook_queues.pop(&publisher) {
             let work = async {
                 let view = StanzaView::new(&queued.message).written_by(&publisher);
-                let rewritten = policy.ask_hooks(&self.router, &view, &[], None).await?;
+                let rewritten = policy.call_hooks(&self.router, &view, &[], None).await?;
                 let message = rewritten.unwrap_or_else(|| queued.message.clone());
                 self.route_published(&publisher, message, queued.initiator.clone())
                     .await;
                 Ok(())
             };
             if let Err(error) = catch_panic(work).await {
-                self.router.tracer.trace_refusal(&queued.message, &error);
+                self.router.tracer.trace_rejection(&queued.message, &error);
             }
         }
     }
@@ -123,7 +123,7 @@ impl Default for HookQueues {
     fn default() -> Self {
         Self {
             queues: Mutex::default(),
-            bytes: Budget::new(&AWAITING_HOOKS, BYTES_MAX, SHARE_BYTES),
+            bytes: Budget::new(&AWAITING_HOOKS, BYTES_MAX, ORIGIN_BYTES_MAX),
         }
     }
 }

@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_recipients_are_remembered_and_the_first_ones_forgotten() {
+    fn oldest_recipients_are_evicted() {
         let mut recipients = RecentRecipients::default();
         for number in 0..10 * SET_MAX {
             recipients.add(&jid(number));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn fewer_long_addresses_are_remembered() {
+    fn long_jids_reduce_capacity() {
         let mut recipients = RecentRecipients::default();
         for number in 0..2 * SET_MAX {
             recipients.add(&format!("{number:01000}@localhost").parse().unwrap());

@@ -9,7 +9,7 @@ use crate::{Account, Accounts, Flow, async_trait, unavailable};
 
 /// Creates accounts on demand for recipients that exist only in an authentication backend.
 #[async_trait]
-pub trait NewRecipients: Send + Sync {
+pub trait RecipientProvisioner: Send + Sync {
     /// Creates the account for this bare JID if a backend knows the user. Returns whether the account now exists, or
     /// `None` if that could not be determined.
     ///
@@ -20,15 +20,15 @@ pub trait NewRecipients: Send + Sync {
 impl Accounts {
     /// Sets the authentication backends to consult for recipients that have no account. Only the first call has any
     /// effect.
-    pub fn use_sources(&self, sources: Arc<dyn NewRecipients>) {
-        let _ = self.sources.set(sources);
+    pub fn set_backends(&self, backends: Arc<dyn RecipientProvisioner>) {
+        let _ = self.backends.set(backends);
     }
 
     /// Looks up the recipient's account, falling back to the authentication backends for stanzas that initiate contact.
     pub(crate) async fn find_recipient(&self, flow: &Flow<'_>, to: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
         let failed = |error| unavailable("looking up an account", &error);
         let found = self.find(to).await.map_err(failed)?;
-        let (None, Some(sources), Some(from)) = (&found, self.sources.get(), &flow.stanza.from) else {
+        let (None, Some(backends), Some(from)) = (&found, self.backends.get(), &flow.stanza.from) else {
             return Ok(found);
         };
         let is_request = matches!(
@@ -43,11 +43,11 @@ impl Accounts {
 
         let is_user = flow.sender.is_some_and(|sender| !sender.account.is_anonymous);
         let payer = if is_user { from.bare_str() } else { from.domain() };
-        match sources.create(&to.to_bare(), payer).await {
+        match backends.create(&to.to_bare(), payer).await {
             Some(true) => self.find(to).await.map_err(failed),
             None if is_user => {
                 let text = "the server cannot look up this recipient right now; try again later";
-                Err(StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait))
+                Err(StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait))
             }
             // For other senders, an error would reveal which accounts exist.
             None | Some(false) => Ok(None),

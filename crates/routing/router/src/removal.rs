@@ -23,8 +23,8 @@ impl Router {
         }
         let reason = StreamError::with_text(StreamCondition::NotAuthorized, "the account was removed");
         self.access.send_close(&account.jid, &reason, true);
-        self.access.close_here(&account.jid, &reason, None);
-        self.accounts().forget(&account.jid);
+        self.access.close_local(&account.jid, &reason, None);
+        self.accounts().invalidate_local(&account.jid);
     }
 
     /// Prepares a host for deletion by notifying its accounts' contacts on other hosts. The host must already be

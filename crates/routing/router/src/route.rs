@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::{Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
 use crate::{
-    Flow, Point, Router, Session, Waiting, inbox, panics::catch_panic, peers::frame::HOPS_MAX,
+    Flow, InboxEntry, Point, Router, Session, inbox, panics::catch_panic, peers::frame::HOPS_MAX,
     pending_acks::StanzaNumber, unavailable,
 };
 
@@ -30,7 +30,7 @@ impl Router {
         }
         let outcome = match flow.stanza.kind {
             Kind::Message(MessageType::Error) if flow.stanza.to.is_none() => Ok(()),
-            Kind::Presence(kind) => self.send_presence_of_client(flow, kind).await,
+            Kind::Presence(kind) => self.send_client_presence(flow, kind).await,
             _ => self.dispatch(flow).await,
         };
         self.run_stages(Point::Routed, flow).await?;
@@ -38,15 +38,15 @@ impl Router {
     }
 
     /// Passes a local client's presence to the feature that handles its type, or routes it directly if there is none.
-    async fn send_presence_of_client(
+    async fn send_client_presence(
         self: &Arc<Self>,
         flow: &mut Flow<'_>,
         kind: PresenceType,
     ) -> Result<(), StanzaError> {
         // Probes from clients are routed directly to their recipient.
         let handler = match kind {
-        PresenceType::Probe => None,
-        _ => self.features().ports().handler_of(kind),
+            PresenceType::Probe => None,
+            _ => self.features().ports().presence_handler(kind),
         };
         match (handler, flow.sender) {
             (Some(feature), Some(sender)) => {
@@ -55,7 +55,7 @@ impl Router {
                 let outcome = feature.presence_sent(&cx, sender, flow.stanza.clone()).await;
                 match outcome {
                     Ok(()) => self.device_hooks.session_changed(self, sender),
-                    Err(_) => self.device_hooks.presence_refused(sender, &flow.stanza),
+                    Err(_) => self.device_hooks.presence_rejected(sender, &flow.stanza),
                 }
                 outcome
             }
@@ -98,7 +98,7 @@ impl Router {
 
     /// Like [`Self::route`], but for a stanza that has already been forwarded `hops` times without reaching its
     /// recipient.
-    pub(crate) async fn route_after(self: &Arc<Self>, stanza: Stanza, hops: u8) {
+    pub(crate) async fn route_with_hops(self: &Arc<Self>, stanza: Stanza, hops: u8) {
         let mut flow = Flow::new(stanza, None);
         (flow.hops, flow.is_rerouted) = (hops, true);
         self.route_flow(flow).await;
@@ -112,9 +112,9 @@ impl Router {
     /// Bounces the stanza if routing failed, then sends any follow-up stanzas that filters and features queued.
     pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
-            self.tracer.trace_refusal(&flow.stanza, &error);
+            self.tracer.trace_rejection(&flow.stanza, &error);
             self.bounce(&flow.stanza, flow.sender, flow.number, &error).await;
-            flow.release_acknowledgement();
+            flow.release_ack();
         }
         for effect in std::mem::take(&mut flow.effects) {
             Box::pin(self.route_for(effect, flow.initiator().cloned())).await;
@@ -129,27 +129,29 @@ impl Router {
         number: Option<StanzaNumber>,
         error: &StanzaError,
     ) {
-        base::metrics::STANZAS_REFUSED
+        base::metrics::STANZAS_REJECTED
             .with(error.condition.as_str())
             .increment();
-        let Some(mut answer) = stanza.bounce(error) else { return };
+        let Some(mut response) = stanza.bounce(error) else {
+            return;
+        };
         match sender {
             Some(session) => {
-                answer.from = Some(answer.from.unwrap_or_else(|| session.account.jid.clone()));
-                if matches!(answer.kind, Kind::Message(_)) {
-                    self.carbons.copy_error(self, session, &answer);
+                response.from = Some(response.from.unwrap_or_else(|| session.account.jid.clone()));
+                if matches!(response.kind, Kind::Message(_)) {
+                    self.carbons.copy_error(self, session, &response);
                 }
-                let delivery = session.pending_acks.bounce(number, answer);
+                let delivery = session.pending_acks.bounce(number, response);
                 self.forwarder.deliver_to_session(session, delivery);
             }
             // The recursion terminates because errors are never bounced.
-            None => Box::pin(self.route_bounce(answer)).await,
+            None => Box::pin(self.route_bounce(response)).await,
         }
     }
 
     /// Routes an error that this server generated on behalf of a recipient, even a blocked one.
-    pub(crate) async fn route_bounce(self: &Arc<Self>, answer: Stanza) {
-        let mut flow = Flow::new(answer, None);
+    pub(crate) async fn route_bounce(self: &Arc<Self>, response: Stanza) {
+        let mut flow = Flow::new(response, None);
         flow.is_bounce = true;
         self.route_flow(flow).await;
     }
@@ -158,7 +160,7 @@ impl Router {
     pub(crate) async fn reroute_waiting(
         self: &Arc<Self>,
         session: &Session,
-        waiting: impl IntoIterator<Item = Waiting>,
+        waiting: impl IntoIterator<Item = InboxEntry>,
         hops: u8,
     ) {
         let (rows, others) = inbox::split_rows(waiting);
@@ -173,6 +175,6 @@ impl Router {
     /// Reroutes a stanza whose target session is gone.
     pub(crate) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
         base::metrics::CLUSTER_STANZAS_REROUTED.increment();
-        self.route_after(stanza, hops.min(HOPS_MAX)).await;
+        self.route_with_hops(stanza, hops.min(HOPS_MAX)).await;
     }
 }

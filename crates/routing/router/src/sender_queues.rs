@@ -33,25 +33,25 @@ const STANZA_BYTES_MIN: usize = 1 << 10;
 /// Processing time after which a stanza counts as slow. No hook has a shorter timeout.
 const SLOW: Duration = Duration::from_millis(100);
 /// Number of stanzas in a sender's backlog that are exempt from load shedding.
-const LINE_KEPT: usize = 1;
+const BACKLOG_MIN: usize = 1;
 
-pub(crate) const BEHIND_HOOKS: Limit = Limit {
+pub(crate) const HOOK_BACKLOG: Limit = Limit {
     name: "hook_lines",
     subject: "Stanzas from a remote server or component that are delayed by slow hooks; each counts as at least 1 KiB",
     unit: Unit::Bytes,
     bounds: &[("stream", Bound::Fixed(BYTES_MAX / 2))],
-    excess: "The newest stanzas are rejected.",
+    when_exceeded: "The newest stanzas are rejected.",
 };
 
 /// The stanza queues for one stream. A given sender always maps to the same queue.
 pub struct SenderQueues {
     router: Arc<Router>,
-    queues: Vec<UnboundedSender<Waiting>>,
+    queues: Vec<UnboundedSender<QueuedWork>>,
     free_bytes: Arc<Semaphore>,
     hasher: RandomState,
 }
 
-struct Waiting {
+struct QueuedWork {
     /// Hash of the sender's bare JID.
     sender: u64,
     work: Work,
@@ -64,8 +64,8 @@ enum Work {
 }
 
 /// The work that one sender has queued while its current item runs in a separate task.
-struct Line {
-    waiting: VecDeque<Waiting>,
+struct SenderBacklog {
+    waiting: VecDeque<QueuedWork>,
     /// When routing of the current stanza started. `None` for `Work::Other`, which can be slow even without a hook.
     routing_since: Option<Instant>,
     /// Whether the previous stanza was slow.
@@ -79,7 +79,7 @@ impl SenderQueues {
         let free_bytes = Arc::new(Semaphore::new(BYTES_MAX));
         let start = |_| {
             let (queue, waiting) = unbounded_channel();
-            spawn(Box::pin(handle(router.clone(), waiting, free_bytes.clone())));
+            spawn(Box::pin(run_queue(router.clone(), waiting, free_bytes.clone())));
             queue
         };
         Self {
@@ -95,7 +95,7 @@ impl SenderQueues {
     /// # Errors
     /// Fails if the queue's task has died.
     pub async fn push(&self, stanza: Stanza) -> Result<(), StreamError> {
-        if is_for_this_server(&stanza) {
+        if is_response_to_server(&stanza) {
             // Bypass the sender's queue, which may be blocked waiting for this very response.
             self.router.route(stanza).await;
             return Ok(());
@@ -119,31 +119,31 @@ impl SenderQueues {
         let permit = self.free_bytes.clone().acquire_many_owned(permits).await;
         let _permit = permit.map_err(|_| failed())?;
         let queue = &self.queues[usize::try_from(sender % QUEUES as u64).unwrap_or_default()];
-        queue.send(Waiting { sender, work, _permit }).map_err(|_| failed())
+        queue.send(QueuedWork { sender, work, _permit }).map_err(|_| failed())
     }
 }
 
 /// Returns whether the stanza is a response to a request sent by the server itself or on behalf of an account.
-fn is_for_this_server(stanza: &Stanza) -> bool {
-    let is_answer = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error));
-    is_answer && stanza.to.as_ref().is_some_and(Jid::is_bare)
+fn is_response_to_server(stanza: &Stanza) -> bool {
+    let is_response = matches!(stanza.kind, Kind::Iq(IqType::Result | IqType::Error));
+    is_response && stanza.to.as_ref().is_some_and(Jid::is_bare)
 }
 
 /// Processes one queue. Work that may block for long runs in a separate task, and its sender's later stanzas wait in a
 /// backlog until it finishes.
-async fn handle(router: Arc<Router>, mut waiting: UnboundedReceiver<Waiting>, free_bytes: Arc<Semaphore>) {
-    let (mut backlogs, mut tasks) = (HashMap::<u64, Line>::new(), JoinSet::new());
+async fn run_queue(router: Arc<Router>, mut waiting: UnboundedReceiver<QueuedWork>, free_bytes: Arc<Semaphore>) {
+    let (mut backlogs, mut tasks) = (HashMap::<u64, SenderBacklog>::new(), JoinSet::new());
     let mut last_check = Instant::now();
     loop {
         tokio::select! {
-            Some(Ok(sender)) = tasks.join_next() => match backlogs.get_mut(&sender).and_then(Line::pop) {
+            Some(Ok(sender)) = tasks.join_next() => match backlogs.get_mut(&sender).and_then(SenderBacklog::pop) {
                 Some(next) => _ = tasks.spawn(next.run(router.clone())),
                 None => _ = backlogs.remove(&sender),
             },
             Some(next) = waiting.recv() => match backlogs.get_mut(&next.sender) {
                 Some(backlog) => backlog.waiting.push_back(next),
                 None if next.may_wait(&router) => {
-                    backlogs.insert(next.sender, Line::behind(&next));
+                    backlogs.insert(next.sender, SenderBacklog::new(&next));
                     tasks.spawn(next.run(router.clone()));
                 }
                 None => _ = next.run(router.clone()).await,
@@ -151,7 +151,7 @@ async fn handle(router: Arc<Router>, mut waiting: UnboundedReceiver<Waiting>, fr
             // The async block avoids creating the timer unless there are backlogs.
             () = async { sleep_until(last_check + SLOW).await }, if !backlogs.is_empty() => {
                 for backlog in backlogs.values_mut().filter(|backlog| backlog.is_slow()) {
-                    Box::pin(backlog.shorten(&router, &free_bytes)).await;
+                    Box::pin(backlog.shed_load(&router, &free_bytes)).await;
                 }
                 last_check = Instant::now();
             }
@@ -160,7 +160,7 @@ async fn handle(router: Arc<Router>, mut waiting: UnboundedReceiver<Waiting>, fr
     }
 }
 
-impl Waiting {
+impl QueuedWork {
     fn may_wait(&self, router: &Router) -> bool {
         match &self.work {
             Work::Route(stanza) => router.may_wait_for_hooks(stanza),
@@ -187,8 +187,8 @@ impl Waiting {
     }
 }
 
-impl Line {
-    fn behind(first: &Waiting) -> Self {
+impl SenderBacklog {
+    fn new(first: &QueuedWork) -> Self {
         Self {
             waiting: VecDeque::new(),
             routing_since: matches!(first.work, Work::Route(_)).then(Instant::now),
@@ -196,7 +196,7 @@ impl Line {
         }
     }
 
-    fn pop(&mut self) -> Option<Waiting> {
+    fn pop(&mut self) -> Option<QueuedWork> {
         let next = self.waiting.pop_front()?;
         self.was_slow = self.routing_since.is_some_and(|since| since.elapsed() >= SLOW);
         self.routing_since = matches!(next.work, Work::Route(_)).then(Instant::now);
@@ -209,17 +209,17 @@ impl Line {
 
     /// Bounces the newest stanzas while the stream's queues are over half full. Otherwise a single sender stuck on a
     /// hung hook would stall the whole stream.
-    async fn shorten(&mut self, router: &Arc<Router>, free_bytes: &Semaphore) {
+    async fn shed_load(&mut self, router: &Arc<Router>, free_bytes: &Semaphore) {
         let text = "too many stanzas from this sender are awaiting a policy decision; try again later";
         let error = StanzaError::with_text(Condition::ResourceConstraint, text);
-        while self.waiting.len() > LINE_KEPT
+        while self.waiting.len() > BACKLOG_MIN
             && free_bytes.available_permits() < BYTES_MAX / 2
-            && let Some(Waiting {
+            && let Some(QueuedWork {
                 work: Work::Route(stanza),
                 ..
             }) = self.waiting.pop_back_if(|last| matches!(last.work, Work::Route(_)))
         {
-            BEHIND_HOOKS.count_refusal();
+            HOOK_BACKLOG.count_rejection();
             router.return_to_sender(&stanza, &error).await;
         }
     }

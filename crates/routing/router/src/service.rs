@@ -12,10 +12,10 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError, xep::disco::Item};
 
-use crate::{Context, Flow, Hosts, Point, Router, expects_answer, iq, multicast::expand_multicast, presence};
+use crate::{Context, Flow, Hosts, Point, Router, expects_response, iq, multicast::expand_multicast, presence};
 
 /// A permit to send one large response. The next response waits until it is dropped.
-pub type AnswerPermit = Box<dyn Send + Sync>;
+pub type ResponsePermit = Box<dyn Send + Sync>;
 
 /// Handles the stanzas addressed to one or more domains.
 ///
@@ -33,7 +33,7 @@ pub trait Service: Send + Sync + 'static {
 
     /// Waits until the outgoing queue between the two domains has drained enough to fit a large response. Returns
     /// `None` if nothing is queued.
-    async fn reserve_answer(&self, _from: &Jid, _to: &Jid) -> Option<AnswerPermit> {
+    async fn reserve_response(&self, _from: &Jid, _to: &Jid) -> Option<ResponsePermit> {
         None
     }
 
@@ -70,7 +70,7 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// Returns whether this domain is the host's main MUC service.
-    fn has_rooms_of(&self, _domain: &str, _host: &str) -> bool {
+    fn is_main_room_service(&self, _domain: &str, _host: &str) -> bool {
         false
     }
 
@@ -96,10 +96,10 @@ pub trait Service: Send + Sync + 'static {
 }
 
 /// The built-in service for every host, which routes stanzas to local accounts.
-struct Accounts;
+struct HostService;
 
 #[async_trait]
-impl Service for Accounts {
+impl Service for HostService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         // A local client's multicast stanza was already expanded by an earlier stage.
         if flow.sender.is_none() && !expand_multicast(&cx.router, flow).resolve().await? {
@@ -117,7 +117,7 @@ impl Service for Accounts {
 pub struct Services {
     hosts: Arc<Hosts>,
     accounts: Arc<dyn Service>,
-    others: Arc<Others>,
+    registry: Arc<Registry>,
     /// The service that handles stanzas for remote domains.
     remote: OnceLock<Arc<dyn Service>>,
     /// The services that communicate with peers. The list is short and append-only.
@@ -127,15 +127,15 @@ pub struct Services {
 
 /// The services on non-host domains, which can be registered and unregistered at runtime.
 #[derive(Default)]
-struct Others {
+struct Registry {
     by_domain: ArcSwap<BTreeMap<String, Arc<dyn Service>>>,
-    changing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 /// A service's claim on a domain, released on drop.
 #[must_use = "the domain is released when this is dropped"]
 pub struct Registration {
-    others: Weak<Others>,
+    registry: Weak<Registry>,
     domain: String,
     service: Weak<dyn Service>,
 }
@@ -149,8 +149,8 @@ impl Services {
     pub(crate) fn new(hosts: Arc<Hosts>) -> Self {
         Self {
             hosts,
-            accounts: Arc::new(Accounts),
-            others: Arc::default(),
+            accounts: Arc::new(HostService),
+            registry: Arc::default(),
             remote: OnceLock::new(),
             connected: RwLock::default(),
             rpc: base::rpc::Handlers::default(),
@@ -167,7 +167,7 @@ impl Services {
             return Err(taken());
         }
         let registered = Arc::downgrade(&service);
-        self.others.change(|services| {
+        self.registry.change(|services| {
             if services.get(domain).is_some_and(|other| !other.is_fallback()) {
                 return Err(taken());
             }
@@ -175,7 +175,7 @@ impl Services {
             Ok(())
         })?;
         Ok(Registration {
-            others: Arc::downgrade(&self.others),
+            registry: Arc::downgrade(&self.registry),
             domain: domain.to_owned(),
             service: registered,
         })
@@ -213,7 +213,7 @@ impl Services {
     /// Returns the services on non-host domains, sorted by domain.
     #[must_use]
     pub fn list(&self) -> Vec<(String, Arc<dyn Service>)> {
-        let services = self.others.by_domain.load();
+        let services = self.registry.by_domain.load();
         services
             .iter()
             .map(|(domain, service)| (domain.clone(), service.clone()))
@@ -223,13 +223,13 @@ impl Services {
     /// Returns whether `domain` is a host or belongs to a local service.
     #[must_use]
     pub fn is_local(&self, domain: &str) -> bool {
-        self.hosts.contains(domain) || self.others.by_domain.load().contains_key(domain)
+        self.hosts.contains(domain) || self.registry.by_domain.load().contains_key(domain)
     }
 
     /// Returns whether `domain` belongs to a [relay](Service::is_relay).
     pub(crate) fn is_relay(&self, domain: &str) -> bool {
-        let others = self.others.by_domain.load();
-        others.get(domain).is_some_and(|service| service.is_relay())
+        let services = self.registry.by_domain.load();
+        services.get(domain).is_some_and(|service| service.is_relay())
     }
 
     /// Returns the service for `domain`, falling back to the one for remote domains.
@@ -237,14 +237,14 @@ impl Services {
         if self.hosts.contains(domain) {
             return Some(self.accounts.clone());
         }
-        let others = self.others.by_domain.load();
-        others.get(domain).or_else(|| self.remote.get()).cloned()
+        let services = self.registry.by_domain.load();
+        services.get(domain).or_else(|| self.remote.get()).cloned()
     }
 }
 
-impl Others {
+impl Registry {
     fn change<T>(&self, change: impl FnOnce(&mut BTreeMap<String, Arc<dyn Service>>) -> T) -> T {
-        let _guard = self.changing.lock();
+        let _guard = self.write_lock.lock();
         let mut services = BTreeMap::clone(&self.by_domain.load());
         let result = change(&mut services);
         self.by_domain.store(Arc::new(services));
@@ -254,7 +254,7 @@ impl Others {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        if let Some(registry) = self.others.upgrade() {
+        if let Some(registry) = self.registry.upgrade() {
             registry.change(|services| {
                 // A fallback may have lost its domain to another service.
                 let is_ours = |service| Weak::ptr_eq(&Arc::downgrade(service), &self.service);
@@ -285,7 +285,7 @@ impl Router {
         };
         match service {
             Some(service) => service.receive(&self.context(), flow).await,
-            None if !expects_answer(&flow.stanza) => Ok(()),
+            None if !expects_response(&flow.stanza) => Ok(()),
             None => Err(StanzaError::with_text(
                 Condition::RemoteServerNotFound,
                 "federation is disabled on this server",

@@ -30,7 +30,7 @@ use crate::{
     slow_stanzas::SlowStanzas,
 };
 use presence::UNAVAILABLE;
-pub use rooms::{EnteredRoom, Standing};
+pub use rooms::{JoinState, JoinedRoom};
 
 /// A live session: a bound resource whose stream is open or can be resumed.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub struct Session {
     pub stats: SessionStats,
     /// Records the session's stanzas while an administrator is inspecting it.
     pub capture: StanzaCapture,
-    start: Mutex<Option<start::Start>>,
+    start: Mutex<Option<start::Prefetched>>,
     credentials_version: AtomicI64,
     credentials_lock: tokio::sync::Mutex<()>,
     /// The login that last resumed the stream on this node.
@@ -70,7 +70,7 @@ pub struct Session {
     /// Entities to which the client has revealed its full JID.
     recipients: Mutex<RecentRecipients>,
     /// Recipients of the client's IQ requests.
-    asked: Mutex<RecentRecipients>,
+    queried: Mutex<RecentRecipients>,
     /// Messages from the client that were carbon-copied to the account's other clients.
     pub(crate) copied: Mutex<CopiedMessages>,
     /// Stored messages that the client reads from the archive.
@@ -88,14 +88,14 @@ pub struct Session {
     pause: AtomicU32,
     /// Used to publish the session's priority and state to peers.
     cluster_state: Arc<ClusterState>,
-    end: End,
+    end: EndSignal,
 }
 
 /// Details of a client's connection and login, as shown to administrators.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientInfo {
     /// The client's socket address at bind time, as reported by a trusted proxy or the socket itself. See
-    /// [`Session::address`] for the current one.
+    /// [`Session::jid`] for the current one.
     pub address: SocketAddr,
     /// Whether the stream is encrypted.
     pub is_encrypted: bool,
@@ -133,7 +133,7 @@ pub struct ClientTls {
 }
 
 #[derive(Debug, Default)]
-struct End {
+struct EndSignal {
     has_ended: AtomicBool,
     ended: Notify,
 }
@@ -159,7 +159,7 @@ impl Session {
         inbox: Inbox,
         cluster_state: Arc<ClusterState>,
     ) -> Arc<Self> {
-        let inbox = inbox.sharing(&account.inbox_bytes);
+        let inbox = inbox.with_shared_budget(&account.inbox_bytes);
         Arc::new(Self {
             generation,
             jid,
@@ -181,7 +181,7 @@ impl Session {
             presence: Mutex::default(),
             directed: Mutex::default(),
             recipients: Mutex::default(),
-            asked: Mutex::default(),
+            queried: Mutex::default(),
             copied: Mutex::default(),
             archive_reads: Mutex::default(),
             flags: Mutex::default(),
@@ -192,7 +192,7 @@ impl Session {
             cost: AtomicUsize::new(0),
             pause: AtomicU32::new(0),
             cluster_state,
-            end: End::default(),
+            end: EndSignal::default(),
         })
     }
 
@@ -314,7 +314,7 @@ impl Session {
                 .iter()
                 .map(|(to, excess)| (to.to_string(), *excess))
                 .collect(),
-            recipients: self.informed(),
+            recipients: self.revealed_to(),
             flags: self.flags.lock().iter().map(|flag| flag.clone().into_owned()).collect(),
         }
     }
@@ -373,7 +373,7 @@ impl Session {
             device.reconnected();
         }
         self.account.in_flight().reconnect(self.generation);
-        self.inbox.set_away(false);
+        self.inbox.set_disconnected(false);
     }
 
     /// Returns whether so many of the client's stanzas are still being processed that no more may be accepted.

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use protocol::{Condition, Kind, Stanza};
 
 use crate::{
-    Delivery, Router, Session, Waiting,
+    Delivery, InboxEntry, Router, Session,
     inbox::{self, Remaining},
     message_rules::should_store,
     peers::frame::MessageOutcome,
@@ -22,7 +22,7 @@ impl Router {
     /// its messages (see `in_flight`).
     pub fn on_disconnected(self: &Arc<Self>, session: &Session) {
         session.stats.set_connected(false);
-        session.inbox.set_away(true);
+        session.inbox.set_disconnected(true);
         self.device_hooks.disconnected(self, session);
         let account = &session.account;
         for (row, origins) in account.in_flight().disconnect(session.generation) {
@@ -48,7 +48,7 @@ impl Router {
         }
 
         let account = &session.account;
-        let undelivered = undelivered.into_iter().map(Waiting::Whole);
+        let undelivered = undelivered.into_iter().map(InboxEntry::Stanza);
         let mut waiting: VecDeque<_> = undelivered.chain(session.inbox.close_and_take()).collect();
         if !self.is_active() {
             // A fenced node only cleans up locally. Its peers have already announced the session's end and are
@@ -61,9 +61,9 @@ impl Router {
 
         // Make sure that other sessions receive the undelivered messages before newer ones.
         let is_replay_due = session.inbox.remaining() != Remaining::Nothing;
-        let held = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_messages_of_others(session));
-        for one in &mut waiting {
-            if let Waiting::Whole(delivery) = one {
+        let held = (is_replay_due || !waiting.is_empty()).then(|| self.replayer.hold_for_other_sessions(session));
+        for entry in &mut waiting {
+            if let InboxEntry::Stanza(delivery) = entry {
                 self.tracer
                     .trace_delivery(session, delivery, crate::Step::NotAcknowledged);
                 self.message_log.store_delivery(self, session, delivery).await;
@@ -75,10 +75,10 @@ impl Router {
         let cx = self.context_for(Some(session.account.jid.clone()));
         let continues_elsewhere = self.device_hooks.session_ending(self, session);
         if !continues_elsewhere {
-        self.message_events.publish_left_behind(session, &waiting);
-        for feature in self.features().iter() {
-        feature.session_ended(&cx, session).await;
-        }
+            self.message_events.publish_left_behind(session, &waiting);
+            for feature in self.features().iter() {
+                feature.session_ended(&cx, session).await;
+            }
         }
 
         let (rows, others) = inbox::split_rows(waiting);
@@ -119,11 +119,11 @@ impl Router {
         match stanza.kind {
             Kind::Message(_) if should_store(&stanza) => {
                 stanza.to = Some(ended.account.jid.clone());
-                self.route_after(stanza, 0).await;
+                self.route_with_hops(stanza, 0).await;
             }
             Kind::Iq(kind) if kind.is_request() && stanza.from.as_ref() != Some(&ended.account.jid) => {
-                if let Some(answer) = stanza.bounce(&Condition::ServiceUnavailable.into()) {
-                    self.route(answer).await;
+                if let Some(response) = stanza.bounce(&Condition::ServiceUnavailable.into()) {
+                    self.route(response).await;
                 }
             }
             _ => {}

@@ -71,8 +71,8 @@ impl Default for SessionStats {
 }
 
 /// Adds to a single-writer counter. A load and a store are cheaper than an atomic read-modify-write.
-fn add(count: &AtomicU64, more: u64) {
-    count.store(count.load(Relaxed).wrapping_add(more), Relaxed);
+fn add(count: &AtomicU64, amount: u64) {
+    count.store(count.load(Relaxed).wrapping_add(amount), Relaxed);
 }
 
 impl SessionStats {
@@ -172,7 +172,7 @@ impl SessionStats {
 
     /// Returns the time since data was last received from the client.
     #[must_use]
-    pub fn silent(&self) -> Duration {
+    pub fn idle_time(&self) -> Duration {
         let last_read = Duration::from_millis(self.last_read_millis.load(Relaxed));
         self.started_at.elapsed().saturating_sub(last_read)
     }

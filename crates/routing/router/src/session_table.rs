@@ -70,7 +70,7 @@ impl SessionTable {
         let is_remote_guest = || {
             self.cluster_state
                 .remote_sessions
-                .of(bare)
+                .sessions(bare)
                 .first()
                 .is_some_and(|entry| entry.account == 0)
         };
@@ -82,13 +82,22 @@ impl SessionTable {
     /// Returns whether `session` is its account's only session on any node.
     pub(crate) fn is_only_session(&self, session: &Session) -> bool {
         self.directory.sessions(session.account.jid.bare_str()).len() == 1
-            && self.cluster_state.remote_sessions.of(session.jid.bare_str()).is_empty()
+            && self
+                .cluster_state
+                .remote_sessions
+                .sessions(session.jid.bare_str())
+                .is_empty()
     }
 
     /// Returns whether an account has a session on any node.
     #[must_use]
     pub fn has_sessions(&self, account: &Jid) -> bool {
-        self.directory.has(account.bare_str()) || !self.cluster_state.remote_sessions.of(account.bare_str()).is_empty()
+        self.directory.has(account.bare_str())
+            || !self
+                .cluster_state
+                .remote_sessions
+                .sessions(account.bare_str())
+                .is_empty()
     }
 
     /// Returns a host's distinct online accounts, excluding guests.
@@ -119,7 +128,10 @@ impl SessionTable {
     /// Returns the account's sessions on peers.
     #[must_use]
     pub fn remote_sessions(&self, account: &Jid) -> Vec<Arc<SessionEntry>> {
-        self.cluster_state.remote_sessions.of(account.bare_str()).into_vec()
+        self.cluster_state
+            .remote_sessions
+            .sessions(account.bare_str())
+            .into_vec()
     }
 
     /// Returns all of a host's sessions on peers, excluding guests.
@@ -140,8 +152,8 @@ impl SessionTable {
             Some(count) => *count += sessions as u64,
             None => _ = counts.insert(host.to_owned(), sessions as u64),
         };
-        self.directory.each_account(&mut add);
-        self.cluster_state.remote_sessions.each_account(&mut add);
+        self.directory.for_each_account(&mut add);
+        self.cluster_state.remote_sessions.for_each_account(&mut add);
         counts
     }
 
@@ -161,8 +173,8 @@ impl SessionTable {
 
     /// Publishes any change to the session since `entry` was created, including its end.
     pub(crate) async fn sync_published(&self, session: &Arc<Session>, entry: &SessionEntry) {
-        let there = self.directory.find(&session.jid);
-        if there.is_none_or(|found| found.generation != session.generation) {
+        let current = self.directory.find(&session.jid);
+        if current.is_none_or(|found| found.generation != session.generation) {
             // The session ended before it was published, so its entry was not withdrawn.
             let peers = self.cluster_state.peers();
             peers.withdraw(session.jid.clone(), session.generation).await;
@@ -174,7 +186,7 @@ impl SessionTable {
     /// Like [`Self::remote_sessions`], but does not allocate for a single session.
     #[must_use]
     pub fn remote_entries(&self, account: &Jid) -> SmallVec<[Arc<SessionEntry>; 1]> {
-        self.cluster_state.remote_sessions.of(account.bare_str())
+        self.cluster_state.remote_sessions.sessions(account.bare_str())
     }
 
     /// Returns the remote session bound to a full JID.
@@ -186,7 +198,7 @@ impl SessionTable {
     /// Returns the account's sessions on peers, or nothing if the stanza has reached its hop limit.
     pub(crate) fn reachable_sessions(&self, flow: &Flow<'_>, bare: &str) -> Entries {
         if flow.hops < HOPS_MAX {
-            self.cluster_state.remote_sessions.of(bare)
+            self.cluster_state.remote_sessions.sessions(bare)
         } else {
             Entries::new()
         }

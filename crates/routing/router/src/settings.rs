@@ -38,8 +38,8 @@ pub struct Settings {
 impl Router {
     /// Applies the settings that can change without a restart.
     pub fn configure(&self, settings: Settings) {
-        self.trust_policy.set_trust(settings.trust);
-        self.tracer.set_trace(settings.trace);
+        self.trust_policy.set_settings(settings.trust);
+        self.tracer.set_settings(settings.trace);
         self.blocklist()
             .set_configured(settings.blocked_domains.iter().map(ToString::to_string).collect());
     }

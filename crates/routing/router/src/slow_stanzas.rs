@@ -68,7 +68,7 @@ struct Entry {
 }
 
 impl QueuedStanza {
-    fn of(stanza: &Stanza, account: &Jid) -> Self {
+    fn new(stanza: &Stanza, account: &Jid) -> Self {
         let mut hasher = DefaultHasher::new();
         let to = stanza.to.as_ref().unwrap_or(account);
         to.bare_str().hash(&mut hasher);
@@ -80,7 +80,7 @@ impl QueuedStanza {
         Self {
             recipient: hasher.finish(),
             is_presence: matches!(stanza.kind, Kind::Presence(_)),
-            bytes: memory_of(stanza),
+            bytes: memory_cost(stanza),
         }
     }
 
@@ -90,10 +90,10 @@ impl QueuedStanza {
 }
 
 /// Estimates the memory in bytes needed to handle a stanza, including the parsed tree of an IQ payload.
-fn memory_of(stanza: &Stanza) -> usize {
+fn memory_cost(stanza: &Stanza) -> usize {
     match (stanza.kind, stanza.children.first()) {
-    (Kind::Iq(_), Some(payload)) => stanza.size() + tree::overhead(payload.bytes()),
-    _ => stanza.size(),
+        (Kind::Iq(_), Some(payload)) => stanza.size() + tree::overhead(payload.bytes()),
+        _ => stanza.size(),
     }
 }
 
@@ -115,7 +115,7 @@ impl SlowStanzas {
     }
 
     /// Returns whether a new stanza must wait for one that is in the background.
-    fn precede(&self, queued: &QueuedStanza) -> bool {
+    fn blocks(&self, queued: &QueuedStanza) -> bool {
         self.state.lock().must_wait(queued, u64::MAX)
     }
 
@@ -128,7 +128,7 @@ impl SlowStanzas {
     }
 
     /// Drives `work` for at most [`GRACE`], and returns whether it finished.
-    async fn is_finished_in_grace(&self, work: &mut BoxFuture<()>) -> bool {
+    async fn run_for_grace_period(&self, work: &mut BoxFuture<()>) -> bool {
         let mut grace = pin!(sleep(GRACE));
         let poll = poll_fn(|cx| match work.as_mut().poll(cx) {
             Poll::Ready(()) => Poll::Ready(true),
@@ -145,15 +145,15 @@ impl SlowStanzas {
 
     /// Waits until all stanzas are finished.
     pub(crate) async fn all_finished(&self) {
-        self.until(|state| state.waiting.is_empty()).await;
+        self.wait_until(|state| state.waiting.is_empty()).await;
     }
 
-    async fn until(&self, is_reached: impl Fn(&State) -> bool) {
+    async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
         loop {
             let finished = self.finished.notified();
             tokio::pin!(finished);
             finished.as_mut().enable();
-            if is_reached(&self.state.lock()) {
+            if condition(&self.state.lock()) {
                 return;
             }
             finished.await;
@@ -173,7 +173,7 @@ impl Entry {
     /// Waits until all earlier stanzas that this one must follow have finished.
     async fn wait_for_turn(&self, queued: &QueuedStanza) {
         let is_next = |state: &State| !state.must_wait(queued, self.number);
-        self.session.slow_stanzas.until(is_next).await;
+        self.session.slow_stanzas.wait_until(is_next).await;
     }
 }
 
@@ -207,7 +207,7 @@ impl Router {
         stanza: Stanza,
         number: Option<u32>,
     ) -> impl Future<Output = ()> + Send + use<> {
-        let queued = QueuedStanza::of(&stanza, &sender.account.jid);
+        let queued = QueuedStanza::new(&stanza, &sender.account.jid);
         let number = number.map(|number| sender.pending_acks.number(number));
         // Box the future so that idle sessions, which are the vast majority, do not pay for its size.
         let mut work: BoxFuture<()> = Box::pin(self.clone().handle(sender.clone(), stanza, number));
@@ -222,15 +222,15 @@ impl Router {
         let (router, sender) = (self.clone(), sender.clone());
         async move {
             sender.slow_stanzas.is_grace_over.store(false, Ordering::Relaxed);
-            if sender.slow_stanzas.is_empty() && is_finished(&mut work).await {
+            if sender.slow_stanzas.is_empty() && poll_once(&mut work).await {
                 return;
             }
-            Box::pin(router.finish_slowly(sender, queued, number, work)).await;
+            Box::pin(router.finish_slow_stanza(sender, queued, number, work)).await;
         }
     }
 
     /// Finishes a stanza that could not complete immediately, moving it to a background task if necessary.
-    async fn finish_slowly(
+    async fn finish_slow_stanza(
         self: Arc<Self>,
         sender: Arc<Session>,
         queued: QueuedStanza,
@@ -238,13 +238,13 @@ impl Router {
         mut work: BoxFuture<()>,
     ) {
         let slow_stanzas = &sender.slow_stanzas;
-        let must_wait = slow_stanzas.precede(&queued);
+        let must_wait = slow_stanzas.blocks(&queued);
         let is_done = if must_wait {
             false
         } else if slow_stanzas.is_empty() {
-            slow_stanzas.is_finished_in_grace(&mut work).await
+            slow_stanzas.run_for_grace_period(&mut work).await
         } else {
-            is_finished(&mut work).await
+            poll_once(&mut work).await
         };
         if is_done {
             return;
@@ -261,8 +261,8 @@ impl Router {
                 entry.wait_for_turn(&queued).await;
             }
             // If the client resumed its stream during the wait, it will retransmit the stanza.
-            let is_repeated = ack_guard.as_ref().is_some_and(|guard| !guard.is_current());
-            if !(must_wait && is_repeated) {
+            let is_retransmitted = ack_guard.as_ref().is_some_and(|guard| !guard.is_current());
+            if !(must_wait && is_retransmitted) {
                 work.await;
             }
             if let Some(ack_guard) = ack_guard {
@@ -274,7 +274,7 @@ impl Router {
 }
 
 /// Polls `work` once and returns whether it finished.
-async fn is_finished(work: &mut BoxFuture<()>) -> bool {
+async fn poll_once(work: &mut BoxFuture<()>) -> bool {
     poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx).is_ready())).await
 }
 
@@ -286,11 +286,11 @@ mod tests {
 
     fn queued(xml: &str) -> QueuedStanza {
         let account = "romeo@localhost".parse().unwrap();
-        QueuedStanza::of(&Stanza::parse(xml.as_bytes()).unwrap(), &account)
+        QueuedStanza::new(&Stanza::parse(xml.as_bytes()).unwrap(), &account)
     }
 
     #[test]
-    fn stanzas_wait_for_earlier_ones_with_the_same_recipient() {
+    fn stanzas_to_same_recipient_stay_in_order() {
         const PING: &str = "<iq type='get' id='p'><ping xmlns='urn:xmpp:ping'/></iq>";
         const ROSTER: &str = "<iq type='get' id='r'><query xmlns='jabber:iq:roster'/></iq>";
         for (earlier, later, must_follow) in [

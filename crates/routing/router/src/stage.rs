@@ -57,7 +57,7 @@ pub enum Verdict<'a> {
     /// The stage has handled or dropped the stanza. Its sender gets no error.
     Stop,
     /// The stanza is rejected with this error.
-    Refuse(StanzaError),
+    Reject(StanzaError),
     /// The decision needs I/O. The future resolves to whether the stanza proceeds.
     Wait(BoxFuture<'a, Result<bool, StanzaError>>),
 }
@@ -101,7 +101,7 @@ impl<'a> Verdict<'a> {
         match self {
             Self::Continue => Ok(true),
             Self::Stop => Ok(false),
-            Self::Refuse(error) => Err(error),
+            Self::Reject(error) => Err(error),
             Self::Wait(decision) => decision.await,
         }
     }
@@ -112,7 +112,7 @@ impl From<Result<bool, StanzaError>> for Verdict<'_> {
         match proceeds {
             Ok(true) => Self::Continue,
             Ok(false) => Self::Stop,
-            Err(error) => Self::Refuse(error),
+            Err(error) => Self::Reject(error),
         }
     }
 }
@@ -121,7 +121,7 @@ impl From<Result<(), StanzaError>> for Verdict<'_> {
     fn from(outcome: Result<(), StanzaError>) -> Self {
         match outcome {
             Ok(()) => Self::Continue,
-            Err(error) => Self::Refuse(error),
+            Err(error) => Self::Reject(error),
         }
     }
 }
@@ -131,7 +131,7 @@ impl From<FilterResult> for Verdict<'_> {
         match result {
             FilterResult::Continue => Self::Continue,
             FilterResult::Drop => Self::Stop,
-            FilterResult::Refuse(error) => Self::Refuse(error),
+            FilterResult::Reject(error) => Self::Reject(error),
         }
     }
 }
@@ -157,7 +157,7 @@ impl Router {
             let decision = match stage.handler.run(self, flow) {
                 Verdict::Continue => continue,
                 Verdict::Stop => return Ok(false),
-                Verdict::Refuse(error) => return Err(error),
+                Verdict::Reject(error) => return Err(error),
                 Verdict::Wait(decision) => decision,
             };
             if !decision.await? {

@@ -77,9 +77,9 @@ impl StanzaCapture {
 
     /// Starts a capture for the given duration, discarding any previous one. `shows_text` controls whether message
     /// bodies may be displayed.
-    pub fn open(&self, time: Duration, shows_text: bool) {
+    pub fn open(&self, duration: Duration, shows_text: bool) {
         *self.recording.lock() = Some(Recording {
-            until: Instant::now() + time,
+            until: Instant::now() + duration,
             shows_text,
             count: 0,
             bytes: 0,
@@ -97,7 +97,7 @@ impl StanzaCapture {
     /// Stops and discards the capture if it has expired.
     pub fn close_if_expired(&self) {
         let mut recording = self.recording.lock();
-        if recording.as_ref().is_some_and(Recording::is_over) {
+        if recording.as_ref().is_some_and(Recording::is_expired) {
             self.is_open.store(false, Relaxed);
             recording.take();
         }
@@ -129,7 +129,7 @@ impl StanzaCapture {
 }
 
 impl Recording {
-    fn is_over(&self) -> bool {
+    fn is_expired(&self) -> bool {
         Instant::now() >= self.until
     }
 
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_recording_keeps_nothing() {
+    fn closed_capture_retains_nothing() {
         let capture = StanzaCapture::default();
         record(&capture, 1);
         assert!(!capture.is_open() && capture.read(0).is_none());
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_stops_by_itself() {
+    fn capture_expires_automatically() {
         let capture = StanzaCapture::default();
         capture.open(Duration::ZERO, false);
         record(&capture, 1);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recording_keeps_the_newest_stanzas_within_its_limit() {
+    fn full_capture_keeps_newest_stanzas() {
         let capture = StanzaCapture::default();
         capture.open(LONG, false);
         for id in 1..=CAPTURED_STANZAS_MAX + 10 {

@@ -23,23 +23,23 @@ pub(crate) struct SuspendedSession {
 impl SessionTable {
     /// Finds the account's longest-suspended session on any node, or `None` if all are connected.
     pub(crate) async fn longest_suspended(&self, account: &Jid) -> Option<Holder> {
-        let remote = self.suspended_elsewhere(account).await;
-        let local = self.suspended_here(account.bare_str());
+        let remote = self.longest_suspended_remote(account).await;
+        let local = self.longest_suspended_local(account.bare_str());
         let local = local.map(|(since, session)| (micros_since(since), Holder::Local(session)));
         let longest = remote.into_iter().chain(local).max_by_key(|(micros, _)| *micros);
         longest.map(|(_, holder)| holder)
     }
 
     /// Handles a peer's query for the account's longest-suspended session on this node.
-    pub(crate) fn name_suspended(&self, account: &str) -> Option<SuspendedSession> {
-        let (since, session) = self.suspended_here(account)?;
+    pub(crate) fn report_longest_suspended(&self, account: &str) -> Option<SuspendedSession> {
+        let (since, session) = self.longest_suspended_local(account)?;
         Some(SuspendedSession {
             generation: session.generation,
             micros: micros_since(since),
         })
     }
 
-    fn suspended_here(&self, account: &str) -> Option<(Instant, Arc<Session>)> {
+    fn longest_suspended_local(&self, account: &str) -> Option<(Instant, Arc<Session>)> {
         let sessions = self.directory.sessions(account).into_iter();
         let suspended = sessions.filter_map(|session| Some((session.stats.disconnected_at()?, session)));
         suspended.min_by_key(|(since, _)| *since)
@@ -47,8 +47,8 @@ impl SessionTable {
 
     /// Returns each peer's longest-suspended session for the account, with its suspension time in microseconds. Peers
     /// that do not respond in time are skipped.
-    async fn suspended_elsewhere(&self, account: &Jid) -> Vec<(u64, Holder)> {
-        let entries = self.cluster_state.remote_sessions.of(account.bare_str());
+    async fn longest_suspended_remote(&self, account: &Jid) -> Vec<(u64, Holder)> {
+        let entries = self.cluster_state.remote_sessions.sessions(account.bare_str());
         if entries.is_empty() {
             return Vec::new();
         }
@@ -56,15 +56,15 @@ impl SessionTable {
             account: account.bare_str().to_owned(),
         };
         let nodes = self.cluster_state.nodes_of(account);
-        let answers = self.cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
-        let named = answers.into_iter().filter_map(|(node, answer)| {
-            let SuspendedSession { generation, micros } = answer.ok()??;
+        let responses = self.cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
+        let candidates = responses.into_iter().filter_map(|(node, response)| {
+            let SuspendedSession { generation, micros } = response.ok()??;
             let entry = entries
                 .iter()
                 .find(|entry| (entry.node, entry.generation) == (node, generation))?;
             Some((micros, Holder::Remote(Box::new(SessionEntry::clone(entry)))))
         });
-        named.collect()
+        candidates.collect()
     }
 }
 

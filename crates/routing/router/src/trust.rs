@@ -74,23 +74,23 @@ impl TrustPolicy {
     pub fn trust(&self, account: &Account, sender: &Jid) -> Trust {
         let is_relay = self.is_relay(sender);
         let is_own = sender.bare_str() == account.jid.as_str();
-        if is_own || self.is_named(sender) || !is_relay && self.is_server(sender) {
+        if is_own || self.is_allowlisted(sender) || !is_relay && self.is_server(sender) {
             Trust::Trusted
         } else if account.knows(sender.bare_str()) {
             Trust::Contact
         } else if is_relay {
             Trust::LocalStranger
         } else {
-            self.kind_of_stranger(sender)
+            self.classify_stranger(sender)
         }
     }
 
     /// Returns a sender's trust level for the server and its services, which have no contacts.
     #[must_use]
-    pub fn trust_of_server(&self, sender: &Jid) -> Trust {
-        match self.is_server(sender) || self.is_named(sender) {
+    pub fn trust_for_server(&self, sender: &Jid) -> Trust {
+        match self.is_server(sender) || self.is_allowlisted(sender) {
             true => Trust::Trusted,
-            false => self.kind_of_stranger(sender),
+            false => self.classify_stranger(sender),
         }
     }
 
@@ -109,7 +109,7 @@ impl TrustPolicy {
             return Sender { jid, trust };
         };
         if *jid == account.jid
-            && let Some((Carbon::Received, message)) = carbons::copied(stanza)
+            && let Some((Carbon::Received, message)) = carbons::unwrap_carbon(stanza)
         {
             let Sender { jid, trust } = self.sender_of(account, &message);
             let jid = Cow::Owned(jid.into_owned());
@@ -117,7 +117,7 @@ impl TrustPolicy {
         }
         let trust = match self.trust(account, &jid) {
             trust if trust == Trust::Trusted || !self.is_relay(&jid) => trust,
-            _ if is_asked_for(stanza, &jid) || account.correspondents.contains(jid.as_str()) => Trust::Contact,
+            _ if is_solicited_kind(stanza, &jid) || account.correspondents.contains(jid.as_str()) => Trust::Contact,
             trust if jid.is_bare() => trust,
             _ => Trust::LocalStranger,
         };
@@ -129,8 +129,8 @@ impl TrustPolicy {
     #[must_use]
     pub fn author<'a>(&self, stanza: &'a Stanza) -> Option<Cow<'a, Jid>> {
         let from = stanza.from.as_ref()?;
-        let is_of_room = stanza.kind == Kind::Message(MessageType::Normal) && from.is_bare() && self.is_relay(from);
-        let inviter = is_of_room.then(|| inviters(stanza).into_iter().next()).flatten();
+        let is_from_room = stanza.kind == Kind::Message(MessageType::Normal) && from.is_bare() && self.is_relay(from);
+        let inviter = is_from_room.then(|| inviters(stanza).into_iter().next()).flatten();
         Some(inviter.map_or(Cow::Borrowed(from), Cow::Owned))
     }
 
@@ -149,34 +149,34 @@ impl TrustPolicy {
 
     /// Returns whether a JID belongs to a local [relay](crate::Service::is_relay).
     #[must_use]
-    pub fn is_relay(&self, address: &Jid) -> bool {
-        self.services.is_relay(address.domain())
+    pub fn is_relay(&self, jid: &Jid) -> bool {
+        self.services.is_relay(jid.domain())
     }
 
     /// Replaces the settings, effective from the next stanza.
-    pub fn set_trust(&self, settings: TrustSettings) {
+    pub fn set_settings(&self, settings: TrustSettings) {
         self.settings.store(Arc::new(settings));
     }
 
     /// Returns whether a JID is a host itself, or belongs to a local service or component.
-    fn is_server(&self, address: &Jid) -> bool {
-        match self.hosts.contains(address.domain()) {
-            true => address.local().is_none(),
-            false => self.services.is_local(address.domain()),
+    fn is_server(&self, jid: &Jid) -> bool {
+        match self.hosts.contains(jid.domain()) {
+            true => jid.local().is_none(),
+            false => self.services.is_local(jid.domain()),
         }
     }
 
-    fn is_named(&self, sender: &Jid) -> bool {
+    fn is_allowlisted(&self, sender: &Jid) -> bool {
         let settings = self.settings();
         let mut allowlist = settings.senders.iter().map(Jid::as_str);
         allowlist.any(|entry| entry == sender.bare_str() || entry == sender.domain())
     }
 
-    fn is_local_account(&self, address: &Jid) -> bool {
-        self.hosts.contains(address.domain()) && !self.session_table.is_guest(address.bare_str())
+    fn is_local_account(&self, jid: &Jid) -> bool {
+        self.hosts.contains(jid.domain()) && !self.session_table.is_guest(jid.bare_str())
     }
 
-    fn kind_of_stranger(&self, sender: &Jid) -> Trust {
+    fn classify_stranger(&self, sender: &Jid) -> Trust {
         match self.is_local_account(sender) {
             true => Trust::LocalStranger,
             false => Trust::RemoteStranger,
@@ -190,7 +190,7 @@ impl TrustPolicy {
 }
 
 /// Returns whether a relay only sends this kind of stanza to users who have joined a room or sent a request.
-fn is_asked_for(stanza: &Stanza, from: &Jid) -> bool {
+fn is_solicited_kind(stanza: &Stanza, from: &Jid) -> bool {
     match stanza.kind {
         Kind::Message(MessageType::Groupchat | MessageType::Error) | Kind::Presence(_) => true,
         Kind::Message(_) => from.is_bare() && is_archive_result(stanza),

@@ -44,45 +44,45 @@ impl Router {
 
     /// Bounces stanzas that will no longer be retried. A room receives one error per occupant who missed anything, even
     /// just presence. It then removes the occupant, whose client rejoins.
-    pub async fn return_all(self: &Arc<Self>, stanzas: Vec<Stanza>, error: &StanzaError) {
+    pub async fn bounce_all(self: &Arc<Self>, stanzas: Vec<Stanza>, error: &StanzaError) {
         let mut reported = HashSet::new();
         for stanza in stanzas {
             if self.retry_time(&stanza) != ROOM_RETRY_TIME {
                 self.return_to_sender(&stanza, error).await;
                 continue;
             }
-            self.tracer.trace_refusal(&stanza, error);
-            if let Some(answer) = stanza.bounce(error)
+            self.tracer.trace_rejection(&stanza, error);
+            if let Some(response) = stanza.bounce(error)
                 && reported.insert((stanza.from.as_ref().map(Jid::to_bare), stanza.to))
             {
                 base::metrics::STANZAS_RETURNED
                     .with(error.condition.as_str())
                     .increment();
-                self.route_bounce(answer).await;
+                self.route_bounce(response).await;
             }
         }
     }
 
     /// Bounces an undeliverable stanza if its sender [expects a response](expects_answer).
     pub async fn return_to_sender(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
-        self.tracer.trace_refusal(stanza, error);
+        self.tracer.trace_rejection(stanza, error);
         self.return_error(stanza, error).await;
     }
 
     /// Like [`Self::return_to_sender`], but for a stanza that is malformed or too large.
-    pub async fn refuse_malformed(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
+    pub async fn reject_malformed(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
         self.tracer.trace_malformed(stanza, error);
         self.return_error(stanza, error).await;
     }
 
     async fn return_error(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
-        if expects_answer(stanza)
-            && let Some(answer) = stanza.bounce(error)
+        if expects_response(stanza)
+            && let Some(response) = stanza.bounce(error)
         {
             base::metrics::STANZAS_RETURNED
                 .with(error.condition.as_str())
                 .increment();
-            self.route_bounce(answer).await;
+            self.route_bounce(response).await;
         }
     }
 }
@@ -90,17 +90,17 @@ impl Router {
 /// Drops a queued presence that announces an occupant's removal from a room, along with the room's earlier stanzas for
 /// that occupant. Does nothing if no such presence is queued. See
 /// [`Service::withdraw_removal`](crate::Service::withdraw_removal).
-pub fn drop_former_visit<T: Borrow<Stanza>>(waiting: &mut VecDeque<T>, room: &Jid, occupant: &Jid) {
-    let is_of_visit = |stanza: &Stanza| {
+pub fn drop_stale_removal<T: Borrow<Stanza>>(queue: &mut VecDeque<T>, room: &Jid, occupant: &Jid) {
+    let is_for_occupant = |stanza: &Stanza| {
         stanza.to.as_ref() == Some(occupant) && stanza.from.as_ref().map(Jid::bare_str) == Some(room.as_str())
     };
     let is_removal = |stanza: &Stanza| {
-        stanza.kind == Kind::Presence(PresenceType::Unavailable) && is_of_visit(stanza) && is_self_presence(stanza)
+        stanza.kind == Kind::Presence(PresenceType::Unavailable) && is_for_occupant(stanza) && is_self_presence(stanza)
     };
-    if let Some(last) = waiting.iter().rposition(|it| is_removal(it.borrow())) {
-        let mut later = waiting.split_off(last + 1);
-        waiting.retain(|it| !is_of_visit(it.borrow()));
-        waiting.append(&mut later);
+    if let Some(last) = queue.iter().rposition(|it| is_removal(it.borrow())) {
+        let mut later = queue.split_off(last + 1);
+        queue.retain(|it| !is_for_occupant(it.borrow()));
+        queue.append(&mut later);
     }
 }
 
@@ -145,7 +145,7 @@ pub fn is_over_quota(error: &StanzaError) -> bool {
 /// Headlines are fire-and-forget, and presence is broadcast widely and resent anyway. The exception is a room join, for
 /// which the client awaits a response (XEP-0045 §7.2).
 #[must_use]
-pub fn expects_answer(stanza: &Stanza) -> bool {
+pub fn expects_response(stanza: &Stanza) -> bool {
     match stanza.kind {
         Kind::Presence(PresenceType::Available) => stanza.has("x", ns::MUC),
         Kind::Presence(_) => false,
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_stanzas_with_a_sender_who_waits_return() {
+    fn only_stanzas_expecting_response_are_bounced() {
         for (xml, expected) in [
             ("<message/>", true),
             ("<message type='headline'/>", false),
@@ -177,7 +177,7 @@ mod tests {
             ),
         ] {
             let stanza = Stanza::parse(xml.as_bytes()).unwrap();
-            assert_eq!(expects_answer(&stanza), expected, "{xml}");
+            assert_eq!(expects_response(&stanza), expected, "{xml}");
         }
     }
 }

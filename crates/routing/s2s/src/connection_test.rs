@@ -6,17 +6,17 @@ use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, ns};
 use router::RequestError;
 use tokio::time::Instant;
 
-use crate::{Server, links::Pair};
+use crate::{Server, links::DomainPair};
 
 /// The reason a connectivity test failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NoAnswer {
+pub enum ConnectionTestError {
     /// The domain belongs to this server.
     Local,
     /// The outgoing connection failed for the given reason.
     Unreachable(String),
     /// The remote server received the ping but did not respond, most likely because it cannot connect back to us.
-    Silent,
+    NoResponse,
 }
 
 impl Server {
@@ -27,17 +27,19 @@ impl Server {
     /// # Errors
     ///
     /// Fails if the domain is local, is unreachable or does not respond.
-    pub async fn test_connection(&self, remote: &Jid) -> Result<Duration, NoAnswer> {
+    pub async fn test_connection(&self, remote: &Jid) -> Result<Duration, ConnectionTestError> {
         if self.router.services().is_local(remote.domain()) {
-            return Err(NoAnswer::Local);
+            return Err(ConnectionTestError::Local);
         }
         let host = self.router.hosts().list().into_iter().next();
         let Some(Ok(local)) = host.map(|host| host.parse::<Jid>()) else {
-            return Err(NoAnswer::Unreachable("this server has no virtual hosts".to_owned()));
+            return Err(ConnectionTestError::Unreachable(
+                "this server has no virtual hosts".to_owned(),
+            ));
         };
 
-        let pair = Pair::of(&local, remote);
-        self.forget_failure(&pair);
+        let pair = DomainPair::from_jids(&local, remote);
+        self.clear_failure(&pair);
         let ping = Stanza::iq(IqType::Get)
             .from(local)
             .to(remote.clone())
@@ -47,13 +49,13 @@ impl Server {
         let started_at = Instant::now();
         match self.router.request(ping, limit).await {
             Ok(_) => Ok(started_at.elapsed()),
-            Err(RequestError::Refused(error)) if !is_from_here(&error) => Ok(started_at.elapsed()),
+            Err(RequestError::Rejected(error)) if !is_local_error(&error) => Ok(started_at.elapsed()),
             Err(error) => Err(self.explain(&pair, &error)),
         }
     }
 
     /// Clears a cached failure so that the next attempt starts immediately. Open connections are unaffected.
-    fn forget_failure(&self, pair: &Pair) {
+    fn clear_failure(&self, pair: &DomainPair) {
         if let Some(link) = self.links.get(pair)
             && !link.report().is_running
         {
@@ -62,21 +64,21 @@ impl Server {
     }
 
     /// Explains a failed ping, preferring the link's failure because it has details that stanza errors omit.
-    fn explain(&self, pair: &Pair, error: &RequestError) -> NoAnswer {
+    fn explain(&self, pair: &DomainPair, error: &RequestError) -> ConnectionTestError {
         let failure = self.links.get(pair).and_then(|link| link.report().failure);
         match (failure, error) {
-            (Some(failure), _) => NoAnswer::Unreachable(failure),
-            (None, RequestError::Timeout) => NoAnswer::Silent,
-            (None, RequestError::Refused(StanzaError { text: Some(text), .. })) => {
-                NoAnswer::Unreachable(text.clone().into_owned())
+            (Some(failure), _) => ConnectionTestError::Unreachable(failure),
+            (None, RequestError::Timeout) => ConnectionTestError::NoResponse,
+            (None, RequestError::Rejected(StanzaError { text: Some(text), .. })) => {
+                ConnectionTestError::Unreachable(text.clone().into_owned())
             }
-            (None, error) => NoAnswer::Unreachable(error.to_string()),
+            (None, error) => ConnectionTestError::Unreachable(error.to_string()),
         }
     }
 }
 
 /// Returns whether `error` was generated locally. Any other error shows that the remote server responded.
-fn is_from_here(error: &StanzaError) -> bool {
+fn is_local_error(error: &StanzaError) -> bool {
     matches!(
         error.condition,
         Condition::NotAllowed

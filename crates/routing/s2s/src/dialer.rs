@@ -15,17 +15,17 @@ use crate::dns::Address;
 
 /// Delay between connection attempts. It applies even after "connection refused", so that timing does not reveal which
 /// ports are closed.
-const NEXT_DELAY: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Time after which the kernel drops a connection whose data remains unacknowledged.
 #[cfg(target_os = "linux")]
-const DEAD_AFTER: Duration = Duration::from_secs(60);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(120);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Yields connections to a list of candidate addresses, trying each one once.
 pub(crate) struct Dialer {
-    left: VecDeque<Address>,
+    remaining: VecDeque<Address>,
     attempts: FuturesUnordered<BoxFuture<'static, (Address, io::Result<Socket>)>>,
     /// Earliest time for the next attempt.
     next_at: Instant,
@@ -36,7 +36,7 @@ impl Dialer {
     /// Creates a dialer for `addresses`, which must be in order of preference.
     pub(crate) fn new(addresses: Vec<Address>) -> Self {
         Self {
-            left: addresses.into(),
+            remaining: addresses.into(),
             attempts: FuturesUnordered::new(),
             next_at: Instant::now(),
             error: None,
@@ -52,7 +52,7 @@ impl Dialer {
                     Ok(socket) => return Some((address, socket)),
                     Err(error) => self.error = Some(format!("{}: {error}", address.socket)),
                 },
-                () = sleep_until(self.next_at), if !self.left.is_empty() => self.begin(),
+                () = sleep_until(self.next_at), if !self.remaining.is_empty() => self.start_attempt(),
                 else => return None,
             }
         }
@@ -63,9 +63,11 @@ impl Dialer {
         self.error.as_deref().unwrap_or("no IP address responded")
     }
 
-    fn begin(&mut self) {
-        let Some(address) = self.left.pop_front() else { return };
-        self.next_at = Instant::now() + NEXT_DELAY;
+    fn start_attempt(&mut self) {
+        let Some(address) = self.remaining.pop_front() else {
+            return;
+        };
+        self.next_at = Instant::now() + ATTEMPT_DELAY;
         self.attempts
             .push(connect(address).map(move |socket| (address, socket)).boxed());
     }
@@ -86,7 +88,7 @@ pub(crate) fn detect_dead_peer(socket: &Socket) -> io::Result<()> {
     let Some(socket) = socket.as_tcp() else { return Ok(()) };
     let options = SockRef::from(socket);
     #[cfg(target_os = "linux")]
-    options.set_tcp_user_timeout(Some(DEAD_AFTER))?;
+    options.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER);
     options.set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE_INTERVAL))
 }
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_address_is_used_once_and_dead_ones_are_passed_over() {
+    async fn tries_each_address_once_and_skips_dead_ones() {
         let (closed, dead) = listener().await;
         let (_first_listener, first) = listener().await;
         let (_second_listener, second) = listener().await;
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn dialer_uses_the_installed_network() {
+    async fn dialer_uses_substituted_network() {
         let network = LocalNetwork::default();
         let remote = network.listen("192.0.2.1:5269".parse().unwrap()).unwrap();
         transport::substitute_network(Some(Arc::new(network)));

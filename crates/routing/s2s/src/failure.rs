@@ -41,7 +41,7 @@ impl Failure {
     }
 
     /// Converts a stream error received from the remote server.
-    pub(crate) fn refused(error: &StreamError) -> Self {
+    pub(crate) fn from_stream_error(error: &StreamError) -> Self {
         let text = error.text.as_deref().map(|text| format!(": {text}"));
         let reason = format!(
             "the remote server closed the stream with {}{}",

@@ -19,11 +19,11 @@ mod failure;
 mod incoming;
 mod links;
 mod outgoing;
+mod quotas;
 mod report;
 mod secret;
 mod service;
 mod settings;
-mod shares;
 mod sources;
 mod verification;
 
@@ -38,13 +38,13 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{Accepted, Certificates, Io, Listener, TlsClient, TlsServer, TrustAnchors};
 
-pub use connection_test::NoAnswer;
+pub use connection_test::ConnectionTestError;
 pub use report::{ConnectionState, Direction, RemoteConnection, RemoteConnections, StreamCounts};
 pub use secret::SecretSource;
-pub use settings::{DomainName, LiveSettings, NoDomain, NoRoute, Route, Settings};
+pub use settings::{DomainName, InvalidDomain, InvalidRoute, LiveSettings, Route, Settings};
 
 use dns::Resolver;
-use incoming::{IncomingLimits, Peers, StreamBudget};
+use incoming::{IncomingLimits, RemotePeers, StreamBudget};
 use links::Links;
 use service::RemoteService;
 use verification::CheckLimits;
@@ -53,18 +53,18 @@ use verification::CheckLimits;
 pub const LIMITS: &[&base::limits::Limit] = &[
     &incoming::budget::BYTES,
     &incoming::budget::STREAMS,
-    &incoming::budget::NETWORK_UNPROVED,
-    &incoming::budget::ADDRESS_UNPROVED,
+    &incoming::budget::NETWORK_UNAUTHENTICATED,
+    &incoming::budget::ADDRESS_UNAUTHENTICATED,
     &verification::CLAIMS,
     &verification::CHECKS,
     &verification::ADDRESS_CHECKS,
     &verification::STREAM_CHECKS,
     &verification::DOMAIN_CHECKS,
-    &shares::LINKS,
-    &shares::ACCOUNT_LINKS,
-    &shares::DOMAIN_LINKS,
-    &shares::ACCOUNT_BYTES,
-    &shares::DOMAIN_BYTES,
+    &quotas::LINKS,
+    &quotas::ACCOUNT_LINKS,
+    &quotas::DOMAIN_LINKS,
+    &quotas::ACCOUNT_BYTES,
+    &quotas::DOMAIN_BYTES,
     &links::QUEUE,
 ];
 
@@ -73,14 +73,14 @@ pub const XEPS: &[Xep] = &[Xep(178, "1.2"), Xep(185, "1.0"), Xep(220, "1.1.1"), 
 
 /// The method by which a server authenticated its domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Proof {
+pub enum AuthMethod {
     /// SASL EXTERNAL with a TLS certificate (XEP-0178).
     Certificate,
     /// A dialback key verified by the domain's authoritative server (XEP-0220).
     Dialback,
 }
 
-impl Proof {
+impl AuthMethod {
     /// Returns the label used in logs and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -117,7 +117,7 @@ pub struct Server {
     resolver: Resolver,
     secret: SecretSource,
     links: Links,
-    peers: Peers,
+    peers: RemotePeers,
     incoming: IncomingLimits,
     checks: CheckLimits,
     tasks: TaskTracker,
@@ -142,10 +142,10 @@ impl Server {
             tls,
             certificates,
             settings,
-            resolver: Resolver::of_system(),
+            resolver: Resolver::from_system(),
             secret,
             links: Links::default(),
-            peers: Peers::default(),
+            peers: RemotePeers::default(),
             incoming: IncomingLimits::default(),
             checks: CheckLimits::default(),
             tasks: TaskTracker::new(),
@@ -197,7 +197,7 @@ impl Server {
 
     /// Returns whether both the settings and the blocklist permit federation with `domain`.
     fn allows(&self, domain: &str) -> bool {
-        self.settings.load().allows(domain) && !self.router.blocklist().refuses_domain(domain)
+        self.settings.load().allows(domain) && !self.router.blocklist().rejects_domain(domain)
     }
 
     fn now(&self) -> Timestamp {

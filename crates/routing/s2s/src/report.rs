@@ -6,10 +6,10 @@ use std::{future::ready, net::SocketAddr, sync::Arc, time::Duration};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::{DomainName, Proof, Server};
+use crate::{AuthMethod, DomainName, Server};
 
 /// Timeout for requests to peers.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of connections that a node lists.
 const LISTED_MAX: usize = 1000;
 
@@ -31,7 +31,7 @@ pub struct RemoteConnection {
     /// Whether the stream uses TLS.
     pub is_encrypted: bool,
     /// The method by which the sending domain authenticated, if the stream is open.
-    pub proof: Option<Proof>,
+    pub proof: Option<AuthMethod>,
     /// When the stream was opened, or `None` if it is not open.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
     pub since: Option<Timestamp>,
@@ -78,7 +78,7 @@ pub struct StreamCounts {
     /// Number of open outgoing streams.
     pub outgoing: usize,
     /// Number of stanzas queued for remote servers.
-    pub waiting: usize,
+    pub queued: usize,
 }
 
 base::rpc::requests! {
@@ -97,9 +97,9 @@ struct CloseConnections(String);
 impl Server {
     /// Lists the connections on all nodes.
     pub async fn connections(self: &Arc<Self>) -> RemoteConnections {
-        let (answers, unreachable_nodes) = self.router.context().gather(&ListConnections, ANSWER_TIMEOUT).await;
-        let mut connections = self.own_connections();
-        connections.extend(answers.into_iter().flatten());
+        let (responses, unreachable_nodes) = self.router.context().gather(&ListConnections, RPC_TIMEOUT).await;
+        let mut connections = self.local_connections();
+        connections.extend(responses.into_iter().flatten());
         connections.sort_by(|one, other| {
             let key = |it: &RemoteConnection| (it.direction, it.node, it.since);
             (&one.remote, &one.local, key(one)).cmp(&(&other.remote, &other.local, key(other)))
@@ -117,27 +117,27 @@ impl Server {
         StreamCounts {
             incoming: self.peers.report().len(),
             outgoing: links.iter().filter(|link| link.report().stream.is_some()).count(),
-            waiting: links.iter().map(|link| link.queue.len()).sum(),
+            queued: links.iter().map(|link| link.queue.len()).sum(),
         }
     }
 
     /// Closes all connections with a domain and its subdomains across the cluster, and returns how many were closed.
     pub async fn close_connections(self: &Arc<Self>, domain: &DomainName) -> usize {
         let request = CloseConnections(domain.to_string());
-        let answers = self.router.context().call_others(&request, ANSWER_TIMEOUT).await;
-        self.close_own(domain) + answers.into_iter().flatten().sum::<usize>()
+        let responses = self.router.context().call_others(&request, RPC_TIMEOUT).await;
+        self.close_local(domain) + responses.into_iter().flatten().sum::<usize>()
     }
 
     pub(crate) fn register_rpc(self: &Arc<Self>) {
         let handlers = self.router.services().rpc();
-        handlers.register_weak(self, |server, _, ListConnections| ready(server.own_connections()));
+        handlers.register_weak(self, |server, _, ListConnections| ready(server.local_connections()));
         handlers.register_weak(self, |server, _, CloseConnections(domain)| {
             let domain = domain.parse::<DomainName>();
-            ready(domain.map_or(0, |domain| server.close_own(&domain)))
+            ready(domain.map_or(0, |domain| server.close_local(&domain)))
         });
     }
 
-    fn own_connections(&self) -> Vec<RemoteConnection> {
+    fn local_connections(&self) -> Vec<RemoteConnection> {
         let node = self.router.context().node();
         let outgoing = self.links.all().into_iter().map(|link| {
             let report = link.report();
@@ -153,7 +153,7 @@ impl Server {
                 },
                 address: report.stream.map(|stream| stream.address),
                 is_encrypted: report.stream.is_some_and(|stream| stream.is_encrypted),
-                proof: report.stream.map(|stream| stream.proof),
+                proof: report.stream.map(|stream| stream.auth_method),
                 since: report.stream.map(|stream| stream.since),
                 waiting: link.queue.len(),
                 failure: report.failure,
@@ -163,7 +163,7 @@ impl Server {
         let outgoing = outgoing.filter(|it| it.state != ConnectionState::Closed || it.failure.is_some());
         let incoming = self.peers.report().into_iter().flat_map(|peer| {
             let (address, is_encrypted, since) = (peer.address, peer.is_encrypted, peer.since);
-            peer.proved.into_iter().map(move |domain| RemoteConnection {
+            peer.authenticated.into_iter().map(move |domain| RemoteConnection {
                 node,
                 remote: domain.remote,
                 local: domain.local,
@@ -171,7 +171,7 @@ impl Server {
                 state: ConnectionState::Open,
                 address: Some(address),
                 is_encrypted,
-                proof: Some(domain.proof),
+                proof: Some(domain.auth_method),
                 since: Some(since),
                 waiting: 0,
                 failure: None,
@@ -180,7 +180,7 @@ impl Server {
         outgoing.chain(incoming).take(LISTED_MAX).collect()
     }
 
-    fn close_own(&self, domain: &DomainName) -> usize {
+    fn close_local(&self, domain: &DomainName) -> usize {
         let links = self.links.all();
         let outgoing = links
             .iter()

@@ -26,6 +26,6 @@ impl Server {
     /// `domains.from` is the server requesting verification, and `domains.to` is our domain.
     pub(crate) async fn check_key(&self, key: &str, domains: &Domains, stream: &str) -> Option<bool> {
         let secret = (self.secret)().await?;
-        Some(dialback::is_key(key, &secret, &domains.from, &domains.to, stream))
+        Some(dialback::verify_key(key, &secret, &domains.from, &domains.to, stream))
     }
 }

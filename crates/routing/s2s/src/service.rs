@@ -4,15 +4,15 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
-use router::{AnswerPermit, Context, Flow, ROOM_RETRY_TIME, Service, async_trait, expects_answer};
+use router::{Context, Flow, ROOM_RETRY_TIME, ResponsePermit, Service, async_trait, expects_response};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Server,
     failure::Failure,
-    links::{Link, Pair, Refusal, Waiting},
+    links::{DomainPair, Link, QueuedStanza, Rejection},
     outgoing,
-    shares::Party,
+    quotas::Party,
 };
 
 /// Identifies this service in messages between nodes.
@@ -33,9 +33,9 @@ pub(crate) struct RemoteService(pub(crate) Weak<Server>);
 #[async_trait]
 impl Service for RemoteService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        let is_of_guest = cx.is_caused_by_guest(flow).await;
+        let is_from_guest = cx.is_caused_by_guest(flow).await;
         let sent = match self.0.upgrade() {
-            Some(server) if is_of_guest && !server.settings.load().allows_guests => {
+            Some(server) if is_from_guest && !server.settings.load().allows_guests => {
                 let text = "guests cannot send messages to other servers; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
@@ -43,21 +43,21 @@ impl Service for RemoteService {
             None => Err(disabled()),
         };
         match sent {
-            Err(error) if expects_answer(&flow.stanza) => Err(error),
+            Err(error) if expects_response(&flow.stanza) => Err(error),
             _ => Ok(()),
         }
     }
 
-    async fn reserve_answer(&self, from: &Jid, to: &Jid) -> Option<AnswerPermit> {
+    async fn reserve_response(&self, from: &Jid, to: &Jid) -> Option<ResponsePermit> {
         let server = self.0.upgrade()?;
-        let link = server.links.get(&Pair::of(from, to))?;
+        let link = server.links.get(&DomainPair::from_jids(from, to))?;
         let limits = server.settings.load().queue;
-        Some(Box::new(link.reserve_answer(limits).await))
+        Some(Box::new(link.reserve_response(limits).await))
     }
 
     async fn wait_until_sent(&self, from: &Jid, to: &Jid) -> bool {
         let server = self.0.upgrade();
-        match server.and_then(|server| server.links.get(&Pair::of(from, to))) {
+        match server.and_then(|server| server.links.get(&DomainPair::from_jids(from, to))) {
             Some(link) => link.wait_until_sent().await,
             None => false,
         }
@@ -110,7 +110,7 @@ impl Server {
             return Ok(());
         }
 
-        let pair = Pair::of(from, to);
+        let pair = DomainPair::from_jids(from, to);
         base::metrics::S2S_STANZAS_SENT.increment();
         self.router
             .tracer()
@@ -118,25 +118,25 @@ impl Server {
         let cause = initiator.unwrap_or(to);
         let retry_time = self.router.retry_time(stanza);
         let push = || {
-            let mut waiting = Waiting::new(stanza.clone(), retry_time);
-            waiting.has_initiator = initiator.is_some();
+            let mut queued = QueuedStanza::new(stanza.clone(), retry_time);
+            queued.has_initiator = initiator.is_some();
             self.links
-                .push(pair.clone(), waiting, Party::of(&self.router, cause), &settings)
+                .push(pair.clone(), queued, Party::for_jid(&self.router, cause), &settings)
         };
         let pushed = match push() {
-            Err(refusal) if initiator.is_none() && !retry_time.is_zero() => {
-                self.make_space(&pair, stanza, refusal, push)
+            Err(rejection) if initiator.is_none() && !retry_time.is_zero() => {
+                self.evict_and_retry(&pair, stanza, rejection, push)
             }
             pushed => pushed,
         };
-        let started = pushed.map_err(|refusal| {
+        let started = pushed.map_err(|rejection| {
             // Do not penalize a domain for presence and messages that pile up because its server is slow.
-            if let Some(limit) = refusal.limit
+            if let Some(limit) = rejection.limit
                 && (initiator.is_some() || matches!(stanza.kind, Kind::Iq(_)))
             {
-                self.router.note_excess(cause, limit);
+                self.router.record_limit_hit(cause, limit);
             }
-            refusal.error
+            rejection.error
         })?;
         if let Some(link) = started {
             self.tasks.spawn(outgoing::run(self.clone(), link));
@@ -145,18 +145,18 @@ impl Server {
     }
 
     /// Handles a rejected room stanza. During an outage, evicts less important stanzas and retries `push`.
-    fn make_space(
+    fn evict_and_retry(
         &self,
-        pair: &Pair,
+        pair: &DomainPair,
         stanza: &Stanza,
-        refusal: Refusal,
-        push: impl Fn() -> Result<Option<Arc<Link>>, Refusal>,
-    ) -> Result<Option<Arc<Link>>, Refusal> {
+        rejection: Rejection,
+        push: impl Fn() -> Result<Option<Arc<Link>>, Rejection>,
+    ) -> Result<Option<Arc<Link>>, Rejection> {
         // Evict user-initiated stanzas first, so that one user's private messages cannot get all of a domain's
         // occupants removed.
         let initiated = self.links.take_initiated(pair);
         if !initiated.is_empty() {
-            let (router, error) = (self.router.clone(), refusal.error.clone());
+            let (router, error) = (self.router.clone(), rejection.error.clone());
             self.tasks.spawn(async move {
                 for stanza in initiated {
                     router.return_to_sender(&stanza, &error).await;
@@ -168,16 +168,16 @@ impl Server {
         }
         // The occupants have fallen too far behind. Bouncing the backlog makes their rooms remove them, and frees space
         // for the removal notices.
-        let (mut returned, error) = self.links.take_overflow(pair).ok_or(refusal)?;
+        let (mut bounced, error) = self.links.take_overflow(pair).ok_or(rejection)?;
         let pushed = if self.router.retry_time(stanza) > ROOM_RETRY_TIME {
             push()
         } else {
-            returned.push(stanza.clone());
+            bounced.push(stanza.clone());
             Ok(None)
         };
         let router = self.router.clone();
         self.tasks
-            .spawn(async move { router.return_all(returned, &error).await });
+            .spawn(async move { router.bounce_all(bounced, &error).await });
         pushed
     }
 }

@@ -155,7 +155,7 @@ pub struct DomainName(String);
 /// Error parsing a `DomainName`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid domain")]
-pub struct NoDomain;
+pub struct InvalidDomain;
 
 impl DomainName {
     /// Returns whether `domain` is this domain or one of its subdomains.
@@ -167,10 +167,10 @@ impl DomainName {
 }
 
 impl FromStr for DomainName {
-    type Err = NoDomain;
+    type Err = InvalidDomain;
 
-    fn from_str(text: &str) -> Result<Self, NoDomain> {
-        let jid = Jid::from_parts(None, text, None).map_err(|_| NoDomain)?;
+    fn from_str(text: &str) -> Result<Self, InvalidDomain> {
+        let jid = Jid::from_parts(None, text, None).map_err(|_| InvalidDomain)?;
         Ok(Self(jid.domain().to_owned()))
     }
 }
@@ -195,7 +195,7 @@ pub struct Route {
 /// Error parsing a `Route`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid route; expected a value such as example.org=192.0.2.7:5269")]
-pub struct NoRoute;
+pub struct InvalidRoute;
 
 impl Route {
     /// Returns whether this route applies to `domain`.
@@ -205,11 +205,11 @@ impl Route {
 }
 
 impl FromStr for Route {
-    type Err = NoRoute;
+    type Err = InvalidRoute;
 
-    fn from_str(text: &str) -> Result<Self, NoRoute> {
-        let (domain, address) = text.split_once('=').ok_or(NoRoute)?;
-        let (host, port) = address.rsplit_once(':').ok_or(NoRoute)?;
+    fn from_str(text: &str) -> Result<Self, InvalidRoute> {
+        let (domain, address) = text.split_once('=').ok_or(InvalidRoute)?;
+        let (host, port) = address.rsplit_once(':').ok_or(InvalidRoute)?;
         let host = host
             .strip_prefix('[')
             .and_then(|host| host.strip_suffix(']'))
@@ -220,9 +220,9 @@ impl FromStr for Route {
                 .all(|byte| byte.is_ascii_alphanumeric() || b".:-_".contains(&byte));
         let port = port.parse().ok().filter(|port| *port > 0 && is_host);
         Ok(Self {
-            domain: domain.parse().map_err(|_| NoRoute)?,
+            domain: domain.parse().map_err(|_| InvalidRoute)?,
             host: host.to_owned(),
-            port: port.ok_or(NoRoute)?,
+            port: port.ok_or(InvalidRoute)?,
         })
     }
 }
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_for_a_domain_holds_for_its_subdomains() {
+    fn allowlist_covers_subdomains() {
         let cases: [(&[&str], &str, bool); 5] = [
             (&[], "example.org", true),
             (&["Example.org"], "example.org", true),
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn routes_are_read_as_they_are_written() {
+    fn routes_round_trip() {
         for text in [
             "example.org=192.0.2.7:5269",
             "a.example=chat.internal:1",
@@ -304,7 +304,7 @@ mod tests {
             "a=b:x",
             "a=b c:1",
         ] {
-            assert_eq!(text.parse::<Route>(), Err(NoRoute), "{text:?}");
+            assert_eq!(text.parse::<Route>(), Err(InvalidRoute), "{text:?}");
         }
     }
 }

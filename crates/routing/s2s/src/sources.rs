@@ -27,14 +27,14 @@ impl SourceBudget {
 
     /// Acquires a permit if one is available.
     pub(crate) fn try_take(&self, source: IpAddr) -> Option<SourcePermit> {
-        let of_address = self.addresses.try_take(client_network(source), 1).ok()?;
-        Some([of_address, self.networks.try_take(network_of(source), 1).ok()?])
+        let ip_permit = self.addresses.try_take(client_network(source), 1).ok()?;
+        Some([ip_permit, self.networks.try_take(network_of(source), 1).ok()?])
     }
 
     /// Waits for a permit.
     pub(crate) async fn take(&self, source: IpAddr) -> SourcePermit {
-        let of_address = self.addresses.take(client_network(source), 1).await;
-        [of_address, self.networks.take(network_of(source), 1).await]
+        let ip_permit = self.addresses.take(client_network(source), 1).await;
+        [ip_permit, self.networks.take(network_of(source), 1).await]
     }
 }
 
@@ -53,13 +53,13 @@ mod tests {
     use crate::verification::{ADDRESS_CHECKS, CHECKS};
 
     #[test]
-    fn an_address_leaves_room_for_its_neighbours_and_a_network_for_others() {
-        for [first, same, neighbour, third, other] in [
+    fn quotas_apply_per_ip_and_per_network() {
+        for [first, same, neighbor, third, other] in [
             ["192.0.2.1", "::ffff:192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.3.1"],
             ["3fff::1", "3fff::2", "3fff:0:0:1::", "3fff:0:0:2::", "3fff:0:1::"],
         ] {
             let budget = SourceBudget::new([&ADDRESS_CHECKS, &CHECKS], 1, 2, UNLIMITED);
-            let permits = [first, same, neighbour, third, other].map(|source| budget.try_take(source.parse().unwrap()));
+            let permits = [first, same, neighbor, third, other].map(|source| budget.try_take(source.parse().unwrap()));
             assert_eq!(
                 permits.each_ref().map(Option::is_some),
                 [true, false, true, false, true]

@@ -25,7 +25,7 @@ use crate::{
     dialer::Dialer,
     dns::Address,
     failure::Failure,
-    links::Pair,
+    links::DomainPair,
     outgoing::{Negotiation, next_frame},
     sources::SourceBudget,
 };
@@ -41,7 +41,7 @@ const DOMAIN_CHECKS_MAX: usize = 4 * NETWORK_CHECKS_MAX;
 /// Rate limit on dialback requests per IP address. Without it, closing streams would bypass the concurrency limits.
 const CLAIM_RATE: Rate = Rate::per_second(2, 300);
 
-const WAITS: &str = "The verification waits, and fails if it times out.";
+const CHECKS_EXCESS: &str = "The verification waits, and fails if it times out.";
 
 pub(crate) const CHECKS: Limit = Limit {
     name: "s2s_dialback_checks",
@@ -51,35 +51,35 @@ pub(crate) const CHECKS: Limit = Limit {
         ("server", Bound::Fixed(CHECKS_MAX)),
         ("network", Bound::Fixed(NETWORK_CHECKS_MAX)),
     ],
-    excess: WAITS,
+    when_exceeded: CHECKS_EXCESS,
 };
 pub(crate) const ADDRESS_CHECKS: Limit = Limit {
     name: "s2s_dialback_address_checks",
     subject: "Concurrent dialback verifications per IP address",
     unit: Unit::Count,
     bounds: &[("address", Bound::Fixed(ADDRESS_CHECKS_MAX))],
-    excess: WAITS,
+    when_exceeded: CHECKS_EXCESS,
 };
 pub(crate) const STREAM_CHECKS: Limit = Limit {
     name: "s2s_dialback_stream_checks",
     subject: "Concurrent dialback verifications per connection",
     unit: Unit::Count,
     bounds: &[("connection", Bound::Fixed(STREAM_CHECKS_MAX))],
-    excess: WAITS,
+    when_exceeded: CHECKS_EXCESS,
 };
 pub(crate) const DOMAIN_CHECKS: Limit = Limit {
     name: "s2s_dialback_domain_checks",
     subject: "Concurrent dialback verifications per domain, requested from IP addresses not in its DNS records",
     unit: Unit::Count,
     bounds: &[("remote domain", Bound::Fixed(DOMAIN_CHECKS_MAX))],
-    excess: "The dialback request is rejected.",
+    when_exceeded: "The dialback request is rejected.",
 };
 pub(crate) const CLAIMS: Limit = Limit {
     name: "s2s_dialback_claims",
     subject: "Dialback requests",
     unit: Unit::Count,
     bounds: &[("address", Bound::Rate(CLAIM_RATE))],
-    excess: "The dialback request is rejected.",
+    when_exceeded: "The dialback request is rejected.",
 };
 
 /// A remote server's claim to a domain, with the dialback key to verify.
@@ -117,28 +117,28 @@ pub(crate) fn stream_budget() -> Budget<()> {
 }
 
 /// Verifies a claim with the authoritative server. The budget is the claiming stream's [`stream_budget`].
-pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, of_stream: &Budget<()>) -> Outcome {
+pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, budget: &Budget<()>) -> Outcome {
     let (source, now) = (client_network(assertion.source), Instant::now().into_std());
     let settings = server.settings.load_full();
-    let is_counted = !settings.is_trusted(assertion.source);
-    if is_counted && server.checks.assertions.try_spend(&source, CLAIM_RATE, now, 1).is_err() {
+    let is_limited = !settings.is_trusted(assertion.source);
+    if is_limited && server.checks.assertions.try_spend(&source, CLAIM_RATE, now, 1).is_err() {
         return too_many();
     }
 
     let limit = Duration::from_secs(settings.timeout_secs);
     let mut failure = Failure::unreachable("timed out waiting for the authoritative server or for other verifications");
     let checking = async {
-        let _of_stream = of_stream.take((), 1).await;
-        let _of_source = match is_counted {
+        let _stream_permit = budget.take((), 1).await;
+        let _source_permit = match is_limited {
             true => Some(server.checks.sources.take(assertion.source).await),
             false => None,
         };
-        let found = server.resolver.find(&assertion.domains.from, &settings).await;
+        let found = server.resolver.resolve(&assertion.domains.from, &settings).await;
         let addresses = found.map_err(|error| failure = error).ok()?;
-        let Ok(_of_domain) = take_for_domain(server, assertion, &addresses) else {
+        let Ok(_domain_permit) = take_for_domain(server, assertion, &addresses) else {
             return Some(too_many());
         };
-        match ask(server, assertion, addresses).await {
+        match query_authoritative(server, assertion, addresses).await {
             Ok(outcome) => Some(outcome),
             Err(error) => {
                 failure = error;
@@ -170,7 +170,7 @@ fn take_for_domain(
     addresses: &[Address],
 ) -> Result<Option<Permit<String>>, base::limits::Full> {
     let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(assertion.source);
-    let is_trusted = |domain: Jid| server.router.trust_policy().trust_of_server(&domain) == Trust::Trusted;
+    let is_trusted = |domain: Jid| server.router.trust_policy().trust_for_server(&domain) == Trust::Trusted;
     if addresses.iter().any(is_source) || assertion.domains.from.parse().is_ok_and(is_trusted) {
         return Ok(None);
     }
@@ -183,8 +183,12 @@ fn too_many() -> Outcome {
     Outcome::Error(StanzaError::with_text(Condition::ResourceConstraint, text))
 }
 
-async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address>) -> Result<Outcome, Failure> {
-    let pair = Pair {
+async fn query_authoritative(
+    server: &Arc<Server>,
+    assertion: &Assertion,
+    addresses: Vec<Address>,
+) -> Result<Outcome, Failure> {
+    let pair = DomainPair {
         local: assertion.domains.to.clone(),
         remote: assertion.domains.from.clone(),
     };
@@ -195,15 +199,15 @@ async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address
     };
 
     let mut dialer = Dialer::new(addresses);
-    let mut last = None;
+    let mut last_failure = None;
     while let Some((address, socket)) = dialer.next().await {
         let mut stream = match Negotiation::new(server, &pair)
-            .begin(socket, address.is_direct_tls)
+            .initiate(socket, address.is_direct_tls)
             .await
         {
             Ok(stream) => stream,
             Err(failure) => {
-                last = Some(failure);
+                last_failure = Some(failure);
                 continue;
             }
         };
@@ -214,7 +218,7 @@ async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address
                     "unexpected response to the dialback verification request",
                 ));
             };
-            if let Some(Dialback::VerifyAnswer { domains, id, outcome }) = Dialback::parse(&element)
+            if let Some(Dialback::VerifyResponse { domains, id, outcome }) = Dialback::parse(&element)
                 && domains == assertion.domains
                 && id == assertion.stream
             {
@@ -223,5 +227,5 @@ async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address
             }
         }
     }
-    Err(last.unwrap_or_else(|| Failure::unreachable(format!("connection failed: {}", dialer.last_error()))))
+    Err(last_failure.unwrap_or_else(|| Failure::unreachable(format!("connection failed: {}", dialer.last_error()))))
 }

@@ -84,7 +84,7 @@ pub trait Connection: Send + 'static {
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
     /// Discards buffered whitespace that follows the last frame.
-    fn discard_white_space(&mut self);
+    fn discard_whitespace(&mut self);
 
     /// Returns whether any input is buffered beyond the last frame.
     fn has_unread(&self) -> bool;
@@ -173,12 +173,12 @@ impl dyn Connection + '_ {
     }
 
     /// Counts a rejected stanza and bounces it with `error`, unless the RFC forbids a reply.
-    pub fn refuse(&mut self, stanza: &Stanza, error: &StanzaError) {
-        base::metrics::STANZAS_REFUSED
+    pub fn reject(&mut self, stanza: &Stanza, error: &StanzaError) {
+        base::metrics::STANZAS_REJECTED
             .with(error.condition.as_str())
             .increment();
-        if let Some(answer) = stanza.bounce(error) {
-            self.write_stanza(&answer);
+        if let Some(response) = stanza.bounce(error) {
+            self.write_stanza(&response);
         }
     }
 }

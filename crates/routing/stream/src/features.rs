@@ -17,11 +17,11 @@ pub fn starttls(is_required: bool) -> Element {
 
 /// Builds the feature that advertises the maximum element size and idle time (XEP-0478).
 #[must_use]
-pub fn limits(max_bytes: usize, max_silence: Duration) -> Element {
+pub fn limits(max_bytes: usize, max_idle: Duration) -> Element {
     let limit = |name, value: String| Element::new(name, ns::STREAM_LIMITS).text(value);
     Element::new("limits", ns::STREAM_LIMITS)
         .child(limit("max-bytes", max_bytes.to_string()))
-        .child(limit("idle-seconds", max_silence.as_secs().to_string()))
+        .child(limit("idle-seconds", max_idle.as_secs().to_string()))
 }
 
 /// Wraps `features` in `<stream:features/>`.

@@ -34,7 +34,7 @@ use protocol::xep::Xep;
 
 pub use connection::{Connection, ConnectionError};
 pub use memory::{MemoryTransport, memory_pair};
-pub use message_connection::{MessageConnection, message_bytes};
+pub use message_connection::{MessageConnection, max_message_bytes};
 pub use message_transport::MessageTransport;
 pub use open_stream::{OpenStream, StreamEvent};
 pub use outbox::{HandledCountTooHigh, Outbox};

@@ -16,8 +16,8 @@ use crate::MessageTransport;
 
 /// One end of an in-memory transport. Dropping it closes both directions.
 pub struct MemoryTransport {
-    incoming: Arc<Direction>,
-    outgoing: Arc<Direction>,
+    incoming: Arc<Pipe>,
+    outgoing: Arc<Pipe>,
     output: VecDeque<Bytes>,
     message_limit: usize,
     waits_for_receiver: bool,
@@ -27,8 +27,8 @@ pub struct MemoryTransport {
 /// one message.
 #[must_use]
 pub fn memory_pair(capacity: usize) -> (MemoryTransport, MemoryTransport) {
-    let directions = [Direction::new(capacity), Direction::new(capacity)];
-    let [left, right] = directions.map(Arc::new);
+    let pipes = [Pipe::new(capacity), Pipe::new(capacity)];
+    let [left, right] = pipes.map(Arc::new);
     (
         MemoryTransport::new(Arc::clone(&left), Arc::clone(&right)),
         MemoryTransport::new(right, left),
@@ -36,7 +36,7 @@ pub fn memory_pair(capacity: usize) -> (MemoryTransport, MemoryTransport) {
 }
 
 /// A bounded, one-way message queue.
-struct Direction {
+struct Pipe {
     capacity: usize,
     state: Mutex<State>,
 }
@@ -52,7 +52,7 @@ struct State {
     writer: Option<Waker>,
 }
 
-impl Direction {
+impl Pipe {
     fn new(capacity: usize) -> Self {
         Self {
             capacity,
@@ -122,7 +122,7 @@ fn wake(waker: &mut Option<Waker>) {
 }
 
 impl MemoryTransport {
-    fn new(incoming: Arc<Direction>, outgoing: Arc<Direction>) -> Self {
+    fn new(incoming: Arc<Pipe>, outgoing: Arc<Pipe>) -> Self {
         Self {
             incoming,
             outgoing,

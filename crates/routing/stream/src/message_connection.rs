@@ -29,7 +29,7 @@ const SKIPPED_BYTES_MAX: usize = 512 * 1024;
 
 /// Returns the maximum message size that a transport must accept under `limits`.
 #[must_use]
-pub fn message_bytes(limits: &Limits) -> usize {
+pub fn max_message_bytes(limits: &Limits) -> usize {
     limits.stanza_bytes + limits.skipped_bytes.min(SKIPPED_BYTES_MAX)
 }
 
@@ -52,7 +52,7 @@ impl<T: MessageTransport> MessageConnection<T> {
     /// Wraps `transport` and sets its message size limit from `limits`.
     #[must_use]
     pub fn new(mut transport: T, limits: Limits) -> Self {
-        transport.set_message_limit(message_bytes(&limits));
+        transport.set_message_limit(max_message_bytes(&limits));
         Self {
             transport,
             limits,
@@ -121,7 +121,7 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
 
     fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
-        self.transport.set_message_limit(message_bytes(&limits));
+        self.transport.set_message_limit(max_message_bytes(&limits));
     }
 
     fn poll_next_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, ConnectionError>> {
@@ -180,7 +180,7 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
     }
 
     /// Does nothing, since there is no whitespace between messages.
-    fn discard_white_space(&mut self) {}
+    fn discard_whitespace(&mut self) {}
 
     fn has_unread(&self) -> bool {
         !self.frames.is_empty()

@@ -14,7 +14,10 @@ use crate::{Connection, ConnectionError, StanzaQueue, StreamTimers, Timeouts, Ti
 
 /// An event that the stream's owner must handle.
 #[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "most events are stanzas, and events are never stored")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "most events are stanzas, and events are never stored"
+)]
 pub enum StreamEvent {
     /// A frame was received.
     Frame(Frame),
@@ -66,7 +69,7 @@ impl OpenStream {
                 return Poll::Ready(frame.map_or_else(|error| StreamEvent::Failed(error.into()), StreamEvent::Frame));
             }
             while let Some(queue) = queue
-            && !self.connection.is_congested()
+                && !self.connection.is_congested()
                 && let Poll::Ready(stanza) = queue.poll_next(cx)
             {
                 self.connection.write_stanza(stanza.borrow());

@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_queue_shrinks_as_it_is_emptied() {
+    fn queue_shrinks_while_draining() {
         let mut queue: VecDeque<u32> = (0..1000).collect();
         while queue.pop_front().is_some() {
             shrink_if_sparse(&mut queue);

@@ -188,9 +188,9 @@ impl Connection for SocketConnection {
         Poll::Pending
     }
 
-    fn discard_white_space(&mut self) {
-        let is_white_space = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
-        let count = self.unread.iter().take_while(is_white_space).count();
+    fn discard_whitespace(&mut self) {
+        let is_whitespace = |byte: &&u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
+        let count = self.unread.iter().take_while(is_whitespace).count();
         self.unread.advance(count);
     }
 

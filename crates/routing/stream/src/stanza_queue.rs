@@ -62,8 +62,8 @@ impl<T: Borrow<Stanza>> StanzaQueue<T> {
     pub fn push(&self, stanza: T, limits: QueueLimits) -> Result<(), QueueFull> {
         let size = stanza.borrow().size();
         let mut state = self.state.lock();
-        let is_over = state.stanzas.len() >= limits.stanzas || state.bytes + size > limits.bytes;
-        if is_over && !state.stanzas.is_empty() {
+        let exceeds_limits = state.stanzas.len() >= limits.stanzas || state.bytes + size > limits.bytes;
+        if exceeds_limits && !state.stanzas.is_empty() {
             return Err(QueueFull);
         }
         state.bytes += size;

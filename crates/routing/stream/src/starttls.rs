@@ -15,7 +15,7 @@ use crate::{Connection, ConnectionError, SocketConnection};
 /// never be mistaken for encrypted data (RFC 6120 §5.4.3.3).
 pub async fn proceed(connection: &mut dyn Connection) -> Result<(), ConnectionError> {
     // COMPAT(go-sendxmpp, 0.5): the client sends a newline, even though RFC 6120 §5.3.3 forbids whitespace here.
-    connection.discard_white_space();
+    connection.discard_whitespace();
     if connection.has_unread() {
         let text = "unexpected data between <starttls/> and the TLS handshake";
         return Err(ConnectionError::policy_violation(text));

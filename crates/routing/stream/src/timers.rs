@@ -171,7 +171,7 @@ impl StreamTimers {
             self.unacked_since = None;
         }
         loop {
-            let (at, event) = self.next(connection);
+            let (at, event) = self.next_deadline(connection);
             // Resetting a timer costs more than a spurious wakeup, so reset it eagerly only if the deadline moved
             // earlier.
             if at < self.timer.deadline() {
@@ -189,9 +189,9 @@ impl StreamTimers {
         }
     }
 
-    fn next(&self, connection: &dyn Connection) -> (Instant, TimerEvent) {
+    fn next_deadline(&self, connection: &dyn Connection) -> (Instant, TimerEvent) {
         let timeouts = &self.timeouts;
-        let silence = match self.pinged_at {
+        let liveness = match self.pinged_at {
             Some(pinged) => (pinged + timeouts.ping, TimerEvent::PingTimeout),
             None => (connection.last_read() + timeouts.idle, TimerEvent::Idle),
         };
@@ -205,7 +205,7 @@ impl StreamTimers {
         ]
         .into_iter()
         .flatten()
-        .fold(silence, |first, other| if other.0 < first.0 { other } else { first })
+        .fold(liveness, |first, other| if other.0 < first.0 { other } else { first })
     }
 
     fn record_event(&mut self, event: TimerEvent) {

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn node_starts_and_stops_on_a_substituted_platform() {
+    async fn node_starts_and_stops_on_substituted_platform() {
         let platform = Platform {
             clock: Arc::new(Fixed),
             random: Arc::new(Fixed),
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_see_the_installed_clock() {
+    async fn clients_see_installed_clock() {
         let server = testkit::server::Server::start().await;
         let mut romeo = server.user("romeo").await;
         let platform = Platform {
@@ -206,8 +206,8 @@ mod tests {
         };
         let guard = platform.install_on_this_thread();
 
-        let answer = romeo.ask("get", Some(HOST), "<time xmlns='urn:xmpp:time'/>").await;
-        let utc = answer.find("time", ns::TIME).unwrap().find("utc", ns::TIME).unwrap();
+        let response = romeo.send_iq("get", Some(HOST), "<time xmlns='urn:xmpp:time'/>").await;
+        let utc = response.find("time", ns::TIME).unwrap().find("utc", ns::TIME).unwrap();
         assert_eq!(datetime::parse(&utc.own_text()), Some(NOW));
 
         drop(guard);
@@ -216,12 +216,12 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     #[should_panic(expected = "needs a current-thread runtime")]
-    async fn platform_cannot_be_installed_where_tasks_change_threads() {
+    async fn install_panics_on_multi_thread_runtime() {
         let _guard = Platform::system().install_on_this_thread();
     }
 
     #[tokio::test]
-    async fn stream_ids_come_from_the_installed_randomness() {
+    async fn stream_ids_use_installed_randomness() {
         let server = testkit::server::Server::start().await;
         let platform = Platform {
             random: Arc::new(Fixed),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_connect_through_the_installed_network() {
+    async fn clients_connect_through_installed_network() {
         let network: Arc<dyn VirtualNetwork> = Arc::new(LocalNetwork::default());
         let platform = Platform {
             network: Some(Arc::clone(&network)),

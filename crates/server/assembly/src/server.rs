@@ -113,7 +113,7 @@ impl Server {
         router.refresh_sharing().await.context("failed to load groups")?;
         if let Some(properties) = &parts.properties {
             let router = Arc::clone(&router);
-            properties.apply(move |values| router.configure(values.read()));
+            properties.subscribe(move |values| router.configure(values.read()));
         }
         let blocklist = &Antispam::of(&router).blocklist;
         blocklist
@@ -131,7 +131,7 @@ impl Server {
         if let Some(properties) = &parts.properties
             && let Some(components) = components.clone()
         {
-            properties.apply(move |_| components.register());
+            properties.subscribe(move |_| components.register());
         }
         // Features register their services last, so rooms and components take precedence if a domain conflicts.
         router.announce_settings().await;
@@ -198,7 +198,7 @@ fn serve_rooms(rooms: &Rooms, router: &Arc<Router>, properties: Option<&Current>
         Some(properties) => {
             let rooms = rooms.clone();
             let router = Arc::clone(router);
-            properties.apply(move |_| rooms.serve(&router));
+            properties.subscribe(move |_| rooms.serve(&router));
         }
         None => rooms.serve(router),
     }

@@ -70,9 +70,9 @@ impl ServerLive for LocalServer {
 
     fn names(&self) -> Vec<String> {
         let certificates = self.certificates.pairs();
-        let certified = certificates.iter().flat_map(|pair| pair.info().subject_names.clone());
-        let machine = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
-        certified.chain(machine).chain([self.node.clone()]).collect()
+        let subject_names = certificates.iter().flat_map(|pair| pair.info().subject_names.clone());
+        let hostname = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+        subject_names.chain(hostname).chain([self.node.clone()]).collect()
     }
 
     fn info(&self) -> Server {
@@ -97,55 +97,51 @@ impl ServerLive for LocalServer {
 }
 
 fn listeners(addresses: &Addresses) -> Vec<Listener> {
-    let each = |purpose: StaticText, protocol: StaticText, places: &[SocketAddr]| {
-        let info = move |place: &SocketAddr| Listener {
+    let describe = |purpose: StaticText, protocol: StaticText, sockets: &[SocketAddr]| {
+        let info = move |socket: &SocketAddr| Listener {
             purpose: purpose.into(),
             protocol: protocol.into(),
-            address: place.to_string(),
-            is_for_clients: addresses.c2s.contains(place) || addresses.c2s_tls.contains(place),
+            address: socket.to_string(),
+            is_for_clients: addresses.c2s.contains(socket) || addresses.c2s_tls.contains(socket),
         };
-        places.iter().map(info).collect::<Vec<_>>()
+        sockets.iter().map(info).collect::<Vec<_>>()
     };
     [
-        each(StaticText("clients"), StaticText("XMPP with STARTTLS"), &addresses.c2s),
-        each(
+        describe(StaticText("clients"), StaticText("XMPP with STARTTLS"), &addresses.c2s),
+        describe(
             StaticText("clients"),
             StaticText("XMPP with direct TLS"),
             &addresses.c2s_tls,
         ),
-        each(
+        describe(
             StaticText("federation"),
             StaticText("XMPP with STARTTLS"),
             &addresses.s2s,
         ),
-        each(
+        describe(
             StaticText("federation"),
             StaticText("XMPP with direct TLS"),
             &addresses.s2s_tls,
         ),
-        each(
+        describe(
             StaticText("components"),
             StaticText("XMPP without TLS"),
             &addresses.components,
         ),
-        each(
+        describe(
             StaticText("file transfer proxy"),
             StaticText("SOCKS5"),
             &addresses.proxy65,
         ),
-        each(StaticText("web clients"), StaticText("HTTP"), &addresses.http),
-        each(StaticText("web clients"), StaticText("HTTPS"), &addresses.http_tls),
-        each(
+        describe(StaticText("web clients"), StaticText("HTTP"), &addresses.http),
+        describe(StaticText("web clients"), StaticText("HTTPS"), &addresses.http_tls),
+        describe(
             StaticText("console and monitoring"),
             StaticText("HTTP, local only"),
             &addresses.admin,
         ),
-        each(StaticText("console"), StaticText("HTTPS"), &addresses.admin_tls),
-        each(
-            StaticText("ACME challenges"),
-            StaticText("HTTP"),
-            &addresses.acme,
-        ),
+        describe(StaticText("console"), StaticText("HTTPS"), &addresses.admin_tls),
+        describe(StaticText("ACME challenges"), StaticText("HTTP"), &addresses.acme),
     ]
     .concat()
 }

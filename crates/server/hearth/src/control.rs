@@ -96,11 +96,11 @@ fn actor(stream: &UnixStream) -> Option<Actor> {
         tracing::warn!(%uid, "rejected a control connection from another user");
         return None;
     }
-    Some(local(uid))
+    Some(local_actor(uid))
 }
 
 /// Returns the audit log actor for a system user.
-pub(crate) fn local(uid: Uid) -> Actor {
+pub(crate) fn local_actor(uid: Uid) -> Actor {
     let name = User::from_uid(uid).ok().flatten().map(|user| user.name);
     Actor::Local {
         user: name.unwrap_or_else(|| uid.to_string()),

@@ -15,9 +15,10 @@ pub mod config;
 mod console;
 mod control;
 mod deployment;
-mod failed_servers;
+mod failed_nodes;
 mod host_services;
 mod install;
+mod latency;
 mod lifecycle;
 mod limit_list;
 mod links;
@@ -35,7 +36,6 @@ mod signals;
 mod startup_message;
 mod statistics;
 mod systemd;
-mod waits;
 mod wiring;
 
 use std::{process::ExitCode, sync::Arc, time::Duration};
@@ -45,7 +45,7 @@ use assembly::Platform;
 use base::{logging::Logs, metrics::Exporter};
 use cli::Failure;
 use commands::{Command, Invocation, RunOptions};
-use config::{Configuration, DataDir, Sources};
+use config::{ConfigSources, Configuration, DataDir};
 use server::Server;
 use signals::Signals;
 
@@ -57,7 +57,7 @@ const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
 pub fn execute() -> ExitCode {
     process::disable_huge_pages();
     process::install_tls_provider();
-    process::write_for_owner_only();
+    process::restrict_umask();
     let result = match Invocation::read() {
         (invocation, Command::Run(options)) => run(&invocation, &options),
         (invocation, command) => commands::run(command, &invocation),
@@ -76,7 +76,7 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let logs = Arc::new(Logs::start(&log.format, &log.level).context("failed to initialize logging")?);
     let metrics = Exporter::install().context("failed to initialize metrics")?;
     limit_list::all().for_each(base::limits::Limit::register);
-    process::count_panics();
+    process::install_panic_hook();
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("failed to start the async runtime")?;
@@ -106,12 +106,12 @@ enum ServerExit {
 
 async fn serve(
     configuration: Configuration,
-    sources: Sources,
+    sources: ConfigSources,
     options: &RunOptions,
     logs: Arc<Logs>,
     metrics: Exporter,
 ) -> anyhow::Result<ServerExit> {
-    let mut signals = Signals::catch()?;
+    let mut signals = Signals::install()?;
     let database = deployment::database(&configuration.config);
     tokio::select! {
         () = diagnostics::wait_for_database(&database) => {}

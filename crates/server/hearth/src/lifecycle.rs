@@ -44,7 +44,7 @@ impl Server {
             configuration,
             setup_token,
             domains: &self.reload.domains.load(),
-            chat_page: &self.chat_page,
+            web_client: &self.chat_page,
             has_chat_client,
             addresses,
             has_accounts,

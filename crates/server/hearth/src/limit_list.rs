@@ -53,14 +53,14 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
 ";
 
     #[test]
-    fn snapshot_of_the_limits() {
+    fn limits_page_matches_snapshot() {
         let mut page = format!("{}\n\n{INTRODUCTION}\n", snapshot::HEADER);
         page += "| Limit | Default | When exceeded |\n|---|---|---|\n";
         for limit in all() {
             let bounds = limit.bounds.iter();
             let sizes = bounds.map(|(holder, bound)| format!("{holder}: {}", size(*bound, limit.unit)));
             let sizes = sizes.collect::<Vec<_>>().join("<br>");
-            let (name, subject, excess) = (limit.name, limit.subject, limit.excess);
+            let (name, subject, excess) = (limit.name, limit.subject, limit.when_exceeded);
             writeln!(page, "| {subject}<br>`{name}` | {sizes} | {excess} |").unwrap();
         }
         snapshot::check("web/manual/src/reference/limits.md", &page);
@@ -94,8 +94,10 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
         match bound {
             Bound::Fixed(size) => amount(size, unit),
             Bound::Rate(rate) => rate_text(rate, unit),
-            Bound::Property(name) => format!("{} ({})", default_part(name, 1, unit), link(name)),
-            Bound::PartOf(name, parts) => format!("{} (1/{parts} of {})", default_part(name, parts, unit), link(name)),
+            Bound::Property(name) => format!("{} ({})", default_fraction(name, 1, unit), link(name)),
+            Bound::FractionOf(name, parts) => {
+                format!("{} (1/{parts} of {})", default_fraction(name, parts, unit), link(name))
+            }
         }
     }
 
@@ -103,7 +105,7 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
         format!("[`{property}`](properties.md#{})", property.replace('.', ""))
     }
 
-    fn default_part(property: &str, parts: usize, unit: Unit) -> String {
+    fn default_fraction(property: &str, parts: usize, unit: Unit) -> String {
         let default = catalogue().find(property).and_then(|found| found.default.as_int());
         let default = default.unwrap_or_else(|| panic!("{property} is not an integer property"));
         match usize::try_from(default).unwrap() {
@@ -129,18 +131,18 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
 
     fn amount(size: usize, unit: Unit) -> String {
         if unit == Unit::Count {
-            return grouped(size);
+            return with_thousands_separators(size);
         }
         let units = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter();
         let mut fitting = units.filter(|(bytes, _)| size >= 10 * bytes || size > 0 && size.is_multiple_of(*bytes));
         let (bytes, name) = fitting.next().unwrap_or((1, "bytes"));
-        format!("{} {name}", grouped(size / bytes))
+        format!("{} {name}", with_thousands_separators(size / bytes))
     }
 
-    fn grouped(number: usize) -> String {
+    fn with_thousands_separators(number: usize) -> String {
         match number {
             ..1000 => number.to_string(),
-            _ => format!("{},{:03}", grouped(number / 1000), number % 1000),
+            _ => format!("{},{:03}", with_thousands_separators(number / 1000), number % 1000),
         }
     }
 }

@@ -9,10 +9,10 @@ use std::{
 };
 
 use cluster::secrets::Sealing;
-use ops::chat_page::{ChatPage, ChatPageParts};
+use ops::web_client::{WebClient, WebClientParts};
 use storage::Storage;
 use transport::{PublicUrl, mail::Mailer};
-use uploads::{Files, KeyReply, SigningKey};
+use uploads::{Files, KeyFuture, SigningKey};
 
 use base::settings::Current;
 use certificates::CertificateManager;
@@ -24,7 +24,7 @@ use crate::config::Config;
 pub(crate) struct Links {
     pub(crate) files: Files,
     pub(crate) public_url: Arc<PublicUrl>,
-    pub(crate) chat_page: ChatPage,
+    pub(crate) chat_page: WebClient,
     pub(crate) mailer: Mailer,
 }
 
@@ -53,16 +53,16 @@ impl Links {
         settings: &Current,
     ) -> Self {
         let (public_url, certificates) = (Arc::new(addresses.public_url()), certificates.clone());
-        let authorities = certificates.clone();
-        let mailer = Mailer::new(Arc::new(move || authorities.authority_files()));
+        let ca_source = certificates.clone();
+        let mailer = Mailer::new(Arc::new(move || ca_source.ca_files()));
         let (url, configured) = (Arc::clone(&public_url), mailer.clone());
-        settings.apply(move |values| {
+        settings.subscribe(move |values| {
             url.set(&values.read::<http_server::HttpSettings>().public_url);
             configured.configure(&values.read());
         });
         Self {
-            chat_page: ChatPage::new(ChatPageParts {
-                directories: chat_page_directories(config),
+            chat_page: WebClient::new(WebClientParts {
+                directories: web_client_directories(config),
                 domains: Arc::clone(&certificates.domains),
                 settings: settings.live(),
                 public_url: Arc::clone(&public_url),
@@ -96,9 +96,9 @@ impl WebAddresses<'_> {
 ///
 /// Unless a directory is configured, this is the data directory followed by the installation directory, which is where
 /// packages and `cargo xtask web-client` put the files.
-fn chat_page_directories(config: &Config) -> Vec<PathBuf> {
+fn web_client_directories(config: &Config) -> Vec<PathBuf> {
     const NAME: &str = "web-client";
-    if let Some(configured) = &config.http.chat_page_directory {
+    if let Some(configured) = &config.http.web_client_directory {
         return vec![configured.clone()];
     }
     vec![config.data_dir.join(NAME), installed_files().join(NAME)]
@@ -107,13 +107,13 @@ fn chat_page_directories(config: &Config) -> Vec<PathBuf> {
 /// Returns the directory of files shipped with the binary: `/usr/share/hearth` for `/usr/bin/hearth`, or
 /// `target/share/hearth` for `target/debug/hearth`.
 pub(crate) fn installed_files() -> PathBuf {
-    let program = env::current_exe().unwrap_or_default();
-    let prefix = program.ancestors().nth(2).unwrap_or(Path::new("/usr"));
+    let executable = env::current_exe().unwrap_or_default();
+    let prefix = executable.ancestors().nth(2).unwrap_or(Path::new("/usr"));
     prefix.join("share/hearth")
 }
 
 impl SigningKey for UploadKey {
-    fn get(&self) -> KeyReply<'_> {
+    fn get(&self) -> KeyFuture<'_> {
         Box::pin(async move {
             match self.0.find_or_create().await {
                 Ok(key) => Some(key.derive(PURPOSE)),

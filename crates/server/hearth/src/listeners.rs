@@ -67,19 +67,19 @@ impl Listeners {
         let acme = binder.unlimited("acme.listen", &config.acme.listen);
         anyhow::ensure!(binder.errors.is_empty(), "{}", binder.errors.join("\n"));
 
-        let of = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
+        let addresses_of = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
         let addresses = Addresses {
-            c2s: of(&c2s),
-            c2s_tls: of(&c2s_tls),
-            s2s: of(&s2s),
-            s2s_tls: of(&s2s_tls),
-            components: of(&components),
-            proxy65: of(&proxy65),
-            http: of(&http),
-            http_tls: of(&http_tls),
-            admin: local(&admin)?,
-            admin_tls: local(&admin_tls)?,
-            acme: local(&acme)?,
+            c2s: addresses_of(&c2s),
+            c2s_tls: addresses_of(&c2s_tls),
+            s2s: addresses_of(&s2s),
+            s2s_tls: addresses_of(&s2s_tls),
+            components: addresses_of(&components),
+            proxy65: addresses_of(&proxy65),
+            http: addresses_of(&http),
+            http_tls: addresses_of(&http_tls),
+            admin: local_addresses(&admin)?,
+            admin_tls: local_addresses(&admin_tls)?,
+            acme: local_addresses(&acme)?,
             pid: std::process::id(),
         };
         Ok(Self {
@@ -157,7 +157,7 @@ fn usable(addresses: &[SocketAddr], has_ipv6: bool) -> impl Iterator<Item = Sock
     addresses.iter().copied().filter(is_kept)
 }
 
-fn local(listeners: &[TcpListener]) -> std::io::Result<Vec<SocketAddr>> {
+fn local_addresses(listeners: &[TcpListener]) -> std::io::Result<Vec<SocketAddr>> {
     listeners.iter().map(TcpListener::local_addr).collect()
 }
 
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_addresses_means_ipv4_only_on_a_kernel_without_ipv6() {
+    fn ipv6_wildcard_is_skipped_without_ipv6_support() {
         for (listed, has_ipv6, expected) in [
             ("0.0.0.0:80 [::]:80", true, "0.0.0.0:80 [::]:80"),
             ("0.0.0.0:80 [::]:80", false, "0.0.0.0:80"),

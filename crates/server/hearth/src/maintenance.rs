@@ -19,7 +19,7 @@ pub(crate) async fn check_database(
     /// Short enough for load balancer health checks, without putting much load on the database.
     const PERIOD: Duration = Duration::from_secs(2);
     let mut ticks = tokio::time::interval(PERIOD);
-    let mut was_away = false;
+    let mut was_unavailable = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let problem = match timeout(PERIOD, storage.check()).await {
             Ok(result) => result.err().map(|error| error.to_string()),
@@ -32,7 +32,7 @@ pub(crate) async fn check_database(
             .map(|error| error.to_string())
             .or(problem);
 
-        match (std::mem::replace(&mut was_away, problem.is_some()), &problem) {
+        match (std::mem::replace(&mut was_unavailable, problem.is_some()), &problem) {
             (false, Some(reason)) => tracing::warn!(reason, "the database is unavailable"),
             (true, None) => tracing::info!("the database is available again"),
             _ => {}
@@ -41,7 +41,7 @@ pub(crate) async fn check_database(
             None => readiness.set_ready("database"),
             // Stay in rotation while logins can still work. Otherwise a load balancer would drop every node and lock
             // all users out.
-            Some(reason) if can_read || storage.accounts().is_memory_the_best_source().await => {
+            Some(reason) if can_read || storage.accounts().is_cache_best_source().await => {
                 readiness.set_degraded("database", reason);
             }
             Some(reason) => readiness.set_not_ready("database", reason),
@@ -69,7 +69,7 @@ pub(crate) async fn watch_cluster(
 /// Updates the `cluster` component of `/readyz`.
 pub(crate) fn report_membership(readiness: &Readiness, status: MemberStatus) {
     match status {
-        MemberStatus::Alone | MemberStatus::Member => readiness.set_ready("cluster"),
+        MemberStatus::Standalone | MemberStatus::Member => readiness.set_ready("cluster"),
         MemberStatus::Joining => readiness.set_not_ready("cluster", "this node has not joined yet"),
         MemberStatus::Fenced => readiness.set_not_ready("cluster", "this node is fenced"),
         MemberStatus::Leaving => readiness.set_not_ready("cluster", "this node is leaving"),

@@ -23,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 use transport::ConnectionLimiter;
 
 use crate::{
+    latency::{LatencyMonitor, LatencyTotals},
     process,
-    waits::{WaitTotals, Waits},
 };
 
 /// Interval between in-memory samples.
@@ -35,11 +35,11 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(60);
 const UNSAVED_MAX: usize = 24 * 60;
 
 /// Collects this node's metrics and keeps the recent samples in memory.
-pub(crate) struct NodeMetrics {
+pub(crate) struct MetricsCollector {
     router: Weak<Router>,
     host: Arc<ClusterHost>,
     limiter: Arc<ConnectionLimiter>,
-    waits: Arc<Waits>,
+    latency: Arc<LatencyMonitor>,
     started_at: Timestamp,
     at_start: Counters,
     samples: Mutex<Samples>,
@@ -64,24 +64,24 @@ struct Counters {
     at: Instant,
     cpu_micros: u64,
     traffic: Traffic,
-    waits: WaitTotals,
+    latency: LatencyTotals,
 }
 
-impl NodeMetrics {
+impl MetricsCollector {
     /// Creates the collector, recording the current time as the start time.
     pub(crate) fn new(
         router: &Arc<Router>,
         host: &Arc<ClusterHost>,
         limiter: &Arc<ConnectionLimiter>,
-        waits: &Arc<Waits>,
+        latency: &Arc<LatencyMonitor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             router: Arc::downgrade(router),
             host: Arc::clone(host),
             limiter: Arc::clone(limiter),
-            waits: Arc::clone(waits),
+            latency: Arc::clone(latency),
             started_at: Timestamp::now(),
-            at_start: Counters::now(router, waits),
+            at_start: Counters::now(router, latency),
             samples: Mutex::default(),
         })
     }
@@ -111,7 +111,7 @@ impl NodeMetrics {
     }
 
     /// Builds this node's report for the admin console and for peers, optionally with the recent samples.
-    pub(crate) fn report(&self, is_recent: bool) -> NodeReport {
+    pub(crate) fn report(&self, include_recent: bool) -> NodeReport {
         let membership = self.host.membership();
         let stats = membership.map(|membership| membership.stats());
         let samples = self.samples.lock();
@@ -126,7 +126,7 @@ impl NodeMetrics {
             log_index: stats.as_ref().and_then(|stats| stats.log_index),
             applied_index: stats.as_ref().and_then(|stats| stats.applied_index),
             links: links.map(|link| samples.link(link)).collect(),
-            recent: if is_recent {
+            recent: if include_recent {
                 samples.recent.iter().copied().collect()
             } else {
                 Vec::new()
@@ -137,7 +137,7 @@ impl NodeMetrics {
     fn counters(&self) -> Counters {
         self.router
             .upgrade()
-            .map_or(self.at_start, |router| Counters::now(&router, &self.waits))
+            .map_or(self.at_start, |router| Counters::now(&router, &self.latency))
     }
 
     fn node_metrics(&self, before: &Counters, now: &Counters) -> ops::cluster::NodeMetrics {
@@ -159,8 +159,8 @@ impl NodeMetrics {
             sessions: sessions as u64,
             stanzas_in: now.traffic.stanzas_in.saturating_sub(before.traffic.stanzas_in),
             stanzas_out: now.traffic.stanzas_out.saturating_sub(before.traffic.stanzas_out),
-            processor_wait_micros: now.waits.processor.average_micros_since(before.waits.processor),
-            database_wait_micros: now.waits.database.average_micros_since(before.waits.database),
+            processor_wait_micros: now.latency.cpu.average_micros_since(before.latency.cpu),
+            database_wait_micros: now.latency.database.average_micros_since(before.latency.database),
         }
     }
 
@@ -175,31 +175,34 @@ impl NodeMetrics {
         let links = links.unwrap_or_default();
         let rates = links.iter().map(|link| {
             let before = samples.links.get(&link.node).copied();
-            (link.node, Rate::of(link, before, span))
+            (link.node, Rate::measure(link, before, span))
         });
         samples.links = rates.collect();
     }
 }
 
 impl Counters {
-    fn now(router: &Router, waits: &Waits) -> Self {
+    fn now(router: &Router, latency: &LatencyMonitor) -> Self {
         Self {
             at: Instant::now(),
             cpu_micros: cpu_micros(),
             traffic: router.directory().traffic(),
-            waits: waits.totals(),
+            latency: latency.totals(),
         }
     }
 }
 
 impl Rate {
-    fn of(link: &PeerStats, before: Option<Self>, span: Duration) -> Self {
+    fn measure(link: &PeerStats, before: Option<Self>, span: Duration) -> Self {
         let bytes = (link.bytes_in, link.bytes_out);
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         let per_sec = before.and_then(|before| {
             let delta_in = bytes.0.saturating_sub(before.bytes.0);
             let delta_out = bytes.1.saturating_sub(before.bytes.1);
-            delta_in.saturating_add(delta_out).saturating_mul(1000).checked_div(millis)
+            delta_in
+                .saturating_add(delta_out)
+                .saturating_mul(1000)
+                .checked_div(millis)
         });
         Self { bytes, per_sec }
     }
@@ -212,7 +215,7 @@ impl Samples {
             node: link.node.0,
             is_up: link.control_is_up && link.data_is_up,
             round_trip_micros: link.round_trip.map(micros),
-            silent_millis: link.heard.map(|heard| micros(heard.elapsed()) / 1000),
+            silent_millis: link.last_heard.map(|heard| micros(heard.elapsed()) / 1000),
             per_sec: self.links.get(&link.node).and_then(|rate| rate.per_sec),
             bytes_in: link.bytes_in,
             bytes_out: link.bytes_out,
@@ -269,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_uses_memory_threads_files_and_cpu_time() {
+    fn reads_process_resource_usage() {
         let (memory, threads) = memory_and_threads();
         assert!(memory > 1 << 20 && threads >= 1, "{memory} bytes, {threads} threads");
         assert!(descriptors() >= 3, "{}", descriptors());

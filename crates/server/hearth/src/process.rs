@@ -14,7 +14,7 @@ pub(crate) fn install_tls_provider() {
 }
 
 /// Makes new files, such as databases, keys and sockets, accessible only to their owner.
-pub(crate) fn write_for_owner_only() {
+pub(crate) fn restrict_umask() {
     umask(Mode::from_bits_truncate(0o077));
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn disable_huge_pages() {
 /// Raises the open file limit as far as allowed, since every client needs a descriptor. Returns the new limit.
 pub(crate) fn raise_file_limit() -> u64 {
     let (soft, hard) = file_limit();
-    // macOS reports an unlimited hard limit, but rejects a soft limit above `OPEN_MAX`.
+    // macOS reports an unlimited hard limit, but rejects a soft limit above `IN_FLIGHT_MAX`.
     let wanted = if cfg!(target_os = "macos") {
         hard.min(10_240).max(soft)
     } else {
@@ -52,7 +52,7 @@ pub(crate) fn file_limit() -> (u64, u64) {
 /// Installs a hook that counts panics and logs their location. A panic only terminates its own task.
 ///
 /// The panic message is omitted because it may contain client data.
-pub(crate) fn count_panics() {
+pub(crate) fn install_panic_hook() {
     panic::set_hook(Box::new(|info| {
         base::metrics::PANICS.increment();
         let location = info.location().map(ToString::to_string).unwrap_or_default();

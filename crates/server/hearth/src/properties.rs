@@ -36,7 +36,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<uploads::Settings>()
         .with::<im::proxy65::Settings>()
         .with::<http_server::HttpSettings>()
-        .with::<ops::chat_page::ChatPageSettings>()
+        .with::<ops::web_client::WebClientSettings>()
         .with::<logins::self_service::SelfServiceSettings>()
         .with::<transport::ListenerSettings>()
         .with::<transport::TlsSettings>()
@@ -45,7 +45,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<certificates::AcmeSettings>()
         .with::<ops::access::ConsoleSettings>()
         .with::<ops::openfire_api::OpenfireApiSettings>()
-        .with::<ops::audit::KeepSettings>()
+        .with::<ops::audit::RetentionSettings>()
         .with::<ops::server::DatabaseSettings>()
         .with::<ops::server::SelfTestSettings>()
         .with::<transport::mail::Settings>()
@@ -115,15 +115,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_default_is_allowed_and_no_name_or_label_is_used_twice() {
+    fn defaults_are_valid_and_names_and_labels_are_unique() {
         let (mut names, mut labels) = (HashSet::new(), HashSet::new());
         for property in catalogue().iter() {
             let (name, default) = (property.name, &property.default);
             assert!(names.insert(name), "{name} is declared twice");
-            assert!(
-                labels.insert(property.label.0),
-                "{name} has a duplicate label"
-            );
+            assert!(labels.insert(property.label.0), "{name} has a duplicate label");
             // The default must round-trip through the string form used by the database and the CLI.
             assert_eq!(
                 property.kind.parse(&default.to_string()).as_ref(),
@@ -134,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_their_subject_cannot_use_are_refused() {
+    fn invalid_values_are_rejected() {
         let table: [(&str, &[&str], &[&str]); 6] = [
             ("cluster.discovery", &["database", "dns"], &["", "Database", "tcp-ip"]),
             (
@@ -164,10 +161,10 @@ mod tests {
             ),
         ];
         let catalogue = catalogue();
-        for (name, allowed, refused) in table {
+        for (name, allowed, rejected) in table {
             let allows = |text: &&str| catalogue.find(name).is_some_and(|it| it.kind.parse(text).is_ok());
             assert_eq!(allowed.iter().find(|text| !allows(text)), None, "{name}");
-            assert_eq!(refused.iter().find(|text| allows(text)), None, "{name}");
+            assert_eq!(rejected.iter().find(|text| allows(text)), None, "{name}");
         }
     }
 }

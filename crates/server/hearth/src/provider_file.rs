@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use http_server::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles, unknown_details};
+use http_server::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles, default_provider_details};
 use im::LiveSettings;
 use router::Router;
 use serde_json::{Map, Value};
@@ -25,13 +25,13 @@ pub(crate) struct HostProviderFiles {
 }
 
 impl ProviderFiles for HostProviderFiles {
-    fn of<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Value, ProviderFileError>> {
+    fn for_domain<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Value, ProviderFileError>> {
         Box::pin(async move {
-            let host = self.router.hosts().id(domain).ok_or(ProviderFileError::NoHost)?;
-            let own_limits = self.router.storage().archives().host_limits(host).await;
-            let own_days = own_limits.map_err(|_| ProviderFileError::Unavailable)?.max_days;
+            let host = self.router.hosts().id(domain).ok_or(ProviderFileError::UnknownHost)?;
+            let host_limits = self.router.storage().archives().host_limits(host).await;
+            let host_days = host_limits.map_err(|_| ProviderFileError::Unavailable)?.max_days;
             let archive = self.features.load().archive.clone();
-            let archive_days = archive.is_enabled.then(|| own_days.unwrap_or(archive.limits.max_days));
+            let archive_days = archive.is_enabled.then(|| host_days.unwrap_or(archive.limits.max_days));
             let details = self.http.load().provider_details.replace("{host}", domain);
             Ok(document(&details, &self.files.settings(), archive_days))
         })
@@ -40,7 +40,7 @@ impl ProviderFiles for HostProviderFiles {
 
 /// Builds the JSON document. `archive_days` is `None` if archiving is disabled, and 0 for unlimited retention.
 fn document(details: &str, files: &uploads::Settings, archive_days: Option<u32>) -> Value {
-    let mut document = unknown_details();
+    let mut document = default_provider_details();
     for (key, value) in serde_json::from_str::<Map<String, Value>>(details).unwrap_or_default() {
         document[key] = value;
     }

@@ -16,10 +16,10 @@ use tokio::sync::Notify;
 use transport::{Certificates, TlsServer};
 
 use base::logging::Logs;
-use certificates::{Authorities, Origins};
+use certificates::{CertificateSources, TrustedCas};
 
 use crate::{
-    config::{Config, Configuration, DEFAULT_FILE, Sources, warnings},
+    config::{Config, ConfigSources, Configuration, DEFAULT_FILE, warnings},
     properties,
 };
 
@@ -27,21 +27,21 @@ use crate::{
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Rereads the configuration and applies it to the subsystems that support live updates.
-pub(crate) struct Reload {
-    pub(crate) sources: Sources,
+pub(crate) struct Reloader {
+    pub(crate) sources: ConfigSources,
     /// The most recently loaded configuration.
     pub(crate) running: Configuration,
     /// Domains of all enabled hosts, updated at runtime when hosts change.
     pub(crate) domains: Arc<ArcSwap<Vec<String>>>,
     pub(crate) certificates: Arc<Certificates>,
     /// The files and directories that certificates are loaded from.
-    pub(crate) origins: Arc<ArcSwap<Origins>>,
+    pub(crate) certificate_origins: Arc<ArcSwap<CertificateSources>>,
     /// TLS configuration for c2s connections.
     pub(crate) tls: TlsServer,
     /// TLS configuration for s2s connections.
     pub(crate) remote_tls: s2s::Tls,
     pub(crate) logs: Arc<Logs>,
-    pub(crate) pins: Arc<ArcSwap<Pins>>,
+    pub(crate) pinned_properties: Arc<ArcSwap<Pins>>,
     /// Wakes the property watcher after the pinned properties have been replaced.
     pub(crate) pins_changed: Arc<Notify>,
 }
@@ -49,14 +49,18 @@ pub(crate) struct Reload {
 /// A path with its modification time, size and inode, used to detect that the file was written or replaced.
 type FileState = (PathBuf, Option<(SystemTime, u64, u64)>);
 
-impl Reload {
+impl Reloader {
     /// Returns the current state of every watched file.
     pub(crate) fn file_states(&self) -> Vec<FileState> {
         let config = &self.running.config;
-        let pairs = self.origins.load().files(&self.domains.load()).unwrap_or_default();
+        let pairs = self
+            .certificate_origins
+            .load()
+            .files(&self.domains.load())
+            .unwrap_or_default();
         let file = self.running.file.as_deref().unwrap_or(Path::new(DEFAULT_FILE));
         std::iter::once(file.to_owned())
-            .chain(certificates::watched(&pairs, &config.tls))
+            .chain(certificates::watched_files(&pairs, &config.tls))
             .map(file_state)
             .collect()
     }
@@ -78,9 +82,9 @@ impl Reload {
             tracing::warn!("{warning}");
         }
         self.logs.set_level(&new.config.log.level);
-        self.pins.store(Arc::new(new.pinned()));
+        self.pinned_properties.store(Arc::new(new.pinned()));
         self.pins_changed.notify_one();
-        self.origins.store(Arc::new(new.certificate_origins()));
+        self.certificate_origins.store(Arc::new(new.certificate_origins()));
         self.apply_certificates(&new.config);
         if settings_needing_restart(&self.running.config) != settings_needing_restart(&new.config) {
             tracing::warn!("some configuration changes take effect only after a restart");
@@ -90,14 +94,14 @@ impl Reload {
     }
 
     fn apply_certificates(&self, config: &Config) {
-        let files = self.origins.load().files(&self.domains.load());
+        let files = self.certificate_origins.load().files(&self.domains.load());
         if let Err(error) = files.and_then(|files| self.certificates.reload(&files)) {
             tracing::error!(%error, "certificate reload failed; the previous certificates stay active");
         }
-        match Authorities::read(&config.tls) {
-            Ok(authorities) => {
-                self.tls.set_trust_anchors(authorities.for_clients);
-                self.remote_tls.set_trust_anchors(&authorities.for_servers);
+        match TrustedCas::read(&config.tls) {
+            Ok(cas) => {
+                self.tls.set_trust_anchors(cas.for_clients);
+                self.remote_tls.set_trust_anchors(&cas.for_servers);
             }
             Err(error) => {
                 tracing::error!(%error, "failed to reload the trusted CAs; the previous ones stay active");

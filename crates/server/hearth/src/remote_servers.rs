@@ -6,11 +6,11 @@ use i18n::{Text, text};
 use ops::{
     OpsError,
     federation::{
-        ComponentControl, ConnectionState, DomainProof, RemoteConnection, RemoteConnectionList, RemoteServerAnswer,
-        RemoteServerControl,
+        ComponentControl, ConnectionState, DomainProof, RemoteConnection, RemoteConnectionList, RemoteServerControl,
+        RemoteServerFuture,
     },
 };
-use s2s::{Direction, NoAnswer, Proof};
+use s2s::{AuthMethod, ConnectionTestError, Direction};
 
 /// Implements `RemoteServerControl` on top of this node's s2s server.
 pub(crate) struct LocalRemoteServers(pub(crate) Arc<s2s::Server>);
@@ -25,11 +25,11 @@ impl ComponentControl for LocalComponents {
 }
 
 impl RemoteServerControl for LocalRemoteServers {
-    fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnectionList> {
+    fn connections(&self) -> RemoteServerFuture<'_, RemoteConnectionList> {
         Box::pin(async move {
             let found = self.0.connections().await;
             Ok(RemoteConnectionList {
-                connections: found.connections.into_iter().map(shown).collect(),
+                connections: found.connections.into_iter().map(to_api_connection).collect(),
                 is_complete: found.unreachable_nodes.is_empty(),
                 unreachable_nodes: found.unreachable_nodes,
                 ..RemoteConnectionList::default()
@@ -37,35 +37,35 @@ impl RemoteServerControl for LocalRemoteServers {
         })
     }
 
-    fn close<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, usize> {
+    fn close<'a>(&'a self, domain: &'a str) -> RemoteServerFuture<'a, usize> {
         Box::pin(async move {
-            let domain = domain.parse().map_err(|_| OpsError::NoDomain(domain.to_owned()))?;
+            let domain = domain.parse().map_err(|_| OpsError::InvalidDomain(domain.to_owned()))?;
             Ok(self.0.close_connections(&domain).await)
         })
     }
 
-    fn test<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, Duration> {
+    fn test<'a>(&'a self, domain: &'a str) -> RemoteServerFuture<'a, Duration> {
         Box::pin(async move {
-            let remote = domain.parse().map_err(|_| OpsError::NoDomain(domain.to_owned()))?;
-            let answer = self.0.test_connection(&remote).await;
-            answer.map_err(|reason| OpsError::Refused(explain(domain, reason)))
+            let remote = domain.parse().map_err(|_| OpsError::InvalidDomain(domain.to_owned()))?;
+            let response = self.0.test_connection(&remote).await;
+            response.map_err(|reason| OpsError::Rejected(explain(domain, reason)))
         })
     }
 }
 
 /// Explains a failed connection test to the administrator.
-fn explain(domain: &str, reason: NoAnswer) -> Text {
+fn explain(domain: &str, reason: ConnectionTestError) -> Text {
     match reason {
-        NoAnswer::Local => text!("{domain} is a local domain"),
-        NoAnswer::Unreachable(why) => text!("failed to connect to {domain}: {why}"),
-        NoAnswer::Silent => text!(
+        ConnectionTestError::Local => text!("{domain} is a local domain"),
+        ConnectionTestError::Unreachable(why) => text!("failed to connect to {domain}: {why}"),
+        ConnectionTestError::NoResponse => text!(
             "{domain} is reachable but did not respond, probably because it cannot connect back to this server. \
              Run `hearth check` to verify this server's DNS records, port and certificate"
         ),
     }
 }
 
-fn shown(connection: s2s::RemoteConnection) -> RemoteConnection {
+fn to_api_connection(connection: s2s::RemoteConnection) -> RemoteConnection {
     RemoteConnection {
         node: connection.node,
         remote: connection.remote,
@@ -79,8 +79,8 @@ fn shown(connection: s2s::RemoteConnection) -> RemoteConnection {
         address: connection.address.map(|address| address.to_string()),
         is_encrypted: connection.is_encrypted,
         proof: connection.proof.map(|proof| match proof {
-            Proof::Certificate => DomainProof::Certificate,
-            Proof::Dialback => DomainProof::Dialback,
+            AuthMethod::Certificate => DomainProof::Certificate,
+            AuthMethod::Dialback => DomainProof::Dialback,
         }),
         since: connection.since,
         // Filled in by the calling operation.

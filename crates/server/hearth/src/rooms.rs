@@ -5,7 +5,7 @@ use std::sync::Arc;
 use muc::{LiveSettings, OccupantCounts, Rooms};
 use ops::{
     OpsError,
-    rooms::{Occupancy, RoomAnswer, RoomControl, RoomFuture},
+    rooms::{Occupancy, RoomControl, RoomFuture, RoomResponse},
 };
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use router::Router;
@@ -23,35 +23,35 @@ impl RoomControl for LocalRooms {
         self.settings.load().domain_of(host)
     }
 
-    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomAnswer<'a, Option<Element>> {
+    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomResponse<'a, Option<Element>> {
         Box::pin(async move {
-            let answer = self
+            let response = self
                 .rooms
                 .administer(&self.router.context(), room, kind, &payload)
                 .await;
-            answer.map_err(OpsError::from)
+            response.map_err(OpsError::from)
         })
     }
 
-    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomAnswer<'a, ()> {
+    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomResponse<'a, ()> {
         Box::pin(async move {
             let created = self.rooms.create(&self.router.context(), room, owner, &form).await;
             created.map_err(OpsError::from)
         })
     }
 
-    fn forget_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomAnswer<'a, ()> {
+    fn evict_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomResponse<'a, ()> {
         Box::pin(async move {
-            let forgotten = self.rooms.forget_messages(&self.router.context(), room, before).await;
-            forgotten.map_err(OpsError::from)
+            let result = self.rooms.evict_messages(&self.router.context(), room, before).await;
+            result.map_err(OpsError::from)
         })
     }
 
-    fn set_subject<'a>(&'a self, room: &'a Jid, subject: &'a str) -> RoomAnswer<'a, ()> {
+    fn set_subject<'a>(&'a self, room: &'a Jid, subject: &'a str) -> RoomResponse<'a, ()> {
         Box::pin(async move { Ok(self.rooms.set_subject(&self.router.context(), room, subject).await?) })
     }
 
-    fn reload<'a>(&'a self, room: &'a Jid) -> RoomAnswer<'a, ()> {
+    fn reload<'a>(&'a self, room: &'a Jid) -> RoomResponse<'a, ()> {
         Box::pin(async move { Ok(self.rooms.reload(&self.router.context(), room).await?) })
     }
 
@@ -59,7 +59,7 @@ impl RoomControl for LocalRooms {
         Box::pin(async move { occupancy(self.rooms.count_occupants(&self.router.context(), rooms).await) })
     }
 
-    fn fullest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
+    fn busiest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
         Box::pin(async move { occupancy(self.rooms.fullest(&self.router.context(), max).await) })
     }
 }

@@ -22,7 +22,7 @@ pub(crate) enum Command {
 
 impl Signals {
     /// Installs the handlers, after which these signals no longer terminate the process.
-    pub(crate) fn catch() -> io::Result<Self> {
+    pub(crate) fn install() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ops::chat_page::ChatPage;
+use ops::web_client::WebClient;
 
 use crate::{
     config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url},
@@ -19,7 +19,7 @@ pub(crate) struct StartupMessage<'a> {
     pub(crate) configuration: &'a Configuration,
     pub(crate) domains: &'a [String],
     pub(crate) addresses: &'a Addresses,
-    pub(crate) chat_page: &'a ChatPage,
+    pub(crate) web_client: &'a WebClient,
     /// Whether the web client's files are installed.
     pub(crate) has_chat_client: bool,
     pub(crate) has_accounts: bool,
@@ -36,15 +36,15 @@ impl StartupMessage<'_> {
     fn text(&self) -> String {
         let domains = self.domains.join(", ");
         let mut text = format!("Hearth {} is serving {domains}.\n", env!("CARGO_PKG_VERSION"));
-        for (what, value) in self.lines() {
-            let _ = writeln!(text, "  {what:<13}{value}");
+        for (label, value) in self.lines() {
+            let _ = writeln!(text, "  {label:<13}{value}");
         }
-        if let (Some(token), Some(console)) = (self.setup_token, self.console().first()) {
+        if let (Some(token), Some(console)) = (self.setup_token, self.console_urls().first()) {
             let _ = write!(
                 text,
                 "\nFinish the setup in a browser:\n  {console}/setup?token={token}\n"
             );
-            text += &self.remote_address(token);
+            text += &self.remote_access_hint(token);
         }
         if !self.has_accounts {
             let domain = self.domains.first().map_or("localhost", String::as_str);
@@ -59,7 +59,7 @@ impl StartupMessage<'_> {
     }
 
     /// Explains how to open the setup wizard from another machine, over HTTPS or through an SSH tunnel.
-    fn remote_address(&self, token: &str) -> String {
+    fn remote_access_hint(&self, token: &str) -> String {
         let machine = &self.configuration.config.node_name;
         let mut encrypted = self.addresses.admin_tls.iter();
         if let Some(address) = encrypted.find(|address| !address.ip().is_loopback()) {
@@ -71,16 +71,18 @@ impl StartupMessage<'_> {
         let Some(address) = plain.chain(&self.addresses.admin_tls).next() else {
             return String::new();
         };
-        let chat_page = self.addresses.http.iter().find(|address| address.ip().is_loopback());
-        let tunnels = std::iter::once(address).chain(chat_page);
+        let web_client = self.addresses.http.iter().find(|address| address.ip().is_loopback());
+        let tunnels = std::iter::once(address).chain(web_client);
         let tunnels: Vec<_> = tunnels.map(|to| format!("-L {}:{to}", to.port())).collect();
         let tunnels = tunnels.join(" ");
-        format!("If your browser is on another machine, first open a tunnel from that machine:\n  ssh -N {tunnels} \
-             {machine}\n")
+        format!(
+            "If your browser is on another machine, first open a tunnel from that machine:\n  ssh -N {tunnels} \
+             {machine}\n"
+        )
     }
 
     /// Returns the admin console URLs that work from this machine.
-    fn console(&self) -> Vec<String> {
+    fn console_urls(&self) -> Vec<String> {
         let plain = self.addresses.admin.iter().filter(|address| address.ip().is_loopback());
         let plain = plain.map(|address| format!("http://{address}"));
         // Browsers do not connect to 0.0.0.0.
@@ -99,26 +101,26 @@ impl StartupMessage<'_> {
     fn lines(&self) -> [(&'static str, String); 8] {
         let config = &self.configuration.config;
         let clients = [
-            formatted(&self.addresses.c2s, "", " (STARTTLS)"),
-            formatted(&self.addresses.c2s_tls, "", " (direct TLS)"),
+            format_addresses(&self.addresses.c2s, "", " (STARTTLS)"),
+            format_addresses(&self.addresses.c2s_tls, "", " (direct TLS)"),
         ];
         let web_clients = [
-            formatted(&self.addresses.http, "http://", ""),
-            formatted(&self.addresses.http_tls, "https://", ""),
+            format_addresses(&self.addresses.http, "http://", ""),
+            format_addresses(&self.addresses.http_tls, "https://", ""),
         ];
         [
             ("clients", or_off(&clients.concat())),
             ("HTTP", or_off(&web_clients.concat())),
-            ("web client", self.chat_page()),
+            ("web client", self.web_client_status()),
             (
                 "monitoring",
-                or_off(&formatted(
+                or_off(&format_addresses(
                     &self.addresses.admin,
                     "http://",
                     "/healthz, /readyz, /metrics",
                 )),
             ),
-            ("console", or_off(&self.console())),
+            ("console", or_off(&self.console_urls())),
             ("data", config.data_dir.display().to_string()),
             ("database", mask_url(&config.database.url)),
             (
@@ -133,24 +135,24 @@ impl StartupMessage<'_> {
     }
 
     /// Returns the web client's URL, or the reason it is unavailable.
-    fn chat_page(&self) -> String {
+    fn web_client_status(&self) -> String {
         let has_listener = !self.addresses.http.is_empty() || !self.addresses.http_tls.is_empty();
-        if !has_listener || !self.chat_page.is_enabled() {
+        if !has_listener || !self.web_client.is_enabled() {
             return "off".to_owned();
         }
         if !self.has_chat_client {
             return "not installed: run `cargo xtask web-client` in the source tree".to_owned();
         }
         let domain = self.domains.first().map_or("localhost", String::as_str);
-        format!("{}/chat", self.chat_page.origin(domain))
+        format!("{}/chat", self.web_client.origin(domain))
     }
 
     /// Describes the certificates in the data directory, which are used when `tls.certificate` is unset.
     fn stored_certificates(&self) -> String {
         let origins = self.configuration.certificate_origins();
-        let (folder, path) = (origins.folder(), origins.folder.display());
+        let (directory, path) = (origins.directory(), origins.directory.display());
         let mut domains = self.domains.iter();
-        if domains.any(|domain| folder.installed(domain).is_none()) {
+        if domains.any(|domain| directory.installed(domain).is_none()) {
             format!("self-signed, in {path}: clients will ask whether to trust it")
         } else {
             format!("in {path}, imported by an administrator")
@@ -161,7 +163,7 @@ impl StartupMessage<'_> {
     fn command(&self) -> String {
         let path = |path: &Path| quoted(&absolute(path).display().to_string());
         let file = self.configuration.file.as_deref();
-        let mut words = vec![program()];
+        let mut words = vec![executable()];
         if file == Some(Path::new(SYSTEM_FILE)) && words == ["hearth"] {
             words.insert(0, "sudo".to_owned());
         } else {
@@ -175,10 +177,10 @@ impl StartupMessage<'_> {
     }
 }
 
-fn formatted(addresses: &[std::net::SocketAddr], before: &str, after: &str) -> Vec<String> {
+fn format_addresses(addresses: &[std::net::SocketAddr], prefix: &str, suffix: &str) -> Vec<String> {
     addresses
         .iter()
-        .map(|address| format!("{before}{address}{after}"))
+        .map(|address| format!("{prefix}{address}{suffix}"))
         .collect()
 }
 
@@ -191,7 +193,7 @@ fn or_off(addresses: &[String]) -> String {
 }
 
 /// Returns `hearth` if the binary is on the `PATH`, and its full path otherwise.
-fn program() -> String {
+fn executable() -> String {
     let Ok(path) = env::current_exe() else {
         return "hearth".to_owned();
     };

@@ -36,9 +36,9 @@ pub(crate) struct Statistics {
 }
 
 impl MessageCounts {
-    fn add(&self, host: &str, more: u64) {
+    fn add(&self, host: &str, amount: u64) {
         if let Some(count) = self.0.load().get(host) {
-            count.fetch_add(more, Ordering::Relaxed);
+            count.fetch_add(amount, Ordering::Relaxed);
             return;
         }
         self.0.rcu(|counts| {
@@ -46,7 +46,7 @@ impl MessageCounts {
             counts.entry(host.to_owned()).or_default();
             counts
         });
-        self.add(host, more);
+        self.add(host, amount);
     }
 
     /// Lazily resets each host's counter and yields the nonzero counts.
@@ -100,7 +100,7 @@ impl Statistics {
         let job = Job::new(StaticText("Record host statistics"), MINUTE, Arc::clone(self), |it| {
             it.sample(false)
         });
-        job.on_every_server().never_cancelled()
+        job.on_every_node().never_cancelled()
     }
 
     /// Waits for shutdown, then flushes the remaining statistics.
@@ -112,18 +112,18 @@ impl Statistics {
     }
 
     async fn sample(self: Arc<Self>, is_last: bool) -> Outcome {
-        let (since, highest) = &mut *self.unwritten.lock().await;
+        let (since, peaks) = &mut *self.unwritten.lock().await;
         for (host, sessions) in self.router.session_table().sessions_by_host() {
-            let known = highest.entry(host).or_insert(0);
-            *known = sessions.max(*known);
+            let peak = peaks.entry(host).or_insert(0);
+            *peak = sessions.max(*peak);
         }
 
         let now = self.router.storage().now();
         if !is_last && now.as_duration().as_hours() == since.as_duration().as_hours() {
             return Ok(Done::skipped());
         }
-        self.write(std::mem::replace(since, now), highest).await?;
-        highest.clear();
+        self.write(std::mem::replace(since, now), peaks).await?;
+        peaks.clear();
         Ok(Done::quietly())
     }
 
@@ -138,7 +138,7 @@ impl Statistics {
             }
         }
 
-        if !self.clustering.is_senior() {
+        if !self.clustering.is_leader() {
             return Ok(());
         }
         for (host, id) in hosts {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use assembly::Platform;
 use auth::{Authenticator, TokenPepper, admission::AllowedNetworks};
-use auth_backends::Sources;
-use backup::{Keeper, KeeperParts, ServerFiles};
+use auth_backends::BackendRegistry;
+use backup::{BackupManager, BackupManagerDeps, ServerFiles};
 use base::settings::Current;
 use certificates::{Acme, AcmeLocal, CertificateManager, LocalCertificates};
 use cluster::secrets::Sealing;
@@ -19,7 +19,7 @@ use ops::{
     invitations::Invitations,
     properties::Properties,
     rooms::RoomControl,
-    server::{ServerLive, ThisServer},
+    server::{ServerLive, ThisNode},
     sessions::SessionControl,
 };
 use storage::{Host, Storage, StorageError};
@@ -39,7 +39,7 @@ pub(crate) async fn authenticator(
 ) -> Result<Authenticator, StorageError> {
     let authenticator = platform.authenticator(storage, settings.read(), token_pepper).await?;
     let configured = authenticator.clone();
-    settings.apply(move |values| {
+    settings.subscribe(move |values| {
         configured.set_settings(values.read());
         configured.set_password_rules(values.read());
         configured.set_allowed_networks(AllowedNetworks {
@@ -52,28 +52,28 @@ pub(crate) async fn authenticator(
 }
 
 /// Creates the authentication backends and attaches them to the authenticator.
-pub(crate) fn sources(
+pub(crate) fn authentication_backends(
     config: &Config,
     storage: &Storage,
     sealing: &Sealing,
     authenticator: &Authenticator,
     certificates: &CertificateManager,
     settings: &Current,
-) -> Arc<Sources> {
-    let sources = Sources::new(
+) -> Arc<BackendRegistry> {
+    let backends = BackendRegistry::new(
         storage.clone(),
         sealing.clone(),
         client_tls(certificates),
         config.node_name.clone(),
     );
-    sources.allow_sqlite_files(&config.database.backend_files);
-    let configured = Arc::clone(&sources);
-    settings.apply(move |values| {
+    backends.allow_sqlite_files(&config.database.backend_files);
+    let configured = Arc::clone(&backends);
+    settings.subscribe(move |values| {
         configured.set_name_rules(values.read());
         configured.configure(&values.read());
     });
-    authenticator.use_sources(sources.clone());
-    sources
+    authenticator.set_backends(backends.clone());
+    backends
 }
 
 /// Loads the webhooks, feeds, policy hooks and rules, and attaches them to the authenticator so that they also screen
@@ -95,7 +95,7 @@ pub(crate) async fn integrations(
         &config.node_name,
     );
     integrations.load().await?;
-    authenticator.use_screening(integrations.clone());
+    authenticator.set_screening(integrations.clone());
     Ok(integrations)
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) storage: &'a Storage,
     pub(crate) properties: &'a Properties,
     pub(crate) authenticator: &'a Authenticator,
-    pub(crate) sources: &'a Arc<Sources>,
+    pub(crate) auth_backends: &'a Arc<BackendRegistry>,
     pub(crate) integrations: &'a Arc<Integrations>,
     /// `None` when a command runs without a server.
     pub(crate) router: Option<Arc<router::Router>>,
@@ -123,7 +123,7 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) server: Arc<dyn ServerLive>,
     pub(crate) certificates: &'a CertificateManager,
     /// Whether this node listens for ACME challenges.
-    pub(crate) answers_challenges: bool,
+    pub(crate) has_acme_listener: bool,
     pub(crate) sealing: &'a Sealing,
     pub(crate) links: &'a Links,
     /// Node-local files to include in backups.
@@ -138,7 +138,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         storage,
         properties,
         authenticator,
-        sources,
+        auth_backends,
         integrations,
         router,
         live,
@@ -148,7 +148,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         rooms,
         server,
         certificates,
-        answers_challenges,
+        has_acme_listener,
         sealing,
         links,
         server_files,
@@ -158,7 +158,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     let audit = Audit::new(storage.clone(), config.node_name.clone());
     let acme = AcmeLocal {
         certificates: certificates.clone(),
-        is_listening: answers_challenges,
+        is_listening: has_acme_listener,
     };
     Services {
         subsystems: Subsystems::default()
@@ -171,20 +171,20 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
                 sealing.clone(),
             )))
             .with::<dyn ServerFiles>(server_files)
-            .with(Arc::new(Keeper::new(KeeperParts {
+            .with(Arc::new(BackupManager::new(BackupManagerDeps {
                 storage: storage.clone(),
                 files: links.files.clone(),
                 settings: settings.live(),
                 data_dir: config.data_dir.clone(),
-                server: config.node_name.clone(),
+                node_name: config.node_name.clone(),
             })))
             .with::<dyn LocalCertificates>(Arc::new(certificates.clone()))
             .with(Arc::new(Acme::new(storage.clone(), properties.clone(), Arc::new(acme)))),
         authenticator: authenticator.clone(),
-        chat_page: links.chat_page.clone(),
+        web_client: links.chat_page.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),
         components,
-        database_address: mask_url(&config.database.url),
+        database_url: mask_url(&config.database.url),
         federation: remote_servers,
         files: links.files.clone(),
         integrations: Arc::clone(integrations),
@@ -201,9 +201,9 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         rooms,
         router,
         sealing: sealing.clone(),
-        server: ThisServer::new(storage.clone(), server, settings.live()),
+        server: ThisNode::new(storage.clone(), server, settings.live()),
         sessions: live,
-        sources: Arc::clone(sources),
+        backends: Arc::clone(auth_backends),
         storage: storage.clone(),
         audit,
     }

@@ -20,9 +20,9 @@ enum Acknowledged {
     /// Never: the row stays in the log.
     Never,
     /// After the row is committed.
-    Afterwards,
+    AfterCommit,
     /// Right after the append, as an online recipient would.
-    AtOnce,
+    Immediately,
 }
 
 #[tokio::main(worker_threads = 2)]
@@ -35,11 +35,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let in_flight = args.next().map_or(Ok(1_000), |text| text.parse())?;
 
     let storage = Storage::open(&Options::new(url)).await?;
-    let accounts = accounts(&storage).await?;
+    let accounts = ensure_accounts(&storage).await?;
     println!("{rows} rows of {STANZA_BYTES} bytes to {ACCOUNTS} accounts, {in_flight} in flight");
     for (name, when) in [
-        ("append, acknowledge immediately", Acknowledged::AtOnce),
-        ("append, acknowledge when written", Acknowledged::Afterwards),
+        ("append, acknowledge immediately", Acknowledged::Immediately),
+        ("append, acknowledge when written", Acknowledged::AfterCommit),
         ("append", Acknowledged::Never),
     ] {
         let (started, cpu) = (Instant::now(), cpu_time()?);
@@ -53,14 +53,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-async fn accounts(storage: &Storage) -> Result<Vec<AccountId>, StorageError> {
+async fn ensure_accounts(storage: &Storage) -> Result<Vec<AccountId>, StorageError> {
     let host = storage.hosts().seed(&["capulet.example"]).await?[0].id;
     let mut accounts = Vec::new();
     for index in 0..ACCOUNTS {
         let name = format!("user{index}");
-        let made = storage.accounts().create(host, &name, &Credentials::default()).await?;
+        let created = storage.accounts().create(host, &name, &Credentials::default()).await?;
         let found = storage.accounts().find(host, &name).await?.map(|account| account.id);
-        accounts.extend(made.or(found));
+        accounts.extend(created.or(found));
     }
     Ok(accounts)
 }
@@ -75,7 +75,7 @@ async fn run(
     let permits = Arc::new(Semaphore::new(in_flight));
     let (sender, mut receiver) = mpsc::unbounded_channel::<(AccountId, LogId)>();
     let log = storage.log().clone();
-    let acknowledging = tokio::spawn(async move {
+    let ack_task = tokio::spawn(async move {
         let mut written = Vec::new();
         while receiver.recv_many(&mut written, 1_000).await > 0 {
             for (account, id) in written.drain(..) {
@@ -92,21 +92,21 @@ async fn run(
         let id = storage.log().next_id();
         let row = StoredMessage::received(*account, id, "romeo@montague.example/orchard", vec![b'x'; STANZA_BYTES]);
         let (key, sender) = ((*account, id), sender.clone());
-        let acknowledge_when_written = matches!(when, Acknowledged::Afterwards);
+        let acknowledge_when_written = matches!(when, Acknowledged::AfterCommit);
         storage.log().append_then(row, Vec::new(), move |result| {
             if acknowledge_when_written && result.is_ok() {
                 let _ = sender.send(key);
             }
             drop(permit);
         })?;
-        if matches!(when, Acknowledged::AtOnce) {
+        if matches!(when, Acknowledged::Immediately) {
             storage.log().acknowledge(key.0, [key.1]);
         }
     }
 
     storage.log().flush().await?;
     drop(sender);
-    let _ = acknowledging.await;
+    let _ = ack_task.await;
     storage.log().flush().await
 }
 

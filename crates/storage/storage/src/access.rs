@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::db::{AT_ONCE, Transaction, Value, args, many, padded};
+use crate::db::{ROWS_PER_STATEMENT, Transaction, Value, args, many, padded};
 use crate::{AccountId, Accounts, Changed, Device, HostId, Lock, StorageError};
 
 /// Number of device revocations kept per account; several times the number of devices it can have.
@@ -80,7 +80,7 @@ impl Accounts {
         );
         let ids: Vec<_> = accounts.iter().map(|account| [Value::from(*account)]).collect();
         let mut found = HashMap::new();
-        for chunk in ids.chunks(AT_ONCE) {
+        for chunk in ids.chunks(ROWS_PER_STATEMENT) {
             for row in self.db.rows(READ, &padded(chunk)).await? {
                 let lock = Lock {
                     reason: None,

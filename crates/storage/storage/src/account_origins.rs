@@ -34,7 +34,7 @@ pub struct AccountOrigin {
     /// The user or API client that issued the invitation. A deleted account's JID is replaced with a placeholder.
     pub invited_by: Option<String>,
     /// When the new-account limits expire, possibly in the past. `None` if an administrator vouches for the account.
-    pub young_until: Option<Timestamp>,
+    pub new_until: Option<Timestamp>,
 }
 
 /// Records the origin of an account.
@@ -54,11 +54,13 @@ impl Accounts {
 
     /// Lifts the new-account limits because an administrator vouches for the account.
     #[crate::boxed]
-    pub async fn end_young_limits(&self, account: AccountId) -> Result<(), StorageError> {
-        const END: &str = "UPDATE account_origins SET young_until = NULL WHERE account_id = ?";
+    pub async fn lift_new_account_limits(&self, account: AccountId) -> Result<(), StorageError> {
+        const LIFT: &str = "UPDATE account_origins SET young_until = NULL WHERE account_id = ?";
         let values = args![account];
-        let ended = self.logins.changing(Some(account), self.db.execute(END, values));
-        ended.await.map(|_| ())
+        let update = self
+            .logins
+            .with_invalidation(Some(account), self.db.execute(LIFT, values));
+        update.await.map(|_| ())
     }
 }
 
@@ -67,7 +69,7 @@ impl NewAccount<'_> {
     pub(crate) fn origin_values(&self, id: AccountId) -> [Value<'_>; 4] {
         [
             id.into(),
-            self.source.word().into(),
+            self.source.as_str().into(),
             self.registration.and_then(|it| it.invited_by).into(),
             self.registration.and_then(|it| it.young_until).into(),
         ]
@@ -77,15 +79,15 @@ impl NewAccount<'_> {
 impl AccountOrigin {
     /// Decodes the three origin columns starting at `first`. They are NULL if no origin was recorded.
     pub(crate) fn read(row: &Row, first: usize) -> Result<Option<Self>, StorageError> {
-        let word = row.maybe_text(first)?;
+        let name = row.maybe_text(first)?;
         let mut sources = OriginKind::ALL.into_iter();
-        let Some(source) = sources.find(|source| word.as_deref() == Some(source.word())) else {
+        let Some(source) = sources.find(|source| name.as_deref() == Some(source.as_str())) else {
             return Ok(None);
         };
         Ok(Some(Self {
             source,
             invited_by: row.maybe_text(first + 1)?,
-            young_until: row.maybe_time(first + 2)?,
+            new_until: row.maybe_time(first + 2)?,
         }))
     }
 }
@@ -102,7 +104,7 @@ impl OriginKind {
 
     /// Returns the name used in the database, logs and the REST API.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Administrator => "administrator",
             Self::Import => "import",

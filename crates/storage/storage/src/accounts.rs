@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AskNodes, Changed, HostId, Log, RevocationEvent, ServerClock, SourceLink, StorageError, audit_erasure,
+    BackendLink, Changed, HostId, Log, QueryPeers, RevocationEvent, ServerClock, StorageError, audit_erasure,
     db::{Db, Row, Sql, Transaction, args},
     deleted_accounts,
     events::EventData,
@@ -57,7 +57,7 @@ pub struct Account {
     /// Incremented on every password change, which invalidates earlier logins.
     pub credentials_version: i64,
     /// Link to an authentication backend. Locally stored keys are ignored while the host uses that backend.
-    pub link: SourceLink,
+    pub link: BackendLink,
     /// Whether SCRAM keys are stored locally.
     pub has_keys: bool,
 }
@@ -94,7 +94,7 @@ pub struct Accounts {
     pub(crate) clock: Arc<ServerClock>,
     pub(crate) log: Log,
     pub(crate) logins: LoginCache,
-    pub(crate) ask_nodes: Arc<OnceLock<AskNodes>>,
+    pub(crate) query_peers: Arc<OnceLock<QueryPeers>>,
 }
 
 impl Accounts {
@@ -104,7 +104,7 @@ impl Accounts {
             clock,
             log,
             logins,
-            ask_nodes: Arc::default(),
+            query_peers: Arc::default(),
         }
     }
 
@@ -151,14 +151,14 @@ impl Accounts {
             if tx.execute(SET, values).await? == 0 {
                 return Ok(false);
             }
-            self.log.events.write_of_account(&mut tx, account, event).await?;
+            self.log.events.write_account_event(&mut tx, account, event).await?;
             match lock {
                 Some(_) => tx.revoke(account, RevocationEvent::Locked).await?,
                 None => tx.journal(Changed::Access(account)).await?,
             }
             tx.commit().await.map(|()| true)
         };
-        self.logins.changing(Some(account), change).await
+        self.logins.with_invalidation(Some(account), change).await
     }
 
     /// Deletes an account with all its data and reserves its name. Returns `false` if it does not exist.
@@ -166,49 +166,51 @@ impl Accounts {
     /// The audit log keeps actions on the account itself, but the JID is erased from the details of other entries.
     /// Erasure runs first, so that a retry after a database failure still finds the account and completes the deletion.
     ///
-    /// Other users' rosters are left unchanged; see [`Roster::end_contact`](crate::Roster::end_contact).
+    /// Other users' rosters are left unchanged; see [`Roster::cancel_subscriptions`](crate::Roster::cancel_subscriptions).
     #[crate::boxed]
     pub async fn delete(&self, account: AccountId) -> Result<bool, StorageError> {
-        const ADDRESS: &str =
+        const JID: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
-        let mut address = String::new();
-        if let Some(row) = self.db.row(ADDRESS, args![account]).await? {
-            address = format!("{}@{}", row.text(0)?, row.text(1)?);
-            audit_erasure::erase(&self.db, &address).await?;
+        let mut jid = String::new();
+        if let Some(row) = self.db.row(JID, args![account]).await? {
+            jid = format!("{}@{}", row.text(0)?, row.text(1)?);
+            audit_erasure::erase(&self.db, &jid).await?;
         }
         // Delete the archive in small batches to avoid blocking other writers. The transaction below deletes any
         // remainder.
         self.log.delete_archived(account.into(), None).await?;
-        let deletion = self.delete_row(account, &address);
-        let (left_groups, deleted) = self.logins.changing(Some(account), deletion).await?;
+        let deletion = self.delete_row(account, &jid);
+        let (left_groups, deleted) = self.logins.with_invalidation(Some(account), deletion).await?;
         if left_groups {
             self.db.notify().await;
         }
         // Drop queued log rows for this account.
-        self.log.forget(account);
+        self.log.purge_account(account);
         Ok(deleted > 0)
     }
 
     /// Runs the deletion transaction. Returns whether the account was in any group, and the number of accounts deleted.
-    async fn delete_row(&self, account: AccountId, address: &str) -> Result<(bool, u64), StorageError> {
+    async fn delete_row(&self, account: AccountId, jid: &str) -> Result<(bool, u64), StorageError> {
         let row = self.get(account).await?;
         let mut tx = self.db.begin().await?;
-        let left = mark_groups_changed(&mut tx, account).await?;
-        rooms::forget_account(&mut tx, address).await?;
+        let left_groups = mark_groups_changed(&mut tx, account).await?;
+        rooms::purge_account(&mut tx, jid).await?;
         tx.delete_log(account).await?;
         pubsub::leave_nodes(&mut tx, account).await?;
         self.log
             .events
-            .write_of_account(&mut tx, account, EventData::AccountDeleted)
+            .write_account_event(&mut tx, account, EventData::AccountDeleted)
             .await?;
         tx.revoke(account, RevocationEvent::Deleted).await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
-        if deleted > 0 && let Some(row) = row {
-            Box::pin(tx.erase_traces(address, self.clock.now())).await?;
+        if deleted > 0
+            && let Some(row) = row
+        {
+            Box::pin(tx.erase_traces(jid, self.clock.now())).await?;
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
         tx.commit().await?;
-        Ok((left, deleted))
+        Ok((left_groups, deleted))
     }
 
     /// Queues an update of the last login time. Updates are written in call order with the next message log batch.
@@ -254,7 +256,7 @@ impl Account {
             last_logout: row.maybe_time(8)?,
             last_status: row.maybe_text(9)?,
             credentials_version: row.int(10)?,
-            link: SourceLink::read(row, 12)?,
+            link: BackendLink::read(row, 12)?,
             has_keys: row.maybe_int(11)?.is_some(),
         })
     }
@@ -286,7 +288,7 @@ fn prefix_end(prefix: &str) -> Option<String> {
 /// Marks an account's groups as changed before the account is deleted or renamed. Returns `false` if it is not in any
 /// group.
 pub(crate) async fn mark_groups_changed(tx: &mut Transaction, account: AccountId) -> Result<bool, StorageError> {
-    const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
+    const LOCK: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
     // The lock order is groups, then account (as when adding a member), so check for memberships before locking the
     // account.
     if tx.row(IS_MEMBER, args![account]).await?.is_none() {
@@ -304,7 +306,7 @@ pub(crate) async fn mark_groups_changed(tx: &mut Transaction, account: AccountId
 impl Transaction {
     /// Locks the account's row until the transaction ends, serializing changes to its data.
     pub(crate) async fn lock_account(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
+        const LOCK: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
         match self.row(LOCK, args![account]).await? {
             Some(_) => Ok(()),
             None => Err(StorageError::gone("the account has been deleted")),
@@ -317,7 +319,7 @@ mod tests {
     use super::prefix_end;
 
     #[test]
-    fn prefix_end_sorts_after_all_texts_with_the_prefix() {
+    fn prefix_end_sorts_after_all_strings_with_prefix() {
         for (prefix, end) in [
             ("", None),
             ("a", Some("b")),

@@ -44,7 +44,7 @@ pub enum RoleChange {
     /// The change was applied.
     Done,
     /// The account is not an administrator.
-    NoAdministrator,
+    NotAdministrator,
     /// Rejected because the account is the last owner.
     LastOwner,
     /// Rejected because an administrator already exists.
@@ -62,7 +62,7 @@ impl Administrators {
     /// Cap on the list length, far above any realistic number of administrators.
     const LIST_MAX: i64 = 1_000;
     /// Prefix of [`Administrator::granted_by`] for roles derived from an identity provider's claims.
-    pub const BY_SOURCE: &str = "source ";
+    pub const BY_BACKEND: &str = "source ";
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -82,7 +82,7 @@ impl Administrators {
 
     /// Returns `true` if there is at least one administrator.
     #[crate::boxed]
-    pub async fn is_any(&self) -> Result<bool, StorageError> {
+    pub async fn any_exist(&self) -> Result<bool, StorageError> {
         let row = self
             .db
             .row("SELECT account_id FROM administrators LIMIT 1", args![])
@@ -101,7 +101,7 @@ impl Administrators {
     ///
     /// Such a role applies only after single sign-on, because a third party may know one of the account's passwords.
     #[crate::boxed]
-    pub async fn needs_sign_on(&self, account: AccountId) -> Result<bool, StorageError> {
+    pub async fn requires_sso(&self, account: AccountId) -> Result<bool, StorageError> {
         const BY: &str = "SELECT granted_by FROM administrators WHERE account_id = ?";
         let by = self
             .db
@@ -109,14 +109,14 @@ impl Administrators {
             .await?
             .map(|row| row.text(0))
             .transpose()?;
-        Ok(by.is_some_and(|by| by.starts_with(Self::BY_SOURCE)))
+        Ok(by.is_some_and(|by| by.starts_with(Self::BY_BACKEND)))
     }
 
     /// Returns `true` if this account is the only owner.
     #[crate::boxed]
     pub async fn is_last_owner(&self, account: AccountId) -> Result<bool, StorageError> {
         let rows = self.db.rows(OWNERS, args![account]).await?;
-        is_only(&rows, account)
+        is_sole_owner(&rows, account)
     }
 
     /// Grants a role, replacing any previous one. Triggers [`RevocationEvent::RoleGranted`] or
@@ -124,7 +124,7 @@ impl Administrators {
     #[crate::boxed]
     pub async fn grant(&self, account: AccountId, role: Role, by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
-        if role != Role::Owner && is_only(&tx.rows(OWNERS, args![account]).await?, account)? {
+        if role != Role::Owner && is_sole_owner(&tx.rows(OWNERS, args![account]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
         self.put(tx, account, role, by).await
@@ -159,11 +159,11 @@ impl Administrators {
         successor: Option<AccountId>,
     ) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
-        if is_only(&tx.rows(OWNERS, args![account]).await?, account)? {
+        if is_sole_owner(&tx.rows(OWNERS, args![account]).await?, account)? {
             return Ok(RoleChange::LastOwner);
         }
         if tx.role_of(account).await?.is_none() {
-            return Ok(RoleChange::NoAdministrator);
+            return Ok(RoleChange::NotAdministrator);
         }
 
         if let Some(successor) = successor {
@@ -172,7 +172,7 @@ impl Administrators {
                 role: Some(Role::Owner),
                 token: None,
             };
-            tx.hold_parent(&parent, self.clock.now()).await?;
+            tx.lock_parent(&parent, self.clock.now()).await?;
             tx.lock_account(account).await?;
             tx.transfer_grants(account, successor).await?;
         }
@@ -225,7 +225,7 @@ impl Administrators {
 
         tx.execute("DELETE FROM administrators WHERE account_id = ?", args![account])
             .await?;
-        let values = args![account, role.word(), role.host(), self.clock.now(), by];
+        let values = args![account, role.as_str(), role.host(), self.clock.now(), by];
         tx.execute(ADD, values).await?;
         tx.commit().await?;
         Ok(RoleChange::Done)
@@ -238,7 +238,7 @@ const OWNERS: &str = "SELECT d.account_id FROM administrators d JOIN accounts a 
                       WHERE d.role = 'owner' AND (a.left_source_at IS NULL OR a.id = ?) LIMIT 2";
 
 /// Returns `true` if `account` is the only entry in `owners`.
-fn is_only(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {
+fn is_sole_owner(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {
     match owners {
         [owner] => Ok(owner.account(0)? == account),
         _ => Ok(false),
@@ -248,7 +248,7 @@ fn is_only(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {
 impl Role {
     /// Returns the name used in the database and the audit log.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Owner => "owner",
             Self::Host(_) => "host",

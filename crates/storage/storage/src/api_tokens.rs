@@ -113,7 +113,7 @@ impl ApiTokens {
             return Ok(ApiTokenAdded::TooMany);
         }
 
-        let (role, host, now) = (token.role.word(), token.role.host(), self.clock.now());
+        let (role, host, now) = (token.role.as_str(), token.role.host(), self.clock.now());
         let values = args![
             name,
             token_hash,
@@ -126,7 +126,7 @@ impl ApiTokens {
         ];
         let add = async {
             let mut tx = self.db.begin().await?;
-            tx.hold_parent(&token.parent, now).await?;
+            tx.lock_parent(&token.parent, now).await?;
             tx.execute(ADD, values).await?;
             if !token.scopes.is_empty() {
                 let scopes = serde_json::Value::from(token.scopes.clone()).to_string();

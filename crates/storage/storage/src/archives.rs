@@ -57,7 +57,7 @@ pub struct ArchiveLimits {
 
 /// Retention overrides for one host or account. A `None` field inherits the host's or the server-wide limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct OwnArchiveLimits {
+pub struct ArchiveLimitOverrides {
     /// Maximum message age in days, or 0 for unlimited.
     pub max_days: Option<u32>,
     /// Maximum number of messages, or 0 for unlimited.
@@ -90,16 +90,16 @@ impl ArchivePreferences {
     /// over the bare JID (XEP-0441 §2.3).
     #[must_use]
     pub fn listed(&self, full: &str, bare: &str) -> Option<bool> {
-        let of = |jid: &str| match (self.never.contains(jid), self.always.contains(jid)) {
+        let lookup = |jid: &str| match (self.never.contains(jid), self.always.contains(jid)) {
             (true, _) => Some(false),
             (false, true) => Some(true),
             (false, false) => None,
         };
-        of(full).or_else(|| of(bare))
+        lookup(full).or_else(|| lookup(bare))
     }
 }
 
-impl OwnArchiveLimits {
+impl ArchiveLimitOverrides {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let limit = |column| Ok::<_, StorageError>(row.maybe_int(column)?.and_then(|limit| u32::try_from(limit).ok()));
         Ok(Self {
@@ -148,10 +148,12 @@ impl Archives {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn account_limits(&self, account: AccountId) -> Result<OwnArchiveLimits, StorageError> {
+    pub async fn account_limits(&self, account: AccountId) -> Result<ArchiveLimitOverrides, StorageError> {
         const GET: &str = "SELECT max_days, max_messages FROM archive_account_limits WHERE account_id = ?";
         let row = self.db.row(GET, args![account]).await?;
-        row.map_or(Ok(OwnArchiveLimits::default()), |row| OwnArchiveLimits::read(&row))
+        row.map_or(Ok(ArchiveLimitOverrides::default()), |row| {
+            ArchiveLimitOverrides::read(&row)
+        })
     }
 
     /// Sets an account's retention overrides.
@@ -159,8 +161,12 @@ impl Archives {
     /// # Errors
     /// Fails if the account does not exist or the database is unavailable.
     #[crate::boxed]
-    pub async fn set_account_limits(&self, account: AccountId, limits: OwnArchiveLimits) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+    pub async fn set_account_limits(
+        &self,
+        account: AccountId,
+        limits: ArchiveLimitOverrides,
+    ) -> Result<(), StorageError> {
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO archive_account_limits (account_id, max_days, max_messages) VALUES (?, ?, ?) \
              ON CONFLICT (account_id) DO UPDATE SET max_days = excluded.max_days, max_messages = excluded.max_messages",
             "INSERT INTO archive_account_limits (account_id, max_days, max_messages) VALUES (?, ?, ?) \
@@ -174,10 +180,12 @@ impl Archives {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn host_limits(&self, host: HostId) -> Result<OwnArchiveLimits, StorageError> {
+    pub async fn host_limits(&self, host: HostId) -> Result<ArchiveLimitOverrides, StorageError> {
         const GET: &str = "SELECT max_days, max_messages FROM archive_host_limits WHERE host_id = ?";
         let row = self.db.row(GET, args![host.get()]).await?;
-        row.map_or(Ok(OwnArchiveLimits::default()), |row| OwnArchiveLimits::read(&row))
+        row.map_or(Ok(ArchiveLimitOverrides::default()), |row| {
+            ArchiveLimitOverrides::read(&row)
+        })
     }
 
     /// Sets the retention overrides that apply to a host's accounts.
@@ -185,8 +193,8 @@ impl Archives {
     /// # Errors
     /// Fails if the host does not exist or the database is unavailable.
     #[crate::boxed]
-    pub async fn set_host_limits(&self, host: HostId, limits: OwnArchiveLimits) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+    pub async fn set_host_limits(&self, host: HostId, limits: ArchiveLimitOverrides) -> Result<(), StorageError> {
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO archive_host_limits (host_id, max_days, max_messages) VALUES (?, ?, ?) \
              ON CONFLICT (host_id) DO UPDATE SET max_days = excluded.max_days, max_messages = excluded.max_messages",
             "INSERT INTO archive_host_limits (host_id, max_days, max_messages) VALUES (?, ?, ?) \
@@ -195,7 +203,7 @@ impl Archives {
         self.set_limits(SET, host.get(), limits).await
     }
 
-    async fn set_limits(&self, set: Sql, id: i64, limits: OwnArchiveLimits) -> Result<(), StorageError> {
+    async fn set_limits(&self, set: Sql, id: i64, limits: ArchiveLimitOverrides) -> Result<(), StorageError> {
         let (max_days, max_messages) = (limits.max_days.map(i64::from), limits.max_messages.map(i64::from));
         self.db
             .execute(set, args![id, max_days, max_messages])
@@ -222,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_full_address_counts_before_the_bare_one() {
+    fn full_jid_takes_precedence_over_bare_jid() {
         let list = |jids: &[&str]| jids.iter().map(|jid| (*jid).to_owned()).collect();
         let preferences = ArchivePreferences {
             always: list(&["romeo@localhost/orchard", "nurse@localhost"]),

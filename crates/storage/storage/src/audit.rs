@@ -106,19 +106,19 @@ impl AuditLog {
         let values = args![
             id,
             self.clock.now(),
-            cut(&entry.actor, Self::MAX_TEXT_BYTES),
+            truncate(&entry.actor, Self::MAX_TEXT_BYTES),
             entry.address.as_deref(),
             entry.node.as_str(),
-            cut(&entry.operation, Self::MAX_OPERATION_BYTES),
-            cut(&entry.target, Self::MAX_TEXT_BYTES),
-            entry.before.as_deref().map(|text| cut(text, Self::MAX_TEXT_BYTES)),
-            entry.after.as_deref().map(|text| cut(text, Self::MAX_TEXT_BYTES)),
+            truncate(&entry.operation, Self::MAX_OPERATION_BYTES),
+            truncate(&entry.target, Self::MAX_TEXT_BYTES),
+            entry.before.as_deref().map(|text| truncate(text, Self::MAX_TEXT_BYTES)),
+            entry.after.as_deref().map(|text| truncate(text, Self::MAX_TEXT_BYTES)),
         ];
         // Actions can nest, and inserting an inner action's entry must not count as a write by the outer action.
         audit_scope::outside(async {
             let mut tx = self.db.begin().await?;
             tx.execute(ADD, values).await?;
-            if self.events.are_wanted(EventType::OperationStarted) {
+            if self.events.has_subscribers(EventType::OperationStarted) {
                 self.write_event(&mut tx, id.raw(), EventData::OperationStarted).await?;
             }
             tx.commit().await
@@ -139,10 +139,10 @@ impl AuditLog {
     #[crate::boxed]
     pub async fn end(&self, id: i64, outcome: &str) -> Result<(), StorageError> {
         const END: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND (outcome IS NULL OR outcome = ?)";
-        let outcome = cut(outcome, Self::MAX_TEXT_BYTES);
+        let outcome = truncate(outcome, Self::MAX_TEXT_BYTES);
         let values = args![outcome, id, Self::CHANGED];
         audit_scope::outside(async {
-            if !self.events.are_wanted(EventType::OperationFinished) {
+            if !self.events.has_subscribers(EventType::OperationFinished) {
                 return self.db.execute(END, values).await.map(drop);
             }
             let mut tx = self.db.begin().await?;
@@ -178,7 +178,7 @@ impl AuditLog {
     #[crate::boxed]
     pub async fn update_outcome(&self, id: i64, outcome: &str) -> Result<(), StorageError> {
         const UPDATE: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND action = 'console.login-failed'";
-        let outcome = cut(outcome, Self::MAX_TEXT_BYTES);
+        let outcome = truncate(outcome, Self::MAX_TEXT_BYTES);
         self.db.execute(UPDATE, args![outcome, id]).await.map(|_| ())
     }
 
@@ -189,7 +189,7 @@ impl AuditLog {
     #[crate::boxed]
     pub async fn delete_batch_before(&self, time: Cutoff) -> Result<u64, StorageError> {
         // IDs are time-ordered, so the primary key index yields the oldest entries first.
-        const DELETE: Sql = Sql::differing(
+        const DELETE: Sql = Sql::with_mysql(
             "DELETE FROM audit_log WHERE id IN (SELECT id FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?)",
             "DELETE FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?",
         );
@@ -202,7 +202,7 @@ impl AuditLog {
     #[crate::boxed]
     pub async fn list(&self, filter: &AuditFilter, limit: u32) -> Result<Vec<AuditEntry>, StorageError> {
         // Use substring functions rather than LIKE, which would interpret wildcards in the filter.
-        const PAGE: Sql = Sql::of_each(
+        const PAGE: Sql = Sql::per_dialect(
             page!("instr(", "target || '/'"),
             page!("strpos(", "target || '/'"),
             page!("INSTR(", "CONCAT(target, '/')"),
@@ -212,7 +212,7 @@ impl AuditLog {
         // Entries record the name that a property had at the time, so search for both.
         let current_target = NameKind::Property.current(target);
         let original_target = NameKind::Property.original(current_target);
-        let address_suffix = format!("@{host}/");
+        let jid_suffix = format!("@{host}/");
         let values = args![
             filter.before.unwrap_or(i64::MAX),
             filter.since.unwrap_or(Timestamp::MIN),
@@ -230,7 +230,7 @@ impl AuditLog {
             text,
             host,
             host,
-            address_suffix.as_str(),
+            jid_suffix.as_str(),
             i64::from(limit)
         ];
         let rows = self.db.rows_descending(PAGE, values).await?;
@@ -268,7 +268,7 @@ macro_rules! page {
 use page;
 
 /// Truncates `text` to at most `bytes` bytes, on a character boundary.
-fn cut(text: &str, bytes: usize) -> &str {
+fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 

@@ -38,18 +38,18 @@ macro_rules! invited {
 }
 
 /// Erases a normalized bare JID. Passing `@domain` erases every JID on that domain.
-pub(crate) async fn erase(db: &Db, address: &str) -> Result<(), StorageError> {
-    erase_details(db, address).await?;
-    Box::pin(erase_inviter(db, address)).await
+pub(crate) async fn erase(db: &Db, jid: &str) -> Result<(), StorageError> {
+    erase_details(db, jid).await?;
+    Box::pin(erase_inviter(db, jid)).await
 }
 
 /// Erases the JID from `invited_by`, which names either an account, or an API token and its owner's JID.
-async fn erase_inviter(db: &Db, address: &str) -> Result<(), StorageError> {
-    const INVITED: Sql = Sql::of_each(invited!("instr("), invited!("strpos("), invited!("INSTR("));
+async fn erase_inviter(db: &Db, jid: &str) -> Result<(), StorageError> {
+    const INVITED: Sql = Sql::per_dialect(invited!("instr("), invited!("strpos("), invited!("INSTR("));
     const SET: &str = "UPDATE account_origins SET invited_by = ? WHERE account_id = ?";
-    for row in db.rows(INVITED, args![address]).await? {
+    for row in db.rows(INVITED, args![jid]).await? {
         let (account, inviter) = (row.int(0)?, row.text(1)?);
-        let erased = without_address(&inviter, address);
+        let erased = redact_jid(&inviter, jid);
         if erased != inviter {
             db.execute(SET, args![erased.as_str(), account]).await?;
         }
@@ -57,8 +57,8 @@ async fn erase_inviter(db: &Db, address: &str) -> Result<(), StorageError> {
     Ok(())
 }
 
-async fn erase_details(db: &Db, address: &str) -> Result<(), StorageError> {
-    const PAGE: Sql = Sql::of_each(page!("instr("), page!("strpos("), page!("INSTR("));
+async fn erase_details(db: &Db, jid: &str) -> Result<(), StorageError> {
+    const PAGE: Sql = Sql::per_dialect(page!("instr("), page!("strpos("), page!("INSTR("));
     const VALUES: &str = "UPDATE audit_log SET value_before = ?, value_after = ? WHERE id = ?";
     // Compare-and-swap, because the action may still be running and store its outcome concurrently.
     const OUTCOME: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND outcome = ?";
@@ -66,18 +66,18 @@ async fn erase_details(db: &Db, address: &str) -> Result<(), StorageError> {
     audit_scope::outside(async {
         let mut after = i64::MIN;
         loop {
-            let values = args![after, address, address, address, BATCH_SIZE];
+            let values = args![after, jid, jid, jid, BATCH_SIZE];
             let rows = db.rows(PAGE, values).await?;
             let Some(last) = rows.last() else { return Ok(()) };
             after = last.int(0)?;
             for row in &rows {
                 let id = row.int(0)?;
                 let values = [row.maybe_text(1)?, row.maybe_text(2)?];
-                let [before, value] = values.map(|text| text.map(|text| without_address(&text, address)));
+                let [before, value] = values.map(|text| text.map(|text| redact_jid(&text, jid)));
                 db.execute(VALUES, args![before.as_deref(), value.as_deref(), id])
                     .await?;
                 if let Some(outcome) = row.maybe_text(3)? {
-                    let changed = without_address(&outcome, address);
+                    let changed = redact_jid(&outcome, jid);
                     db.execute(OUTCOME, args![changed.as_str(), id, outcome.as_str()])
                         .await?;
                 }
@@ -89,12 +89,12 @@ async fn erase_details(db: &Db, address: &str) -> Result<(), StorageError> {
 
 /// Replaces each occurrence of the JID in `text` with the placeholder, unless it is part of a longer JID. For
 /// `@domain`, the preceding localpart is replaced as well.
-fn without_address(text: &str, address: &str) -> String {
-    let is_domain = address.starts_with('@');
+fn redact_jid(text: &str, jid: &str) -> String {
+    let is_domain = jid.starts_with('@');
     let (mut result, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some(position) = rest.find(address) {
+    while let Some(position) = rest.find(jid) {
         let (before, from) = rest.split_at(position);
-        let after = &from[address.len()..];
+        let after = &from[jid.len()..];
         result.push_str(before);
         let name = result
             .chars()
@@ -105,7 +105,7 @@ fn without_address(text: &str, address: &str) -> String {
             result.truncate(result.len() - name_bytes);
             result.push_str(PLACEHOLDER);
         } else {
-            result.push_str(address);
+            result.push_str(jid);
         }
         rest = after;
     }
@@ -131,10 +131,10 @@ fn domain_continues(after: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{PLACEHOLDER, without_address};
+    use super::{PLACEHOLDER, redact_jid};
 
     #[test]
-    fn only_whole_addresses_are_replaced() {
+    fn only_whole_jids_are_redacted() {
         let expand = |text: &str| text.replace('#', PLACEHOLDER);
         for (text, expected) in [
             ("eve@x.test", "#"),
@@ -153,12 +153,12 @@ mod tests {
             ("eve@x.test,eve@x.test", "#,#"),
             ("", ""),
         ] {
-            assert_eq!(without_address(text, "eve@x.test"), expand(expected), "{text}");
+            assert_eq!(redact_jid(text, "eve@x.test"), expand(expected), "{text}");
         }
     }
 
     #[test]
-    fn all_addresses_of_a_domain_are_replaced_and_no_others() {
+    fn domain_pattern_redacts_only_jids_on_that_domain() {
         let expand = |text: &str| text.replace('#', PLACEHOLDER);
         for (text, expected) in [
             (
@@ -173,7 +173,7 @@ mod tests {
             ("eve@sub.x.test at x.test", "eve@sub.x.test at x.test"),
             ("nobody: @x.test", "nobody: @x.test"),
         ] {
-            assert_eq!(without_address(text, "@x.test"), expand(expected), "{text}");
+            assert_eq!(redact_jid(text, "@x.test"), expand(expected), "{text}");
         }
     }
 }

@@ -41,18 +41,18 @@ impl Blocking {
         &self,
         host: HostId,
         localparts: &[&str],
-        addresses: [&str; 4],
+        jids: [&str; 4],
     ) -> Result<Vec<String>, StorageError> {
-        const AT_ONCE: usize = 16;
+        const CHUNK_SIZE: usize = 16;
         const FIND: &str = "SELECT localpart FROM accounts WHERE host_id = ? \
                             AND localpart IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \
                             AND EXISTS (SELECT 1 FROM blocked WHERE account_id = accounts.id AND jid IN (?,?,?,?))";
         let mut found = Vec::new();
-        for chunk in localparts.chunks(AT_ONCE) {
+        for chunk in localparts.chunks(CHUNK_SIZE) {
             let mut values = vec![Value::from(host.get())];
             // Pad a short chunk by repeating its last localpart, so that one prepared statement suffices.
-            values.extend((0..AT_ONCE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
-            values.extend(addresses.map(Value::from));
+            values.extend((0..CHUNK_SIZE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
+            values.extend(jids.map(Value::from));
             for row in self.db.rows(FIND, &values).await? {
                 found.push(row.text(0)?);
             }
@@ -70,11 +70,11 @@ impl Blocking {
         jids: &[impl AsRef<str>],
         quota: impl Into<ListQuota>,
     ) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO blocked (account_id, jid) VALUES (?, ?) ON CONFLICT (account_id, jid) DO NOTHING",
             "INSERT INTO blocked (account_id, jid) VALUES (?, ?) ON DUPLICATE KEY UPDATE jid = jid",
         );
-        const SIZE: Sql = Sql::differing(size!("bigint"), size!("SIGNED"));
+        const SIZE: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
         let quota = quota.into();
         if jids.len() > quota.items {
             return Err(StorageError::TooLarge {
@@ -90,11 +90,7 @@ impl Blocking {
                 ADD,
                 args![
                     account,
-                    key(
-                        StaticText("the blocked JID, in bytes,"),
-                        jid.as_ref(),
-                        MAX_JID_BYTES
-                    )?
+                    key(StaticText("the blocked JID, in bytes,"), jid.as_ref(), MAX_JID_BYTES)?
                 ],
             )
             .await?;

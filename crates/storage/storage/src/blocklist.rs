@@ -117,29 +117,29 @@ impl Blocklist {
     /// Increments the hit counters of entries (by JID) and shared lists (by ID).
     #[crate::boxed]
     pub async fn add_hits(&self, entries: &[(String, u32)], lists: &[(i64, u32)]) -> Result<(), StorageError> {
-        const OF_ENTRY: &str = "UPDATE blocklist SET hits = hits + ? WHERE jid = ?";
-        const OF_LIST: &str = "UPDATE shared_blocklists SET hits = hits + ? WHERE id = ?";
+        const ENTRY_HITS: &str = "UPDATE blocklist SET hits = hits + ? WHERE jid = ?";
+        const LIST_HITS: &str = "UPDATE shared_blocklists SET hits = hits + ? WHERE id = ?";
         let mut tx = self.db.begin().await?;
         // Every writer to these tables takes this lock first, which prevents deadlocks.
-        tx.row(Sql::locking(VERSION), args![]).await?;
+        tx.row(Sql::for_update(VERSION), args![]).await?;
         for (jid, hits) in entries {
-            tx.execute(OF_ENTRY, args![i64::from(*hits), jid.as_str()]).await?;
+            tx.execute(ENTRY_HITS, args![i64::from(*hits), jid.as_str()]).await?;
         }
         for (id, hits) in lists {
-            tx.execute(OF_LIST, args![i64::from(*hits), *id]).await?;
+            tx.execute(LIST_HITS, args![i64::from(*hits), *id]).await?;
         }
         tx.commit().await
     }
 
     /// Begins a transaction, bumps the version and returns the new value. The counter's row lock serializes changes.
     pub(crate) async fn begin_change(&self) -> Result<(Transaction, i64), StorageError> {
-        const COUNT: Sql = Sql::differing(
+        const INCREMENT: Sql = Sql::with_mysql(
             "INSERT INTO counters (name, value) VALUES ('blocklist', 1) \
              ON CONFLICT (name) DO UPDATE SET value = counters.value + 1",
             "INSERT INTO counters (name, value) VALUES ('blocklist', 1) ON DUPLICATE KEY UPDATE value = value + 1",
         );
         let mut tx = self.db.begin().await?;
-        tx.execute(COUNT, args![]).await?;
+        tx.execute(INCREMENT, args![]).await?;
         let version = tx.row(VERSION, args![]).await?.map_or(Ok(0), |row| row.int(0))?;
         Ok((tx, version))
     }

@@ -99,7 +99,7 @@ pub(crate) async fn put(
     source: CertificateOrigin,
     now: Timestamp,
 ) -> Result<(), StorageError> {
-    const PUT: Sql = Sql::differing(
+    const PUT: Sql = Sql::with_mysql(
         "INSERT INTO certificates (host_id, chain, sealed_key, source, stored_at) VALUES (?, ?, ?, ?, ?) \
          ON CONFLICT (host_id) DO UPDATE SET chain = excluded.chain, sealed_key = excluded.sealed_key, \
          source = excluded.source, stored_at = excluded.stored_at",
@@ -107,14 +107,14 @@ pub(crate) async fn put(
          ON DUPLICATE KEY UPDATE chain = VALUES(chain), sealed_key = VALUES(sealed_key), source = VALUES(source), \
          stored_at = VALUES(stored_at)",
     );
-    let source = source.word();
+    let source = source.as_str();
     tx.execute(PUT, args![host.get(), chain, sealed_key, source, now])
         .await
         .map(|_| ())
 }
 
 impl CertificateOrigin {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Acme => "acme",
             Self::Import => "import",

@@ -68,7 +68,7 @@ impl Hosts {
         host: HostId,
         keep_days: u32,
         notice: &str,
-        copies_earlier: bool,
+        backfill: bool,
     ) -> Result<(), StorageError> {
         macro_rules! add {
             ($else:literal) => {
@@ -79,7 +79,7 @@ impl Hosts {
                 )
             };
         }
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             add!("ON CONFLICT (host_id) DO NOTHING"),
             add!("ON DUPLICATE KEY UPDATE host_id = host_id"),
         );
@@ -88,7 +88,7 @@ impl Hosts {
                            copy_before = CASE WHEN since IS NULL THEN ? ELSE copy_before END, \
                            since = COALESCE(since, ?) WHERE host_id = ?";
         self.db.execute(ADD, args![host.get(), LogId::MIN, LogId::MIN]).await?;
-        let copy_before = if copies_earlier { self.log.next_id() } else { LogId::MIN };
+        let copy_before = if backfill { self.log.next_id() } else { LogId::MIN };
         let values = args![i64::from(keep_days), notice, copy_before, self.clock.now(), host.get()];
         self.db.change_host(SET.into(), values).await.map(drop)
     }
@@ -147,17 +147,17 @@ impl Hosts {
     /// Advances the backfill to a position returned by [`Hosts::messages_to_copy`].
     #[crate::boxed]
     pub async fn mark_copied(&self, host: HostId, position: LogId) -> Result<(), StorageError> {
-        const MOVE: &str = "UPDATE compliance_archives SET copy_after = ? WHERE host_id = ? AND copy_after < ?";
+        const ADVANCE: &str = "UPDATE compliance_archives SET copy_after = ? WHERE host_id = ? AND copy_after < ?";
         let values = args![position, host.get(), position];
-        self.db.execute(MOVE, values).await.map(drop)
+        self.db.execute(ADVANCE, values).await.map(drop)
     }
 
     /// Records that a user has been notified of the compliance archive enabled at `since`. Returns `false` if they had
     /// already been notified.
     #[crate::boxed]
-    pub async fn tell_of_compliance(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
+    pub async fn record_compliance_notice(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
         const LAST: &str = "SELECT since FROM compliance_notices WHERE account_id = ?";
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO compliance_notices (account_id, since) VALUES (?, ?) \
              ON CONFLICT (account_id) DO UPDATE SET since = excluded.since",
             "INSERT INTO compliance_notices (account_id, since) VALUES (?, ?) \
@@ -192,7 +192,7 @@ impl Hosts {
     /// [`StorageError::TooLarge`] if the JID is too long.
     #[crate::boxed]
     pub async fn place_legal_hold(&self, host: HostId, hold: &LegalHold) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
              ON CONFLICT (host_id, address) DO UPDATE SET reason = excluded.reason",
             "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
@@ -213,14 +213,14 @@ impl Hosts {
 
     /// Deletes messages from a host's compliance archive.
     #[crate::boxed]
-    pub async fn delete_recorded(&self, host: HostId, messages: &[LogId]) -> Result<(), StorageError> {
+    pub async fn delete_compliance_messages(&self, host: HostId, messages: &[LogId]) -> Result<(), StorageError> {
         const DELETE: &str = concat!(
             "DELETE FROM message_log WHERE id IN (",
             crate::db::many!("?"),
             ") AND owner_kind + 0 = 2"
         );
         if let Some(primary) = self.db.primary() {
-            primary.marks.forget_message_of(LogOwner::Host(host));
+            primary.marks.clear_message_mark(LogOwner::Host(host));
         }
         let ids: Vec<_> = messages.iter().map(|id| [(*id).into()]).collect();
         let mut tx = self.db.begin().await?;

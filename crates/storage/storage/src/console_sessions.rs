@@ -30,7 +30,7 @@ pub struct ConsoleSession {
     /// Time of the last request.
     pub used_at: Timestamp,
     /// When the user last authenticated or re-authenticated with a password or second factor.
-    pub proven_at: Timestamp,
+    pub authenticated_at: Timestamp,
     /// `true` if a login requires a second factor.
     pub has_second_factor: bool,
 }
@@ -129,7 +129,7 @@ impl ConsoleSessions {
     /// Like [`Self::add`], but creates a pending login, which has passed the password check and still needs its second
     /// factor.
     #[crate::boxed]
-    pub async fn wait(
+    pub async fn add_pending(
         &self,
         token_hash: &[u8],
         (account, credentials_version): (AccountId, i64),
@@ -165,7 +165,7 @@ impl ConsoleSessions {
 
     /// Finds a pending login. The account must still be an administrator.
     #[crate::boxed]
-    pub async fn find_waiting(&self, token_hash: &[u8]) -> Result<Option<PendingConsoleLogin>, StorageError> {
+    pub async fn find_pending(&self, token_hash: &[u8]) -> Result<Option<PendingConsoleLogin>, StorageError> {
         const FIND: &str = "SELECT w.account_id, a.localpart, h.domain, a.credentials_version \
                             FROM console_pending_logins w \
                             JOIN accounts a ON a.id = w.account_id JOIN hosts h ON h.id = a.host_id \
@@ -186,7 +186,7 @@ impl ConsoleSessions {
 
     /// Deletes a pending login. Returns `false` if it does not exist.
     #[crate::boxed]
-    pub async fn remove_waiting(&self, token_hash: &[u8]) -> Result<bool, StorageError> {
+    pub async fn remove_pending(&self, token_hash: &[u8]) -> Result<bool, StorageError> {
         let removed = self
             .db
             .execute(
@@ -199,7 +199,7 @@ impl ConsoleSessions {
 
     /// Records when the session's user last re-authenticated.
     #[crate::boxed]
-    pub async fn prove(&self, token_hash: &[u8], at: Timestamp) -> Result<(), StorageError> {
+    pub async fn record_reauthentication(&self, token_hash: &[u8], at: Timestamp) -> Result<(), StorageError> {
         self.db
             .execute(
                 "UPDATE console_sessions SET verified_at = ? WHERE token_hash = ?",
@@ -293,7 +293,7 @@ impl ConsoleSession {
             is_locked,
             created_at: row.time(8)?,
             used_at: row.time(9)?,
-            proven_at: row.time(10)?,
+            authenticated_at: row.time(10)?,
             has_second_factor: row.maybe_int(11)?.is_some(),
         })
     }

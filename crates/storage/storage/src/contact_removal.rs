@@ -11,7 +11,7 @@ impl RosterEdit {
     /// Returns the edit that cancels a deleted contact's subscriptions, pending requests and pre-approvals. The item
     /// keeps its name and groups, or is removed if it was never visible to the user.
     #[must_use]
-    pub fn end_contact(item: Option<&RosterItem>) -> Self {
+    pub fn cancel_subscriptions(item: Option<&RosterItem>) -> Self {
         match item {
             None => Self::Keep,
             Some(item) if !item.listed => Self::Remove,
@@ -34,7 +34,7 @@ impl Roster {
     #[crate::boxed]
     pub async fn owners_of_contact(
         &self,
-        address: &str,
+        jid: &str,
         except: Option<HostId>,
         after: AccountId,
     ) -> Result<Vec<(AccountId, String)>, StorageError> {
@@ -45,7 +45,7 @@ impl Roster {
                               ORDER BY i.account_id LIMIT ?";
         // No host has ID 0.
         let except = except.map_or(0, HostId::get);
-        let rows = self.db.rows(OWNERS, args![address, after, except, BATCH_SIZE]).await?;
+        let rows = self.db.rows(OWNERS, args![jid, after, except, BATCH_SIZE]).await?;
         rows.iter()
             .map(|row| Ok((row.account(0)?, format!("{}@{}", row.text(1)?, row.text(2)?))))
             .collect()
@@ -56,14 +56,15 @@ impl Roster {
     ///
     /// If the server is running, it will already have done this and notified the affected users.
     #[crate::boxed]
-    pub async fn end_contact(&self, address: &str, except: Option<HostId>) -> Result<(), StorageError> {
+    pub async fn cancel_subscriptions(&self, jid: &str, except: Option<HostId>) -> Result<(), StorageError> {
         let mut after = AccountId::new(0);
         loop {
-            let owners = self.owners_of_contact(address, except, after).await?;
+            let owners = self.owners_of_contact(jid, except, after).await?;
             let Some((last, _)) = owners.last() else { return Ok(()) };
             after = *last;
             for (owner, _) in owners {
-                self.edit(owner, address, usize::MAX, RosterEdit::end_contact).await?;
+                self.edit(owner, jid, usize::MAX, RosterEdit::cancel_subscriptions)
+                    .await?;
             }
         }
     }

@@ -44,8 +44,8 @@ impl Correspondents {
     /// accounts and JIDs longer than [`Self::JID_MAX_BYTES`].
     #[crate::boxed]
     pub async fn add(&self, correspondents: &[Correspondent]) -> Result<(), StorageError> {
-        const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
-        const ADD: Sql = Sql::differing(
+        const LOCK: Sql = Sql::for_update("SELECT id FROM accounts WHERE id = ?");
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO correspondents (account_id, jid, written) VALUES (?, ?, ?) \
              ON CONFLICT (account_id, jid) DO UPDATE SET written = excluded.written",
             "INSERT INTO correspondents (account_id, jid, written) VALUES (?, ?, ?) \

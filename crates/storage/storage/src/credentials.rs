@@ -95,7 +95,7 @@ impl ScramKeys {
 }
 
 /// Precondition for a password change.
-enum Condition<'a> {
+enum Precondition<'a> {
     /// The credentials are still at the version that this device logged in with.
     Version(i64, PushDevice<'a>),
     /// The account has a password reset link with this token hash.
@@ -108,7 +108,7 @@ impl Accounts {
     #[crate::boxed]
     pub async fn change_credentials(&self, account: AccountId, to: &Credentials) -> Result<bool, StorageError> {
         let change = self.replace_credentials(account, None, to);
-        let version = self.logins.changing(Some(account), change).await?;
+        let version = self.logins.with_invalidation(Some(account), change).await?;
         Ok(version.is_some())
     }
 
@@ -125,8 +125,8 @@ impl Accounts {
         device: &PushDevice<'_>,
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
-        let change = self.replace_credentials(account, Some(Condition::Version(version, *device)), to);
-        self.logins.changing(Some(account), change).await
+        let change = self.replace_credentials(account, Some(Precondition::Version(version, *device)), to);
+        self.logins.with_invalidation(Some(account), change).await
     }
 
     /// Like [`change_credentials`](Self::change_credentials), but consumes a single-use password reset link. Returns
@@ -138,15 +138,15 @@ impl Accounts {
         token_hash: &[u8],
         to: &Credentials,
     ) -> Result<bool, StorageError> {
-        let change = self.replace_credentials(account, Some(Condition::Link(token_hash)), to);
-        let version = self.logins.changing(Some(account), change).await?;
+        let change = self.replace_credentials(account, Some(Precondition::Link(token_hash)), to);
+        let version = self.logins.with_invalidation(Some(account), change).await?;
         Ok(version.is_some())
     }
 
     async fn replace_credentials(
         &self,
         account: AccountId,
-        condition: Option<Condition<'_>>,
+        condition: Option<Precondition<'_>>,
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
         // Setting a password also re-enables a user who was dropped by a backend that has since been removed.
@@ -157,8 +157,8 @@ impl Accounts {
         };
         let (is_met, extent) = match condition {
             None => (true, Extent::All),
-            Some(Condition::Version(version, device)) => (version == current, Extent::ExceptPushOf(device)),
-            Some(Condition::Link(token_hash)) => {
+            Some(Precondition::Version(version, device)) => (version == current, Extent::ExceptPushOf(device)),
+            Some(Precondition::Link(token_hash)) => {
                 let extent = if tx.is_recovery_link(account, token_hash).await? {
                     Extent::ExceptRecoveryAddress
                 } else {
@@ -180,7 +180,7 @@ impl Accounts {
             .await?;
         self.log
             .events
-            .write_of_account(&mut tx, account, EventData::PasswordChanged)
+            .write_account_event(&mut tx, account, EventData::PasswordChanged)
             .await?;
         let next = tx.lock_credentials(account).await?;
         tx.commit().await?;
@@ -197,18 +197,18 @@ impl Accounts {
         to: &Credentials,
     ) -> Result<bool, StorageError> {
         self.logins
-            .changing(Some(account), self.replace_same_credentials(account, from, to))
+            .with_invalidation(Some(account), self.compare_and_swap_credentials(account, from, to))
             .await
     }
 
-    async fn replace_same_credentials(
+    async fn compare_and_swap_credentials(
         &self,
         account: AccountId,
         from: &Credentials,
         to: &Credentials,
     ) -> Result<bool, StorageError> {
         let mut tx = self.db.begin().await?;
-        let row = tx.row(Sql::locking(CREDENTIALS_OF), args![account]).await?;
+        let row = tx.row(Sql::for_update(CREDENTIALS_OF), args![account]).await?;
         let current = row.map(|row| Credentials::read(&row, 0)).transpose()?;
         if current.as_ref() != Some(from) || !put_credentials(&mut tx, account, to).await? {
             return Ok(false);
@@ -250,7 +250,7 @@ impl Transaction {
     /// Locks the account's row until the transaction ends. Returns its credentials version, or `None` if the account
     /// does not exist.
     pub(crate) async fn lock_credentials(&mut self, account: AccountId) -> Result<Option<i64>, StorageError> {
-        const LOCK: Sql = Sql::locking("SELECT credentials_version FROM accounts WHERE id = ?");
+        const LOCK: Sql = Sql::for_update("SELECT credentials_version FROM accounts WHERE id = ?");
         let row = self.row(LOCK, args![account]).await?;
         row.map(|row| row.int(0)).transpose()
     }

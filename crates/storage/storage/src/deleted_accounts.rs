@@ -70,9 +70,9 @@ impl Accounts {
 
     /// Drops the reservations of accounts deleted before the cutoff, and returns how many were dropped.
     #[crate::boxed]
-    pub async fn forget_deleted(&self, before: Cutoff) -> Result<u64, StorageError> {
-        const FORGET: &str = "DELETE FROM deleted_accounts WHERE deleted_at < ?";
-        self.db.execute(FORGET, args![before]).await
+    pub async fn prune_deleted(&self, before: Cutoff) -> Result<u64, StorageError> {
+        const PRUNE: &str = "DELETE FROM deleted_accounts WHERE deleted_at < ?";
+        self.db.execute(PRUNE, args![before]).await
     }
 }
 
@@ -82,16 +82,18 @@ const RELEASE: &str = "DELETE FROM deleted_accounts WHERE host_id = ? AND localp
 /// knows their JID.
 pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: Timestamp) -> Result<(), StorageError> {
     const ADD: &str = "INSERT INTO deleted_accounts (host_id, localpart, skeleton, deleted_at) VALUES (?, ?, ?, ?)";
-    if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_until_approval) {
+    if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_pending_approval) {
         return Ok(());
     }
-    let (host, name, look) = (
+    let (host, name, name_skeleton) = (
         account.host.get(),
         account.localpart.as_str(),
         skeleton(&account.localpart),
     );
     tx.execute(RELEASE, args![host, name]).await?;
-    tx.execute(ADD, args![host, name, look.as_str(), now]).await.map(|_| ())
+    tx.execute(ADD, args![host, name, name_skeleton.as_str(), now])
+        .await
+        .map(|_| ())
 }
 
 /// Returns whether the name of `new` is reserved by an account deleted after `since`.
@@ -111,14 +113,16 @@ async fn find(
     lookalikes: Lookalikes,
     since: Timestamp,
 ) -> Result<Option<String>, StorageError> {
-    const SAME: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
-    const ALIKE: &str =
+    const EXACT: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
+    const LOOKALIKE: &str =
         "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND skeleton = ? AND deleted_at > ? LIMIT 1";
     // Try an exact match first, because a Unicode update can change a name's skeleton.
-    let mut row = reader.row(SAME, args![host.get(), localpart, since]).await?;
-    if row.is_none() && lookalikes == Lookalikes::Refused {
-        let look = skeleton(localpart);
-        row = reader.row(ALIKE, args![host.get(), look.as_str(), since]).await?;
+    let mut row = reader.row(EXACT, args![host.get(), localpart, since]).await?;
+    if row.is_none() && lookalikes == Lookalikes::Rejected {
+        let name_skeleton = skeleton(localpart);
+        row = reader
+            .row(LOOKALIKE, args![host.get(), name_skeleton.as_str(), since])
+            .await?;
     }
     row.map(|row| row.text(0)).transpose()
 }

@@ -16,7 +16,7 @@ pub struct DevicePassword {
     /// SCRAM keys. May be empty.
     pub credentials: Credentials,
     /// Name of the authentication backend that the user signed in through.
-    pub source: String,
+    pub backend: String,
     /// Expiry time, if there is one.
     pub expires_at: Option<Timestamp>,
 }
@@ -50,7 +50,7 @@ impl Devices {
             });
         }
         let keys = serde_json::to_string(&password.credentials).expect("SCRAM keys always serialize");
-        let (client, hash, source) = (&*password.client, &*password.hash, &*password.source);
+        let (client, hash, backend) = (&*password.client, &*password.hash, &*password.backend);
         tx.execute(
             ADD,
             args![
@@ -61,7 +61,7 @@ impl Devices {
                 now,
                 hash,
                 &*keys,
-                source,
+                backend,
                 password.expires_at
             ],
         )
@@ -91,8 +91,8 @@ const VALID: &str = "SELECT client, password_hash, password_keys, password_sourc
 impl DevicePassword {
     /// Prefix of [`Self::client`]. Clients cannot choose an ID with this prefix.
     pub const CLIENT_PREFIX: &str = "~device-";
-    /// Value of [`Self::source`] for a password issued without an identity provider. No backend can have this name.
-    pub const OWN_SOURCE: &str = "";
+    /// Value of [`Self::backend`] for a password issued without an identity provider. No backend can have this name.
+    pub const NO_BACKEND: &str = "";
 
     fn read(row: &Row) -> Result<Self, StorageError> {
         let credentials = serde_json::from_str(&row.text(2)?);
@@ -100,7 +100,7 @@ impl DevicePassword {
             client: row.text(0)?,
             hash: row.bytes(1)?,
             credentials: credentials.map_err(|_| StorageError::corrupt("invalid SCRAM keys for a device password"))?,
-            source: row.text(3)?,
+            backend: row.text(3)?,
             expires_at: row.maybe_time(4)?,
         })
     }

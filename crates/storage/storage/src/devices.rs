@@ -6,7 +6,7 @@ use std::sync::Arc;
 use i18n::StaticText;
 use jiff::Timestamp;
 
-use crate::db::{AT_ONCE, Db, MAX_PART_BYTES, Row, Sql, Value, args, key, many, padded};
+use crate::db::{Db, MAX_PART_BYTES, ROWS_PER_STATEMENT, Row, Sql, Value, args, key, many, padded};
 use crate::grants::{Extent, Holders};
 use crate::login_cache::LoginCache;
 use crate::{AccountId, Cutoff, RevocationEvent, ServerClock, StorageError};
@@ -18,8 +18,8 @@ pub struct DeviceId(i64);
 impl DeviceId {
     /// Wraps a raw database ID.
     #[must_use]
-    pub fn new(number: i64) -> Self {
-        Self(number)
+    pub fn new(id: i64) -> Self {
+        Self(id)
     }
 
     /// Returns the raw database ID.
@@ -56,7 +56,7 @@ pub struct Device {
 
 /// A login or logout by a device.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeviceUse {
+pub struct DeviceActivity {
     /// See [`Device::client`].
     pub client: String,
     /// Resource of the session.
@@ -89,12 +89,12 @@ impl Devices {
 
     /// Records device activity, creating devices as needed. Skips deleted accounts.
     #[crate::boxed]
-    pub async fn record(&self, uses: &[(AccountId, DeviceUse)]) -> Result<(), StorageError> {
+    pub async fn record(&self, activities: &[(AccountId, DeviceActivity)]) -> Result<(), StorageError> {
         // Merge updates per device, sorted so that all nodes lock rows in the same order.
         let mut latest: BTreeMap<(AccountId, &str), [Value<'_>; 7]> = BTreeMap::new();
-        for (account, used) in uses {
-            let client = key(StaticText("the client ID, in bytes,"), &used.client, MAX_PART_BYTES)?;
-            let values = used.values(*account);
+        for (account, activity) in activities {
+            let client = key(StaticText("the client ID, in bytes,"), &activity.client, MAX_PART_BYTES)?;
+            let values = activity.values(*account);
             let known = latest.entry((*account, client)).or_insert(values);
             for (before, value) in known.iter_mut().zip(values).filter(|(_, value)| !value.is_null()) {
                 *before = value;
@@ -103,7 +103,7 @@ impl Devices {
 
         let rows: Vec<_> = latest.into_values().collect();
         let mut result = Ok(());
-        for rows in rows.chunks(AT_ONCE) {
+        for rows in rows.chunks(ROWS_PER_STATEMENT) {
             let values = padded(rows);
             let recording = async {
                 match self.db.execute(RECORD, &values).await {
@@ -195,10 +195,12 @@ impl Devices {
     /// Returns the device's previous state, or `None` if the account has no such device.
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
-        self.logins.changing(Some(account), self.end_access(account, id)).await
+        self.logins
+            .with_invalidation(Some(account), self.revoke_access(account, id))
+            .await
     }
 
-    async fn end_access(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
+    async fn revoke_access(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         let row = tx.row(GET, args![self.clock.now(), account, id.0]).await?;
@@ -231,7 +233,7 @@ impl Devices {
 }
 
 /// Upserts a `many!` chunk of device activity. Tolerates duplicate rows.
-const RECORD: Sql = Sql::differing(
+const RECORD: Sql = Sql::with_mysql(
     concat!(
         "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",
         many!("(?, ?, ?, ?, ?, ?, ?)"),
@@ -256,7 +258,7 @@ const RECORD: Sql = Sql::differing(
     ),
 );
 
-impl DeviceUse {
+impl DeviceActivity {
     /// Returns one row of bind parameters for [`RECORD`].
     fn values(&self, account: AccountId) -> [Value<'_>; 7] {
         [

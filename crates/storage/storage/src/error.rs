@@ -127,7 +127,7 @@ impl StorageError {
     /// Returns `true` if the database server rejected the statement because it is a standby or is disconnected from its
     /// Galera cluster.
     pub(crate) fn is_not_primary(&self) -> bool {
-        self.temporary_cause()
+        self.transient_cause()
             .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
                 Some(error) => matches!(error.number(), 1047 | 1290 | 1792 | 1836),
                 None => error.code().as_deref() == Some("25006"),
@@ -138,13 +138,13 @@ impl StorageError {
     /// serialization failure). An immediate retry usually succeeds.
     pub(crate) fn is_collision(&self) -> bool {
         // These SQLSTATEs apply to MySQL and MariaDB as well.
-        self.temporary_cause()
+        self.transient_cause()
             .is_some_and(|error| matches!(error.code().as_deref(), Some("40001" | "40P01")))
     }
 
     /// Returns `true` if the database server timed out waiting for another transaction's lock.
     pub(crate) fn is_lock_timeout(&self) -> bool {
-        self.temporary_cause()
+        self.transient_cause()
             .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
                 Some(error) => error.number() == 1205,
                 None => error.code().as_deref() == Some("55P03"),
@@ -153,12 +153,12 @@ impl StorageError {
 
     /// Returns `true` for `SQLITE_BUSY`: another connection holds a conflicting lock.
     pub(crate) fn is_sqlite_busy(&self) -> bool {
-        self.temporary_cause()
+        self.transient_cause()
             .is_some_and(|error| error.code().as_deref() == Some("5"))
     }
 
     /// Returns the underlying error if the database itself reported a transient failure.
-    fn temporary_cause(&self) -> Option<&dyn DatabaseError> {
+    fn transient_cause(&self) -> Option<&dyn DatabaseError> {
         let Self::Unavailable(cause) = self else {
             return None;
         };
@@ -307,7 +307,7 @@ mod tests {
     use super::{ErrorClass, classify};
 
     #[test]
-    fn error_codes_of_each_database_are_classified() {
+    fn error_codes_are_classified_per_database() {
         for (code, mysql, expected) in [
             ("40001", Some(1213), ErrorClass::Unavailable),
             ("23000", Some(1062), ErrorClass::Other),

@@ -51,11 +51,11 @@ pub enum LoginFailure {
     /// There were too many failed logins from the client's IP address.
     Blocked,
     /// The account no longer exists in its authentication backend.
-    NotInSource,
+    NotInBackend,
     /// The account is disabled in its authentication backend.
-    DisabledInSource,
+    DisabledInBackend,
     /// The authentication backend did not respond.
-    SourceUnavailable,
+    BackendUnavailable,
     /// A token from an external issuer was invalid.
     BadToken,
     /// An unrecognized reason written by a newer version.
@@ -79,7 +79,7 @@ impl FailedLogins {
     /// [`StorageError::Conflict`] if the account does not exist.
     #[crate::boxed]
     pub async fn add(&self, account: AccountId, last: &FailedLogin, count: u32) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO failed_logins (account_id, slot, failures, failed_at, reason, address, client) \
              VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (account_id, slot) DO UPDATE SET \
              failures = failed_logins.failures + excluded.failures, failed_at = excluded.failed_at, \
@@ -95,7 +95,7 @@ impl FailedLogins {
             slot,
             i64::from(count),
             last.at,
-            last.reason.word(),
+            last.reason.as_str(),
             last.address.as_str(),
             last.client.as_deref(),
         ];
@@ -126,12 +126,12 @@ impl FailedLogins {
     /// up to ten minutes.
     #[crate::boxed]
     pub async fn count_last_hour(&self, host: Option<HostId>, now: Timestamp) -> Result<u64, StorageError> {
-        const OF_ALL: Sql = Sql::differing(
+        const ALL_HOSTS: Sql = Sql::with_mysql(
             "SELECT CAST(COALESCE(SUM(failures), 0) AS bigint) FROM failed_logins WHERE slot > ?",
             "SELECT CAST(COALESCE(SUM(failures), 0) AS SIGNED) FROM failed_logins WHERE slot > ?",
         );
         // `+ 0` stops SQLite from driving the join from all of the host's accounts.
-        const OF_HOST: Sql = Sql::differing(
+        const ONE_HOST: Sql = Sql::with_mysql(
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS bigint) FROM failed_logins f \
              JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id + 0 = ?",
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS SIGNED) FROM failed_logins f \
@@ -139,8 +139,8 @@ impl FailedLogins {
         );
         let since = SLOTS.number_at(now) - LAST_HOUR;
         let row = match host {
-            Some(host) => self.db.row(OF_HOST, args![since, host.get()]).await?,
-            None => self.db.row(OF_ALL, args![since]).await?,
+            Some(host) => self.db.row(ONE_HOST, args![since, host.get()]).await?,
+            None => self.db.row(ALL_HOSTS, args![since]).await?,
         };
         let count = row.map_or(Ok(0), |row| row.int(0))?;
         Ok(u64::try_from(count).unwrap_or(0))
@@ -159,7 +159,7 @@ impl FailedLogin {
 }
 
 impl LoginFailure {
-    const WORDS: [(Self, &'static str); 12] = [
+    const NAMES: [(Self, &'static str); 12] = [
         (Self::WrongPassword, "wrong-password"),
         (Self::NoAccount, "no-account"),
         (Self::NoKey, "no-key"),
@@ -168,20 +168,20 @@ impl LoginFailure {
         (Self::NotApproved, "not-approved"),
         (Self::Mechanism, "mechanism"),
         (Self::Blocked, "blocked"),
-        (Self::NotInSource, "not-in-directory"),
-        (Self::DisabledInSource, "disabled-in-directory"),
-        (Self::SourceUnavailable, "directory-unavailable"),
+        (Self::NotInBackend, "not-in-directory"),
+        (Self::DisabledInBackend, "disabled-in-directory"),
+        (Self::BackendUnavailable, "directory-unavailable"),
         (Self::BadToken, "bad-token"),
     ];
 
     /// Returns the name stored in the database.
-    fn word(self) -> &'static str {
-        let found = Self::WORDS.iter().find(|(reason, _)| *reason == self);
-        found.map_or("unknown", |(_, word)| word)
+    fn as_str(self) -> &'static str {
+        let found = Self::NAMES.iter().find(|(reason, _)| *reason == self);
+        found.map_or("unknown", |(_, name)| name)
     }
 
-    fn parse(word: &str) -> Self {
-        let found = Self::WORDS.iter().find(|(_, known)| *known == word);
+    fn parse(name: &str) -> Self {
+        let found = Self::NAMES.iter().find(|(_, known)| *known == name);
         found.map_or(Self::Unknown, |(reason, _)| *reason)
     }
 }
@@ -197,12 +197,14 @@ impl Translatable for LoginFailure {
             Self::NotApproved => text!("the account is waiting for approval"),
             Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
             Self::Blocked => text!("too many failed logins from this IP address"),
-            Self::NotInSource => {
-                text!("the account no longer exists in its authentication backend, or needs relinking: see `hearth \
-                     auth-backend show`")
+            Self::NotInBackend => {
+                text!(
+                    "the account no longer exists in its authentication backend, or needs relinking: see `hearth \
+                     auth-backend show`"
+                )
             }
-            Self::DisabledInSource => text!("the account is disabled in its authentication backend"),
-            Self::SourceUnavailable => text!("the authentication backend did not respond"),
+            Self::DisabledInBackend => text!("the account is disabled in its authentication backend"),
+            Self::BackendUnavailable => text!("the authentication backend did not respond"),
             Self::BadToken => text!("the issuer's token is invalid"),
             Self::Unknown => text!("unknown"),
         }

@@ -106,7 +106,7 @@ impl ForeignDatabase {
         value: &str,
         max: usize,
     ) -> Result<Vec<ForeignRow>, Text> {
-        let parts = between_parameters(sql);
+        let parts = split_at_placeholders(sql);
         macro_rules! run {
             ($connection:ident, $parameter:expr, $count:expr) => {{
                 let query = sqlx::query(AssertSqlSafe(parts.join($parameter))).persistent(false);
@@ -204,7 +204,7 @@ async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
 }
 
 /// Splits `sql` at each unquoted `?`.
-fn between_parameters(sql: &str) -> Vec<&str> {
+fn split_at_placeholders(sql: &str) -> Vec<&str> {
     let mut quote = None;
     let is_parameter = |character: char| {
         match (quote, character) {
@@ -277,11 +277,11 @@ fn failed(error: sqlx::Error) -> Text {
 
 #[cfg(test)]
 mod tests {
-    use super::between_parameters;
+    use super::split_at_placeholders;
 
     #[test]
-    fn a_question_mark_in_quotes_is_no_parameter() {
-        let parts = between_parameters(r#"SELECT 'it''s?', "a?" WHERE b = ? OR c = ?"#);
+    fn quoted_question_mark_is_not_placeholder() {
+        let parts = split_at_placeholders(r#"SELECT 'it''s?', "a?" WHERE b = ? OR c = ?"#);
         assert_eq!(parts, [r#"SELECT 'it''s?', "a?" WHERE b = "#, " OR c = ", ""]);
     }
 }

@@ -7,7 +7,7 @@ impl Accounts {
     /// Marks the message of the day with the given nonzero `number` as sent to an account. Returns `false` if it was
     /// already sent.
     #[crate::boxed]
-    pub async fn greet(&self, account: AccountId, number: i64) -> Result<bool, StorageError> {
+    pub async fn mark_motd_sent(&self, account: AccountId, number: i64) -> Result<bool, StorageError> {
         const LAST: &str = "SELECT greeting FROM accounts WHERE id = ?";
         const SET: &str = "UPDATE accounts SET greeting = ? WHERE id = ? AND greeting <> ?";
         // Check first: most users already have the message, and a read does not wait for other writers.
@@ -22,7 +22,7 @@ impl Accounts {
     /// Marks the welcome message as sent to an account. Returns `false` if it was already sent or the user has been
     /// online before.
     #[crate::boxed]
-    pub async fn welcome(&self, account: AccountId) -> Result<bool, StorageError> {
+    pub async fn mark_welcome_sent(&self, account: AccountId) -> Result<bool, StorageError> {
         const IS_NEW: &str = "SELECT 1 FROM accounts WHERE id = ? AND welcomed = 0 AND last_logout IS NULL";
         const SET: &str = "UPDATE accounts SET welcomed = 1 WHERE id = ? AND welcomed = 0";
         if self.db.row(IS_NEW, args![account]).await?.is_none() {

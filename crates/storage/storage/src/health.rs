@@ -22,29 +22,29 @@ pub const COUNTED_ROWS_MAX: u64 = 100_000;
 #[derive(Debug, Clone)]
 pub struct Health {
     /// Version of the database server.
-    pub version: Known<String>,
+    pub version: Probed<String>,
     /// This node's connection pools.
     pub pools: Vec<PoolUsage>,
     /// The message log's write queue.
     pub queue: QueueUsage,
     /// Size of the database, in bytes.
-    pub bytes: Known<u64>,
+    pub bytes: Probed<u64>,
     /// SQLite's file path, file size and WAL size, in bytes. `None` if there is no database file.
-    pub files: Option<(PathBuf, Known<u64>, Known<u64>)>,
+    pub files: Option<(PathBuf, Probed<u64>, Probed<u64>)>,
     /// Tables, sorted by name.
-    pub tables: Known<Vec<TableUsage>>,
+    pub tables: Probed<Vec<TableUsage>>,
     /// Applied migrations.
-    pub migrations: Known<Vec<Applied>>,
+    pub migrations: Probed<Vec<Applied>>,
     /// Threshold at which a statement counts as slow.
     pub slow_millis: u64,
     /// Slow statements since this node started, slowest first.
     pub slow: Vec<SlowStatement>,
     /// Status of the database server, or `None` for SQLite.
-    pub shared: Option<Shared>,
+    pub shared: Option<DatabaseServerStatus>,
 }
 
 /// A measured value, or the error message if it could not be read.
-pub type Known<T> = Result<T, String>;
+pub type Probed<T> = Result<T, String>;
 
 /// Usage of a connection pool.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,36 +74,36 @@ pub struct TableUsage {
 
 /// Status of a database server, which several nodes may share.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shared {
+pub struct DatabaseServerStatus {
     /// The active endpoint as `host:port`, if the URL lists more than one.
     pub primary: Option<String>,
     /// Maximum number of connections that the database accepts from all clients.
-    pub connections_max: Known<u64>,
+    pub connections_max: Probed<u64>,
     /// Open connections that are visible to Hearth's database user.
-    pub connections: Known<u64>,
+    pub connections: Probed<u64>,
     /// This node's connection limit.
     pub connections_ours: u64,
     /// `true` if the database is read-only, for example a standby.
-    pub is_read_only: Known<bool>,
+    pub is_read_only: Probed<bool>,
     /// Database clock minus this node's clock, in milliseconds.
-    pub clock_ahead_millis: Known<i64>,
+    pub clock_ahead_millis: Probed<i64>,
 }
 
 /// Storage handle for database health checks.
 #[derive(Clone)]
 pub struct Diagnostics {
     db: Db,
-    reserved: Db,
+    cluster_db: Db,
     log: Log,
     max_connections: u32,
     file: Option<PathBuf>,
 }
 
 impl Diagnostics {
-    pub(crate) fn new(db: Db, reserved: Db, log: Log, options: &Options) -> Self {
+    pub(crate) fn new(db: Db, cluster_db: Db, log: Log, options: &Options) -> Self {
         Self {
             db,
-            reserved,
+            cluster_db,
             log,
             max_connections: options.max_connections.max(Options::CONNECTIONS_MIN),
             file: options.file(),
@@ -125,14 +125,14 @@ impl Diagnostics {
             with_timeout(self.bytes()),
             with_timeout(self.tables()),
             with_timeout(migrate::applied(&self.db)),
-            self.shared(),
+            self.server_status(),
         );
         Health {
             version,
             pools: self.pools(),
             queue: self.queue(),
             bytes,
-            files: self.file.as_deref().map(files),
+            files: self.file.as_deref().map(file_sizes),
             tables,
             migrations,
             slow_millis: self.db.stats.slow_millis(),
@@ -166,7 +166,7 @@ impl Diagnostics {
             DatabaseKind::Sqlite => vec![usage(StaticText("all queries"), &self.db)],
             _ => vec![
                 usage(StaticText("general queries"), &self.db),
-                usage(StaticText("cluster coordination"), &self.reserved),
+                usage(StaticText("cluster coordination"), &self.cluster_db),
             ],
         }
     }
@@ -198,14 +198,14 @@ impl Diagnostics {
     }
 
     async fn version(&self) -> Result<String, StorageError> {
-        const VERSION: Sql = Sql::of_each("SELECT sqlite_version()", "SELECT version()", "SELECT version()");
+        const VERSION: Sql = Sql::per_dialect("SELECT sqlite_version()", "SELECT version()", "SELECT version()");
         match self.db.row(VERSION, args![]).await? {
             Some(row) => row.text(0),
             None => Err(StorageError::corrupt("the database did not return its version")),
         }
     }
 
-    async fn number(&self, sql: impl Into<Sql>) -> Result<i64, StorageError> {
+    async fn query_int(&self, sql: impl Into<Sql>) -> Result<i64, StorageError> {
         match self.db.row(sql, args![]).await? {
             Some(row) => row.int(0),
             None => Err(StorageError::corrupt("the database did not return a number")),
@@ -213,13 +213,13 @@ impl Diagnostics {
     }
 
     async fn bytes(&self) -> Result<u64, StorageError> {
-        const BYTES: Sql = Sql::of_each(
+        const BYTES: Sql = Sql::per_dialect(
             "SELECT page_count * page_size FROM pragma_page_count(), pragma_page_size()",
             "SELECT pg_database_size(current_database())",
             "SELECT CAST(COALESCE(SUM(data_length + index_length), 0) AS SIGNED) FROM information_schema.tables \
              WHERE table_schema = DATABASE()",
         );
-        Ok(count(self.number(BYTES).await?))
+        Ok(non_negative(self.query_int(BYTES).await?))
     }
 
     async fn tables(&self) -> Result<Vec<TableUsage>, StorageError> {
@@ -238,8 +238,8 @@ impl Diagnostics {
             .map(|row| {
                 Ok(TableUsage {
                     name: row.text(0)?,
-                    rows: count(row.int(1)?),
-                    bytes: Some(count(row.int(2)?)),
+                    rows: non_negative(row.int(1)?),
+                    bytes: Some(non_negative(row.int(2)?)),
                 })
             })
             .collect()
@@ -251,7 +251,7 @@ impl Diagnostics {
         for table in TABLES {
             tables.push(TableUsage {
                 name: table.name.to_owned(),
-                rows: count(self.number(table.count).await?),
+                rows: non_negative(self.query_int(table.count).await?),
                 bytes: None,
             });
         }
@@ -259,18 +259,18 @@ impl Diagnostics {
         Ok(tables)
     }
 
-    async fn shared(&self) -> Option<Shared> {
-        const MAX: Sql = Sql::of_each(
+    async fn server_status(&self) -> Option<DatabaseServerStatus> {
+        const MAX: Sql = Sql::per_dialect(
             "SELECT 0",
             "SELECT setting::bigint FROM pg_settings WHERE name = 'max_connections'",
             "SELECT CAST(@@max_connections AS SIGNED)",
         );
-        const OPEN: Sql = Sql::of_each(
+        const OPEN: Sql = Sql::per_dialect(
             "SELECT 0",
             "SELECT COUNT(*) FROM pg_stat_activity WHERE backend_type = 'client backend'",
             "SELECT COUNT(*) FROM information_schema.processlist",
         );
-        const READ_ONLY: Sql = Sql::of_each(
+        const READ_ONLY: Sql = Sql::per_dialect(
             "SELECT 0",
             "SELECT CASE WHEN pg_is_in_recovery() THEN CAST(1 AS bigint) ELSE CAST(0 AS bigint) END",
             "SELECT CAST(@@global.read_only AS SIGNED)",
@@ -278,15 +278,15 @@ impl Diagnostics {
         const CLOCK: Sql = timed!("SELECT " now "");
         let primary = self.db.primary()?;
         let (max, open, read_only, clock) = tokio::join!(
-            with_timeout(self.number(MAX)),
-            with_timeout(self.number(OPEN)),
-            with_timeout(self.number(READ_ONLY)),
-            with_timeout(self.number(CLOCK)),
+            with_timeout(self.query_int(MAX)),
+            with_timeout(self.query_int(OPEN)),
+            with_timeout(self.query_int(READ_ONLY)),
+            with_timeout(self.query_int(CLOCK)),
         );
-        Some(Shared {
-            primary: primary.chosen(),
-            connections_max: max.map(count),
-            connections: open.map(count),
+        Some(DatabaseServerStatus {
+            primary: primary.active_endpoint(),
+            connections_max: max.map(non_negative),
+            connections: open.map(non_negative),
             connections_ours: self.max_connections.into(),
             is_read_only: read_only.map(|flag| flag != 0),
             clock_ahead_millis: clock.map(|millis| millis - SystemClock.now().as_millisecond()),
@@ -295,24 +295,24 @@ impl Diagnostics {
 }
 
 /// Runs a query with a timeout, converting any error to its message.
-async fn with_timeout<T>(work: impl Future<Output = Result<T, StorageError>>) -> Known<T> {
+async fn with_timeout<T>(work: impl Future<Output = Result<T, StorageError>>) -> Probed<T> {
     match tokio::time::timeout(TIMEOUT, work).await {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err(format!("no response within {} seconds", TIMEOUT.as_secs())),
     }
 }
 
-fn count(number: i64) -> u64 {
+fn non_negative(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
 /// Returns the SQLite file's path and size, and the size of its WAL.
-fn files(file: &Path) -> (PathBuf, Known<u64>, Known<u64>) {
+fn file_sizes(file: &Path) -> (PathBuf, Probed<u64>, Probed<u64>) {
     let size = |path: &Path| match std::fs::metadata(path) {
         Ok(metadata) => Ok(metadata.len()),
         Err(error) => Err(error.to_string()),
     };
-    let mut log = file.as_os_str().to_owned();
-    log.push("-wal");
-    (file.to_owned(), size(file), size(Path::new(&log)))
+    let mut wal = file.as_os_str().to_owned();
+    wal.push("-wal");
+    (file.to_owned(), size(file), size(Path::new(&wal)))
 }

@@ -14,7 +14,7 @@ use crate::{AccountId, LogId, ServerClock, StorageError};
 /// Retention period for held messages, in days.
 pub const HELD_DAYS: u32 = 30;
 /// Time after which a release's lock expires, on the assumption that its node has failed.
-const LOCK_TIME: Duration = Duration::from_mins(5);
+const LOCK_TTL: Duration = Duration::from_mins(5);
 
 /// Storage handle for held messages. Callers enforce the per-account quotas.
 #[derive(Clone)]
@@ -76,12 +76,12 @@ impl HeldMessages {
     /// class (local or remote), and all senders.
     #[crate::boxed]
     pub async fn usage(&self, account: AccountId, from: &HeldFrom<'_>) -> Result<[u64; 4], StorageError> {
-        const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
+        const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));
         let values = args![from.peer, from.origin, from.is_remote, account];
         let mut usage = [0; 4];
         for row in self.db.rows(USAGE, values).await? {
-            let (nearest, cost) = (usize::try_from(row.int(0)?).unwrap_or_default(), row.int(1)?);
-            for sum in usage.iter_mut().skip(nearest) {
+            let (narrowest_scope, cost) = (usize::try_from(row.int(0)?).unwrap_or_default(), row.int(1)?);
+            for sum in usage.iter_mut().skip(narrowest_scope) {
                 *sum += cost.unsigned_abs();
             }
         }
@@ -100,7 +100,7 @@ impl HeldMessages {
         message: &HeldMessage,
         cost: u64,
     ) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
              VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON CONFLICT (id) DO NOTHING",
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
@@ -109,7 +109,7 @@ impl HeldMessages {
         let peer = key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
         let (cost, stanza) = (i64::try_from(cost).unwrap_or(i64::MAX), message.stanza.as_slice());
         // Carry the last notification time forward, so that it survives the deletion of the messages it announced.
-        let noticed_at = -self.notices(account).await?.1;
+        let noticed_at = -self.notification_state(account).await?.1;
         let values = args![
             message.id,
             account,
@@ -148,7 +148,7 @@ impl HeldMessages {
 
     /// Locks the messages from `peer` (or from all senders) for release, and returns them oldest first.
     ///
-    /// `release` must be a fresh log ID. No other release can claim the messages until [`HeldMessages::end_lock`] is
+    /// `release` must be a fresh log ID. No other release can claim the messages until [`HeldMessages::finish_release`] is
     /// called or the lock expires.
     #[crate::boxed]
     pub async fn lock(
@@ -160,8 +160,14 @@ impl HeldMessages {
         const LOCK: &str =
             "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
-        let ended = LogId::first_at(release.timestamp() - LOCK_TIME);
-        let values = args![release, account, peer.is_none(), peer.unwrap_or_default(), ended];
+        let expired_before = LogId::first_at(release.timestamp() - LOCK_TTL);
+        let values = args![
+            release,
+            account,
+            peer.is_none(),
+            peer.unwrap_or_default(),
+            expired_before
+        ];
         self.db.execute(LOCK, values).await?;
         let rows = self.db.rows(READ, args![account, release]).await?;
         rows.iter().map(HeldMessage::read).collect()
@@ -169,7 +175,7 @@ impl HeldMessages {
 
     /// Completes a release by deleting its messages, except those in `kept`, which are unlocked and stay held.
     #[crate::boxed]
-    pub async fn end_lock(&self, account: AccountId, release: LogId, kept: &[LogId]) -> Result<(), StorageError> {
+    pub async fn finish_release(&self, account: AccountId, release: LogId, kept: &[LogId]) -> Result<(), StorageError> {
         const KEEP: &str = "UPDATE held_messages SET claim = 0 WHERE id = ? AND claim = ?";
         const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND claim = ?";
         let mut tx = self.db.begin().await?;
@@ -194,16 +200,18 @@ impl HeldMessages {
     /// Notifications are at least `min_interval` apart, unless the account had no held messages at some point in
     /// between.
     #[crate::boxed]
-    pub async fn take_notice(&self, account: AccountId, pause: Duration) -> Result<bool, StorageError> {
+    pub async fn claim_notification(&self, account: AccountId, min_interval: Duration) -> Result<bool, StorageError> {
         const RECORD: &str = "UPDATE held_messages SET noticed_at = ? WHERE account_id = ? AND noticed_at <= 0";
         let now = self.clock.now();
-        let (has_new, last_at) = self.notices(account).await?;
-        Ok(has_new && crate::time(last_at) <= now - pause && self.db.execute(RECORD, args![now, account]).await? > 0)
+        let (has_new, last_at) = self.notification_state(account).await?;
+        Ok(has_new
+            && crate::time(last_at) <= now - min_interval
+            && self.db.execute(RECORD, args![now, account]).await? > 0)
     }
 
     /// Returns whether any message has yet to be announced, and the time of the last notification (0 if none). An
     /// unannounced message stores that time negated in `noticed_at`.
-    async fn notices(&self, account: AccountId) -> Result<(bool, i64), StorageError> {
+    async fn notification_state(&self, account: AccountId) -> Result<(bool, i64), StorageError> {
         const TIMES: &str = "SELECT MIN(noticed_at), MAX(noticed_at) FROM held_messages WHERE account_id = ?";
         let Some(times) = self.db.row(TIMES, args![account]).await? else {
             return Ok((false, 0));

@@ -38,7 +38,7 @@ impl Hosts {
     #[crate::boxed]
     pub async fn set_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
         self.logins
-            .changing(None, self.store_disabled(domain, is_disabled))
+            .with_invalidation(None, self.store_disabled(domain, is_disabled))
             .await
     }
 
@@ -89,23 +89,25 @@ impl Hosts {
             accounts: 0,
         };
         loop {
-            if self.end_contacts(host, domain).await? == 0 {
+            if self.cancel_subscriptions(host, domain).await? == 0 {
                 break;
             }
             self.delete_archives(host).await?;
             // Boxed, because the nested futures would be too large for the stack.
-            let batch = self.logins.changing(None, self.delete_account_batch(host, domain));
+            let batch = self
+                .logins
+                .with_invalidation(None, self.delete_account_batch(host, domain));
             deleted.accounts += Box::pin(batch).await?;
         }
         self.log.delete_archived(LogOwner::Host(host), None).await?;
         Box::pin(self.delete_rooms(host)).await?;
-        Box::pin(self.delete_nodes(host)).await?;
+        Box::pin(self.delete_pubsub_nodes(host)).await?;
         Box::pin(self.delete_row(host, domain)).await?;
         Ok(HostChange::Done(deleted))
     }
 
     /// Deletes the host's PubSub nodes in batches.
-    async fn delete_nodes(&self, host: HostId) -> Result<(), StorageError> {
+    async fn delete_pubsub_nodes(&self, host: HostId) -> Result<(), StorageError> {
         loop {
             let mut tx = self.db.begin().await?;
             let deleted = pubsub::delete_nodes(&mut tx, host, BATCH_SIZE).await?;
@@ -118,7 +120,7 @@ impl Hosts {
 
     async fn delete_row(&self, host: HostId, domain: &str) -> Result<(), StorageError> {
         let mut tx = self.begin().await?;
-        rooms::forget_domain(&mut tx, domain).await?;
+        rooms::purge_domain(&mut tx, domain).await?;
         tx.execute("DELETE FROM hosts WHERE id = ?", args![host.get()]).await?;
         tx.commit().await?;
         self.db.notify().await;
@@ -129,23 +131,23 @@ impl Hosts {
     /// remain until [`Hosts::delete`], so that their contacts can be notified.
     #[crate::boxed]
     pub async fn begin_deletion(&self, domain: &str) -> Result<HostChange<HostId>, StorageError> {
-        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'administrators'";
-        const OWNER: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
+        const LOCK_ROLES: &str = "UPDATE counters SET value = value + 1 WHERE name = 'administrators'";
+        const OWNER_ELSEWHERE: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
                              WHERE a.role = 'owner' AND c.host_id <> ? AND c.left_source_at IS NULL LIMIT 1";
-        const OWN_OWNER: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
+        const OWNER_ON_HOST: &str = "SELECT a.account_id FROM administrators a JOIN accounts c ON c.id = a.account_id \
                                  WHERE a.role = 'owner' AND c.host_id = ? LIMIT 1";
         const TOKENS: &str = "DELETE FROM api_tokens WHERE host_id = ?";
         const ADMINISTRATORS: &str = "SELECT account_id FROM administrators WHERE host_id = ?";
         let mut tx = self.begin().await?;
-        tx.execute(COUNT, args![]).await?;
+        tx.execute(LOCK_ROLES, args![]).await?;
         let Some(host) = find(&mut tx, domain).await? else {
             return Ok(HostChange::NoHost);
         };
         if !has_other_enabled_host(&mut tx, host).await? {
             return Ok(HostChange::LastHost);
         }
-        let has_owner = tx.row(OWN_OWNER, args![host.get()]).await?.is_some();
-        if has_owner && tx.row(OWNER, args![host.get()]).await?.is_none() {
+        let has_owner = tx.row(OWNER_ON_HOST, args![host.get()]).await?.is_some();
+        if has_owner && tx.row(OWNER_ELSEWHERE, args![host.get()]).await?.is_none() {
             return Ok(HostChange::LastOwner);
         }
 
@@ -178,21 +180,28 @@ impl Hosts {
 
     /// Cancels other hosts' roster subscriptions involving the next batch of accounts. Returns the batch size, which is
     /// 0 when no accounts remain.
-    async fn end_contacts(&self, host: HostId, domain: &str) -> Result<usize, StorageError> {
-        const SOME: &str = "SELECT localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
-        let rows = self.db.rows(SOME, args![host.get(), i64::from(BATCH_SIZE)]).await?;
+    async fn cancel_subscriptions(&self, host: HostId, domain: &str) -> Result<usize, StorageError> {
+        const NEXT_BATCH: &str = "SELECT localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
+        let rows = self
+            .db
+            .rows(NEXT_BATCH, args![host.get(), i64::from(BATCH_SIZE)])
+            .await?;
         let roster = Roster::new(self.db.clone());
         for row in &rows {
-            let address = format!("{}@{domain}", row.text(0)?);
-            roster.end_contact(&address, Some(host)).await?;
+            let jid = format!("{}@{domain}", row.text(0)?);
+            roster.cancel_subscriptions(&jid, Some(host)).await?;
         }
         Ok(rows.len())
     }
 
     /// Incrementally deletes the archives for the next batch of accounts.
     async fn delete_archives(&self, host: HostId) -> Result<(), StorageError> {
-        const SOME: &str = "SELECT id FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
-        for row in self.db.rows(SOME, args![host.get(), i64::from(BATCH_SIZE)]).await? {
+        const NEXT_BATCH: &str = "SELECT id FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
+        for row in self
+            .db
+            .rows(NEXT_BATCH, args![host.get(), i64::from(BATCH_SIZE)])
+            .await?
+        {
             self.log.delete_archived(row.account(0)?.into(), None).await?;
         }
         Ok(())
@@ -200,13 +209,13 @@ impl Hosts {
 
     /// Deletes the next batch of accounts and returns how many were deleted.
     async fn delete_account_batch(&self, host: HostId, domain: &str) -> Result<u64, StorageError> {
-        const SOME: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
+        const NEXT_BATCH: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
         const MARK_GROUPS_CHANGED: &str = "UPDATE roster_groups SET version = ? WHERE id IN (SELECT m.group_id FROM \
                             roster_group_members m JOIN accounts c ON c.id = m.account_id \
                             WHERE c.host_id = ? AND c.id <= ?)";
         const ACCOUNTS: &str = "DELETE FROM accounts WHERE host_id = ? AND id <= ?";
         let mut tx = self.db.begin().await?;
-        let rows = tx.rows(SOME, args![host.get(), i64::from(BATCH_SIZE)]).await?;
+        let rows = tx.rows(NEXT_BATCH, args![host.get(), i64::from(BATCH_SIZE)]).await?;
         let ids = rows
             .iter()
             .map(|row| row.account(0))
@@ -222,7 +231,7 @@ impl Hosts {
             pubsub::leave_nodes(&mut tx, *id).await?;
             self.log
                 .events
-                .write_of_account(&mut tx, *id, EventData::AccountDeleted)
+                .write_account_event(&mut tx, *id, EventData::AccountDeleted)
                 .await?;
         }
         for row in &rows {
@@ -234,7 +243,7 @@ impl Hosts {
         self.db.notify().await;
         // Drop queued log rows for these accounts.
         for id in ids {
-            self.log.forget(id);
+            self.log.purge_account(id);
         }
         Ok(count)
     }

@@ -75,7 +75,7 @@ impl Hosts {
     /// [`StorageError::TooLarge`] if the domain is too long.
     #[crate::boxed]
     pub async fn add(&self, domain: &str) -> Result<HostId, StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO hosts (domain, created_at) VALUES (?, ?) ON CONFLICT (domain) DO NOTHING",
             "INSERT INTO hosts (domain, created_at) VALUES (?, ?) ON DUPLICATE KEY UPDATE domain = domain",
         );
@@ -163,7 +163,7 @@ impl Hosts {
                     strangers: row
                         .maybe_text(3)?
                         .as_deref()
-                        .map(StrangerPolicy::stored)
+                        .map(StrangerPolicy::from_stored)
                         .unwrap_or_default(),
                     room_services: service.into_iter().collect(),
                     compliance: Compliance::read(&row, 8)?,
@@ -178,9 +178,9 @@ impl Db {
     /// Runs a statement that affects [`Hosts::list`], and notifies all nodes through the properties version. Returns
     /// the number of affected rows.
     pub(crate) async fn change_host(&self, sql: Sql, values: &[Value<'_>]) -> Result<u64, StorageError> {
-        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         let mut tx = self.begin().await?;
-        tx.execute(COUNT, args![]).await?;
+        tx.execute(BUMP_VERSION, args![]).await?;
         let affected = tx.execute(sql, values).await?;
         tx.commit().await?;
         self.notify().await;

@@ -53,7 +53,7 @@ impl IdempotencyKeys {
                 )
             };
         }
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             add!("ON CONFLICT (key_hash) DO NOTHING"),
             add!("ON DUPLICATE KEY UPDATE key_hash = key_hash"),
         );
@@ -77,11 +77,11 @@ impl IdempotencyKeys {
 
     /// Reclaims the key from an unfinished attempt. Returns `false` if another caller won the race.
     #[crate::boxed]
-    pub async fn take_over(&self, old: &SendAttempt, now: Timestamp) -> Result<bool, StorageError> {
-        const TAKE: &str =
+    pub async fn reclaim(&self, old: &SendAttempt, now: Timestamp) -> Result<bool, StorageError> {
+        const RECLAIM: &str =
             "UPDATE idempotency_keys SET claimed_at = ? WHERE key_hash = ? AND claimed_at = ? AND is_sent = 0";
         let values = args![now, old.key_hash.as_slice(), old.claimed_at];
-        Ok(self.db.execute(TAKE, values).await? > 0)
+        Ok(self.db.execute(RECLAIM, values).await? > 0)
     }
 
     /// Returns whether the attempt's message appears in the message log with the given direction.
@@ -96,7 +96,7 @@ impl IdempotencyKeys {
                 )
             };
         }
-        const FIND: Sql = Sql::of_each(
+        const FIND: Sql = Sql::per_dialect(
             find!("instr(stanza, ?)"),
             find!("POSITION(? IN stanza)"),
             find!("INSTR(stanza, ?)"),
@@ -129,8 +129,8 @@ impl IdempotencyKeys {
 
     /// Deletes keys last claimed before the cutoff, and returns how many were deleted.
     #[crate::boxed]
-    pub async fn forget_before(&self, time: Cutoff) -> Result<u64, StorageError> {
-        const FORGET: &str = "DELETE FROM idempotency_keys WHERE claimed_at < ?";
-        self.db.execute(FORGET, args![time]).await
+    pub async fn delete_before(&self, time: Cutoff) -> Result<u64, StorageError> {
+        const DELETE: &str = "DELETE FROM idempotency_keys WHERE claimed_at < ?";
+        self.db.execute(DELETE, args![time]).await
     }
 }

@@ -12,17 +12,17 @@ impl Hosts {
     /// Reads the named import records, omitting any that do not exist.
     #[crate::boxed]
     pub async fn imported(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
-        const SOME: &str = concat!(
+        const BY_NAMES: &str = concat!(
             "SELECT name, items FROM imported_records WHERE host_id = ? AND name IN (",
             many!("?"),
             ")"
         );
         let names: Vec<_> = names.iter().map(|name| [Value::from(*name)]).collect();
         let mut found = HashMap::new();
-        for some in names.chunks(crate::db::AT_ONCE) {
+        for chunk in names.chunks(crate::db::ROWS_PER_STATEMENT) {
             for row in self
                 .db
-                .rows(SOME, &[&args![host.get()][..], &padded(some)].concat())
+                .rows(BY_NAMES, &[&args![host.get()][..], &padded(chunk)].concat())
                 .await?
             {
                 found.insert(row.text(0)?, row.bytes(1)?);
@@ -46,7 +46,7 @@ impl Hosts {
     /// Upserts `(name, contents)` import records in one transaction.
     #[crate::boxed]
     pub async fn set_imported(&self, host: HostId, records: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO imported_records (host_id, name, items) VALUES (?, ?, ?) \
              ON CONFLICT (host_id, name) DO UPDATE SET items = excluded.items",
             "INSERT INTO imported_records (host_id, name, items) VALUES (?, ?, ?) \

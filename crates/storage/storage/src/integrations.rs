@@ -30,7 +30,7 @@ pub struct NewIntegration<'a> {
     /// The host that the integration applies to, or `None` if it is server-wide.
     pub host: Option<HostId>,
     /// Whether an owner configured the integration.
-    pub is_of_owner: bool,
+    pub is_set_by_owner: bool,
     /// Kind-specific settings, as JSON.
     pub settings: &'a str,
     /// Encrypted signing key.
@@ -49,7 +49,7 @@ pub struct Integration {
     /// Domain of the host that the integration applies to, or `None` if it is server-wide.
     pub host: Option<String>,
     /// Whether an owner configured the integration.
-    pub is_of_owner: bool,
+    pub is_set_by_owner: bool,
     /// Kind-specific settings, as JSON.
     pub settings: String,
     /// Encrypted signing key.
@@ -96,7 +96,7 @@ impl IntegrationKind {
 
     /// Returns the name used in the database and in logs.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Webhook => "webhook",
             Self::Feed => "feed",
@@ -124,14 +124,14 @@ impl Integrations {
     #[crate::boxed]
     pub async fn get(&self, kind: IntegrationKind, name: &str) -> Result<Option<Integration>, StorageError> {
         const GET: &str = select!("WHERE i.kind = ? AND i.name = ?");
-        let row = self.db.row(GET, args![kind.word(), name]).await?;
+        let row = self.db.row(GET, args![kind.as_str(), name]).await?;
         row.as_ref().map_or(Ok(None), Integration::read)
     }
 
     /// Adds an integration, or replaces the one at `expected_version`, and notifies all nodes. Returns `false` if it
     /// was concurrently added, changed or removed.
     #[crate::boxed]
-    pub async fn put(&self, new: &NewIntegration<'_>, replaced: Option<i64>) -> Result<bool, StorageError> {
+    pub async fn put(&self, new: &NewIntegration<'_>, expected_version: Option<i64>) -> Result<bool, StorageError> {
         // The properties counter never repeats, so an integration that is removed and recreated gets a different
         // version.
         const ADD: &str = "INSERT INTO integrations (host_id, is_of_owner, settings, secret, kind, name, version, \
@@ -140,20 +140,20 @@ impl Integrations {
         const CHANGE: &str = "UPDATE integrations SET host_id = ?, is_of_owner = ?, settings = ?, secret = ?, \
                               version = (SELECT value FROM counters WHERE name = 'properties') \
                               WHERE kind = ? AND name = ? AND version = ?";
-        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         const ADOPT: &str =
             "UPDATE integrations SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE kind = ? AND name = ?";
-        let (host, kind) = (new.host.map(HostId::get), new.kind.word());
-        let mut values = args![host, new.is_of_owner, new.settings, new.secret, kind, new.name].to_vec();
-        values.extend(replaced.map(crate::db::Value::from));
+        let (host, kind) = (new.host.map(HostId::get), new.kind.as_str());
+        let mut values = args![host, new.is_set_by_owner, new.settings, new.secret, kind, new.name].to_vec();
+        values.extend(expected_version.map(crate::db::Value::from));
 
         let mut tx = self.db.begin().await?;
         // Lock order, as in a revocation: the account, then the counter.
         if let Some(parent) = new.parent {
-            tx.hold_parent(parent, self.clock.now()).await?;
+            tx.lock_parent(parent, self.clock.now()).await?;
         }
-        tx.execute(COUNT, args![]).await?;
-        let sql = if replaced.is_some() { CHANGE } else { ADD };
+        tx.execute(BUMP_VERSION, args![]).await?;
+        let sql = if expected_version.is_some() { CHANGE } else { ADD };
         match tx.execute(sql, &values).await {
             Ok(0) | Err(StorageError::Conflict(_)) => return Ok(false),
             changed => changed?,
@@ -172,57 +172,72 @@ impl Integrations {
 
     /// Removes an integration and notifies all nodes. Returns `false` if it has changed since it was read.
     #[crate::boxed]
-    pub async fn remove(&self, it: &Integration) -> Result<bool, StorageError> {
+    pub async fn remove(&self, integration: &Integration) -> Result<bool, StorageError> {
         const REMOVE: &str = "DELETE FROM integrations WHERE kind = ? AND name = ? AND version = ?";
-        let values = args![it.kind.word(), it.name.as_str(), it.version];
+        let values = args![
+            integration.kind.as_str(),
+            integration.name.as_str(),
+            integration.version
+        ];
         Ok(self.db.change_host(REMOVE.into(), values).await? > 0)
     }
 
     /// Makes a webhook resume immediately after `position`, clears `lost_at` and notifies all nodes. Returns `false` if
     /// the webhook has changed since it was read.
     #[crate::boxed]
-    pub async fn restart(&self, it: &Integration, position: i64) -> Result<bool, StorageError> {
+    pub async fn restart(&self, integration: &Integration, position: i64) -> Result<bool, StorageError> {
         const RESTART: &str = "UPDATE integrations SET done_position = ?, lost_at = NULL, \
                                version = (SELECT value FROM counters WHERE name = 'properties') \
                                WHERE kind = ? AND name = ? AND version = ?";
-        let values = args![position, it.kind.word(), it.name.as_str(), it.version];
+        let values = args![
+            position,
+            integration.kind.as_str(),
+            integration.name.as_str(),
+            integration.version
+        ];
         Ok(self.db.change_host(RESTART.into(), values).await? > 0)
     }
 
     /// Records that events up to `position` were delivered. Does nothing if the integration has changed since it was
     /// read.
     #[crate::boxed]
-    pub async fn advance(&self, it: &Integration, position: i64) -> Result<(), StorageError> {
+    pub async fn advance(&self, integration: &Integration, position: i64) -> Result<(), StorageError> {
         const ADVANCE: &str = "UPDATE integrations SET done_position = ?, failures = 0 \
                                WHERE kind = ? AND name = ? AND version = ? AND done_position < ?";
-        let values = args![position, it.kind.word(), it.name.as_str(), it.version, position];
+        let values = args![
+            position,
+            integration.kind.as_str(),
+            integration.name.as_str(),
+            integration.version,
+            position
+        ];
         self.db.execute(ADVANCE, values).await.map(drop)
     }
 
     /// Records that events expired before a webhook could deliver them.
     #[crate::boxed]
-    pub async fn note_loss(&self, it: &Integration, at: Timestamp) -> Result<(), StorageError> {
-        const NOTE: &str = "UPDATE integrations SET lost_at = ? WHERE kind = ? AND name = ?";
+    pub async fn record_loss(&self, integration: &Integration, at: Timestamp) -> Result<(), StorageError> {
+        const RECORD: &str = "UPDATE integrations SET lost_at = ? WHERE kind = ? AND name = ?";
         self.db
-            .execute(NOTE, args![at, it.kind.word(), it.name.as_str()])
+            .execute(RECORD, args![at, integration.kind.as_str(), integration.name.as_str()])
             .await
             .map(drop)
     }
 
     /// Increments the hit and failure counters, and stores `last_failure` if given.
     #[crate::boxed]
-    pub async fn count(
+    pub async fn add_counts(
         &self,
         (kind, name): (IntegrationKind, &str),
         (hits, failures): (u32, u32),
         last_failure: Option<&(Timestamp, String)>,
     ) -> Result<(), StorageError> {
-        const COUNT: &str = "UPDATE integrations SET hits = hits + ?, failures = failures + ?, \
+        const BUMP_VERSION: &str = "UPDATE integrations SET hits = hits + ?, failures = failures + ?, \
                              failed_at = COALESCE(?, failed_at), failure = COALESCE(?, failure) \
                              WHERE kind = ? AND name = ?";
         let (at, why) = last_failure.map(|(at, why)| (*at, why.as_str())).unzip();
-        let values = args![i64::from(hits), i64::from(failures), at, why, kind.word(), name];
-        self.db.execute_once(COUNT, values).await.map(drop)
+        let values = args![i64::from(hits), i64::from(failures), at, why, kind.as_str(), name];
+        self.db.execute_once(BUMP_VERSION, values).await.map(drop)
     }
 
     /// Returns the bare JIDs of a group's members.
@@ -240,15 +255,15 @@ impl Integrations {
 
 impl Integration {
     fn read(row: &Row) -> Result<Option<Self>, StorageError> {
-        let word = row.text(0)?;
-        let Some(kind) = IntegrationKind::ALL.into_iter().find(|kind| kind.word() == word) else {
+        let kind_name = row.text(0)?;
+        let Some(kind) = IntegrationKind::ALL.into_iter().find(|kind| kind.as_str() == kind_name) else {
             return Ok(None);
         };
         Ok(Some(Self {
             kind,
             name: row.text(1)?,
             host: row.maybe_text(2)?,
-            is_of_owner: row.flag(3)?,
+            is_set_by_owner: row.flag(3)?,
             settings: row.text(4)?,
             secret: row.maybe_bytes(5)?,
             version: row.int(6)?,

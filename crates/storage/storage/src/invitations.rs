@@ -10,7 +10,7 @@ use i18n::StaticText;
 use jiff::Timestamp;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
-use crate::{AccountId, GroupNumber, HostId, NewAccount, Parent, PersonNames, ServerClock, StorageError};
+use crate::{AccountId, GroupNumber, HostId, NewAccount, Parent, ServerClock, StorageError, VcardNames};
 
 /// The action that an invitation authorizes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct NewInvitation {
     /// The host on which the invitation is valid.
     pub host: HostId,
     /// The user or API client that created the invitation, as shown in listings.
-    pub made_by: String,
+    pub created_by: String,
     /// The grantor. Revoking its access also revokes the invitation.
     pub parent: Parent,
     /// The action that the invitation authorizes.
@@ -64,7 +64,7 @@ pub struct NewCard {
 impl NewCard {
     /// Returns the fields to index for user search.
     #[must_use]
-    pub fn names(&self) -> PersonNames {
+    pub fn names(&self) -> VcardNames {
         [self.full_name.clone(), String::new(), String::new(), self.email.clone()]
     }
 }
@@ -79,7 +79,7 @@ pub struct Invitation {
     /// Domain of that host.
     pub domain: String,
     /// The user or API client that created the invitation.
-    pub made_by: String,
+    pub created_by: String,
     /// The action that the invitation authorizes.
     pub purpose: InvitationPurpose,
     /// Localpart for the new account, or `None` to let the invitee choose.
@@ -109,7 +109,7 @@ pub enum InvitationAdded {
 
 /// Time for which expired invitations are kept, so that a registration whose token was already validated can still
 /// finish.
-const REGISTRATION_TIME: Duration = Duration::from_hours(1);
+const REGISTRATION_GRACE_PERIOD: Duration = Duration::from_hours(1);
 
 /// Storage handle for invitations.
 #[derive(Clone)]
@@ -136,7 +136,7 @@ impl Invitations {
     /// [`StorageError::TooLarge`] if the localpart is too long.
     #[crate::boxed]
     pub async fn add(&self, new: &NewInvitation) -> Result<InvitationAdded, StorageError> {
-        const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
+        const LOCK_HOST: Sql = Sql::for_update("SELECT id FROM hosts WHERE id = ?");
         const ACCOUNT: &str = "SELECT id FROM accounts WHERE host_id = ? AND localpart = ?";
         const ADD: &str = "INSERT INTO invitations (token_hash, host_id, made_by, purpose, localpart, account_id, \
                            uses, created_at, expires_at, card, full_name, email, parent_account, parent_token) \
@@ -153,8 +153,8 @@ impl Invitations {
         let mut tx = self.db.begin().await?;
         // Serialize name reservations on this host.
         tx.row(LOCK_HOST, args![new.host.get()]).await?;
-        tx.hold_parent(&new.parent, now).await?;
-        if is_full(&mut tx, new, now).await? {
+        tx.lock_parent(&new.parent, now).await?;
+        if is_at_limit(&mut tx, new, now).await? {
             return Ok(InvitationAdded::TooMany);
         }
         if let Some(name) = localpart
@@ -168,8 +168,8 @@ impl Invitations {
         let values = args![
             hash,
             new.host.get(),
-            new.made_by.as_str(),
-            new.purpose.word(),
+            new.created_by.as_str(),
+            new.purpose.as_str(),
             localpart,
             new.account.map(AccountId::get),
             i64::from(new.uses),
@@ -198,7 +198,7 @@ impl Invitations {
     #[crate::boxed]
     pub async fn has_password_link(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
         const FIND: &str = "SELECT id FROM invitations WHERE account_id = ? AND purpose = ? AND created_at > ? LIMIT 1";
-        let purpose = InvitationPurpose::Password.word();
+        let purpose = InvitationPurpose::Password.as_str();
         Ok(self.db.row(FIND, args![account, purpose, since]).await?.is_some())
     }
 
@@ -253,20 +253,20 @@ impl Invitations {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM invitations WHERE expires_at <= ? OR uses <= 0";
-        let before = self.clock.cutoff(REGISTRATION_TIME);
+        let before = self.clock.cutoff(REGISTRATION_GRACE_PERIOD);
         self.db.execute(DELETE, args![before]).await
     }
 }
 
-async fn is_full(tx: &mut Transaction, new: &NewInvitation, now: Timestamp) -> Result<bool, StorageError> {
-    const OF_HOST: &str = "SELECT COUNT(*) FROM invitations WHERE host_id = ? AND expires_at > ?";
-    const OF_ACCOUNT: &str = "SELECT COUNT(*) FROM invitations WHERE account_id = ? AND expires_at > ?";
-    let count = tx.row(OF_HOST, args![new.host.get(), now]).await?;
+async fn is_at_limit(tx: &mut Transaction, new: &NewInvitation, now: Timestamp) -> Result<bool, StorageError> {
+    const HOST_COUNT: &str = "SELECT COUNT(*) FROM invitations WHERE host_id = ? AND expires_at > ?";
+    const ACCOUNT_COUNT: &str = "SELECT COUNT(*) FROM invitations WHERE account_id = ? AND expires_at > ?";
+    let count = tx.row(HOST_COUNT, args![new.host.get(), now]).await?;
     if count.map_or(Ok(0), |row| row.int(0))? >= Invitations::MAX_PER_HOST {
         return Ok(true);
     }
     let Some(account) = new.account else { return Ok(false) };
-    let count = tx.row(OF_ACCOUNT, args![account, now]).await?;
+    let count = tx.row(ACCOUNT_COUNT, args![account, now]).await?;
     Ok(count.map_or(Ok(0), |row| row.int(0))? >= Invitations::MAX_PER_ACCOUNT)
 }
 
@@ -276,13 +276,13 @@ async fn is_reserved(
     tx: &mut Transaction,
     host: HostId,
     localpart: &str,
-    own: Option<&[u8]>,
+    except: Option<&[u8]>,
     now: Timestamp,
 ) -> Result<bool, StorageError> {
     const RESERVED: &str = "SELECT id FROM invitations WHERE host_id = ? AND localpart = ? AND uses > 0 \
                             AND expires_at > ? AND token_hash <> ? LIMIT 1";
     // No token has an empty hash.
-    let values = args![host.get(), localpart, now, own.unwrap_or_default()];
+    let values = args![host.get(), localpart, now, except.unwrap_or_default()];
     Ok(tx.row(RESERVED, values).await?.is_some())
 }
 
@@ -298,7 +298,7 @@ pub(crate) async fn reserved_names(
         many!("?"),
         ")"
     );
-    let rows = tx.rows_of_names(RESERVED, args![host.get(), now], localparts).await?;
+    let rows = tx.rows_by_names(RESERVED, args![host.get(), now], localparts).await?;
     rows.iter().map(|row| row.text(0)).collect()
 }
 
@@ -332,7 +332,7 @@ pub(crate) async fn admit(
     new: &NewAccount<'_>,
     now: Timestamp,
 ) -> Result<Admission, StorageError> {
-    const FIND: Sql = Sql::locking(
+    const FIND: Sql = Sql::for_update(
         "SELECT id, localpart, card, full_name, email FROM invitations WHERE token_hash = ? AND host_id = ? \
          AND uses > 0 AND purpose = 'account'",
     );
@@ -383,7 +383,7 @@ impl Invitation {
         Ok(Self {
             id: row.int(0)?,
             host: HostId::new(row.int(1)?),
-            made_by: row.text(3)?,
+            created_by: row.text(3)?,
             purpose: InvitationPurpose::read(&row.text(4)?)?,
             localpart: row.maybe_text(5)?,
             account: account.map(|(id, localpart)| (AccountId::new(id), format!("{localpart}@{domain}"))),
@@ -397,7 +397,7 @@ impl Invitation {
 }
 
 impl InvitationPurpose {
-    fn word(self) -> &'static str {
+    fn as_str(self) -> &'static str {
         match self {
             Self::Account => "account",
             Self::Contact => "contact",
@@ -405,8 +405,8 @@ impl InvitationPurpose {
         }
     }
 
-    fn read(word: &str) -> Result<Self, StorageError> {
-        match word {
+    fn read(name: &str) -> Result<Self, StorageError> {
+        match name {
             "account" => Ok(Self::Account),
             "contact" => Ok(Self::Contact),
             "password" => Ok(Self::Password),

@@ -14,7 +14,7 @@
 use std::collections::HashSet;
 use std::time::Instant;
 
-use crate::db::{AT_ONCE, Db, Sql, Transaction, Value, args, many, padded, timed};
+use crate::db::{Db, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, many, padded, timed};
 use crate::{AccountId, RoomNumber, StorageError};
 
 /// `seen_at` of an unstamped row. It sorts after every time, so one range scan finds both kinds of row.
@@ -132,7 +132,7 @@ impl Journal {
 
         // The time is read after the rows, so it is later than their commits.
         let times = self.times().await?;
-        for chunk in ids.chunks(AT_ONCE) {
+        for chunk in ids.chunks(ROWS_PER_STATEMENT) {
             let mut values = vec![Value::from(times.now)];
             values.extend(padded(chunk));
             self.db.execute(STAMP, &values).await?;

@@ -49,7 +49,7 @@ impl Accounts {
     /// Counts accounts by host and key shape. This is a full scan, which takes about one second per million accounts.
     #[crate::boxed]
     pub async fn count_key_shapes(&self) -> Result<Vec<KeyShapeCount>, StorageError> {
-        const COUNT: Sql = Sql::differing(count!("bigint"), count!("SIGNED"));
+        const COUNT: Sql = Sql::with_mysql(count!("bigint"), count!("SIGNED"));
         let rows = self.db.rows(COUNT, args![SHAPES_MAX]).await?;
         rows.iter().map(KeyShapeCount::read).collect()
     }

@@ -32,6 +32,8 @@ mod api_tokens;
 mod archives;
 mod audit;
 mod audit_erasure;
+mod backend_accounts;
+mod backend_syncs;
 mod backup;
 mod blocking;
 mod blocklist;
@@ -59,6 +61,7 @@ mod greetings;
 mod groups;
 mod health;
 mod held;
+mod hibernation;
 mod host_removal;
 mod hosts;
 mod idempotency;
@@ -78,6 +81,7 @@ mod lookalikes;
 mod migrate;
 mod new_account;
 mod new_account_data;
+mod new_account_quotas;
 mod new_accounts;
 mod node_history;
 mod node_outages;
@@ -99,9 +103,6 @@ mod self_tests;
 mod session_data;
 mod shared_blocklists;
 mod sign_ons;
-mod sleeping;
-mod source_accounts;
-mod source_comparisons;
 mod statistics;
 mod storage;
 mod stranger_policies;
@@ -114,7 +115,6 @@ mod values;
 mod vcard_search;
 mod vcards;
 mod waiting;
-mod young_uses;
 
 // Public async functions return boxed futures so that they are not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
@@ -126,10 +126,12 @@ pub use accounts::{Account, AccountId, Accounts, Lock};
 pub use acme::{Acme, AcmeAccount, AcmeFailure, AcmeOrder};
 pub use administrators::{Administrator, Administrators, Role, RoleChange};
 pub use api_tokens::{ApiToken, ApiTokenAdded, ApiTokens, NewApiToken};
-pub use archives::{ArchiveLimits, ArchivePreferences, ArchiveRule, Archives, OwnArchiveLimits};
+pub use archives::{ArchiveLimitOverrides, ArchiveLimits, ArchivePreferences, ArchiveRule, Archives};
 pub use audit::{AuditEntry, AuditFilter, AuditLog, NewAuditEntry};
+pub use backend_accounts::{BackendAccount, BackendLink};
+pub use backend_syncs::BackendSyncState;
 pub use backup::{
-    BackupRecord, Backups, Extract, ExtractOf, Restore, RestoreError, RestoreRecord, RestoreReport, Snapshot,
+    BackupRecord, Backups, Extract, ExtractSubject, Restore, RestoreError, RestoreRecord, RestoreReport, Snapshot,
     SnapshotInfo, TablePart,
 };
 pub use blocking::Blocking;
@@ -139,8 +141,8 @@ pub use clock::{
     Clock, ClockChecks, ClockStatus, Cutoff, ServerClock, SystemClock, days, earlier, later, substitute_clock, time,
 };
 pub use cluster::{
-    Changes, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness,
-    Takeover, TakeoverReason, Versions, server_name,
+    Changes, Cluster, ClusterRow, GroupId, HeartbeatState, ListedMember, NodeRegistration, NodeStatus, RegisteredNode,
+    SlowCause, Slowness, Takeover, TakeoverReason, Versions, node_name,
 };
 pub use compliance::{Compliance, ComplianceCopy, LegalHold};
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, PendingConsoleLogin, SessionLimits};
@@ -148,19 +150,21 @@ pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
 pub use db::{FailoverRisk, SlowStatement};
 pub use device_passwords::DevicePassword;
-pub use devices::{Device, DeviceId, DeviceUse, Devices};
+pub use devices::{Device, DeviceActivity, DeviceId, Devices};
 pub use dismissed_warnings::DismissedWarnings;
 pub use error::{Cause, StorageError};
 pub use event_log::{Backlog, EventBlock, EventRecord, Events, NewEvent};
 pub use failed_logins::{FailedLogin, FailedLogins, LoginFailure};
 pub use files::{
-    FileBegun, FileFilter, FilePlace, FileQuota, FileRoom, FileUsage, Files, NewFile, PIECE_BYTES, StoredFile,
+    BeginUploadOutcome, FILE_CHUNK_BYTES, FileFilter, FileLocation, FileQuota, FileQuotaCheck, FileUsage, Files,
+    NewFile, StoredFile,
 };
 pub use foreign::{ForeignDatabase, ForeignRow, TableReader};
 pub use grants::{ChildGrant, GrantKind, GrantOutcome, Parent, RevocationEvent};
 pub use groups::{Group, GroupConfig, GroupNumber, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
-pub use health::{COUNTED_ROWS_MAX, Diagnostics, Health, Known, PoolUsage, Shared, TableUsage};
+pub use health::{COUNTED_ROWS_MAX, DatabaseServerStatus, Diagnostics, Health, PoolUsage, Probed, TableUsage};
 pub use held::{HELD_DAYS, HeldFrom, HeldMessage, HeldMessages, HeldSender};
+pub use hibernation::{HibernationChange, HibernationStore, PersistedSession, WakeProgress};
 pub use host_removal::{HostChange, HostDeleted};
 pub use hosts::{Host, HostId, Hosts};
 pub use idempotency::{IdempotencyKeys, SendAttempt};
@@ -171,22 +175,23 @@ pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
     Appended, ArchiveEnds, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage,
-    PageEnd, QueueUsage, SearchedWords, StoredMessage, TextOf,
+    PageEnd, QueueUsage, SearchTerms, StoredMessage, TextExtractor,
 };
-pub use log_id::{BadLogId, LogClock, LogId};
+pub use log_id::{LogClock, LogId, ParseLogIdError};
 pub use login_timeout::within_login_timeout;
-pub use logins::{AskNodes, Login, LoginAnswer, LoginQuery, LoginWithTokens};
+pub use logins::{Login, LoginQuery, LoginResponse, LoginWithTokens, QueryPeers};
 pub use lookalikes::skeleton;
 pub use migrate::{Applied, Inspection, SchemaError};
 pub use new_account::{Creation, Lookalikes, NewAccount};
 pub use new_account_data::NewAccountData;
+pub use new_account_quotas::NewAccountCharge;
 pub use node_history::{NodeHistory, NodeSample};
 pub use node_outages::{NodeOutage, OutageCause};
 pub use options::{DatabaseKind, Options};
 pub use private::PrivateXml;
 pub use properties::{Audit, NewValue, Properties, Property, PropertyChange, Scope};
 pub use pubsub::{
-    ItemStart, LastItem, LastItemOwners, LastItemsFor, NewPubsubItem, NodeOwner, NodeOwnerId, NodeRelation, Pubsub,
+    ItemStart, LastItem, LastItemOwners, LastItemsQuery, NewPubsubItem, NodeOwner, NodeOwnerId, NodeRelation, Pubsub,
     PubsubAffiliation, PubsubChange, PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage,
 };
 pub use push_services::{PushDevice, PushService, PushServiceId, PushServices, PushState};
@@ -207,9 +212,6 @@ pub use self_tests::{SelfTests, StoredSelfTest};
 pub use session_data::{SessionData, SessionStart, StoredProfile};
 pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
 pub use sign_ons::SignOn;
-pub use sleeping::{SleepChange, Sleeping, SleepingSession, WakeProgress};
-pub use source_accounts::{SourceAccount, SourceLink};
-pub use source_comparisons::SourceComparison;
 pub use statistics::{DayStatistics, Statistics};
 pub use storage::Storage;
 pub use stranger_policies::{StrangerPolicies, StrangerPolicy};
@@ -218,10 +220,9 @@ pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use traces::{TraceBlock, TraceNote, TraceNoteKind, Traces, trace_hash};
 pub use user_sessions::UserSession;
 pub use values::ValueOwner;
-pub use vcard_search::{FoundPerson, PersonNames, PersonQuery, WithoutVcard};
+pub use vcard_search::{FoundUser, UserSearchQuery, VcardNames, WithoutVcard};
 pub use vcards::Vcards;
-pub use waiting::{Removal, Waiting};
-pub use young_uses::YoungUse;
+pub use waiting::{PendingDeliveries, Removal};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&base::limits::Limit] = &[&log::QUEUE, &db::CLIENT_SHARE];
+pub const LIMITS: &[&base::limits::Limit] = &[&log::QUEUE, &db::CLIENT_QUOTA];

@@ -96,22 +96,22 @@ impl fmt::Display for LogId {
 /// Error returned when a string is not a valid log ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("not a message ID issued by this server")]
-pub struct BadLogId;
+pub struct ParseLogIdError;
 
 impl FromStr for LogId {
-    type Err = BadLogId;
+    type Err = ParseLogIdError;
 
-    fn from_str(text: &str) -> Result<Self, BadLogId> {
+    fn from_str(text: &str) -> Result<Self, ParseLogIdError> {
         if text.len() != TEXT_LENGTH {
-            return Err(BadLogId);
+            return Err(ParseLogIdError);
         }
         let raw = text.bytes().try_fold(0_i128, |raw, byte| {
-            let digit = DIGITS.iter().position(|digit| *digit == byte).ok_or(BadLogId)?;
-            Ok(raw << 5 | i128::try_from(digit).map_err(|_| BadLogId)?)
+            let digit = DIGITS.iter().position(|digit| *digit == byte).ok_or(ParseLogIdError)?;
+            Ok(raw << 5 | i128::try_from(digit).map_err(|_| ParseLogIdError)?)
         })?;
         let raw = if raw >> 64 == 1 { raw - (1 << 65) } else { raw };
         let id = i64::try_from(raw).map(Self).ok();
-        id.filter(|id| *id > Self::MIN).ok_or(BadLogId)
+        id.filter(|id| *id > Self::MIN).ok_or(ParseLogIdError)
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_grow_even_if_the_clock_stops_or_goes_back() {
+    fn ids_increase_when_clock_stalls_or_jumps_back() {
         let time = clock_at(1_000);
         let ids = LogClock::new(time.clone(), 7);
         let first = ids.next_id();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn times_that_no_id_has_are_before_or_after_all_ids() {
+    fn out_of_range_times_saturate() {
         assert_eq!(LogId::first_at_tick(i64::MIN), LogId(LogId::MIN.0 + 1));
         assert_eq!(LogId::first_at_tick(EPOCH_MICROS + 1), LogId(4_096));
         // The year 9999.
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_sorts_after_its_message_even_with_wrong_clocks() {
+    fn reply_sorts_after_message_despite_clock_skew() {
         let fast = LogClock::new(clock_at(9_000_000), 4_095);
         let slow = LogClock::new(clock_at(1), 0);
         let message = fast.next_id();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_sorts_like_the_number_and_can_be_parsed() {
+    fn string_form_preserves_order_and_round_trips() {
         let numbers = [0, 1, 31, 32, 4_095, 4_096, i64::from(u32::MAX), 1 << 62, i64::MAX];
         let texts: Vec<String> = numbers.iter().map(|raw| LogId(*raw).to_string()).collect();
         assert!(texts.windows(2).all(|pair| pair[0] < pair[1]), "{texts:?}");
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_texts_are_refused() {
+    fn invalid_strings_are_rejected() {
         for text in [
             "",
             "0",
@@ -243,18 +243,18 @@ mod tests {
             "0000000000ä0",
             "000000000000A",
         ] {
-            assert_eq!(text.parse::<LogId>(), Err(BadLogId), "{text}");
+            assert_eq!(text.parse::<LogId>(), Err(ParseLogIdError), "{text}");
         }
     }
 
     #[test]
-    fn first_at_is_the_smallest_id_of_its_microsecond() {
+    fn first_at_is_smallest_id_in_microsecond() {
         let id = LogClock::new(clock_at(5), 3).next_id();
         assert!(LogId::first_at_tick(EPOCH_MICROS + 5) < id && id < LogId::first_at_tick(EPOCH_MICROS + 6));
     }
 
     #[test]
-    fn ids_of_earlier_years_keep_their_time_and_can_be_parsed() {
+    fn pre_epoch_ids_keep_time_and_round_trip() {
         for micros in [0, 1_200_000_000_000_001, EPOCH_MICROS - 1] {
             let id = LogId(LogId::first_at_tick(micros).0 + 9);
             assert_eq!((id.tick(), id.node()), (micros, 9));

@@ -4,7 +4,7 @@
 //! - With a database server, it lets cached accounts log in during a short outage (see `logins`).
 //!
 //! Invariant: a login never succeeds on stale data. Every account change therefore goes through
-//! [`LoginCache::changing`], which evicts the account and keeps reads that raced with the change from being cached.
+//! [`LoginCache::with_invalidation`], which evicts the account and keeps reads that raced with the change from being cached.
 //!
 //! If a change's future is dropped, SQLite's writer thread may still execute it later. Caching is then suspended until
 //! a subsequent change completes, which is sufficient because that thread executes changes in order.
@@ -29,9 +29,9 @@ const CLIENTS_MAX: usize = 4;
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
 /// How soon after its announcement a change is expected to commit. Other processes keep evicting the account for this
 /// long.
-const CHANGE_TIME: Duration = Duration::from_secs(10);
+const CHANGE_WINDOW: Duration = Duration::from_secs(10);
 /// How long announcements are retained.
-const ANNOUNCEMENT_MILLIS: i64 = 3_600_000;
+const ANNOUNCEMENT_TTL_MILLIS: i64 = 3_600_000;
 
 /// Cloneable handle to the login cache.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ struct State {
     unfinished_at: Option<u64>,
     /// When the cache last caught up with other processes' changes, by the local clock and by the database clock (in
     /// milliseconds).
-    known_at: Option<(Instant, i64)>,
+    synced_at: Option<(Instant, i64)>,
     /// When a change notification may last have been missed.
     gap_at: Option<Instant>,
 }
@@ -97,14 +97,16 @@ impl LoginCache {
 
     /// Returns a cached login that can be used in place of a query. Always `None` for an outage cache.
     pub(crate) fn get(&self, host: HostId, localpart: &str) -> Option<Arc<Login>> {
-        if self.is_for_outages() { return None; }
+        if self.is_for_outages() {
+            return None;
+        }
         let state = self.state.as_ref()?.lock();
         state.entry(host, localpart).map(|entry| Arc::clone(&entry.login))
     }
 
     /// Returns an account's pre-outage state, unless a change may have been missed. Includes the tokens of `client`, if
     /// given.
-    pub(crate) fn remembered(
+    pub(crate) fn get_during_outage(
         &self,
         host: HostId,
         localpart: &str,
@@ -119,7 +121,7 @@ impl LoginCache {
         Some((Arc::clone(&entry.login), tokens))
     }
 
-    /// Returns whether the cache is current enough for [`LoginCache::remembered`] to serve entries.
+    /// Returns whether the cache is current enough for [`LoginCache::get_during_outage`] to serve entries.
     pub(crate) fn is_trusted(&self) -> bool {
         self.state.as_ref().is_some_and(|state| state.lock().is_trusted())
     }
@@ -143,7 +145,7 @@ impl LoginCache {
         }
 
         if state.entries.len() >= ENTRIES_MAX {
-            state.remove_half();
+            state.evict_oldest_half();
         }
         state.remove(Some(login.account));
         let name = (host, Arc::from(localpart));
@@ -163,7 +165,9 @@ impl LoginCache {
 
     /// Like [`LoginCache::insert`], but caches a client's tokens for use during an outage.
     pub(crate) fn insert_tokens(&self, since: Generation, account: AccountId, client: &str, tokens: &[Token]) {
-        if !self.is_for_outages() { return; }
+        if !self.is_for_outages() {
+            return;
+        }
         let Some(mut state) = self.unchanged_since(since) else {
             return;
         };
@@ -183,8 +187,10 @@ impl LoginCache {
     }
 
     /// Evicts an account that another process may have changed.
-    pub(crate) fn forget(&self, host: HostId, localpart: &str) {
-        if self.is_for_outages() && let Some(state) = &self.state {
+    pub(crate) fn evict(&self, host: HostId, localpart: &str) {
+        if self.is_for_outages()
+            && let Some(state) = &self.state
+        {
             let mut state = state.lock();
             state.generation += 1;
             if let Some(account) = state.ids.get(&(host, Arc::from(localpart))).copied() {
@@ -195,10 +201,10 @@ impl LoginCache {
 
     /// Evicts all accounts.
     pub(crate) fn clear(&self) {
-        self.forget_accounts([None]);
+        self.evict_accounts([None]);
     }
 
-    fn forget_accounts(&self, accounts: impl IntoIterator<Item = Option<AccountId>>) {
+    fn evict_accounts(&self, accounts: impl IntoIterator<Item = Option<AccountId>>) {
         if let Some(state) = &self.state {
             let mut state = state.lock();
             state.generation += 1;
@@ -208,7 +214,7 @@ impl LoginCache {
 
     /// Records that a change notification may have been missed. The cache is untrusted until it catches up with the
     /// database.
-    pub(crate) fn note_gap(&self) {
+    pub(crate) fn mark_stale(&self) {
         if let Some(state) = &self.state {
             state.lock().gap_at = Some(Instant::now());
         }
@@ -221,37 +227,39 @@ impl LoginCache {
     pub(crate) async fn catch_up(
         &self,
         db: &Db,
-        asked_at: Instant,
+        queried_at: Instant,
         now: i64,
         last_change: Option<i64>,
     ) -> Result<(), StorageError> {
         const CHANGED: &str = "SELECT account_id FROM login_changes WHERE changed_at >= ?";
-        if !self.is_for_outages() { return Ok(()); }
+        if !self.is_for_outages() {
+            return Ok(());
+        }
         let Some(state) = &self.state else {
             return Ok(());
         };
 
-        let known_at = state.lock().known_at.filter(|(at, _)| at.elapsed() < OUTAGE_MAX);
-        let change_millis = i64::try_from(CHANGE_TIME.as_millis()).unwrap_or(i64::MAX);
+        let synced_at = state.lock().synced_at.filter(|(at, _)| at.elapsed() < OUTAGE_MAX);
+        let change_millis = i64::try_from(CHANGE_WINDOW.as_millis()).unwrap_or(i64::MAX);
         // After a failover, the new primary's clock may be behind.
-        match known_at.map(|(_, known)| known.min(now) - change_millis) {
+        match synced_at.map(|(_, known)| known.min(now) - change_millis) {
             None => self.clear(),
             Some(since) if last_change >= Some(since) => {
                 let rows = db.rows(CHANGED, args![since]).await?;
                 let changed = rows
                     .iter()
                     .map(|row| Ok(Some(row.account(0)?).filter(|account| account.get() != 0)));
-                self.forget_accounts(changed.collect::<Result<Vec<_>, StorageError>>()?);
+                self.evict_accounts(changed.collect::<Result<Vec<_>, StorageError>>()?);
             }
             Some(_) => {}
         }
-        state.lock().known_at = Some((asked_at, now));
+        state.lock().synced_at = Some((queried_at, now));
         Ok(())
     }
 
     /// Runs `work`, which modifies `account` (or any accounts if `None`), and evicts the affected entries both before
     /// and after.
-    pub(crate) async fn changing<T>(
+    pub(crate) async fn with_invalidation<T>(
         &self,
         account: Option<AccountId>,
         work: impl Future<Output = Result<T, StorageError>>,
@@ -259,12 +267,12 @@ impl LoginCache {
         let Some(state) = &self.state else { return work.await };
         // During an outage the cache serves all logins, so a change that cannot even start must not evict anything.
         if let Some(db) = &self.shared
-            && db.is_away()
+            && db.is_unavailable()
         {
             db.row("SELECT 1", args![]).await?;
         }
 
-        let mut change = Change::begin(state, account);
+        let mut change = ChangeGuard::begin(state, account);
         if let Some(db) = &self.shared {
             // If the change commits late, the watcher detects it like a change from any other process.
             change.is_complete = true;
@@ -285,7 +293,7 @@ impl LoginCache {
 /// Notifies other processes of an account change and prunes old announcements.
 #[crate::boxed]
 async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageError> {
-    const ANNOUNCE: Sql = Sql::differing(
+    const ANNOUNCE: Sql = Sql::with_mysql(
         "INSERT INTO login_changes (account_id, changed_at) VALUES (?, ?) \
          ON CONFLICT (account_id) DO UPDATE SET changed_at = excluded.changed_at",
         "INSERT INTO login_changes (account_id, changed_at) VALUES (?, ?) \
@@ -296,10 +304,10 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
         let times = db.row(TIMES, args![]).await?;
         let times = times.ok_or_else(|| StorageError::corrupt("query for the current time returned no rows"))?;
         let (now, oldest) = (times.int(0)?, times.maybe_int(1)?);
-        if oldest.is_some_and(|oldest| oldest < now - 2 * ANNOUNCEMENT_MILLIS) {
+        if oldest.is_some_and(|oldest| oldest < now - 2 * ANNOUNCEMENT_TTL_MILLIS) {
             db.execute(
                 "DELETE FROM login_changes WHERE changed_at < ?",
-                args![now - ANNOUNCEMENT_MILLIS],
+                args![now - ANNOUNCEMENT_TTL_MILLIS],
             )
             .await?;
         }
@@ -317,7 +325,7 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
 
 impl State {
     fn is_trusted(&self) -> bool {
-        self.known_at
+        self.synced_at
             .is_some_and(|(at, _)| at.elapsed() < OUTAGE_MAX && self.gap_at < Some(at))
     }
 
@@ -337,7 +345,7 @@ impl State {
     }
 
     /// Evicts the oldest half of the entries.
-    fn remove_half(&mut self) {
+    fn evict_oldest_half(&mut self) {
         let mut by_age: Vec<_> = self
             .entries
             .iter()
@@ -348,8 +356,8 @@ impl State {
     }
 }
 
-/// Guard for a change in progress. Dropping it without calling [`Change::complete`] marks the outcome as unknown.
-struct Change<'a> {
+/// Guard for a change in progress. Dropping it without calling [`ChangeGuard::complete`] marks the outcome as unknown.
+struct ChangeGuard<'a> {
     state: &'a Mutex<State>,
     account: Option<AccountId>,
     /// Generation at which the change began.
@@ -357,7 +365,7 @@ struct Change<'a> {
     is_complete: bool,
 }
 
-impl<'a> Change<'a> {
+impl<'a> ChangeGuard<'a> {
     fn begin(state: &'a Mutex<State>, account: Option<AccountId>) -> Self {
         let mut locked = state.lock();
         locked.changing += 1;
@@ -379,7 +387,7 @@ impl<'a> Change<'a> {
     }
 }
 
-impl Drop for Change<'_> {
+impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.state.lock();
         state.changing -= 1;

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_database_that_does_not_answer_is_unavailable_after_some_seconds() {
+    async fn unresponsive_database_times_out_as_unavailable() {
         assert_eq!(within_login_timeout(ready(Ok(7))).await.ok(), Some(7));
         let start = Instant::now();
         let result = within_login_timeout(pending::<Result<(), _>>()).await;

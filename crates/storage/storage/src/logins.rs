@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use crate::accounts::{COLUMNS, select};
 use crate::db::args;
 use crate::{
-    Account, AccountId, AccountOrigin, Accounts, Credentials, HostId, Lock, OriginKind, SourceLink, StorageError, Token,
+    Account, AccountId, AccountOrigin, Accounts, BackendLink, Credentials, HostId, Lock, OriginKind, StorageError,
+    Token,
 };
 
 /// The account data needed to authenticate a client.
@@ -32,8 +33,8 @@ pub struct Login {
     /// Increases whenever one of the account's devices is logged out.
     pub revocations_version: i64,
     /// See [`Account::link`].
-    pub link: SourceLink,
-    /// See [`AccountOrigin::young_until`].
+    pub link: BackendLink,
+    /// See [`AccountOrigin::new_until`].
     pub young_until: Option<Timestamp>,
     /// Creation time, if the account came from an import or a directory and has never logged in to this server.
     pub moving_in_since: Option<Timestamp>,
@@ -61,14 +62,14 @@ pub struct LoginQuery {
 
 /// A peer's response to a [`LoginQuery`].
 #[derive(Debug, Serialize, Deserialize)]
-pub struct LoginAnswer {
+pub struct LoginResponse {
     found: Option<(Login, Vec<Token>)>,
     is_from_database: bool,
 }
 
-/// Sends a query to all peers, which handle it with [`Accounts::answer_login_query`]. Yields `None` for each peer that
+/// Sends a query to all peers, which handle it with [`Accounts::handle_login_query`]. Yields `None` for each peer that
 /// did not respond.
-pub type AskNodes = Box<dyn Fn(LoginQuery) -> BoxFuture<'static, Vec<Option<LoginAnswer>>> + Send + Sync>;
+pub type QueryPeers = Box<dyn Fn(LoginQuery) -> BoxFuture<'static, Vec<Option<LoginResponse>>> + Send + Sync>;
 
 impl Accounts {
     /// Looks up the data needed to authenticate an account.
@@ -117,22 +118,22 @@ impl Accounts {
     }
 
     /// Installs the function used to query peers. Subsequent calls have no effect.
-    pub fn connect_nodes(&self, ask: AskNodes) {
-        let _ = self.ask_nodes.set(ask);
+    pub fn connect_peers(&self, query_peers: QueryPeers) {
+        let _ = self.query_peers.set(query_peers);
     }
 
     /// Handles a query from a peer that cannot reach the database.
     #[crate::boxed]
-    pub async fn answer_login_query(&self, query: LoginQuery) -> LoginAnswer {
+    pub async fn handle_login_query(&self, query: LoginQuery) -> LoginResponse {
         let (host, localpart, client) = (
             HostId::new(query.host),
             query.localpart.as_str(),
             query.client.as_deref(),
         );
-        let read = self.unless_away(self.read_login(host, localpart, client)).await;
+        let read = self.unless_unavailable(self.read_login(host, localpart, client)).await;
         let is_from_database = read.is_ok();
-        let found = read.unwrap_or_else(|_| self.remembered(host, localpart, client));
-        LoginAnswer {
+        let found = read.unwrap_or_else(|_| self.cached_login(host, localpart, client));
+        LoginResponse {
             found: found.map(|(login, tokens)| (Login::clone(&login), tokens)),
             is_from_database,
         }
@@ -141,25 +142,26 @@ impl Accounts {
     /// Returns `true` if, during a database outage, the cache can serve recent logins and no peer can reach the
     /// database either.
     #[crate::boxed]
-    pub async fn is_memory_the_best_source(&self) -> bool {
-        let nobody = LoginQuery {
+    pub async fn is_cache_best_source(&self) -> bool {
+        let probe = LoginQuery {
             host: 0,
             localpart: String::new(),
             client: None,
         };
-        let lacks_database = |answer: Option<LoginAnswer>| answer.is_some_and(|answer| !answer.is_from_database);
-        self.logins.is_trusted() && self.ask(nobody).await.into_iter().all(lacks_database)
+        let lacks_database =
+            |response: Option<LoginResponse>| response.is_some_and(|response| !response.is_from_database);
+        self.logins.is_trusted() && self.query_all_peers(probe).await.into_iter().all(lacks_database)
     }
 
     /// Evicts an account from the outage cache because a peer may have changed it.
-    pub fn forget_login(&self, host: HostId, localpart: &str) {
-        self.logins.forget(host, localpart);
+    pub fn evict_login(&self, host: HostId, localpart: &str) {
+        self.logins.evict(host, localpart);
     }
 
     /// Records that this node may have missed notifications from peers. During a database outage, this disables cached
     /// logins until the database is reachable again.
     pub fn distrust_logins(&self) {
-        self.logins.note_gap();
+        self.logins.mark_stale();
     }
 
     async fn find_login(
@@ -168,8 +170,8 @@ impl Accounts {
         localpart: &str,
         client: Option<&str>,
     ) -> Result<Option<LoginWithTokens>, StorageError> {
-        let error = match self.unless_away(self.read_login(host, localpart, client)).await {
-            Err(error) if error.is_transient() && self.db.is_away() => error,
+        let error = match self.unless_unavailable(self.read_login(host, localpart, client)).await {
+            Err(error) if error.is_transient() && self.db.is_unavailable() => error,
             result => return result,
         };
         let query = LoginQuery {
@@ -177,26 +179,26 @@ impl Accounts {
             localpart: localpart.to_owned(),
             client: client.map(str::to_owned),
         };
-        let answers = self.ask(query).await;
-        best_source(answers, self.remembered(host, localpart, client), error)
+        let responses = self.query_all_peers(query).await;
+        best_source(responses, self.cached_login(host, localpart, client), error)
     }
 
-    async fn ask(&self, query: LoginQuery) -> Vec<Option<LoginAnswer>> {
-        let Some(ask) = self.ask_nodes.get() else {
+    async fn query_all_peers(&self, query: LoginQuery) -> Vec<Option<LoginResponse>> {
+        let Some(query_peers) = self.query_peers.get() else {
             return Vec::new();
         };
-        let answers = ask(query).await;
+        let responses = query_peers(query).await;
         // Peers can modify accounts while this node is partitioned from the database, so the local cache must not be
         // trusted if they later lose access as well.
-        if answers.iter().flatten().any(|answer| answer.is_from_database) {
-            self.logins.note_gap();
+        if responses.iter().flatten().any(|response| response.is_from_database) {
+            self.logins.mark_stale();
         }
-        answers
+        responses
     }
 
     /// Runs a query, failing as soon as the database server is known to be unreachable. During a known outage, the
     /// query gets a short grace period to detect recovery.
-    pub(crate) async fn unless_away<T>(
+    pub(crate) async fn unless_unavailable<T>(
         &self,
         query: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
@@ -206,12 +208,12 @@ impl Accounts {
         tokio::select! {
             biased;
             result = query => result,
-            () = self.db.until_away() => Err(StorageError::timed_out("no response for several seconds")),
+            () = self.db.wait_for_outage() => Err(StorageError::timed_out("no response for several seconds")),
         }
     }
 
-    fn remembered(&self, host: HostId, localpart: &str, client: Option<&str>) -> Option<LoginWithTokens> {
-        let (login, mut tokens) = self.logins.remembered(host, localpart, client)?;
+    fn cached_login(&self, host: HostId, localpart: &str, client: Option<&str>) -> Option<LoginWithTokens> {
+        let (login, mut tokens) = self.logins.get_during_outage(host, localpart, client)?;
         tokens.retain(|token| token.expires_at > self.clock.now());
         Some((login, tokens))
     }
@@ -242,7 +244,7 @@ impl Accounts {
              created_at AS issued_at, client FROM tokens) t ON owner = id AND client = ? AND expires_at > ? "
         );
         /// Index of the first column for the credentials, origin, revocations version and token, respectively.
-        const FIRST: [usize; 4] = [COLUMNS, COLUMNS + 8, COLUMNS + 11, COLUMNS + 12];
+        const OFFSETS: [usize; 4] = [COLUMNS, COLUMNS + 8, COLUMNS + 11, COLUMNS + 12];
 
         let generation = self.logins.generation();
         let rows = match client {
@@ -255,19 +257,19 @@ impl Accounts {
         };
         let Some(row) = rows.first() else { return Ok(None) };
 
-        let origin = AccountOrigin::read(row, FIRST[1])?;
-        let login = Arc::new(login(
+        let origin = AccountOrigin::read(row, OFFSETS[1])?;
+        let login = Arc::new(build_login(
             Account::read(row)?,
-            Credentials::read(row, FIRST[0])?,
+            Credentials::read(row, OFFSETS[0])?,
             origin.as_ref(),
-            row.maybe_int(FIRST[2])?.unwrap_or(0),
+            row.maybe_int(OFFSETS[2])?.unwrap_or(0),
         ));
         self.logins.insert(generation, host, localpart, &login);
 
         let mut tokens = Vec::new();
         if let Some(client) = client {
             for row in &rows {
-                tokens.extend(Token::read(row, FIRST[3])?);
+                tokens.extend(Token::read(row, OFFSETS[3])?);
             }
             tokens.sort_by_key(|token| std::cmp::Reverse(token.id));
             self.logins.insert_tokens(generation, login.account, client, &tokens);
@@ -279,33 +281,35 @@ impl Accounts {
 /// Picks the most authoritative result from the peers' responses and the local cache. Fails with `error` if none can be
 /// trusted.
 fn best_source(
-    answers: Vec<Option<LoginAnswer>>,
-    remembered: Option<LoginWithTokens>,
+    responses: Vec<Option<LoginResponse>>,
+    cached: Option<LoginWithTokens>,
     error: StorageError,
 ) -> Result<Option<LoginWithTokens>, StorageError> {
-    let have_all_answered = answers.iter().all(Option::is_some);
-    let mut candidates = Vec::from_iter(remembered);
-    for answer in answers.into_iter().flatten() {
-        let found = answer.found.map(|(login, tokens)| (Arc::new(login), tokens));
-        if answer.is_from_database {
+    let all_responded = responses.iter().all(Option::is_some);
+    let mut candidates = Vec::from_iter(cached);
+    for response in responses.into_iter().flatten() {
+        let found = response.found.map(|(login, tokens)| (Arc::new(login), tokens));
+        if response.is_from_database {
             return Ok(found);
         }
         candidates.extend(found);
     }
-    if !have_all_answered { return Err(error); }
+    if !all_responded {
+        return Err(error);
+    }
 
     let version = |(login, tokens): &LoginWithTokens| (login.credentials_version, tokens.first().map(|token| token.id));
     let newest = candidates.into_iter().max_by_key(version);
     newest.map(Some).ok_or(error)
 }
 
-fn login(
+fn build_login(
     account: Account,
     credentials: Credentials,
     origin: Option<&AccountOrigin>,
     revocations_version: i64,
 ) -> Login {
-    let has_moved = origin.is_some_and(|it| matches!(it.source, OriginKind::Import | OriginKind::Directory));
+    let is_imported = origin.is_some_and(|it| matches!(it.source, OriginKind::Import | OriginKind::Directory));
     Login {
         account: account.id,
         lock: account.lock,
@@ -313,7 +317,7 @@ fn login(
         credentials_version: account.credentials_version,
         revocations_version,
         link: account.link,
-        young_until: origin.and_then(|origin| origin.young_until),
-        moving_in_since: (has_moved && account.last_login.is_none()).then_some(account.created_at),
+        young_until: origin.and_then(|origin| origin.new_until),
+        moving_in_since: (is_imported && account.last_login.is_none()).then_some(account.created_at),
     }
 }

@@ -34,8 +34,11 @@ impl Accounts {
     /// Finds an account on `host` whose name is confusable with `localpart`, preferring an exact match.
     #[crate::boxed]
     pub async fn find_lookalike(&self, host: HostId, localpart: &str) -> Result<Option<String>, StorageError> {
-        let look = skeleton(localpart);
-        let row = self.db.row(ALIKE, args![host.get(), look.as_str(), localpart]).await?;
+        let name_skeleton = skeleton(localpart);
+        let row = self
+            .db
+            .row(FIND_LOOKALIKE, args![host.get(), name_skeleton.as_str(), localpart])
+            .await?;
         row.map(|row| row.text(0)).transpose()
     }
 
@@ -53,14 +56,14 @@ impl Accounts {
         if version >= UNICODE_VERSION {
             return self.add_all_missing_skeletons().await;
         }
-        let updated = self.recreate_skeletons().await?;
+        let updated = self.recompute_skeletons().await?;
         self.db
             .execute(SET_VERSION, args![UNICODE_VERSION, UNICODE_VERSION])
             .await?;
         Ok(updated)
     }
 
-    async fn recreate_skeletons(&self) -> Result<u64, StorageError> {
+    async fn recompute_skeletons(&self) -> Result<u64, StorageError> {
         const NEXT: &str = "SELECT id, localpart, skeleton FROM accounts WHERE id > ? ORDER BY id LIMIT ?";
         let (mut updated, mut after) = (0, 0);
         loop {
@@ -69,9 +72,9 @@ impl Accounts {
             let Some(last) = rows.last() else { return Ok(updated) };
             after = last.int(0)?;
             for row in &rows {
-                let look = skeleton(&row.text(1)?);
-                if row.maybe_text(2)?.as_ref() != Some(&look) {
-                    tx.execute(SET, args![look.as_str(), row.account(0)?]).await?;
+                let name_skeleton = skeleton(&row.text(1)?);
+                if row.maybe_text(2)?.as_ref() != Some(&name_skeleton) {
+                    tx.execute(SET, args![name_skeleton.as_str(), row.account(0)?]).await?;
                     updated += 1;
                 }
             }
@@ -102,16 +105,16 @@ const SET: &str = "UPDATE accounts SET skeleton = ? WHERE id = ?";
 /// Backfills one batch of a host's missing skeletons. Returns the number added, which is 0 once none are missing.
 pub(crate) async fn add_missing_skeletons(tx: &mut Transaction, host: HostId) -> Result<u64, StorageError> {
     // No `ORDER BY`, since sorting a million rows by ID would be slow.
-    const SOME: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? AND skeleton IS NULL LIMIT ?";
-    let rows = tx.rows(SOME, args![host.get(), BATCH_SIZE]).await?;
+    const MISSING: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? AND skeleton IS NULL LIMIT ?";
+    let rows = tx.rows(MISSING, args![host.get(), BATCH_SIZE]).await?;
     for row in &rows {
-        let look = skeleton(&row.text(1)?);
-        tx.execute(SET, args![look.as_str(), row.account(0)?]).await?;
+        let name_skeleton = skeleton(&row.text(1)?);
+        tx.execute(SET, args![name_skeleton.as_str(), row.account(0)?]).await?;
     }
     Ok(rows.len() as u64)
 }
 
-const ALIKE: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND skeleton = ? \
+const FIND_LOOKALIKE: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND skeleton = ? \
                      ORDER BY CASE WHEN localpart = ? THEN 0 ELSE 1 END, id LIMIT 1";
 
 /// Like [`Accounts::find_lookalike`], but runs in a transaction and takes the precomputed skeleton.
@@ -119,9 +122,11 @@ pub(crate) async fn find_lookalike(
     tx: &mut Transaction,
     host: HostId,
     localpart: &str,
-    look: &str,
+    name_skeleton: &str,
 ) -> Result<Option<String>, StorageError> {
-    let row = tx.row(ALIKE, args![host.get(), look, localpart]).await?;
+    let row = tx
+        .row(FIND_LOOKALIKE, args![host.get(), name_skeleton, localpart])
+        .await?;
     row.map(|row| row.text(0)).transpose()
 }
 
@@ -130,7 +135,7 @@ mod tests {
     use super::{MAX_PART_BYTES, skeleton};
 
     #[test]
-    fn only_look_alike_names_have_the_same_skeleton() {
+    fn only_lookalike_names_share_skeleton() {
         for (one, other, is_alike) in [
             ("juliet", "juliet", true),
             // Cyrillic о and е, Greek ο.
@@ -159,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn a_skeleton_has_a_maximum_length() {
+    fn long_skeleton_is_truncated() {
         // Some characters, such as U+33A8, expand to several.
         for name in ["m".repeat(1023), "\u{fdfa}".repeat(341), "\u{33a8}".repeat(341)] {
-            let look = skeleton(&name);
+            let name_skeleton = skeleton(&name);
             assert!(
-                look.len() <= MAX_PART_BYTES && look.len() > MAX_PART_BYTES - 8,
+                name_skeleton.len() <= MAX_PART_BYTES && name_skeleton.len() > MAX_PART_BYTES - 8,
                 "{}",
-                look.len()
+                name_skeleton.len()
             );
         }
         assert_ne!(skeleton(&"m".repeat(400)), skeleton(&"m".repeat(401)));

@@ -4,8 +4,8 @@ use i18n::StaticText;
 use jiff::Timestamp;
 
 use crate::{
-    AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, NewCard, NewRegistration, OriginKind,
-    RegistrationLimit, SourceLink, StorageError, account_origins,
+    AccountId, Accounts, BackendLink, Credentials, HostId, Lock, NewAccountData, NewCard, NewRegistration, OriginKind,
+    RegistrationLimit, StorageError, account_origins,
     db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, insert_rows, key},
     events::EventData,
     invitations::{Admission, admit},
@@ -29,7 +29,7 @@ pub struct NewAccount<'a> {
     /// SHA-256 hash of the [`Invitation`](crate::Invitation) token to redeem.
     pub invitation: Option<&'a [u8]>,
     /// The account's link to an authentication backend.
-    pub link: Option<&'a SourceLink>,
+    pub link: Option<&'a BackendLink>,
     /// Initial roster, blocklist and vCard.
     pub data: Option<&'a NewAccountData<'a>>,
     /// Initial vCard, for use when `data` has none. Only [`Accounts::add`] stores it.
@@ -47,14 +47,14 @@ pub enum Lookalikes {
     #[default]
     Allowed,
     /// Confusable names are rejected. If two are created concurrently, only one succeeds.
-    Refused,
+    Rejected,
 }
 
 /// Result of creating an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Creation {
     /// The account was created.
-    Made(AccountId),
+    Created(AccountId),
     /// An account with this name already exists on the host.
     Taken,
     /// The name is confusable with this existing localpart on the host.
@@ -70,7 +70,7 @@ pub enum Creation {
 impl Creation {
     fn id(&self) -> Option<AccountId> {
         match self {
-            Self::Made(id) => Some(*id),
+            Self::Created(id) => Some(*id),
             _ => None,
         }
     }
@@ -101,19 +101,19 @@ impl<'a> NewAccount<'a> {
     }
 
     /// Returns the bind parameters for [`INSERT`].
-    pub(crate) fn values<'v>(&'v self, look: &'v str, now: Timestamp) -> [Value<'v>; 19] {
-        let source = self.link.and_then(|link| link.source.as_deref());
+    pub(crate) fn values<'v>(&'v self, name_skeleton: &'v str, now: Timestamp) -> [Value<'v>; 19] {
+        let backend = self.link.and_then(|link| link.source.as_deref());
         let [a, b, c, d, e, f, g, h] = self.credentials.values();
         [
             self.host.get().into(),
             self.localpart.into(),
-            look.into(),
+            name_skeleton.into(),
             now.into(),
             self.lock.is_some().into(),
             self.lock.and_then(|lock| lock.reason.as_deref()).into(),
             self.lock.and_then(|lock| lock.until).into(),
-            source.is_some().into(),
-            source.unwrap_or(SourceLink::FIRST_SOURCE).into(),
+            backend.is_some().into(),
+            backend.unwrap_or(BackendLink::LEGACY_BACKEND).into(),
             self.link.map(|link| link.data.as_str()).into(),
             self.link.map(|link| link.display_name.as_str()).into(),
             a,
@@ -153,7 +153,7 @@ impl Accounts {
     pub async fn add(&self, new: &NewAccount<'_>) -> Result<Creation, StorageError> {
         let localpart = new.checked_localpart()?;
         Box::pin(self.wait_for_quarantine(new.host, &[localpart])).await?;
-        let look = skeleton(localpart);
+        let name_skeleton = skeleton(localpart);
         let now = self.clock.now();
 
         let mut tx = self.db.begin().await?;
@@ -171,9 +171,9 @@ impl Accounts {
         } else {
             Some(tx.next_groups_version().await?)
         };
-        if new.lookalikes == Lookalikes::Refused {
+        if new.lookalikes == Lookalikes::Rejected {
             lock_names(&mut tx, new.host).await?;
-            if let Some(other) = find_lookalike(&mut tx, new.host, localpart, &look).await? {
+            if let Some(other) = find_lookalike(&mut tx, new.host, localpart, &name_skeleton).await? {
                 return Ok(if other == localpart {
                     Creation::Taken
                 } else {
@@ -182,7 +182,7 @@ impl Accounts {
             }
         }
 
-        let added = tx.execute(INSERT.one, &new.values(&look, now)).await;
+        let added = tx.execute(INSERT.one, &new.values(&name_skeleton, now)).await;
         if let Err(error) = added {
             drop(tx);
             let is_taken =
@@ -199,8 +199,8 @@ impl Accounts {
             .ok_or_else(|| StorageError::corrupt("account not found immediately after creation"))?
             .account(0)?;
         // This check must follow the insert, which waits for any concurrent deletion of an account with the same name.
-        if let Some(refusal) = Box::pin(registrations::refusal(&mut Reader::Transaction(&mut tx), new, now)).await? {
-            return Ok(refusal);
+        if let Some(rejection) = Box::pin(registrations::check(&mut Reader::Transaction(&mut tx), new, now)).await? {
+            return Ok(rejection);
         }
 
         tx.execute(account_origins::INSERT.one, &new.origin_values(id)).await?;
@@ -216,19 +216,19 @@ impl Accounts {
         }
         self.log
             .events
-            .write_of_account(&mut tx, id, EventData::AccountCreated)
+            .write_account_event(&mut tx, id, EventData::AccountCreated)
             .await?;
         tx.commit().await?;
         if groups_version.is_some() {
             self.db.notify().await;
         }
-        Ok(Creation::Made(id))
+        Ok(Creation::Created(id))
     }
 }
 
 /// Serializes account creation on a host, since the database does not treat look-alike names as duplicates.
 pub(crate) async fn lock_names(tx: &mut Transaction, host: HostId) -> Result<(), StorageError> {
-    const LOCK_HOST: Sql = Sql::locking(
+    const LOCK_HOST: Sql = Sql::for_update(
         "SELECT (SELECT a.id FROM accounts a WHERE a.host_id = ? AND a.skeleton IS NULL LIMIT 1) FROM hosts WHERE id = ?",
     );
     let row = tx.row(LOCK_HOST, args![host.get(), host.get()]).await?;

@@ -6,7 +6,7 @@ use i18n::StaticText;
 
 use crate::db::{InsertRows, MAX_JID_BYTES, Transaction, Value, insert_rows, key};
 use crate::roster::first_version;
-use crate::{AccountId, ListQuota, PersonNames, RosterItem, StorageError, blocking, roster, roster_row};
+use crate::{AccountId, ListQuota, RosterItem, StorageError, VcardNames, blocking, roster, roster_row};
 
 /// Initial data, stored in the same transaction that creates the account.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +22,7 @@ pub struct NewAccountData<'a> {
     /// The serialized vCard.
     pub card: Option<&'a [u8]>,
     /// Names extracted from the vCard, for user search.
-    pub names: Option<&'a PersonNames>,
+    pub names: Option<&'a VcardNames>,
 }
 
 const ROSTERS: InsertRows = insert_rows!(
@@ -77,7 +77,7 @@ impl Transaction {
         &mut self,
         account: AccountId,
         card: &[u8],
-        names: Option<&PersonNames>,
+        names: Option<&VcardNames>,
     ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO vcards (account_id, xml) VALUES (?, ?)";
         self.execute(ADD, &[Value::from(account), Value::from(card)]).await?;

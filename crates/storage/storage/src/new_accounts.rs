@@ -33,19 +33,31 @@ impl Accounts {
         let localparts: Vec<&str> = new.iter().map(|new| new.localpart).collect();
         self.wait_for_quarantine(host, &localparts).await?;
         let now = self.clock.now();
-        let looks: Vec<String> = new.iter().map(|new| skeleton(new.localpart)).collect();
+        let name_skeletons: Vec<String> = new.iter().map(|new| skeleton(new.localpart)).collect();
 
         let mut tx = self.db.begin().await?;
-        let is_free = check_names(&mut tx, host, new, &looks, now).await?;
-        let free = new.iter().zip(&looks).zip(&is_free).filter(|(_, is_free)| **is_free);
-        let rows: Vec<_> = free.map(|((new, look), _)| new.values(look, now)).collect();
+        let is_free = check_names(&mut tx, host, new, &name_skeletons, now).await?;
+        let free = new
+            .iter()
+            .zip(&name_skeletons)
+            .zip(&is_free)
+            .filter(|(_, is_free)| **is_free);
+        let rows: Vec<_> = free
+            .map(|((new, name_skeleton), _)| new.values(name_skeleton, now))
+            .collect();
         if rows.is_empty() {
             return Ok(vec![None; new.len()]);
         }
 
         tx.insert_rows(INSERT, &rows).await?;
         let ids = find_ids(&mut tx, host, new).await?;
-        let id = |(new, is_free): (&NewAccount<'_>, &bool)| { if *is_free { ids.get(new.localpart).copied() } else { None } };
+        let id = |(new, is_free): (&NewAccount<'_>, &bool)| {
+            if *is_free {
+                ids.get(new.localpart).copied()
+            } else {
+                None
+            }
+        };
         let ids: Vec<Option<AccountId>> = new.iter().zip(&is_free).map(id).collect();
 
         let origins = new
@@ -64,7 +76,7 @@ impl Accounts {
         for id in ids.iter().flatten() {
             self.log
                 .events
-                .write_of_account(&mut tx, *id, EventData::AccountCreated)
+                .write_account_event(&mut tx, *id, EventData::AccountCreated)
                 .await?;
         }
         tx.commit().await?;
@@ -78,31 +90,31 @@ async fn check_names(
     tx: &mut Transaction,
     host: HostId,
     new: &[NewAccount<'_>],
-    looks: &[String],
+    name_skeletons: &[String],
     now: Timestamp,
 ) -> Result<Vec<bool>, StorageError> {
-    const ALIKE: &str = concat!(
+    const LOOKALIKES: &str = concat!(
         "SELECT skeleton, localpart FROM accounts WHERE host_id = ? AND skeleton IN (",
         many!("?"),
         ")"
     );
-    if new.iter().any(|new| new.lookalikes == Lookalikes::Refused) {
+    if new.iter().any(|new| new.lookalikes == Lookalikes::Rejected) {
         lock_names(tx, host).await?;
     }
     let localparts = new.iter().map(NewAccount::checked_localpart);
     let localparts: Vec<&str> = localparts.collect::<Result<_, _>>()?;
     let reserved: HashSet<String> = reserved_names(tx, host, &localparts, now).await?;
-    let skeletons: Vec<&str> = looks.iter().map(String::as_str).collect();
+    let skeletons: Vec<&str> = name_skeletons.iter().map(String::as_str).collect();
     // Taken names by skeleton. Accepted names are added below, to catch conflicts within the batch.
     let mut taken: HashMap<String, Vec<String>> = HashMap::new();
-    for row in tx.rows_of_names(ALIKE, args![host.get()], &skeletons).await? {
+    for row in tx.rows_by_names(LOOKALIKES, args![host.get()], &skeletons).await? {
         taken.entry(row.text(0)?).or_default().push(row.text(1)?);
     }
 
     let mut is_free = Vec::with_capacity(new.len());
-    for (new, look) in new.iter().zip(looks) {
-        let alike = taken.entry(look.clone()).or_default();
-        let is_taken = |name: &String| new.lookalikes == Lookalikes::Refused || name == new.localpart;
+    for (new, name_skeleton) in new.iter().zip(name_skeletons) {
+        let alike = taken.entry(name_skeleton.clone()).or_default();
+        let is_taken = |name: &String| new.lookalikes == Lookalikes::Rejected || name == new.localpart;
         let can_be_created = new.invitation.is_none()
             && new.registration.is_none()
             && !reserved.contains(new.localpart)
@@ -127,6 +139,6 @@ async fn find_ids(
         ")"
     );
     let localparts: Vec<&str> = accounts.iter().map(|account| account.localpart).collect();
-    let rows = tx.rows_of_names(IDS, args![host.get()], &localparts).await?;
+    let rows = tx.rows_by_names(IDS, args![host.get()], &localparts).await?;
     rows.iter().map(|row| Ok((row.text(0)?, row.account(1)?))).collect()
 }

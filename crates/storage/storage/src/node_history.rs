@@ -73,7 +73,7 @@ impl NodeHistory {
     /// Stores a sample, unless the node already has one with the same timestamp.
     #[crate::boxed]
     pub async fn add(&self, server_key: &str, sample: &NodeSample) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO node_history (server_key, at, memory_bytes, cpu_permille, tasks, threads, descriptors, \
              connections, sessions, stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros) \
              VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) \
@@ -121,7 +121,7 @@ impl NodeHistory {
         until: Timestamp,
         step: Duration,
     ) -> Result<Vec<(String, NodeSample)>, StorageError> {
-        const AVERAGES: Sql = Sql::differing(averages!("/", "bigint"), averages!("DIV", "SIGNED"));
+        const AVERAGES: Sql = Sql::with_mysql(averages!("/", "bigint"), averages!("DIV", "SIGNED"));
         let slots = Slots(step);
         let rows = self
             .db

@@ -41,10 +41,10 @@ impl NodeHistory {
     /// Opens an outage for each registry ID in `failed`, and closes the outages of all nodes that are not partitioned
     /// and have sent a heartbeat within `timeout_millis`.
     #[crate::boxed]
-    pub async fn record_outages(&self, failed: &[(u64, OutageCause)], silent_millis: i64) -> Result<(), StorageError> {
+    pub async fn record_outages(&self, failed: &[(u64, OutageCause)], timeout_millis: i64) -> Result<(), StorageError> {
         const END: Sql = timed!("UPDATE cluster_outages SET ended_at = " now " WHERE ended_at IS NULL AND server_key IN \
                                  (SELECT server_key FROM cluster_node WHERE status <> 3 AND heartbeat_at > " now " - ?)");
-        self.db.execute(END, args![silent_millis]).await?;
+        self.db.execute(END, args![timeout_millis]).await?;
         for (id, cause) in failed {
             let mut tx = self.db.begin().await?;
             begin(&mut tx, id.cast_signed(), *cause).await?;
@@ -68,7 +68,7 @@ pub(crate) async fn begin(tx: &mut Transaction, id: i64, cause: OutageCause) -> 
     const FIND: &str = "SELECT server_key, heartbeat_at, name FROM cluster_node WHERE id = ? AND NOT EXISTS \
                         (SELECT 1 FROM cluster_outages \
                          WHERE cluster_outages.server_key = cluster_node.server_key AND ended_at IS NULL)";
-    const ADD: Sql = Sql::differing(
+    const ADD: Sql = Sql::with_mysql(
         "INSERT INTO cluster_outages (server_key, began_at, name, cause) VALUES (?, ?, ?, ?) \
          ON CONFLICT (server_key, began_at) DO NOTHING",
         "INSERT IGNORE INTO cluster_outages (server_key, began_at, name, cause) VALUES (?, ?, ?, ?)",

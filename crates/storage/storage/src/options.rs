@@ -46,13 +46,13 @@ impl Options {
     /// everything else.
     pub const CONNECTIONS_MIN: u32 = 5;
     /// Default number of connections. Twelve nodes fit within PostgreSQL's default limit of 100.
-    pub const CONNECTIONS: u32 = 8;
+    pub const DEFAULT_CONNECTIONS: u32 = 8;
 
     /// Creates default options for the database at `url`.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
-            max_connections: Self::CONNECTIONS,
+            max_connections: Self::DEFAULT_CONNECTIONS,
             log_queue_rows: 50_000,
             log_queue_bytes: crate::log::QUEUE_BYTES,
             node: 0,
@@ -67,8 +67,8 @@ impl Options {
         let Ok(Target::Servers(endpoints)) = self.url.parse() else {
             return Vec::new();
         };
-        let by_network = endpoints.iter().filter(|endpoint| !endpoint.is_socket());
-        by_network.map(Endpoint::address).collect()
+        let tcp_endpoints = endpoints.iter().filter(|endpoint| !endpoint.is_socket());
+        tcp_endpoints.map(Endpoint::address).collect()
     }
 
     /// Returns the path of the SQLite file, or `None` for in-memory and other databases.
@@ -105,7 +105,7 @@ pub enum DatabaseKind {
 impl DatabaseKind {
     /// Determines the database kind from a URL's scheme. Returns `None` for an unknown scheme.
     #[must_use]
-    pub fn of(url: &str) -> Option<Self> {
+    pub fn from_url(url: &str) -> Option<Self> {
         match url.split_once(':')?.0 {
             "sqlite" => Some(Self::Sqlite),
             "postgres" | "postgresql" => Some(Self::Postgres),
@@ -144,20 +144,22 @@ impl FromStr for Target {
     type Err = StorageError;
 
     fn from_str(url: &str) -> Result<Self, StorageError> {
-        let (scheme, rest) = url.split_once(':').ok_or_else(|| bad(&text!("missing scheme")))?;
-        match DatabaseKind::of(url) {
+        let (scheme, rest) = url
+            .split_once(':')
+            .ok_or_else(|| invalid_url(&text!("missing scheme")))?;
+        match DatabaseKind::from_url(url) {
             Some(DatabaseKind::Sqlite) => sqlite(rest),
             Some(kind) => {
-                named_database(rest)?;
+                require_database_name(rest)?;
                 let endpoint = if kind == DatabaseKind::Postgres {
                     postgres
                 } else {
                     mysql
                 };
-                let endpoints = url_of_each_host(url)?.into_iter().map(|url| endpoint(&url));
+                let endpoints = split_hosts(url)?.into_iter().map(|url| endpoint(&url));
                 endpoints.collect::<Result<_, _>>().map(Self::Servers)
             }
-            None => Err(bad(&text!(
+            None => Err(invalid_url(&text!(
                 "{scheme} is not a supported database",
                 scheme = quoted(scheme)
             ))),
@@ -166,7 +168,7 @@ impl FromStr for Target {
 }
 
 /// Splits a libpq-style multi-host URL such as `postgres://user@one:5432,other:5432/database` into one URL per host.
-fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
+fn split_hosts(url: &str) -> Result<Vec<String>, StorageError> {
     let begin = url.find("//").map_or(0, |slashes| slashes + 2);
     let end = url[begin..].find(['/', '?', '#']).map_or(url.len(), |end| begin + end);
     let (path, parameters) = url[end..].split_once('?').unwrap_or((&url[end..], ""));
@@ -177,7 +179,7 @@ fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
         .split('&')
         .any(|it| it.starts_with("host=") && it.contains(','));
     if path.contains('@') || path.contains("://") || has_second_user || has_list_as_parameter {
-        return Err(bad(&text!(
+        return Err(invalid_url(&text!(
             "specify multiple hosts as user:password@host1,host2/database, and encode /, @ and # in a password as \
              %2F, %40 and %23"
         )));
@@ -186,7 +188,7 @@ fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
     let begin = url[begin..end].rfind('@').map_or(begin, |at| begin + at + 1);
     let hosts: Vec<&str> = url[begin..end].split(',').collect();
     if hosts.len() > 1 && hosts.contains(&"") {
-        return Err(bad(&text!("the host list contains an empty entry")));
+        return Err(invalid_url(&text!("the host list contains an empty entry")));
     }
     Ok(hosts
         .iter()
@@ -204,7 +206,9 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
         .iter()
         .any(|parameter| parameter.starts_with("pooling=") && *parameter != "pooling=session")
     {
-        return Err(bad(&text!("the pooling parameter accepts only the value session")));
+        return Err(invalid_url(&text!(
+            "the pooling parameter accepts only the value session"
+        )));
     }
 
     // The driver logs the values of unknown parameters, so drop any that look like secrets.
@@ -218,7 +222,7 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
     let others: Vec<&str> = others.into_iter().filter(|it| !is_unknown_secret(it)).collect();
 
     let url = format!("{address}?{}", others.join("&"));
-    let options: PgConnectOptions = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
+    let options: PgConnectOptions = url.parse().map_err(|error| invalid_url(&Text::untranslated(error)))?;
     // PgBouncer rejects clients that set `extra_float_digits`, and the schema has no floating-point columns anyway.
     let options = options.application_name("hearth").extra_float_digits(None);
     Ok(Endpoint::Postgres {
@@ -228,7 +232,7 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
 }
 
 fn mysql(url: &str) -> Result<Endpoint, StorageError> {
-    let options: MySqlConnectOptions = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
+    let options: MySqlConnectOptions = url.parse().map_err(|error| invalid_url(&Text::untranslated(error)))?;
     Ok(Endpoint::Mysql(Box::new(encryption::mysql(
         url,
         options.disable_statement_logging(),
@@ -239,26 +243,26 @@ fn sqlite(rest: &str) -> Result<Target, StorageError> {
     let path = rest.strip_prefix("//").unwrap_or(rest);
     match path {
         ":memory:" => Ok(Target::SqliteMemory),
-        "" => Err(bad(&text!("missing file name"))),
-        _ if path.contains('?') => Err(bad(&text!("SQLite URLs do not accept parameters"))),
+        "" => Err(invalid_url(&text!("missing file name"))),
+        _ if path.contains('?') => Err(invalid_url(&text!("SQLite URLs do not accept parameters"))),
         _ => Ok(Target::SqliteFile(PathBuf::from(path))),
     }
 }
 
 /// Rejects a URL without a database name, since the drivers would silently default to the username or to no database.
-fn named_database(rest: &str) -> Result<(), StorageError> {
+fn require_database_name(rest: &str) -> Result<(), StorageError> {
     let address = rest
         .strip_prefix("//")
-        .ok_or_else(|| bad(&text!("missing \"//\" after the scheme")))?;
+        .ok_or_else(|| invalid_url(&text!("missing \"//\" after the scheme")))?;
     let path = address.split('?').next().and_then(|address| address.split_once('/'));
     match path {
         Some((_, name)) if !name.is_empty() => Ok(()),
-        _ => Err(bad(&text!("missing database name"))),
+        _ => Err(invalid_url(&text!("missing database name"))),
     }
 }
 
 /// Builds an error for an invalid URL. The message omits the URL itself, which may contain a password.
-fn bad(why: &Text) -> StorageError {
+fn invalid_url(why: &Text) -> StorageError {
     StorageError::Url(text!(
         "invalid database URL: {why}; use sqlite:<file>, sqlite::memory:, \
          postgres://<user>:<password>@<host>:<port>/<database> or \
@@ -272,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_of_all_databases_are_parsed() {
+    fn parses_urls_for_all_databases() {
         for (url, expected) in [
             ("sqlite:data/hearth.db", "SqliteFile(\"data/hearth.db\")"),
             ("sqlite:/var/lib/hearth.db", "SqliteFile(\"/var/lib/hearth.db\")"),
@@ -289,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_of_a_url_has_an_address() {
+    fn addresses_lists_every_tcp_host() {
         for (url, expected) in [
             (
                 "postgres://hearth:a%40b@db.example:6432/hearth",
@@ -313,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_list_the_allowed_urls_and_hide_the_password() {
+    fn errors_list_valid_formats_and_hide_password() {
         for url in [
             "",
             "data/hearth.db",

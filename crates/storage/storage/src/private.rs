@@ -58,13 +58,13 @@ impl PrivateXml {
         elements: &[(&str, &str, &[u8])],
         max_bytes: usize,
     ) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO private_xml (account_id, namespace, name, xml) VALUES (?, ?, ?, ?) \
              ON CONFLICT (account_id, namespace, name) DO UPDATE SET xml = excluded.xml",
             "INSERT INTO private_xml (account_id, namespace, name, xml) VALUES (?, ?, ?, ?) \
              ON DUPLICATE KEY UPDATE xml = VALUES(xml)",
         );
-        const SIZE: Sql = Sql::differing(
+        const SIZE: Sql = Sql::with_mysql(
             "SELECT CAST(COALESCE(SUM(LENGTH(xml)), 0) AS bigint) FROM private_xml WHERE account_id = ?",
             "SELECT CAST(COALESCE(SUM(LENGTH(xml)), 0) AS SIGNED) FROM private_xml WHERE account_id = ?",
         );

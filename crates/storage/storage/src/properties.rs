@@ -189,11 +189,15 @@ impl Properties {
     ) -> Result<Vec<PropertyChange>, StorageError> {
         const PAGE: &str = "SELECT id, changed_at, actor, scope, name, value_before, value_after FROM property_changes \
                             WHERE id < ? ORDER BY id DESC LIMIT ?";
-        const OF_ONE: &str = "SELECT id, changed_at, actor, scope, name, value_before, value_after \
+        const PAGE_BY_NAME: &str = "SELECT id, changed_at, actor, scope, name, value_before, value_after \
                               FROM property_changes WHERE id < ? AND name = ? ORDER BY id DESC LIMIT ?";
         let (before, limit) = (before.unwrap_or(i64::MAX), i64::from(limit));
         let rows = match name {
-            Some(name) => self.db.rows(OF_ONE, args![before, stored_name(name), limit]).await?,
+            Some(name) => {
+                self.db
+                    .rows(PAGE_BY_NAME, args![before, stored_name(name), limit])
+                    .await?
+            }
             None => self.db.rows(PAGE, args![before, limit]).await?,
         };
         rows.iter().map(PropertyChange::read).collect()
@@ -201,7 +205,7 @@ impl Properties {
 
     /// Looks up a history entry by ID.
     #[crate::boxed]
-    pub async fn past(&self, id: i64) -> Result<Option<PropertyChange>, StorageError> {
+    pub async fn history_entry(&self, id: i64) -> Result<Option<PropertyChange>, StorageError> {
         const ONE: &str = "SELECT id, changed_at, actor, scope, name, value_before, value_after FROM property_changes \
                            WHERE id = ?";
         let row = self.db.row(ONE, args![id]).await?;
@@ -210,9 +214,9 @@ impl Properties {
 
     /// Deletes history entries older than `time` and returns the number deleted.
     #[crate::boxed]
-    pub async fn forget_before(&self, time: Cutoff) -> Result<u64, StorageError> {
-        const FORGET: &str = "DELETE FROM property_changes WHERE changed_at < ?";
-        self.db.execute(FORGET, args![time]).await
+    pub async fn prune_history(&self, time: Cutoff) -> Result<u64, StorageError> {
+        const PRUNE: &str = "DELETE FROM property_changes WHERE changed_at < ?";
+        self.db.execute(PRUNE, args![time]).await
     }
 
     async fn change(
@@ -240,7 +244,7 @@ impl Properties {
     /// Applies all changes atomically, provided that [`Properties::version`] still equals `version`. Otherwise changes
     /// nothing and returns `false`.
     #[crate::boxed]
-    pub async fn set_all_since(
+    pub async fn set_all_if_unchanged(
         &self,
         version: i64,
         scope: &Scope,
@@ -258,7 +262,7 @@ impl Properties {
         actor: &str,
     ) -> Result<bool, StorageError> {
         for change in changes {
-            check(scope, change.name, change.value)?;
+            check_lengths(scope, change.name, change.value)?;
         }
 
         let mut tx = self.db.begin().await?;
@@ -344,7 +348,7 @@ impl Properties {
 const VERSION: &str = "SELECT value FROM counters WHERE name = 'properties'";
 const GET: &str = "SELECT value, is_sealed FROM properties WHERE scope = ? AND name = ?";
 const UNSET: &str = "DELETE FROM properties WHERE scope = ? AND name = ?";
-const SET: Sql = Sql::differing(
+const SET: Sql = Sql::with_mysql(
     "INSERT INTO properties (scope, name, value, is_sealed) VALUES (?, ?, ?, ?) \
      ON CONFLICT (scope, name) DO UPDATE SET value = excluded.value, is_sealed = excluded.is_sealed",
     "INSERT INTO properties (scope, name, value, is_sealed) VALUES (?, ?, ?, ?) \
@@ -360,7 +364,7 @@ fn current_name(stored: &str) -> String {
     NameKind::Property.current(stored).to_owned()
 }
 
-fn check(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), StorageError> {
+fn check_lengths(scope: &Scope, name: &str, value: Option<&str>) -> Result<(), StorageError> {
     let bounds = [
         (
             StaticText("the node name, in bytes,"),

@@ -81,7 +81,7 @@ impl PushServices {
     pub const MAX_PER_ACCOUNT: i64 = 16;
     /// Maximum size of the options in bytes.
     pub const OPTIONS_MAX_BYTES: usize = 4096;
-    /// Number of consecutive failures after which a registration is deleted; see [`PushServices::failed`].
+    /// Number of consecutive failures after which a registration is deleted; see [`PushServices::record_failure`].
     pub const FAILURES_MAX: i64 = 16;
     /// How long a service may be down before its registrations are deleted.
     pub const FAILING_MAX: Duration = Duration::from_hours(7 * 24);
@@ -129,11 +129,7 @@ impl PushServices {
              AND NOT EXISTS (SELECT 1 FROM device_revocations r WHERE r.account_id = a.id AND r.version > ? \
              AND (r.resource = ? OR (r.client = ? AND r.client <> '') OR (r.client = '' AND r.resource = '')))";
         const SURPLUS: &str = "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
-        let service = key(
-            StaticText("the push service JID, in bytes,"),
-            service,
-            MAX_JID_BYTES,
-        )?;
+        let service = key(StaticText("the push service JID, in bytes,"), service, MAX_JID_BYTES)?;
         let node = key(StaticText("the push service node, in bytes,"), node, MAX_PART_BYTES)?;
         if options.is_some_and(|options| options.len() > Self::OPTIONS_MAX_BYTES) {
             return Err(StorageError::TooLarge {
@@ -232,7 +228,7 @@ impl PushServices {
 
     /// Records that the service accepted a notification, resetting the failure counters.
     #[crate::boxed]
-    pub async fn succeeded(&self, id: PushServiceId) -> Result<(), StorageError> {
+    pub async fn record_success(&self, id: PushServiceId) -> Result<(), StorageError> {
         let update = "UPDATE push_services SET failing_since = NULL, failures = 0, refusals = 0, \
                       notified_at = ?, last_error = NULL WHERE id = ?";
         self.db.execute(update, args![self.clock.now(), id.0]).await.map(|_| ())
@@ -243,7 +239,7 @@ impl PushServices {
     /// Deletes the registration after [`PushServices::FAILURES_MAX`] rejections, or after that many failures of any
     /// kind if they began at least [`PushServices::FAILING_MAX`] ago.
     #[crate::boxed]
-    pub async fn failed(&self, id: PushServiceId, is_refusal: bool, error: &str) -> Result<(), StorageError> {
+    pub async fn record_failure(&self, id: PushServiceId, is_rejection: bool, error: &str) -> Result<(), StorageError> {
         const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
                              failures = failures + 1, refusals = refusals + ?, notified_at = ?, last_error = ? \
                              WHERE id = ?";
@@ -251,7 +247,7 @@ impl PushServices {
                               WHERE id = ? AND (refusals >= ? OR (failures >= ? AND failing_since <= ?))";
         let (now, max) = (self.clock.now(), Self::FAILURES_MAX);
         self.db
-            .execute(COUNT, args![now, i64::from(is_refusal), now, error, id.0])
+            .execute(COUNT, args![now, i64::from(is_rejection), now, error, id.0])
             .await?;
         let values = args![id.0, max, max, self.clock.cutoff(Self::FAILING_MAX)];
         self.db.execute(DELETE, values).await.map(|_| ())

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How long a registration counts against the quota.
-const QUOTA_TIME: Duration = Duration::from_hours(1);
+const QUOTA_WINDOW: Duration = Duration::from_hours(1);
 /// `(IPv4, IPv6)` prefix lengths that count as a single IP address and as a single network.
 const ADDRESS_PREFIXES: (u32, u32) = (32, 64);
 const NETWORK_PREFIXES: (u32, u32) = (24, 48);
@@ -59,7 +59,7 @@ pub struct NewRegistration<'a> {
     pub address: IpAddr,
     /// The actor that created the invitation, if any.
     pub invited_by: Option<&'a str>,
-    /// See [`AccountOrigin::young_until`].
+    /// See [`AccountOrigin::new_until`].
     pub young_until: Option<Timestamp>,
     /// The limits to enforce. With `None`, the registration is neither limited nor counted.
     pub quota: Option<RegistrationQuota>,
@@ -87,7 +87,7 @@ pub enum RegistrationLimit {
     Network,
     /// [`RegistrationQuota::per_server`].
     Server,
-    /// [`Accounts::WAITING_MAX`] or [`Accounts::WAITING_PER_NETWORK`].
+    /// [`Accounts::PENDING_MAX`] or [`Accounts::PENDING_PER_NETWORK`].
     Waiting,
 }
 
@@ -124,7 +124,7 @@ pub struct RegistrationFilter {
 impl Lock {
     /// Creates the lock for an account that is pending administrator approval.
     #[must_use]
-    pub fn until_approval() -> Self {
+    pub fn pending_approval() -> Self {
         Self {
             reason: Some(reason!().to_owned()),
             until: None,
@@ -133,7 +133,7 @@ impl Lock {
 
     /// Returns whether this lock marks the account as pending approval.
     #[must_use]
-    pub fn is_until_approval(&self) -> bool {
+    pub fn is_pending_approval(&self) -> bool {
         self.reason.as_deref() == Some(reason!())
     }
 }
@@ -141,14 +141,14 @@ impl Lock {
 impl Accounts {
     /// Maximum number of accounts pending approval across all hosts. Open registrations that are subject to a
     /// [`RegistrationQuota`] may use only three quarters of it.
-    pub const WAITING_MAX: u32 = 2_000;
+    pub const PENDING_MAX: u32 = 2_000;
     /// Maximum number of pending accounts per network, for registrations that are subject to a [`RegistrationQuota`].
-    pub const WAITING_PER_NETWORK: u32 = 20;
+    pub const PENDING_PER_NETWORK: u32 = 20;
 
     /// Runs the registration checks of [`add`](Self::add) without writing anything, and returns the rejection, if any.
     /// The account's credentials may be empty.
-    pub async fn refusal_of_registration(&self, new: &NewAccount<'_>) -> Result<Option<Creation>, StorageError> {
-        Box::pin(refusal(&mut Reader::Pool(&self.db), new, self.clock.now())).await
+    pub async fn check_registration(&self, new: &NewAccount<'_>) -> Result<Option<Creation>, StorageError> {
+        Box::pin(check(&mut Reader::Pool(&self.db), new, self.clock.now())).await
     }
 
     /// Lists registrations, newest first.
@@ -169,7 +169,9 @@ impl Accounts {
         const WAITING: &str = waiting!(select!(), concat!("AND ", page!()));
         let hosts = filter.host.map_or([0, i64::MAX], |host| [host.get(); 2]);
         let addresses = filter.addresses.as_ref();
-        let [first, last] = addresses.map_or([[0; 16], [u8::MAX; 16]], |it| [bytes(*it.start()), bytes(*it.end())]);
+        let [first, last] = addresses.map_or([[0; 16], [u8::MAX; 16]], |it| {
+            [encode_ip(*it.start()), encode_ip(*it.end())]
+        });
         let before = filter.before.map_or(i64::MAX, AccountId::get);
         let values = args![
             hosts[0],
@@ -195,9 +197,9 @@ impl Accounts {
     /// Approves a pending account so that it can log in. Any new-account limits then apply until `new_until`. Returns
     /// `false` if the account is not pending.
     #[crate::boxed]
-    pub async fn approve(&self, account: AccountId, young_until: Timestamp) -> Result<bool, StorageError> {
+    pub async fn approve(&self, account: AccountId, new_until: Timestamp) -> Result<bool, StorageError> {
         const UNLOCK: &str = "UPDATE accounts SET locked = 0, lock_reason = NULL WHERE id = ? AND lock_reason = ?";
-        const YOUNG: &str =
+        const SET_NEW_UNTIL: &str =
             "UPDATE account_origins SET young_until = ? WHERE account_id = ? AND young_until IS NOT NULL";
         const APPROVED: &str = "UPDATE registrations SET waiting = 0 WHERE account_id = ?";
         let approval = async {
@@ -205,20 +207,20 @@ impl Accounts {
             if tx.execute(UNLOCK, args![account, reason!()]).await? == 0 {
                 return Ok(false);
             }
-            tx.execute(YOUNG, args![young_until, account]).await?;
+            tx.execute(SET_NEW_UNTIL, args![new_until, account]).await?;
             tx.execute(APPROVED, args![account]).await?;
             self.log
                 .events
-                .write_of_account(&mut tx, account, EventData::AccountUnlocked)
+                .write_account_event(&mut tx, account, EventData::AccountUnlocked)
                 .await?;
             tx.commit().await.map(|()| true)
         };
-        self.logins.changing(Some(account), approval).await
+        self.logins.with_invalidation(Some(account), approval).await
     }
 
     /// Returns the accounts that have become pending since this method was last called on any node.
     #[crate::boxed]
-    pub async fn take_newly_waiting(&self) -> Result<Vec<Registration>, StorageError> {
+    pub async fn take_newly_pending(&self) -> Result<Vec<Registration>, StorageError> {
         const NEW: &str = waiting!(select!(), "AND r.waiting = 1 ORDER BY r.account_id");
         const TAKEN: &str = "UPDATE registrations SET waiting = 2 WHERE waiting = 1 AND account_id <= ?";
         let rows = self.db.rows(NEW, args![]).await?;
@@ -230,7 +232,7 @@ impl Accounts {
 
     /// Lists pending accounts that registered before the cutoff and have never logged in.
     #[crate::boxed]
-    pub async fn waiting_since(&self, before: Cutoff) -> Result<Vec<Registration>, StorageError> {
+    pub async fn pending_since(&self, before: Cutoff) -> Result<Vec<Registration>, StorageError> {
         const OLD: &str = waiting!(select!(), "AND r.registered_at < ? AND a.last_login IS NULL");
         let rows = self.db.rows(OLD, args![before]).await?;
         rows.iter().map(Registration::read).collect()
@@ -239,12 +241,12 @@ impl Accounts {
     /// Deletes registration records, including their IP addresses, that predate the cutoff or belong to deleted
     /// accounts. Records of pending accounts are kept. Returns the number deleted.
     #[crate::boxed]
-    pub async fn forget_registrations(&self, before: Cutoff) -> Result<u64, StorageError> {
+    pub async fn prune_registrations(&self, before: Cutoff) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM registrations WHERE registered_at < ? AND (waiting = 0 OR NOT EXISTS \
                            (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id AND a.lock_reason = ?))";
         const DELETED: &str = "DELETE FROM registrations WHERE registered_at < ? AND NOT EXISTS \
                                (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id)";
-        let counted_since = self.clock.cutoff(QUOTA_TIME);
+        let counted_since = self.clock.cutoff(QUOTA_WINDOW);
         let old = self.db.execute(OLD, args![before, reason!()]).await?;
         Ok(old + self.db.execute(DELETED, args![counted_since]).await?)
     }
@@ -253,13 +255,13 @@ impl Accounts {
 /// Serializes registrations across all hosts, so that concurrent ones cannot exceed a quota.
 pub(crate) async fn lock_registrations(tx: &mut Transaction) -> Result<(), StorageError> {
     // Any row that always exists and is otherwise uncontended would work here.
-    const LOCK: Sql = Sql::locking("SELECT value FROM counters WHERE name = 'lookalikes'");
+    const LOCK: Sql = Sql::for_update("SELECT value FROM counters WHERE name = 'lookalikes'");
     tx.row(LOCK, args![]).await.map(|_| ())
 }
 
 /// Checks a registration against the quotas and the reserved names of deleted accounts. Returns the rejection, or
 /// `None` if the account may be created.
-pub(crate) async fn refusal(
+pub(crate) async fn check(
     reader: &mut Reader<'_>,
     new: &NewAccount<'_>,
     now: Timestamp,
@@ -274,23 +276,23 @@ pub(crate) async fn refusal(
         return Ok(None);
     };
 
-    let (quota, hour) = (registration.quota, now - QUOTA_TIME);
+    let (quota, window_start) = (registration.quota, now - QUOTA_WINDOW);
     // Bots can exhaust open registration, so reserve the last quarter for invited users and trusted networks.
     let is_open = new.source == OriginKind::OpenRegistration && quota.is_some();
     let usable = |total: u32| if is_open { total - total / 4 } else { total };
-    let waiting = new.is_waiting().then(|| usable(Accounts::WAITING_MAX));
-    let waiting_of_network = waiting.and(quota).map(|_| Accounts::WAITING_PER_NETWORK);
+    let waiting = new.is_waiting().then(|| usable(Accounts::PENDING_MAX));
+    let waiting_per_network = waiting.and(quota).map(|_| Accounts::PENDING_PER_NETWORK);
     #[rustfmt::skip]
     let checks = [
-        (RegistrationLimit::Address, RECENT, hour, ADDRESS_PREFIXES, quota.map(|it| it.per_address)),
-        (RegistrationLimit::Network, RECENT, hour, NETWORK_PREFIXES, quota.map(|it| it.per_network)),
-        (RegistrationLimit::Server, RECENT, hour, (0, 0), quota.map(|it| usable(it.per_server))),
-        (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, NETWORK_PREFIXES, waiting_of_network),
+        (RegistrationLimit::Address, RECENT, window_start, ADDRESS_PREFIXES, quota.map(|it| it.per_address)),
+        (RegistrationLimit::Network, RECENT, window_start, NETWORK_PREFIXES, quota.map(|it| it.per_network)),
+        (RegistrationLimit::Server, RECENT, window_start, (0, 0), quota.map(|it| usable(it.per_server))),
+        (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, NETWORK_PREFIXES, waiting_per_network),
         (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, (0, 0), waiting),
     ];
     for (limit, sql, since, prefixes, max) in checks {
         let Some(max) = max else { continue };
-        let [first, last] = bounds(registration.address, prefixes);
+        let [first, last] = network_bounds(registration.address, prefixes);
         let count = reader.row(sql, args![since, first.as_slice(), last.as_slice()]).await?;
         if count.map_or(Ok(0), |row| row.int(0))? >= i64::from(max) {
             return Ok(Some(Creation::TooMany(limit)));
@@ -313,14 +315,14 @@ pub(crate) async fn record(
     let Some(registration) = new.registration else {
         return Ok(());
     };
-    let (address, is_counted) = (bytes(registration.address), registration.quota.is_some());
+    let (address, is_counted) = (encode_ip(registration.address), registration.quota.is_some());
     let values = args![id, address.as_slice(), now, is_counted, new.is_waiting()];
     tx.execute(ADD, values).await.map(|_| ())
 }
 
 impl NewAccount<'_> {
     fn is_waiting(&self) -> bool {
-        self.lock.is_some_and(Lock::is_until_approval)
+        self.lock.is_some_and(Lock::is_pending_approval)
     }
 }
 
@@ -342,7 +344,7 @@ impl Registration {
 
 /// Encodes an IP address for storage. IPv4 is mapped to IPv6 (RFC 4291 §2.5.5.2) so that any network is a contiguous
 /// range of values.
-fn bytes(address: IpAddr) -> [u8; 16] {
+fn encode_ip(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
         IpAddr::V6(address) => address.octets(),
@@ -350,10 +352,10 @@ fn bytes(address: IpAddr) -> [u8; 16] {
 }
 
 /// Returns the first and last IP address of the enclosing network. A prefix length of 0 covers all of IPv4 and IPv6.
-fn bounds(address: IpAddr, (ipv4, ipv6): (u32, u32)) -> [[u8; 16]; 2] {
+fn network_bounds(address: IpAddr, (ipv4, ipv6): (u32, u32)) -> [[u8; 16]; 2] {
     let is_ipv4 = address.to_canonical().is_ipv4();
     let prefix = if is_ipv4 && ipv4 > 0 { 96 + ipv4 } else { ipv6 };
-    let rest = u128::MAX.checked_shr(prefix).unwrap_or(0);
-    let bits = u128::from_be_bytes(bytes(address));
-    [bits & !rest, bits | rest].map(u128::to_be_bytes)
+    let host_mask = u128::MAX.checked_shr(prefix).unwrap_or(0);
+    let bits = u128::from_be_bytes(encode_ip(address));
+    [bits & !host_mask, bits | host_mask].map(u128::to_be_bytes)
 }

@@ -19,9 +19,9 @@ pub struct ReportedWarnings {
 /// Maximum length of a warning's hash.
 const MAX_HASH_BYTES: usize = 64;
 /// How often an active warning's timestamp is refreshed.
-const HOUR: Duration = Duration::from_hours(1);
+const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
 /// A warning that recurs within this window is not reported again.
-const DAY: Duration = crate::days(1);
+const DEDUP_WINDOW: Duration = crate::days(1);
 
 impl ReportedWarnings {
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
@@ -35,7 +35,7 @@ impl ReportedWarnings {
     #[crate::boxed]
     pub async fn record(&self, warnings: &[String]) -> Result<Vec<String>, StorageError> {
         const LIST: &str = "SELECT warning, seen_at FROM reported_warnings";
-        const FORGET: &str = "DELETE FROM reported_warnings WHERE seen_at < ?";
+        const PRUNE: &str = "DELETE FROM reported_warnings WHERE seen_at < ?";
         const REMOVE: &str = "DELETE FROM reported_warnings WHERE warning = ?";
         const ADD: &str = "INSERT INTO reported_warnings (warning, seen_at) VALUES (?, ?)";
         let now = self.clock.now();
@@ -46,14 +46,14 @@ impl ReportedWarnings {
             let is_unseen = |warning: &&String| seen.get(*warning).is_none_or(|at| *at < now - period);
             warnings.iter().filter(is_unseen).cloned().collect::<Vec<String>>()
         };
-        let (new, old) = (unseen_for(DAY), unseen_for(HOUR));
-        if old.is_empty() {
+        let (new, stale) = (unseen_for(DEDUP_WINDOW), unseen_for(REFRESH_INTERVAL));
+        if stale.is_empty() {
             return Ok(new);
         }
 
         let mut tx = self.db.begin().await?;
-        tx.execute(FORGET, args![now - DAY]).await?;
-        for warning in &old {
+        tx.execute(PRUNE, args![now - DEDUP_WINDOW]).await?;
+        for warning in &stale {
             let warning = key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
             tx.execute(REMOVE, args![warning]).await?;
             tx.execute(ADD, args![warning, now]).await?;

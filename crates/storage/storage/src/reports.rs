@@ -80,8 +80,8 @@ impl Reports {
             .await?;
         }
 
-        if self.events.are_wanted(EventType::ReportCreated)
-            && let Some((reporter, host)) = tx.address_of(account).await?
+        if self.events.has_subscribers(EventType::ReportCreated)
+            && let Some((reporter, host)) = tx.jid_of(account).await?
         {
             let event = |report: &Report| {
                 let data = ReportData {

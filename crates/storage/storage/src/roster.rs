@@ -98,7 +98,7 @@ pub enum RosterSince {
     /// The changes in order, each with its resulting version.
     Changes(Vec<(i64, RosterChange)>),
     /// The changes are no longer available, so the client needs the full roster.
-    Whole,
+    Full,
 }
 
 /// Store for all accounts' rosters.
@@ -158,7 +158,7 @@ impl Roster {
             None => (first_version(account), first_version(account)),
         };
         if version < floor || version > current {
-            return Ok(RosterSince::Whole);
+            return Ok(RosterSince::Full);
         }
         if version == current {
             return Ok(RosterSince::Changes(Vec::new()));
@@ -167,10 +167,10 @@ impl Roster {
         let mut changes = Vec::new();
         for row in self.db.rows(CHANGES, args![account, version]).await? {
             let item = RosterItem::read(&row, 2)?;
-            let is_seen = item.listed && !row.flag(1)?;
+            let is_visible = item.listed && !row.flag(1)?;
             changes.push((
                 row.int(0)?,
-                if is_seen {
+                if is_visible {
                     RosterChange::Put(item)
                 } else {
                     RosterChange::Removed(item.jid)
@@ -285,7 +285,7 @@ const GET: &str = concat!(
 );
 
 /// Adds or replaces an item.
-const PUT: Sql = Sql::differing(
+const PUT: Sql = Sql::with_mysql(
     concat!(
         insert!(),
         row!(),
@@ -310,8 +310,8 @@ pub(crate) const QUOTA: [StaticText; 2] = [
 
 /// Locks the roster for this transaction and returns its version.
 async fn lock(tx: &mut Transaction, account: AccountId) -> Result<i64, StorageError> {
-    const LOCK: Sql = Sql::locking("SELECT version FROM rosters WHERE account_id = ?");
-    const ADD: Sql = Sql::differing(
+    const LOCK: Sql = Sql::for_update("SELECT version FROM rosters WHERE account_id = ?");
+    const ADD: Sql = Sql::with_mysql(
         "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) ON CONFLICT (account_id) DO NOTHING",
         "INSERT INTO rosters (account_id, version, floor_version) VALUES (?, ?, ?) ON DUPLICATE KEY UPDATE version = version",
     );
@@ -363,7 +363,7 @@ async fn mark_removed(tx: &mut Transaction, account: AccountId, jid: &str, versi
 }
 
 async fn check_size(tx: &mut Transaction, account: AccountId, quota: ListQuota) -> Result<(), StorageError> {
-    const SIZE: Sql = Sql::differing(size!("bigint"), size!("SIGNED"));
+    const SIZE: Sql = Sql::with_mysql(size!("bigint"), size!("SIGNED"));
     let size = tx.row(SIZE, args![account]).await?;
     quota.check(size.as_ref(), QUOTA)
 }

@@ -8,7 +8,7 @@ use crate::{AccountId, StorageError};
 const GROUP_SEPARATOR: char = '\u{1f}';
 /// Quota overhead for each of a contact's groups after the first, since a short name takes far more memory than its
 /// length suggests. Must match the constant in the roster size query.
-const FURTHER_GROUP_BYTES: usize = 64;
+const EXTRA_GROUP_BYTES: usize = 64;
 
 /// The columns for [`RosterItem::read`], in order.
 macro_rules! columns {
@@ -72,8 +72,8 @@ impl RosterItem {
     /// Returns the bytes that the item counts against the roster quota. Requests from strangers are limited separately.
     pub(crate) fn size(&self) -> usize {
         if self.listed {
-            let further_groups = self.groups.len().saturating_sub(1);
-            self.jid.len() + self.name.len() + self.groups_text().len() + further_groups * FURTHER_GROUP_BYTES
+            let extra_groups = self.groups.len().saturating_sub(1);
+            self.jid.len() + self.name.len() + self.groups_text().len() + extra_groups * EXTRA_GROUP_BYTES
         } else {
             0
         }
@@ -101,9 +101,7 @@ impl Subscription {
             1 => Ok(Self::To),
             2 => Ok(Self::From),
             3 => Ok(Self::Both),
-            _ => Err(StorageError::corrupt(
-                "invalid subscription state in a roster item",
-            )),
+            _ => Err(StorageError::corrupt("invalid subscription state in a roster item")),
         }
     }
 }

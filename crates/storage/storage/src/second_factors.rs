@@ -15,7 +15,7 @@ pub struct SecondFactor {
     /// The TOTP secret in its stored form.
     pub secret: Vec<u8>,
     /// When enrollment began.
-    pub made_at: Timestamp,
+    pub created_at: Timestamp,
     /// When the user confirmed enrollment with a first code, or `None` if not yet confirmed. Logins require a code from
     /// then on.
     pub confirmed_at: Option<Timestamp>,
@@ -36,9 +36,9 @@ pub struct SecondFactors {
 
 impl SecondFactors {
     /// Number of failed attempts that triggers a lockout.
-    pub const ATTEMPTS: i64 = 5;
+    pub const MAX_ATTEMPTS: i64 = 5;
     /// Lockout duration. At this rate, brute-forcing a six-digit code takes years even if the password is known.
-    pub const WAIT_TIME: Duration = Duration::from_mins(15);
+    pub const LOCKOUT: Duration = Duration::from_mins(15);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -54,7 +54,7 @@ impl SecondFactors {
         };
         Ok(Some(SecondFactor {
             secret: row.bytes(0)?,
-            made_at: row.time(5)?,
+            created_at: row.time(5)?,
             confirmed_at: row.maybe_time(1)?,
             last_step: row.int(2)?,
             retry_at: row.time(3)?,
@@ -129,7 +129,7 @@ impl SecondFactors {
         const ATTEMPT: &str = "UPDATE second_factors SET retry_at = CASE WHEN attempts >= ? THEN ? ELSE 0 END, \
                                attempts = attempts + 1 WHERE account_id = ? AND retry_at <= ?";
         let now = self.clock.now();
-        let values = args![Self::ATTEMPTS - 1, now + Self::WAIT_TIME, account, now];
+        let values = args![Self::MAX_ATTEMPTS - 1, now + Self::LOCKOUT, account, now];
         Ok(self.db.execute(ATTEMPT, values).await? > 0)
     }
 

@@ -22,7 +22,7 @@ impl Secrets {
     /// # Errors
     /// Returns [`StorageError::TooLarge`] if the name is too long.
     pub async fn get_or_create(&self, name: &str, generate: impl FnOnce() -> Vec<u8>) -> Result<Vec<u8>, StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO secrets (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING",
             "INSERT INTO secrets (name, value) VALUES (?, ?) ON DUPLICATE KEY UPDATE name = name",
         );
@@ -45,9 +45,9 @@ impl Secrets {
 
     /// Deletes a secret if it has this value. Returns `false` otherwise.
     #[crate::boxed]
-    pub async fn forget(&self, name: &str, value: &[u8]) -> Result<bool, StorageError> {
-        const FORGET: &str = "DELETE FROM secrets WHERE name = ? AND value = ?";
-        Ok(self.db.execute(FORGET, args![name, value]).await? > 0)
+    pub async fn compare_and_delete(&self, name: &str, value: &[u8]) -> Result<bool, StorageError> {
+        const DELETE: &str = "DELETE FROM secrets WHERE name = ? AND value = ?";
+        Ok(self.db.execute(DELETE, args![name, value]).await? > 0)
     }
 
     /// Returns whether any login tokens (XEP-0484) or SSO refresh tokens are stored. Both depend on the encryption key.

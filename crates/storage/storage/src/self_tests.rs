@@ -36,7 +36,7 @@ impl SelfTests {
     /// Returns [`StorageError::Conflict`] if the host has been deleted.
     #[crate::boxed]
     pub async fn put(&self, host: HostId, steps: &[u8]) -> Result<(), StorageError> {
-        const PUT: Sql = Sql::differing(
+        const PUT: Sql = Sql::with_mysql(
             "INSERT INTO self_tests (host_id, tested_at, steps) VALUES (?, ?, ?) \
              ON CONFLICT (host_id) DO UPDATE SET tested_at = excluded.tested_at, steps = excluded.steps",
             "INSERT INTO self_tests (host_id, tested_at, steps) VALUES (?, ?, ?) \

@@ -21,7 +21,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionStart {
     /// The account has been deleted or locked, or its password has changed.
-    Refused,
+    Rejected,
     /// The database is unavailable, but the login is valid according to the outage fallback.
     WithoutDatabase {
         /// See [`SessionData::revocations_version`].
@@ -40,9 +40,9 @@ pub struct SessionData {
     pub roster_version: i64,
     /// Whether the account may have unacknowledged messages in the log.
     pub may_have_messages: bool,
-    /// Number of the last message of the day that the account received; see [`Accounts::greet`].
+    /// Number of the last message of the day that the account received; see [`Accounts::mark_motd_sent`].
     pub greeting: i64,
-    /// Whether the account is still eligible for the welcome message; see [`Accounts::welcome`].
+    /// Whether the account is still eligible for the welcome message; see [`Accounts::mark_welcome_sent`].
     pub is_new: bool,
     /// Whether the account has or had rooms through its groups; see
     /// [`Rooms::group_bookmarks`](crate::Rooms::group_bookmarks).
@@ -120,7 +120,7 @@ impl Accounts {
         credentials_version: i64,
         with_archive: bool,
     ) -> Result<SessionStart, StorageError> {
-        const WITH_ARCHIVE: Sql = Sql::differing(
+        const WITH_ARCHIVE: Sql = Sql::with_mysql(
             select!(end_columns!("")),
             select!(end_columns!(" FORCE INDEX (message_log_archive)")),
         );
@@ -132,14 +132,14 @@ impl Accounts {
             false => (select!().into(), Vec::new()),
         };
         let values = [&args![now][..], &more, args![jid, jid, jid, account]].concat();
-        let row = match self.unless_away(self.db.row(sql, &values)).await {
+        let row = match self.unless_unavailable(self.db.row(sql, &values)).await {
             Ok(Some(row)) => row,
-            Ok(None) => return Ok(SessionStart::Refused),
-            Err(error) if error.is_transient() && self.db.is_away() => {
+            Ok(None) => return Ok(SessionStart::Rejected),
+            Err(error) if error.is_transient() && self.db.is_unavailable() => {
                 let localpart = jid.split('@').next().unwrap_or_default();
                 let login = self.valid_login(host, localpart, account, credentials_version).await?;
                 return Ok(
-                    login.map_or(SessionStart::Refused, |login| SessionStart::WithoutDatabase {
+                    login.map_or(SessionStart::Rejected, |login| SessionStart::WithoutDatabase {
                         revocations_version: login.revocations_version,
                     }),
                 );
@@ -152,7 +152,7 @@ impl Accounts {
             until: row.maybe_time(2)?,
         };
         if row.int(0)? != credentials_version || row.flag(1)? && lock.is_in_force(now) {
-            return Ok(SessionStart::Refused);
+            return Ok(SessionStart::Rejected);
         }
 
         let mut archive = None;
@@ -223,7 +223,7 @@ impl StoredProfile {
             "correspondent" => self.correspondents.push(row.text(0)?),
             "room" => self.rooms.push((row.text(0)?, row.text(1)?)),
             "archive" => self.archive.get_or_insert_default().add_rule(row)?,
-            "strangers" => self.strangers = Some(StrangerPolicy::stored(&row.text(1)?)),
+            "strangers" => self.strangers = Some(StrangerPolicy::from_stored(&row.text(1)?)),
             kind => return Err(StorageError::corrupt(format!("unknown profile row kind {kind}"))),
         }
         Ok(())

@@ -11,7 +11,7 @@ use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, args, key};
 use crate::{Blocklist, StorageError};
 
 /// Number of entries added or removed per transaction.
-const STEP: usize = 500;
+const BATCH_SIZE: usize = 500;
 
 /// SHA-256 of a bare JID or a domain.
 pub type JidHash = [u8; 32];
@@ -97,13 +97,13 @@ impl Blocklist {
     /// Returns [`StorageError::TooLarge`] if the service JID or list name is too long.
     #[crate::boxed]
     pub async fn follow(&self, service: &str, node: &str, host: &str, max_lists: u32) -> Result<bool, StorageError> {
-        const AGAIN: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
+        const UPDATE: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
         const ADD: &str = "INSERT INTO shared_blocklists (id, version, service, node, host, entries, hits, state, \
                            detail, due_at) VALUES (?, ?, ?, ?, ?, 0, 0, 'new', '', 0)";
         let service = key(StaticText("the list service JID, in bytes,"), service, MAX_JID_BYTES)?;
         let node = key(StaticText("the list name, in bytes,"), node, MAX_PART_BYTES)?;
         let (mut tx, version) = self.begin_change().await?;
-        if tx.execute(AGAIN, args![host, service, node]).await? == 0 {
+        if tx.execute(UPDATE, args![host, service, node]).await? == 0 {
             let lists = tx.row("SELECT COUNT(*) FROM shared_blocklists", args![]).await?;
             if lists.map_or(Ok(0), |row| row.int(0))? >= i64::from(max_lists) {
                 return Ok(false);
@@ -137,10 +137,10 @@ impl Blocklist {
     #[crate::boxed]
     pub async fn shared_entries(&self, id: i64) -> Result<HashSet<JidHash>, StorageError> {
         const ENTRIES: &str = "SELECT hash FROM shared_blocklist_entries WHERE list_id = ?";
-        let damaged = |_| StorageError::corrupt("invalid hash in a shared blocklist");
+        let corrupt = |_| StorageError::corrupt("invalid hash in a shared blocklist");
         let rows = self.db.rows(ENTRIES, args![id]).await?;
         rows.iter()
-            .map(|row| JidHash::try_from(row.bytes(0)?).map_err(damaged))
+            .map(|row| JidHash::try_from(row.bytes(0)?).map_err(corrupt))
             .collect()
     }
 
@@ -154,18 +154,18 @@ impl Blocklist {
         added: &[JidHash],
         max_entries: u32,
     ) -> Result<bool, StorageError> {
-        for step in removed.chunks(STEP) {
-            self.change_step(id, step, &[], max_entries).await?;
+        for batch in removed.chunks(BATCH_SIZE) {
+            self.change_batch(id, batch, &[], max_entries).await?;
         }
-        for step in added.chunks(STEP) {
-            if !self.change_step(id, &[], step, max_entries).await? {
+        for batch in added.chunks(BATCH_SIZE) {
+            if !self.change_batch(id, &[], batch, max_entries).await? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    async fn change_step(
+    async fn change_batch(
         &self,
         id: i64,
         removed: &[JidHash],
@@ -174,7 +174,7 @@ impl Blocklist {
     ) -> Result<bool, StorageError> {
         const ENTRIES: &str = "SELECT entries FROM shared_blocklists WHERE id = ?";
         const REMOVE: &str = "DELETE FROM shared_blocklist_entries WHERE list_id = ? AND hash = ?";
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO shared_blocklist_entries (list_id, hash) VALUES (?, ?) ON CONFLICT DO NOTHING",
             "INSERT IGNORE INTO shared_blocklist_entries (list_id, hash) VALUES (?, ?)",
         );

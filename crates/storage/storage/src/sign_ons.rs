@@ -10,7 +10,7 @@ use crate::{AccountId, Accounts, HostId, RevocationEvent, StorageError};
 
 /// How long used codes are retained to detect replays. RFC 6749 §4.1.2 recommends a maximum code lifetime of ten
 /// minutes.
-const CODE_MEMORY: Duration = Duration::from_hours(1);
+const CODE_RETENTION: Duration = Duration::from_hours(1);
 
 /// A user's sign-on with an identity provider.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,10 +29,10 @@ impl Accounts {
     pub async fn confirm_sign_on(
         &self,
         account: AccountId,
-        source: &str,
+        provider: &str,
         refresh_token: Option<&[u8]>,
     ) -> Result<(), StorageError> {
-        const PUT: Sql = Sql::differing(
+        const PUT: Sql = Sql::with_mysql(
             "INSERT INTO sign_ons (account_id, source_name, refresh_token, confirmed_at) VALUES (?, ?, ?, ?) \
              ON CONFLICT (account_id, source_name) DO UPDATE SET confirmed_at = excluded.confirmed_at, \
              refresh_token = COALESCE(excluded.refresh_token, sign_ons.refresh_token)",
@@ -41,7 +41,7 @@ impl Accounts {
              refresh_token = COALESCE(VALUES(refresh_token), refresh_token)",
         );
         self.db
-            .execute(PUT, args![account, source, refresh_token, self.clock.now()])
+            .execute(PUT, args![account, provider, refresh_token, self.clock.now()])
             .await
             .map(|_| ())
     }
@@ -51,7 +51,7 @@ impl Accounts {
     pub async fn sign_ons(
         &self,
         host: HostId,
-        source: &str,
+        provider: &str,
         after: AccountId,
         limit: u32,
     ) -> Result<Vec<SignOn>, StorageError> {
@@ -67,35 +67,35 @@ impl Accounts {
         };
         let rows = self
             .db
-            .rows(PAGE, args![host.get(), source, after, i64::from(limit)])
+            .rows(PAGE, args![host.get(), provider, after, i64::from(limit)])
             .await?;
         rows.iter().map(read).collect()
     }
 
     /// Returns whether `sign_on` still holds the user's current refresh token, which a new sign-on replaces.
     #[crate::boxed]
-    pub async fn is_current_sign_on(&self, sign_on: &SignOn, source: &str) -> Result<bool, StorageError> {
+    pub async fn is_current_sign_on(&self, sign_on: &SignOn, provider: &str) -> Result<bool, StorageError> {
         const TOKEN: &str = "SELECT refresh_token FROM sign_ons WHERE account_id = ? AND source_name = ?";
-        let row = self.db.row(TOKEN, args![sign_on.account, source]).await?;
+        let row = self.db.row(TOKEN, args![sign_on.account, provider]).await?;
         Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.as_ref() == Some(&sign_on.refresh_token))
     }
 
     /// Deletes a user's sign-on with a provider and applies [`RevocationEvent::SignOnEnded`].
     #[crate::boxed]
-    pub async fn end_sign_on(&self, account: AccountId, source: &str) -> Result<(), StorageError> {
-        const FORGET: &str = "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?";
+    pub async fn end_sign_on(&self, account: AccountId, provider: &str) -> Result<(), StorageError> {
+        const DELETE: &str = "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?";
         let change = async {
             let mut tx = self.db.begin().await?;
             tx.revoke_within(
                 Holders::Account(account),
                 RevocationEvent::SignOnEnded,
-                Extent::Provider(source),
+                Extent::Provider(provider),
             )
             .await?;
-            tx.execute(FORGET, args![account, source]).await?;
+            tx.execute(DELETE, args![account, provider]).await?;
             tx.commit().await
         };
-        self.logins.changing(Some(account), change).await
+        self.logins.with_invalidation(Some(account), change).await
     }
 
     /// Marks an authorization code, given as its SHA-256 hash, as used. Returns `false` if it was already used on any
@@ -113,6 +113,6 @@ impl Accounts {
     #[crate::boxed]
     pub async fn delete_old_sign_on_codes(&self) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM sign_on_codes WHERE used_at < ?";
-        self.db.execute(OLD, args![self.clock.cutoff(CODE_MEMORY)]).await
+        self.db.execute(OLD, args![self.clock.cutoff(CODE_RETENTION)]).await
     }
 }

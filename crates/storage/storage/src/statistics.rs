@@ -37,7 +37,7 @@ impl Statistics {
     /// Adds to the message count for the day containing `at`.
     #[crate::boxed]
     pub async fn add_messages(&self, host: HostId, at: Timestamp, messages: u64) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO host_statistics (host_id, day, active_accounts, new_accounts, messages, sessions) \
              VALUES (?, ?, 0, 0, ?, 0) ON CONFLICT (host_id, day) DO UPDATE \
              SET messages = host_statistics.messages + excluded.messages",
@@ -55,12 +55,12 @@ impl Statistics {
     #[crate::boxed]
     pub async fn record(&self, host: HostId, at: Timestamp, sessions: u64) -> Result<(), StorageError> {
         // MySQL indexes the plain column, whereas the other databases use an expression index.
-        const ACTIVE: Sql = Sql::differing(
+        const ACTIVE: Sql = Sql::with_mysql(
             "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND COALESCE(last_login, 0) >= ?",
             "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND last_login >= ?",
         );
         const NEW: &str = "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND created_at >= ?";
-        const RECORD: Sql = Sql::of_each(
+        const RECORD: Sql = Sql::per_dialect(
             "INSERT INTO host_statistics (host_id, day, active_accounts, new_accounts, messages, sessions) \
              VALUES (?, ?, ?, ?, 0, ?) ON CONFLICT (host_id, day) DO UPDATE SET \
              active_accounts = MAX(host_statistics.active_accounts, excluded.active_accounts), \

@@ -8,9 +8,9 @@ use crate::migrate::Inspection;
 use crate::{
     Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, ClockChecks, Cluster,
     ConsoleSessions, Cutoff, DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups,
-    HeldMessages, Hosts, Invitations, Log, LogClock, NodeHistory, Options, PrivateXml, Properties, Pubsub,
-    PushServices, ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, ServerClock, Statistics,
-    StorageError, StoredCertificates, StrangerPolicies, Tokens, Vcards, Waiting, log, login_cache::LoginCache, migrate,
+    HeldMessages, Hosts, Invitations, Log, LogClock, NodeHistory, Options, PendingDeliveries, PrivateXml, Properties,
+    Pubsub, PushServices, ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, ServerClock, Statistics,
+    StorageError, StoredCertificates, StrangerPolicies, Tokens, Vcards, log, login_cache::LoginCache, migrate,
 };
 
 /// Cloneable handle to an open database.
@@ -52,9 +52,9 @@ struct Inner {
     blocking: Blocking,
     correspondents: crate::Correspondents,
     traces: crate::Traces,
-    sleeping: crate::Sleeping,
+    hibernation: crate::HibernationStore,
     blocklist: Blocklist,
-    waiting: Waiting,
+    pending_deliveries: PendingDeliveries,
     push_services: PushServices,
     reports: Reports,
     held: HeldMessages,
@@ -85,7 +85,7 @@ impl Storage {
     pub async fn inspect_standbys(options: &Options) -> Result<Vec<crate::FailoverRisk>, StorageError> {
         let db = Db::connect(options).await?;
         let risks = match db.primary() {
-            Some(primary) => primary.review(&db).await,
+            Some(primary) => primary.probe_standbys(&db).await,
             None => Vec::new(),
         };
         db.close().await;
@@ -152,9 +152,9 @@ impl Storage {
             blocking: Blocking::new(db.clone()),
             traces: crate::Traces::new(db.clone(), clock.clone()),
             correspondents: crate::Correspondents::new(db.clone()),
-            sleeping: crate::Sleeping::new(db.clone(), clock.clone()),
+            hibernation: crate::HibernationStore::new(db.clone(), clock.clone()),
             blocklist: Blocklist::new(db.clone(), clock.clone()),
-            waiting: Waiting::new(db.clone(), log.clone()),
+            pending_deliveries: PendingDeliveries::new(db.clone(), log.clone()),
             push_services: PushServices::new(db.clone(), clock.clone()),
             reports: Reports::new(db.clone(), log.events.clone()),
             held: HeldMessages::new(db.clone(), clock.clone()),
@@ -183,15 +183,15 @@ impl Storage {
 
     /// Returns whether the database server has failed to respond to queries for several seconds.
     #[must_use]
-    pub fn is_away(&self) -> bool {
-        self.inner.db.is_away()
+    pub fn is_unavailable(&self) -> bool {
+        self.inner.db.is_unavailable()
     }
 
     /// Returns whether the database is reachable but queries are waiting for a connection.
     #[must_use]
     pub fn is_congested(&self) -> bool {
         let db = &self.inner.db;
-        db.readers.as_ref().unwrap_or(&db.pool).counts().waiting > 0 && !db.is_away()
+        db.readers.as_ref().unwrap_or(&db.pool).counts().waiting > 0 && !db.is_unavailable()
     }
 
     /// Runs a trivial query to check that the database responds.
@@ -425,8 +425,8 @@ impl Storage {
 
     /// Returns the handle for purging pending deliveries from blocked senders.
     #[must_use]
-    pub fn waiting(&self) -> &Waiting {
-        &self.inner.waiting
+    pub fn pending_deliveries(&self) -> &PendingDeliveries {
+        &self.inner.pending_deliveries
     }
 
     /// Returns the store for JIDs that users have sent messages to.
@@ -443,8 +443,8 @@ impl Storage {
 
     /// Returns the store for hibernated sessions, which outlive their node.
     #[must_use]
-    pub fn sleeping(&self) -> &crate::Sleeping {
-        &self.inner.sleeping
+    pub fn hibernation(&self) -> &crate::HibernationStore {
+        &self.inner.hibernation
     }
 
     /// Returns the store for push registrations (XEP-0357).

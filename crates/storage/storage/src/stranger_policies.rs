@@ -60,7 +60,7 @@ impl StrangerPolicy {
 
     /// Parses a stored policy name. Unknown names from a newer release fall back to `Hold`, which neither loses
     /// messages nor lets them through.
-    pub(crate) fn stored(name: &str) -> Self {
+    pub(crate) fn from_stored(name: &str) -> Self {
         Self::parse(name).unwrap_or(Self::Hold)
     }
 }
@@ -72,10 +72,11 @@ impl StrangerPolicies {
 
     /// Returns the account's policy, or `None` if it inherits the host's.
     #[crate::boxed]
-    pub async fn of_account(&self, account: AccountId) -> Result<Option<StrangerPolicy>, StorageError> {
+    pub async fn for_account(&self, account: AccountId) -> Result<Option<StrangerPolicy>, StorageError> {
         const READ: &str = "SELECT policy FROM account_stranger_policies WHERE account_id = ?";
         let row = self.db.row(READ, args![account]).await?;
-        row.map(|row| Ok(StrangerPolicy::stored(&row.text(0)?))).transpose()
+        row.map(|row| Ok(StrangerPolicy::from_stored(&row.text(0)?)))
+            .transpose()
     }
 
     /// Sets the account's policy. With `None`, the account inherits the host's.
@@ -85,7 +86,7 @@ impl StrangerPolicies {
         account: AccountId,
         policy: Option<StrangerPolicy>,
     ) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO account_stranger_policies (account_id, policy) VALUES (?, ?) \
              ON CONFLICT (account_id) DO UPDATE SET policy = excluded.policy",
             "INSERT INTO account_stranger_policies (account_id, policy) VALUES (?, ?) \
@@ -110,7 +111,7 @@ impl StrangerPolicies {
     /// Sets a host's policy and notifies all nodes, using the same mechanism as property changes.
     #[crate::boxed]
     pub async fn set_for_host(&self, host: HostId, policy: StrangerPolicy) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO host_stranger_policies (host_id, policy) VALUES (?, ?) \
              ON CONFLICT (host_id) DO UPDATE SET policy = excluded.policy",
             "INSERT INTO host_stranger_policies (host_id, policy) VALUES (?, ?) \

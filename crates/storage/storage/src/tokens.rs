@@ -140,12 +140,12 @@ impl Tokens {
             .await?;
         }
         tx.commit().await?;
-        self.remember(account, client).await;
+        self.refresh_cache(account, client).await;
         Ok(true)
     }
 
     /// Caches a client's current tokens, in case its next login happens during a database outage.
-    async fn remember(&self, account: AccountId, client: &str) {
+    async fn refresh_cache(&self, account: AccountId, client: &str) {
         let generation = self.logins.generation();
         if self.logins.is_for_outages() {
             let tokens = self.find(account, client).await.unwrap_or_default();
@@ -166,7 +166,7 @@ impl Tokens {
     #[crate::boxed]
     pub async fn confirm(&self, account: AccountId, client: &str, used: TokenId) -> Result<(), StorageError> {
         self.db.execute(DELETE_OTHERS, args![account, client, used.0]).await?;
-        self.remember(account, client).await;
+        self.refresh_cache(account, client).await;
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl Tokens {
         const REVOKE: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ?";
         let values = args![account, client];
         self.logins
-            .changing(Some(account), self.db.execute(REVOKE, values))
+            .with_invalidation(Some(account), self.db.execute(REVOKE, values))
             .await
             .map(|_| ())
     }

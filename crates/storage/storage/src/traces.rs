@@ -13,7 +13,7 @@ const ROW_BYTES: usize = 96;
 /// Number of blocks read or deleted per statement.
 const PAGE_BLOCKS: i64 = 100;
 
-const ADD_NOTE: Sql = Sql::differing(
+const ADD_NOTE: Sql = Sql::with_mysql(
     "INSERT INTO trace_notes (kind, subject, first_at, last_at) VALUES (?, ?, ?, ?) \
      ON CONFLICT (kind, subject) DO UPDATE SET last_at = excluded.last_at",
     "INSERT INTO trace_notes (kind, subject, first_at, last_at) VALUES (?, ?, ?, ?) \
@@ -56,7 +56,7 @@ pub enum TraceNoteKind {
     /// A node dropped steps for lack of memory.
     Overflow = 3,
     /// A sender exhausted its quota.
-    ShareUsed = 4,
+    QuotaExhausted = 4,
     /// Blocks were evicted to free space. The subject is the quota partition.
     Evicted = 5,
     /// An account was deleted, and its steps are pending removal. The subject is the [hash](trace_hash) of its JID.
@@ -84,7 +84,7 @@ impl Traces {
     /// Adds blocks and notes atomically and idempotently. For an existing note, only the end time is updated.
     #[crate::boxed]
     pub async fn add(&self, blocks: &[TraceBlock], notes: &[TraceNote]) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO trace_blocks (id, part, bucket, bytes, steps) VALUES (?, ?, ?, ?, ?) \
              ON CONFLICT (id) DO NOTHING",
             "INSERT INTO trace_blocks (id, part, bucket, bytes, steps) VALUES (?, ?, ?, ?, ?) \
@@ -153,7 +153,7 @@ impl Traces {
     /// Evictions are recorded as [`TraceNoteKind::Evicted`].
     #[crate::boxed]
     pub async fn trim(&self, part: i64, before: Cutoff, bytes_max: i64) -> Result<(), StorageError> {
-        const USED: Sql = Sql::differing(
+        const USED: Sql = Sql::with_mysql(
             "SELECT CAST(COALESCE(SUM(bytes), 0) AS bigint) FROM trace_blocks WHERE part = ?",
             "SELECT CAST(COALESCE(SUM(bytes), 0) AS SIGNED) FROM trace_blocks WHERE part = ?",
         );

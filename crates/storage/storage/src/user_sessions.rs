@@ -17,7 +17,7 @@ pub struct UserSession {
     /// Domain of the account's host.
     pub domain: String,
     /// The SSO provider used to log in. `None` for a password login, and
-    /// [`DevicePassword::OWN_SOURCE`](crate::DevicePassword::OWN_SOURCE) for a session handed over from another page.
+    /// [`DevicePassword::NO_BACKEND`](crate::DevicePassword::NO_BACKEND) for a session handed over from another page.
     pub source: Option<String>,
     /// When the session expires.
     pub expires_at: Timestamp,
@@ -31,7 +31,7 @@ impl Accounts {
         &self,
         token_hash: &[u8],
         (account, credentials_version): (AccountId, i64),
-        source: Option<&str>,
+        provider: Option<&str>,
         expires_at: Timestamp,
     ) -> Result<bool, StorageError> {
         const ADD: &str =
@@ -45,7 +45,8 @@ impl Accounts {
         if let Some(row) = tx.row(SURPLUS, args![account, MAX_PER_ACCOUNT - 1]).await? {
             tx.execute(REMOVE, args![row.bytes(0)?.as_slice()]).await?;
         }
-        tx.execute(ADD, args![token_hash, account, source, expires_at]).await?;
+        tx.execute(ADD, args![token_hash, account, provider, expires_at])
+            .await?;
         tx.commit().await.map(|()| true)
     }
 
@@ -67,7 +68,9 @@ impl Accounts {
             row.time(COLUMNS + 2)?,
         );
         let domain = row.maybe_text(COLUMNS)?;
-        if account.is_locked(now) { return Ok(None); }
+        if account.is_locked(now) {
+            return Ok(None);
+        }
         Ok(domain.map(|domain| UserSession {
             account,
             domain,

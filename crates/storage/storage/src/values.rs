@@ -31,7 +31,7 @@ macro_rules! statements {
                 " = ? ORDER BY name"
             )
             .into(),
-            Sql::differing(
+            Sql::with_mysql(
                 concat!(
                     "INSERT INTO ",
                     $table,
@@ -74,7 +74,7 @@ impl Hosts {
 
     /// Returns `[localpart, name, value]` entries for all accounts on a host, ordered by localpart and name.
     #[crate::boxed]
-    pub async fn values_of_accounts(&self, host: HostId) -> Result<Vec<[String; 3]>, StorageError> {
+    pub async fn account_values(&self, host: HostId) -> Result<Vec<[String; 3]>, StorageError> {
         const ALL: &str = "SELECT a.localpart, v.name, v.value FROM account_values v \
                            JOIN accounts a ON a.id = v.account_id WHERE a.host_id = ? ORDER BY a.localpart, v.name";
         let rows = self.db.rows(ALL, args![host.get()]).await?;

@@ -6,14 +6,14 @@ use crate::db::{Row, Sql, Transaction, Value, args, many};
 use crate::{Account, AccountId, HostId, StorageError, Vcards};
 
 /// A user's first name, last name, nickname and email address. Missing fields are empty.
-pub type PersonNames = [String; 4];
+pub type VcardNames = [String; 4];
 
 /// A user search. Terms match as case-insensitive substrings, with `*` and spaces acting as wildcards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PersonQuery {
+pub struct UserSearchQuery {
     /// Terms that must all match. The first and last name are both matched against the full name. The localpart stands
     /// in for a missing full name or nickname.
-    pub names: PersonNames,
+    pub names: VcardNames,
     /// Terms for the localpart, the full name or nickname, and the email address. If any are set, at least one must
     /// match.
     pub any_of: [Option<String>; 3],
@@ -35,20 +35,20 @@ pub enum WithoutVcard {
 
 /// A user search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundPerson {
+pub struct FoundUser {
     /// The matching account.
     pub account: AccountId,
     /// The account's localpart.
     pub localpart: String,
     /// The names from the account's vCard.
-    pub names: PersonNames,
+    pub names: VcardNames,
 }
 
 /// Maximum stored length of a name, in bytes. Longer names are truncated.
 const NAME_BYTES_MAX: usize = 255;
 
 /// Number of accounts per lookup query, matching one page of an account list.
-const ACCOUNTS_AT_ONCE: usize = 50;
+const ACCOUNTS_PER_QUERY: usize = 50;
 
 /// Builds the upsert for `vcard_names`. `$conflict` is the database-specific conflict clause.
 macro_rules! upsert {
@@ -62,7 +62,7 @@ macro_rules! upsert {
 }
 
 /// Builds the query for vCards with avatars from database-specific length and substring position expressions.
-macro_rules! with_pictures {
+macro_rules! with_avatars {
     ($size:literal, $position:literal) => {
         concat!(
             "SELECT account_id, ",
@@ -106,7 +106,7 @@ macro_rules! search {
 impl Vcards {
     /// Indexes the names from an account's vCard, which must already be stored.
     #[crate::boxed]
-    pub async fn set_names(&self, account: AccountId, names: &PersonNames) -> Result<(), StorageError> {
+    pub async fn set_names(&self, account: AccountId, names: &VcardNames) -> Result<(), StorageError> {
         let folded = fold(names);
         let values = values(account, names, &folded);
         self.db.execute(SET, &values).await.map(|_| ())
@@ -114,7 +114,7 @@ impl Vcards {
 
     /// Returns the vCard names for `accounts`, omitting those without a vCard.
     #[crate::boxed]
-    pub async fn names_of(&self, accounts: &[Account]) -> Result<HashMap<AccountId, PersonNames>, StorageError> {
+    pub async fn names_of(&self, accounts: &[Account]) -> Result<HashMap<AccountId, VcardNames>, StorageError> {
         const NAMES: &str = concat!(
             "SELECT account_id, first_name, last_name, nickname, email FROM vcard_names WHERE account_id IN (",
             many!("?"),
@@ -122,7 +122,7 @@ impl Vcards {
             many!("?"),
             ")"
         );
-        let rows = self.rows_of(NAMES, accounts).await?;
+        let rows = self.query_chunked(NAMES, accounts).await?;
         let read = |row: &Row| {
             Ok((
                 row.account(0)?,
@@ -134,28 +134,28 @@ impl Vcards {
 
     /// Returns the accounts whose vCard appears to contain an avatar, mapped to the vCard's size in bytes.
     #[crate::boxed]
-    pub async fn with_pictures(&self, accounts: &[Account]) -> Result<HashMap<AccountId, u64>, StorageError> {
-        const SIZES: Sql = Sql::of_each(
-            with_pictures!("length(xml)", "instr(xml, CAST('</BINVAL>' AS blob))"),
-            with_pictures!(
+    pub async fn with_avatars(&self, accounts: &[Account]) -> Result<HashMap<AccountId, u64>, StorageError> {
+        const SIZES: Sql = Sql::per_dialect(
+            with_avatars!("length(xml)", "instr(xml, CAST('</BINVAL>' AS blob))"),
+            with_avatars!(
                 "CAST(length(xml) AS bigint)",
                 "position(CAST('</BINVAL>' AS bytea) IN xml)"
             ),
-            with_pictures!("CAST(LENGTH(xml) AS SIGNED)", "INSTR(xml, '</BINVAL>')"),
+            with_avatars!("CAST(LENGTH(xml) AS SIGNED)", "INSTR(xml, '</BINVAL>')"),
         );
-        let rows = self.rows_of(SIZES, accounts).await?;
+        let rows = self.query_chunked(SIZES, accounts).await?;
         rows.iter()
             .map(|row| Ok((row.account(0)?, row.int(1)?.unsigned_abs())))
             .collect()
     }
 
-    /// Runs a query once per chunk of [`ACCOUNTS_AT_ONCE`] accounts and concatenates the results.
-    async fn rows_of(&self, sql: impl Into<Sql>, accounts: &[Account]) -> Result<Vec<Row>, StorageError> {
+    /// Runs a query once per chunk of [`ACCOUNTS_PER_QUERY`] accounts and concatenates the results.
+    async fn query_chunked(&self, sql: impl Into<Sql>, accounts: &[Account]) -> Result<Vec<Row>, StorageError> {
         let (sql, mut rows) = (sql.into(), Vec::new());
-        for some in accounts.chunks(ACCOUNTS_AT_ONCE) {
+        for chunk in accounts.chunks(ACCOUNTS_PER_QUERY) {
             // Pad a short chunk with its last account so that one prepared statement suffices.
-            let account = |index: usize| Value::from(some[index.min(some.len() - 1)].id);
-            let values: Vec<Value<'_>> = (0..ACCOUNTS_AT_ONCE).map(account).collect();
+            let account = |index: usize| Value::from(chunk[index.min(chunk.len() - 1)].id);
+            let values: Vec<Value<'_>> = (0..ACCOUNTS_PER_QUERY).map(account).collect();
             rows.extend(self.db.rows(sql, &values).await?);
         }
         Ok(rows)
@@ -166,17 +166,17 @@ impl Vcards {
     pub async fn search(
         &self,
         host: HostId,
-        query: &PersonQuery,
+        query: &UserSearchQuery,
         after: Option<AccountId>,
         limit: u32,
-    ) -> Result<Vec<FoundPerson>, StorageError> {
-        const SEARCH: Sql = Sql::differing(
+    ) -> Result<Vec<FoundUser>, StorageError> {
+        const SEARCH: Sql = Sql::with_mysql(
             search!("n.first_name_folded || ' ' || n.last_name_folded"),
             search!("CONCAT(n.first_name_folded, ' ', n.last_name_folded)"),
         );
         let without_vcard = match &query.without_vcard {
             WithoutVcard::Hidden => NO_MATCH.to_owned(),
-            WithoutVcard::Named(localpart) => literal(cut(localpart)),
+            WithoutVcard::Named(localpart) => literal(truncate(localpart)),
             WithoutVcard::Shown => pattern(""),
         };
         let [first, last, nickname, email] = query.names.each_ref().map(|text| pattern(text));
@@ -202,20 +202,20 @@ impl Vcards {
             i64::from(limit)
         ];
         let rows = self.db.rows(SEARCH, values).await?;
-        rows.iter().map(FoundPerson::read).collect()
+        rows.iter().map(FoundUser::read).collect()
     }
 }
 
 impl Transaction {
     /// Indexes the names from a new account's vCard.
-    pub(crate) async fn add_names(&mut self, account: AccountId, names: &PersonNames) -> Result<(), StorageError> {
+    pub(crate) async fn add_names(&mut self, account: AccountId, names: &VcardNames) -> Result<(), StorageError> {
         let folded = fold(names);
         let values = values(account, names, &folded);
         self.execute(SET, &values).await.map(|_| ())
     }
 }
 
-const SET: Sql = Sql::differing(
+const SET: Sql = Sql::with_mysql(
     upsert!(
         "ON CONFLICT (account_id) DO UPDATE SET first_name = excluded.first_name, last_name = excluded.last_name, \
          nickname = excluded.nickname, email = excluded.email, first_name_folded = excluded.first_name_folded, \
@@ -231,10 +231,10 @@ const SET: Sql = Sql::differing(
 );
 
 /// Returns the bind parameters for [`SET`].
-fn values<'a>(account: AccountId, names: &'a PersonNames, folded: &'a PersonNames) -> [Value<'a>; 9] {
-    let [first, last, nickname, email] = names.each_ref().map(|name| Value::from(cut(name)));
+fn values<'a>(account: AccountId, names: &'a VcardNames, folded: &'a VcardNames) -> [Value<'a>; 9] {
+    let [first, last, nickname, email] = names.each_ref().map(|name| Value::from(truncate(name)));
     let [first_folded, last_folded, nickname_folded, email_folded] =
-        folded.each_ref().map(|name| Value::from(cut(name)));
+        folded.each_ref().map(|name| Value::from(truncate(name)));
     [
         account.into(),
         first,
@@ -248,13 +248,13 @@ fn values<'a>(account: AccountId, names: &'a PersonNames, folded: &'a PersonName
     ]
 }
 
-fn fold(names: &PersonNames) -> PersonNames {
+fn fold(names: &VcardNames) -> VcardNames {
     names.each_ref().map(|name| name.to_lowercase())
 }
 
 /// Builds a `LIKE` pattern that matches the words of `text` in order.
 fn pattern(text: &str) -> String {
-    let words = cut(text).split(['*', ' ']).filter(|word| !word.is_empty());
+    let words = truncate(text).split(['*', ' ']).filter(|word| !word.is_empty());
     words.fold("%".to_owned(), |pattern, word| pattern + &literal(word) + "%")
 }
 
@@ -264,11 +264,11 @@ fn literal(text: &str) -> String {
     text.replace('!', "!!").replace('%', "!%").replace('_', "!_")
 }
 
-fn cut(name: &str) -> &str {
+fn truncate(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-impl FoundPerson {
+impl FoundUser {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             account: row.account(0)?,

@@ -6,7 +6,7 @@ use crate::db::{Db, Sql, args};
 use crate::{AccountId, Changed, StorageError};
 
 /// Inserts or replaces an account's vCard. Parameters: account, XML.
-const SET: Sql = Sql::differing(
+const SET: Sql = Sql::with_mysql(
     "INSERT INTO vcards (account_id, xml) VALUES (?, ?) \
      ON CONFLICT (account_id) DO UPDATE SET xml = excluded.xml, edited = 1",
     "INSERT INTO vcards (account_id, xml) VALUES (?, ?) ON DUPLICATE KEY UPDATE xml = VALUES(xml), edited = 1",
@@ -51,7 +51,7 @@ impl Vcards {
             .map(|_| ())
     }
 
-    /// Marks the vCard as populated by the account's authentication backend; see [`crate::SourceAccount::has_profile`].
+    /// Marks the vCard as populated by the account's authentication backend; see [`crate::BackendAccount::has_profile`].
     #[crate::boxed]
     pub async fn mark_unedited(&self, account: AccountId) -> Result<(), StorageError> {
         const MARK: &str = "UPDATE vcards SET edited = 0 WHERE account_id = ?";

@@ -11,9 +11,9 @@ use crate::db::{Db, args};
 use crate::{AccountId, Log, LogId, StorageError};
 
 /// Number of accounts processed per batch.
-const ACCOUNTS_STEP: i64 = 100;
+const ACCOUNTS_PER_BATCH: i64 = 100;
 /// Number of rows read or deleted per batch.
-const ROWS_STEP: u16 = 500;
+const ROWS_PER_BATCH: u16 = 500;
 /// Pause between deletion batches, to let other writers proceed.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Selects the senders of pending subscription requests for a range of accounts. MySQL lacks partial indexes, so it
@@ -23,7 +23,7 @@ const REQUESTS: &str =
 
 /// Handle for purging pending messages, requests and subscriptions.
 #[derive(Clone)]
-pub struct Waiting {
+pub struct PendingDeliveries {
     db: Db,
     log: Log,
 }
@@ -44,7 +44,7 @@ pub struct Removal<'a> {
     pub subscriptions: u64,
 }
 
-impl Waiting {
+impl PendingDeliveries {
     pub(crate) fn new(db: Db, log: Log) -> Self {
         Self { db, log }
     }
@@ -65,7 +65,7 @@ impl Waiting {
         self.log.flush().await?;
         let mut first = 0;
         loop {
-            let end = self.db.row(STEP_END, args![first, ACCOUNTS_STEP]).await?;
+            let end = self.db.row(STEP_END, args![first, ACCOUNTS_PER_BATCH]).await?;
             let Some(last) = end.map(|row| row.maybe_int(0)).transpose()?.flatten() else {
                 return self.remove_subscriptions(removal).await;
             };
@@ -79,10 +79,10 @@ impl Waiting {
     pub async fn delete_messages(&self, ids: &[LogId]) -> Result<u64, StorageError> {
         self.log.flush().await?;
         let mut deleted = 0;
-        for step in ids.chunks(ROWS_STEP.into()) {
+        for batch in ids.chunks(ROWS_PER_BATCH.into()) {
             let mut tx = self.db.begin().await?;
-            for id in step {
-                tx.forget_words(*id).await?;
+            for id in batch {
+                tx.unindex_message(*id).await?;
                 deleted += tx.execute("DELETE FROM message_log WHERE id = ?", args![*id]).await?;
             }
             tx.commit().await?;
@@ -108,7 +108,10 @@ impl Waiting {
         for owner in self.db.rows(OWNERS, args![first, last]).await? {
             let (owner, mut after) = (owner.int(0)?, LogId::MIN.raw());
             loop {
-                let rows = self.db.rows(PAGE, args![owner, after, i64::from(ROWS_STEP)]).await?;
+                let rows = self
+                    .db
+                    .rows(PAGE, args![owner, after, i64::from(ROWS_PER_BATCH)])
+                    .await?;
                 for row in &rows {
                     after = row.int(0)?;
                     let (bare, resource) = (row.text(1)?, row.text(2)?);
@@ -121,10 +124,10 @@ impl Waiting {
                         found.push(LogId::from_raw(after));
                     }
                 }
-                if found.len() >= ROWS_STEP.into() {
+                if found.len() >= ROWS_PER_BATCH.into() {
                     removal.messages += self.delete_messages(&std::mem::take(&mut found)).await?;
                 }
-                if rows.len() < ROWS_STEP.into() {
+                if rows.len() < ROWS_PER_BATCH.into() {
                     break;
                 }
             }
@@ -139,8 +142,8 @@ impl Waiting {
         const SENDERS: &str = "SELECT DISTINCT account_id, peer FROM held_messages WHERE account_id BETWEEN ? AND ?";
         const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND peer = ?";
         let found = self.blocked_senders(SENDERS, first, last, removal).await?;
-        for step in found.chunks(ROWS_STEP.into()) {
-            removal.held += self.change_each(DELETE, step).await?;
+        for batch in found.chunks(ROWS_PER_BATCH.into()) {
+            removal.held += self.execute_for_each(DELETE, batch).await?;
         }
         Ok(())
     }
@@ -153,14 +156,14 @@ impl Waiting {
         const OWNER: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
         let found = self.blocked_senders(REQUESTS, first, last, removal).await?;
-        for step in found.chunks(ROWS_STEP.into()) {
+        for batch in found.chunks(ROWS_PER_BATCH.into()) {
             let mut owners = Vec::new();
-            for account in step.iter().map(|(account, _)| *account).collect::<BTreeSet<_>>() {
+            for account in batch.iter().map(|(account, _)| *account).collect::<BTreeSet<_>>() {
                 if let Some(row) = self.db.row(OWNER, args![account]).await? {
                     owners.push(format!("{}@{}", row.text(0)?, row.text(1)?));
                 }
             }
-            removal.requests += self.change_each(REMOVE, step).await?;
+            removal.requests += self.execute_for_each(REMOVE, batch).await?;
             owners.iter().for_each(|owner| (removal.roster_changed)(owner));
         }
         Ok(())
@@ -185,7 +188,7 @@ impl Waiting {
     }
 
     /// Runs a statement for each `(account, sender)` pair in one transaction and returns the number of affected rows.
-    async fn change_each(&self, statement: &'static str, pairs: &[(i64, String)]) -> Result<u64, StorageError> {
+    async fn execute_for_each(&self, statement: &'static str, pairs: &[(i64, String)]) -> Result<u64, StorageError> {
         tokio::time::sleep(PAUSE).await;
         let (mut tx, mut changed) = (self.db.begin().await?, 0);
         for (account, sender) in pairs {
@@ -201,7 +204,7 @@ impl Waiting {
         const DELETE: &str = "DELETE FROM pubsub_subscriptions WHERE subscriber = ?";
         let mut after = String::new();
         loop {
-            let values = args![after.as_str(), i64::from(ROWS_STEP)];
+            let values = args![after.as_str(), i64::from(ROWS_PER_BATCH)];
             let rows = self.db.rows(SUBSCRIBERS, values).await?;
             let mut subscribers = rows.iter().map(|row| row.text(0)).collect::<Result<Vec<_>, _>>()?;
             let Some(last) = subscribers.last() else { return Ok(()) };
@@ -232,7 +235,7 @@ mod tests {
     use crate::migrate;
 
     #[tokio::test]
-    async fn contact_requests_are_found_without_reading_the_rosters() {
+    async fn subscription_request_lookup_uses_index() {
         let db = migrate::empty(migrate::newest_version()).await.unwrap();
         let mut tx = LongTransaction::on_pool(&db, Access::Read).await.unwrap();
         let mut plan = tx.stream(format!("EXPLAIN QUERY PLAN {REQUESTS}"));

@@ -4,7 +4,7 @@
 //! contents in S3 stay in the bucket.
 
 use futures_util::TryStreamExt;
-use storage::{AccountId, FilePlace, StoredFile};
+use storage::{AccountId, FileLocation, StoredFile};
 
 use crate::{Content, Files, StoreChoice, StoreError, store::Writer};
 
@@ -12,7 +12,7 @@ use crate::{Content, Files, StoreChoice, StoreError, store::Writer};
 pub struct RestoredContent {
     files: Files,
     id: String,
-    place: FilePlace,
+    location: FileLocation,
     writer: Writer,
 }
 
@@ -23,10 +23,10 @@ impl Files {
     /// Fails if the file is missing from the directory or cannot be read.
     #[crate::boxed]
     pub async fn read_for_backup(&self, file: &StoredFile) -> Result<Option<Content>, StoreError> {
-        if file.place != FilePlace::Directory || file.bytes == 0 {
+        if file.location != FileLocation::Directory || file.bytes == 0 {
             return Ok(None);
         }
-        let content = self.inner.stores.read(file.place, &file.id, 0..file.bytes).await?;
+        let content = self.inner.stores.read(file.location, &file.id, 0..file.bytes).await?;
         Ok(Some(content))
     }
 
@@ -44,12 +44,12 @@ impl Files {
     /// # Errors
     /// Fails if the store is unavailable.
     pub fn restore(&self, id: &str) -> Result<RestoredContent, StoreError> {
-        let place = self.inner.stores.place(StoreChoice::Auto);
+        let location = self.inner.stores.location(StoreChoice::Auto);
         Ok(RestoredContent {
             files: self.clone(),
             id: id.to_owned(),
-            place,
-            writer: self.inner.stores.write(place, id, None)?,
+            location,
+            writer: self.inner.stores.write(location, id, None)?,
         })
     }
 }
@@ -61,17 +61,17 @@ impl Files {
     /// Returns [`StoreError::Incomplete`] if `content` is shorter than the recorded size, or another error if the store
     /// fails.
     #[crate::boxed]
-    pub async fn put_back(
+    pub async fn restore_for_account(
         &self,
         account: AccountId,
         file: &StoredFile,
         mut content: Content,
     ) -> Result<(), StoreError> {
         let (storage, stores) = (&self.inner.storage, &self.inner.stores);
-        let place = stores.place(self.settings().store);
-        storage.backups().begin_file(account, file, place).await?;
+        let location = stores.location(self.settings().store);
+        storage.backups().begin_file(account, file, location).await?;
 
-        let mut writer = stores.write(place, &file.id, None)?;
+        let mut writer = stores.write(location, &file.id, None)?;
         let copied = async {
             let mut length = 0;
             while let Some(bytes) = content.try_next().await? {
@@ -82,7 +82,7 @@ impl Files {
         };
         if let Err(error) = copied.await {
             writer.abort().await;
-            self.delete_content(&file.id, place).await?;
+            self.delete_content(&file.id, location).await?;
             return Err(error);
         }
 
@@ -115,7 +115,12 @@ impl RestoredContent {
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), StoreError> {
         self.writer.finish().await?;
-        self.files.inner.storage.files().set_place(&self.id, self.place).await?;
+        self.files
+            .inner
+            .storage
+            .files()
+            .set_location(&self.id, self.location)
+            .await?;
         Ok(())
     }
 }

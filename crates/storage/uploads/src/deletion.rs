@@ -3,9 +3,9 @@
 
 use base::jobs::{Done, HOUR, Job};
 use i18n::StaticText;
-use storage::FilePlace;
+use storage::FileLocation;
 
-use crate::{Files, StoreError, slot::SLOT_TIME};
+use crate::{Files, StoreError, slot::SLOT_TTL};
 
 impl Files {
     /// Deletes a file, or returns `false` if it does not exist. The file becomes inaccessible immediately, even if its
@@ -19,10 +19,10 @@ impl Files {
             return Ok(false);
         };
         // Keep the row until the slot expires, so that replaying the upload cannot recreate the file.
-        let slot_end = file.created_at + SLOT_TIME;
+        let slot_end = file.created_at + SLOT_TTL;
         self.inner.storage.files().expire(id, slot_end).await?;
-        if let Err(error) = self.inner.stores.delete(file.place, id).await {
-            report(&error);
+        if let Err(error) = self.inner.stores.delete(file.location, id).await {
+            log_failure(&error);
         }
         Ok(true)
     }
@@ -51,22 +51,22 @@ impl Files {
                 return Ok(deleted);
             };
             after.clone_from(last);
-            for (id, place) in &expired {
-                match self.delete_content(id, *place).await {
+            for (id, location) in &expired {
+                match self.delete_content(id, *location).await {
                     Ok(()) => deleted += 1,
-                    Err(error) => report(&error),
+                    Err(error) => log_failure(&error),
                 }
             }
         }
     }
 
     /// Deletes a file's contents and then its row. The row goes last so that a failed deletion is retried.
-    pub(crate) async fn delete_content(&self, id: &str, place: FilePlace) -> Result<(), StoreError> {
-        self.inner.stores.delete(place, id).await?;
+    pub(crate) async fn delete_content(&self, id: &str, location: FileLocation) -> Result<(), StoreError> {
+        self.inner.stores.delete(location, id).await?;
         Ok(self.inner.storage.files().remove(id).await?)
     }
 }
 
-fn report(error: &StoreError) {
+fn log_failure(error: &StoreError) {
     tracing::warn!(target: "files", %error, "failed to delete file contents; will retry later");
 }

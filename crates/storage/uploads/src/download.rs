@@ -45,6 +45,6 @@ impl Files {
         if !is_self_test(&file.id) {
             base::metrics::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
         }
-        self.inner.stores.read(file.place, &file.id, range).await
+        self.inner.stores.read(file.location, &file.id, range).await
     }
 }

@@ -54,7 +54,7 @@ pub const PATH: &str = "/upload";
 /// Maximum concurrent uploads per node. Each buffers up to 512 KiB.
 const UPLOADS_MAX: usize = 32;
 /// Maximum concurrent uploads per account, so that one account's slow uploads cannot starve the others.
-const UPLOADS_OF_ACCOUNT_MAX: usize = 8;
+const UPLOADS_PER_ACCOUNT_MAX: usize = 8;
 
 const UPLOADS: Limit = Limit {
     name: "files_uploads",
@@ -62,9 +62,9 @@ const UPLOADS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(UPLOADS_MAX)),
-        ("account", Bound::Fixed(UPLOADS_OF_ACCOUNT_MAX)),
+        ("account", Bound::Fixed(UPLOADS_PER_ACCOUNT_MAX)),
     ],
-    excess: "The upload is queued, and rejected if it waits too long.",
+    when_exceeded: "The upload is queued, and rejected if it waits too long.",
 };
 
 /// Cloneable handle to the file upload service.
@@ -102,11 +102,11 @@ pub struct Parts {
 /// Provides the key that signs upload URLs. The key is the same on every node and is not stored in the database.
 pub trait SigningKey: Send + Sync + 'static {
     /// Returns the key, or `None` if it is unavailable on this node.
-    fn get(&self) -> KeyReply<'_>;
+    fn get(&self) -> KeyFuture<'_>;
 }
 
 /// Future that resolves to the signing key.
-pub type KeyReply<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
+pub type KeyFuture<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
 
 impl Files {
     /// Creates the service from its parts.
@@ -128,7 +128,7 @@ impl Files {
                 signing_key,
                 public_url,
                 stores,
-                uploads: Budget::new(&UPLOADS, UPLOADS_MAX, UPLOADS_OF_ACCOUNT_MAX),
+                uploads: Budget::new(&UPLOADS, UPLOADS_MAX, UPLOADS_PER_ACCOUNT_MAX),
             }),
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use storage::NewFile;
 
-use crate::{Files, Slot, SlotError, SlotRequest, UploadError, slot::SLOT_TIME, upload::DEFAULT_TYPE};
+use crate::{Files, Slot, SlotError, SlotRequest, UploadError, slot::SLOT_TTL, upload::DEFAULT_TYPE};
 
 /// Size of the self-test file.
 pub const SELF_TEST_BYTES: usize = 4096;
@@ -27,7 +27,7 @@ impl Files {
     pub async fn delete_for_self_test(&self, url: &str) {
         let id = url.rsplit('/').nth(1).unwrap_or_default();
         if let Ok(Some(file)) = self.inner.storage.files().get_for_self_test(id).await {
-            self.discard(id, file.place).await;
+            self.discard(id, file.location).await;
         }
     }
 
@@ -37,7 +37,7 @@ impl Files {
         E: Send,
     {
         let storage = &self.inner.storage;
-        file.expires_at = storage.now() + SLOT_TIME;
+        file.expires_at = storage.now() + SLOT_TTL;
         storage
             .files()
             .add_for_self_test(&file)

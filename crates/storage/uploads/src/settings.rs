@@ -116,7 +116,7 @@ impl Settings {
     #[must_use]
     pub fn allows(&self, media_type: &str) -> bool {
         let matches = |allowed: &String| match allowed.strip_suffix('*') {
-            Some(start) => media_type.starts_with(start),
+            Some(prefix) => media_type.starts_with(prefix),
             None => media_type == allowed,
         };
         self.types.is_empty() || self.types.iter().any(matches)
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_are_allowed_by_name_or_by_their_first_part() {
+    fn allowed_types_match_exactly_or_by_wildcard() {
         let settings = |types: &[&str]| Settings {
             types: types.iter().map(|text| (*text).to_owned()).collect(),
             ..Settings::default()
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn debug_output_hides_the_secret() {
+    fn debug_output_hides_secret() {
         let settings = S3Settings {
             secret: "Calliope".to_owned(),
             ..S3Settings::default()

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use storage::{AccountId, FileRoom, StorageError};
+use storage::{AccountId, FileQuotaCheck, StorageError};
 
 use crate::{Files, PATH, name, percent_encoded, token::Permission};
 
 /// How long a client has to begin its upload (XEP-0363 §8 recommends 300 s).
-pub(crate) const SLOT_TIME: Duration = Duration::from_mins(5);
+pub(crate) const SLOT_TTL: Duration = Duration::from_mins(5);
 /// Maximum length of a media type, in bytes.
 const TYPE_BYTES_MAX: usize = 200;
 
@@ -76,7 +76,7 @@ impl Files {
     /// Fails if the account is not currently allowed to upload this file.
     pub async fn slot(&self, request: SlotRequest<'_>) -> Result<Slot, SlotError> {
         let settings = self.settings();
-        let media_type = normalized(request.media_type).ok_or(SlotError::Type)?;
+        let media_type = normalize_media_type(request.media_type).ok_or(SlotError::Type)?;
         if !settings.is_enabled {
             return Err(SlotError::Disabled);
         }
@@ -100,26 +100,30 @@ impl Files {
         media_type: String,
     ) -> Result<Slot, SlotError> {
         let (account, storage, settings) = (request.account, &self.inner.storage, self.settings());
-        match storage.files().room(account, request.bytes, &settings.quota()).await? {
-            FileRoom::Enough => {}
-            FileRoom::AccountFull(until) => return Err(SlotError::AccountFull(until)),
-            FileRoom::Full => return Err(SlotError::Full),
+        match storage
+            .files()
+            .check_quota(account, request.bytes, &settings.quota())
+            .await?
+        {
+            FileQuotaCheck::WithinQuota => {}
+            FileQuotaCheck::AccountFull(until) => return Err(SlotError::AccountFull(until)),
+            FileQuotaCheck::Full => return Err(SlotError::Full),
         }
 
         let key = self.inner.signing_key.get().await.ok_or(SlotError::NoKey)?;
-        let name = name::clean(request.name);
+        let name = name::sanitize(request.name);
         let permission = Permission {
             account: account.get(),
             bytes: request.bytes,
             media_type,
-            expires_at: storage.now() + SLOT_TIME,
+            expires_at: storage.now() + SLOT_TTL,
         };
 
         let (url, domain) = (&self.inner.public_url, request.domain);
         let (put, get) = match request.page_origin {
             Some(page) => (url.for_page(page), url.shared_by_page(page, domain)),
             None if request.is_encrypted => (url.encrypted(domain), url.encrypted(domain)),
-            None => (url.of(domain), url.of(domain)),
+            None => (url.for_domain(domain), url.for_domain(domain)),
         };
         let path = format!("{PATH}/{id}/{}", percent_encoded(&name));
         Ok(Slot {
@@ -131,7 +135,7 @@ impl Files {
 
 /// Lowercases a media type and strips its parameters. Returns `None` if it is invalid (RFC 9110 §8.3.1). An empty
 /// string is passed through.
-pub(crate) fn normalized(media_type: &str) -> Option<String> {
+pub(crate) fn normalize_media_type(media_type: &str) -> Option<String> {
     let essence = media_type.split(';').next().unwrap_or_default().trim();
     let is_token = |part: &str| {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte);
@@ -146,10 +150,10 @@ pub(crate) fn normalized(media_type: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::normalized;
+    use super::normalize_media_type;
 
     #[test]
-    fn media_types_are_compared_without_case_and_parameters() {
+    fn normalization_drops_case_and_parameters() {
         for (text, expected) in [
             ("image/jpeg", Some("image/jpeg")),
             ("Text/HTML; charset=utf-8", Some("text/html")),
@@ -164,7 +168,7 @@ mod tests {
             ("image/jpeg\r\nSet-Cookie: a=b", None),
             ("image/\u{e4}", None),
         ] {
-            assert_eq!(normalized(text).as_deref(), expected, "{text:?}");
+            assert_eq!(normalize_media_type(text).as_deref(), expected, "{text:?}");
         }
     }
 }

@@ -28,18 +28,18 @@ impl Permission {
     /// Encodes the permission as a signed token, bound to the given file ID and name.
     pub(crate) fn sign(&self, key: &[u8; 32], id: &str, name: &str) -> String {
         let content = postcard::to_allocvec(self).expect("integers and strings always serialize");
-        let signature = hmac::sign(&signing_key(key), &signed(id, name, &content));
+        let signature = hmac::sign(&signing_key(key), &signing_input(id, name, &content));
         URL_SAFE_NO_PAD.encode([signature.as_ref(), &content].concat())
     }
 
     /// Verifies and decodes a token. Returns `None` if it is invalid or was issued for a different file.
-    pub(crate) fn read(token: &str, key: &[u8; 32], id: &str, name: &str) -> Option<Self> {
+    pub(crate) fn verify(token: &str, key: &[u8; 32], id: &str, name: &str) -> Option<Self> {
         if token.len() > TOKEN_CHARS_MAX {
             return None;
         }
         let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
         let (signature, content) = bytes.split_at_checked(SIGNATURE_BYTES)?;
-        hmac::verify(&signing_key(key), &signed(id, name, content), signature).ok()?;
+        hmac::verify(&signing_key(key), &signing_input(id, name, content), signature).ok()?;
         postcard::from_bytes(content).ok()
     }
 }
@@ -49,7 +49,7 @@ fn signing_key(key: &[u8; 32]) -> hmac::Key {
 }
 
 /// Builds the HMAC input. Length prefixes keep an attacker from shifting bytes between fields.
-fn signed(id: &str, name: &str, content: &[u8]) -> Vec<u8> {
+fn signing_input(id: &str, name: &str, content: &[u8]) -> Vec<u8> {
     let lengths = [id.len() as u64, name.len() as u64].map(u64::to_be_bytes);
     [lengths.concat().as_slice(), id.as_bytes(), name.as_bytes(), content].concat()
 }
@@ -61,7 +61,7 @@ mod tests {
     const KEY: [u8; 32] = [7; 32];
 
     #[test]
-    fn a_token_is_valid_for_one_file_and_one_key() {
+    fn token_is_bound_to_file_and_key() {
         let permission = Permission {
             account: 5,
             bytes: 23_456,
@@ -69,7 +69,7 @@ mod tests {
             expires_at: storage::time(1_000_000),
         };
         let token = permission.sign(&KEY, "id", "cat.jpg");
-        assert_eq!(Permission::read(&token, &KEY, "id", "cat.jpg"), Some(permission));
+        assert_eq!(Permission::verify(&token, &KEY, "id", "cat.jpg"), Some(permission));
         for (token, key, id, name) in [
             (token.as_str(), [8; 32], "id", "cat.jpg"),
             (&token[..], KEY, "other", "cat.jpg"),
@@ -79,12 +79,12 @@ mod tests {
             ("AAAA", KEY, "id", "cat.jpg"),
             ("ä", KEY, "id", "cat.jpg"),
         ] {
-            assert_eq!(Permission::read(token, &key, id, name), None, "{token} {id} {name}");
+            assert_eq!(Permission::verify(token, &key, id, name), None, "{token} {id} {name}");
         }
     }
 
     #[test]
-    fn every_changed_byte_makes_a_token_invalid() {
+    fn tampering_with_any_byte_invalidates_token() {
         let permission = Permission {
             account: 5,
             bytes: 1,
@@ -98,7 +98,7 @@ mod tests {
             let mut changed = token.clone();
             changed[position] ^= 1;
             let changed = URL_SAFE_NO_PAD.encode(changed);
-            assert_eq!(Permission::read(&changed, &KEY, "id", "a"), None, "{position}");
+            assert_eq!(Permission::verify(&changed, &KEY, "id", "a"), None, "{position}");
         }
     }
 }

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use storage::{AccountId, FileBegun, FilePlace, NewFile, StorageError};
+use storage::{AccountId, BeginUploadOutcome, FileLocation, NewFile, StorageError};
 use tokio::time::timeout;
 
-use crate::{Files, StoreError, self_test::is_self_test, slot::normalized, store::Writer, token::Permission};
+use crate::{Files, StoreError, self_test::is_self_test, slot::normalize_media_type, store::Writer, token::Permission};
 
 /// Timeout for an entire upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long an upload may go without receiving data.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an upload may wait for a concurrency permit.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Media type used when the client does not specify one.
@@ -56,7 +56,7 @@ pub enum UploadError {
     Exists,
     /// The account's or the server's quota is exhausted.
     #[error("this file would exceed the upload quota")]
-    NoRoom,
+    QuotaExceeded,
     /// Too many uploads are in progress.
     #[error("the server is busy with other uploads; try again")]
     Busy,
@@ -94,19 +94,19 @@ impl Files {
         let _permit = queued.map_err(|_| UploadError::Busy)?;
 
         let (settings, files) = (self.settings(), self.inner.storage.files());
-        let place = self.inner.stores.place(settings.store);
+        let location = self.inner.stores.location(settings.store);
         let now = self.inner.storage.now();
         let new = NewFile {
             id: request.id.to_owned(),
             account: AccountId::new(permission.account),
             name: request.name.to_owned(),
             media_type: match permission.media_type.as_str() {
-                "" => normalized(request.media_type).filter(|text| !text.is_empty()),
+                "" => normalize_media_type(request.media_type).filter(|text| !text.is_empty()),
                 media_type => Some(media_type.to_owned()),
             }
             .unwrap_or_else(|| DEFAULT_TYPE.to_owned()),
             bytes: permission.bytes,
-            place,
+            location,
             expires_at: now + UPLOAD_TIMEOUT,
         };
         if is_self_test(&new.id) {
@@ -114,9 +114,9 @@ impl Files {
         }
 
         match files.begin(&new, &settings.quota()).await {
-            Ok(FileBegun::Done) => {}
-            Ok(FileBegun::Exists) => return Err(UploadError::Exists),
-            Ok(FileBegun::NoRoom(_)) => return Err(UploadError::NoRoom),
+            Ok(BeginUploadOutcome::Done) => {}
+            Ok(BeginUploadOutcome::Exists) => return Err(UploadError::Exists),
+            Ok(BeginUploadOutcome::OverQuota(_)) => return Err(UploadError::QuotaExceeded),
             Err(StorageError::Conflict(_)) => return Err(UploadError::NoAccount),
             Err(error) => return Err(UploadError::Storage(error)),
         }
@@ -131,7 +131,7 @@ impl Files {
             Err(error) => Err(error),
         };
         if stored.is_err() {
-            self.discard(&new.id, place).await;
+            self.discard(&new.id, location).await;
         } else {
             base::metrics::FILES_UPLOADED.increment();
             base::metrics::FILES_UPLOADED_BYTES.add(new.bytes);
@@ -142,7 +142,7 @@ impl Files {
     /// Verifies the signed permission and checks the request headers against it.
     async fn check(&self, request: &UploadRequest<'_>) -> Result<Permission, UploadError> {
         let key = self.inner.signing_key.get().await.ok_or(UploadError::NoKey)?;
-        let permission = Permission::read(request.permission, &key, request.id, request.name);
+        let permission = Permission::verify(request.permission, &key, request.id, request.name);
         let permission = permission.ok_or(UploadError::Permission)?;
         let now = self.inner.storage.now();
         if permission.expires_at <= now {
@@ -163,7 +163,7 @@ impl Files {
             return Err(UploadError::Size(permission.bytes));
         }
         // XEP-0363 §7: the type should match the one declared in the slot request.
-        let media_type = normalized(request.media_type).ok_or(UploadError::Type)?;
+        let media_type = normalize_media_type(request.media_type).ok_or(UploadError::Type)?;
         let (declared, sent) = (permission.media_type.as_str(), media_type.as_str());
         if !declared.is_empty() && !sent.is_empty() && declared != sent {
             return Err(UploadError::Type);
@@ -177,7 +177,7 @@ impl Files {
         C: Stream<Item = Result<Bytes, E>> + Send + Unpin,
         E: Send,
     {
-        let mut writer = self.inner.stores.write(file.place, &file.id, Some(file.account))?;
+        let mut writer = self.inner.stores.write(file.location, &file.id, Some(file.account))?;
         let copied = timeout(UPLOAD_TIMEOUT, copy(content, file.bytes, &mut writer)).await;
         if let Err(error) = copied.unwrap_or(Err(UploadError::Interrupted)) {
             writer.abort().await;
@@ -188,8 +188,8 @@ impl Files {
     }
 
     /// Cleans up after a failed upload. If this fails, the expiry job finishes the cleanup later.
-    pub(crate) async fn discard(&self, id: &str, place: FilePlace) {
-        if let Err(error) = self.delete_content(id, place).await {
+    pub(crate) async fn discard(&self, id: &str, location: FileLocation) {
+        if let Err(error) = self.delete_content(id, location).await {
             tracing::warn!(target: "files", %error, "failed to clean up an incomplete upload; will retry later");
         }
     }
@@ -203,7 +203,7 @@ where
 {
     let mut received = 0_u64;
     while received < size {
-        let Ok(Some(Ok(bytes))) = timeout(SILENCE_TIMEOUT, content.next()).await else {
+        let Ok(Some(Ok(bytes))) = timeout(IDLE_TIMEOUT, content.next()).await else {
             return Err(UploadError::Interrupted);
         };
         received += bytes.len() as u64;

@@ -13,12 +13,12 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use storage::{AccountId, Clock, Credentials, Lock, Options, PIECE_BYTES, Storage};
+use storage::{AccountId, Clock, Credentials, FILE_CHUNK_BYTES, Lock, Options, Storage};
 use tempfile::TempDir;
 use testkit::s3::{PART_BYTES_MIN, S3Server};
 use transport::PublicUrl;
 use uploads::{
-    Files, KeyReply, Parts, Settings, SigningKey, Slot, SlotError, SlotRequest, StoreChoice, TlsSource, UploadError,
+    Files, KeyFuture, Parts, Settings, SigningKey, Slot, SlotError, SlotRequest, StoreChoice, TlsSource, UploadError,
     UploadRequest,
 };
 
@@ -26,14 +26,14 @@ use uploads::{
 struct Key(AtomicBool);
 
 impl SigningKey for Key {
-    fn get(&self) -> KeyReply<'_> {
+    fn get(&self) -> KeyFuture<'_> {
         Box::pin(async { self.0.load(Ordering::Relaxed).then_some([1; 32]) })
     }
 }
 
-struct Time(AtomicI64);
+struct ManualClock(AtomicI64);
 
-impl Clock for Time {
+impl Clock for ManualClock {
     fn now(&self) -> jiff::Timestamp {
         storage::time(self.0.load(Ordering::SeqCst))
     }
@@ -41,7 +41,7 @@ impl Clock for Time {
 
 struct World {
     directory: TempDir,
-    time: Arc<Time>,
+    time: Arc<ManualClock>,
     storage: Storage,
     settings: Arc<ArcSwap<Settings>>,
     files: Files,
@@ -49,14 +49,14 @@ struct World {
     juliet: AccountId,
 }
 
-const DAY: i64 = 86_400_000_000;
+const DAY_MICROS: i64 = 86_400_000_000;
 /// A file size that spans two database chunks.
 const BYTES: usize = 300_000;
 
 impl World {
     async fn with(settings: Settings) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let time = Arc::new(Time(AtomicI64::new(100 * DAY)));
+        let time = Arc::new(ManualClock(AtomicI64::new(100 * DAY_MICROS)));
         let options = Options {
             clock: time.clone(),
             ..Options::new(format!("sqlite:{}", directory.path().join("x.db").display()))
@@ -141,7 +141,7 @@ impl World {
     }
 
     /// Counts the files in the directory store.
-    fn contents(&self) -> usize {
+    fn files_on_disk(&self) -> usize {
         std::fs::read_dir(self.directory.path().join("files")).map_or(0, Iterator::count)
     }
 }
@@ -151,9 +151,9 @@ fn id(slot: &Slot) -> &str {
 }
 
 #[tokio::test]
-async fn a_file_is_read_as_it_was_uploaded_from_each_store() {
+async fn file_round_trips_through_each_store() {
     let content: Vec<u8> = (0..=250).cycle().take(BYTES).collect();
-    for (store, contents) in [(StoreChoice::Auto, 1), (StoreChoice::Database, 0)] {
+    for (store, expected_on_disk) in [(StoreChoice::Auto, 1), (StoreChoice::Database, 0)] {
         let world = World::with(Settings {
             store,
             ..Settings::default()
@@ -166,7 +166,7 @@ async fn a_file_is_read_as_it_was_uploaded_from_each_store() {
             .upload(&slot, &[first, &[], second], BYTES as u64, "image/jpeg")
             .await
             .unwrap();
-        assert_eq!(world.contents(), contents, "{store:?}");
+        assert_eq!(world.files_on_disk(), expected_on_disk, "{store:?}");
         assert_eq!(world.read(id(&slot), 0..BYTES as u64).await, content);
         assert_eq!(world.read(id(&slot), 262_140..262_150).await, content[262_140..262_150]);
         // Existing files remain readable after switching stores.
@@ -177,13 +177,13 @@ async fn a_file_is_read_as_it_was_uploaded_from_each_store() {
         assert_eq!(world.read(id(&slot), 5..6).await, [5]);
         assert!(world.files.delete(id(&slot)).await.unwrap());
         assert!(!world.files.delete(id(&slot)).await.unwrap());
-        assert_eq!(world.contents(), 0);
+        assert_eq!(world.files_on_disk(), 0);
         assert!(world.files.find(id(&slot)).await.unwrap().is_none());
     }
 }
 
 #[tokio::test]
-async fn a_failed_upload_leaves_nothing() {
+async fn failed_upload_leaves_nothing_behind() {
     for store in [StoreChoice::Directory, StoreChoice::Database] {
         let world = World::with(Settings {
             store,
@@ -198,7 +198,7 @@ async fn a_failed_upload_leaves_nothing() {
                 matches!(failed, UploadError::Interrupted | UploadError::Size(5)),
                 "{failed}"
             );
-            assert_eq!(world.contents(), 0);
+            assert_eq!(world.files_on_disk(), 0);
             assert!(world.files.find(id(&slot)).await.unwrap().is_none());
             // The client can retry with the same slot.
             world.upload(&slot, &[b"abcde"], 5, "").await.unwrap();
@@ -211,12 +211,15 @@ async fn a_failed_upload_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_deleted_file_does_not_come_back_with_its_slot() {
+async fn deleted_file_cannot_be_recreated_with_same_slot() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a", 3, "").await.unwrap();
     world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
     assert!(world.files.delete(id(&slot)).await.unwrap());
-    assert_eq!((world.contents(), world.files.delete_expired().await.unwrap()), (0, 0));
+    assert_eq!(
+        (world.files_on_disk(), world.files.delete_expired().await.unwrap()),
+        (0, 0)
+    );
     let again = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
     assert!(matches!(again, UploadError::Exists), "{again}");
     world.time.0.fetch_add(300_000_000, Ordering::SeqCst);
@@ -226,19 +229,19 @@ async fn a_deleted_file_does_not_come_back_with_its_slot() {
 }
 
 #[tokio::test]
-async fn a_locked_account_cannot_use_its_slots() {
+async fn locked_account_cannot_use_its_slots() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a", 3, "").await.unwrap();
     let accounts = world.storage.accounts();
     accounts.set_lock(world.juliet, Some(&Lock::default())).await.unwrap();
-    let refused = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
-    assert!(matches!(refused, UploadError::Locked), "{refused}");
+    let rejected = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
+    assert!(matches!(rejected, UploadError::Locked), "{rejected}");
     accounts.set_lock(world.juliet, None).await.unwrap();
     world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
 }
 
 #[tokio::test]
-async fn an_upload_must_match_its_slot() {
+async fn upload_must_match_its_slot() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a.jpg", 3, "image/jpeg").await.unwrap();
     let other = world.slot("a.jpg", 3, "image/jpeg").await.unwrap();
@@ -246,23 +249,23 @@ async fn an_upload_must_match_its_slot() {
         put: slot.put.replace(id(&slot), id(&other)),
         get: slot.get.clone(),
     };
-    let refused =
+    let rejected =
         async |slot: &Slot, bytes, media_type| world.upload(slot, &[b"abc"], bytes, media_type).await.unwrap_err();
-    assert!(matches!(refused(&slot, 4, "image/jpeg").await, UploadError::Size(3)));
-    assert!(matches!(refused(&slot, 3, "text/html").await, UploadError::Type));
+    assert!(matches!(rejected(&slot, 4, "image/jpeg").await, UploadError::Size(3)));
+    assert!(matches!(rejected(&slot, 3, "text/html").await, UploadError::Type));
     assert!(matches!(
-        refused(&foreign, 3, "image/jpeg").await,
+        rejected(&foreign, 3, "image/jpeg").await,
         UploadError::Permission
     ));
     world.time.0.fetch_add(300_000_000, Ordering::SeqCst);
     assert!(
-        matches!(refused(&slot, 3, "image/jpeg").await, UploadError::Permission),
+        matches!(rejected(&slot, 3, "image/jpeg").await, UploadError::Permission),
         "the slot has expired"
     );
 }
 
 #[tokio::test]
-async fn slots_are_refused_beyond_the_limits() {
+async fn slot_requests_over_limits_are_rejected() {
     let settings = Settings {
         max_bytes: 10,
         day_bytes: 12,
@@ -287,10 +290,10 @@ async fn slots_are_refused_beyond_the_limits() {
         .upload(&slots[1], &[b"12345678"], 8, "image/png")
         .await
         .unwrap_err();
-    assert!(matches!(full, UploadError::NoRoom), "{full}");
+    assert!(matches!(full, UploadError::QuotaExceeded), "{full}");
     let later = world.slot("c", 8, "image/png").await.unwrap_err();
     assert!(
-        matches!(later, SlotError::AccountFull(until) if until == storage::time(101 * DAY)),
+        matches!(later, SlotError::AccountFull(until) if until == storage::time(101 * DAY_MICROS)),
         "{later}"
     );
     world.settings.store(Arc::new(Settings {
@@ -304,28 +307,31 @@ async fn slots_are_refused_beyond_the_limits() {
 }
 
 #[tokio::test]
-async fn files_are_deleted_when_they_expire_and_with_their_account() {
+async fn files_are_deleted_on_expiry_and_account_deletion() {
     let world = World::with(Settings::default()).await;
     let mut slots = Vec::new();
     for name in ["a", "b"] {
         let slot = world.slot(name, 3, "").await.unwrap();
         world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
         slots.push(slot);
-        world.time.0.fetch_add(DAY, Ordering::SeqCst);
+        world.time.0.fetch_add(DAY_MICROS, Ordering::SeqCst);
     }
     assert_eq!(world.files.delete_expired().await.unwrap(), 0);
-    world.time.0.fetch_add(28 * DAY, Ordering::SeqCst);
+    world.time.0.fetch_add(28 * DAY_MICROS, Ordering::SeqCst);
     assert_eq!(world.files.delete_expired().await.unwrap(), 1);
     assert!(world.files.find(id(&slots[0])).await.unwrap().is_none());
     assert!(world.files.find(id(&slots[1])).await.unwrap().is_some());
     world.storage.accounts().delete(world.juliet).await.unwrap();
     assert!(world.files.find(id(&slots[1])).await.unwrap().is_none());
-    assert_eq!((world.contents(), world.files.delete_expired().await.unwrap()), (1, 1));
-    assert_eq!(world.contents(), 0);
+    assert_eq!(
+        (world.files_on_disk(), world.files.delete_expired().await.unwrap()),
+        (1, 1)
+    );
+    assert_eq!(world.files_on_disk(), 0);
 }
 
 #[tokio::test]
-async fn an_upload_without_an_end_is_cut_off_at_the_size_of_its_slot() {
+async fn endless_upload_is_aborted_at_slot_size() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a", 100, "").await.unwrap();
     let endless = stream::repeat(()).map(|()| Ok::<_, Infallible>(Bytes::from_static(&[0; 64])));
@@ -337,13 +343,13 @@ async fn an_upload_without_an_end_is_cut_off_at_the_size_of_its_slot() {
         bytes: Some(100),
         media_type: "",
     };
-    let refused = world.files.receive(request, endless).await.unwrap_err();
-    assert!(matches!(refused, UploadError::Size(100)), "{refused}");
-    assert_eq!(world.contents(), 0);
+    let rejected = world.files.receive(request, endless).await.unwrap_err();
+    assert!(matches!(rejected, UploadError::Size(100)), "{rejected}");
+    assert_eq!(world.files_on_disk(), 0);
 }
 
 #[tokio::test]
-async fn slow_uploads_of_one_account_do_not_keep_others_from_uploading() {
+async fn slow_uploads_do_not_starve_other_accounts() {
     let world = World::with(Settings::default()).await;
     for _ in 0..40 {
         let (slot, files) = (world.slot("a", 3, "").await.unwrap(), world.files.clone());
@@ -379,19 +385,22 @@ async fn slow_uploads_of_one_account_do_not_keep_others_from_uploading() {
 }
 
 #[tokio::test]
-async fn a_draft_that_a_killed_server_has_left_is_deleted() {
+async fn partial_file_left_by_crash_is_deleted() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a", 3, "").await.unwrap();
     world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
     let path = world.directory.path().join("files").join(id(&slot));
     std::fs::rename(&path, format!("{}#1", path.display())).unwrap();
-    world.time.0.fetch_add(31 * DAY, Ordering::SeqCst);
-    assert_eq!((world.contents(), world.files.delete_expired().await.unwrap()), (1, 1));
-    assert_eq!(world.contents(), 0);
+    world.time.0.fetch_add(31 * DAY_MICROS, Ordering::SeqCst);
+    assert_eq!(
+        (world.files_on_disk(), world.files.delete_expired().await.unwrap()),
+        (1, 1)
+    );
+    assert_eq!(world.files_on_disk(), 0);
 }
 
 #[tokio::test]
-async fn a_file_of_any_number_of_parts_is_read_from_s3_as_it_was_uploaded() {
+async fn s3_round_trips_files_at_part_boundaries() {
     let (world, s3) = World::with_s3().await;
     for bytes in [
         1,
@@ -408,14 +417,14 @@ async fn a_file_of_any_number_of_parts_is_read_from_s3_as_it_was_uploaded() {
             let read = world.read(id(&slot), start as u64..bytes as u64).await;
             assert!(read == content[start..], "{bytes} {start}");
         }
-        assert!(!s3.is_empty() && world.contents() == 0, "{bytes}");
+        assert!(!s3.is_empty() && world.files_on_disk() == 0, "{bytes}");
         assert!(world.files.delete(id(&slot)).await.unwrap());
         assert!(s3.is_empty(), "{bytes}");
     }
 }
 
 #[tokio::test]
-async fn nothing_stays_on_s3_if_a_part_is_refused_or_missing() {
+async fn rejected_or_missing_part_leaves_nothing_in_s3() {
     let (world, s3) = World::with_s3().await;
     let part = vec![0; PART_BYTES_MIN];
     let bytes = 3 * part.len() as u64;
@@ -424,16 +433,16 @@ async fn nothing_stays_on_s3_if_a_part_is_refused_or_missing() {
     assert!(matches!(failed, UploadError::Interrupted), "{failed}");
     assert!(s3.is_empty());
     for number in 1..=3 {
-        s3.refuse_part(number);
+        s3.reject_part(number);
         let failed = world.upload(&slot, &[part.as_slice(); 3], bytes, "").await.unwrap_err();
         assert!(matches!(failed, UploadError::Store(_)), "{failed}");
-        assert!(s3.is_empty() && world.contents() == 0, "{number}");
+        assert!(s3.is_empty() && world.files_on_disk() == 0, "{number}");
     }
 }
 
 /// Hundreds of clients may start a download and then stall.
 #[tokio::test]
-async fn downloads_from_the_database_read_less_at_once_while_there_are_many() {
+async fn database_reads_shrink_with_concurrent_downloads() {
     let world = World::with(Settings {
         store: StoreChoice::Database,
         ..Settings::default()
@@ -443,7 +452,7 @@ async fn downloads_from_the_database_read_less_at_once_while_there_are_many() {
     let slot = world.slot("a", BYTES as u64, "").await.unwrap();
     world.upload(&slot, &[&content], BYTES as u64, "").await.unwrap();
     let file = world.files.find(id(&slot)).await.unwrap().unwrap();
-    for (others, largest_part) in [(500, 16 << 10), (0, PIECE_BYTES)] {
+    for (others, largest_part) in [(500, 16 << 10), (0, FILE_CHUNK_BYTES)] {
         let begun = (0..others).map(|_| world.files.read(&file, 0..1));
         let _others = try_join_all(begun).await.unwrap();
         let parts = world.files.read(&file, 7..BYTES as u64).await.unwrap();
@@ -458,12 +467,12 @@ async fn downloads_from_the_database_read_less_at_once_while_there_are_many() {
 }
 
 #[tokio::test]
-async fn a_slot_is_not_called_invalid_while_it_cannot_be_checked() {
+async fn missing_key_is_not_reported_as_invalid_slot() {
     let world = World::with(Settings::default()).await;
     let slot = world.slot("a", 3, "").await.unwrap();
     world.key.0.store(false, Ordering::Relaxed);
-    let refused = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
-    assert!(matches!(refused, UploadError::NoKey), "{refused}");
+    let rejected = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
+    assert!(matches!(rejected, UploadError::NoKey), "{rejected}");
     world.key.0.store(true, Ordering::Relaxed);
     world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
 }

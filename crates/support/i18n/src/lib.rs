@@ -42,7 +42,7 @@ pub trait Translatable {
 }
 
 /// Looks up the translation of a template.
-type Find<'a> = &'a dyn Fn(&str) -> Option<Cow<'static, str>>;
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<Cow<'static, str>>;
 
 impl Text {
     /// Creates a message without arguments.
@@ -74,29 +74,29 @@ impl Text {
             .with("node", Value::Plain(node.to_owned()))
     }
 
-    /// Renders the message with the translations returned by `find`, falling back to English where one is missing.
+    /// Renders the message with the translations returned by `lookup`, falling back to English where one is missing.
     #[must_use]
-    pub fn translate(&self, find: Find<'_>) -> String {
+    pub fn translate(&self, lookup: Lookup<'_>) -> String {
         let mut text = String::new();
         // Writing to a `String` cannot fail.
-        let _ = self.write(&mut text, find);
+        let _ = self.write(&mut text, lookup);
         text
     }
 
-    fn write(&self, to: &mut dyn fmt::Write, find: Find<'_>) -> fmt::Result {
-        let translation = find(&self.template);
+    fn write(&self, out: &mut dyn fmt::Write, lookup: Lookup<'_>) -> fmt::Result {
+        let translation = lookup(&self.template);
         let mut rest: &str = translation.as_deref().unwrap_or(&self.template);
-        while let Some((before, behind)) = rest.split_once('{') {
-            to.write_str(before)?;
-            let (name, after) = behind.split_once('}').unwrap_or((behind, ""));
+        while let Some((before, tail)) = rest.split_once('{') {
+            out.write_str(before)?;
+            let (name, after) = tail.split_once('}').unwrap_or((tail, ""));
             match self.values.iter().find(|(known, _)| known == name) {
-                Some((_, Value::Plain(value))) => to.write_str(value)?,
-                Some((_, Value::Text(text))) => text.write(to, find)?,
+                Some((_, Value::Plain(value))) => out.write_str(value)?,
+                Some((_, Value::Text(text))) => text.write(out, lookup)?,
                 None => {}
             }
             rest = after;
         }
-        to.write_str(rest)
+        out.write_str(rest)
     }
 }
 

@@ -7,12 +7,12 @@ use std::borrow::Cow;
 use i18n::{StaticText, Text, Translatable, counted, quoted, text};
 
 /// An error that contains another message.
-enum Refusal {
+enum SampleError {
     Empty,
     Unusable(Text),
 }
 
-impl Translatable for Refusal {
+impl Translatable for SampleError {
     fn text(&self) -> Text {
         match self {
             Self::Empty => text!("it is empty"),
@@ -21,7 +21,7 @@ impl Translatable for Refusal {
     }
 }
 
-i18n::impl_display!(Refusal);
+i18n::impl_display!(SampleError);
 
 const FIXED: Text = text!("a fixed text");
 
@@ -67,9 +67,9 @@ fn values_are_inserted_in_every_language() {
 }
 
 #[test]
-fn values_that_are_messages_are_translated() {
+fn nested_messages_are_translated() {
     let name = "chat2";
-    let why = &Refusal::Unusable(StaticText("a fixed text").into());
+    let why = &SampleError::Unusable(StaticText("a fixed text").into());
     check(
         &text!("{name} is not removed: {why}"),
         "chat2 is not removed: it cannot be used: a fixed text",
@@ -82,20 +82,20 @@ fn values_that_are_messages_are_translated() {
         "ein fester Text, also wird chat2 nicht entfernt",
     );
     check(
-        &text!("{name} is not removed: {why}", why = Refusal::Empty),
+        &text!("{name} is not removed: {why}", why = SampleError::Empty),
         "chat2 is not removed: it is empty",
         "es ist leer, also wird chat2 nicht entfernt",
     );
 }
 
 #[test]
-fn text_from_outside_is_never_translated() {
+fn external_text_is_never_translated() {
     check(&Text::untranslated("it is empty"), "it is empty", "it is empty");
     check(&Text::untranslated("{text}"), "{text}", "{text}");
 }
 
 #[test]
-fn another_server_can_translate_a_message_and_programs_read_it_in_english() {
+fn postcard_preserves_template_and_json_renders_english() {
     let message = text!("it cannot be used: {why}", why = text!("it is empty"));
     let bytes = postcard::to_allocvec(&message).unwrap();
     assert_eq!(postcard::from_bytes::<Text>(&bytes).unwrap(), message);
@@ -110,12 +110,12 @@ fn another_server_can_translate_a_message_and_programs_read_it_in_english() {
 }
 
 #[test]
-fn a_fixed_text_can_be_padded() {
+fn static_text_supports_padding() {
     assert_eq!(format!("{:6}|", StaticText("port")), "port  |");
 }
 
 #[test]
-fn only_one_thing_is_singular() {
+fn counted_uses_singular_only_for_one() {
     let days = [0_u32, 1, 2].map(|number| counted(number, "day", "days"));
     assert_eq!(days, ["0 days", "1 day", "2 days"]);
 }

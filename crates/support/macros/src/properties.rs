@@ -26,7 +26,9 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             } else if attribute.path().is_ident("properties") {
                 visits.push(quote!(::base::settings::Properties::visit(&mut self.#name, each);));
             } else if attribute.path().is_ident("property") {
-                visits.push(attribute.parse_args_with(|arguments: ParseStream<'_>| property(input, field, arguments))?);
+                visits.push(
+                    attribute.parse_args_with(|arguments: ParseStream<'_>| expand_property(input, field, arguments))?,
+                );
             }
         }
         defaults.push(quote!(#name: #default));
@@ -49,7 +51,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
 }
 
 /// Parses a `#[property]` attribute and generates the code that passes its declaration and field to the visitor.
-fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStream> {
+fn expand_property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStream> {
     let name: LitStr = arguments.parse()?;
     arguments.parse::<Token![,]>()?;
     let label: LitStr = arguments.parse()?;
@@ -81,7 +83,7 @@ fn property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_>) -> s
                 slot = quote!(::base::settings::AsList(&mut #slot));
             }
             "part" => part = Some(value()?),
-            "description" => description = text_of(&value()?),
+            "description" => description = string_value(&value()?),
             "restart" => applies = quote!(Restart),
             "lines" => has_lines = true,
             "managed_by" => managed_by = value().map(|command| quote!(Some(#command)))?,
@@ -139,11 +141,11 @@ fn declared_effects(attributes: &[Attribute]) -> syn::Result<Option<Vec<Ident>>>
 /// Returns the first paragraph of a doc comment, joined into one line.
 fn first_paragraph(attributes: &[Attribute]) -> String {
     let comments = attributes.iter().filter(|attribute| attribute.path().is_ident("doc"));
-    let lines = comments.filter_map(|comment| Some(text_of(&comment.meta.require_name_value().ok()?.value)));
+    let lines = comments.filter_map(|comment| Some(string_value(&comment.meta.require_name_value().ok()?.value)));
     lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
-fn text_of(literal: &Expr) -> String {
+fn string_value(literal: &Expr) -> String {
     match literal {
         Expr::Lit(ExprLit {
             lit: Lit::Str(text), ..

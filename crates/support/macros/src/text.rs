@@ -5,47 +5,50 @@ use std::collections::BTreeMap;
 use proc_macro::{Delimiter, Group, Literal, Span, TokenStream, TokenTree};
 
 pub(crate) fn generate(input: TokenStream) -> TokenStream {
-    expand(input).unwrap_or_else(|Wrong(span, why)| error(span, &why))
+    expand(input).unwrap_or_else(|ExpandError(span, message)| error(span, &message))
 }
 
 /// A compile error's location and message.
-struct Wrong(Span, String);
+struct ExpandError(Span, String);
 
-fn expand(input: TokenStream) -> Result<TokenStream, Wrong> {
-    let mut arguments = split(input).into_iter();
+fn expand(input: TokenStream) -> Result<TokenStream, ExpandError> {
+    let mut arguments = split_arguments(input).into_iter();
     let template = arguments.next().unwrap_or_default();
     let [template] = template.as_slice() else {
-        return Err(Wrong(Span::call_site(), "the template must be a single string literal".to_owned()));
+        return Err(ExpandError(
+            Span::call_site(),
+            "the template must be a single string literal".to_owned(),
+        ));
     };
     let span = template.span();
-    let mut given = named(arguments)?;
+    let mut named_values = parse_named_arguments(arguments)?;
 
-    let mut output = code("::i18n::Text::new");
-    output.extend([in_parentheses(template.clone().into())]);
-    for name in placeholders(&template.to_string()).map_err(|why| Wrong(span, why))? {
-        let value = given.remove(&name).map_or_else(
+    let mut output = tokenize("::i18n::Text::new");
+    output.extend([parenthesize(template.clone().into())]);
+    for name in placeholders(&template.to_string()).map_err(|message| ExpandError(span, message))? {
+        let value = named_values.remove(&name).map_or_else(
             || TokenTree::Ident(proc_macro::Ident::new(&name, span)).into(),
             |(_, value)| value,
         );
         let mut arguments = TokenStream::from(TokenTree::Literal(Literal::string(&name)));
-        arguments.extend(code(", ::i18n::value!"));
-        arguments.extend([in_parentheses(value)]);
-        output.extend(code(".with"));
-        output.extend([in_parentheses(arguments)]);
+        arguments.extend(tokenize(", ::i18n::value!"));
+        arguments.extend([parenthesize(value)]);
+        output.extend(tokenize(".with"));
+        output.extend([parenthesize(arguments)]);
     }
 
-    match given.into_iter().next() {
-        Some((name, (span, _))) => Err(Wrong(span, format!("the template has no {{{name}}} placeholder"))),
+    match named_values.into_iter().next() {
+        Some((name, (span, _))) => Err(ExpandError(span, format!("the template has no {{{name}}} placeholder"))),
         None => Ok(output),
     }
 }
 
 /// Splits the input at top-level commas.
-fn split(input: TokenStream) -> Vec<Vec<TokenTree>> {
+fn split_arguments(input: TokenStream) -> Vec<Vec<TokenTree>> {
     let mut parts = vec![Vec::new()];
     for token in input {
         match (&token, parts.last_mut()) {
-            (TokenTree::Punct(sign), _) if sign.as_char() == ',' => parts.push(Vec::new()),
+            (TokenTree::Punct(punct), _) if punct.as_char() == ',' => parts.push(Vec::new()),
             (_, Some(part)) => part.push(token),
             (_, None) => {}
         }
@@ -56,16 +59,18 @@ fn split(input: TokenStream) -> Vec<Vec<TokenTree>> {
 }
 
 /// Parses `name = value` arguments.
-fn named(arguments: impl Iterator<Item = Vec<TokenTree>>) -> Result<BTreeMap<String, (Span, TokenStream)>, Wrong> {
+fn parse_named_arguments(
+    arguments: impl Iterator<Item = Vec<TokenTree>>,
+) -> Result<BTreeMap<String, (Span, TokenStream)>, ExpandError> {
     let mut values = BTreeMap::new();
     for argument in arguments {
         match argument.as_slice() {
-            [TokenTree::Ident(name), TokenTree::Punct(sign), value @ ..] if sign.as_char() == '=' => {
+            [TokenTree::Ident(name), TokenTree::Punct(punct), value @ ..] if punct.as_char() == '=' => {
                 values.insert(name.to_string(), (name.span(), value.iter().cloned().collect()));
             }
             other => {
                 let span = other.first().map_or_else(Span::call_site, TokenTree::span);
-                return Err(Wrong(span, "expected name = value".to_owned()));
+                return Err(ExpandError(span, "expected name = value".to_owned()));
             }
         }
     }
@@ -89,17 +94,17 @@ fn placeholders(template: &str) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-fn code(text: &str) -> TokenStream {
+fn tokenize(text: &str) -> TokenStream {
     text.parse().expect("generated code is syntactically valid")
 }
 
-fn in_parentheses(tokens: TokenStream) -> TokenTree {
+fn parenthesize(tokens: TokenStream) -> TokenTree {
     Group::new(Delimiter::Parenthesis, tokens).into()
 }
 
 /// Generates a `compile_error!` invocation at `span`.
 fn error(span: Span, message: &str) -> TokenStream {
-    let tokens = code(&format!("::core::compile_error! {{ {message:?} }}"));
+    let tokens = tokenize(&format!("::core::compile_error! {{ {message:?} }}"));
     tokens
         .into_iter()
         .map(|mut token| {

@@ -17,13 +17,13 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use transport::{
-    CertificateFolder, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate, Io, Listener,
+    CertificateDirectory, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate, Io, Listener,
     ListenerSettings, Socket, TlsClient, TlsServer, TlsSettings, TlsTarget, TrustAnchors,
 };
 
 const TOKIO_RUSTLS: &str = "tokio-rustls";
-const MESSAGE: usize = 300;
-const TIMEOUT: Duration = Duration::from_secs(20);
+const MESSAGE_BYTES: usize = 300;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
@@ -44,8 +44,8 @@ fn main() {
 }
 
 async fn serve(uses_tokio_rustls: bool) {
-    let folder = tempfile::tempdir().unwrap();
-    let files = CertificateFolder::new(folder.path()).ensure("localhost").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let files = CertificateDirectory::new(directory.path()).ensure("localhost").unwrap();
     let tls = TlsServer::new(
         &Certificates::read(&[files]).unwrap(),
         TrustAnchors::default(),
@@ -119,18 +119,18 @@ async fn measure(stream: &str, connections: usize) {
 
     let cpu = server.cpu_ticks();
     let rounds = 20;
-    let message = [b'x'; MESSAGE];
+    let message = [b'x'; MESSAGE_BYTES];
     for _ in 0..rounds {
         for client in &mut clients {
             client.write_all(&message).await.unwrap();
             client.flush().await.unwrap();
         }
         for client in &mut clients {
-            client.read_exact(&mut [0; MESSAGE]).await.unwrap();
+            client.read_exact(&mut [0; MESSAGE_BYTES]).await.unwrap();
         }
     }
     let nanos = (server.cpu_ticks() - cpu) * 10_000_000 / (rounds * clients.len());
-    println!("{nanos} ns of CPU to echo {MESSAGE} bytes");
+    println!("{nanos} ns of CPU to echo {MESSAGE_BYTES} bytes");
     server.child.kill().unwrap();
 }
 
@@ -143,9 +143,9 @@ async fn connect(client: &TlsClient, address: &str) -> Io {
         certificate: None,
     };
     let mut io = client.connect(socket, target).await.unwrap().io;
-    io.write_all(&[b'x'; MESSAGE]).await.unwrap();
+    io.write_all(&[b'x'; MESSAGE_BYTES]).await.unwrap();
     io.flush().await.unwrap();
-    io.read_exact(&mut [0; MESSAGE]).await.unwrap();
+    io.read_exact(&mut [0; MESSAGE_BYTES]).await.unwrap();
     io
 }
 
@@ -156,8 +156,8 @@ struct Server {
 
 impl Server {
     fn start(stream: &str) -> Self {
-        let program = std::env::current_exe().unwrap();
-        let mut child = Command::new(program)
+        let executable = std::env::current_exe().unwrap();
+        let mut child = Command::new(executable)
             .args(["serve", stream])
             .stdout(Stdio::piped())
             .spawn()
@@ -196,5 +196,5 @@ impl Drop for Server {
 
 /// Creates a client that accepts any certificate.
 fn client() -> TlsClient {
-    TlsClient::new(TrustAnchors::default(), InvalidCertificate::Report, TIMEOUT).unwrap()
+    TlsClient::new(TrustAnchors::default(), InvalidCertificate::Report, HANDSHAKE_TIMEOUT).unwrap()
 }

@@ -33,15 +33,15 @@ pub(crate) const OPEN: Limit = Limit {
     subject: "Open connections",
     unit: Unit::Count,
     bounds: &[("server", Bound::Property("connections.max"))],
-    excess: "The connection is closed.",
+    when_exceeded: "The connection is closed.",
 };
 
-pub(crate) const OPEN_OF_ADDRESS: Limit = Limit {
+pub(crate) const OPEN_PER_IP: Limit = Limit {
     name: "connections_of_address",
     subject: "Open connections",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Property("connections.max_per_ip"))],
-    excess: "The connection is closed.",
+    when_exceeded: "The connection is closed.",
 };
 
 pub(crate) const KNOWN_USERS: Limit = Limit {
@@ -50,7 +50,7 @@ pub(crate) const KNOWN_USERS: Limit = Limit {
          self-registered accounts",
     unit: Unit::Count,
     bounds: &[("session", Bound::Fixed(CONNECTIONS_PER_USER))],
-    excess: "The connection is closed.",
+    when_exceeded: "The connection is closed.",
 };
 
 pub(crate) const ACCEPTS: Limit = Limit {
@@ -61,10 +61,10 @@ pub(crate) const ACCEPTS: Limit = Limit {
         ("server", Bound::Property("connections.accepts_per_second")),
         (
             "IP address",
-            Bound::PartOf("connections.accepts_per_second", ACCEPT_SHARES as usize),
+            Bound::FractionOf("connections.accepts_per_second", ACCEPT_SHARES as usize),
         ),
     ],
-    excess: "New connections from that IP address are closed. At the server-wide limit, all new connections wait.",
+    when_exceeded: "New connections from that IP address are closed. At the server-wide limit, all new connections wait.",
 };
 
 pub(crate) const LOG_LINES: Limit = Limit {
@@ -75,12 +75,12 @@ pub(crate) const LOG_LINES: Limit = Limit {
         ("server", Bound::Rate(LOG_RATE)),
         ("IP address", Bound::Rate(ADDRESS_LOG_RATE)),
     ],
-    excess: "The line is not logged.",
+    when_exceeded: "The line is not logged.",
 };
 
 /// The reason a connection was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ConnectionRejection {
     /// The node has reached [`ConnectionLimits::connections`], or the cap implied by its file descriptor limit.
     #[error("the server has reached its connection limit")]
     Full,
@@ -101,7 +101,7 @@ pub enum Refusal {
     Descriptors,
 }
 
-impl Refusal {
+impl ConnectionRejection {
     fn label(self) -> &'static str {
         match self {
             Self::Full => "full",
@@ -124,23 +124,23 @@ pub struct ConnectionLimiter {
     known_users: Budget<IpAddr>,
     accept_limit: Mutex<RateLimit>,
     client_rates: KeyedRate<IpAddr>,
-    logged: Mutex<RateLimit>,
-    logged_clients: KeyedRate<IpAddr>,
+    log_limit: Mutex<RateLimit>,
+    client_log_rates: KeyedRate<IpAddr>,
     last_at_limit: Mutex<Option<(IpAddr, Instant)>>,
 }
 
 impl ConnectionLimiter {
     /// Creates a limiter, capping the connection limit to the available file descriptors.
     pub fn new(settings: ConnectionLimits) -> Arc<Self> {
-        let settings = within_descriptors(settings);
+        let settings = clamp_to_fd_limit(settings);
         Arc::new(Self {
             open: Budget::new(&OPEN, settings.connections, UNLIMITED),
-            by_client: Budget::new(&OPEN_OF_ADDRESS, UNLIMITED, UNLIMITED),
+            by_client: Budget::new(&OPEN_PER_IP, UNLIMITED, UNLIMITED),
             known_users: Budget::new(&KNOWN_USERS, UNLIMITED, UNLIMITED),
             accept_limit: Mutex::new(RateLimit::new(accept_rate(&settings))),
             client_rates: KeyedRate::new(&ACCEPTS),
-            logged: Mutex::new(RateLimit::new(LOG_RATE)),
-            logged_clients: KeyedRate::new(&LOG_LINES),
+            log_limit: Mutex::new(RateLimit::new(LOG_RATE)),
+            client_log_rates: KeyedRate::new(&LOG_LINES),
             settings: ArcSwap::from_pointee(settings),
             last_at_limit: Mutex::default(),
         })
@@ -148,7 +148,7 @@ impl ConnectionLimiter {
 
     /// Updates the limits. Existing connections stay open even if they exceed the new limits.
     pub fn set_limits(&self, settings: ConnectionLimits) {
-        let settings = within_descriptors(settings);
+        let settings = clamp_to_fd_limit(settings);
         self.open.resize(settings.connections, UNLIMITED);
         self.accept_limit.lock().set_rate(accept_rate(&settings));
         self.settings.store(Arc::new(settings));
@@ -175,8 +175,8 @@ impl ConnectionLimiter {
     }
 
     /// Reserves one of [`ConnectionLimits::connections`] slots.
-    pub(crate) fn reserve(self: &Arc<Self>) -> Result<Slot, Refusal> {
-        let permit = self.open.try_take((), 1).map_err(|_| Refusal::Full)?;
+    pub(crate) fn reserve(self: &Arc<Self>) -> Result<Slot, ConnectionRejection> {
+        let permit = self.open.try_take((), 1).map_err(|_| ConnectionRejection::Full)?;
         base::metrics::CONNECTIONS_OPEN.increment();
         Ok(Slot {
             limiter: Arc::clone(self),
@@ -188,41 +188,44 @@ impl ConnectionLimiter {
     ///
     /// # Errors
     /// Fails if the IP address or the node has reached a limit.
-    pub fn admit_stream(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
+    pub fn admit_stream(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, ConnectionRejection> {
         let now = tokio::time::Instant::now().into_std();
         let admitted = self.reserve().and_then(|slot| slot.admit(address, now));
-        admitted.inspect_err(|refusal| self.refuse(address, *refusal, now))
+        admitted.inspect_err(|rejection| self.record_rejection(address, *rejection, now))
     }
 
     /// Counts a rejection and logs it, at most once a minute per IP address. Blocked networks are not logged, since the
     /// administrator already knows about them.
-    pub(crate) fn refuse(&self, address: IpAddr, refusal: Refusal, now: Instant) {
-        base::metrics::CONNECTIONS_REFUSED.with(refusal.label()).increment();
-        if refusal == Refusal::Address {
+    pub(crate) fn record_rejection(&self, address: IpAddr, rejection: ConnectionRejection, now: Instant) {
+        base::metrics::CONNECTIONS_REJECTED.with(rejection.label()).increment();
+        if rejection == ConnectionRejection::Address {
             *self.last_at_limit.lock() = Some((address, now));
         }
-        if refusal != Refusal::Blocked && self.should_log_refusal(client_network(address), now) {
-            tracing::warn!(target: "transport", %address, "connection rejected: {refusal}");
+        if rejection != ConnectionRejection::Blocked && self.should_log_rejection(client_network(address), now) {
+            tracing::warn!(target: "transport", %address, "connection rejected: {rejection}");
         }
     }
 
-    fn should_log_refusal(&self, client: IpAddr, now: Instant) -> bool {
-        let is_due = self.logged_clients.try_spend(&client, ADDRESS_LOG_RATE, now, 1).is_ok();
-        is_due && self.logged.lock().try_spend(now, 1).is_ok()
+    fn should_log_rejection(&self, client: IpAddr, now: Instant) -> bool {
+        let is_due = self
+            .client_log_rates
+            .try_spend(&client, ADDRESS_LOG_RATE, now, 1)
+            .is_ok();
+        is_due && self.log_limit.lock().try_spend(now, 1).is_ok()
     }
 
     /// Applies the per-IP limits and charges the global accept rate. Returns the per-IP permit, or `None` if the
     /// network is exempt.
-    fn admit(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, Refusal> {
-        let client = self.count_client(address, now)?;
+    fn admit(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, ConnectionRejection> {
+        let client = self.admit_client(address, now)?;
         self.accept_limit.lock().spend(now, 1);
         Ok(client)
     }
 
-    fn count_client(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, Refusal> {
+    fn admit_client(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, ConnectionRejection> {
         let settings = self.settings.load();
         if settings.blocked.iter().any(|network| network.contains(address)) {
-            return Err(Refusal::Blocked);
+            return Err(ConnectionRejection::Blocked);
         }
         if settings.unlimited.iter().any(|network| network.contains(address)) {
             return Ok(None);
@@ -233,7 +236,7 @@ impl ConnectionLimiter {
         let spent = self
             .client_rates
             .try_spend(&client, client_rate(&settings, users), now, 1);
-        spent.map_err(|_| Refusal::Rate)?;
+        spent.map_err(|_| ConnectionRejection::Rate)?;
 
         // The quota varies by IP address, so the budget cannot enforce it.
         let permit = self.by_client.force(client, 1);
@@ -242,8 +245,8 @@ impl ConnectionLimiter {
                 .connections_per_address
                 .saturating_add(users * CONNECTIONS_PER_USER)
         {
-            OPEN_OF_ADDRESS.count_refusal();
-            return Err(Refusal::Address);
+            OPEN_PER_IP.count_rejection();
+            return Err(ConnectionRejection::Address);
         }
         Ok(Some(permit))
     }
@@ -258,7 +261,7 @@ pub(crate) struct Slot {
 
 impl Slot {
     /// Turns the reservation into a permit, unless `address` is blocked or has reached a limit.
-    pub(crate) fn admit(self, address: IpAddr, now: Instant) -> Result<ConnectionPermit, Refusal> {
+    pub(crate) fn admit(self, address: IpAddr, now: Instant) -> Result<ConnectionPermit, ConnectionRejection> {
         let client = self.limiter.admit(address, now)?;
         base::metrics::CONNECTIONS_ACCEPTED.increment();
         Ok(ConnectionPermit {
@@ -300,10 +303,10 @@ impl ConnectionPermit {
     ///
     /// # Errors
     /// Fails if `address` has reached a limit. The permit then stays charged to the previous IP address.
-    pub fn set_client(&mut self, address: IpAddr) -> Result<(), Refusal> {
+    pub fn set_client(&mut self, address: IpAddr) -> Result<(), ConnectionRejection> {
         let (limiter, now) = (&self.slot.limiter, tokio::time::Instant::now().into_std());
-        let client = limiter.count_client(address, now);
-        self.client = client.inspect_err(|refusal| limiter.refuse(address, *refusal, now))?;
+        let client = limiter.admit_client(address, now);
+        self.client = client.inspect_err(|rejection| limiter.record_rejection(address, *rejection, now))?;
         Ok(())
     }
 }
@@ -326,7 +329,7 @@ fn client_rate(settings: &ConnectionLimits, users: usize) -> Rate {
 }
 
 /// Caps the connection limit at the process's file descriptor limit, minus the reserve.
-fn within_descriptors(settings: ConnectionLimits) -> ConnectionLimits {
+fn clamp_to_fd_limit(settings: ConnectionLimits) -> ConnectionLimits {
     let Ok((soft, _)) = getrlimit(Resource::RLIMIT_NOFILE) else {
         return settings;
     };
@@ -351,22 +354,29 @@ mod tests {
         })
     }
 
-    fn connect(limiter: &Arc<ConnectionLimiter>, address: &str) -> Result<ConnectionPermit, Refusal> {
+    fn connect(limiter: &Arc<ConnectionLimiter>, address: &str) -> Result<ConnectionPermit, ConnectionRejection> {
         connect_at(limiter, address, Instant::now())
     }
 
-    fn connect_at(limiter: &Arc<ConnectionLimiter>, address: &str, now: Instant) -> Result<ConnectionPermit, Refusal> {
+    fn connect_at(
+        limiter: &Arc<ConnectionLimiter>,
+        address: &str,
+        now: Instant,
+    ) -> Result<ConnectionPermit, ConnectionRejection> {
         limiter.reserve()?.admit(address.parse().unwrap(), now)
     }
 
     #[test]
-    fn all_addresses_of_an_ipv6_64_share_one_limit() {
+    fn ipv6_addresses_in_same_64_share_limit() {
         let limiter = limiter(2);
         let open = [
             connect(&limiter, "2001:db8::1").unwrap(),
             connect(&limiter, "2001:db8::ffff:2").unwrap(),
         ];
-        assert_eq!(connect(&limiter, "2001:db8:0:0:9::3").unwrap_err(), Refusal::Address);
+        assert_eq!(
+            connect(&limiter, "2001:db8:0:0:9::3").unwrap_err(),
+            ConnectionRejection::Address
+        );
         connect(&limiter, "2001:db8:0:1::1").unwrap();
         drop(open);
         connect(&limiter, "2001:db8::1").unwrap();
@@ -374,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn unlimited_networks_have_no_limit_per_address() {
+    fn unlimited_networks_are_exempt_from_per_ip_limit() {
         let limiter = limiter(1);
         let open: Vec<_> = (0..10).map(|_| connect(&limiter, "192.0.2.1").unwrap()).collect();
         assert_eq!(
@@ -386,39 +396,42 @@ mod tests {
     }
 
     #[test]
-    fn clients_behind_a_proxy_have_limits_of_their_own() {
+    fn proxied_clients_have_separate_limits() {
         let limiter = limiter(1);
         let (client, other): (IpAddr, IpAddr) = ("198.51.100.1".parse().unwrap(), "198.51.100.2".parse().unwrap());
         let mut first = connect(&limiter, "192.0.2.1").unwrap();
         let mut second = connect(&limiter, "192.0.2.1").unwrap();
         first.set_client(client).unwrap();
-        assert_eq!(second.set_client(client), Err(Refusal::Address));
+        assert_eq!(second.set_client(client), Err(ConnectionRejection::Address));
         second.set_client(other).unwrap();
         assert_eq!((limiter.open_from(client), limiter.open_from(other)), (1, 1));
-        assert_eq!(limiter.admit_stream(other).unwrap_err(), Refusal::Address);
+        assert_eq!(limiter.admit_stream(other).unwrap_err(), ConnectionRejection::Address);
         drop(second);
         let _stream = limiter.admit_stream(other).unwrap();
         assert_eq!((limiter.open(), limiter.open_from(other)), (2, 1));
     }
 
     #[test]
-    fn blocked_networks_cannot_connect_not_even_by_a_proxy() {
+    fn blocked_networks_cannot_connect_even_through_proxy() {
         let limiter = ConnectionLimiter::new(ConnectionLimits {
             blocked: vec!["198.51.100.0/24".parse().unwrap()],
             ..ConnectionLimits::default()
         });
-        assert_eq!(connect(&limiter, "198.51.100.7").unwrap_err(), Refusal::Blocked);
+        assert_eq!(
+            connect(&limiter, "198.51.100.7").unwrap_err(),
+            ConnectionRejection::Blocked
+        );
         let mut proxied = connect(&limiter, "192.0.2.1").unwrap();
         assert_eq!(
             proxied.set_client("198.51.100.7".parse().unwrap()),
-            Err(Refusal::Blocked)
+            Err(ConnectionRejection::Blocked)
         );
         limiter.set_limits(ConnectionLimits::default());
         connect(&limiter, "198.51.100.7").unwrap();
     }
 
     #[test]
-    fn refused_connection_releases_its_slot() {
+    fn rejected_connection_releases_slot() {
         let limiter = limiter(1);
         let _open = connect(&limiter, "198.51.100.1").unwrap();
         connect(&limiter, "198.51.100.1").unwrap_err();
@@ -429,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_connections_do_not_delay_the_next_accept() {
+    fn rejected_connections_do_not_delay_next_accept() {
         let limiter = ConnectionLimiter::new(ConnectionLimits {
             connections_per_address: 1,
             accepts_per_second: 10,
@@ -443,18 +456,21 @@ mod tests {
         }
         assert_eq!(limiter.accept_delay(now), Duration::ZERO);
         let _more = connect_at(&limiter, "198.51.100.2", now).unwrap();
-        assert!(limiter.accept_delay(now) > Duration::ZERO, "admitted connections count toward the rate");
+        assert!(
+            limiter.accept_delay(now) > Duration::ZERO,
+            "admitted connections count toward the rate"
+        );
     }
 
     #[test]
-    fn one_address_uses_only_its_share_of_the_accept_rate() {
+    fn single_ip_cannot_exhaust_accept_rate() {
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let now = Instant::now();
         // Each connection is closed immediately, so the open connection limit is never reached.
         let connect = |address| connect_at(&limiter, address, now).map(drop);
         let admitted = (0..10_000).map_while(|_| connect("198.51.100.1").ok()).count();
         assert!((1_000..1_100).contains(&admitted), "{admitted}");
-        assert_eq!(connect("198.51.100.1"), Err(Refusal::Rate));
+        assert_eq!(connect("198.51.100.1"), Err(ConnectionRejection::Rate));
         assert_eq!(limiter.accept_delay(now), Duration::ZERO, "others are not delayed");
         assert_eq!(connect("198.51.100.2"), Ok(()));
         let local = (0..3_000).filter(|_| connect("127.0.0.1").is_ok()).count();
@@ -462,19 +478,19 @@ mod tests {
     }
 
     #[test]
-    fn an_office_of_web_clients_connects_within_two_seconds_and_a_flood_does_not() {
+    fn limits_scale_for_office_of_known_users_but_not_for_flood() {
         const OFFICE: &str = "198.51.100.1";
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         // The test opens no sockets, so lift the file descriptor cap.
         limiter.open.resize(UNLIMITED, UNLIMITED);
         let start = Instant::now();
-        let arrive = |colleague| {
-            let now = start + Duration::from_millis(colleague);
+        let connect_user = |user_index| {
+            let now = start + Duration::from_millis(user_index);
             let permits = [(); 2].map(|()| connect_at(&limiter, OFFICE, now).unwrap());
             permits[0].count_known_user();
             permits
         };
-        let office: Vec<_> = (0..2_000).map(arrive).collect();
+        let office: Vec<_> = (0..2_000).map(connect_user).collect();
         let flood = |address, hour: u64| {
             let at = |second| start + Duration::from_secs(hour * 3_600 + second);
             let open: Vec<_> = (0..3_600)
@@ -484,18 +500,25 @@ mod tests {
         };
         assert_eq!(flood("198.51.100.2", 1), 1_000);
         drop(office);
-        assert_eq!(flood(OFFICE, 2), 1_000, "the limit drops back once the users disconnect");
+        assert_eq!(
+            flood(OFFICE, 2),
+            1_000,
+            "the limit drops back once the users disconnect"
+        );
     }
 
     #[test]
-    fn lowered_limit_refuses_connections_until_enough_have_closed() {
+    fn lowered_limit_rejects_connections_until_enough_close() {
         let limiter = limiter(5);
         let mut open: Vec<_> = (0..3).map(|_| connect(&limiter, "198.51.100.1").unwrap()).collect();
         limiter.set_limits(ConnectionLimits {
             connections: 2,
             ..ConnectionLimits::default()
         });
-        assert_eq!(connect(&limiter, "198.51.100.2").unwrap_err(), Refusal::Full);
+        assert_eq!(
+            connect(&limiter, "198.51.100.2").unwrap_err(),
+            ConnectionRejection::Full
+        );
         open.truncate(1);
         connect(&limiter, "198.51.100.2").unwrap();
     }
@@ -512,19 +535,19 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_logged_once_a_minute_per_address_and_for_few_addresses() {
+    fn rejection_logging_is_rate_limited_per_ip_and_globally() {
         let limiter = limiter(1);
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let (one, other): (IpAddr, IpAddr) = ("198.51.100.1".parse().unwrap(), "198.51.100.2".parse().unwrap());
-        assert!(limiter.should_log_refusal(one, start));
-        assert!(!limiter.should_log_refusal(one, after(59)));
-        assert!(limiter.should_log_refusal(other, after(59)));
-        assert!(limiter.should_log_refusal(one, after(60)));
+        assert!(limiter.should_log_rejection(one, start));
+        assert!(!limiter.should_log_rejection(one, after(59)));
+        assert!(limiter.should_log_rejection(other, after(59)));
+        assert!(limiter.should_log_rejection(one, after(60)));
 
         let logged =
-            (0..5000_u32).filter(|n| limiter.should_log_refusal(std::net::Ipv4Addr::from_bits(*n).into(), after(61)));
+            (0..5000_u32).filter(|n| limiter.should_log_rejection(std::net::Ipv4Addr::from_bits(*n).into(), after(61)));
         assert_eq!(logged.count(), LOG_RATE.burst as usize);
-        assert!(limiter.should_log_refusal(std::net::Ipv4Addr::from_bits(5000).into(), after(121)));
+        assert!(limiter.should_log_rejection(std::net::Ipv4Addr::from_bits(5000).into(), after(121)));
     }
 }

@@ -26,7 +26,7 @@ mod unsent_bytes;
 mod virtual_network;
 mod write_buffer;
 
-pub use connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
+pub use connection_limiter::{ConnectionLimiter, ConnectionPermit, ConnectionRejection};
 pub use io::Io;
 pub use listener::{Accepted, BindError, Listener, bind_unlimited};
 pub use network::{Network, NetworkError, client_network};
@@ -36,11 +36,11 @@ pub use public_url::PublicUrl;
 pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
 pub use socket::{ListenSocket, Socket};
 pub use tls::{
-    CertificateAndKey, CertificateDetails, CertificateError, CertificateFiles, CertificateFolder, CertificateInfo,
-    CertificateSubject, Certificates, ChainEnd, ChainError, ChannelBindings, ClientCertificate, InvalidCertificate,
-    KeyKind, RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest, TlsClient, TlsClientStream,
-    TlsConnected, TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, Verdict, certificates_in,
-    check_chain, end_of_chain, key_in, parse_pair, read_chain, tls_client_config, tls_server_config,
+    CertificateAndKey, CertificateDetails, CertificateDirectory, CertificateError, CertificateFiles, CertificateInfo,
+    CertificateSubject, Certificates, ChainError, ChannelBindings, ClientCertificate, InvalidCertificate, KeyKind,
+    RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest, TlsClient, TlsClientStream, TlsConnected,
+    TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, TrustStatus, Verdict, check_chain,
+    extract_certificates, extract_key, parse_pair, read_chain, tls_client_config, tls_server_config, trust_status,
 };
 pub use unsent_bytes::limit_unsent_bytes;
 pub use virtual_network::{
@@ -50,7 +50,7 @@ pub use virtual_network::{
 /// Limits that this crate enforces.
 pub const LIMITS: &[&base::limits::Limit] = &[
     &connection_limiter::OPEN,
-    &connection_limiter::OPEN_OF_ADDRESS,
+    &connection_limiter::OPEN_PER_IP,
     &connection_limiter::KNOWN_USERS,
     &connection_limiter::ACCEPTS,
     &connection_limiter::LOG_LINES,

@@ -16,8 +16,10 @@ pub struct Network {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NetworkError {
     /// The part before the slash is not an IP address.
-    #[error("`{0}` is not an IP address; expected a network such as 192.0.2.0/24 or 2001:db8::/32, or a single IP \
-         address")]
+    #[error(
+        "`{0}` is not an IP address; expected a network such as 192.0.2.0/24 or 2001:db8::/32, or a single IP \
+         address"
+    )]
     Address(String),
     /// The part after the slash is not a valid prefix length for the address family.
     #[error("`/{0}` is not a prefix length; expected /0 to /32 for IPv4, or /0 to /128 for IPv6")]
@@ -72,10 +74,10 @@ impl FromStr for Network {
             None => (text, None),
         };
         let address: IpAddr = address.parse().map_err(|_| NetworkError::Address(address.to_owned()))?;
-        let longest = if address.is_ipv4() { 32 } else { 128 };
+        let max_prefix = if address.is_ipv4() { 32 } else { 128 };
         let prefix = match prefix {
-            None => longest,
-            Some(digits) => parse_prefix(digits, longest).ok_or_else(|| NetworkError::Prefix(digits.to_owned()))?,
+            None => max_prefix,
+            Some(digits) => parse_prefix(digits, max_prefix).ok_or_else(|| NetworkError::Prefix(digits.to_owned()))?,
         };
         let network = Self {
             address: masked(address, prefix),
@@ -104,11 +106,11 @@ pub fn client_network(address: IpAddr) -> IpAddr {
     }
 }
 
-fn parse_prefix(digits: &str, longest: u8) -> Option<u8> {
+fn parse_prefix(digits: &str, max_prefix: u8) -> Option<u8> {
     if !digits.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
-    digits.parse().ok().filter(|prefix| *prefix <= longest)
+    digits.parse().ok().filter(|prefix| *prefix <= max_prefix)
 }
 
 fn masked(address: IpAddr, prefix: u8) -> IpAddr {
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_networks_are_refused_with_the_reason() {
+    fn invalid_networks_are_rejected_with_reason() {
         for (text, reason) in [
             ("", "`` is not an IP address"),
             ("10.0.0", "is not an IP address"),
@@ -172,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_client_is_a_64_network() {
+    fn ipv6_clients_are_grouped_by_64_prefix() {
         let network_of = |text: &str| client_network(text.parse().unwrap()).to_string();
         assert_eq!(network_of("192.0.2.7"), "192.0.2.7");
         assert_eq!(network_of("::ffff:192.0.2.7"), "192.0.2.7");

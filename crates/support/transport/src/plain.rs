@@ -46,11 +46,11 @@ impl PlainStream {
         mut take: impl FnMut(&[u8]),
     ) -> Poll<io::Result<usize>> {
         let Self { socket, .. } = self;
-        thread_buffers::incoming(|read| {
+        thread_buffers::incoming(|scratch| {
             let mut total = 0;
             while total < budget {
-                let room = read.len().min(budget - total);
-                let mut buffer = ReadBuf::new(&mut read[..room]);
+                let capacity = scratch.len().min(budget - total);
+                let mut buffer = ReadBuf::new(&mut scratch[..capacity]);
                 match Pin::new(&mut *socket).poll_read(cx, &mut buffer) {
                     Poll::Pending if total == 0 => return Poll::Pending,
                     Poll::Pending => break,
@@ -61,7 +61,7 @@ impl PlainStream {
                 take(bytes);
                 total += bytes.len();
                 // A short read means the socket is drained or closed; the next call finds out which.
-                if bytes.len() < room {
+                if bytes.len() < capacity {
                     break;
                 }
             }

@@ -11,7 +11,7 @@ pub fn is_public(ip: IpAddr) -> bool {
         IpAddr::V4(ip) => is_global_v4(ip),
         IpAddr::V6(ip) => is_global_v6(ip),
     };
-    is_global && !is_own(ip)
+    is_global && !is_local(ip)
 }
 
 fn is_global_v4(ip: Ipv4Addr) -> bool {
@@ -33,7 +33,7 @@ fn is_global_v6(ip: Ipv6Addr) -> bool {
 }
 
 /// Returns whether `ip` is assigned to this machine, in which case a connection would bypass any external firewall.
-fn is_own(ip: IpAddr) -> bool {
+fn is_local(ip: IpAddr) -> bool {
     let any = match ip {
         IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_of_the_internet_are_public() {
+    fn only_internet_addresses_are_public() {
         let public = "203.0.113.7 100.128.0.1 172.32.0.1 2001:db8::7 64:ff9b::cb00:7107 ::ffff:203.0.113.7";
         let others = "10.0.0.7 172.16.0.1 192.168.1.1 100.64.0.1 198.18.0.1 192.0.0.8 127.0.0.1 0.0.0.0 0.1.2.3 \
             169.254.169.254 224.0.0.1 255.255.255.255 fd00::7 fec0::1 fe80::1 ff02::1 ::1 :: ::10.0.0.7 ::ffff:10.0.0.7 \
@@ -59,6 +59,6 @@ mod tests {
                 assert_eq!(is_public(ip.parse().unwrap()), expected, "{ip}");
             }
         }
-        assert!(is_own(Ipv4Addr::LOCALHOST.into()));
+        assert!(is_local(Ipv4Addr::LOCALHOST.into()));
     }
 }

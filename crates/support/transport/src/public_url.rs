@@ -52,13 +52,13 @@ impl PublicUrl {
     }
 
     /// Overrides the base URL, for example with a reverse proxy's. An empty string restores the default.
-    pub fn set(&self, address: &str) {
-        self.configured.store(address.trim_end_matches('/').to_owned().into());
+    pub fn set(&self, url: &str) {
+        self.configured.store(url.trim_end_matches('/').to_owned().into());
     }
 
     /// Returns the base URL for `domain`, without a trailing slash.
     #[must_use]
-    pub fn of(&self, domain: &str) -> String {
+    pub fn for_domain(&self, domain: &str) -> String {
         match self.local_port {
             // The domain's DNS records may be missing or may still point to a different server.
             Some(port) if self.is_local(domain) => format!("http://{LOCALHOST}:{port}"),
@@ -72,7 +72,7 @@ impl PublicUrl {
         self.configured.load().is_empty() && (domain == LOCALHOST || self.is_loopback)
     }
 
-    /// Like [`PublicUrl::of`], but uses HTTPS even for `localhost`. A chat client on an encrypted stream has already
+    /// Like [`PublicUrl::for_domain`], but uses HTTPS even for `localhost`. A chat client on an encrypted stream has already
     /// accepted the certificate and may reject plaintext URLs.
     #[must_use]
     pub fn encrypted(&self, domain: &str) -> String {
@@ -121,7 +121,7 @@ mod tests {
     use super::PublicUrl;
 
     #[test]
-    fn links_name_the_listener_or_the_proxy_in_front_of_it() {
+    fn links_use_listener_or_configured_proxy() {
         for (port, address, domain, expected) in [
             (Some(7443), "", "example.org", "https://example.org:7443"),
             (Some(443), "", "example.org", "https://example.org"),
@@ -130,12 +130,12 @@ mod tests {
         ] {
             let url = PublicUrl::new(port);
             url.set(address);
-            assert_eq!(url.of(domain), expected, "{port:?} {address}");
+            assert_eq!(url.for_domain(domain), expected, "{port:?} {address}");
         }
     }
 
     #[test]
-    fn a_listener_on_the_loopback_address_is_local_unless_a_proxy_is_in_front_of_it() {
+    fn loopback_listener_is_local_unless_proxied() {
         for (is_loopback, address, domain, expected) in [
             (true, "", "example.org", true),
             (false, "", "example.org", false),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_keeps_its_origin_but_shares_no_tunnel_to_a_public_server() {
+    fn page_keeps_origin_but_shared_links_avoid_tunnel() {
         const PUBLIC: &str = "https://example.org:7443";
         const PROXY: &str = "https://chat.example";
         const TUNNEL: &str = "http://localhost:8080";
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_links_for_this_machine_have_no_tls() {
+    fn only_local_links_use_plaintext() {
         for (local_port, is_loopback, address, domain, expected) in [
             (Some(7070), false, "", "localhost", "http://localhost:7070"),
             (Some(7070), false, "", "example.org", "https://example.org:7443"),
@@ -189,7 +189,7 @@ mod tests {
                 .with_local_port(local_port)
                 .with_loopback(is_loopback);
             url.set(address);
-            assert_eq!(url.of(domain), expected, "{local_port:?} {address} {domain}");
+            assert_eq!(url.for_domain(domain), expected, "{local_port:?} {address} {domain}");
             let encrypted = url.encrypted(domain);
             assert!(encrypted.starts_with("https://"), "{encrypted}");
         }

@@ -70,7 +70,7 @@ pub struct TlsSettings {
     #[property("tls.min_version", "Minimum TLS version", restart)]
     #[effects(none)]
     #[default(TlsVersion::Tls12)]
-    pub oldest: TlsVersion,
+    pub min_version: TlsVersion,
     /// Timeout for the entire handshake, from 1 s to 60 s.
     #[default(Duration::from_secs(10))]
     pub handshake_timeout: Duration,
@@ -82,7 +82,7 @@ pub struct TlsSettings {
     pub alpn: Vec<Vec<u8>>,
     /// Whether to request a client certificate. A missing or untrusted certificate does not abort the handshake.
     #[default(true)]
-    pub ask_for_certificate: bool,
+    pub request_client_certificate: bool,
 }
 
 /// Supported TLS versions.

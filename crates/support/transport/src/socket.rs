@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn socket_adds_at_most_one_word_to_a_connection() {
+    fn socket_is_at_most_one_word_larger_than_tcp_stream() {
         assert!(size_of::<Socket>() <= size_of::<(TcpStream, usize)>());
     }
 }

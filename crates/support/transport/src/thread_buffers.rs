@@ -5,7 +5,7 @@ use std::cell::Cell;
 /// Read buffer size. It holds more than three full TLS records, so few records are split across reads.
 const READ_BYTES: usize = 64 << 10;
 /// Buffers that grow beyond this size are freed after use.
-const KEPT_BYTES: usize = 256 << 10;
+const RETAINED_BYTES_MAX: usize = 256 << 10;
 
 /// Scratch space for an outgoing batch.
 #[derive(Default)]
@@ -35,7 +35,7 @@ pub(crate) fn outgoing<R>(work: impl FnOnce(&mut Outgoing) -> R) -> R {
     let result = work(&mut buffers);
     buffers.plain.clear();
     for buffer in [&mut buffers.plain, &mut buffers.encrypted] {
-        if buffer.capacity() > KEPT_BYTES {
+        if buffer.capacity() > RETAINED_BYTES_MAX {
             *buffer = Vec::new();
         }
     }

@@ -13,11 +13,11 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use tests::support::receiver::Receiver;
 
-use super::{Program, ROOM, assert_has, chat, enter, listed, next_body};
+use super::{ApiClient, ROOM, assert_contains, chat, find_entry, join_room, next_body};
 use crate::fixture::{Fixture, OTHER, PASSWORD, TIMEOUT, eventually};
 
 /// Reads a feed until an event of type `last` appears.
-fn read_until(reader: &Program, feed: &str, last: &str) -> Result<Vec<Value>> {
+fn read_until(reader: &ApiClient, feed: &str, last: &str) -> Result<Vec<Value>> {
     let (mut events, mut cursor) = (Vec::<Value>::new(), String::new());
     eventually(|| {
         let page = reader
@@ -35,14 +35,14 @@ fn types(events: &[Value]) -> Vec<&str> {
     events.iter().map(|event| event["type"].as_str().unwrap()).collect()
 }
 
-fn add_account(owner: &Program, jid: &str) {
+fn add_account(owner: &ApiClient, jid: &str) {
     owner
         .post("/accounts", &json!({ "jid": jid, "password": PASSWORD }))
         .is(201);
 }
 
 #[tokio::test]
-async fn a_feed_tells_the_life_of_an_account_in_order() -> Result<()> {
+async fn feed_reports_account_lifecycle_in_order() -> Result<()> {
     let fixture = Fixture::start()?;
     let owner = fixture.owner();
     owner
@@ -60,15 +60,15 @@ async fn a_feed_tells_the_life_of_an_account_in_order() -> Result<()> {
     eve.send(chat("alice@localhost", "a secret")).await;
     next_body(&mut alice).await;
     eve.send(chat("bob@localhost", "later")).await;
-    eve.all().await;
-    enter(&mut eve, &format!("{ROOM}/Eve")).await;
+    eve.receive_all().await;
+    join_room(&mut eve, &format!("{ROOM}/Eve")).await;
     eve.send(chat(ROOM, "hello")).await;
     next_body(&mut eve).await;
     let member =
         "<query xmlns='http://jabber.org/protocol/muc#admin'><item jid='bob@localhost' affiliation='member'/></query>";
-    eve.ask("set", Some(ROOM), member).await;
+    eve.send_iq("set", Some(ROOM), member).await;
     let report = "<report xmlns='urn:xmpp:reporting:1' reason='urn:xmpp:reporting:spam'/>";
-    eve.ask(
+    eve.send_iq(
         "set",
         None,
         &format!("<block xmlns='urn:xmpp:blocking'><item jid='spam@far.example'>{report}</item></block>"),
@@ -98,17 +98,19 @@ async fn a_feed_tells_the_life_of_an_account_in_order() -> Result<()> {
 
     let description = owner.get("/openapi.json").json();
     let schema = description["components"]["schemas"]["EventData"].to_string();
-    types(&events).into_iter().for_each(|kind| assert_has(&schema, kind));
+    types(&events)
+        .into_iter()
+        .for_each(|kind| assert_contains(&schema, kind));
     Ok(())
 }
 
 #[tokio::test]
-async fn texts_need_an_owner_and_a_scope_and_a_host_sees_only_its_own() -> Result<()> {
+async fn bodies_require_owner_and_scope_and_host_feeds_are_isolated() -> Result<()> {
     let fixture = Fixture::start()?;
-    let [(_, owner), (_, chief), (_, reader)] = fixture.programs();
-    let with_texts = json!({ "types": ["message.sent"], "texts": true });
-    chief.put("/feeds/texts", &with_texts).says(403, "needs an owner");
-    owner.put("/feeds/texts", &with_texts).is(200);
+    let [(_, owner), (_, chief), (_, reader)] = fixture.api_clients();
+    let with_bodies = json!({ "types": ["message.sent"], "texts": true });
+    chief.put("/feeds/texts", &with_bodies).says(403, "needs an owner");
+    owner.put("/feeds/texts", &with_bodies).is(200);
     reader
         .get("/audit?act=feed.set")
         .says(200, "with the texts of messages");
@@ -145,7 +147,7 @@ async fn texts_need_an_owner_and_a_scope_and_a_host_sees_only_its_own() -> Resul
 }
 
 #[test]
-fn a_stream_continues_behind_its_last_event_and_ends_with_its_token() -> Result<()> {
+fn stream_resumes_after_last_event_and_closes_on_token_revocation() -> Result<()> {
     let fixture = Fixture::start()?;
     let owner = fixture.owner();
     owner
@@ -185,12 +187,12 @@ fn a_stream_continues_behind_its_last_event_and_ends_with_its_token() -> Result<
 }
 
 #[test]
-fn the_console_shows_why_a_webhook_fails_and_sends_again() -> Result<()> {
+fn console_shows_webhook_failure_and_resends_events() -> Result<()> {
     let fixture = Fixture::start()?;
-    let works = Arc::new(AtomicBool::new(false));
-    let switch = works.clone();
+    let is_healthy = Arc::new(AtomicBool::new(false));
+    let receiver_is_healthy = is_healthy.clone();
     let receiver = Receiver::start(move |batch| match batch["events"].as_array()?.len() {
-        _ if !switch.load(Ordering::SeqCst) => Some((307, String::new())),
+        _ if !receiver_is_healthy.load(Ordering::SeqCst) => Some((307, String::new())),
         3.. => Some((413, String::new())),
         _ => Some((200, "x".repeat(100_000))),
     })?;
@@ -210,7 +212,7 @@ fn the_console_shows_why_a_webhook_fails_and_sends_again() -> Result<()> {
         .says(422, "This name is in use");
     let names = ["a", "b", "c", "d", "e"].map(|name| format!("{name}@localhost"));
     names.iter().for_each(|jid| add_account(&owner, jid));
-    eventually(|| listed(&owner, "webhooks", "audit")["state"]["failures"] != 0)?;
+    eventually(|| find_entry(&owner, "webhooks", "audit")["state"]["failures"] != 0)?;
     browser
         .get("/integrations")
         .says(200, "redirects are not followed (node ")
@@ -218,20 +220,20 @@ fn the_console_shows_why_a_webhook_fails_and_sends_again() -> Result<()> {
     let shown = fixture.logged_in("reader").get("/integrations").body + &owner.get("/audit").body;
     assert!(!shown.contains("secret-path"));
 
-    works.store(true, Ordering::SeqCst);
-    eventually(|| listed(&owner, "webhooks", "audit")["state"]["waiting_since"].is_null())?;
+    is_healthy.store(true, Ordering::SeqCst);
+    eventually(|| find_entry(&owner, "webhooks", "audit")["state"]["waiting_since"].is_null())?;
     let first = receiver.events();
     assert_eq!(
         json!(first.iter().map(|it| &it["data"]["jid"]).collect::<Vec<_>>()),
         json!(names)
     );
-    let again = browser.post("/", "/integrations", &[("act", "resend"), ("name", "audit")]);
-    again.confirms("/integrations", "Delivery continues with the events from that time on.");
+    let resent = browser.post("/", "/integrations", &[("act", "resend"), ("name", "audit")]);
+    resent.confirms("/integrations", "Delivery continues with the events from that time on.");
     eventually(|| receiver.events() == [first.clone(), first.clone()].concat())
 }
 
 #[test]
-fn a_new_feed_does_not_inherit_the_tokens_of_a_removed_one() -> Result<()> {
+fn new_feed_does_not_inherit_tokens_of_removed_one() -> Result<()> {
     let fixture = Fixture::start()?;
     let (owner, all) = (fixture.owner(), json!({ "types": ["*"] }));
     owner.put("/feeds/old", &all).is(200);
@@ -242,7 +244,7 @@ fn a_new_feed_does_not_inherit_the_tokens_of_a_removed_one() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_warning_comes_before_events_expire_and_the_reader_learns_of_the_gap() -> Result<()> {
+async fn warns_before_events_expire_and_reports_gap_to_reader() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__EVENTS__MAX_BYTES", "100000")?;
     let owner = fixture.owner();
     owner
@@ -259,12 +261,12 @@ async fn a_warning_comes_before_events_expire_and_the_reader_learns_of_the_gap()
     })?;
     assert_eq!(read_until(&bot, "slow", "message.sent")?.len(), 1);
     alice.send(&long).await;
-    eventually(|| listed(&owner, "feeds", "slow")["state"]["waiting_bytes"].as_u64() > Some(100_000))?;
+    eventually(|| find_entry(&owner, "feeds", "slow")["state"]["waiting_bytes"].as_u64() > Some(100_000))?;
 
     // Restart to trigger the event retention job, which runs at startup.
     let (home, _) = fixture.server.stop()?;
     let server = home.start()?;
-    let [owner, bot] = [owner, bot].map(|program| Program {
+    let [owner, bot] = [owner, bot].map(|program| ApiClient {
         address: server.addresses().admin.unwrap(),
         ..program
     });
@@ -274,10 +276,10 @@ async fn a_warning_comes_before_events_expire_and_the_reader_learns_of_the_gap()
             .body
             .contains("events have expired before slow got them")
     })?;
-    let refusal = bot.get("/feeds/slow/events").is(410).json();
-    let (_, cursor) = refusal["detail"].as_str().unwrap().rsplit_once("after=").unwrap();
+    let rejection = bot.get("/feeds/slow/events").is(410).json();
+    let (_, cursor) = rejection["detail"].as_str().unwrap().rsplit_once("after=").unwrap();
     let rest = bot.get(&format!("/feeds/slow/events?after={cursor}")).is(200).json();
     assert_eq!(rest["events"].as_array().unwrap().len(), 1);
-    assert_eq!(listed(&owner, "feeds", "slow")["state"]["has_lost_events"], false);
+    assert_eq!(find_entry(&owner, "feeds", "slow")["state"]["has_lost_events"], false);
     Ok(())
 }

@@ -4,22 +4,22 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use tests::support::receiver::{Answer, Receiver};
+use tests::support::receiver::{Receiver, Response};
 
-use super::{ROOM, ask_for_slot, assert_has, chat, create_room, enter, listed, next_body, next_error};
+use super::{ROOM, assert_contains, chat, create_room, find_entry, join_room, next_body, next_error, request_slot};
 use crate::fixture::{Fixture, eventually};
 
 #[allow(clippy::unnecessary_wraps, reason = "matches the receiver callback's return type")]
-fn ok(answer: &Value) -> Answer {
-    Some((200, answer.to_string()))
+fn ok(response: &Value) -> Response {
+    Some((200, response.to_string()))
 }
 
 #[tokio::test]
-async fn a_hook_refuses_each_action_with_its_text_and_changes_a_message() -> Result<()> {
+async fn hook_rejects_each_action_with_reason_and_rewrites_messages() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__REGISTRATION__ENABLED", "true")?;
-    let receiver = Receiver::start(|question| match question["content"]["body"].as_str() {
-        _ if ["dave", "evil"].iter().any(|word| question.to_string().contains(word)) => {
-            ok(&json!({ "decision": "refuse", "text": format!("no {}", question["type"].as_str()?) }))
+    let receiver = Receiver::start(|request| match request["content"]["body"].as_str() {
+        _ if ["dave", "evil"].iter().any(|word| request.to_string().contains(word)) => {
+            ok(&json!({ "decision": "refuse", "text": format!("no {}", request["type"].as_str()?) }))
         }
         Some(body) => ok(&json!({ "decision": "allow", "body": body.to_uppercase() })),
         None => Some((204, String::new())),
@@ -38,9 +38,9 @@ async fn a_hook_refuses_each_action_with_its_text_and_changes_a_message() -> Res
     create_room(&owner);
     owner.put("/hooks/all", &hook).says(200, "whsec_");
 
-    assert_has(&fixture.register("evil").await, "no registration");
-    assert_has(&fixture.register("good").await, "type='result'");
-    assert_has(
+    assert_contains(&fixture.register("evil").await, "no registration");
+    assert_contains(&fixture.register("good").await, "type='result'");
+    assert_contains(
         &fixture.try_log_in("dave@other.test").await.err().unwrap().to_xml(),
         "no login",
     );
@@ -48,16 +48,16 @@ async fn a_hook_refuses_each_action_with_its_text_and_changes_a_message() -> Res
         fixture.online("alice@localhost").await,
         fixture.online("bob@localhost").await,
     );
-    assert_has(&enter(&mut alice, &format!("{ROOM}/evil")).await, "no room_entry");
-    assert_has(&enter(&mut alice, &format!("{ROOM}/Alice")).await, "code='110'");
-    assert_has(&ask_for_slot(&mut alice, "evil.exe").await, "no upload");
-    assert_has(&ask_for_slot(&mut alice, "good.txt").await, "<put");
+    assert_contains(&join_room(&mut alice, &format!("{ROOM}/evil")).await, "no room_entry");
+    assert_contains(&join_room(&mut alice, &format!("{ROOM}/Alice")).await, "code='110'");
+    assert_contains(&request_slot(&mut alice, "evil.exe").await, "no upload");
+    assert_contains(&request_slot(&mut alice, "good.txt").await, "<put");
     alice.send("<presence to='dave@other.test' type='subscribe'/>").await;
-    assert_has(&next_error(&mut alice).await, "no contact_request");
+    assert_contains(&next_error(&mut alice).await, "no contact_request");
     alice
         .send(chat("bob@localhost", "evil") + &chat("bob@localhost", "hello") + &chat(ROOM, "all"))
         .await;
-    assert_has(&next_error(&mut alice).await, "no message");
+    assert_contains(&next_error(&mut alice).await, "no message");
     assert_eq!(
         [next_body(&mut bob).await, next_body(&mut alice).await],
         ["HELLO", "ALL"]
@@ -71,7 +71,7 @@ async fn a_hook_refuses_each_action_with_its_text_and_changes_a_message() -> Res
         alice
             .send(format!("<message to='bob@localhost' type='chat'>{content}</message>"))
             .await;
-        assert_has(&next_error(&mut alice).await, "no message");
+        assert_contains(&next_error(&mut alice).await, "no message");
     }
 
     owner
@@ -80,22 +80,22 @@ async fn a_hook_refuses_each_action_with_its_text_and_changes_a_message() -> Res
             &json!({ "url": receiver.url, "actions": ["room_creation"], "on_failure": "allow" }),
         )
         .is(200);
-    assert_has(
-        &enter(&mut alice, "evil@conference.localhost/Alice").await,
+    assert_contains(
+        &join_room(&mut alice, "evil@conference.localhost/Alice").await,
         "no room_creation",
     );
-    assert_has(&enter(&mut bob, &format!("{ROOM}/evil")).await, "code='110'");
+    assert_contains(&join_room(&mut bob, &format!("{ROOM}/evil")).await, "code='110'");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_hook_that_hangs_holds_up_only_the_later_messages_of_its_sender() -> Result<()> {
+async fn hanging_hook_delays_only_later_messages_from_same_sender() -> Result<()> {
     let secrets = "gateway.localhost=swordfish";
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__COMPONENTS__SECRETS", secrets)?;
     let release = Arc::new(OnceLock::new());
     let gate = release.clone();
-    let receiver = Receiver::start(move |question| {
-        if question["content"]["body"] == "ask slowly" {
+    let receiver = Receiver::start(move |request| {
+        if request["content"]["body"] == "ask slowly" {
             gate.wait();
         }
         Some((204, String::new()))
@@ -145,9 +145,9 @@ async fn a_hook_that_hangs_holds_up_only_the_later_messages_of_its_sender() -> R
 }
 
 #[tokio::test]
-async fn a_hook_that_fails_gives_its_stated_outcome() -> Result<()> {
+async fn failing_hook_applies_on_failure_policy() -> Result<()> {
     let fixture = Fixture::start()?;
-    let receiver = Receiver::start(|question| match question["content"]["body"].as_str()? {
+    let receiver = Receiver::start(|request| match request["content"]["body"].as_str()? {
         "hangs" => loop {
             std::thread::park();
         },
@@ -168,23 +168,23 @@ async fn a_hook_that_fails_gives_its_stated_outcome() -> Result<()> {
         for fault in ["hangs", "garbage", "huge", "redirect", "error", "closes"] {
             alice.send(chat("bob@localhost", fault)).await;
             match on_failure {
-                "refuse" => assert_has(&next_error(&mut alice).await, "type='wait'"),
+                "refuse" => assert_contains(&next_error(&mut alice).await, "type='wait'"),
                 _ => assert_eq!(next_body(&mut bob).await, fault),
             }
         }
     }
-    eventually(|| listed(&owner, "hooks", "broken")["state"]["failures"] == 12)?;
-    assert_has(
-        &listed(&owner, "hooks", "broken")["state"]["failure"].to_string(),
+    eventually(|| find_entry(&owner, "hooks", "broken")["state"]["failures"] == 12)?;
+    assert_contains(
+        &find_entry(&owner, "hooks", "broken")["state"]["failure"].to_string(),
         " (node ",
     );
     eventually(|| owner.get("/warnings").body.contains("the hook broken has failed"))
 }
 
 #[test]
-fn the_administrator_of_a_host_reaches_neither_private_networks_nor_texts() -> Result<()> {
+fn host_administrator_cannot_reach_private_networks_or_message_bodies() -> Result<()> {
     let fixture = Fixture::start()?;
-    let [(_, owner), (_, chief), _] = fixture.programs();
+    let [(_, owner), (_, chief), _] = fixture.api_clients();
     let hook =
         |url: &str, action: &str| json!({ "url": url, "actions": [action], "on_failure": "allow", "paused": true });
     chief
@@ -197,17 +197,17 @@ fn the_administrator_of_a_host_reaches_neither_private_networks_nor_texts() -> R
         .put("/hooks/own", &hook("https://app.example/", "message"))
         .says(403, "needs an owner");
     chief.put("/hooks/own", &hook("https://app.example/", "login")).is(200);
-    let of_host = |url| {
+    let host_hook = |url| {
         let mut hook = hook(url, "login");
         hook["host"] = "localhost".into();
         hook
     };
     // The host administrator keeps control of the hook, and its limits still apply, until an owner sets an owner-only
     // value.
-    owner.put("/hooks/own", &of_host("https://app.example/")).is(200);
-    assert_eq!(listed(&chief, "hooks", "own")["may_change"], true);
-    owner.put("/hooks/own", &of_host("http://10.0.0.1/key")).is(200);
-    assert_eq!(listed(&chief, "hooks", "own")["url"], "http://10.0.0.1/…");
+    owner.put("/hooks/own", &host_hook("https://app.example/")).is(200);
+    assert_eq!(find_entry(&chief, "hooks", "own")["may_change"], true);
+    owner.put("/hooks/own", &host_hook("http://10.0.0.1/key")).is(200);
+    assert_eq!(find_entry(&chief, "hooks", "own")["url"], "http://10.0.0.1/…");
     chief.delete("/hooks/own").is(403);
     Ok(())
 }

@@ -14,27 +14,27 @@ use protocol::{Element, Jid, ns, xep::component::handshake};
 use serde_json::{Value, json};
 use testkit::client::{Client, Connect};
 
-use super::program::Program;
+use super::client::ApiClient;
 use crate::fixture::{Fixture, PASSWORD};
 
 const ROOM: &str = "garden@conference.localhost";
 
 impl Fixture {
-    fn owner(&self) -> Program {
-        self.program("owner", &["owner"])
+    fn owner(&self) -> ApiClient {
+        self.api_client("owner", &["owner"])
     }
 
     /// Logs in and binds a resource, or returns the element with which the server rejected the attempt.
-    async fn try_log_in(&self, address: &str) -> Result<Client, Element> {
+    async fn try_log_in(&self, account: &str) -> Result<Client, Element> {
         let (connect, jid) = (
             Connect::DirectTls(self.server.addresses().c2s_tls),
-            address.parse::<Jid>().unwrap(),
+            account.parse::<Jid>().unwrap(),
         );
         connect.log_in(&jid, PASSWORD).await?.bind("desk").await
     }
 
-    async fn online(&self, address: &str) -> Client {
-        let mut client = self.try_log_in(address).await.unwrap();
+    async fn online(&self, account: &str) -> Client {
+        let mut client = self.try_log_in(account).await.unwrap();
         client.available().await;
         client
     }
@@ -75,7 +75,7 @@ impl Fixture {
     }
 }
 
-fn create_room(owner: &Program) {
+fn create_room(owner: &ApiClient) {
     owner
         .post("/rooms", &json!({ "jid": ROOM, "owner": "owner@localhost" }))
         .is(201);
@@ -87,7 +87,7 @@ fn chat(to: &str, body: &str) -> String {
 }
 
 /// Attempts to join a room and returns the resulting presence as XML.
-async fn enter(client: &mut Client, occupant: &str) -> String {
+async fn join_room(client: &mut Client, occupant: &str) -> String {
     client
         .send(format!("<presence to='{occupant}'><x xmlns='{}'/></presence>", ns::MUC))
         .await;
@@ -97,19 +97,23 @@ async fn enter(client: &mut Client, occupant: &str) -> String {
         .to_xml()
 }
 
-async fn ask_for_slot(client: &mut Client, name: &str) -> String {
+async fn request_slot(client: &mut Client, name: &str) -> String {
     let request = format!("<request xmlns='{}' filename='{name}' size='5'/>", ns::HTTP_UPLOAD);
-    client.ask("get", Some("upload.localhost"), &request).await.to_xml()
+    client.send_iq("get", Some("upload.localhost"), &request).await.to_xml()
 }
 
-async fn with_body(client: &mut Client) -> Element {
+async fn next_message_with_body(client: &mut Client) -> Element {
     client
         .receive(|it| it.name == "message" && it.find("body", ns::CLIENT).is_some())
         .await
 }
 
 async fn next_body(client: &mut Client) -> String {
-    with_body(client).await.find("body", ns::CLIENT).unwrap().own_text()
+    next_message_with_body(client)
+        .await
+        .find("body", ns::CLIENT)
+        .unwrap()
+        .own_text()
 }
 
 async fn next_error(client: &mut Client) -> String {
@@ -117,7 +121,7 @@ async fn next_error(client: &mut Client) -> String {
 }
 
 /// Fetches an API collection such as `hooks` and returns the entry called `name`.
-fn listed(owner: &Program, list: &str, name: &str) -> Value {
+fn find_entry(owner: &ApiClient, list: &str, name: &str) -> Value {
     let all = owner.get(&format!("/{list}")).is(200).json();
     all[list]
         .as_array()
@@ -129,6 +133,6 @@ fn listed(owner: &Program, list: &str, name: &str) -> Value {
 }
 
 #[track_caller]
-fn assert_has(text: &str, part: &str) {
+fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} not found in {text}");
 }

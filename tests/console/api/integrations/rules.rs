@@ -3,11 +3,14 @@
 use anyhow::Result;
 use serde_json::json;
 
-use super::{ROOM, ask_for_slot, assert_has, chat, create_room, enter, listed, next_body, next_error, with_body};
+use super::{
+    ROOM, assert_contains, chat, create_room, find_entry, join_room, next_body, next_error, next_message_with_body,
+    request_slot,
+};
 use crate::fixture::{Fixture, eventually};
 
 #[tokio::test]
-async fn a_rule_keeps_a_group_apart_on_every_way_and_follows_its_members() -> Result<()> {
+async fn group_rule_blocks_every_delivery_path_and_tracks_membership() -> Result<()> {
     let fixture = Fixture::start()?;
     let owner = fixture.owner();
     create_room(&owner);
@@ -21,8 +24,8 @@ async fn a_rule_keeps_a_group_apart_on_every_way_and_follows_its_members() -> Re
         fixture.online("alice@localhost").await,
         fixture.online("bob@localhost").await,
     );
-    enter(&mut bob, &format!("{ROOM}/Bob")).await;
-    enter(&mut alice, &format!("{ROOM}/Alice")).await;
+    join_room(&mut bob, &format!("{ROOM}/Bob")).await;
+    join_room(&mut alice, &format!("{ROOM}/Alice")).await;
     alice.send(chat("bob@localhost", "before")).await;
     assert_eq!(next_body(&mut bob).await, "before");
 
@@ -41,7 +44,7 @@ async fn a_rule_keeps_a_group_apart_on_every_way_and_follows_its_members() -> Re
         .status
             == 422
     })?;
-    bob.all().await;
+    bob.receive_all().await;
     let copy =
         "<addresses xmlns='http://jabber.org/protocol/address'><address type='bcc' jid='bob@localhost'/></addresses>";
     let invitation = "<x xmlns='http://jabber.org/protocol/muc#user'><invite to='bob@localhost'/></x>";
@@ -55,20 +58,26 @@ async fn a_rule_keeps_a_group_apart_on_every_way_and_follows_its_members() -> Re
         "<iq to='bob@localhost/desk' type='set' id='c'><jingle xmlns='urn:xmpp:jingle:1' action='session-initiate'/></iq>".to_owned(),
     ] {
         alice.send(&stanza).await;
-        assert_has(&next_error(&mut alice).await, "a wall");
+        assert_contains(&next_error(&mut alice).await, "a wall");
     }
     alice.send("<message to='bob@localhost' type='chat'><composing xmlns='http://jabber.org/protocol/chatstates'/></message>").await;
-    assert!(alice.all().await.iter().all(|it| it.get("type") != Some("error")));
-    assert_eq!(bob.all().await, []);
+    assert!(
+        alice
+            .receive_all()
+            .await
+            .iter()
+            .all(|it| it.get("type") != Some("error"))
+    );
+    assert_eq!(bob.receive_all().await, []);
     bob.send(chat("alice@localhost", "the other way")).await;
     assert_eq!(next_body(&mut alice).await, "the other way");
     Ok(())
 }
 
 #[tokio::test]
-async fn words_are_masked_links_refused_and_hits_counted() -> Result<()> {
+async fn words_are_masked_links_rejected_and_hits_counted() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__COMPONENTS__SECRETS", "gateway.localhost=swordfish")?;
-    let [(_, owner), (_, chief), _] = fixture.programs();
+    let [(_, owner), (_, chief), _] = fixture.api_clients();
     let mut browser = fixture.logged_in("owner");
     let form = [
         ("name", "words"),
@@ -124,25 +133,25 @@ async fn words_are_masked_links_refused_and_hits_counted() -> Result<()> {
     alice
         .send(chat("bob@localhost", "What the HECKing https://example.org/").replace("</message>", &others))
         .await;
-    let masked = with_body(&mut bob).await.to_xml();
-    assert_has(&masked, "What the ******* https://example.org/");
+    let masked = next_message_with_body(&mut bob).await.to_xml();
+    assert_contains(&masked, "What the ******* https://example.org/");
     assert!(!masked.contains("Darn") && !masked.contains("xhtml"), "{masked}");
     alice.send(chat("bob@localhost", "see https://evil.example/")).await;
-    assert_has(&next_error(&mut alice).await, "policy-violation");
+    assert_contains(&next_error(&mut alice).await, "policy-violation");
     let mut gateway = fixture.component("gateway.localhost", "swordfish");
     gateway(&chat("bob@localhost", "darn"));
     assert_eq!(next_body(&mut bob).await, "****");
 
     dave.send(chat("bob@localhost", "closed") + &chat("carol@other.test", "open"))
         .await;
-    assert_has(&next_error(&mut dave).await, "policy-violation");
+    assert_contains(&next_error(&mut dave).await, "policy-violation");
     carol.send(chat("bob@localhost", "darn")).await;
     assert_eq!(
         [next_body(&mut bob).await, next_body(&mut carol).await],
         ["darn", "open"]
     );
     for (rule, hits) in [("words", 2), ("links", 1), ("trial", 1), ("vip", 1), ("closed", 1)] {
-        eventually(|| listed(&owner, "rules", rule)["state"]["hits"] == hits)?;
+        eventually(|| find_entry(&owner, "rules", rule)["state"]["hits"] == hits)?;
     }
     browser
         .get("/integrations/rules?change=words")
@@ -152,7 +161,7 @@ async fn words_are_masked_links_refused_and_hits_counted() -> Result<()> {
 }
 
 #[tokio::test]
-async fn rules_decide_about_logins_names_rooms_and_files() -> Result<()> {
+async fn rules_apply_to_logins_names_rooms_and_uploads() -> Result<()> {
     let fixture = Fixture::start_with("HEARTH_PROPERTIES__REGISTRATION__ENABLED", "true")?;
     let owner = fixture.owner();
     let names = json!({ "actions": ["registration", "room_creation", "room_entry", "upload"], "words": ["*staff*", "*.exe"], "text": "reserved" });
@@ -168,27 +177,27 @@ async fn rules_decide_about_logins_names_rooms_and_files() -> Result<()> {
             )
             .is(200);
     }
-    assert_has(
+    assert_contains(
         &fixture.try_log_in("bob@localhost").await.err().unwrap().to_xml(),
         "account-disabled",
     );
-    assert_has(&fixture.register("thestaff").await, "reserved");
+    assert_contains(&fixture.register("thestaff").await, "reserved");
     let mut alice = fixture.online("alice@localhost").await;
-    assert_has(
-        &enter(&mut alice, "staffroom@conference.localhost/Alice").await,
+    assert_contains(
+        &join_room(&mut alice, "staffroom@conference.localhost/Alice").await,
         "reserved",
     );
-    assert_has(&enter(&mut alice, &format!("{ROOM}/Staff")).await, "reserved");
-    assert_has(&ask_for_slot(&mut alice, "setup.EXE").await, "reserved");
-    enter(&mut alice, &format!("{ROOM}/Alice")).await;
+    assert_contains(&join_room(&mut alice, &format!("{ROOM}/Staff")).await, "reserved");
+    assert_contains(&request_slot(&mut alice, "setup.EXE").await, "reserved");
+    join_room(&mut alice, &format!("{ROOM}/Alice")).await;
     alice.send(format!("<presence to='{ROOM}/Staff'/>")).await;
-    assert_has(&next_error(&mut alice).await, "reserved");
+    assert_contains(&next_error(&mut alice).await, "reserved");
     let post = json!({ "to": ROOM, "text": "hello", "nickname": "Staff" });
     fixture
         .bot("send:bob@localhost")
         .post("/messages", &post)
         .says(422, "reserved");
     owner.delete("/rules/names").is(204);
-    assert_has(&ask_for_slot(&mut alice, "setup.EXE").await, "<put");
+    assert_contains(&request_slot(&mut alice, "setup.EXE").await, "<put");
     Ok(())
 }

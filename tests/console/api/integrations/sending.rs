@@ -4,26 +4,26 @@ use anyhow::Result;
 use protocol::ns;
 use serde_json::json;
 
-use super::{ROOM, assert_has, create_room, enter, next_body, with_body};
-use crate::{api::program::JSON, browser::Browser, fixture::Fixture};
+use super::{ROOM, assert_contains, create_room, join_room, next_body, next_message_with_body};
+use crate::{api::client::JSON, browser::Browser, fixture::Fixture};
 
 #[tokio::test]
-async fn a_message_of_a_program_takes_the_way_of_a_client() -> Result<()> {
+async fn api_message_is_routed_like_client_message() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (owner, bot, anybody) = (
+    let (owner, bot, wildcard_bot) = (
         fixture.owner(),
         fixture.bot("send:alice@localhost"),
         fixture.bot("send:*"),
     );
     let mut alice = fixture.online("alice@localhost").await;
     alice
-        .ask("set", None, &format!("<enable xmlns='{}'/>", ns::CARBONS))
+        .send_iq("set", None, &format!("<enable xmlns='{}'/>", ns::CARBONS))
         .await;
     let message = json!({ "to": "bob@localhost", "text": "<1> & 2", "xml": "<order xmlns='urn:shop' id='7'/>" });
     let sent = bot.post("/messages", &message).is(200).json();
-    assert_has(&alice.message().await.to_xml(), "<sent xmlns='urn:xmpp:carbons:2'>");
+    assert_contains(&alice.message().await.to_xml(), "<sent xmlns='urn:xmpp:carbons:2'>");
     let mut bob = fixture.online("bob@localhost").await;
-    let stored = with_body(&mut bob).await;
+    let stored = next_message_with_body(&mut bob).await;
     assert_eq!(
         [stored.get("from"), stored.get("id")],
         [Some("alice@localhost"), sent["id"].as_str()]
@@ -35,10 +35,10 @@ async fn a_message_of_a_program_takes_the_way_of_a_client() -> Result<()> {
             .says(200, "<1> & 2");
     }
 
-    let for_carol = json!({ "from": "carol@other.test", "to": "bob@localhost", "text": "for Carol" });
-    bot.post("/messages", &for_carol).says(403, "send:carol@other.test");
-    owner.post("/messages", &for_carol).says(403, "send:carol@other.test");
-    anybody.post("/messages", &for_carol).is(200);
+    let as_carol = json!({ "from": "carol@other.test", "to": "bob@localhost", "text": "for Carol" });
+    bot.post("/messages", &as_carol).says(403, "send:carol@other.test");
+    owner.post("/messages", &as_carol).says(403, "send:carol@other.test");
+    wildcard_bot.post("/messages", &as_carol).is(200);
     assert_eq!(next_body(&mut bob).await, "for Carol");
     let audit = owner.get("/audit?act=message.send").body;
     assert!(
@@ -46,7 +46,7 @@ async fn a_message_of_a_program_takes_the_way_of_a_client() -> Result<()> {
         "{audit}"
     );
 
-    for (wrong, field) in [
+    for (invalid, field) in [
         (json!({ "to": "nobody@localhost", "text": "x" }), "to"),
         (json!({ "to": "localhost", "text": "x" }), "to"),
         (json!({ "to": "bob@localhost" }), "text"),
@@ -57,9 +57,13 @@ async fn a_message_of_a_program_takes_the_way_of_a_client() -> Result<()> {
             "xml",
         ),
     ] {
-        assert_eq!(bot.post("/messages", &wrong).is(422).json()["field"], field, "{wrong}");
+        assert_eq!(
+            bot.post("/messages", &invalid).is(422).json()["field"],
+            field,
+            "{invalid}"
+        );
     }
-    bob.ask(
+    bob.send_iq(
         "set",
         None,
         "<block xmlns='urn:xmpp:blocking'><item jid='alice@localhost'/></block>",
@@ -67,12 +71,12 @@ async fn a_message_of_a_program_takes_the_way_of_a_client() -> Result<()> {
     .await;
     bot.post("/messages", &message).says(422, "service-unavailable");
     owner.put("/accounts/carol@other.test/lock", &json!({}));
-    anybody.post("/messages", &for_carol).says(422, "is locked");
+    wildcard_bot.post("/messages", &as_carol).says(422, "is locked");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_key_sends_one_message_and_is_free_again_after_a_refusal() -> Result<()> {
+async fn idempotency_key_sends_once_and_is_released_on_rejection() -> Result<()> {
     let fixture = Fixture::start()?;
     let (owner, bot) = (fixture.owner(), fixture.bot("send:alice@localhost"));
     let send = |key, text: &str| {
@@ -81,14 +85,14 @@ async fn a_key_sends_one_message_and_is_free_again_after_a_refusal() -> Result<(
     };
     send("one", "first").says(422, "there is no such room");
     create_room(&owner);
-    let (first, again) = (send("one", "first").is(200).json(), send("one", "first").is(200).json());
+    let (first, retry) = (send("one", "first").is(200).json(), send("one", "first").is(200).json());
     assert_eq!(
-        [&again["id"], &first["is_repeated"], &again["is_repeated"]],
+        [&retry["id"], &first["is_repeated"], &retry["is_repeated"]],
         [&first["id"], &json!(false), &json!(true)]
     );
     send("one", "other").says(422, "another message");
     let mut bob = fixture.online("bob@localhost").await;
-    enter(&mut bob, &format!("{ROOM}/Bob")).await;
+    join_room(&mut bob, &format!("{ROOM}/Bob")).await;
     send("two", "second").is(200);
     assert_eq!(
         [next_body(&mut bob).await, next_body(&mut bob).await],
@@ -98,12 +102,12 @@ async fn a_key_sends_one_message_and_is_free_again_after_a_refusal() -> Result<(
 }
 
 #[tokio::test]
-async fn a_program_needs_the_rights_of_an_occupant_and_a_webhook_only_its_secret() -> Result<()> {
+async fn api_post_needs_occupant_privileges_and_webhook_only_its_secret() -> Result<()> {
     let fixture = Fixture::start()?;
     let (owner, bot) = (fixture.owner(), fixture.bot("send:alice@localhost"));
     create_room(&owner);
     let mut bob = fixture.online("bob@localhost").await;
-    enter(&mut bob, &format!("{ROOM}/Bob")).await;
+    join_room(&mut bob, &format!("{ROOM}/Bob")).await;
     let post = |nickname| {
         bot.post(
             "/messages",
@@ -114,7 +118,7 @@ async fn a_program_needs_the_rights_of_an_occupant_and_a_webhook_only_its_secret
     bot.post("/messages", &json!({ "to": ROOM, "xml": "<subject>mine</subject>" }))
         .says(422, "subject");
     post("Robot").is(200);
-    let posted = with_body(&mut bob).await;
+    let posted = next_message_with_body(&mut bob).await;
     assert_eq!(posted.get("from"), Some(&*format!("{ROOM}/Robot")));
     assert!(!posted.to_xml().contains(ns::ROOM_POST));
     owner.put(
@@ -129,7 +133,7 @@ async fn a_program_needs_the_rights_of_an_occupant_and_a_webhook_only_its_secret
             ns::ROOM_POST
         ))
         .await;
-    assert_has(&carol.message().await.to_xml(), "not-acceptable");
+    assert_contains(&carol.message().await.to_xml(), "not-acceptable");
 
     let path = format!("/rooms/{ROOM}/webhooks/Alerts");
     let url = owner.put(&path, &json!({})).is(200).json()["url"]
@@ -142,7 +146,7 @@ async fn a_program_needs_the_rights_of_an_occupant_and_a_webhook_only_its_secret
     );
     tool.send("POST", secret, &[], r#"{"text": "\u001bdisk full"}"#)
         .says(200, "ok");
-    let posted = with_body(&mut bob).await.to_xml();
+    let posted = next_message_with_body(&mut bob).await.to_xml();
     assert!(
         posted.contains("/Alerts'") && posted.contains("<body>disk full<"),
         "{posted}"

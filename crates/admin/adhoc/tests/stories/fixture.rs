@@ -26,7 +26,7 @@ pub(crate) struct Fixture {
 impl Fixture {
     pub(crate) async fn open() -> Self {
         let commands = Arc::new(Commands::default());
-        let harness = Harness::adding(commands.clone()).await;
+        let harness = Harness::with_feature(commands.clone()).await;
         let parts = Parts {
             definitions: ["s2s.allowed", "s2s.blocked"].map(list_definition).into(),
             ..Parts::running(&harness.router, &harness.authenticator)
@@ -62,12 +62,12 @@ impl Fixture {
 }
 
 /// Returns the full node name of a XEP-0133 command.
-pub(crate) fn admin(name: &str) -> String {
+pub(crate) fn admin_node(name: &str) -> String {
     format!("{ADMIN}#{name}")
 }
 
 /// Sends an IQ and returns the response. Without `to`, the IQ goes to the sender's own account.
-pub(crate) async fn ask(client: &mut Client, to: Option<&str>, kind: &str, payload: &str) -> Element {
+pub(crate) async fn send_iq(client: &mut Client, to: Option<&str>, kind: &str, payload: &str) -> Element {
     let to = to.map(|to| format!(" to='{to}'")).unwrap_or_default();
     client
         .sends(&format!("<iq type='{kind}' id='q'{to}>{payload}</iq>"))
@@ -83,7 +83,7 @@ pub(crate) async fn run(
     session: Option<&str>,
     fields: &[(&str, &str)],
 ) -> Element {
-    run_node(client, to, &admin(name), session, fields).await
+    run_node(client, to, &admin_node(name), session, fields).await
 }
 
 /// Starts the command at `node`, or submits `fields` to an existing command session.
@@ -97,16 +97,16 @@ pub(crate) async fn run_node(
     let session = session.map(|id| format!(" sessionid='{id}'")).unwrap_or_default();
     let form = match session.as_str() {
         "" => String::new(),
-        _ => submitted(fields),
+        _ => submit_form_xml(fields),
     };
     let payload = format!(
         "<command xmlns='{}' node='{node}'{session}>{form}</command>",
         ns::COMMANDS
     );
-    ask(client, to, "set", &payload).await
+    send_iq(client, to, "set", &payload).await
 }
 
-fn submitted(fields: &[(&str, &str)]) -> String {
+fn submit_form_xml(fields: &[(&str, &str)]) -> String {
     let field = |(var, value): &(&str, &str)| format!("<field var='{var}'><value>{value}</value></field>");
     let fields: String = fields.iter().map(field).collect();
     format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>")
@@ -114,33 +114,33 @@ fn submitted(fields: &[(&str, &str)]) -> String {
 
 /// Extracts the `<command/>` element from a response.
 #[track_caller]
-pub(crate) fn command(answer: &Element) -> &Element {
-    let found = answer.find("command", ns::COMMANDS);
-    found.unwrap_or_else(|| panic!("no command in {}", answer.to_xml()))
+pub(crate) fn command(response: &Element) -> &Element {
+    let found = response.find("command", ns::COMMANDS);
+    found.unwrap_or_else(|| panic!("no command in {}", response.to_xml()))
 }
 
 /// Asserts that the command is waiting for input, and returns its session ID and form.
 #[track_caller]
-pub(crate) fn asked(answer: &Element) -> (String, Form) {
-    let command = command(answer);
-    assert_eq!(command.get("status"), Some("executing"), "{}", answer.to_xml());
+pub(crate) fn expect_form(response: &Element) -> (String, Form) {
+    let command = command(response);
+    assert_eq!(command.get("status"), Some("executing"), "{}", response.to_xml());
     let form = Form::find_in(command).unwrap();
     assert_eq!(form.kind, FormKind::Form);
     (command.get("sessionid").unwrap().to_owned(), form)
 }
 
 #[track_caller]
-pub(crate) fn expect_completed(answer: &Element) {
-    let xml = answer.to_xml();
-    assert_eq!(command(answer).get("status"), Some("completed"), "{xml}");
+pub(crate) fn expect_completed(response: &Element) {
+    let xml = response.to_xml();
+    assert_eq!(command(response).get("status"), Some("completed"), "{xml}");
     assert!(!xml.contains("type='error'"), "{xml}");
 }
 
 /// Asserts that the response is an error with `condition`, and returns the error text.
 #[track_caller]
-pub(crate) fn expect_error(answer: &Element, condition: &str) -> String {
-    let xml = answer.to_xml();
-    let error = answer.find("error", ns::CLIENT);
+pub(crate) fn expect_error(response: &Element, condition: &str) -> String {
+    let xml = response.to_xml();
+    let error = response.find("error", ns::CLIENT);
     let error = error.unwrap_or_else(|| panic!("no error in {xml}"));
     assert!(error.find(condition, ns::STANZA_ERRORS).is_some(), "{xml}");
     error

@@ -4,7 +4,7 @@ use ops::Role;
 use protocol::{Element, ns, xep::data_forms::Form};
 use testkit::test_router::Client;
 
-use crate::fixture::{Fixture, ask, asked, command, expect_completed, expect_error};
+use crate::fixture::{Fixture, command, expect_completed, expect_error, expect_form, send_iq};
 
 const HOST: Option<&str> = Some("localhost");
 
@@ -13,12 +13,12 @@ async fn execute(client: &mut Client, node: &str, content: &str) -> Element {
         "<command xmlns='{}' node='urn:xmpp:invite#{node}' {content}</command>",
         ns::COMMANDS
     );
-    ask(client, HOST, "set", &payload).await
+    send_iq(client, HOST, "set", &payload).await
 }
 
 /// Runs the account invitation command to completion.
 async fn invite_user(client: &mut Client, name: &str, is_contact: bool) -> Element {
-    let (session, _) = asked(&execute(client, "create-account", ">").await);
+    let (session, _) = expect_form(&execute(client, "create-account", ">").await);
     let form = format!(
         "sessionid='{session}'><x xmlns='jabber:x:data' type='submit'>\
          <field var='username'><value>{name}</value></field>\
@@ -28,9 +28,9 @@ async fn invite_user(client: &mut Client, name: &str, is_contact: bool) -> Eleme
 }
 
 #[track_caller]
-fn links(answer: &Element) -> Form {
-    expect_completed(answer);
-    let form = Form::find_in(command(answer)).unwrap();
+fn links(response: &Element) -> Form {
+    expect_completed(response);
+    let form = Form::find_in(command(response)).unwrap();
     assert_eq!(form.form_type(), Some("urn:xmpp:invite#invitation"));
     let landing = form.get("landing-url").unwrap();
     assert!(landing.starts_with("https://localhost/invite/"), "{landing}");
@@ -39,11 +39,11 @@ fn links(answer: &Element) -> Form {
 }
 
 #[tokio::test]
-async fn every_user_can_invite_a_contact_at_the_host() {
+async fn any_user_can_invite_contact() {
     let fixture = Fixture::open().await;
     let mut romeo = fixture.harness.client("romeo@localhost/orchard").await;
     let items = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_ITEMS, ns::COMMANDS);
-    let listed = ask(&mut romeo, HOST, "get", &items).await.to_xml();
+    let listed = send_iq(&mut romeo, HOST, "get", &items).await.to_xml();
     assert!(listed.contains("node='urn:xmpp:invite#invite'"), "{listed}");
     assert_eq!(listed.matches("<item ").count(), 3, "{listed}");
     let form = links(&execute(&mut romeo, "invite", ">").await);
@@ -57,7 +57,7 @@ async fn every_user_can_invite_a_contact_at_the_host() {
 }
 
 #[tokio::test]
-async fn an_administrator_invites_a_new_user_by_name() {
+async fn administrator_invites_new_user_by_name() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
     let form = links(&execute(&mut chief, "invite", ">").await);

@@ -2,12 +2,12 @@
 
 use protocol::{Element, ns};
 
-use crate::fixture::{Fixture, admin, ask, asked, expect_completed, expect_error, run};
+use crate::fixture::{Fixture, admin_node, expect_completed, expect_error, expect_form, run, send_iq};
 
 const CHIEF: &str = "chief@localhost/desk";
 
-fn nodes(answer: &Element) -> Vec<(String, String)> {
-    let query = answer.find("query", ns::DISCO_ITEMS).unwrap();
+fn nodes(response: &Element) -> Vec<(String, String)> {
+    let query = response.find("query", ns::DISCO_ITEMS).unwrap();
     let attribute = |item: &Element, name| item.get(name).unwrap().to_owned();
     let items = query.elements();
     items
@@ -16,7 +16,7 @@ fn nodes(answer: &Element) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn commands_are_at_the_host_and_at_the_administrators_own_account() {
+async fn commands_are_available_at_host_and_own_account() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner(CHIEF).await;
     let items = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_ITEMS, ns::COMMANDS);
@@ -25,17 +25,17 @@ async fn commands_are_at_the_host_and_at_the_administrators_own_account() {
         (Some("chief@localhost"), "chief@localhost"),
         (None, "chief@localhost"),
     ] {
-        let listed = nodes(&ask(&mut chief, to, "get", &items).await);
-        assert!(listed.contains(&(jid.to_owned(), admin("add-user"))), "{listed:?}");
-        let info = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_INFO, admin("add-user"));
-        let info = ask(&mut chief, to, "get", &info).await.to_xml();
+        let listed = nodes(&send_iq(&mut chief, to, "get", &items).await);
+        assert!(listed.contains(&(jid.to_owned(), admin_node("add-user"))), "{listed:?}");
+        let info = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_INFO, admin_node("add-user"));
+        let info = send_iq(&mut chief, to, "get", &info).await.to_xml();
         assert!(info.contains("category='automation'"), "{info}");
         // The count covers the account's host.
         let counted = run(&mut chief, to, "get-registered-users-num", None, &[]).await;
         expect_completed(&counted);
         assert!(counted.to_xml().contains("<value>1</value>"), "{}", counted.to_xml());
         // A command with a form can be continued at the JID where it was started.
-        let (session, _) = asked(&run(&mut chief, to, "disable-user", None, &[]).await);
+        let (session, _) = expect_form(&run(&mut chief, to, "disable-user", None, &[]).await);
         let fields = [("accountjids", "nobody@localhost")];
         let again = run(&mut chief, to, "disable-user", Some(&session), &fields).await;
         assert!(again.to_xml().contains("there is no account nobody@localhost"));
@@ -43,14 +43,14 @@ async fn commands_are_at_the_host_and_at_the_administrators_own_account() {
 }
 
 #[tokio::test]
-async fn other_users_find_no_commands_at_their_account_or_at_an_administrators() {
+async fn regular_user_cannot_list_or_run_admin_commands() {
     let fixture = Fixture::open().await;
     fixture.owner(CHIEF).await;
     let mut romeo = fixture.harness.client("romeo@localhost/orchard").await;
     let items = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_ITEMS, ns::COMMANDS);
-    assert!(nodes(&ask(&mut romeo, None, "get", &items).await).is_empty());
+    assert!(nodes(&send_iq(&mut romeo, None, "get", &items).await).is_empty());
     for to in [None, Some("localhost"), Some("chief@localhost")] {
-        let refused = run(&mut romeo, to, "get-registered-users-num", None, &[]).await;
-        expect_error(&refused, "forbidden");
+        let rejected = run(&mut romeo, to, "get-registered-users-num", None, &[]).await;
+        expect_error(&rejected, "forbidden");
     }
 }

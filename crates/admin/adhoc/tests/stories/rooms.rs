@@ -2,13 +2,13 @@
 
 use std::future::ready;
 
-use ops::rooms::{Occupancy, RoomAnswer, RoomControl, RoomFuture};
+use ops::rooms::{Occupancy, RoomControl, RoomFuture, RoomResponse};
 use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use storage::{LogId, RoomConfig};
 use testkit::test_router::Client;
 
-use crate::fixture::{Fixture, admin, asked, expect_completed, run_node};
+use crate::fixture::{Fixture, admin_node, expect_completed, expect_form, run_node};
 
 const HOST: Option<&str> = Some("localhost");
 
@@ -20,12 +20,12 @@ impl RoomControl for RecordedRooms {
         Some(format!("conference.{host}"))
     }
 
-    fn request<'a>(&'a self, room: &'a Jid, _kind: IqType, payload: Element) -> RoomAnswer<'a, Option<Element>> {
+    fn request<'a>(&'a self, room: &'a Jid, _kind: IqType, payload: Element) -> RoomResponse<'a, Option<Element>> {
         self.0.lock().push(format!("{room} {}", payload.to_xml()));
         Box::pin(ready(Ok(None)))
     }
 
-    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomAnswer<'a, ()> {
+    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomResponse<'a, ()> {
         let settings: Vec<String> = form
             .fields
             .iter()
@@ -41,7 +41,7 @@ impl RoomControl for RecordedRooms {
         })
     }
 
-    fn forget_messages<'a>(&'a self, _room: &'a Jid, _before: LogId) -> RoomAnswer<'a, ()> {
+    fn evict_messages<'a>(&'a self, _room: &'a Jid, _before: LogId) -> RoomResponse<'a, ()> {
         Box::pin(ready(Ok(())))
     }
 
@@ -49,44 +49,47 @@ impl RoomControl for RecordedRooms {
         Box::pin(ready(Occupancy::default()))
     }
 
-    fn fullest(&self, _max: usize) -> RoomFuture<'_, Occupancy> {
+    fn busiest(&self, _max: usize) -> RoomFuture<'_, Occupancy> {
         Box::pin(ready(Occupancy::default()))
     }
 }
 
 /// Starts a single-step command and submits its form.
-async fn done(client: &mut Client, node: &str, fields: &[(&str, &str)]) -> Element {
-    let (session, _) = asked(&run_node(client, HOST, node, None, &[]).await);
+async fn submit(client: &mut Client, node: &str, fields: &[(&str, &str)]) -> Element {
+    let (session, _) = expect_form(&run_node(client, HOST, node, None, &[]).await);
     run_node(client, HOST, node, Some(&session), fields).await
 }
 
 #[tokio::test]
-async fn an_administrator_creates_a_room_and_deletes_it() {
+async fn administrator_creates_and_deletes_room() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
-    let create = admin("create-muc-room");
-    let fields = |again| {
+    let create = admin_node("create-muc-room");
+    let fields = |confirmation| {
         [
             ("roomname", "garden"),
             ("public", "0"),
             ("password", "rose"),
-            ("password-verify", again),
+            ("password-verify", confirmation),
         ]
     };
-    let refused = done(&mut chief, &create, &fields("tulip")).await.to_xml();
-    assert!(refused.contains("the passwords do not match"), "{refused}");
-    expect_completed(&done(&mut chief, &create, &fields("rose")).await);
+    let rejected = submit(&mut chief, &create, &fields("tulip")).await.to_xml();
+    assert!(rejected.contains("the passwords do not match"), "{rejected}");
+    expect_completed(&submit(&mut chief, &create, &fields("rose")).await);
     let expected = "garden@conference.localhost chief@localhost muc#roomconfig_passwordprotectedroom=1 \
                     muc#roomconfig_publicroom=0 muc#roomconfig_roomsecret=rose";
     assert_eq!(*fixture.rooms.0.lock(), [expected]);
 
     let delete = "urn:hearth:commands#delete-room";
     let fields = |room| [("room", room), ("reason", "It rains")];
-    let unknown = done(&mut chief, delete, &fields("yard@conference.localhost"))
+    let unknown = submit(&mut chief, delete, &fields("yard@conference.localhost"))
         .await
         .to_xml();
     assert!(unknown.contains("there is no chat room yard@"), "{unknown}");
-    expect_completed(&done(&mut chief, delete, &fields("garden@conference.localhost")).await);
-    let asked = fixture.rooms.0.lock().pop().unwrap();
-    assert!(asked.contains("<destroy") && asked.contains("It rains"), "{asked}");
+    expect_completed(&submit(&mut chief, delete, &fields("garden@conference.localhost")).await);
+    let request = fixture.rooms.0.lock().pop().unwrap();
+    assert!(
+        request.contains("<destroy") && request.contains("It rains"),
+        "{request}"
+    );
 }

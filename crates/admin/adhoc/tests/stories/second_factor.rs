@@ -1,10 +1,10 @@
 //! A password alone is not enough to administer the server from a chat client.
 
-use ops::access::{ConsoleSettings, SecondFactorRule};
+use ops::access::{ConsoleSettings, SecondFactorPolicy};
 use protocol::{Element, sasl::scram::Hash};
 use testkit::test_router::Client;
 
-use crate::fixture::{Fixture, asked, command, expect_completed, expect_error, run};
+use crate::fixture::{Fixture, command, expect_completed, expect_error, expect_form, run};
 
 const SECRET: [u8; 20] = *b"12345678901234567890";
 const STEP_MICROS: i64 = 30_000_000;
@@ -12,7 +12,7 @@ const HOST: Option<&str> = Some("localhost");
 
 impl Fixture {
     /// Sets up a second factor with [`SECRET`].
-    async fn enrol(&self, client: &Client) {
+    async fn enroll(&self, client: &Client) {
         let (factors, account) = (
             self.harness.router.storage().second_factors(),
             client.session.account.id,
@@ -33,25 +33,29 @@ impl Fixture {
     }
 }
 
-fn has_code(answer: &Element) -> bool {
-    asked(answer).1.find("code").is_some()
+fn prompts_for_code(response: &Element) -> bool {
+    expect_form(response).1.find("code").is_some()
 }
 
 #[tokio::test]
-async fn a_change_needs_the_code_once_in_a_session() {
+async fn code_is_required_once_per_session() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
     fixture.harness.account("romeo@localhost").await;
-    fixture.enrol(&chief).await;
+    fixture.enroll(&chief).await;
     let romeo = ("accountjids", "romeo@localhost");
 
-    let begun = run(&mut chief, HOST, "disable-user", None, &[]).await;
-    assert!(has_code(&begun));
-    let (session, _) = asked(&begun);
+    let started = run(&mut chief, HOST, "disable-user", None, &[]).await;
+    assert!(prompts_for_code(&started));
+    let (session, _) = expect_form(&started);
     for wrong in [&[romeo][..], &[romeo, ("code", "000000x")]] {
-        let refused = run(&mut chief, HOST, "disable-user", Some(&session), wrong).await;
-        assert!(has_code(&refused), "the form is shown again");
-        assert!(refused.to_xml().contains("this code is wrong"), "{}", refused.to_xml());
+        let rejected = run(&mut chief, HOST, "disable-user", Some(&session), wrong).await;
+        assert!(prompts_for_code(&rejected), "the form is shown again");
+        assert!(
+            rejected.to_xml().contains("this code is wrong"),
+            "{}",
+            rejected.to_xml()
+        );
     }
     let account = fixture.harness.account("romeo@localhost").await;
     let accounts = fixture.harness.router.storage().accounts();
@@ -62,36 +66,36 @@ async fn a_change_needs_the_code_once_in_a_session() {
     assert!(accounts.get(account.id).await.unwrap().unwrap().lock.is_some());
 
     // Verification applies to this session only, not to the account's other sessions.
-    let begun = run(&mut chief, HOST, "reenable-user", None, &[]).await;
-    assert!(!has_code(&begun));
-    let (session, _) = asked(&begun);
+    let started = run(&mut chief, HOST, "reenable-user", None, &[]).await;
+    assert!(!prompts_for_code(&started));
+    let (session, _) = expect_form(&started);
     expect_completed(&run(&mut chief, HOST, "reenable-user", Some(&session), &[romeo]).await);
     let mut thief = fixture.harness.client("chief@localhost/thief").await;
-    let begun = run(&mut thief, HOST, "disable-user", None, &[]).await;
-    let (session, _) = asked(&begun);
+    let started = run(&mut thief, HOST, "disable-user", None, &[]).await;
+    let (session, _) = expect_form(&started);
     let replayed = run(&mut thief, HOST, "disable-user", Some(&session), &fields).await;
-    assert!(has_code(&replayed), "codes are single-use");
+    assert!(prompts_for_code(&replayed), "codes are single-use");
 }
 
 #[tokio::test]
-async fn the_password_alone_shows_nothing() {
+async fn nothing_is_revealed_before_code_is_verified() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
-    fixture.enrol(&chief).await;
+    fixture.enroll(&chief).await;
     for name in [
         "get-registered-users-num",
         "get-user-roster",
         "user-stats",
         "edit-admin",
     ] {
-        let begun = run(&mut chief, HOST, name, None, &[]).await;
+        let started = run(&mut chief, HOST, name, None, &[]).await;
         assert!(
-            has_code(&begun) && !begun.to_xml().contains("<value>chief@"),
+            prompts_for_code(&started) && !started.to_xml().contains("<value>chief@"),
             "{}",
-            begun.to_xml()
+            started.to_xml()
         );
     }
-    let (session, _) = asked(&run(&mut chief, HOST, "edit-admin", None, &[]).await);
+    let (session, _) = expect_form(&run(&mut chief, HOST, "edit-admin", None, &[]).await);
     let code = fixture.code(0);
     let shown = run(
         &mut chief,
@@ -102,7 +106,7 @@ async fn the_password_alone_shows_nothing() {
     )
     .await;
     assert!(
-        !has_code(&shown) && shown.to_xml().contains("<value>chief@"),
+        !prompts_for_code(&shown) && shown.to_xml().contains("<value>chief@"),
         "{}",
         shown.to_xml()
     );
@@ -110,31 +114,31 @@ async fn the_password_alone_shows_nothing() {
 }
 
 #[tokio::test]
-async fn five_wrong_codes_refuse_the_right_one() {
+async fn valid_code_is_rejected_after_five_failures() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
-    fixture.enrol(&chief).await;
-    let (session, _) = asked(&run(&mut chief, HOST, "disable-user", None, &[]).await);
+    fixture.enroll(&chief).await;
+    let (session, _) = expect_form(&run(&mut chief, HOST, "disable-user", None, &[]).await);
     for _ in 0..5 {
         let wrong = [("accountjids", "romeo@localhost"), ("code", "12345")];
         run(&mut chief, HOST, "disable-user", Some(&session), &wrong).await;
     }
     let code = fixture.code(0);
     let right = [("accountjids", "romeo@localhost"), ("code", code.as_str())];
-    let refused = run(&mut chief, HOST, "disable-user", Some(&session), &right).await;
+    let rejected = run(&mut chief, HOST, "disable-user", Some(&session), &right).await;
     assert!(
-        refused.to_xml().contains("too many wrong codes"),
+        rejected.to_xml().contains("too many wrong codes"),
         "{}",
-        refused.to_xml()
+        rejected.to_xml()
     );
 }
 
 #[tokio::test]
-async fn without_a_required_second_factor_nothing_can_be_read_or_changed() {
+async fn mandatory_2fa_blocks_unenrolled_administrator() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
     fixture.console.store(std::sync::Arc::new(ConsoleSettings {
-        second_factor: SecondFactorRule::Required,
+        second_factor: SecondFactorPolicy::Required,
         ..ConsoleSettings::default()
     }));
     expect_error(
@@ -143,8 +147,10 @@ async fn without_a_required_second_factor_nothing_can_be_read_or_changed() {
     );
     let text = expect_error(&run(&mut chief, HOST, "disable-user", None, &[]).await, "forbidden");
     assert!(text.contains("log in to the console and set it up first"), "{text}");
-    fixture.enrol(&chief).await;
-    assert!(has_code(&run(&mut chief, HOST, "disable-user", None, &[]).await));
+    fixture.enroll(&chief).await;
+    assert!(prompts_for_code(
+        &run(&mut chief, HOST, "disable-user", None, &[]).await
+    ));
 }
 
 #[tokio::test]
@@ -159,11 +165,11 @@ async fn commands_are_accepted_from_allowed_networks_only() {
         // Simulate resumption from this IP address.
         chief.session.set_address(address.parse().unwrap());
         for name in ["get-registered-users-num", "disable-user"] {
-            let answer = run(&mut chief, HOST, name, None, &[]).await;
+            let response = run(&mut chief, HOST, name, None, &[]).await;
             if is_allowed {
-                command(&answer);
+                command(&response);
             } else {
-                let text = expect_error(&answer, "forbidden");
+                let text = expect_error(&response, "forbidden");
                 assert!(text.contains("console.allowed"), "{text}");
             }
         }

@@ -3,7 +3,7 @@
 use protocol::Element;
 use testkit::test_router::Client;
 
-use crate::fixture::{Fixture, asked, expect_completed, expect_error, run_node};
+use crate::fixture::{Fixture, expect_completed, expect_error, expect_form, run_node};
 
 const HOST: Option<&str> = Some("localhost");
 const POLICY: &str = "urn:hearth:commands#strangers";
@@ -14,21 +14,21 @@ async fn submit(client: &mut Client, node: &str, session: &str, field: (&str, &s
 }
 
 #[tokio::test]
-async fn a_user_holds_reads_releases_and_deletes_messages_of_strangers() {
+async fn user_holds_reads_releases_and_deletes_stranger_messages() {
     let fixture = Fixture::open().await;
     let harness = &fixture.harness;
     // This client has not sent presence, so it receives only IQ responses.
     let mut juliet = harness.client("juliet@localhost/commands").await;
     let text = expect_error(&run_node(&mut juliet, HOST, HELD, None, &[]).await, "not-acceptable");
     assert_eq!(text, "no messages are held for you");
-    let (session, form) = asked(&run_node(&mut juliet, HOST, POLICY, None, &[]).await);
+    let (session, form) = expect_form(&run_node(&mut juliet, HOST, POLICY, None, &[]).await);
     assert_eq!(form.get("policy"), Some("host"));
-    asked(&submit(&mut juliet, POLICY, &session, ("policy", "burn")).await);
+    expect_form(&submit(&mut juliet, POLICY, &session, ("policy", "burn")).await);
     expect_completed(&submit(&mut juliet, POLICY, &session, ("policy", "hold")).await);
     for name in ["friend", "seller"] {
         let from = format!("from='{name}@big.example' to='juliet@localhost'");
         let xml = format!("<message type='chat' {from}><body>I am a {name}</body></message>");
-        harness.arrives(&xml).await;
+        harness.inject(&xml).await;
     }
     let mut romeo = harness.client("romeo@localhost/orchard").await;
     expect_error(&run_node(&mut romeo, HOST, HELD, None, &[]).await, "not-acceptable");
@@ -42,11 +42,11 @@ async fn a_user_holds_reads_releases_and_deletes_messages_of_strangers() {
         ),
         ("all senders", "discard", "Delete them", "Deleted: 1 message."),
     ] {
-        let (session, _) = asked(&run_node(&mut juliet, HOST, HELD, None, &[]).await);
+        let (session, _) = expect_form(&run_node(&mut juliet, HOST, HELD, None, &[]).await);
         let page = submit(&mut juliet, HELD, &session, ("sender", sender)).await.to_xml();
         assert!(page.contains(shown) && !page.contains("seller"), "{page}");
-        let answer = submit(&mut juliet, HELD, &session, ("action", action)).await.to_xml();
-        assert!(answer.contains(done), "{answer}");
+        let response = submit(&mut juliet, HELD, &session, ("action", action)).await.to_xml();
+        assert!(response.contains(done), "{response}");
     }
     juliet.sends("<presence/>").await;
     let got: String = std::iter::from_fn(|| juliet.next_stanza())

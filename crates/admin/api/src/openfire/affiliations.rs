@@ -4,10 +4,11 @@ use ops::rooms::{Affiliated, Affiliation, ListAffiliations, ListRoomGroups, SetA
 use serde_json::Value;
 
 use super::{
-    Call, done,
-    format::{Answer, Failure, Reply, texts},
+    Call,
+    format::{ApiResult, Failure, Reply, strings},
     groups,
     rooms::invite,
+    success_reply,
 };
 
 /// An affiliation, followed by Openfire's names for its JID list, a list entry, and its group list.
@@ -21,64 +22,64 @@ const LISTS: [List; 4] = [
 ];
 
 /// Handles a request for the affiliation list `name`. `path` holds the remaining path segments.
-pub(super) async fn answer(call: &Call, method: &str, room: &str, name: &str, path: &[&str]) -> Answer {
+pub(super) async fn handle(call: &Call, method: &str, room: &str, name: &str, path: &[&str]) -> ApiResult {
     let list = LISTS.into_iter().find(|list| list.1 == name);
-    let (affiliation, list, entry, _) = list.ok_or_else(Failure::no_path)?;
+    let (affiliation, list, entry, _) = list.ok_or_else(Failure::unknown_route)?;
     match (method, path) {
         ("GET", []) => {
-            let people = all(call, room)
+            let users = fetch_all(call, room)
                 .await?
                 .into_iter()
                 .filter(|it| it.affiliation == affiliation);
             return Ok(Reply::List(
                 [list, list, entry],
-                people.map(|it| it.jid.into()).collect(),
+                users.map(|it| it.jid.into()).collect(),
             ));
         }
         ("POST" | "PUT", []) => {
-            set_people(
+            set_users(
                 call,
                 room,
                 affiliation,
-                &texts(&call.body, list).unwrap_or_default(),
+                &strings(&call.body, list).unwrap_or_default(),
                 method == "PUT",
             )
             .await?;
-            return Ok(done("POST"));
+            return Ok(success_reply("POST"));
         }
         ("POST", ["group", group]) => set_group(call, room, group, affiliation).await?,
         ("DELETE", ["group", group]) => set_group(call, room, group, Affiliation::None).await?,
-        ("POST", [name]) => set_people(call, room, affiliation, &[(*name).to_owned()], false).await?,
+        ("POST", [name]) => set_users(call, room, affiliation, &[(*name).to_owned()], false).await?,
         ("DELETE", [name]) => {
-            let address = call.address(name);
-            let mut people = all(call, room).await?.into_iter();
-            if people.any(|it| it.affiliation == affiliation && it.jid.eq_ignore_ascii_case(&address)) {
-                set_person(call, room, address, Affiliation::None).await?;
+            let address = call.to_jid(name);
+            let mut users = fetch_all(call, room).await?.into_iter();
+            if users.any(|it| it.affiliation == affiliation && it.jid.eq_ignore_ascii_case(&address)) {
+                set_user(call, room, address, Affiliation::None).await?;
             }
         }
-        _ => return Err(Failure::no_path()),
+        _ => return Err(Failure::unknown_route()),
     }
-    Ok(done(method))
+    Ok(success_reply(method))
 }
 
-pub(super) async fn all(call: &Call, room: &str) -> Result<Vec<Affiliated>, Failure> {
+pub(super) async fn fetch_all(call: &Call, room: &str) -> Result<Vec<Affiliated>, Failure> {
     let request = |page| ListAffiliations {
         room: room.to_owned(),
         affiliation: None,
         text: String::new(),
         page,
     };
-    call.all(request, |page| (page.affiliations, page.next)).await
+    call.collect_pages(request, |page| (page.affiliations, page.next)).await
 }
 
 /// Adds the affiliation lists to a room's JSON representation.
-pub(super) async fn describe(call: &Call, room: &str, described: &mut Value) -> Result<(), Failure> {
-    let (people, groups) = (
-        all(call, room).await?,
+pub(super) async fn describe(call: &Call, room: &str, room_json: &mut Value) -> Result<(), Failure> {
+    let (users, groups) = (
+        fetch_all(call, room).await?,
         call.run(ListRoomGroups { room: room.to_owned() }).await?.groups,
     );
-    for (affiliation, list, _, of_groups) in LISTS {
-        let mut jids: Vec<_> = people
+    for (affiliation, list, _, group_list) in LISTS {
+        let mut jids: Vec<_> = users
             .iter()
             .filter(|it| it.affiliation == affiliation)
             .map(|it| it.jid.clone())
@@ -89,23 +90,24 @@ pub(super) async fn describe(call: &Call, room: &str, described: &mut Value) -> 
             .map(|it| it.name.as_str())
             .collect();
         if call.is_set("expandGroups") {
-        for group in &names {
-        jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
+            for group in &names {
+                jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
+            }
         }
-        }
-        (described[list], described[of_groups]) = (jids.into(), names.into());
+        (room_json[list], room_json[group_list]) = (jids.into(), names.into());
     }
     Ok(())
 }
 
 /// Replaces each affiliation list present in `fields`. An empty owner list is ignored.
 pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
-    for (affiliation, list, _, of_groups) in LISTS {
-        if let Some(names) = texts(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
+    for (affiliation, list, _, group_list) in LISTS {
+        if let Some(names) =
+            strings(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
         {
-            set_people(call, room, affiliation, &names, true).await?;
+            set_users(call, room, affiliation, &names, true).await?;
         }
-        let Some(wanted) = texts(fields, of_groups) else {
+        let Some(wanted) = strings(fields, group_list) else {
             continue;
         };
         let groups = call
@@ -124,14 +126,14 @@ pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(
 }
 
 /// Grants `affiliation` to `names`. If `replaces` is set, also revokes it from all other holders.
-async fn set_people(
+async fn set_users(
     call: &Call,
     room: &str,
     affiliation: Affiliation,
     names: &[String],
     replaces: bool,
 ) -> Result<(), Failure> {
-    let before = all(call, room)
+    let before = fetch_all(call, room)
         .await?
         .into_iter()
         .filter(|it| it.affiliation == affiliation);
@@ -141,23 +143,23 @@ async fn set_people(
         if before.contains(name) {
             name.clone()
         } else {
-            call.address(name).to_lowercase()
+            call.to_jid(name).to_lowercase()
         }
     };
     let wanted: Vec<String> = names.iter().map(address).collect();
     for jid in wanted.iter().filter(|jid| !before.contains(jid)) {
-        set_person(call, room, jid.clone(), affiliation).await?;
+        set_user(call, room, jid.clone(), affiliation).await?;
         if call.is_set("sendInvitations") && affiliation != Affiliation::Outcast {
             invite(call, room, jid).await?;
         }
     }
     for jid in before.iter().filter(|jid| replaces && !wanted.contains(jid)) {
-        set_person(call, room, jid.clone(), Affiliation::None).await?;
+        set_user(call, room, jid.clone(), Affiliation::None).await?;
     }
     Ok(())
 }
 
-pub(super) async fn set_person(
+pub(super) async fn set_user(
     call: &Call,
     room: &str,
     address: String,

@@ -7,16 +7,16 @@ use axum::{
 use import::openfire::parse_xml;
 use ops::{
     OpsError,
-    openfire_api::{Element, Refusal},
+    openfire_api::{Element, Rejection},
 };
 use serde_json::{Map, Value, json};
 
 use crate::Problem;
 
 /// Timestamp fields, encoded as Unix milliseconds in JSON and as ISO 8601 in XML.
-const TIMES: [&str; 4] = ["creationDate", "modificationDate", "lastActionDate", "joinedTime"];
+const TIMESTAMP_FIELDS: [&str; 4] = ["creationDate", "modificationDate", "lastActionDate", "joinedTime"];
 
-pub(super) type Answer = Result<Reply, Failure>;
+pub(super) type ApiResult = Result<Reply, Failure>;
 
 /// A successful response, before content negotiation.
 pub(super) enum Reply {
@@ -45,9 +45,9 @@ impl Reply {
             Self::List([key, ..], entries) if is_json => {
                 return json_response(json!({ key: entries }));
             }
-            Self::One(name, value) => element(name, &value),
+            Self::One(name, value) => json_to_xml(name, &value),
             Self::List([_, name, entry], entries) => {
-                Element::new(name, "").children_from(entries.iter().map(|it| element(entry, it)))
+                Element::new(name, "").children_from(entries.iter().map(|it| json_to_xml(entry, it)))
             }
             Self::Xml(root) => root,
         };
@@ -75,7 +75,7 @@ impl Failure {
         Self::new(StatusCode::BAD_REQUEST, "IllegalArgumentException", message, "")
     }
 
-    pub(super) fn no_path() -> Self {
+    pub(super) fn unknown_route() -> Self {
         Self::new(
             StatusCode::NOT_FOUND,
             "NotFoundException",
@@ -94,7 +94,7 @@ impl From<OpsError> for Failure {
     fn from(error: OpsError) -> Self {
         let (exception, resource) = match &error {
             OpsError::NoAccount(jid) => ("UserNotFoundException", jid.local().unwrap_or_default()),
-            OpsError::Exists(jid) | OpsError::InSource(jid) | OpsError::Reserved(jid) => {
+            OpsError::Exists(jid) | OpsError::InAuthBackend(jid) | OpsError::Reserved(jid) => {
                 ("UserAlreadyExistsException", jid.local().unwrap_or_default())
             }
             OpsError::NoGroup(name) => ("GroupNotFoundException", name.as_str()),
@@ -116,31 +116,31 @@ impl From<OpsError> for Failure {
     }
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
-        let (status, exception, message) = match refusal {
-            Refusal::Failed(error) => return error.into(),
-            Refusal::Denied(denial) => {
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Self {
+        let (status, exception, message) = match rejection {
+            Rejection::Failed(error) => return error.into(),
+            Rejection::Denied(denial) => {
                 return Self::new(StatusCode::FORBIDDEN, "RequestNotAuthorised", &denial.to_string(), "");
             }
-            Refusal::Off => (
+            Rejection::Disabled => (
                 StatusCode::FORBIDDEN,
                 "UserServiceDisabled",
                 "The Openfire-compatible API is disabled or not allowed from your network. See the properties \
                  openfire_api.enabled and openfire_api.allowed.",
             ),
-            Refusal::Unauthorized => (
+            Rejection::Unauthorized => (
                 StatusCode::UNAUTHORIZED,
                 "RequestNotAuthorised",
                 "The secret key or password is incorrect, or the account requires two-factor authentication. The \
                  property openfire_api.authentication determines which credential to send.",
             ),
-            Refusal::Browser => (
+            Rejection::Browser => (
                 StatusCode::FORBIDDEN,
                 "RequestNotAuthorised",
                 "Basic authentication is not accepted from browsers. Omit the Origin and Sec-Fetch-Site headers.",
             ),
-            Refusal::Blocked => (
+            Rejection::Blocked => (
                 StatusCode::TOO_MANY_REQUESTS,
                 "RequestNotAuthorised",
                 "Too many failed attempts. Try again later.",
@@ -156,11 +156,10 @@ pub(super) fn parse(body: &str) -> Result<Value, Failure> {
     match body.trim() {
         "" => Ok(Value::Null),
         xml if xml.starts_with('<') => parse_xml(xml)
-            .map(|root| fields(&root))
+            .map(|root| xml_to_json(&root))
             .ok_or_else(|| Failure::invalid("The body is not well-formed XML.")),
-        json => {
-            serde_json::from_str(json).map_err(|error| Failure::invalid(&format!("The body is not valid JSON: {error}.")))
-        }
+        json => serde_json::from_str(json)
+            .map_err(|error| Failure::invalid(&format!("The body is not valid JSON: {error}."))),
     }
 }
 
@@ -194,7 +193,7 @@ pub(super) fn list<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> 
 }
 
 /// Reads a list field, keeping only its string entries.
-pub(super) fn texts(object: &Value, name: &str) -> Option<Vec<String>> {
+pub(super) fn strings(object: &Value, name: &str) -> Option<Vec<String>> {
     list(object, name).map(|entries| entries.iter().filter_map(|it| it.as_str()).map(str::to_owned).collect())
 }
 
@@ -208,7 +207,7 @@ fn singular(name: &str) -> &str {
 }
 
 /// Converts an element to an object holding its attributes and children, or to its text if it has neither.
-fn fields(element: &Element) -> Value {
+fn xml_to_json(element: &Element) -> Value {
     let attributes = element
         .attributes
         .iter()
@@ -216,9 +215,9 @@ fn fields(element: &Element) -> Value {
     let mut object: Map<String, Value> = attributes.collect();
     for child in element.elements() {
         match object.get_mut(child.name.as_str()) {
-            Some(Value::Array(entries)) => entries.push(fields(child)),
-            Some(first) => *first = json!([first.take(), fields(child)]),
-            None => drop(object.insert(child.name.to_string(), fields(child))),
+            Some(Value::Array(entries)) => entries.push(xml_to_json(child)),
+            Some(first) => *first = json!([first.take(), xml_to_json(child)]),
+            None => drop(object.insert(child.name.to_string(), xml_to_json(child))),
         }
     }
     if object.is_empty() {
@@ -228,22 +227,22 @@ fn fields(element: &Element) -> Value {
     }
 }
 
-fn element(name: &str, value: &Value) -> Element {
+fn json_to_xml(name: &str, value: &Value) -> Element {
     let new = Element::new(name, "");
-    let allowed = |text: &str| text.replace(|it: char| it.is_control() && !matches!(it, '\n' | '\r' | '\t'), " ");
+    let sanitize = |text: &str| text.replace(|it: char| it.is_control() && !matches!(it, '\n' | '\r' | '\t'), " ");
     match value {
         Value::Object(_) if name == "property" => ["key", "value"].iter().fold(new, |new, it| {
-            new.maybe_attr(it, text(value, it).as_deref().map(allowed))
+            new.maybe_attr(it, text(value, it).as_deref().map(sanitize))
         }),
         Value::Object(fields) => {
             let fields = fields.iter().filter(|(_, value)| !value.is_null());
-            new.children_from(fields.map(|(name, value)| element(name, value)))
+            new.children_from(fields.map(|(name, value)| json_to_xml(name, value)))
         }
-        Value::Array(entries) => new.children_from(entries.iter().map(|entry| element(singular(name), entry))),
-        Value::String(text) => new.text(allowed(text)),
+        Value::Array(entries) => new.children_from(entries.iter().map(|entry| json_to_xml(singular(name), entry))),
+        Value::String(text) => new.text(sanitize(text)),
         value => match value.as_i64() {
-        Some(millis) if TIMES.contains(&name) => new.text(ops::time(millis * 1000).to_string()),
-        _ => new.text(value.to_string()),
+            Some(millis) if TIMESTAMP_FIELDS.contains(&name) => new.text(ops::time(millis * 1000).to_string()),
+            _ => new.text(value.to_string()),
         },
     }
 }
@@ -270,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_read_in_all_forms() {
+    fn parses_every_list_encoding() {
         for (body, expected) in [
             (r#"{"owners":["a","b"]}"#, Some(&["a", "b"][..])),
             (r#"{"owners":{"owner":["a","b"]}}"#, Some(&["a", "b"])),
@@ -286,7 +285,7 @@ mod tests {
             ("<?xml version='1.0'?><owners><owner>a</owner></owners>", Some(&["a"])),
             ("<room><owners/></room>", Some(&[])),
         ] {
-            let found = parse(body).ok().and_then(|body| texts(&body, "owners"));
+            let found = parse(body).ok().and_then(|body| strings(&body, "owners"));
             assert_eq!(
                 found,
                 expected.map(|it| it.iter().map(|it| (*it).to_owned()).collect()),

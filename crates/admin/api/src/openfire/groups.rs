@@ -3,18 +3,19 @@
 use ops::{
     accounts::ShowAccount,
     groups::{
-        AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListGroups, ListGroupsOfAccount,
+        AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListAccountGroups, ListGroups,
         ListMembers, Member, RemoveMember, RevokeGroupAdmin, ShowGroup, Shown,
     },
 };
 use serde_json::{Value, json};
 
 use super::{
-    Call, done,
-    format::{Answer, Failure, Reply, required, text, texts},
+    Call,
+    format::{ApiResult, Failure, Reply, required, strings, text},
+    success_reply,
 };
 
-pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
     let (host, group, body) = (
         call.host.clone(),
         path.first().copied().unwrap_or_default().to_owned(),
@@ -24,11 +25,11 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
         ("GET", []) => {
             return Ok(Reply::List(
                 ["groups", "groups", "group"],
-                all(call).await?.iter().map(describe).collect(),
+                fetch_all(call).await?.iter().map(describe).collect(),
             ));
         }
         ("GET", [_]) => {
-            let mut described = describe(
+            let mut group_json = describe(
                 &call
                     .run(ShowGroup {
                         host,
@@ -38,16 +39,16 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             );
             let members = members(call, &group).await?;
             for (list, is_admin) in [("admins", true), ("members", false)] {
-                described[list] = members
+                group_json[list] = members
                     .iter()
                     .filter(|it| it.is_admin == is_admin)
                     .map(|it| it.jid.as_str())
                     .collect();
             }
-            return Ok(Reply::One("group", described));
+            return Ok(Reply::One("group", group_json));
         }
         ("POST", []) => {
-            let (name, wanted) = (required(body, "name")?, wanted_members(call).await?);
+            let (name, wanted) = (required(body, "name")?, requested_members(call).await?);
             let description = text(body, "description").unwrap_or_default();
             call.run(CreateGroup {
                 host,
@@ -75,7 +76,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             }
             let (description, wanted) = (
                 text(body, "description").unwrap_or(description),
-                wanted_members(call).await?,
+                requested_members(call).await?,
             );
             call.run(ChangeGroup {
                 host,
@@ -86,23 +87,23 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             })
             .await?;
             // A request with neither list changes only the description.
-            if ["admins", "members"].iter().any(|list| texts(body, list).is_some()) {
+            if ["admins", "members"].iter().any(|list| strings(body, list).is_some()) {
                 replace_members(call, &group, &wanted).await?;
             }
         }
         ("DELETE", [_]) => call.run(DeleteGroup { host, group }).await?,
-        _ => return Err(Failure::no_path()),
+        _ => return Err(Failure::unknown_route()),
     }
-    Ok(done(method))
+    Ok(success_reply(method))
 }
 
-pub(super) async fn all(call: &Call) -> Result<Vec<Group>, Failure> {
+pub(super) async fn fetch_all(call: &Call) -> Result<Vec<Group>, Failure> {
     let request = |page| ListGroups {
         host: Some(call.host.clone()),
         text: String::new(),
         page,
     };
-    call.all(request, |page| (page.groups, page.next)).await
+    call.collect_pages(request, |page| (page.groups, page.next)).await
 }
 
 pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, Failure> {
@@ -112,7 +113,7 @@ pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, Fai
         prefix: String::new(),
         page,
     };
-    call.all(request, |page| (page.members, page.next)).await
+    call.collect_pages(request, |page| (page.members, page.next)).await
 }
 
 fn describe(group: &Group) -> Value {
@@ -121,13 +122,13 @@ fn describe(group: &Group) -> Value {
 
 /// Returns the `(jid, is_admin)` pairs in the request body. Verifies that each account exists, so that callers can fail
 /// before changing anything.
-async fn wanted_members(call: &Call) -> Result<Vec<(String, bool)>, Failure> {
+async fn requested_members(call: &Call) -> Result<Vec<(String, bool)>, Failure> {
     let mut wanted: Vec<(String, bool)> = Vec::new();
     for (list, is_admin) in [("admins", true), ("members", false)] {
-        for name in texts(&call.body, list).unwrap_or_default() {
+        for name in strings(&call.body, list).unwrap_or_default() {
             let jid = call
                 .run(ShowAccount {
-                    jid: call.address(&name),
+                    jid: call.to_jid(&name),
                 })
                 .await?
                 .jid;
@@ -155,8 +156,8 @@ async fn replace_members(call: &Call, group: &str, wanted: &[(String, bool)]) ->
         .await?;
     }
 
-    for some in wanted.chunks(500) {
-        add(call, group, some.iter().map(|(jid, _)| jid.clone()).collect()).await?;
+    for batch in wanted.chunks(500) {
+        add(call, group, batch.iter().map(|(jid, _)| jid.clone()).collect()).await?;
     }
 
     for (jid, is_admin) in wanted.iter().cloned() {
@@ -178,7 +179,7 @@ async fn add(call: &Call, group: &str, members: Vec<String>) -> Result<(), Failu
         ..AddMembers::default()
     };
     match call.run(request).await?.refused.first() {
-        Some(refused) => Err(Failure::invalid(&format!("{}: {}", refused.jid, refused.reason))),
+        Some(rejected) => Err(Failure::invalid(&format!("{}: {}", rejected.jid, rejected.reason))),
         None => Ok(()),
     }
 }
@@ -186,7 +187,7 @@ async fn add(call: &Call, group: &str, members: Vec<String>) -> Result<(), Failu
 /// Adds an account to `groups`, creating any that do not exist.
 pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
     call.run(ShowAccount { jid: jid.to_owned() }).await?;
-    let known = all(call).await?;
+    let known = fetch_all(call).await?;
     for name in groups {
         if known.iter().all(|group| group.name != *name) {
             call.run(CreateGroup {
@@ -203,10 +204,10 @@ pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<()
 
 /// Removes an account from `groups`. Each group must exist, but the account need not be a member.
 pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
-    let own = call.run(ListGroupsOfAccount { jid: jid.to_owned() }).await?;
+    let memberships = call.run(ListAccountGroups { jid: jid.to_owned() }).await?;
     for name in groups {
         let (host, group) = (call.host.clone(), name.clone());
-        match own.contains(name) {
+        match memberships.contains(name) {
             true => {
                 call.run(RemoveMember {
                     host,

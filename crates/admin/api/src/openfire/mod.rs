@@ -25,13 +25,13 @@ use axum::{
 };
 use ops::{
     Actor, Operation, Services,
-    openfire_api::{Proof, Refusal, localpart},
+    openfire_api::{Credential, Rejection, localpart},
 };
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::{Api, auth::run_change, middleware};
-use format::{Answer, Failure, Reply};
+use format::{ApiResult, Failure, Reply};
 
 /// An authenticated request.
 struct Call {
@@ -41,7 +41,7 @@ struct Call {
     host: String,
     query: Vec<(String, String)>,
     /// The unparsed request body.
-    raw: String,
+    raw_body: String,
     body: Value,
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn handle(State(api): State<Api>, request: Request) -> Response
         .is_some_and(|json| accepted.find("xml").is_none_or(|xml| json < xml));
     let changes = api.changes.clone();
     let respond = async move {
-        match Box::pin(answer(&api, request)).await {
+        match Box::pin(process(&api, request)).await {
             Ok(reply) => reply.response(is_json),
             Err(failure) => failure.response(is_json),
         }
@@ -66,14 +66,14 @@ pub(crate) async fn handle(State(api): State<Api>, request: Request) -> Response
     run_change(&changes, respond).await
 }
 
-async fn answer(api: &Api, request: Request) -> Answer {
-    let from = middleware::client(&request).ok_or(Refusal::Off)?;
+async fn process(api: &Api, request: Request) -> ApiResult {
+    let from = middleware::client_ip(&request).ok_or(Rejection::Disabled)?;
     let (parts, body) = request.into_parts();
     let segments = parts.uri.path().split('/').filter(|segment| !segment.is_empty());
     let segments: Vec<_> = segments.map(|it| percent_decode_str(it).decode_utf8_lossy()).collect();
     let path = match &segments.iter().map(AsRef::as_ref).collect::<Vec<&str>>()[..] {
         ["restapi", "v1", path @ ..] | ["restapi" | "userService", path @ ..] => path.to_vec(),
-        _ => return Err(Failure::no_path()),
+        _ => return Err(Failure::unknown_route()),
     };
 
     let settings = api.services.openfire_api(from).await?;
@@ -81,11 +81,12 @@ async fn answer(api: &Api, request: Request) -> Answer {
         return system::health(&api.services, kind).await;
     }
     if is_basic_from_browser(&parts.headers) {
-        return Err(Refusal::Browser.into());
+        return Err(Rejection::Browser.into());
     }
 
     let bytes = to_bytes(body, api.scope.body_bytes_max()).await;
-    let raw = String::from_utf8_lossy(&bytes.map_err(|_| Failure::invalid("The request body is too large."))?).into_owned();
+    let raw =
+        String::from_utf8_lossy(&bytes.map_err(|_| Failure::invalid("The request body is too large."))?).into_owned();
     let is_user_service = path == ["userservice"];
     let forms = [
         parts.uri.query().unwrap_or_default(),
@@ -96,9 +97,9 @@ async fn answer(api: &Api, request: Request) -> Answer {
         .flat_map(|it| form_urlencoded::parse(it.as_bytes()).into_owned())
         .collect();
 
-    let proof = match query.iter().find(|(name, _)| is_user_service && name == "secret") {
-        Some((_, secret)) => Proof::Secret(secret),
-        None => Proof::Header(
+    let credentials = match query.iter().find(|(name, _)| is_user_service && name == "secret") {
+        Some((_, secret)) => Credential::Secret(secret),
+        None => Credential::Header(
             parts
                 .headers
                 .get(AUTHORIZATION)
@@ -106,18 +107,18 @@ async fn answer(api: &Api, request: Request) -> Answer {
                 .unwrap_or_default(),
         ),
     };
-    let actor = logins::openfire_caller(&api.services, &settings, proof, from).await;
+    let actor = logins::openfire_caller(&api.services, &settings, credentials, from).await;
 
     let call = |actor, body| Call {
         services: Arc::clone(&api.services),
         actor,
         host: settings.host,
         query,
-        raw: raw.clone(),
+        raw_body: raw.clone(),
         body,
     };
     if is_user_service {
-        return Ok(Box::pin(user_service::answer(actor.map(|actor| call(actor, Value::Null)))).await);
+        return Ok(Box::pin(user_service::handle(actor.map(|actor| call(actor, Value::Null)))).await);
     }
     route(&call(actor?, format::parse(&raw)?), &parts.method, &path).await
 }
@@ -130,13 +131,13 @@ fn is_basic_from_browser(headers: &HeaderMap) -> bool {
         && (headers.contains_key(ORIGIN) || headers.contains_key("sec-fetch-site"))
 }
 
-async fn route(call: &Call, method: &Method, path: &[&str]) -> Answer {
+async fn route(call: &Call, method: &Method, path: &[&str]) -> ApiResult {
     let method = method.as_str();
     match path {
-        ["users" | "lockouts", ..] => Box::pin(users::answer(call, method, path)).await,
-        ["groups", rest @ ..] => Box::pin(groups::answer(call, method, rest)).await,
-        ["chatrooms" | "chatservices", ..] => Box::pin(rooms::answer(call, method, path)).await,
-        _ => Box::pin(system::answer(call, method, path)).await,
+        ["users" | "lockouts", ..] => Box::pin(users::handle(call, method, path)).await,
+        ["groups", rest @ ..] => Box::pin(groups::handle(call, method, rest)).await,
+        ["chatrooms" | "chatservices", ..] => Box::pin(rooms::handle(call, method, path)).await,
+        _ => Box::pin(system::handle(call, method, path)).await,
     }
 }
 
@@ -152,7 +153,7 @@ impl Call {
     }
 
     /// Fetches every page of a paginated list. `entries` splits a page into its items and the next cursor.
-    async fn all<O: Operation, T>(
+    async fn collect_pages<O: Operation, T>(
         &self,
         request: impl Fn(ops::Page) -> O,
         entries: impl Fn(O::Output) -> (Vec<T>, Option<String>),
@@ -187,7 +188,7 @@ impl Call {
     }
 
     /// Converts a value that may be either a username or a JID to a JID.
-    fn address(&self, name: &str) -> String {
+    fn to_jid(&self, name: &str) -> String {
         if name.contains('@') {
             name.to_owned()
         } else {
@@ -197,7 +198,7 @@ impl Call {
 }
 
 /// Returns the reply to a successful mutation: 201 for `POST`, otherwise 200. Some clients treat 204 as a failure.
-fn done(method: &str) -> Reply {
+fn success_reply(method: &str) -> Reply {
     Reply::Empty(if method == "POST" {
         StatusCode::CREATED
     } else {

@@ -14,9 +14,9 @@ use ops::{
 use serde_json::{Value, json};
 
 use super::{
-    Call, affiliations, done,
-    format::{Answer, Failure, Reply, list, required, text, texts},
-    groups, name_of,
+    Call, affiliations,
+    format::{ApiResult, Failure, Reply, list, required, strings, text},
+    groups, name_of, success_reply,
 };
 
 /// Maps Openfire's Boolean room settings to configuration form fields (XEP-0045 §16.5.3).
@@ -33,7 +33,7 @@ const FLAGS: [(&str, &str); 10] = [
     ("moderated", "muc#roomconfig_moderatedroom"),
 ];
 /// Maps Openfire's string and numeric room settings to configuration form fields.
-const TEXTS: [(&str, &str); 5] = [
+const TEXT_FIELDS: [(&str, &str); 5] = [
     ("naturalName", "muc#roomconfig_roomname"),
     ("description", "muc#roomconfig_roomdesc"),
     ("password", PASSWORD),
@@ -45,8 +45,8 @@ const HAS_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
 const WHOIS: &str = "muc#roomconfig_whois";
 const BROADCAST: &str = "muc#roomconfig_presencebroadcast";
 
-pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
-    let (body, room) = (&call.body, address(call, path.get(1).unwrap_or(&"")));
+pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
+    let (body, room) = (&call.body, room_jid(call, path.get(1).unwrap_or(&"")));
     match (method, path) {
         ("GET", ["chatservices"]) => {
             let services = call
@@ -64,16 +64,16 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             ));
         }
         ("POST", ["chatservices"]) => add_service(call).await?,
-        ("GET", ["chatrooms"]) => return all(call).await,
+        ("GET", ["chatrooms"]) => return list_rooms(call).await,
         ("GET", ["chatrooms", _]) => return Ok(Reply::One("chatRoom", describe(call, &room).await?)),
         ("POST", ["chatrooms"]) => save(call, body).await?,
         ("POST", ["chatrooms", "bulk"]) => return Ok(save_all(call).await),
         ("PUT", ["chatrooms", _]) => {
             call.run(ReadRoom { room: room.clone() }).await?;
-            if text(body, "roomName").is_some_and(|name| address(call, &name) != room) {
+            if text(body, "roomName").is_some_and(|name| room_jid(call, &name) != room) {
                 return Err(Failure::invalid("The name in the body does not match the path."));
             }
-            change(call, &room, body).await?;
+            update(call, &room, body).await?;
         }
         ("DELETE", ["chatrooms", _]) => {
             call.run(DestroyRoom {
@@ -95,21 +95,21 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             let names = names
                 .iter()
                 .map(|name| (*name).to_owned())
-                .chain(texts(body, "jidsToInvite").unwrap_or_default());
+                .chain(strings(body, "jidsToInvite").unwrap_or_default());
             for name in names.collect::<Vec<_>>() {
                 invite(call, &room, &name).await?;
             }
             return Ok(Reply::Empty(StatusCode::OK));
         }
         (_, ["chatrooms", _, name, rest @ ..]) => {
-            return affiliations::answer(call, method, &room, name, rest).await;
+            return affiliations::handle(call, method, &room, name, rest).await;
         }
-        _ => return Err(Failure::no_path()),
+        _ => return Err(Failure::unknown_route()),
     }
-    Ok(done(method))
+    Ok(success_reply(method))
 }
 
-fn address(call: &Call, name: &str) -> String {
+fn room_jid(call: &Call, name: &str) -> String {
     format!(
         "{}@{}.{}",
         localpart(name),
@@ -148,7 +148,7 @@ async fn add_service(call: &Call) -> Result<(), Failure> {
     .await
 }
 
-async fn all(call: &Call) -> Answer {
+async fn list_rooms(call: &Call) -> ApiResult {
     let text = call.parameter("search").unwrap_or_default();
     let request = |page| ListRooms {
         host: Some(call.host.clone()),
@@ -156,13 +156,13 @@ async fn all(call: &Call) -> Answer {
         page,
         ..ListRooms::default()
     };
-    let mut described = Vec::new();
-    for room in call.all(request, |page| (page.rooms, page.next)).await? {
-        if room.jid == address(call, name_of(&room.jid)) && (room.is_public || call.parameter("type") == Some("all")) {
-            described.push(describe(call, &room.jid).await?);
+    let mut entries = Vec::new();
+    for room in call.collect_pages(request, |page| (page.rooms, page.next)).await? {
+        if room.jid == room_jid(call, name_of(&room.jid)) && (room.is_public || call.parameter("type") == Some("all")) {
+            entries.push(describe(call, &room.jid).await?);
         }
     }
-    Ok(Reply::List(["chatRooms", "chatRooms", "chatRoom"], described))
+    Ok(Reply::List(["chatRooms", "chatRooms", "chatRoom"], entries))
 }
 
 async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
@@ -170,7 +170,7 @@ async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
     let value = |field| details.values(field).first().map_or("", String::as_str);
     let is_on = |field| matches!(value(field), "1" | "true");
     let created = details.created_at.as_millisecond();
-    let mut described = json!({
+    let mut room_json = json!({
         "roomName": name_of(room),
         "subject": details.subject,
         "creationDate": created,
@@ -179,29 +179,29 @@ async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
         "broadcastPresenceRoles": details.values(BROADCAST),
     });
     for (name, field) in FLAGS {
-        described[name] = is_on(field).into();
+        room_json[name] = is_on(field).into();
     }
-    for (name, field) in TEXTS {
-        described[name] = match name {
+    for (name, field) in TEXT_FIELDS {
+        room_json[name] = match name {
             "maxUsers" => value(field).parse().unwrap_or(0).into(),
             "password" if !is_on(HAS_PASSWORD) => Value::Null,
             _ => value(field).into(),
         };
     }
-    affiliations::describe(call, room, &mut described).await?;
-    Ok(described)
+    affiliations::describe(call, room, &mut room_json).await?;
+    Ok(room_json)
 }
 
 /// Creates a room, or updates it if it already exists.
 async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
-    let jid = address(call, &required(fields, "roomName")?);
+    let jid = room_jid(call, &required(fields, "roomName")?);
     match call.run(ReadRoom { room: jid.clone() }).await {
         Err(failure) if failure.status == StatusCode::NOT_FOUND => {}
-        found => return change(call, &jid, found.map(|_| fields)?).await,
+        found => return update(call, &jid, found.map(|_| fields)?).await,
     }
 
-    let owner = match texts(fields, "owners").unwrap_or_default().first() {
-        Some(owner) => call.address(owner),
+    let owner = match strings(fields, "owners").unwrap_or_default().first() {
+        Some(owner) => call.to_jid(owner),
         None => {
             let all = call
                 .look_up(ListAdministrators {})
@@ -210,7 +210,9 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
                 .into_iter()
                 .map(|it| it.jid);
             let first = all.min_by_key(|jid| (*jid != call.account("admin"), !jid.ends_with(&call.host)));
-            first.ok_or_else(|| Failure::invalid("The room needs an owner, but none was given and the server has no administrator."))?
+            first.ok_or_else(|| {
+                Failure::invalid("The room needs an owner, but none was given and the server has no administrator.")
+            })?
         }
     };
     call.run(CreateRoom {
@@ -219,7 +221,7 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
         settings: settings(fields),
     })
     .await?;
-    change_lists(call, &jid, fields).await
+    update_subject_and_affiliations(call, &jid, fields).await
 }
 
 async fn save_all(call: &Call) -> Reply {
@@ -238,13 +240,13 @@ async fn save_all(call: &Call) -> Reply {
     )
 }
 
-async fn change(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
+async fn update(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
     call.run(ConfigureRoom {
         room: room.to_owned(),
         settings: settings(fields),
     })
     .await?;
-    change_lists(call, room, fields).await
+    update_subject_and_affiliations(call, room, fields).await
 }
 
 /// Translates the request's fields into room configuration values.
@@ -252,7 +254,7 @@ fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
     let flags = FLAGS
         .into_iter()
         .filter_map(|(name, field)| Some((field, is_true(fields, name)?.to_string())));
-    let values = TEXTS
+    let values = TEXT_FIELDS
         .into_iter()
         .filter_map(|(name, field)| Some((field, text(fields, name)?)));
     let whois =
@@ -265,13 +267,13 @@ fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
     let is_persistent = (FLAGS[0].1, true.to_string());
     let all = flags.chain(values).chain(whois).chain([has_password, is_persistent]);
     let mut settings: BTreeMap<_, _> = all.map(|(field, value)| (field.to_owned(), vec![value])).collect();
-    let roles = texts(fields, "broadcastPresenceRoles").filter(|roles| !roles.is_empty());
+    let roles = strings(fields, "broadcastPresenceRoles").filter(|roles| !roles.is_empty());
     settings.extend(roles.map(|roles| (BROADCAST.to_owned(), roles)));
     settings
 }
 
 /// Applies the subject and affiliation lists, if present in `fields`.
-async fn change_lists(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
+async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
     let before = call.run(ReadRoom { room: room.to_owned() }).await?.subject;
     if let Some(subject) = text(fields, "subject").filter(|subject| *subject != before) {
         call.run(SetSubject {
@@ -285,29 +287,29 @@ async fn change_lists(call: &Call, room: &str, fields: &Value) -> Result<(), Fai
 
 /// Invites a user or all members of a group. In a members-only room, invitees are also granted membership.
 pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
-    let (details, people) = (
+    let (details, users) = (
         call.run(ReadRoom { room: room.to_owned() }).await?,
-        affiliations::all(call, room).await?,
+        affiliations::fetch_all(call, room).await?,
     );
     let is_on = |field| details.values(field).iter().any(|it| it == "1" || it == "true");
-    let is_group = !name.contains('@') && groups::all(call).await?.iter().any(|group| group.name == name);
+    let is_group = !name.contains('@') && groups::fetch_all(call).await?.iter().any(|group| group.name == name);
     let invited = match is_group {
         true => groups::members(call, name)
             .await?
             .into_iter()
             .map(|member| member.jid)
             .collect(),
-        false => vec![call.address(name)],
+        false => vec![call.to_jid(name)],
     };
 
     for to in invited {
-        match people.iter().find(|it| it.jid.eq_ignore_ascii_case(&to)) {
+        match users.iter().find(|it| it.jid.eq_ignore_ascii_case(&to)) {
             Some(Affiliated {
                 affiliation: Affiliation::Outcast,
                 ..
             }) => continue,
             None if is_on("muc#roomconfig_membersonly") => {
-                affiliations::set_person(call, room, to.clone(), Affiliation::Member).await?;
+                affiliations::set_user(call, room, to.clone(), Affiliation::Member).await?;
             }
             _ => {}
         }
@@ -329,13 +331,13 @@ pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Fa
 }
 
 /// Lists all occupants with their real JIDs if `is_all` is set, and only the participants otherwise.
-async fn occupants(call: &Call, room: String, is_all: bool) -> Answer {
+async fn occupants(call: &Call, room: String, is_all: bool) -> ApiResult {
     let all = call
         .run(ListOccupants { room: room.clone() })
         .await?
         .occupants
         .into_iter();
-    let described = all.filter(|it| is_all || it.role == "participant").map(|it| {
+    let entries = all.filter(|it| is_all || it.role == "participant").map(|it| {
         let jid = format!("{room}/{}", it.nick);
         json!({ "jid": jid, "userAddress": is_all.then_some(it.jid), "role": it.role, "affiliation": it.affiliation })
     });
@@ -344,7 +346,7 @@ async fn occupants(call: &Call, room: String, is_all: bool) -> Answer {
     } else {
         ["participants", "participants", "participant"]
     };
-    Ok(Reply::List(names, described.collect()))
+    Ok(Reply::List(names, entries.collect()))
 }
 
 fn is_true(fields: &Value, name: &str) -> Option<bool> {

@@ -16,15 +16,15 @@ use ops::{
 use serde_json::{Value, json};
 
 use super::{
-    Call, done,
-    format::{Answer, Failure, Reply, required, text},
-    name_of,
+    Call,
+    format::{ApiResult, Failure, Reply, required, text},
+    name_of, success_reply,
 };
 
 /// Number of audit log entries returned when the request has no limit.
-const LOG_ENTRIES: usize = 100;
+const DEFAULT_LOG_LIMIT: usize = 100;
 
-pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
     let (host, body) = (Some(call.host.clone()), &call.body);
     match (method, path) {
         ("GET", ["sessions", user @ ..]) if user.len() <= 1 => return sessions(call, user.first().copied()).await,
@@ -66,7 +66,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
         ("GET", ["archive", "messages", "unread", jid]) => {
             let count = call
                 .run(ListOfflineMessages {
-                    jid: call.address(jid),
+                    jid: call.to_jid(jid),
                     page: ops::Page::first(1),
                 })
                 .await?
@@ -105,19 +105,19 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
         }
         ("GET", ["clustering", rest @ ..]) => return cluster(call, rest).await,
         ("GET", ["logs", "security"]) => return audit_log(call).await,
-        _ => return Err(Failure::no_path()),
+        _ => return Err(Failure::unknown_route()),
     }
-    Ok(done(method))
+    Ok(success_reply(method))
 }
 
 /// Handles a `liveness` or `readiness` probe. Liveness always succeeds, because responding is proof enough.
-pub(super) async fn health(services: &Services, kind: &str) -> Answer {
-    let is_good = kind == "liveness"
+pub(super) async fn health(services: &Services, kind: &str) -> ApiResult {
+    let is_healthy = kind == "liveness"
         || services
             .call(&Actor::server(), ShowServer {})
             .await
             .is_ok_and(|it| it.not_ready.is_empty());
-    Ok(Reply::Empty(if is_good {
+    Ok(Reply::Empty(if is_healthy {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
@@ -132,15 +132,15 @@ async fn sessions_of(call: &Call, jid: &str) -> Result<Vec<Session>, Failure> {
         text: jid.to_owned(),
         page,
     };
-    let mut all = call.all(request, |page| (page.sessions, page.next)).await?;
+    let mut all = call.collect_pages(request, |page| (page.sessions, page.next)).await?;
     all.retain(|session| jid.is_empty() || session.info.jid.split('/').next() == Some(jid));
     Ok(all)
 }
 
-async fn sessions(call: &Call, user: Option<&str>) -> Answer {
+async fn sessions(call: &Call, user: Option<&str>) -> ApiResult {
     let all = sessions_of(call, &user.map(|user| call.account(user)).unwrap_or_default()).await?;
-    let here = call.look_up(ShowCluster {}).await.ok().and_then(|cluster| cluster.node);
-    let described = all.into_iter().map(|Session { node, info }| {
+    let local_node = call.look_up(ShowCluster {}).await.ok().and_then(|cluster| cluster.node);
+    let entries = all.into_iter().map(|Session { node, info }| {
         let presence = match (info.priority, info.show.as_deref()) {
             (None, _) => "Offline",
             (_, Some("away")) => "Away",
@@ -157,7 +157,7 @@ async fn sessions(call: &Call, user: Option<&str>) -> Answer {
             "sessionId": info.jid,
             "username": name_of(&info.jid),
             "resource": info.jid.split_once('/').map(|(_, resource)| resource),
-            "node": if here.is_none_or(|here| here == node) { "Local" } else { "Remote" },
+            "node": if local_node.is_none_or(|local_node| local_node == node) { "Local" } else { "Remote" },
             "sessionStatus": "Authenticated",
             "presenceStatus": presence,
             "presenceMessage": info.status,
@@ -169,7 +169,7 @@ async fn sessions(call: &Call, user: Option<&str>) -> Answer {
             "secure": info.encrypted,
         })
     });
-    Ok(Reply::List(["sessions", "sessions", "session"], described.collect()))
+    Ok(Reply::List(["sessions", "sessions", "session"], entries.collect()))
 }
 
 /// Lists `xmpp.domain`, custom values stored by API clients and, if the caller may read them, Hearth's properties.
@@ -182,8 +182,8 @@ async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
         .await?,
     );
     if ListProperties::NEEDS.allows(call.actor.role()) {
-        let own = call.run(ListProperties::default()).await?.properties.into_iter();
-        all.extend(own.map(|property| (property.name, property.value.to_string())));
+        let native = call.run(ListProperties::default()).await?.properties.into_iter();
+        all.extend(native.map(|property| (property.name, property.value.to_string())));
     }
     Ok(all)
 }
@@ -198,7 +198,7 @@ fn current_name(name: &str) -> &str {
 }
 
 async fn property(call: &Call, key: &str) -> Result<String, Failure> {
-    let counterpart = Counterpart::of(key);
+    let counterpart = Counterpart::find(key);
     let name = counterpart.map_or_else(|| current_name(key), |it| it.name);
     let found = properties(call).await?.into_iter().find(|(known, _)| known == name);
     let missing = || {
@@ -210,12 +210,12 @@ async fn property(call: &Call, key: &str) -> Result<String, Failure> {
         )
     };
     let (_, value) = found.ok_or_else(missing)?;
-    Ok(counterpart.map(|it| it.value_there(&value)).unwrap_or(value))
+    Ok(counterpart.map(|it| it.to_openfire(&value)).unwrap_or(value))
 }
 
 /// Sets or unsets a property by its Hearth or Openfire name. Unknown names are stored as custom values with no effect.
 async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), Failure> {
-    let counterpart = Counterpart::of(key);
+    let counterpart = Counterpart::find(key);
     let name = counterpart.map_or_else(|| current_name(key), |it| it.name).to_owned();
     if key == "xmpp.domain" {
         return Err(Failure::invalid("The domain cannot be changed."));
@@ -224,7 +224,7 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
         .await?
         .properties
         .iter()
-        .all(|own| own.name != name)
+        .all(|known| known.name != name)
     {
         return call
             .run(SetValues {
@@ -244,12 +244,12 @@ async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(
             .await
             .map(drop);
     };
-    let value = counterpart.map_or(Some(value.clone()), |it| it.value_here(&value));
+    let value = counterpart.map_or(Some(value.clone()), |it| it.to_hearth(&value));
     let value = value.ok_or_else(|| Failure::invalid("This value has no equivalent in Hearth."))?;
-    call.run(SetProperty::of(&name, &value)).await.map(drop)
+    call.run(SetProperty::new(&name, &value)).await.map(drop)
 }
 
-async fn cluster(call: &Call, path: &[&str]) -> Answer {
+async fn cluster(call: &Call, path: &[&str]) -> ApiResult {
     let cluster = call.run(ShowCluster {}).await?;
     let nodes = if cluster.enabled {
         call.run(ListNodes {}).await?.nodes
@@ -265,7 +265,7 @@ async fn cluster(call: &Call, path: &[&str]) -> Answer {
             let status = match (cluster.enabled, cluster.senior) {
                 (false, _) => "Disabled",
                 (_, None) => "Starting up",
-                (_, senior) if senior != cluster.node => "Junior member",
+                (_, leader) if leader != cluster.node => "Junior member",
                 _ if cluster.members <= 1 => "SENIOR AND ONLY MEMBER",
                 _ => "Senior member",
             };
@@ -290,11 +290,11 @@ async fn cluster(call: &Call, path: &[&str]) -> Answer {
                 .ok_or_else(missing)?;
             Ok(Reply::One("clusterNode", describe(node)))
         }
-        _ => Err(Failure::no_path()),
+        _ => Err(Failure::unknown_route()),
     }
 }
 
-async fn audit_log(call: &Call) -> Answer {
+async fn audit_log(call: &Call) -> ApiResult {
     let number = |name| {
         call.parameter(name)
             .and_then(|text| text.parse::<u32>().ok())
@@ -303,15 +303,17 @@ async fn audit_log(call: &Call) -> Answer {
     let time = |name| number(name).map(|seconds| ops::time(i64::from(seconds) * 1_000_000));
     let (offset, limit) = (
         number("offset").unwrap_or(0) as usize,
-        number("limit").map_or(LOG_ENTRIES, |it| it as usize),
+        number("limit").map_or(DEFAULT_LOG_LIMIT, |it| it as usize),
     );
 
     let (mut entries, mut next) = (Vec::new(), Some(String::new()));
-    while entries.len() < offset + limit && let Some(after) = next {
+    while entries.len() < offset + limit
+        && let Some(after) = next
+    {
         let request = ListAuditLog {
             actor: call
                 .parameter("username")
-                .map(|name| call.address(name))
+                .map(|name| call.to_jid(name))
                 .unwrap_or_default(),
             since: time("startTime"),
             until: time("endTime"),
@@ -323,7 +325,7 @@ async fn audit_log(call: &Call) -> Answer {
         next = page.next;
     }
 
-    let described = entries.into_iter().skip(offset).take(limit).map(|it| -> Value {
+    let logs = entries.into_iter().skip(offset).take(limit).map(|it| -> Value {
         json!({
             "logId": it.id.parse::<i64>().ok(),
             "username": it.actor.strip_suffix(&format!("@{}", call.host)).unwrap_or(&it.actor),
@@ -333,5 +335,5 @@ async fn audit_log(call: &Call) -> Answer {
             "details": it.after,
         })
     });
-    Ok(Reply::List(["logs", "logs", "log"], described.collect()))
+    Ok(Reply::List(["logs", "logs", "log"], logs.collect()))
 }

@@ -3,8 +3,8 @@
 
 use ops::{
     accounts::{DeleteAccount, LockAccount, UnlockAccount},
-    groups::ListGroupsOfAccount,
-    openfire_api::{Element, Refusal},
+    groups::ListAccountGroups,
+    openfire_api::{Element, Rejection},
 };
 use serde_json::json;
 
@@ -14,10 +14,10 @@ use super::{
     groups, users,
 };
 
-pub(super) async fn answer(call: Result<Call, Refusal>) -> Reply {
+pub(super) async fn handle(call: Result<Call, Rejection>) -> Reply {
     let result = match call {
         Ok(call) => run(&call).await,
-        Err(refusal) => Err(refusal.into()),
+        Err(rejection) => Err(rejection.into()),
     };
     let root = Element::new("result", "");
     Reply::Xml(match result {
@@ -34,22 +34,22 @@ async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
         call.account(get("username").unwrap_or_default()),
         get("item_jid").unwrap_or_default(),
     );
-    let named: Option<Vec<String>> =
+    let group_names: Option<Vec<String>> =
         get("groups").map(|names| names.split(',').map(|it| it.trim().to_owned()).collect());
     let user = json!({
         "username": get("username"), "password": get("password"), "name": get("name"), "email": get("email"), "keepProperties": true,
     });
-    let item = json!({ "nickname": get("name"), "subscriptionType": get("subscription"), "groups": named });
+    let item = json!({ "nickname": get("name"), "subscriptionType": get("subscription"), "groups": group_names });
 
     match get("type").unwrap_or_default() {
         "add" => {
             users::create(call, &user).await?;
-            groups::join(call, &jid, &named.unwrap_or_default()).await?;
+            groups::join(call, &jid, &group_names.unwrap_or_default()).await?;
         }
         "update" => {
-            users::change(call, &jid, &user).await?;
-            if let Some(wanted) = named {
-                let mut others = call.run(ListGroupsOfAccount { jid: jid.clone() }).await?;
+            users::update(call, &jid, &user).await?;
+            if let Some(wanted) = group_names {
+                let mut others = call.run(ListAccountGroups { jid: jid.clone() }).await?;
                 others.retain(|name| !wanted.contains(name));
                 groups::leave(call, &jid, &others).await?;
                 groups::join(call, &jid, &wanted).await?;
@@ -70,10 +70,14 @@ async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
         "delete_roster" => users::remove_contact(call, &jid, contact).await?,
         "grouplist" => {
             return Ok(Some(
-                groups::all(call).await?.into_iter().map(|group| group.name).collect(),
+                groups::fetch_all(call)
+                    .await?
+                    .into_iter()
+                    .map(|group| group.name)
+                    .collect(),
             ));
         }
-        "usergrouplist" => return call.run(ListGroupsOfAccount { jid }).await.map(Some),
+        "usergrouplist" => return call.run(ListAccountGroups { jid }).await.map(Some),
         _ => return Err(Failure::invalid("Unknown request type.")),
     }
     Ok(None)

@@ -9,25 +9,25 @@ use ops::{
         Account, AddAccount, Contact, DeleteAccount, ListAccounts, ListContacts, LockAccount, Password, RemoveContact,
         SetPassword, ShowAccount, UnlockAccount,
     },
-    groups::ListGroupsOfAccount,
-    openfire_api::{ListValues, ListValuesOfAccounts, PutContact, ReadVcard, SetNames, SetValues},
+    groups::ListAccountGroups,
+    openfire_api::{ListAccountValues, ListValues, PutContact, ReadVcard, SetNames, SetValues},
 };
 use serde_json::{Value, json};
 
 use super::{
-    Call, done,
-    format::{Answer, Failure, Reply, list, required, text, texts},
-    groups, name_of,
+    Call,
+    format::{ApiResult, Failure, Reply, list, required, strings, text},
+    groups, name_of, success_reply,
 };
 
 /// Subscription states, indexed by Openfire's numeric `subscriptionType`.
 const SUBSCRIPTIONS: [&str; 4] = ["none", "to", "from", "both"];
 
-pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
     let (body, jid) = (&call.body, call.account(path.get(1).unwrap_or(&"")));
-    let named_groups = || texts(body, "groupnames").unwrap_or_default();
+    let named_groups = || strings(body, "groupnames").unwrap_or_default();
     match (method, path) {
-        ("GET", ["users"]) => return all(call).await,
+        ("GET", ["users"]) => return list_users(call).await,
         ("GET", ["users", _]) => {
             let account = call.run(ShowAccount { jid: jid.clone() }).await?;
             return Ok(Reply::One(
@@ -36,7 +36,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             ));
         }
         ("POST", ["users"]) => create(call, body).await?,
-        ("PUT", ["users", _]) => change(call, &jid, body).await?,
+        ("PUT", ["users", _]) => update(call, &jid, body).await?,
         ("DELETE", ["users", _]) => _ = call.run(DeleteAccount { jid }).await?,
         ("POST", ["lockouts", _]) => {
             call.run(LockAccount {
@@ -47,11 +47,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
         }
         ("DELETE", ["lockouts", _]) => call.run(UnlockAccount { jid }).await?,
         ("GET", ["users", _, "groups"]) => {
-            let names = call
-                .run(ListGroupsOfAccount { jid })
-                .await?
-                .into_iter()
-                .map(Value::from);
+            let names = call.run(ListAccountGroups { jid }).await?.into_iter().map(Value::from);
             return Ok(Reply::List(["groupnames", "groups", "groupname"], names.collect()));
         }
         ("POST", ["users", _, "groups"]) => groups::join(call, &jid, &named_groups()).await?,
@@ -82,24 +78,24 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
                 .map_or(Reply::Empty(StatusCode::NO_CONTENT), Reply::Xml));
         }
         ("PUT" | "DELETE", ["users", _, "vcard"]) => {
-            let xml = (method == "PUT").then(|| call.raw.clone());
+            let xml = (method == "PUT").then(|| call.raw_body.clone());
             call.run(ReplaceVcard { jid, xml }).await?;
         }
-        _ => return Err(Failure::no_path()),
+        _ => return Err(Failure::unknown_route()),
     }
-    Ok(done(method))
+    Ok(success_reply(method))
 }
 
-async fn all(call: &Call) -> Answer {
+async fn list_users(call: &Call) -> ApiResult {
     let host = &call.host;
     let request = |page| ListAccounts {
         host: Some(host.clone()),
         page,
         ..ListAccounts::default()
     };
-    let accounts = call.all(request, |page| (page.accounts, page.next)).await?;
+    let accounts = call.collect_pages(request, |page| (page.accounts, page.next)).await?;
     let mut values: HashMap<String, Vec<(String, String)>> = HashMap::new();
-    for [user, name, value] in call.run(ListValuesOfAccounts { host: host.clone() }).await? {
+    for [user, name, value] in call.run(ListAccountValues { host: host.clone() }).await? {
         values.entry(user).or_default().push((name, value));
     }
 
@@ -140,7 +136,7 @@ pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
     set_details(call, &jid, user).await
 }
 
-pub(super) async fn change(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
+pub(super) async fn update(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
     call.run(ShowAccount { jid: jid.to_owned() }).await?;
     if text(user, "username").is_some_and(|name| !name.is_empty() && call.account(&name) != jid) {
         return Err(Failure::invalid(
@@ -194,7 +190,10 @@ async fn contacts(call: &Call, jid: &str) -> Result<Vec<Contact>, Failure> {
         text: String::new(),
         page,
     };
-    let all = call.all(request, |page| (page.contacts, page.next)).await?.into_iter();
+    let all = call
+        .collect_pages(request, |page| (page.contacts, page.next))
+        .await?
+        .into_iter();
     Ok(all
         .filter(|contact| contact.is_listed || !contact.shared_by.is_empty())
         .collect())
@@ -241,7 +240,7 @@ pub(super) async fn put_contact(
     };
     let (name, groups) = (
         text(item, "nickname").unwrap_or(before.0),
-        texts(item, "groups").unwrap_or(before.1),
+        strings(item, "groups").unwrap_or(before.1),
     );
     call.run(PutContact {
         jid: jid.to_owned(),

@@ -21,7 +21,7 @@ const NO_QUOTA: ListQuota = ListQuota {
     bytes: usize::MAX,
 };
 /// Number of uploaded files listed per query.
-const FILES_AT_ONCE: u32 = 200;
+const FILE_BATCH_SIZE: u32 = 200;
 
 /// Describes the effects of a restore for the confirmation prompt.
 pub(super) fn effects(exists: bool) -> Vec<Text> {
@@ -36,8 +36,10 @@ pub(super) fn effects(exists: bool) -> Vec<Text> {
         ];
     }
     vec![
-        text!("The account is recreated with its previous password, contacts, groups, rooms, profile, messages and \
-             files."),
+        text!(
+            "The account is recreated with its previous password, contacts, groups, rooms, profile, messages and \
+             files."
+        ),
         locked_note(),
         text!(
             "Its devices must log in again. Administrator roles, two-factor authentication and API tokens are not \
@@ -51,7 +53,7 @@ fn locked_note() -> Text {
 }
 
 /// State of an account restore in progress.
-struct Restoring<'a> {
+struct AccountRestore<'a> {
     cx: Call<'a>,
     extracted: &'a Extracted,
     jid: &'a Jid,
@@ -75,11 +77,11 @@ pub(super) async fn restore(
         return Ok(None);
     };
     let (id, was_deleted) = match cx.storage.accounts().find(host, localpart).await? {
-        Some(present) => (present.id, false),
+        Some(existing) => (existing.id, false),
         None => (create(cx, backup, jid, &old, host).await?, true),
     };
 
-    let mut restoring = Restoring {
+    let mut account_restore = AccountRestore {
         cx,
         extracted,
         jid,
@@ -88,14 +90,14 @@ pub(super) async fn restore(
         id,
         notes: Vec::new(),
     };
-    let summary = Box::pin(restoring.all_data(was_deleted)).await;
+    let summary = Box::pin(account_restore.restore_all(was_deleted)).await;
 
     // Sessions and caches now hold a stale roster and blocklist, even if the restore failed partway.
     cx.sessions.close(jid, "The account was restored from a backup.");
-    cx.sessions.forget(jid);
+    cx.sessions.evict_account(jid);
     Ok(Some(RestoreReport {
         summary: summary?,
-        notes: restoring.notes,
+        notes: account_restore.notes,
     }))
 }
 
@@ -114,32 +116,32 @@ async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: 
         ..NewAccount::open(host, &old.localpart, &credentials)
     };
     let id = match cx.storage.accounts().add(&new).await? {
-        Creation::Made(id) => id,
+        Creation::Created(id) => id,
         Creation::Taken => return Err(OpsError::Exists(jid.clone())),
         _ => return Err(OpsError::Reserved(jid.clone())),
     };
     cx.storage
         .backups()
-        .put_back_preferences(id, backup.backups(), old)
+        .restore_preferences(id, backup.backups(), old)
         .await?;
-    cx.sessions.forget(jid);
+    cx.sessions.evict_account(jid);
     Ok(id)
 }
 
-impl Restoring<'_> {
-    async fn all_data(&mut self, was_deleted: bool) -> Result<Text, OpsError> {
+impl AccountRestore<'_> {
+    async fn restore_all(&mut self, was_deleted: bool) -> Result<Text, OpsError> {
         let (backup, storage) = (&self.extracted.storage, &self.cx.storage.clone());
         let blocked = backup.blocking().list(self.old.id).await?;
         storage.blocking().add(self.id, &blocked, NO_QUOTA).await?;
-        let contacts = self.contacts(was_deleted).await?;
+        let contacts = self.restore_roster(was_deleted).await?;
         if was_deleted {
-            self.groups().await?;
-            self.rooms().await?;
+            self.restore_groups().await?;
+            self.restore_affiliations().await?;
             self.notes.push(locked_note());
         }
-        self.profile().await?;
+        self.restore_profile().await?;
         let messages = messages::copy((backup, self.old.id.into()), (storage, self.id.into())).await?;
-        let files = self.files().await?;
+        let files = self.restore_files().await?;
         Ok(text!("contacts: {contacts}, messages: {messages}, files: {files}"))
     }
 
@@ -147,18 +149,19 @@ impl Restoring<'_> {
     ///
     /// Subscriptions were also canceled on the contact's side, so they are restored only if they were mutual and the
     /// contact is a local user who still lists this account.
-    async fn contacts(&mut self, was_deleted: bool) -> Result<usize, OpsError> {
+    async fn restore_roster(&mut self, was_deleted: bool) -> Result<usize, OpsError> {
         let (items, _) = self.extracted.storage.roster().load(self.old.id).await?;
         let (cx, mut added, mut unconfirmed) = (self.cx, 0, 0);
         for item in items.into_iter().filter(|item| item.listed) {
-            let plain = RosterItem {
+            let unsubscribed = RosterItem {
                 subscription: Subscription::None,
                 ask: false,
                 pending_in: None,
                 approved: false,
                 ..item.clone()
             };
-            let add = |present: Option<&RosterItem>| present.map_or(RosterEdit::Put(plain), |_| RosterEdit::Keep);
+            let add =
+                |existing: Option<&RosterItem>| existing.map_or(RosterEdit::Put(unsubscribed), |_| RosterEdit::Keep);
             if cx
                 .storage
                 .roster()
@@ -170,7 +173,8 @@ impl Restoring<'_> {
                 continue;
             }
             added += 1;
-            let is_renewed = was_deleted && item.subscription == Subscription::Both && self.renew(&item.jid).await?;
+            let is_renewed =
+                was_deleted && item.subscription == Subscription::Both && self.restore_subscription(&item.jid).await?;
             unconfirmed += usize::from(!is_renewed && item.subscription != Subscription::None);
         }
         if unconfirmed > 0 {
@@ -181,35 +185,35 @@ impl Restoring<'_> {
         Ok(added)
     }
 
-    async fn renew(&self, contact: &str) -> Result<bool, OpsError> {
+    async fn restore_subscription(&self, contact: &str) -> Result<bool, OpsError> {
         let (cx, Ok(contact)) = (self.cx, contact.parse::<Jid>()) else {
             return Ok(false);
         };
         let Some(other) = same_account(&cx.storage, &self.extracted.storage, &contact).await? else {
             return Ok(false);
         };
-        let is_kept = cx
+        let is_still_listed = cx
             .storage
             .roster()
             .get(other.id, self.jid.as_str())
             .await?
             .is_some_and(|item| item.listed);
-        if is_kept {
+        if is_still_listed {
             cx.sessions
                 .make_contacts((self.id, self.jid), (other.id, &contact))
                 .await;
         }
-        Ok(is_kept)
+        Ok(is_still_listed)
     }
 
-    async fn groups(&mut self) -> Result<(), OpsError> {
+    async fn restore_groups(&mut self) -> Result<(), OpsError> {
         let (cx, backup) = (self.cx, self.extracted.storage.groups());
-        for membership in backup.of_account(self.old.id).await? {
+        for membership in backup.memberships(self.old.id).await? {
             let old = backup.get(self.old.host, &membership.group).await?;
             let group = cx.storage.groups().get(self.host, &membership.group).await?;
             match group.filter(|group| old.is_some_and(|old| old.created_at == group.created_at)) {
                 // Membership is managed by the group's authentication backend.
-                Some(group) if group.source.is_some() => {}
+                Some(group) if group.backend.is_some() => {}
                 Some(group) => _ = cx.storage.groups().add_members(group.number, &[self.id]).await?,
                 None => self
                     .notes
@@ -221,7 +225,7 @@ impl Restoring<'_> {
     }
 
     /// Restores the account's room affiliations, including bans.
-    async fn rooms(&mut self) -> Result<(), OpsError> {
+    async fn restore_affiliations(&mut self) -> Result<(), OpsError> {
         let mut gone = 0;
         for (domain, key) in self
             .extracted
@@ -230,17 +234,16 @@ impl Restoring<'_> {
             .affiliated_rooms(self.jid.as_str())
             .await?
         {
-            gone += usize::from(!self.affiliate(&domain, &key).await?);
+            gone += usize::from(!self.restore_affiliation(&domain, &key).await?);
         }
         if gone > 0 {
-            self.notes
-                .push(text!("Affiliated rooms that no longer exist: {gone}."));
+            self.notes.push(text!("Affiliated rooms that no longer exist: {gone}."));
         }
         Ok(())
     }
 
     /// Restores one affiliation. Returns `false` if the room no longer exists or a different room now has its JID.
-    async fn affiliate(&self, domain: &str, key: &str) -> Result<bool, OpsError> {
+    async fn restore_affiliation(&self, domain: &str, key: &str) -> Result<bool, OpsError> {
         let (cx, backup) = (self.cx, &self.extracted.storage);
         let (subdomain, name) = RoomService::split_key(key);
         let hosts = cx.storage.hosts().list().await?;
@@ -256,7 +259,7 @@ impl Restoring<'_> {
         let rooms = room::find(backup, &old_service, name)
             .await?
             .zip(room::find(&cx.storage, &service, name).await?);
-        let Some((old, present)) = rooms.filter(|(old, present)| old.created_at == present.created_at) else {
+        let Some((old, current)) = rooms.filter(|(old, current)| old.created_at == current.created_at) else {
             return Ok(false);
         };
 
@@ -264,7 +267,7 @@ impl Restoring<'_> {
         if cx
             .storage
             .rooms()
-            .affiliations(present.number)
+            .affiliations(current.number)
             .await?
             .iter()
             .any(|entry| is_own(&entry.jid))
@@ -276,7 +279,7 @@ impl Restoring<'_> {
         entries.retain(|entry| is_own(&entry.jid));
         cx.storage
             .rooms()
-            .set_affiliations(present.number, &entries, &[])
+            .set_affiliations(current.number, &entries, &[])
             .await?;
         if let Ok(address) = Jid::from_parts(Some(name), &room_domain, None) {
             room::reload(cx, &address).await;
@@ -285,7 +288,7 @@ impl Restoring<'_> {
     }
 
     /// Restores the vCard, private XML and PEP nodes where they are missing.
-    async fn profile(&mut self) -> Result<(), OpsError> {
+    async fn restore_profile(&mut self) -> Result<(), OpsError> {
         let (cx, backup) = (self.cx, &self.extracted.storage);
         let (vcards, private) = (cx.storage.vcards(), cx.storage.private());
         if let Some(card) = backup.vcards().get(self.old.id).await?
@@ -303,14 +306,14 @@ impl Restoring<'_> {
         }
 
         match import::xep0227::load_nodes(backup, self.jid.as_str(), &mut 0).await {
-            Err(StorageError::TooLarge { .. }) => self
-                .notes
-                .push(text!("PEP data was skipped because it is too large.")),
+            Err(StorageError::TooLarge { .. }) => {
+                self.notes.push(text!("PEP data was skipped because it is too large."))
+            }
             nodes => {
                 for mut node in nodes? {
-                    for address in node.addresses() {
+                    for address in node.jids() {
                         if room::is_deleted_account(&cx.storage, backup, &address).await? {
-                            node.forget(&address);
+                            node.remove_jid(&address);
                         }
                     }
                     import::xep0227::store_node(&cx.storage, self.id, self.jid, &node).await?;
@@ -321,7 +324,7 @@ impl Restoring<'_> {
     }
 
     /// Restores missing uploads that have not expired, and returns how many were added.
-    async fn files(&mut self) -> Result<usize, OpsError> {
+    async fn restore_files(&mut self) -> Result<usize, OpsError> {
         if !self.extracted.info.has_files {
             self.notes.push(text!("This backup does not include uploaded files."));
         }
@@ -335,7 +338,7 @@ impl Restoring<'_> {
                 .extracted
                 .storage
                 .files()
-                .list(self.old.host, &filter, FILES_AT_ONCE)
+                .list(self.old.host, &filter, FILE_BATCH_SIZE)
                 .await?;
             let Some(last) = files.last() else { break };
             filter.after = Some((last.bytes, last.id.clone()));
@@ -343,10 +346,10 @@ impl Restoring<'_> {
                 if self.cx.storage.files().get(&file.id).await?.is_some() {
                     continue;
                 }
-                match self.file(file).await {
+                match self.restore_file(file).await {
                     Ok(()) => added += 1,
                     Err(StoreError::Incomplete) => lost += 1,
-                    Err(error) => return Err(OpsError::Refused(text!("failed to store an uploaded file: {error}"))),
+                    Err(error) => return Err(OpsError::Rejected(text!("failed to store an uploaded file: {error}"))),
                 }
             }
         }
@@ -357,12 +360,12 @@ impl Restoring<'_> {
         Ok(added)
     }
 
-    async fn file(&self, file: &StoredFile) -> Result<(), StoreError> {
+    async fn restore_file(&self, file: &StoredFile) -> Result<(), StoreError> {
         if self.cx.storage.backups().reclaim_file(self.id, &file.id).await? {
             return Ok(());
         }
         let content = self.extracted.content(file).await?.ok_or(StoreError::Incomplete)?;
-        self.cx.files.put_back(self.id, file, content).await
+        self.cx.files.restore_for_account(self.id, file, content).await
     }
 }
 
@@ -373,6 +376,6 @@ pub(super) async fn same_account(
     backup: &Storage,
     jid: &Jid,
 ) -> Result<Option<Account>, StorageError> {
-    let (present, old) = (find_account(storage, jid).await?, find_account(backup, jid).await?);
-    Ok(present.filter(|present| old.is_some_and(|old| old.created_at == present.created_at)))
+    let (current, old) = (find_account(storage, jid).await?, find_account(backup, jid).await?);
+    Ok(current.filter(|current| old.is_some_and(|old| old.created_at == current.created_at)))
 }

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use ops::{cluster::BackupPart, prelude::*};
 use storage::{BackupRecord, Storage};
 
-use crate::{Keeper, PART_BYTES, Parts};
+use crate::{BackupManager, BackupStream, CHUNK_BYTES};
 
 /// Serves a peer's request for a chunk, or returns `None` if this node does not have the file. Only backups in the
 /// backup list can be read.
@@ -12,9 +12,9 @@ use crate::{Keeper, PART_BYTES, Parts};
 /// # Errors
 /// Fails if the file or the database cannot be read.
 #[crate::boxed]
-pub async fn read_part_here(part: &BackupPart, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
+pub async fn read_local_chunk(part: &BackupPart, storage: &Storage) -> Result<Option<Vec<u8>>, Text> {
     match storage.backups().get(&part.name).await.map_err(Text::untranslated)? {
-        Some(record) => crate::read_part(&record, part.offset, part.bytes).await,
+        Some(record) => crate::read_chunk(&record, part.offset, part.bytes).await,
         None => Ok(None),
     }
 }
@@ -29,23 +29,23 @@ fn probe(record: &BackupRecord) -> BackupPart {
 }
 
 /// Streams a backup from this node, falling back to a peer that has the file.
-pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<Parts, Text> {
-    if let Some(parts) = services.subsystem::<Keeper>().read(record).await? {
+pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<BackupStream, Text> {
+    if let Some(parts) = services.subsystem::<BackupManager>().read(record).await? {
         return Ok(parts);
     }
 
     let (live, probe) = (Arc::clone(&services.clustering.live), probe(record));
-    let mut answers = live.backup_part(None, probe.clone()).await.into_iter();
-    let Some((node, _)) = answers.find(|(_, answer)| matches!(answer, Ok(Some(_)))) else {
+    let mut responses = live.backup_part(None, probe.clone()).await.into_iter();
+    let Some((node, _)) = responses.find(|(_, response)| matches!(response, Ok(Some(_)))) else {
         return Err(text!(
             "no reachable node has the file; {server} wrote it to {place}",
-            server = record.server,
-            place = record.place
+            server = record.node,
+            place = record.location
         ));
     };
 
     let first = BackupPart {
-        bytes: PART_BYTES,
+        bytes: CHUNK_BYTES,
         ..probe
     };
     let parts = stream::try_unfold((live, first), move |(live, request)| async move {
@@ -61,7 +61,7 @@ pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<P
 }
 
 /// Returns whether any cluster member reports that it cannot see the backup file in its directory.
-pub(super) async fn is_hidden_from_a_member(services: &Services, record: &BackupRecord) -> bool {
-    let answers = services.clustering.live.backup_part(None, probe(record)).await;
-    answers.iter().any(|(_, answer)| matches!(answer, Ok(None)))
+pub(super) async fn is_missing_on_any_node(services: &Services, record: &BackupRecord) -> bool {
+    let responses = services.clustering.live.backup_part(None, probe(record)).await;
+    responses.iter().any(|(_, response)| matches!(response, Ok(None)))
 }

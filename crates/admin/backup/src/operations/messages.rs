@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, Storage, StorageError, StoredMessage};
 
 /// Maximum number of messages per transaction. Pages also have a size limit in bytes.
-const AT_ONCE: u32 = 200;
+const BATCH_SIZE: u32 = 200;
 
 /// Copies the archived and undelivered messages that `new` is missing, and returns how many were added.
 pub(super) async fn copy(
@@ -16,30 +16,30 @@ pub(super) async fn copy(
     loop {
         let page = backup
             .log()
-            .archived_page(old, &filter, PageEnd::Oldest, AT_ONCE)
+            .archived_page(old, &filter, PageEnd::Oldest, BATCH_SIZE)
             .await?;
-        count += add(storage, new, page.rows).await?;
+        count += add_missing(storage, new, page.rows).await?;
         let Some(next) = page.next else { break };
         filter.after = Some(next);
     }
 
     let mut after = None;
     loop {
-        let page = backup.log().undelivered_page(old, after, AT_ONCE).await?;
-        count += add(storage, new, page.rows).await?;
+        let page = backup.log().undelivered_page(old, after, BATCH_SIZE).await?;
+        count += add_missing(storage, new, page.rows).await?;
         let Some(next) = page.next else { return Ok(count) };
         after = Some(next);
     }
 }
 
-async fn add(storage: &Storage, owner: LogOwner, mut rows: Vec<StoredMessage>) -> Result<usize, StorageError> {
+async fn add_missing(storage: &Storage, owner: LogOwner, mut rows: Vec<StoredMessage>) -> Result<usize, StorageError> {
     // Skip existing IDs, so that a message retracted since the backup stays retracted.
-    let (mut unknown, mut present): (Vec<LogId>, HashSet<LogId>) =
+    let (mut unchecked, mut present): (Vec<LogId>, HashSet<LogId>) =
         (rows.iter().map(|row| row.id).collect(), HashSet::new());
-    while !unknown.is_empty() {
-        let (found, rest) = storage.log().get_page(owner, &unknown).await?;
+    while !unchecked.is_empty() {
+        let (found, rest) = storage.log().get_page(owner, &unchecked).await?;
         present.extend(found.iter().map(|row| row.id));
-        unknown = rest;
+        unchecked = rest;
     }
     rows.retain(|row| !present.contains(&row.id));
     if rows.is_empty() {

@@ -1,16 +1,16 @@
 //! Backup and restore operations. This module streams a new backup directly to the caller.
 //!
-//! - `kept`: lists, starts, verifies and downloads stored backups.
+//! - `stored`: lists, starts, verifies and downloads stored backups.
 //! - `content`: reads a stored backup, from a peer if necessary.
 //! - `restore`: plans and tracks the restore of a single account or room.
 //! - `account`, `room`, `messages`: copy the restored data.
 
 mod account;
 mod content;
-mod kept;
 mod messages;
 mod restore;
 mod room;
+mod stored;
 
 use futures_util::{
     FutureExt, StreamExt, TryFutureExt, TryStreamExt,
@@ -20,9 +20,9 @@ use futures_util::{
 use ops::{Subsystem, audit::Audit, prelude::*};
 use tokio::sync::mpsc;
 
-use crate::{Contents, CopyError, Keeper, Parts, ServerFiles, Source};
+use crate::{BackupManager, BackupSource, BackupStream, Contents, CopyError, ServerFiles};
 
-pub use self::{content::*, kept::*, restore::*};
+pub use self::{content::*, restore::*, stored::*};
 
 /// Adds the operations that have a REST route to `table`.
 pub fn declare(table: &mut impl Table) {
@@ -39,7 +39,7 @@ pub fn declare(table: &mut impl Table) {
 }
 
 /// Number of chunks buffered before the backup waits for its consumer.
-const PARTS_WAITING: usize = 2;
+const BUFFERED_CHUNKS: usize = 2;
 
 /// Create a point-in-time backup as a compressed tar archive.
 ///
@@ -64,7 +64,7 @@ impl Operation for CreateBackup {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
-        let (sender, mut parts) = mpsc::channel(PARTS_WAITING);
+        let (sender, mut parts) = mpsc::channel(BUFFERED_CHUNKS);
         let (services, actor) = (Services::clone(&cx), cx.actor.clone());
         let work = tokio::spawn(async move {
             let contents = Contents {
@@ -79,7 +79,7 @@ impl Operation for CreateBackup {
 
         // End the stream only after the outcome is audited, because the CLI may then close the database.
         let end =
-            work.map(|ended| ended.unwrap_or_else(|_| Err(OpsError::Refused(text!("the backup was interrupted")))));
+            work.map(|ended| ended.unwrap_or_else(|_| Err(OpsError::Rejected(text!("the backup was interrupted")))));
         let failure = end.into_stream().filter_map(|ended| ready(ended.err().map(Err)));
         let mut parts = stream::poll_fn(move |cx| parts.poll_recv(cx))
             .map(Ok)
@@ -94,23 +94,23 @@ impl Operation for CreateBackup {
 
 impl CreateBackup {
     fn entry(&self) -> Entry {
-        Entry::of(match self.files {
+        Entry::new(match self.files {
             Some(false) => "everything but uploaded files",
             _ => "everything",
         })
     }
 }
 
-impl Subsystem for Keeper {}
+impl Subsystem for BackupManager {}
 
 impl Subsystem for dyn ServerFiles {}
 
-impl Source for Services {
-    fn is_senior(&self) -> bool {
-        self.clustering.is_senior()
+impl BackupSource for Services {
+    fn is_leader(&self) -> bool {
+        self.clustering.is_leader()
     }
 
-    fn backup(&self, with_files: bool) -> BoxFuture<'_, Result<Parts, Text>> {
+    fn backup(&self, with_files: bool) -> BoxFuture<'_, Result<BackupStream, Text>> {
         Box::pin(async move {
             let parts = self
                 .call(
@@ -139,7 +139,7 @@ pub async fn record_restore(
     step: impl Future<Output = Result<(), CopyError>> + Send,
 ) -> Result<(), OpsError> {
     audit
-        .record_work(actor, "backup.restore", Entry::of(file), step.err_into())
+        .record_work(actor, "backup.restore", Entry::new(file), step.err_into())
         .await
 }
 
@@ -147,7 +147,7 @@ impl From<CopyError> for OpsError {
     fn from(error: CopyError) -> Self {
         match error {
             CopyError::Storage(error) => Self::Storage(error),
-            CopyError::Other(why) => Self::Refused(why),
+            CopyError::Other(why) => Self::Rejected(why),
         }
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! A restore only adds missing data and never modifies existing data, so it is non-destructive and safe to repeat.
 
-use ops::{Success, lookup::account_address, prelude::*, rooms::locate_room};
+use ops::{Success, lookup::parse_account_jid, prelude::*, rooms::locate_room};
 use protocol::Jid;
-use storage::{BackupRecord, ExtractOf, HostId, RestoreRecord, RestoreReport, RoomService};
+use storage::{BackupRecord, ExtractSubject, HostId, RestoreRecord, RestoreReport, RoomService};
 
-use super::{Backup, account, content, kept::find_file, room};
-use crate::{BackupList, Extracted, Keeper, State, busy_until, while_renewing};
+use super::{Backup, account, content, room, stored::find_file};
+use crate::{BackupList, BackupManager, Extracted, State, busy_until, while_renewing};
 
 /// Preview the restore of an account or room without making changes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -43,14 +43,17 @@ impl Operation for PlanRestore {
     type Output = RestorePlan;
 
     async fn run(self, cx: Call<'_>) -> Result<RestorePlan, OpsError> {
-        let (backup, target) = (choose(cx, self.backup).await?, Target::find(cx, &self.address).await?);
+        let (backup, target) = (
+            select_backup(cx, self.backup).await?,
+            Target::find(cx, &self.address).await?,
+        );
         let is_newer = target
             .created_at
             .is_some_and(|created_at| created_at > backup.started_at);
         let exists = target.created_at.is_some();
         Ok(RestorePlan {
             address: target.jid.to_string(),
-            backup: Backup::of(&backup, cx.now()),
+            backup: Backup::from_record(&backup, cx.now()),
             exists,
             warning: is_newer.then(|| {
                 text!(
@@ -107,14 +110,19 @@ impl Operation for StartRestore {
     type Output = Restore;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.address).after(self.backup.clone()))
+        Some(Entry::new(&self.address).after(self.backup.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Restore, OpsError> {
-        let (backup, target) = (choose(cx, self.backup).await?, Target::find(cx, &self.address).await?);
-        target.require_free(self.merge)?;
+        let (backup, target) = (
+            select_backup(cx, self.backup).await?,
+            Target::find(cx, &self.address).await?,
+        );
+        target.check_conflict(self.merge)?;
         if cx.call(ListRestores {}).await?.restores.iter().any(Restore::is_running) {
-            return Err(OpsError::Refused(text!("another restore is in progress: wait for it to finish")));
+            return Err(OpsError::Rejected(text!(
+                "another restore is in progress: wait for it to finish"
+            )));
         }
 
         let record = RestoreRecord {
@@ -134,11 +142,11 @@ impl Operation for StartRestore {
             if let Err(why) = &outcome {
                 tracing::warn!(backup = backup.name, "restore failed: {why}");
             }
-            if let Err(error) = list.end_restore(started_at, &outcome).await {
+            if let Err(error) = list.finish_restore(started_at, &outcome).await {
                 tracing::error!(%error, "failed to save restore outcome");
             }
         });
-        Ok(Restore::of(record, cx.now()))
+        Ok(Restore::from_record(record, cx.now()))
     }
 }
 
@@ -162,7 +170,7 @@ impl Operation for ListRestores {
 
     async fn run(self, cx: Call<'_>) -> Result<RestoreList, OpsError> {
         let records = cx.storage.backups().restores().await?.into_iter();
-        let restores = records.map(|record| Restore::of(record, cx.now())).collect();
+        let restores = records.map(|record| Restore::from_record(record, cx.now())).collect();
         Ok(RestoreList { restores })
     }
 }
@@ -174,7 +182,7 @@ impl Restore {
         self.summary.is_none() && self.failure.is_none()
     }
 
-    fn of(record: RestoreRecord, now: Timestamp) -> Self {
+    fn from_record(record: RestoreRecord, now: Timestamp) -> Self {
         let (summary, notes, failure) = match record.outcome {
             Some(Ok(report)) => (Some(report.summary), report.notes, None),
             Some(Err(why)) => (None, Vec::new(), Some(why)),
@@ -197,19 +205,19 @@ impl Restore {
 }
 
 /// Returns the named backup, defaulting to the newest good one.
-async fn choose(cx: Call<'_>, name: Option<String>) -> Result<BackupRecord, OpsError> {
+async fn select_backup(cx: Call<'_>, name: Option<String>) -> Result<BackupRecord, OpsError> {
     if let Some(name) = name {
         return find_file(cx, &name).await;
     }
     let good = BackupList::read(&cx.storage).await?.newest(&State::Good).cloned();
-    good.ok_or_else(|| OpsError::Refused(text!("there is no good backup")))
+    good.ok_or_else(|| OpsError::Rejected(text!("there is no good backup")))
 }
 
 /// The account or room to restore, resolved against the live database.
 struct Target {
     jid: Jid,
     kind: Kind,
-    subject: ExtractOf,
+    subject: ExtractSubject,
     /// Creation time of the existing account or room with this JID, if any.
     created_at: Option<Timestamp>,
 }
@@ -226,14 +234,14 @@ impl Target {
                 "enter the complete JID of an account or room on this server, such as alice@example.org"
             ))
         };
-        let (jid, localpart) = account_address(address).map_err(|_| unknown())?;
+        let (jid, localpart) = parse_account_jid(address).map_err(|_| unknown())?;
         let hosts = cx.storage.hosts().list().await?;
         if let Some(host) = hosts.iter().find(|host| host.domain == jid.domain()) {
             let account = cx.storage.accounts().find(host.id, &localpart).await?;
             return Ok(Self {
                 jid,
                 kind: Kind::Account(host.id),
-                subject: ExtractOf::Account {
+                subject: ExtractSubject::Account {
                     host: host.domain.clone(),
                     localpart,
                 },
@@ -252,7 +260,7 @@ impl Target {
         let room = room::find(&cx.storage, &service, &localpart).await?;
         Ok(Self {
             jid,
-            subject: ExtractOf::Room {
+            subject: ExtractSubject::Room {
                 host: host.domain,
                 subdomain: service.subdomain.clone(),
                 localpart,
@@ -262,9 +270,9 @@ impl Target {
         })
     }
 
-    fn require_free(&self, may_merge: bool) -> Result<(), OpsError> {
+    fn check_conflict(&self, may_merge: bool) -> Result<(), OpsError> {
         match self.created_at {
-            Some(_) if !may_merge => Err(OpsError::Refused(text!(
+            Some(_) if !may_merge => Err(OpsError::Rejected(text!(
                 "{address} already exists: confirm that the backup should be merged into it",
                 address = self.jid
             ))),
@@ -282,8 +290,11 @@ async fn restore(
     may_merge: bool,
 ) -> Result<RestoreReport, Text> {
     let parts = content::read(services, backup).await?;
-    let request = PutBack {
-        extracted: services.subsystem::<Keeper>().extract(parts, target.subject).await?,
+    let request = ApplyRestore {
+        extracted: services
+            .subsystem::<BackupManager>()
+            .extract(parts, target.subject)
+            .await?,
         address: target.jid.to_string(),
         backup: backup.name.clone(),
         may_merge,
@@ -292,21 +303,21 @@ async fn restore(
 }
 
 /// Internal operation that writes an extracted account or room to the live database.
-struct PutBack {
+struct ApplyRestore {
     extracted: Extracted,
     address: String,
     backup: String,
     may_merge: bool,
 }
 
-impl Operation for PutBack {
+impl Operation for ApplyRestore {
     const NAME: &str = "backup.restore.apply";
     const NEEDS: Needs = StartRestore::NEEDS;
     const EFFECTS: &[Effect] = &[];
     type Output = RestoreReport;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let entry = Entry::of(&self.address).after(self.backup.clone());
+        let entry = Entry::new(&self.address).after(self.backup.clone());
         Some(entry.logged(|actor, _, address| tracing::info!(%actor, address, "restored from a backup")))
     }
 
@@ -317,13 +328,13 @@ impl Operation for PutBack {
     }
 }
 
-impl PutBack {
+impl ApplyRestore {
     async fn store(&self, cx: Call<'_>) -> Result<RestoreReport, OpsError> {
         // The JID may have been registered while the backup was being read.
         let target = Target::find(cx, &self.address).await?;
-        target.require_free(self.may_merge)?;
+        target.check_conflict(self.may_merge)?;
 
-        let (ExtractOf::Account { host, .. } | ExtractOf::Room { host, .. }) = &target.subject;
+        let (ExtractSubject::Account { host, .. } | ExtractSubject::Room { host, .. }) = &target.subject;
         let report = match (self.extracted.storage.hosts().find(host).await?, &target.kind) {
             (None, _) => None,
             (Some(old), Kind::Account(host)) => {
@@ -334,7 +345,7 @@ impl PutBack {
             }
         };
         report.ok_or_else(|| {
-            OpsError::Refused(text!(
+            OpsError::Rejected(text!(
                 "this backup does not contain {address}: check the JID or choose another backup",
                 address = target.jid
             ))

@@ -45,12 +45,12 @@ pub(super) async fn restore(
         return Ok(None);
     };
     let room = match find(&cx.storage, service, name).await? {
-        Some(present) => present.number,
+        Some(existing) => existing.number,
         None => create(cx, jid, service, &old, &mut notes).await?,
     };
 
-    let affiliations = affiliations(cx, backup, (old.number, room), &mut notes).await?;
-    groups(cx, backup, (old_host, old.number), (service.host, room), &mut notes).await?;
+    let affiliations = restore_affiliations(cx, backup, (old.number, room), &mut notes).await?;
+    restore_group_affiliations(cx, backup, (old_host, old.number), (service.host, room), &mut notes).await?;
     // Reload now, so that bans take effect before the messages become readable.
     reload(cx, jid).await;
     let messages = messages::copy((backup, old.number.into()), (&cx.storage, room.into())).await?;
@@ -79,15 +79,15 @@ async fn create(
             service.clone(),
             jid.local().unwrap_or_default(),
             "",
-            &permanent(&old.config),
+            &persistent_config(&old.config),
         )
         .await?;
-    let room = created.ok_or_else(|| OpsError::Refused(text!("a room with this JID was just created")))?;
+    let room = created.ok_or_else(|| OpsError::Rejected(text!("a room with this JID was just created")))?;
     // Remove the placeholder creator's affiliation.
     rooms.set_affiliations(room, &[], &[String::new()]).await?;
     cx.storage
         .backups()
-        .put_back_room_creation(room, old.created_at)
+        .restore_room_creation_time(room, old.created_at)
         .await?;
     rooms.set_avatar(room, old.avatar.as_deref()).await?;
     if let Some(subject) = &old.subject {
@@ -97,17 +97,17 @@ async fn create(
 }
 
 /// Returns `config` with the room unlocked and made persistent.
-fn permanent(config: &RoomConfig) -> RoomConfig {
+fn persistent_config(config: &RoomConfig) -> RoomConfig {
     const PERSISTENT: &str = "muc#roomconfig_persistentroom";
     let form = tree::parse(&config.settings, "")
         .ok()
         .and_then(|form| Form::parse(&form));
     let form = match form {
-    Some(mut form) if !config.is_persistent => {
-    form.fields.retain(|field| field.var.as_deref() != Some(PERSISTENT));
-    Some(form.field(Field::new(PERSISTENT, FieldKind::Boolean).value("1")))
-    }
-    _ => None,
+        Some(mut form) if !config.is_persistent => {
+            form.fields.retain(|field| field.var.as_deref() != Some(PERSISTENT));
+            Some(form.field(Field::new(PERSISTENT, FieldKind::Boolean).value("1")))
+        }
+        _ => None,
     };
     RoomConfig {
         is_persistent: true,
@@ -121,14 +121,14 @@ fn permanent(config: &RoomConfig) -> RoomConfig {
 }
 
 /// Restores missing affiliations and those users' hats. Returns the number of affiliations added.
-async fn affiliations(
+async fn restore_affiliations(
     cx: Call<'_>,
     backup: &Storage,
     (old, room): (RoomNumber, RoomNumber),
     notes: &mut Vec<Text>,
 ) -> Result<usize, OpsError> {
     let rooms = cx.storage.rooms();
-    let present: HashSet<String> = rooms
+    let existing: HashSet<String> = rooms
         .affiliations(room)
         .await?
         .into_iter()
@@ -136,7 +136,7 @@ async fn affiliations(
         .collect();
     let (mut added, mut gone) = (Vec::new(), 0);
     for entry in backup.rooms().affiliations(old).await? {
-        match present.contains(&entry.jid) {
+        match existing.contains(&entry.jid) {
             true => {}
             false if is_deleted_account(&cx.storage, backup, &entry.jid).await? => gone += 1,
             false => added.push(entry),
@@ -171,16 +171,16 @@ pub(super) async fn is_deleted_account(
 }
 
 /// Restores missing group affiliations.
-async fn groups(
+async fn restore_group_affiliations(
     cx: Call<'_>,
     backup: &Storage,
     (old_host, old): (HostId, RoomNumber),
     (host, room): (HostId, RoomNumber),
     notes: &mut Vec<Text>,
 ) -> Result<(), OpsError> {
-    let present = cx.storage.rooms().groups(room).await?;
+    let existing = cx.storage.rooms().groups(room).await?;
     let mut entries = backup.rooms().groups(old).await?;
-    entries.retain(|entry| present.iter().all(|known| known.name != entry.name));
+    entries.retain(|entry| existing.iter().all(|known| known.name != entry.name));
     for entry in &entries {
         let old = backup.groups().get(old_host, &entry.name).await?;
         let group = cx.storage.groups().get(host, &entry.name).await?;

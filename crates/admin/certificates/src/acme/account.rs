@@ -53,7 +53,7 @@ impl Account {
     /// Fails if the CA rejects the registration.
     pub(super) async fn create(new: NewAccount<'_>, tls: Arc<ClientConfig>) -> Result<(Self, Vec<u8>), Failure> {
         let client = Client::new(tls);
-        let address = mail(new.contact);
+        let address = mailto_uri(new.contact);
         let contact: Vec<&str> = address.iter().map(String::as_str).collect();
         let request = instant_acme::NewAccount {
             contact: &contact,
@@ -64,17 +64,17 @@ impl Account {
             .binding
             .map(|binding| ExternalAccountKey::new(binding.id, &binding.key));
         let builder = instant_acme::Account::builder_with_http(Box::new(client.clone()));
-        let made = builder
+        let created = builder
             .create(&request, new.directory.to_owned(), binding.as_ref())
             .await;
-        let (account, credentials) = made.map_err(|error| client.failure(error))?;
+        let (account, credentials) = created.map_err(|error| client.failure(error))?;
 
-        let kept = StoredAccount {
+        let stored = StoredAccount {
             contact: new.contact.to_owned(),
             credentials,
         };
-        let kept = serde_json::to_vec(&kept).map_err(|error| Failure::new(error.to_string()))?;
-        Ok((Self { account, client }, kept))
+        let stored = serde_json::to_vec(&stored).map_err(|error| Failure::new(error.to_string()))?;
+        Ok((Self { account, client }, stored))
     }
 
     /// Opens an account from stored credentials. If `contact` has changed, updates it with the CA and also returns the
@@ -83,31 +83,31 @@ impl Account {
     /// # Errors
     /// Fails if the CA is unreachable or no longer recognizes the account.
     pub(super) async fn restore(
-        kept: &[u8],
+        stored: &[u8],
         contact: &str,
         tls: Arc<ClientConfig>,
     ) -> Result<(Self, Option<Vec<u8>>), Failure> {
         let unreadable = |error: serde_json::Error| {
             Failure::translatable(text!("cannot read the account's stored credentials: {error}"))
         };
-        let found: StoredAccount = serde_json::from_slice(kept).map_err(unreadable)?;
+        let parsed: StoredAccount = serde_json::from_slice(stored).map_err(unreadable)?;
         let client = Client::new(tls);
         let builder = instant_acme::Account::builder_with_http(Box::new(client.clone()));
-        let account = builder.from_credentials(found.credentials).await;
+        let account = builder.from_credentials(parsed.credentials).await;
         let account = account.map_err(|error| client.failure(error))?;
 
         let mut updated = None;
-        if found.contact != contact {
-            let address = mail(contact);
+        if parsed.contact != contact {
+            let address = mailto_uri(contact);
             let contacts: Vec<&str> = address.iter().map(String::as_str).collect();
             let result = account.update_contacts(&contacts).await;
             result.map_err(|error| client.failure(error))?;
-            let found: StoredAccount = serde_json::from_slice(kept).map_err(unreadable)?;
-            let kept = StoredAccount {
+            let parsed: StoredAccount = serde_json::from_slice(stored).map_err(unreadable)?;
+            let stored = StoredAccount {
                 contact: contact.to_owned(),
-                ..found
+                ..parsed
             };
-            updated = Some(serde_json::to_vec(&kept).map_err(unreadable)?);
+            updated = Some(serde_json::to_vec(&stored).map_err(unreadable)?);
         }
         Ok((Self { account, client }, updated))
     }
@@ -123,7 +123,7 @@ impl Client {
     }
 }
 
-fn mail(contact: &str) -> Option<String> {
+fn mailto_uri(contact: &str) -> Option<String> {
     (!contact.is_empty()).then(|| format!("mailto:{contact}"))
 }
 

@@ -17,7 +17,7 @@ use crate::Acme;
 
 #[derive(Clone)]
 struct ChallengeState {
-    answers: Acme,
+    acme: Acme,
     lookups: Arc<Semaphore>,
 }
 
@@ -36,11 +36,11 @@ pub const CHALLENGE_LIMITS: HttpLimits = HttpLimits {
 };
 
 /// Builds the challenge router. Methods other than GET and HEAD get 405, and other paths get 404.
-pub fn challenge_router(answers: Acme) -> Router {
+pub fn challenge_router(acme: Acme) -> Router {
     let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
     Router::new()
         .route("/.well-known/acme-challenge/{token}", get(challenge))
-        .with_state(ChallengeState { answers, lookups })
+        .with_state(ChallengeState { acme, lookups })
 }
 
 async fn challenge(State(state): State<ChallengeState>, token: Result<Path<String>, PathRejection>) -> Response {
@@ -49,15 +49,17 @@ async fn challenge(State(state): State<ChallengeState>, token: Result<Path<Strin
         return respond(Ok(None));
     }
     let _permit = state.lookups.acquire().await;
-    respond(state.answers.challenge(&token).await)
+    respond(state.acme.challenge(&token).await)
 }
 
 /// Converts the result of a key authorization lookup (RFC 8555 §8.1) into a response.
-fn respond(answer: Result<Option<String>, OpsError>) -> Response {
-    tracing::debug!(target: "acme", is_known = matches!(answer, Ok(Some(_))), "ACME challenge requested");
-    match answer {
+fn respond(key_authorization: Result<Option<String>, OpsError>) -> Response {
+    tracing::debug!(target: "acme", is_known = matches!(key_authorization, Ok(Some(_))), "ACME challenge requested");
+    match key_authorization {
         // RFC 8555 §8.3 recommends this media type. Browsers do not display it.
-        Ok(Some(answer)) => ([(CONTENT_TYPE, "application/octet-stream")], answer).into_response(),
+        Ok(Some(key_authorization)) => {
+            ([(CONTENT_TYPE, "application/octet-stream")], key_authorization).into_response()
+        }
         Ok(None) => StatusCode::NOT_FOUND.into_response(),
         Err(error) => {
             tracing::warn!(target: "acme", %error, "failed to read ACME challenge response");
@@ -77,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_that_cannot_be_looked_up_is_not_called_unknown() {
+    fn lookup_error_is_not_reported_as_unknown_token() {
         assert_eq!(respond(Ok(None)).status(), 404);
-        assert_eq!(respond(Err(OpsError::Refused(i18n::Text::default()))).status(), 503);
+        assert_eq!(respond(Err(OpsError::Rejected(i18n::Text::default()))).status(), 503);
     }
 
     #[test]

@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Response body limit. Certificate chains are only a few KiB.
 const BODY_BYTES_MAX: usize = 512 * 1024;
 /// Product token for the `User-Agent` header.
-const PROGRAM: &str = concat!("hearth/", env!("CARGO_PKG_VERSION"));
+const PRODUCT: &str = concat!("hearth/", env!("CARGO_PKG_VERSION"));
 /// Longer `Retry-After` values are clamped to this.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
 
@@ -52,13 +52,13 @@ impl Client {
     /// Fetches `url`, treating any non-2xx status as an error.
     pub(super) async fn get(&self, url: &str) -> Outcome<Bytes> {
         let request = Request::get(url).body(BodyWrapper::<Bytes>::default())?;
-        let answer = self.send(request).await?;
-        if answer.status().is_success() {
-            return Ok(answer.into_body());
+        let response = self.send(request).await?;
+        if response.status().is_success() {
+            return Ok(response.into_body());
         }
-        Err(match serde_json::from_slice::<Problem>(answer.body()) {
+        Err(match serde_json::from_slice::<Problem>(response.body()) {
             Ok(problem) if problem.r#type.is_some() || problem.detail.is_some() => Error::Api(problem),
-            _ => other(format!("{url} returned {}", answer.status())),
+            _ => other_error(format!("{url} returned {}", response.status())),
         })
     }
 
@@ -66,20 +66,23 @@ impl Client {
         let uri = request.uri().clone();
         *self.retry_after.lock() = None;
         if uri.scheme_str() != Some("https") {
-            return Err(other(format!("{uri} is not an https URL")));
+            return Err(other_error(format!("{uri} is not an https URL")));
         }
 
         let agent = user_agent(request.headers().get(USER_AGENT));
         request.headers_mut().insert(USER_AGENT, agent);
         let response = self.http.fetch(request, REQUEST_TIMEOUT, BODY_BYTES_MAX).await;
-        let (parts, body) = response.map_err(|error| other(error.to_string()))?.into_parts();
+        let (parts, body) = response.map_err(|error| other_error(error.to_string()))?.into_parts();
 
         let is_error = parts.status.is_client_error() || parts.status.is_server_error();
         let retry_after = if is_error { parts.headers.get(RETRY_AFTER) } else { None };
         *self.retry_after.lock() = retry_after.and_then(|value| parse_retry_after(value, SystemTime::now()));
-        let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-        if is_error && !kind.is_some_and(|kind| kind.contains("json")) {
-            return Err(other(format!("{} returned {}", authority(&uri), parts.status)));
+        let content_type = parts
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|content_type| content_type.to_str().ok());
+        if is_error && !content_type.is_some_and(|content_type| content_type.contains("json")) {
+            return Err(other_error(format!("{} returned {}", authority(&uri), parts.status)));
         }
         Ok(Response::from_parts(parts, body))
     }
@@ -99,8 +102,8 @@ impl HttpClient for Client {
 /// one.
 fn user_agent(library: Option<&HeaderValue>) -> HeaderValue {
     let library = library.and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let agent = format!("{PROGRAM} {library}");
-    HeaderValue::from_str(agent.trim_end()).unwrap_or_else(|_| HeaderValue::from_static(PROGRAM))
+    let agent = format!("{PRODUCT} {library}");
+    HeaderValue::from_str(agent.trim_end()).unwrap_or_else(|_| HeaderValue::from_static(PRODUCT))
 }
 
 /// Returns the URL's host and port, for error messages.
@@ -108,8 +111,8 @@ fn authority(uri: &Uri) -> &str {
     uri.authority().map_or("(no host)", |authority| authority.as_str())
 }
 
-fn other(why: String) -> Error {
-    Error::Other(why.into())
+fn other_error(message: String) -> Error {
+    Error::Other(message.into())
 }
 
 /// Parses `Retry-After`: seconds or a date (RFC 9110 §10.2.3), limited to [`RETRY_AFTER_MAX`].
@@ -134,10 +137,10 @@ mod tests {
     }
 
     #[test]
-    fn every_request_names_the_program() {
+    fn user_agent_identifies_hearth() {
         let library = HeaderValue::from_static("instant-acme/0.8");
-        assert_eq!(user_agent(None), PROGRAM);
-        assert_eq!(user_agent(Some(&library)), format!("{PROGRAM} instant-acme/0.8"));
+        assert_eq!(user_agent(None), PRODUCT);
+        assert_eq!(user_agent(Some(&library)), format!("{PRODUCT} instant-acme/0.8"));
     }
 
     #[test]

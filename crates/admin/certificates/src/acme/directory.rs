@@ -35,7 +35,7 @@ struct DirectoryObject {
 pub(super) async fn fetch_directory(directory: &str, tls: Arc<ClientConfig>) -> Result<Directory, Failure> {
     let client = Client::new(tls);
     let body = client.get(directory).await?;
-    let whole: DirectoryObject = serde_json::from_slice(&body)
+    let object: DirectoryObject = serde_json::from_slice(&body)
         .map_err(|error| Failure::translatable(text!("{directory} is not an ACME directory (RFC 8555): {error}")))?;
-    Ok(whole.meta)
+    Ok(object.meta)
 }

@@ -10,7 +10,7 @@ use instant_acme::{Error, Problem, Subproblem};
 pub(super) struct Failure {
     pub(super) kind: Kind,
     /// A sentence fragment that explains the failure, quoting the CA where possible.
-    pub(super) why: Text,
+    pub(super) reason: Text,
     /// Delay requested by the CA (`Retry-After`, RFC 8555 §6.6).
     pub(super) retry_after: Option<Duration>,
     /// DNS names that the CA rejected or could not validate, if it identified them.
@@ -40,10 +40,10 @@ impl Failure {
     /// Like [`Self::new`], but for Hearth's own messages. A message that has to be truncated loses its translation.
     pub(super) fn translatable(why: Text) -> Self {
         let english = why.to_string();
-        let shown = bounded(&english);
+        let shown = sanitize(&english);
         Self {
             kind: Kind::Other,
-            why: if shown == english {
+            reason: if shown == english {
                 why
             } else {
                 Text::untranslated(shown)
@@ -75,15 +75,15 @@ impl Failure {
     }
 
     /// Creates the failure for an order in which the given names failed validation.
-    pub(super) fn of_names(refused: &[(String, Problem)]) -> Self {
-        if refused.is_empty() {
+    pub(super) fn from_rejected_names(rejected: &[(String, Problem)]) -> Self {
+        if rejected.is_empty() {
             return Self::translatable(text!("the CA rejected the order without giving a reason"));
         }
-        let reasons = refused
+        let reasons = rejected
             .iter()
             .map(|(name, problem)| format!("{name}: {}", describe(problem)));
         Self {
-            names: refused.iter().map(|(name, _)| name.clone()).collect(),
+            names: rejected.iter().map(|(name, _)| name.clone()).collect(),
             ..Self::new(reasons.collect::<Vec<_>>().join("; "))
         }
     }
@@ -111,9 +111,9 @@ impl From<Error> for Failure {
 
 /// Formats a problem document: `rateLimited: too many certificates already issued (example.org: …)`
 fn describe(problem: &Problem) -> String {
-    let reason = reason(problem.r#type.as_deref(), problem.detail.as_deref());
+    let reason = format_reason(problem.r#type.as_deref(), problem.detail.as_deref());
     let mut text = reason.unwrap_or_else(|| "the CA gave no reason".to_owned());
-    let parts: Vec<String> = problem.subproblems.iter().filter_map(describe_part).collect();
+    let parts: Vec<String> = problem.subproblems.iter().filter_map(describe_subproblem).collect();
     if !parts.is_empty() {
         text += &format!(" ({})", parts.join("; "));
     }
@@ -121,8 +121,8 @@ fn describe(problem: &Problem) -> String {
 }
 
 /// Formats a per-identifier subproblem (RFC 8555 §6.7.1).
-fn describe_part(problem: &Subproblem) -> Option<String> {
-    let why = reason(problem.r#type.as_deref(), problem.detail.as_deref())?;
+fn describe_subproblem(problem: &Subproblem) -> Option<String> {
+    let why = format_reason(problem.r#type.as_deref(), problem.detail.as_deref())?;
     Some(match &problem.identifier {
         Some(identifier) => format!("{}: {why}", identifier.authorized(false)),
         None => why,
@@ -130,7 +130,7 @@ fn describe_part(problem: &Subproblem) -> Option<String> {
 }
 
 /// Joins a problem's type and detail. Returns `None` if both are empty.
-fn reason(kind: Option<&str>, detail: Option<&str>) -> Option<String> {
+fn format_reason(kind: Option<&str>, detail: Option<&str>) -> Option<String> {
     let kind = kind.unwrap_or_default();
     let kind = kind.strip_prefix(TYPE_PREFIX).unwrap_or(kind);
     let detail = detail.unwrap_or_default().trim_end_matches('.');
@@ -142,13 +142,13 @@ fn reason(kind: Option<&str>, detail: Option<&str>) -> Option<String> {
 }
 
 /// Replaces control characters with spaces and truncates the result.
-fn bounded(why: &str) -> String {
-    let mut text: String = why
+fn sanitize(reason: &str) -> String {
+    let mut text: String = reason
         .chars()
-        .map(|letter| if letter.is_control() { ' ' } else { letter })
+        .map(|ch| if ch.is_control() { ' ' } else { ch })
         .take(CHARS_MAX)
         .collect();
-    if text.len() < why.len() {
+    if text.len() < reason.len() {
         text.push('…');
     }
     text
@@ -161,11 +161,11 @@ mod tests {
     fn check(problem: &str, kind: Kind, why: &str) {
         let problem: Problem = serde_json::from_str(problem).expect("a problem document");
         let failure = Failure::from_problem(&problem);
-        assert_eq!((failure.kind, failure.why.to_string().as_str()), (kind, why));
+        assert_eq!((failure.kind, failure.reason.to_string().as_str()), (kind, why));
     }
 
     #[test]
-    fn failures_quote_the_authoritys_text() {
+    fn failure_quotes_ca_message() {
         check(
             r#"{"type":"urn:ietf:params:acme:error:dns","detail":"no A record for x.test."}"#,
             Kind::Other,
@@ -189,7 +189,7 @@ mod tests {
             "two names (a.test: caa; b.test: dns: none)",
         );
         check("{}", Kind::Other, "the authority gave no reason");
-        let long = Failure::new("ä\n".repeat(1000)).why.to_string();
+        let long = Failure::new("ä\n".repeat(1000)).reason.to_string();
         assert!(long.chars().count() == CHARS_MAX + 1 && !long.contains('\n'));
     }
 }

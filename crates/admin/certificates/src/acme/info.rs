@@ -119,7 +119,9 @@ impl OrderedHost {
                 let text = match (self.is_ordered, next) {
                     (true, Some(next)) => text!("valid until {until}, issued via ACME; renewal due {next}"),
                     (true, None) => text!("valid until {until}, issued via ACME"),
-                    (false, Some(next)) => text!("valid until {until}, imported by an administrator; ACME order due {next}"),
+                    (false, Some(next)) => {
+                        text!("valid until {until}, imported by an administrator; ACME order due {next}")
+                    }
                     (false, None) => text!("valid until {until}, imported by an administrator"),
                 };
                 (Severity::Good, text)
@@ -158,10 +160,10 @@ impl AcmeOverview {
         }
         if self.enabled && !self.answers_challenges {
             lines.push(
-            "warning: acme.listen is empty, so this node cannot serve ACME challenges; another cluster node must \
+                "warning: acme.listen is empty, so this node cannot serve ACME challenges; another cluster node must \
              serve them"
-                .to_owned(),
-        );
+                    .to_owned(),
+            );
         }
         let hosts = self.hosts.iter();
         lines.extend(hosts.map(|host| format!("{}: {}", host.host, host.severity.label(&host.description))));

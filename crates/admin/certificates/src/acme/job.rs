@@ -19,7 +19,7 @@ use transport::{check_chain, parse_pair};
 use super::{
     Account, AcmeLocal, ExternalAccountBinding, Failure, Issued, Kind, NewAccount, operations::agree_as_configured,
 };
-use crate::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, DueHost, LocalCertificates as _, Vault};
+use crate::{Acme, AcmeSettings, AcmeWork, DueHost, LocalCertificates as _, OrderFailure, Vault};
 
 /// Dependencies of the certificate ordering job.
 pub struct AcmeJob {
@@ -28,7 +28,7 @@ pub struct AcmeJob {
     /// Stores private keys and account credentials.
     pub vault: Vault,
     /// Provides this node's TLS client configuration and service domains.
-    pub handler: AcmeLocal,
+    pub local: AcmeLocal,
     /// No order is started while the fence is closed.
     pub fence: Arc<Fence>,
     /// Whether `acme.agree_to_terms` is set in the configuration.
@@ -67,20 +67,20 @@ impl AcmeJob {
             tracing::warn!(target: "acme", %error, "failed to accept the CA's terms of service; will retry");
         }
 
-        let work = self.services.subsystem::<Acme>().work().await?;
+        let work = self.services.subsystem::<Acme>().due_orders().await?;
         if work.due.is_empty() {
             return Ok(Done::skipped().again_in(next_check(&work)));
         }
 
         // An issued certificate cannot be stored without the encryption key, so leave the order to a node that has it.
         self.vault.check_key().await?;
-        let mut refused = None;
-        for wanted in &work.due {
+        let mut account_failure = None;
+        for due_host in &work.due {
             if self.stop.is_cancelled() || !self.fence.is_open() {
                 return Ok(Done::skipped());
             }
-            if let Err(error) = self.order_host(&work.settings, wanted, &mut refused).await {
-                tracing::warn!(target: "acme", host = wanted.host.domain, %error, "failed to order certificate");
+            if let Err(error) = self.order_host(&work.settings, due_host, &mut account_failure).await {
+                tracing::warn!(target: "acme", host = due_host.host.domain, %error, "failed to order certificate");
             }
         }
         Ok(Done::quietly().again_in(next_check(&work)))
@@ -88,26 +88,26 @@ impl AcmeJob {
 
     /// Orders one host's certificate, unless another node has claimed it.
     ///
-    /// `refused` caches an account or directory error. Such an error affects every host, so the remaining hosts fail
+    /// `account_failure` caches an account or directory error. Such an error affects every host, so the remaining hosts fail
     /// without contacting the CA again.
     async fn order_host(
         &self,
         settings: &AcmeSettings,
-        wanted: &DueHost,
-        refused: &mut Option<Failure>,
+        due_host: &DueHost,
+        account_failure: &mut Option<Failure>,
     ) -> Result<(), OpsError> {
-        let (host, claim_id) = (&wanted.host, base::random::hex_id());
+        let (host, claim_id) = (&due_host.host, base::random::hex_id());
         if !self.services.subsystem::<Acme>().claim(host, &claim_id).await? {
             return Ok(());
         }
 
-        let order = timeout(ORDER_TIMEOUT, self.order(settings, host, refused));
+        let order = timeout(ORDER_TIMEOUT, self.order(settings, host, account_failure));
         let Some(ordered) = self.stop.run_until_cancelled(order).await else {
-            return self.services.subsystem::<Acme>().give_up(host, &claim_id).await;
+            return self.services.subsystem::<Acme>().release_claim(host, &claim_id).await;
         };
 
         let failure = match ordered.unwrap_or_else(|_| Err(Failure::timed_out())) {
-            Ok(Issued { chain, key }) => match self.vault.issued(host, &claim_id, &chain, &key).await {
+            Ok(Issued { chain, key }) => match self.vault.store_issued(host, &claim_id, &chain, &key).await {
                 Ok(true) => {
                     tracing::info!(target: "acme", host = host.domain, "certificate issued");
                     return Ok(());
@@ -125,15 +125,15 @@ impl AcmeJob {
             Err(failure) => failure,
         };
 
-        let refusal = AcmeRefusal {
-            why: failure.why.on_node(self.services.node_name()),
+        let rejection = OrderFailure {
+            reason: failure.reason.on_node(self.services.node_name()),
             retry_after: failure.retry_after,
         };
         self.services
             .subsystem::<Acme>()
-            .failed(wanted, &claim_id, &refusal)
+            .record_failure(due_host, &claim_id, &rejection)
             .await?;
-        tracing::error!(target: "acme", host = host.domain, why = refusal.why.to_string(), "certificate order failed");
+        tracing::error!(target: "acme", host = host.domain, why = rejection.reason.to_string(), "certificate order failed");
         Ok(())
     }
 
@@ -141,31 +141,31 @@ impl AcmeJob {
         &self,
         settings: &AcmeSettings,
         host: &Host,
-        refused: &mut Option<Failure>,
+        account_failure: &mut Option<Failure>,
     ) -> Result<Issued, Failure> {
-        if let Some(failure) = refused {
+        if let Some(failure) = account_failure {
             return Err(failure.clone());
         }
         let account = match self.account(settings).await {
             Ok(account) => account,
-            Err(failure) => return Err(refused.insert(failure).clone()),
+            Err(failure) => return Err(account_failure.insert(failure).clone()),
         };
 
         let name = idna::domain_to_ascii(&host.domain)
             .map_err(|_| Failure::translatable(text!("{name} is not a valid DNS name", name = host.domain)))?;
         tracing::info!(target: "acme", host = host.domain, directory = settings.directory, "ordering a certificate");
-        let services = self.handler.certificates.service_domains(&host.domain);
+        let services = self.local.certificates.service_domains(&host.domain);
         let issued = account.order(&name, &services, self.services.subsystem::<Acme>()).await;
         if let Err(failure) = &issued
             && failure.kind == Kind::NoAccount
         {
             // The next attempt registers a new account.
-            let forgotten = self.vault.keep_account(&settings.directory, None).await;
-            forgotten.map_err(|error| Failure::new(error.to_string()))?;
+            let cleared = self.vault.store_account(&settings.directory, None).await;
+            cleared.map_err(|error| Failure::new(error.to_string()))?;
         }
 
         let issued = issued?;
-        check(&host.domain, &issued)
+        verify_issued(&host.domain, &issued)
             .map_err(|why| Failure::translatable(text!("the issued certificate cannot be used: {why}")))?;
         Ok(issued)
     }
@@ -174,18 +174,18 @@ impl AcmeJob {
     async fn account(&self, settings: &AcmeSettings) -> Result<Account, Failure> {
         let failed = |error: OpsError| Failure::translatable(error.text());
         let tls: Arc<ClientConfig> = self
-            .handler
+            .local
             .certificates
             .client_tls()
             .map_err(|why| Failure::new(why.to_string()))?;
         let directory = &settings.directory;
 
-        if let Some(kept) = self.vault.account(directory).await.map_err(failed)? {
-            match Account::restore(&kept, &settings.contact, Arc::clone(&tls)).await {
-                Ok((account, others)) => {
-                    if let Some(others) = others {
+        if let Some(stored) = self.vault.account(directory).await.map_err(failed)? {
+            match Account::restore(&stored, &settings.contact, Arc::clone(&tls)).await {
+                Ok((account, updated)) => {
+                    if let Some(updated) = updated {
                         self.vault
-                            .keep_account(directory, Some(&others))
+                            .store_account(directory, Some(&updated))
                             .await
                             .map_err(failed)?;
                     }
@@ -201,8 +201,11 @@ impl AcmeJob {
             contact: &settings.contact,
             binding: account_binding(settings)?,
         };
-        let (account, kept) = Account::create(new, tls).await?;
-        self.vault.keep_account(directory, Some(&kept)).await.map_err(failed)?;
+        let (account, stored) = Account::create(new, tls).await?;
+        self.vault
+            .store_account(directory, Some(&stored))
+            .await
+            .map_err(failed)?;
         tracing::info!(target: "acme", directory, "registered ACME account");
         Ok(account)
     }
@@ -223,12 +226,16 @@ fn account_binding(settings: &AcmeSettings) -> Result<Option<ExternalAccountBind
         return Ok(None);
     }
     let binding = ExternalAccountBinding::parse(&settings.binding_id, &settings.binding_secret);
-    let missing = || Failure::translatable(text!("acme.eab_key_id is set but acme.eab_secret has no valid key: set both"));
+    let missing = || {
+        Failure::translatable(text!(
+            "acme.eab_key_id is set but acme.eab_secret has no valid key: set both"
+        ))
+    };
     binding.map(Some).ok_or_else(missing)
 }
 
 /// Verifies that the key matches the certificate and that the chain is valid for `host`.
-fn check(host: &str, issued: &Issued) -> Result<(), String> {
+fn verify_issued(host: &str, issued: &Issued) -> Result<(), String> {
     let pair = parse_pair(&issued.chain, &issued.key).map_err(|error| error.to_string())?;
     if !pair.is_for(host) {
         return Err(format!("it is valid for {} only", pair.info().subject_names.join(", ")));

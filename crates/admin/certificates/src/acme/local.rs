@@ -19,7 +19,7 @@ impl LocalAcme for AcmeLocal {
         Box::pin(async move {
             let found = super::fetch_directory(directory, self.certificates.client_tls()?)
                 .await
-                .map_err(|failure| failure.why)?;
+                .map_err(|failure| failure.reason)?;
             Ok(AcmeDirectory {
                 terms: found.terms_of_service.unwrap_or_default(),
                 needs_binding: found.external_account_required,

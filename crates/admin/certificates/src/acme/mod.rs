@@ -45,7 +45,7 @@ pub use local::AcmeLocal;
 pub struct Acme {
     storage: Storage,
     properties: Properties,
-    here: Arc<dyn LocalAcme>,
+    local: Arc<dyn LocalAcme>,
 }
 
 /// The node-local parts of ACME: CA access and configuration.
@@ -62,24 +62,24 @@ pub trait LocalAcme: Send + Sync {
 }
 
 /// All ACME state, loaded from the database together.
-struct Found {
+struct Snapshot {
     settings: AcmeSettings,
     consent: Option<Consent>,
     hosts: Vec<Host>,
     orders: Vec<AcmeOrder>,
-    kept: Vec<StoredCertificate>,
+    certificates: Vec<StoredCertificate>,
 }
 
 impl Subsystem for Acme {}
 
 impl Acme {
-    /// Creates a handle that uses `here` for node-local state.
+    /// Creates a handle that uses `local` for node-local state.
     #[must_use]
-    pub fn new(storage: Storage, properties: Properties, here: Arc<dyn LocalAcme>) -> Self {
+    pub fn new(storage: Storage, properties: Properties, local: Arc<dyn LocalAcme>) -> Self {
         Self {
             storage,
             properties,
-            here,
+            local,
         }
     }
 
@@ -92,27 +92,27 @@ impl Acme {
         if !self.settings().await?.is_enabled {
             return Ok(Vec::new());
         }
-        let found = self.found().await?;
+        let snapshot = self.load_snapshot().await?;
         let now = self.storage.now();
-        let hosts = found.hosts.iter().map(|host| self.host(&found, host, now));
+        let hosts = snapshot.hosts.iter().map(|host| self.host_status(&snapshot, host, now));
         Ok(hosts
             .filter(|host| matches!(host.state, AcmeState::Failed | AcmeState::NoConsent))
             .collect())
     }
 
     /// Derives a host's ACME status as of `now`.
-    fn host(&self, found: &Found, host: &Host, now: Timestamp) -> OrderedHost {
-        let (kept, order) = (found.kept(host), found.order(host));
-        let current = kept.and_then(present).filter(|current| current.until > now);
+    fn host_status(&self, snapshot: &Snapshot, host: &Host, now: Timestamp) -> OrderedHost {
+        let (stored, order) = (snapshot.certificate(host), snapshot.order(host));
+        let current = stored.and_then(parse_validity).filter(|current| current.until > now);
         let failed_at = order.and_then(|order| order.failed_at);
         let failed = order.filter(|order| order.failed_at.is_some());
         let is_requested = order.is_some_and(|order| order.requested_at.is_some());
         let next_at = plan::next_order_at(current, order);
 
         let state = match (&failed, current) {
-            _ if !found.settings.wants(&host.domain) => AcmeState::Off,
-            _ if self.here.is_configured(&host.domain) => AcmeState::Configured,
-            _ if found.consent.is_none() => AcmeState::NoConsent,
+            _ if !snapshot.settings.is_enabled_for(&host.domain) => AcmeState::Off,
+            _ if self.local.is_configured(&host.domain) => AcmeState::Configured,
+            _ if snapshot.consent.is_none() => AcmeState::NoConsent,
             _ if order.is_some_and(|order| order.is_claimed) => AcmeState::Ordering,
             _ if is_requested => AcmeState::Waiting,
             (Some(_), _) => AcmeState::Failed,
@@ -126,10 +126,10 @@ impl Acme {
             severity: Severity::Good,
             description: Text::default(),
             valid_until: current.map(|current| current.until),
-            is_ordered: kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme),
+            is_ordered: stored.is_some_and(|stored| stored.source == CertificateOrigin::Acme),
             next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
             failed_at,
-            why: failed.map(|order| storage::decode_text(order.why.as_deref().unwrap_or_default())),
+            why: failed.map(|order| storage::decode_text(order.error.as_deref().unwrap_or_default())),
             failures: failed.map_or(0, |order| order.failures),
         };
         (host.severity, host.description) = host.describe(&time_text);
@@ -140,12 +140,12 @@ impl Acme {
         Ok(self.properties.values().await?.read())
     }
 
-    async fn found(&self) -> Result<Found, OpsError> {
+    async fn load_snapshot(&self) -> Result<Snapshot, OpsError> {
         let settings = self.settings().await?;
         let account = self.storage.acme().account(&settings.directory).await?;
         let mut hosts = self.storage.hosts().list().await?;
         hosts.retain(|host| host.disabled_at.is_none());
-        Ok(Found {
+        Ok(Snapshot {
             settings,
             consent: account.map(|account| Consent {
                 terms: account.terms,
@@ -154,17 +154,17 @@ impl Acme {
             }),
             hosts,
             orders: self.storage.acme().orders().await?,
-            kept: self.storage.stored_certificates().list().await?,
+            certificates: self.storage.stored_certificates().list().await?,
         })
     }
 }
 
-impl Found {
+impl Snapshot {
     fn order(&self, host: &Host) -> Option<&AcmeOrder> {
         self.orders.iter().find(|order| order.host == host.id)
     }
 
-    fn kept(&self, host: &Host) -> Option<&StoredCertificate> {
-        self.kept.iter().find(|kept| kept.host == host.id)
+    fn certificate(&self, host: &Host) -> Option<&StoredCertificate> {
+        self.certificates.iter().find(|stored| stored.host == host.id)
     }
 }

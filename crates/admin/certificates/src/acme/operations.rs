@@ -1,6 +1,6 @@
 //! Administrative operations for ACME.
 
-use ops::{Services, accounts::Password, certificates::CertificateRefusal, prelude::*, properties::SetProperties};
+use ops::{Services, accounts::Password, certificates::CertificateRejection, prelude::*, properties::SetProperties};
 
 use super::{AcmeDirectory, AcmeOverview, AcmeState};
 use crate::Acme;
@@ -17,24 +17,24 @@ impl Operation for ShowAcme {
     type Output = AcmeOverview;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
-        let (found, now) = (cx.subsystem::<Acme>().found().await?, cx.storage.now());
+        let (snapshot, now) = (cx.subsystem::<Acme>().load_snapshot().await?, cx.storage.now());
         Ok(AcmeOverview {
-            hosts: found
+            hosts: snapshot
                 .hosts
                 .iter()
-                .map(|host| cx.subsystem::<Acme>().host(&found, host, now))
+                .map(|host| cx.subsystem::<Acme>().host_status(&snapshot, host, now))
                 .collect(),
-            enabled: found.settings.is_enabled,
+            enabled: snapshot.settings.is_enabled,
             // Owners need the unredacted URL, because their settings form submits it back.
             directory_url: match ChangeAcme::NEEDS.allows(cx.actor.role()) {
-                true => found.settings.directory,
-                false => auth_backends::redact_urls(&found.settings.directory),
+                true => snapshot.settings.directory,
+                false => auth_backends::redact_urls(&snapshot.settings.directory),
             },
-            contact: found.settings.contact,
-            wanted_hosts: found.settings.hosts,
-            eab_key_id: found.settings.binding_id,
-            consent: found.consent,
-            answers_challenges: cx.subsystem::<Acme>().here.is_listening(),
+            contact: snapshot.settings.contact,
+            wanted_hosts: snapshot.settings.hosts,
+            eab_key_id: snapshot.settings.binding_id,
+            consent: snapshot.consent,
+            answers_challenges: cx.subsystem::<Acme>().local.is_listening(),
         })
     }
 }
@@ -47,20 +47,20 @@ impl Command for ShowAcme {
 
 /// Fetches a CA's terms of service and account requirements.
 #[derive(Debug, Default)]
-pub struct AskAuthority {
+pub struct FetchCaRequirements {
     /// The CA's ACME directory URL.
     pub directory: String,
 }
 
-impl Operation for AskAuthority {
+impl Operation for FetchCaRequirements {
     const NAME: &str = "acme.requirements";
     const NEEDS: Needs = ChangeAcme::NEEDS;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = AcmeDirectory;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeDirectory, OpsError> {
-        let reply = cx.subsystem::<Acme>().here.requirements(&self.directory).await;
-        reply.map_err(|why| refusal("directory", why))
+        let reply = cx.subsystem::<Acme>().local.requirements(&self.directory).await;
+        reply.map_err(|why| field_error("directory", why))
     }
 }
 
@@ -92,7 +92,7 @@ impl Operation for ChangeAcme {
     type Output = AcmeOverview;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        self.enabled.then(|| Entry::of("all servers"))
+        self.enabled.then(|| Entry::new("all servers"))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
@@ -100,7 +100,7 @@ impl Operation for ChangeAcme {
         if self.enabled {
             values.extend(self.prepare(cx).await?);
         }
-        cx.call(SetProperties::of(values)).await.map_err(of_field)?;
+        cx.call(SetProperties::new(values)).await.map_err(map_property_error)?;
         cx.call(ShowAcme {}).await
     }
 }
@@ -115,24 +115,24 @@ impl ChangeAcme {
             .unwrap_or(&settings.directory)
             .trim()
             .to_owned();
-        if let Some(error) = cx.properties.refusal("acme.directory_url", &directory) {
-            return Err(refusal("directory", error.text()));
+        if let Some(error) = cx.properties.validation_error("acme.directory_url", &directory) {
+            return Err(field_error("directory", error.text()));
         }
 
         let requirements = cx
-            .call(AskAuthority {
+            .call(FetchCaRequirements {
                 directory: directory.clone(),
             })
             .await?;
         if requirements.needs_binding && self.eab_key_id.as_ref().unwrap_or(&settings.binding_id).is_empty() {
             let why = text!("this CA requires external account binding (EAB): enter the key it issued to you");
-            return Err(refusal("eab_key_id", why));
+            return Err(field_error("eab_key_id", why));
         }
 
         let hosts = cx.domains().await?;
         let is_known = |name: &&String| hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
         if let Some(stranger) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
-            return Err(refusal("hosts", text!("this server has no host {stranger}")));
+            return Err(field_error("hosts", text!("this server has no host {stranger}")));
         }
 
         agree(
@@ -144,7 +144,7 @@ impl ChangeAcme {
         )
         .await?;
 
-        let texts = [
+        let values = [
             ("acme.directory_url", self.directory_url),
             ("acme.contact", self.contact),
             ("acme.hosts", self.wanted_hosts.map(|hosts| hosts.join(","))),
@@ -154,7 +154,7 @@ impl ChangeAcme {
                 self.eab_secret.map(|secret| secret.reveal().to_owned()),
             ),
         ];
-        Ok(texts
+        Ok(values
             .into_iter()
             .filter_map(|(name, text)| Some((name, text?.trim().to_owned())))
             .collect())
@@ -176,29 +176,29 @@ impl Operation for OrderCertificate {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host))
+        Some(Entry::new(&self.host))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (found, now) = (cx.subsystem::<Acme>().found().await?, cx.storage.now());
-        let Some(known) = found.hosts.iter().find(|known| known.domain == self.host) else {
+        let (snapshot, now) = (cx.subsystem::<Acme>().load_snapshot().await?, cx.storage.now());
+        let Some(known) = snapshot.hosts.iter().find(|known| known.domain == self.host) else {
             return Err(OpsError::no_host(
                 &self.host,
-                found.hosts.iter().map(|host| host.domain.clone()),
+                snapshot.hosts.iter().map(|host| host.domain.clone()),
             ));
         };
-        let why = match cx.subsystem::<Acme>().host(&found, known, now).state {
+        let why = match cx.subsystem::<Acme>().host_status(&snapshot, known, now).state {
             AcmeState::Off => text!("ACME is disabled for this host: enable it first"),
             AcmeState::Configured => text!("this host's certificate is set in the configuration: change it there"),
             AcmeState::NoConsent => text!("the CA's terms of service have not been accepted"),
             AcmeState::Ordering => text!("a certificate is already being ordered"),
-            _ if found.order(known).is_some_and(|order| order.held_until > now) => {
+            _ if snapshot.order(known).is_some_and(|order| order.retry_after > now) => {
                 text!("the CA will not accept a new order before the next scheduled attempt")
             }
             // Queue the request in the database, because any node may place the order.
             _ => return Ok(cx.storage.acme().request_order(known.id).await?),
         };
-        Err(OpsError::Refused(why))
+        Err(OpsError::Rejected(why))
     }
 }
 
@@ -216,7 +216,7 @@ pub(super) async fn agree_as_configured(services: &Services) -> Result<(), OpsEr
         return Ok(());
     }
     let directory = settings.directory.clone();
-    let terms = services.call(actor, AskAuthority { directory }).await?.terms;
+    let terms = services.call(actor, FetchCaRequirements { directory }).await?.terms;
     agree(services, actor, &settings.directory, &terms, Some(&terms)).await
 }
 
@@ -234,23 +234,25 @@ async fn agree(
     }
     if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
         let why = text!("read and accept the CA's terms of service at {terms}");
-        return Err(refusal("agreed", why));
+        return Err(field_error("agreed", why));
     }
-    let entry = Entry::of(directory).after(terms.to_owned());
+    let entry = Entry::new(directory).after(terms.to_owned());
     let work = async {
         let acme = services.storage.acme();
-        Ok(acme.agree(directory, terms, &actor.to_string()).await?)
+        Ok(acme.accept_terms(directory, terms, &actor.to_string()).await?)
     };
     services.audit.record_work(actor, "acme.agree", entry, work).await
 }
 
-fn refusal(field: &str, why: Text) -> OpsError {
-    OpsError::Certificate(CertificateRefusal::of(field, why))
+fn field_error(field: &str, why: Text) -> OpsError {
+    OpsError::Certificate(CertificateRejection::new(field, why))
 }
 
 /// Attributes a property validation error to the corresponding form field.
-fn of_field(error: OpsError) -> OpsError {
-    let OpsError::Values(wrong) = &error else { return error };
+fn map_property_error(error: OpsError) -> OpsError {
+    let OpsError::Values(invalid) = &error else {
+        return error;
+    };
     let fields = [
         ("acme.directory_url", "directory"),
         ("acme.contact", "contact"),
@@ -260,6 +262,6 @@ fn of_field(error: OpsError) -> OpsError {
     ];
     let found = fields
         .iter()
-        .find_map(|(name, field)| Some(refusal(field, wrong.get(*name)?.text())));
+        .find_map(|(name, field)| Some(field_error(field, invalid.get(*name)?.text())));
     found.unwrap_or_else(|| error.first())
 }

@@ -50,7 +50,7 @@ impl Account {
             tracing::warn!(
                 target: "acme",
                 domain,
-                why = failure.why.to_string(),
+                why = failure.reason.to_string(),
                 "the CA rejected service domains; retrying without them"
             );
             services = accepted;
@@ -62,7 +62,7 @@ impl Account {
         let issued = self.order_validated(names, challenges, &mut tokens).await;
         for token in &tokens {
             // Best effort: a leftover challenge response expires on its own.
-            let _ = challenges.end_challenge(token).await;
+            let _ = challenges.delete_challenge(token).await;
         }
         issued
     }
@@ -113,19 +113,17 @@ impl Account {
                 AuthorizationStatus::Valid => continue,
                 AuthorizationStatus::Pending => {}
                 status => {
-                    return Err(Failure::new(format!(
-                        "the CA reports the authorization as {status:?}"
-                    )));
+                    return Err(Failure::new(format!("the CA reports the authorization as {status:?}")));
                 }
             }
             let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
                 return Err(Failure::translatable(text!("the CA does not offer http-01 validation")));
             };
 
-            let answer = challenge.key_authorization();
+            let response = challenge.key_authorization();
             tokens.push(challenge.token.clone());
-            let kept = challenges.put_challenge(&challenge.token, answer.as_str()).await;
-            kept.map_err(|why| Failure::translatable(text!("cannot store the challenge response: {why}")))?;
+            let stored = challenges.put_challenge(&challenge.token, response.as_str()).await;
+            stored.map_err(|why| Failure::translatable(text!("cannot store the challenge response: {why}")))?;
             challenge.set_ready().await.map_err(failed)?;
         }
         Ok(())
@@ -133,16 +131,16 @@ impl Account {
 
     /// Builds the failure for a rejected order from its challenge errors, listing every name that failed validation.
     async fn rejection(&self, order: &mut Order) -> Failure {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         let mut authorizations = order.authorizations();
         while let Some(Ok(mut authorization)) = authorizations.next().await {
             if let Some(problem) = validation_problem(&mut authorization).await {
-                refused.push((authorization.identifier().to_string(), problem));
+                rejected.push((authorization.identifier().to_string(), problem));
             }
         }
         // Put the host's domain before its subdomains, because a long reason gets truncated.
-        refused.sort_by_key(|(name, _)| name.len());
-        self.client.failure(Failure::of_names(&refused))
+        rejected.sort_by_key(|(name, _)| name.len());
+        self.client.failure(Failure::from_rejected_names(&rejected))
     }
 }
 
@@ -162,19 +160,19 @@ async fn validation_problem(authorization: &mut AuthorizationHandle<'_>) -> Opti
 /// Returns the service domains to retry with after `failure`, or `None` if dropping some would not help.
 fn accepted_services(domain: &str, services: &[String], failure: &Failure) -> Option<Vec<String>> {
     // A per-name rate limit identifies the name only in the error text.
-    let (refused, accepted): (Vec<String>, Vec<String>) = services
+    let (rejected, accepted): (Vec<String>, Vec<String>) = services
         .iter()
         .cloned()
-        .partition(|name| failure.names.contains(name) || failure.why.to_string().contains(name.as_str()));
+        .partition(|name| failure.names.contains(name) || failure.reason.to_string().contains(name.as_str()));
     let is_final = services.is_empty()
         || failure.kind == Kind::NoAccount
         || failure.names.iter().any(|name| name == domain)
-        || (refused.is_empty() && failure.retry_after.is_some());
+        || (rejected.is_empty() && failure.retry_after.is_some());
     if is_final {
         return None;
     }
     // If the CA did not name a service domain, retry with the host's domain only.
-    Some(if refused.is_empty() { Vec::new() } else { accepted })
+    Some(if rejected.is_empty() { Vec::new() } else { accepted })
 }
 
 /// Generates a DER-encoded CSR and its PEM key. The CSR contains only the names, per RFC 8555 §7.4.
@@ -197,7 +195,7 @@ mod tests {
         assert_eq!(found, expected, "{failure:?}");
     }
 
-    fn refused(names: &[&str]) -> Failure {
+    fn rejected(names: &[&str]) -> Failure {
         Failure {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             ..Failure::new("dns: no A record")
@@ -205,23 +203,23 @@ mod tests {
     }
 
     #[test]
-    fn services_that_cannot_be_validated_are_left_out() {
-        check(&refused(&["conference.x.test"]), Some(&["pubsub.x.test"]));
-        check(&refused(&["conference.x.test", "pubsub.x.test"]), Some(&[]));
+    fn unvalidated_service_domains_are_dropped() {
+        check(&rejected(&["conference.x.test"]), Some(&["pubsub.x.test"]));
+        check(&rejected(&["conference.x.test", "pubsub.x.test"]), Some(&[]));
         check(&Failure::timed_out(), Some(&[]));
-        check(&refused(&["x.test", "pubsub.x.test"]), None);
-        let alone = accepted_services("x.test", &[], &Failure::timed_out());
-        assert_eq!(alone, None, "no service domains left to drop");
+        check(&rejected(&["x.test", "pubsub.x.test"]), None);
+        let retry = accepted_services("x.test", &[], &Failure::timed_out());
+        assert_eq!(retry, None, "no service domains left to drop");
     }
 
     #[test]
-    fn limits_of_the_authority_are_respected() {
+    fn ca_rate_limits_are_respected() {
         let limited = |why: &str| Failure {
             retry_after: Some(Duration::from_secs(3600)),
             ..Failure::new(why)
         };
         check(&limited("rateLimited: too many new orders"), None);
-        let of_name = limited("rateLimited: too many failed authorizations for \"conference.x.test\"");
-        check(&of_name, Some(&["pubsub.x.test"]));
+        let per_name = limited("rateLimited: too many failed authorizations for \"conference.x.test\"");
+        check(&per_name, Some(&["pubsub.x.test"]));
     }
 }

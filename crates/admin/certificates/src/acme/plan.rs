@@ -7,7 +7,7 @@ use storage::AcmeOrder;
 
 /// The current certificate's validity period, and when it was stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Present {
+pub(super) struct Validity {
     pub(super) from: Timestamp,
     pub(super) until: Timestamp,
     pub(super) stored_at: Timestamp,
@@ -22,33 +22,33 @@ const MAX_RETRY_DELAY: Duration = DAY;
 
 /// Returns when the next order is due, which may be in the past. A manually requested order waits only for the CA's
 /// `Retry-After`.
-pub(super) fn next_order_at(present: Option<Present>, order: Option<&AcmeOrder>) -> Timestamp {
+pub(super) fn next_order_at(current: Option<Validity>, order: Option<&AcmeOrder>) -> Timestamp {
     match order {
-        None => renewal_at(present),
-        Some(order) if order.requested_at.is_some() => order.held_until,
-        Some(order) => renewal_at(present).max(order.next_at).max(order.held_until),
+        None => renewal_at(current),
+        Some(order) if order.requested_at.is_some() => order.retry_after,
+        Some(order) => renewal_at(current).max(order.next_at).max(order.retry_after),
     }
 }
 
 /// Returns the renewal time, at which a third of the lifetime remains. Jitter brings it forward by up to 1/30 of the
 /// lifetime (at most a day), so that hosts do not all renew together.
-fn renewal_at(present: Option<Present>) -> Timestamp {
-    let Some(Present { from, until, stored_at }) = present else {
+fn renewal_at(current: Option<Validity>) -> Timestamp {
+    let Some(Validity { from, until, stored_at }) = current else {
         return Timestamp::UNIX_EPOCH;
     };
     let lifetime = Duration::try_from(until.duration_since(from)).unwrap_or_default();
     let spread = u64::try_from((lifetime / 30).min(DAY).as_micros()).unwrap_or(0);
-    let sooner = stored_at.as_microsecond().unsigned_abs().checked_rem(spread);
-    until - lifetime / 3 - Duration::from_micros(sooner.unwrap_or(0))
+    let jitter = stored_at.as_microsecond().unsigned_abs().checked_rem(spread);
+    until - lifetime / 3 - Duration::from_micros(jitter.unwrap_or(0))
 }
 
-/// Returns the backoff after `failures` consecutive failures. `chance`, from 0 to 999, adds up to 10%.
-pub(super) fn retry_delay(failures: u32, chance: u32) -> Duration {
+/// Returns the backoff after `failures` consecutive failures. `jitter`, from 0 to 999, adds up to 10%.
+pub(super) fn retry_delay(failures: u32, jitter: u32) -> Duration {
     let delay = match failures.checked_sub(2) {
         Some(doublings) => (SECOND_RETRY_DELAY * (1 << doublings.min(20))).min(MAX_RETRY_DELAY),
         None => FIRST_RETRY_DELAY,
     };
-    delay + delay / 10 * chance.min(999) / 1000
+    delay + delay / 10 * jitter.min(999) / 1000
 }
 
 #[cfg(test)]
@@ -65,25 +65,25 @@ mod tests {
             host: HostId::new(1),
             failures: 0,
             failed_at: None,
-            why: None,
+            error: None,
             next_at: time(next_at),
-            held_until: time(held_until),
+            retry_after: time(held_until),
             requested_at: requested_at.map(time),
             is_claimed: false,
         }
     }
 
-    fn check(present: Option<(i64, i64)>, order: Option<&AcmeOrder>, expected: i64) {
-        let present = present.map(|(from, until)| Present {
+    fn check(current: Option<(i64, i64)>, order: Option<&AcmeOrder>, expected: i64) {
+        let current = current.map(|(from, until)| Validity {
             from: time(from),
             until: time(until),
             stored_at: time(0),
         });
-        assert_eq!(next_order_at(present, order), time(expected), "{present:?} {order:?}");
+        assert_eq!(next_order_at(current, order), time(expected), "{current:?} {order:?}");
     }
 
     #[test]
-    fn certificate_is_renewed_with_a_third_of_its_lifetime_left_and_after_retry_delays() {
+    fn next_order_respects_renewal_time_and_backoff() {
         check(None, None, 0);
         check(Some((0, 90 * DAY)), None, 60 * DAY);
         check(Some((5 * DAY, 11 * DAY)), None, 9 * DAY);
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn renewals_are_spread_but_never_late() {
         for stored_at in [0, 1, 7 * DAY + 12_345, i64::MAX] {
-            let at = renewal_at(Some(Present {
+            let at = renewal_at(Some(Validity {
                 from: time(0),
                 until: time(90 * DAY),
                 stored_at: time(stored_at),
@@ -109,19 +109,19 @@ mod tests {
                 "{stored_at}: {at}"
             );
         }
-        let twenty = Present {
+        let short_lived = Validity {
             from: time(0),
             until: time(20_000_000),
             stored_at: time(123_456_789),
         };
         assert!(
-            (12_600_000..=13_333_334).contains(&renewal_at(Some(twenty)).as_microsecond()),
+            (12_600_000..=13_333_334).contains(&renewal_at(Some(short_lived)).as_microsecond()),
             "jitter scales down for short lifetimes"
         );
     }
 
     #[test]
-    fn retry_delays_grow_up_to_a_day() {
+    fn retry_delay_is_capped_at_one_day() {
         for (failures, minutes) in [(1, 2), (2, 10), (3, 20), (9, 1280), (10, 1440), (1000, 1440)] {
             assert_eq!(retry_delay(failures, 0), minutes * MINUTE, "{failures}");
         }

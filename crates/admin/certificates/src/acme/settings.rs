@@ -54,7 +54,7 @@ impl fmt::Debug for AcmeSettings {
 impl AcmeSettings {
     /// Returns whether certificates should be ordered for `host`.
     #[must_use]
-    pub fn wants(&self, host: &str) -> bool {
+    pub fn is_enabled_for(&self, host: &str) -> bool {
         self.is_enabled && (self.hosts.is_empty() || self.hosts.iter().any(|wanted| wanted.eq_ignore_ascii_case(host)))
     }
 }

@@ -19,7 +19,7 @@ impl Vault {
         Self { storage, sealing }
     }
 
-    pub(crate) fn of(services: &Services) -> Self {
+    pub(crate) fn from_services(services: &Services) -> Self {
         Self::new(services.storage.clone(), services.sealing.clone())
     }
 
@@ -46,10 +46,10 @@ impl Vault {
     /// # Errors
     /// Fails with recovery instructions if the key cannot be decrypted.
     #[crate::boxed]
-    pub async fn key(&self, kept: &StoredCertificate) -> Result<Password, OpsError> {
+    pub async fn key(&self, stored: &StoredCertificate) -> Result<Password, OpsError> {
         let key = self
             .sealing
-            .open(&certificate_context(&kept.domain), &kept.sealed_key)
+            .open(&certificate_context(&stored.domain), &stored.sealed_key)
             .await?;
         let text = String::from_utf8(key);
         text.map(Password::new)
@@ -60,7 +60,7 @@ impl Vault {
     ///
     /// # Errors
     /// Fails on an encryption or database error.
-    pub(crate) async fn put_in(&self, domain: &str, chain: &str, key: &Password) -> Result<bool, OpsError> {
+    pub(crate) async fn store_imported(&self, domain: &str, chain: &str, key: &Password) -> Result<bool, OpsError> {
         let Some(host) = self.storage.hosts().find(domain).await? else {
             return Ok(false);
         };
@@ -68,8 +68,8 @@ impl Vault {
             .sealing
             .seal(&certificate_context(domain), key.reveal().as_bytes())
             .await?;
-        let kept = self.storage.stored_certificates();
-        kept.put(host, chain, &sealed, CertificateOrigin::Import).await?;
+        let store = self.storage.stored_certificates();
+        store.put(host, chain, &sealed, CertificateOrigin::Import).await?;
         Ok(true)
     }
 
@@ -78,7 +78,7 @@ impl Vault {
     /// # Errors
     /// Fails on an encryption or database error.
     #[crate::boxed]
-    pub async fn issued(&self, host: &Host, claim: &str, chain: &str, key: &str) -> Result<bool, OpsError> {
+    pub async fn store_issued(&self, host: &Host, claim: &str, chain: &str, key: &str) -> Result<bool, OpsError> {
         let sealed = self
             .sealing
             .seal(&certificate_context(&host.domain), key.as_bytes())
@@ -100,19 +100,19 @@ impl Vault {
     }
 
     /// Deletes secrets whose encryption key is lost, and returns how many were deleted.
-    pub(crate) async fn forget_unreadable(&self) -> Result<usize, OpsError> {
+    pub(crate) async fn delete_unreadable(&self) -> Result<usize, OpsError> {
         let mut count = 0;
         for (directory, sealed) in self.storage.acme().credentials().await? {
             if let Err(SealError::Key(_)) = self.sealing.open(&account_context(&directory), &sealed).await {
-                self.storage.acme().keep_credentials(&directory, None).await?;
+                self.storage.acme().set_credentials(&directory, None).await?;
                 count += 1;
             }
         }
 
         // Delete certificates last, because that notifies all nodes and triggers new orders.
-        for kept in self.certificates().await? {
-            if let Err(OpsError::Sealed(_)) = self.key(&kept).await {
-                self.storage.stored_certificates().remove(kept.host).await?;
+        for stored in self.certificates().await? {
+            if let Err(OpsError::Sealed(_)) = self.key(&stored).await {
+                self.storage.stored_certificates().remove(stored.host).await?;
                 count += 1;
             }
         }
@@ -124,13 +124,13 @@ impl Vault {
     /// # Errors
     /// Fails on an encryption or database error.
     #[crate::boxed]
-    pub async fn keep_account(&self, directory: &str, credentials: Option<&[u8]>) -> Result<(), OpsError> {
+    pub async fn store_account(&self, directory: &str, credentials: Option<&[u8]>) -> Result<(), OpsError> {
         let sealed = match credentials {
             Some(credentials) => Some(self.sealing.seal(&account_context(directory), credentials).await?),
             None => None,
         };
         let acme = self.storage.acme();
-        acme.keep_credentials(directory, sealed.as_deref()).await?;
+        acme.set_credentials(directory, sealed.as_deref()).await?;
         Ok(())
     }
 }

@@ -30,9 +30,9 @@ pub struct DueHost {
 
 /// A failed order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AcmeRefusal {
+pub struct OrderFailure {
     /// A sentence fragment that explains the failure.
-    pub why: Text,
+    pub reason: Text,
     /// Minimum delay before retrying, as requested by the CA.
     pub retry_after: Option<Duration>,
 }
@@ -46,16 +46,21 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn work(&self) -> Result<AcmeWork, OpsError> {
-        let found = Box::pin(self.found()).await?;
+    pub async fn due_orders(&self) -> Result<AcmeWork, OpsError> {
+        let snapshot = Box::pin(self.load_snapshot()).await?;
         let now = self.storage.now();
         let (mut due, mut next_at) = (Vec::new(), None::<Timestamp>);
-        let wanted = |host: &&Host| found.settings.wants(&host.domain) && !self.here.is_configured(&host.domain);
+        let wanted =
+            |host: &&Host| snapshot.settings.is_enabled_for(&host.domain) && !self.local.is_configured(&host.domain);
 
-        let hosts: &[Host] = if found.consent.is_some() { &found.hosts } else { &[] };
+        let hosts: &[Host] = if snapshot.consent.is_some() {
+            &snapshot.hosts
+        } else {
+            &[]
+        };
         for host in hosts.iter().filter(wanted) {
-            let order = found.order(host);
-            let at = plan::next_order_at(found.kept(host).and_then(present), order);
+            let order = snapshot.order(host);
+            let at = plan::next_order_at(snapshot.certificate(host).and_then(parse_validity), order);
             if at > now {
                 next_at = Some(next_at.map_or(at, |next| next.min(at)));
             } else if !order.is_some_and(|order| order.is_claimed) {
@@ -66,7 +71,7 @@ impl Acme {
         }
 
         Ok(AcmeWork {
-            settings: found.settings,
+            settings: snapshot.settings,
             due,
             next_at,
         })
@@ -84,12 +89,12 @@ impl Acme {
         }
 
         // Another node may have completed the order since the caller checked.
-        let found = Box::pin(self.found()).await?;
-        let order = found.order(host);
-        if plan::next_order_at(found.kept(host).and_then(present), order) <= self.storage.now() {
+        let snapshot = Box::pin(self.load_snapshot()).await?;
+        let order = snapshot.order(host);
+        if plan::next_order_at(snapshot.certificate(host).and_then(parse_validity), order) <= self.storage.now() {
             return Ok(true);
         }
-        self.give_up(host, claim).await?;
+        self.release_claim(host, claim).await?;
         Ok(false)
     }
 
@@ -98,8 +103,8 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn give_up(&self, host: &Host, claim: &str) -> Result<(), OpsError> {
-        Ok(self.storage.acme().give_up(host.id, claim).await?)
+    pub async fn release_claim(&self, host: &Host, claim: &str) -> Result<(), OpsError> {
+        Ok(self.storage.acme().release_claim(host.id, claim).await?)
     }
 
     /// Records a failed order and returns the time of the next attempt.
@@ -107,23 +112,28 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn failed(&self, wanted: &DueHost, claim: &str, refusal: &AcmeRefusal) -> Result<Timestamp, OpsError> {
+    pub async fn record_failure(
+        &self,
+        due_host: &DueHost,
+        claim: &str,
+        rejection: &OrderFailure,
+    ) -> Result<Timestamp, OpsError> {
         let now = self.storage.now();
-        let held_until = refusal.retry_after.and_then(|pause| now.checked_add(pause).ok());
-        let held_until = held_until.unwrap_or_default();
-        let pause = plan::retry_delay(
-            wanted.failures.saturating_add(1),
+        let retry_after = rejection.retry_after.and_then(|delay| now.checked_add(delay).ok());
+        let retry_after = retry_after.unwrap_or_default();
+        let delay = plan::retry_delay(
+            due_host.failures.saturating_add(1),
             now.subsec_millisecond().unsigned_abs(),
         );
-        let next_at = held_until.max(now + pause);
+        let next_at = retry_after.max(now + delay);
 
-        let why = storage::encode_text(&refusal.why);
+        let why = storage::encode_text(&rejection.reason);
         let failure = AcmeFailure {
-            why: &why,
+            error: &why,
             next_at,
-            held_until,
+            retry_after,
         };
-        self.storage.acme().fail(wanted.host.id, claim, &failure).await?;
+        self.storage.acme().fail(due_host.host.id, claim, &failure).await?;
         Ok(next_at)
     }
 
@@ -132,9 +142,9 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn put_challenge(&self, token: &str, answer: &str) -> Result<(), OpsError> {
+    pub async fn put_challenge(&self, token: &str, response: &str) -> Result<(), OpsError> {
         let acme = self.storage.acme();
-        Ok(acme.put_challenge(token, answer, CLAIM_TIMEOUT).await?)
+        Ok(acme.put_challenge(token, response, CLAIM_TIMEOUT).await?)
     }
 
     /// Withdraws a published challenge response.
@@ -142,8 +152,8 @@ impl Acme {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn end_challenge(&self, token: &str) -> Result<(), OpsError> {
-        Ok(self.storage.acme().end_challenge(token).await?)
+    pub async fn delete_challenge(&self, token: &str) -> Result<(), OpsError> {
+        Ok(self.storage.acme().delete_challenge(token).await?)
     }
 
     /// Returns the challenge response published for `token`, if any.
@@ -157,12 +167,12 @@ impl Acme {
 }
 
 /// Returns a stored certificate's validity period, or `None` if it cannot be parsed.
-pub(super) fn present(kept: &StoredCertificate) -> Option<plan::Present> {
-    let chain = transport::read_chain(&kept.chain).ok()?;
+pub(super) fn parse_validity(stored: &StoredCertificate) -> Option<plan::Validity> {
+    let chain = transport::read_chain(&stored.chain).ok()?;
     let leaf = chain.first()?;
-    Some(plan::Present {
+    Some(plan::Validity {
         from: leaf.not_before.try_into().unwrap_or_default(),
         until: leaf.not_after.try_into().unwrap_or(Timestamp::MAX),
-        stored_at: kept.stored_at,
+        stored_at: stored.stored_at,
     })
 }

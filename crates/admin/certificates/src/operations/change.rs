@@ -2,14 +2,16 @@
 
 use ops::{
     accounts::Password,
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal, CsrRequest, ImportRequest, KeyAlgorithm},
+    certificates::{
+        CertificateAction, CertificateRejection, CertificateResponse, CsrRequest, ImportRequest, KeyAlgorithm,
+    },
     cluster::NodeNames,
     prelude::*,
     server::covers,
 };
 
-use super::{ask, incompatible_version};
-use crate::{LocalCertificates, Vault, refusal::is_domain};
+use super::{incompatible_version, run_on_node};
+use crate::{LocalCertificates, Vault, rejection::is_domain};
 
 /// Maximum size of a PEM chain or key, enough for dozens of certificates.
 pub const PEM_BYTES_MAX: usize = 96 * 1024;
@@ -47,7 +49,7 @@ pub struct InstalledCertificate {
 
 /// A node that failed to install a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = FailedServer)]
+#[schema(as = FailedNode)]
 pub struct FailedInstallation {
     /// Node ID.
     pub node: u64,
@@ -67,7 +69,7 @@ impl Operation for ImportCertificate {
     type Output = InstalledCertificate;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(
+        Some(Entry::new(
             self.host.as_deref().unwrap_or("all hosts in the certificate"),
         ))
     }
@@ -88,7 +90,7 @@ impl Operation for ImportCertificate {
         let first = if everywhere { None } else { node };
         let mut installed = install(cx, first, CertificateAction::Import(request.clone())).await?;
         if everywhere {
-            installed.failed = send_to_others(cx, request.clone()).await;
+            installed.failed = send_to_peers(cx, request.clone()).await;
             store(cx, &request, &installed.hosts).await?;
         }
         let InstalledCertificate { hosts, fingerprint, .. } = &installed;
@@ -103,33 +105,33 @@ impl Operation for ImportCertificate {
 
 /// Saves a certificate and its encrypted key in the database, for nodes that are offline or join later.
 async fn store(cx: Call<'_>, request: &ImportRequest, hosts: &[String]) -> Result<(), OpsError> {
-    let chain = transport::certificates_in(&request.chain);
-    let kept = async {
+    let chain = transport::extract_certificates(&request.chain);
+    let save = async {
         let key = cx
             .subsystem::<dyn LocalCertificates>()
             .key_for(&chain)
             .ok_or_else(|| text!("its key is missing"))?;
         for host in hosts {
-            let put_in = Vault::of(&cx).put_in(host, &chain, &key).await;
-            put_in.map_err(|error| error.text())?;
+            let result = Vault::from_services(&cx).store_imported(host, &chain, &key).await;
+            result.map_err(|error| error.text())?;
         }
         Ok::<(), Text>(())
     };
-    kept.await.map_err(|why: Text| {
-        OpsError::Refused(text!(
+    save.await.map_err(|why: Text| {
+        OpsError::Rejected(text!(
             "the certificate is active, but could not be stored for nodes that join later: {why}"
         ))
     })
 }
 
 /// Installs the certificate on all peers and returns the failures.
-async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedInstallation> {
-    let here = cx.clustering.live.here();
-    let others: Vec<u64> = here
+async fn send_to_peers(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedInstallation> {
+    let local = cx.clustering.live.local_state();
+    let peers: Vec<u64> = local
         .members
         .iter()
         .map(|member| member.node)
-        .filter(|node| Some(*node) != here.node)
+        .filter(|node| Some(*node) != local.node)
         .collect();
     if request.key.is_none() {
         // The key exists only on this node, so send it along.
@@ -137,11 +139,11 @@ async fn send_to_others(cx: Call<'_>, mut request: ImportRequest) -> Vec<FailedI
     }
 
     let mut failed = Vec::new();
-    for node in others {
-        if let Err(error) = ask(cx, Some(node), CertificateAction::Import(request.clone())).await {
+    for node in peers {
+        if let Err(error) = run_on_node(cx, Some(node), CertificateAction::Import(request.clone())).await {
             failed.push(FailedInstallation {
                 node,
-                name: NodeNames::read(&cx, cx.actor).await.of(node),
+                name: NodeNames::read(&cx, cx.actor).await.display_name(node),
                 why: error.text(),
             });
         }
@@ -167,7 +169,7 @@ impl Operation for CreateSelfSigned {
     type Output = InstalledCertificate;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host))
+        Some(Entry::new(&self.host))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<InstalledCertificate, OpsError> {
@@ -186,8 +188,8 @@ impl Command for CreateSelfSigned {
 }
 
 async fn install(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Result<InstalledCertificate, OpsError> {
-    match ask(cx, node, action).await? {
-        CertificateAnswer::Installed { hosts, fingerprint } => Ok(InstalledCertificate {
+    match run_on_node(cx, node, action).await? {
+        CertificateResponse::Installed { hosts, fingerprint } => Ok(InstalledCertificate {
             hosts,
             fingerprint,
             failed: Vec::new(),
@@ -212,7 +214,7 @@ impl InstalledCertificate {
         let failed = self
             .failed
             .iter()
-            .map(|server| format!("import failed on node {}: {}", server.name, server.why));
+            .map(|node| format!("import failed on node {}: {}", node.name, node.why));
         let failed = failed.collect::<Vec<_>>().join("\n");
         let text = format!("in use for {}: {}", self.hosts.join(", "), self.fingerprint);
         Printout::from(text).with_failure(Some(failed).filter(|failed| !failed.is_empty()))
@@ -285,7 +287,7 @@ impl Operation for RequestCertificate {
     type Output = SigningRequest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host))
+        Some(Entry::new(&self.host))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<SigningRequest, OpsError> {
@@ -308,8 +310,8 @@ impl Operation for RequestCertificate {
                 }
             }
         }
-        match ask(cx, self.node, CertificateAction::Request(request)).await? {
-            CertificateAnswer::Request(request) => Ok(SigningRequest { request }),
+        match run_on_node(cx, self.node, CertificateAction::Request(request)).await? {
+            CertificateResponse::Request(request) => Ok(SigningRequest { request }),
             _ => Err(incompatible_version(self.node)),
         }
     }
@@ -318,8 +320,8 @@ impl Operation for RequestCertificate {
 impl Command for RequestCertificate {
     const COMMAND: &str = "certificate.csr";
 
-    fn print(&self, made: &SigningRequest) -> Printout {
-        made.request.trim_end().into()
+    fn print(&self, created: &SigningRequest) -> Printout {
+        created.request.trim_end().into()
     }
 }
 
@@ -345,12 +347,12 @@ impl Operation for ForgetUnreadableCertificates {
     type Output = DeletedCertificates;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of("all servers"))
+        Some(Entry::new("all servers"))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedCertificates, OpsError> {
         Ok(DeletedCertificates {
-            forgotten: Vault::of(&cx).forget_unreadable().await?,
+            forgotten: Vault::from_services(&cx).delete_unreadable().await?,
         })
     }
 
@@ -376,14 +378,14 @@ fn check_length(field: &'static str, text: &str) -> Result<(), OpsError> {
         "key" => text!("the key is too long: the limit is {max} KiB"),
         _ => text!("the chain is too long: the limit is {max} KiB"),
     };
-    Err(OpsError::Certificate(CertificateRefusal::of(field, why)))
+    Err(OpsError::Certificate(CertificateRejection::new(field, why)))
 }
 
 /// Checks a signing request against the upper bounds of X.520 (RFC 5280 appendix A.1).
 fn check_request(request: &CsrRequest) -> Result<(), OpsError> {
-    let refuse = |field: &str, why: Text| Err(OpsError::Certificate(CertificateRefusal::of(field, why)));
+    let reject = |field: &str, why: Text| Err(OpsError::Certificate(CertificateRejection::new(field, why)));
     if request.names.len() > NAMES_MAX {
-        return refuse("names", text!("a request can have at most 50 names"));
+        return reject("names", text!("a request can have at most 50 names"));
     }
     for (field, text) in [
         ("organization", &request.organization),
@@ -392,13 +394,13 @@ fn check_request(request: &CsrRequest) -> Result<(), OpsError> {
         ("state", &request.state),
     ] {
         if text.chars().count() > 64 {
-            return refuse(field, text!("enter at most 64 characters"));
+            return reject(field, text!("enter at most 64 characters"));
         }
     }
     let country = request.country.as_bytes();
     let is_country = country.len() == 2 && country.iter().all(u8::is_ascii_uppercase);
     if !country.is_empty() && !is_country {
-        return refuse(
+        return reject(
             "country",
             text!("enter a two-letter uppercase country code, such as DE, or leave it empty"),
         );

@@ -2,7 +2,7 @@
 
 use ops::{
     certificates::{
-        CertificateAction, CertificateAnswer, CertificateFacts, CertificateSource, ChainTrust, HostCertificate,
+        CertificateAction, CertificateFacts, CertificateResponse, CertificateSource, ChainTrust, HostCertificate,
         RevocationListInfo, Severity,
     },
     prelude::*,
@@ -10,7 +10,7 @@ use ops::{
 };
 use storage::{CertificateOrigin, StoredCertificate};
 
-use super::{ask, incompatible_version};
+use super::{incompatible_version, run_on_node};
 use crate::{LocalCertificates, Vault};
 
 /// Queries a node for the certificate of each host.
@@ -27,10 +27,10 @@ impl Operation for ReadCertificates {
     type Output = Vec<HostCertificate>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<HostCertificate>, OpsError> {
-        let CertificateAnswer::Hosts(mut hosts) = ask(cx, self.node, CertificateAction::List).await? else {
+        let CertificateResponse::Hosts(mut hosts) = run_on_node(cx, self.node, CertificateAction::List).await? else {
             return Err(incompatible_version(self.node));
         };
-        mark_ordered(cx, &mut hosts).await;
+        mark_acme_issued(cx, &mut hosts).await;
         find_uncovered_services(cx, &mut hosts);
         Ok(hosts)
     }
@@ -38,16 +38,16 @@ impl Operation for ReadCertificates {
 
 /// Marks the certificates obtained through ACME. Database errors are ignored, since the list is still useful without
 /// the marks.
-async fn mark_ordered(cx: Call<'_>, hosts: &mut [HostCertificate]) {
-    let kept = Vault::of(&cx).certificates().await.unwrap_or_default();
+async fn mark_acme_issued(cx: Call<'_>, hosts: &mut [HostCertificate]) {
+    let stored = Vault::from_services(&cx).certificates().await.unwrap_or_default();
     for host in hosts.iter_mut().filter(|host| host.source == CertificateSource::PutIn) {
-        let print = host.chain.first().map(|leaf| leaf.fingerprint.as_str());
-        let is_this = |kept: &&StoredCertificate| {
-            let chain = transport::read_chain(&kept.chain).unwrap_or_default();
-            kept.domain == host.host && chain.first().map(|leaf| leaf.fingerprint.as_str()) == print
+        let fingerprint = host.chain.first().map(|leaf| leaf.fingerprint.as_str());
+        let is_match = |stored: &&StoredCertificate| {
+            let chain = transport::read_chain(&stored.chain).unwrap_or_default();
+            stored.domain == host.host && chain.first().map(|leaf| leaf.fingerprint.as_str()) == fingerprint
         };
-        let kept = kept.iter().find(is_this);
-        if kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme) {
+        let stored = stored.iter().find(is_match);
+        if stored.is_some_and(|stored| stored.source == CertificateOrigin::Acme) {
             host.source = CertificateSource::Acme;
         }
     }
@@ -119,7 +119,10 @@ impl Operation for ListCertificates {
     async fn run(self, cx: Call<'_>) -> Result<CertificateList, OpsError> {
         let (hosts, now) = (cx.call(ReadCertificates { node: self.node }).await?, cx.now());
         Ok(CertificateList {
-            certificates: hosts.into_iter().map(|host| CertificateReport::of(host, now)).collect(),
+            certificates: hosts
+                .into_iter()
+                .map(|host| CertificateReport::new(host, now))
+                .collect(),
         })
     }
 }
@@ -148,7 +151,7 @@ impl Command for ListCertificates {
 }
 
 impl CertificateReport {
-    fn of(host: HostCertificate, now: Timestamp) -> Self {
+    fn new(host: HostCertificate, now: Timestamp) -> Self {
         let advice = host.advice(now);
         let (source, configured_by) = match &host.source {
             CertificateSource::Made => ("made", None),
@@ -197,8 +200,8 @@ impl Operation for ListRevocations {
     type Output = Vec<RevocationListInfo>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<RevocationListInfo>, OpsError> {
-        match ask(cx, self.node, CertificateAction::Revocations).await? {
-            CertificateAnswer::Revocations(lists) => Ok(lists),
+        match run_on_node(cx, self.node, CertificateAction::Revocations).await? {
+            CertificateResponse::Revocations(lists) => Ok(lists),
             _ => Err(incompatible_version(self.node)),
         }
     }

@@ -10,7 +10,7 @@ pub use self::{change::*, list::*};
 use ops::{
     Subsystem,
     accounts::Password,
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal, Severity},
+    certificates::{CertificateAction, CertificateRejection, CertificateResponse, Severity},
     cluster::NodeReply,
     prelude::*,
 };
@@ -51,13 +51,13 @@ pub fn expiry_job(services: &Arc<Services>) -> Job {
             Ok(Done::quietly())
         },
     );
-    job.on_every_server()
+    job.on_every_node()
 }
 
 /// Access to this node's certificate files.
 pub trait LocalCertificates: Send + Sync {
     /// Performs an action. Changes take effect immediately.
-    fn handle(&self, action: CertificateAction) -> NodeReply<'_, Result<CertificateAnswer, CertificateRefusal>>;
+    fn handle(&self, action: CertificateAction) -> NodeReply<'_, Result<CertificateResponse, CertificateRejection>>;
 
     /// Finds the private key for a chain, checking the pending CSR's key and the current key.
     fn key_for(&self, chain: &str) -> Option<Password>;
@@ -69,11 +69,15 @@ pub trait LocalCertificates: Send + Sync {
 impl Subsystem for dyn LocalCertificates {}
 
 /// Performs an action on the given node, defaulting to this one.
-async fn ask(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Result<CertificateAnswer, OpsError> {
+async fn run_on_node(
+    cx: Call<'_>,
+    node: Option<u64>,
+    action: CertificateAction,
+) -> Result<CertificateResponse, OpsError> {
     let reply = match node {
         Some(node) if cx.clustering.node() != Some(node) => {
-            let reply = cx.clustering.live.certify(node, action).await;
-            reply.map_err(|why| OpsError::no_answer(node, why))?
+            let reply = cx.clustering.live.certificate_action(node, action).await;
+            reply.map_err(|why| OpsError::node_unreachable(node, why))?
         }
         _ => cx.subsystem::<dyn LocalCertificates>().handle(action).await,
     };
@@ -81,5 +85,5 @@ async fn ask(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> Resu
 }
 
 fn incompatible_version(node: Option<u64>) -> OpsError {
-    OpsError::no_answer(node.unwrap_or_default(), text!("it is running an incompatible version"))
+    OpsError::node_unreachable(node.unwrap_or_default(), text!("it is running an incompatible version"))
 }

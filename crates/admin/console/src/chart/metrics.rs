@@ -126,7 +126,7 @@ pub(crate) const DAY_METRICS: &[Metric<HostDay>] = &[
 
 impl Unit {
     /// Formats `value` with this unit.
-    pub(super) fn text(self, value: u64) -> String {
+    pub(super) fn format(self, value: u64) -> String {
         match self {
             Self::Count => format::count(value),
             Self::Bytes => format::bytes(&value),

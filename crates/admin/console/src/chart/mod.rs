@@ -25,7 +25,7 @@ pub(crate) struct Charts {
     /// Series names, in color order.
     names: Vec<String>,
     ticks: Vec<Tick>,
-    marks: Vec<Mark>,
+    marks: Vec<OutageMark>,
     /// The error to show if the metrics could not be loaded.
     problem: Option<String>,
 }
@@ -55,7 +55,7 @@ struct Tick {
 }
 
 /// A shaded band that marks a node outage.
-struct Mark {
+struct OutageMark {
     /// Left edge. Like `width`, a percentage of the chart width.
     x: f64,
     width: f64,
@@ -102,19 +102,19 @@ impl Range {
     }
 
     /// Returns the range selected by the `range` query parameter.
-    pub(crate) fn chosen(query: &Fields) -> Option<Self> {
+    pub(crate) fn from_query(query: &Fields) -> Option<Self> {
         RANGES.iter().find(|range| range.key == query.raw("range")).copied()
     }
 }
 
 impl Charts {
     /// Builds a chart for each metric. A series is a name and its samples, oldest first.
-    pub(crate) fn of<T: Sample>(metrics: &[Metric<T>], series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
+    pub(crate) fn new<T: Sample>(metrics: &[Metric<T>], series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
         if series.iter().all(|(_, samples)| samples.is_empty()) {
             return Self::default();
         }
         Self {
-            charts: metrics.iter().map(|metric| Chart::of(metric, series, axis)).collect(),
+            charts: metrics.iter().map(|metric| Chart::new(metric, series, axis)).collect(),
             names: series.iter().map(|(name, _)| (*name).to_owned()).collect(),
             ticks: scale::ticks(axis),
             ..Self::default()
@@ -122,10 +122,10 @@ impl Charts {
     }
 
     /// Builds charts with one series per node and marks outages. `only` restricts them to the named node.
-    pub(crate) fn of_servers(metrics: &[Metric<NodeMetrics>], history: &ClusterHistory, only: Option<&str>) -> Self {
+    pub(crate) fn for_nodes(metrics: &[Metric<NodeMetrics>], history: &ClusterHistory, only: Option<&str>) -> Self {
         let is_shown = |name: &str| only.is_none_or(|only| only == name);
-        let servers = history.servers.iter().filter(|(name, _)| is_shown(name));
-        let series: Vec<_> = servers
+        let nodes = history.servers.iter().filter(|(name, _)| is_shown(name));
+        let series: Vec<_> = nodes
             .map(|(name, samples)| (name.as_str(), samples.as_slice()))
             .collect();
         let axis = TimeAxis {
@@ -137,10 +137,10 @@ impl Charts {
 
         let outages = history.outages.iter().filter(|outage| is_shown(&outage.server));
         let marks = outages.map(|outage| {
-            let x = axis.place(outage.began_at);
-            Mark {
+            let x = axis.position(outage.began_at);
+            OutageMark {
                 x,
-                width: ((axis.place(outage.ended_at.unwrap_or(axis.until)) - x) * 10.0).round() / 10.0,
+                width: ((axis.position(outage.ended_at.unwrap_or(axis.until)) - x) * 10.0).round() / 10.0,
                 is_failure: outage.cause != OutageCause::Stopped,
                 text: t3(
                     "{0}: {1}, {2}##node, cause and time",
@@ -152,12 +152,12 @@ impl Charts {
         });
         Self {
             marks: marks.collect(),
-            ..Self::of(metrics, &series, &axis)
+            ..Self::new(metrics, &series, &axis)
         }
     }
 
     /// Creates a placeholder that shows an error instead of charts.
-    pub(crate) fn unknown(problem: String) -> Self {
+    pub(crate) fn unavailable(problem: String) -> Self {
         Self {
             problem: Some(problem),
             ..Self::default()
@@ -171,7 +171,7 @@ impl Charts {
 
 impl TimeAxis {
     /// Returns the x-coordinate of `time` as a percentage of the width, rounded to one decimal place.
-    fn place(&self, time: Timestamp) -> f64 {
+    fn position(&self, time: Timestamp) -> f64 {
         let whole = self.until.duration_since(self.from).as_secs_f64().max(1.0);
         let permille = time.duration_since(self.from).as_secs_f64() / whole * 1_000.0;
         permille.round().clamp(0.0, 1_000.0) / 10.0
@@ -183,7 +183,7 @@ impl TimeAxis {
     }
 
     /// Formats `time` with a precision that matches the sampling interval.
-    fn text(&self, time: Timestamp) -> String {
+    fn format_time(&self, time: Timestamp) -> String {
         let pattern = match self.step.as_secs() {
             0..60 => "%H:%M:%S",
             60..86_400 => "%Y-%m-%d %H:%M",
@@ -194,11 +194,11 @@ impl TimeAxis {
 }
 
 impl Chart {
-    fn of<T: Sample>(metric: &Metric<T>, series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
+    fn new<T: Sample>(metric: &Metric<T>, series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
         let points = |samples: &[T]| samples.iter().map(|it| (it.at(), (metric.value)(it))).collect();
         let lines: Vec<Vec<(Timestamp, u64)>> = series.iter().map(|(_, samples)| points(samples)).collect();
         let peak = lines.iter().flatten().map(|(_, value)| *value).max().unwrap_or(0);
-        let half = scale::half(peak, metric.unit);
+        let half = scale::midpoint(peak, metric.unit);
 
         let latest = lines.iter().filter_map(|line| line.last());
         let latest = latest
@@ -209,20 +209,20 @@ impl Chart {
         } else {
             latest.max()
         };
-        let now = now.map_or_else(|| "–".to_owned(), |now| metric.unit.text(now));
+        let now = now.map_or_else(|| "–".to_owned(), |now| metric.unit.format(now));
 
         let top = half.saturating_mul(2);
         Self {
             label: metric.label,
-            description: t3("{0}: now {1}, peak {2}", metric.label, &now, metric.unit.text(peak)),
+            description: t3("{0}: now {1}, peak {2}", metric.label, &now, metric.unit.format(peak)),
             now,
             now_is: (lines.len() > 1).then_some(match metric.is_summed {
                 true => Label("total##of all nodes"),
                 false => Label("highest##of all nodes"),
             }),
-            scale: [top, half, 0].map(|value| metric.unit.text(value)),
+            scale: [top, half, 0].map(|value| metric.unit.format(value)),
             lines: lines.iter().map(|line| path(line, top, axis)).collect(),
-            values: values(series.iter().map(|(name, _)| *name), &lines, metric, axis),
+            values: tooltip_data(series.iter().map(|(name, _)| *name), &lines, metric, axis),
         }
     }
 }
@@ -233,7 +233,7 @@ fn path(line: &[(Timestamp, u64)], top: u64, axis: &TimeAxis) -> String {
     let mut path = String::new();
     for part in line.chunk_by(|(earlier, _), (later, _)| axis.connects(*earlier, *later)) {
         for (index, (at, value)) in part.iter().enumerate() {
-            let (x, y) = (axis.place(*at), 100.0 - *value as f64 / top as f64 * 100.0);
+            let (x, y) = (axis.position(*at), 100.0 - *value as f64 / top as f64 * 100.0);
             // Writing to a `String` cannot fail.
             let _ = match index {
                 0 => write!(path, "M{x:.1} {y:.1}h0"),
@@ -246,7 +246,7 @@ fn path(line: &[(Timestamp, u64)], top: u64, axis: &TimeAxis) -> String {
 
 /// Builds the tab-separated tooltip data: a header row of series names, then one row per timestamp with its position,
 /// the formatted time and each series' value.
-fn values<'a, T>(
+fn tooltip_data<'a, T>(
     names: impl Iterator<Item = &'a str>,
     lines: &[Vec<(Timestamp, u64)>],
     metric: &Metric<T>,
@@ -255,11 +255,16 @@ fn values<'a, T>(
     let mut rows = BTreeMap::<Timestamp, Vec<String>>::new();
     for (index, line) in lines.iter().enumerate() {
         for (at, value) in line {
-            rows.entry(*at).or_insert_with(|| vec![String::new(); lines.len()])[index] = metric.unit.text(*value);
+            rows.entry(*at).or_insert_with(|| vec![String::new(); lines.len()])[index] = metric.unit.format(*value);
         }
     }
     let row = |(at, values): (Timestamp, Vec<String>)| {
-        format!("{:.1}\t{}\t{}", axis.place(at), axis.text(at), values.join("\t"))
+        format!(
+            "{:.1}\t{}\t{}",
+            axis.position(at),
+            axis.format_time(at),
+            values.join("\t")
+        )
     };
     let names = names.collect::<Vec<_>>().join("\t");
     std::iter::once(names)
@@ -297,25 +302,28 @@ mod tests {
     }
 
     #[test]
-    fn each_server_has_a_line_that_breaks_where_data_is_missing() {
+    fn node_lines_break_at_missing_samples() {
         let history = history(&[
             ("a", &[(0, 0), (1, 20), (50, 37)]),
             ("b", &[(1, 10), (99, 4)]),
             ("c", &[(99, 1)]),
         ]);
-        let charts = Charts::of_servers(MAIN_METRICS, &history, None);
+        let charts = Charts::for_nodes(MAIN_METRICS, &history, None);
         let sessions = &charts.charts[0];
         assert_eq!(sessions.scale, ["40", "20", "0"]);
         assert_eq!(sessions.lines[0], "M0.0 100.0h0L1.0 50.0M50.0 7.5h0");
-        assert_eq!(sessions.description, "Sessions: now 5, peak 37", "node a has no recent sample");
+        assert_eq!(
+            sessions.description, "Sessions: now 5, peak 37",
+            "node a has no recent sample"
+        );
         let rows: Vec<&str> = sessions.values.lines().collect();
         assert_eq!((rows[0], rows[2]), ("a\tb\tc", "1.0\t1970-01-01 00:01\t20\t10\t"));
-        assert_eq!(Charts::of_servers(MAIN_METRICS, &history, Some("b")).names, ["b"]);
-        assert!(Charts::of_servers(MAIN_METRICS, &history, Some("d")).charts.is_empty());
+        assert_eq!(Charts::for_nodes(MAIN_METRICS, &history, Some("b")).names, ["b"]);
+        assert!(Charts::for_nodes(MAIN_METRICS, &history, Some("d")).charts.is_empty());
     }
 
     #[test]
-    fn an_outage_is_marked_from_its_start_to_its_end() {
+    fn outage_mark_spans_start_to_end() {
         let outage = |cause, began, ended: Option<i64>| OutageTime {
             server: "a".to_owned(),
             cause,
@@ -329,7 +337,7 @@ mod tests {
             ],
             ..history(&[("a", &[(30, u64::MAX)])])
         };
-        let marks = Charts::of_servers(MAIN_METRICS, &history, None).marks;
+        let marks = Charts::for_nodes(MAIN_METRICS, &history, None).marks;
         let marks: Vec<_> = marks
             .iter()
             .map(|it| format!("{} {} {}", it.x, it.width, it.is_failure))

@@ -29,7 +29,7 @@ const TICK_SECS: [i64; 17] = [
 const TICKS_MAX: i64 = 5;
 
 /// Returns the midpoint of a zero-based scale that fits `peak`, rounded up to a round number in `unit`.
-pub(super) fn half(peak: u64, unit: Unit) -> u64 {
+pub(super) fn midpoint(peak: u64, unit: Unit) -> u64 {
     // Without a minimum, noise from an idle node would fill the chart.
     let minimum = match unit {
         Unit::Count => 1,
@@ -82,7 +82,7 @@ pub(super) fn ticks(axis: &TimeAxis) -> Vec<Tick> {
             _ => "%H:%M",
         };
         Tick {
-            x: axis.place(time),
+            x: axis.position(time),
             text: local.strftime(pattern).to_string(),
         }
     };
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_middle_of_a_scale_is_round_in_its_unit() {
+    fn midpoint_is_round_in_its_unit() {
         for (peak, unit, expected) in [
             (0, Unit::Count, "1"),
             (3, Unit::Count, "2"),
@@ -108,13 +108,13 @@ mod tests {
             (4, Unit::Permille, "5\u{a0}%"),
             (7_300, Unit::Microseconds, "4\u{a0}ms"),
         ] {
-            assert_eq!(unit.text(half(peak, unit)), expected, "{peak}");
+            assert_eq!(unit.format(midpoint(peak, unit)), expected, "{peak}");
         }
-        assert!(half(u64::MAX, Unit::Bytes) >= u64::MAX / 2);
+        assert!(midpoint(u64::MAX, Unit::Bytes) >= u64::MAX / 2);
     }
 
     #[test]
-    fn times_are_round_in_the_time_zone_of_the_page() {
+    fn ticks_are_round_in_page_time_zone() {
         for (from, hours, expected) in [
             ("2026-12-01T08:10Z", 1, "13:45 14:00 14:15 14:30"),
             ("2026-12-01T08:10Z", 24, "18:00 12-02 06:00 12:00"),

@@ -7,14 +7,14 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use ops::chat_page::ChatPage;
+use ops::web_client::WebClient;
 use serde_json::Value;
 use tokio::fs;
 
 use super::ChatPages;
 use crate::{
     assets,
-    static_files::{self, is_name},
+    static_files::{self, is_safe_segment},
 };
 
 /// An installed copy of Converse.js.
@@ -27,11 +27,13 @@ pub(super) struct Client {
 
 impl Client {
     /// Locates the web client. Returns `None` if it is not installed or is disabled.
-    pub(super) async fn find(page: &ChatPage) -> Option<Self> {
+    pub(super) async fn find(page: &WebClient) -> Option<Self> {
         let package = page.package().await?;
-        let description = fs::read(package.join("package.json")).await.ok()?;
-        let description: Value = serde_json::from_slice(&description).ok()?;
-        let version = description["version"].as_str().filter(|version| is_name(version))?;
+        let manifest = fs::read(package.join("package.json")).await.ok()?;
+        let manifest: Value = serde_json::from_slice(&manifest).ok()?;
+        let version = manifest["version"]
+            .as_str()
+            .filter(|version| is_safe_segment(version))?;
         Some(Self {
             directory: package.join("dist"),
             version: version.to_owned(),
@@ -40,11 +42,11 @@ impl Client {
 }
 
 /// Serves one of the client's files. Paths are versioned, so browsers can cache them indefinitely.
-pub(super) async fn send(State(pages): State<ChatPages>, Path((version, path)): Path<(String, String)>) -> Response {
+pub(super) async fn serve(State(pages): State<ChatPages>, Path((version, path)): Path<(String, String)>) -> Response {
     let client = Client::find(&pages.page).await;
     let Some(client) = client.filter(|client| client.version == version) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let file = static_files::send(&client.directory, &path, assets::CACHE_FOREVER).await;
+    let file = static_files::serve(&client.directory, &path, assets::CACHE_FOREVER).await;
     file.unwrap_or_else(|| StatusCode::NOT_FOUND.into_response())
 }

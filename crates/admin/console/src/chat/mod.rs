@@ -24,7 +24,7 @@ use axum::{
     routing::get,
 };
 use logins::self_service::SelfService;
-use ops::{OpsError, chat_page::ChatPage};
+use ops::{OpsError, web_client::WebClient};
 
 use crate::{
     Channel, assets,
@@ -41,7 +41,7 @@ use files::Client;
 /// State shared by the handlers.
 #[derive(Clone)]
 struct ChatPages {
-    page: ChatPage,
+    page: WebClient,
     self_service: Arc<SelfService>,
     channel: Channel,
 }
@@ -64,11 +64,11 @@ struct Page<'a> {
     /// Whether regular users can send invitations that create accounts.
     users_may_invite: bool,
     providers: Vec<Link>,
-    signed_on: Option<SignedOn>,
+    signed_on: Option<AutoLogin>,
 }
 
 /// Credentials for logging in automatically, after SSO or a login handed over from another page.
-struct SignedOn {
+struct AutoLogin {
     jid: String,
     password: String,
     /// CSRF token for logging out.
@@ -92,14 +92,14 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
 /// [`invite_pages`]: crate::invite_pages
 pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
     let state = ChatPages {
-        page: self_service.services().chat_page.clone(),
+        page: self_service.services().web_client.clone(),
         self_service,
         channel,
     };
     Router::new()
         .route(PATH, get(show))
         .route(&format!("{PATH}/"), get(show))
-        .route(&format!("{PATH}/{{version}}/{{*path}}"), get(files::send))
+        .route(&format!("{PATH}/{{version}}/{{*path}}"), get(files::serve))
         .route_layer(from_fn_with_state(channel, self_service::check))
         .route_layer(from_fn_with_state(channel, language::set_language))
         .with_state(state)
@@ -107,7 +107,7 @@ pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
 
 /// Returns a web client link that prefills `user`'s JID and opens a chat with `contact` after login.
 pub(crate) fn path(user: &str, contact: Option<&str>) -> String {
-    fields::address(PATH, &[("user", user), ("with", contact.unwrap_or_default())])
+    fields::with_query(PATH, &[("user", user), ("with", contact.unwrap_or_default())])
 }
 
 async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
@@ -118,7 +118,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
             channel,
         },
         peer,
-    ) = (&pages, request_checks::client(&request));
+    ) = (&pages, request_checks::client_ip(&request));
     let (Parts { headers, uri, .. }, _) = request.into_parts();
     let query = Fields::parse(uri.query().unwrap_or_default().as_bytes());
 
@@ -146,9 +146,9 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     );
     let uploads = page.origin(&domain);
 
-    let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_address_allowed(peer));
+    let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_ip_allowed(peer));
     let signed_on = match peer {
-        Some(client) if has_account_page => pages.signed_on(&headers, query.raw("user"), client).await,
+        Some(client) if has_account_page => pages.auto_login(&headers, query.raw("user"), client).await,
         _ => Ok(None),
     };
     let signed_on = match signed_on {
@@ -159,12 +159,12 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     let mut providers = sign_on::user_links(
         self_service.services(),
         &domain,
-        &fields::address(PATH, &[("with", query.raw("with"))]),
+        &fields::with_query(PATH, &[("with", query.raw("with"))]),
     );
     providers.retain(|_| has_account_page);
 
     let html = rendered(&Page {
-        brand: Brand::of(page, &domain),
+        brand: Brand::for_host(page, &domain),
         style: assets::chat_style(),
         script: assets::chat_script(),
         domain: &domain,
@@ -182,16 +182,18 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
 
 impl ChatPages {
     /// Returns credentials for this browser's account portal login, unless the link names a different user.
-    async fn signed_on(&self, headers: &HeaderMap, wanted: &str, client: IpAddr) -> Result<Option<SignedOn>, OpsError> {
+    async fn auto_login(
+        &self,
+        headers: &HeaderMap,
+        wanted: &str,
+        client: IpAddr,
+    ) -> Result<Option<AutoLogin>, OpsError> {
         let user = self_service::user(&self.self_service, self.channel, headers, client).await?;
         let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&wanted)) else {
             return Ok(None);
         };
-        let password = self
-            .self_service
-            .chat_password(&user, t("Web client"))
-            .await?;
-        Ok(password.map(|password| SignedOn {
+        let password = self.self_service.chat_password(&user, t("Web client")).await?;
+        Ok(password.map(|password| AutoLogin {
             jid: user.jid.to_string(),
             password,
             csrf: user.token.csrf(),
@@ -204,7 +206,7 @@ fn requested_host(headers: &HeaderMap) -> Option<Authority> {
     let host = headers.get(HOST)?.to_str().ok()?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
     if !host.bytes().all(is_plain) {
-    return None;
+        return None;
     }
     host.parse().ok()
 }
@@ -224,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_has_the_user_and_the_contact() {
+    fn link_encodes_user_and_contact() {
         for (contact, expected) in [
             (None, "/chat?user=juliet%40example.org"),
             (
@@ -237,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policy_names_this_server_only() {
+    fn policy_allows_only_this_server() {
         let policy_for = |host: &'static str| {
             let headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
             policy(requested_host(&headers).as_ref(), "https://example.org:7443")

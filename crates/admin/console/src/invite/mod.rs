@@ -19,8 +19,8 @@ use logins::self_service::SelfService;
 use ops::{
     OpsError,
     accounts::Password,
-    chat_page::ChatPage,
     invitations::{Invitation, InvitationFor, OpenInvitation},
+    web_client::WebClient,
 };
 use tokio_util::task::TaskTracker;
 
@@ -28,13 +28,13 @@ use crate::{
     Channel, assets,
     brand::{self, Brand},
     chat,
-    chat_apps::Device,
+    chat_apps::Platform,
     cookies::{self, Cookie},
     error_page::{self, rendered},
     fields::Fields,
     language::{self, filters, t, t1, translate_message},
     pages,
-    qr_code::{self, Picture},
+    qr_code::{self, QrImage},
     request_checks, self_service,
 };
 
@@ -57,8 +57,8 @@ struct InvitePage<'a> {
     fixed_name: Option<&'a str>,
     can_register: bool,
     uri: &'a str,
-    device: Device,
-    picture: Option<Picture>,
+    device: Platform,
+    picture: Option<QrImage>,
     has_chat: bool,
     name: String,
     full_name: String,
@@ -86,7 +86,7 @@ struct DonePage {
     is_waiting: bool,
     /// Link to the web client, if it is available.
     chat: Option<String>,
-    device: Device,
+    device: Platform,
 }
 
 #[derive(Template)]
@@ -97,14 +97,14 @@ struct NoticePage {
 
 /// Information about the visitor, taken from the request headers.
 struct Visitor {
-    device: Device,
+    device: Platform,
     /// The hostname that the browser requested.
     host: String,
 }
 
 /// Validation errors, by form field.
 #[derive(Default)]
-struct Wrong {
+struct FormErrors {
     name: Option<String>,
     password: Option<String>,
     other: Option<String>,
@@ -137,7 +137,7 @@ pub fn invite_pages(self_service: Arc<SelfService>, channel: Channel, changes: &
         .route("/brand/accent/{colour}", get(brand::accent))
         .route("/brand/logo/{domain}", get(logo))
         .route_layer(from_fn_with_state(channel, self_service::check))
-        .route_layer(from_fn_with_state(channel, language::set_language_of_form))
+        .route_layer(from_fn_with_state(channel, language::set_language_for_postback))
         .with_state(state)
 }
 
@@ -146,25 +146,25 @@ async fn logo(State(pages): State<InvitePages>, Path(domain): Path<String>) -> R
 }
 
 async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
-    let Some(client) = request_checks::client(&request) else {
+    let Some(client) = request_checks::client_ip(&request) else {
         return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
-    let visitor = Visitor::of(&request);
+    let visitor = Visitor::from_request(&request);
     match pages.self_service.services().invitations.open(&token, client).await {
         Ok(invitation) => {
             pages
-                .show(&invitation, &visitor, &Fields::default(), Wrong::default())
+                .show(&invitation, &visitor, &Fields::default(), FormErrors::default())
                 .await
         }
-        Err(error) => pages.refusal(&visitor, &error),
+        Err(error) => pages.error_response(&visitor, &error),
     }
 }
 
 async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, request: Request) -> Response {
-    let Some(client) = request_checks::client(&request) else {
+    let Some(client) = request_checks::client_ip(&request) else {
         return error_page::bare(StatusCode::FORBIDDEN, t("Could not determine your IP address."));
     };
-    let visitor = Visitor::of(&request);
+    let visitor = Visitor::from_request(&request);
     // An oversized form is treated as empty.
     let bytes = to_bytes(request.into_body(), FORM_BYTES_MAX).await;
     let form = Fields::parse(&bytes.unwrap_or_default());
@@ -179,8 +179,8 @@ async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, req
 }
 
 impl InvitePages {
-    fn chat_page(&self) -> &ChatPage {
-        &self.self_service.services().chat_page
+    fn chat_page(&self) -> &WebClient {
+        &self.self_service.services().web_client
     }
 
     /// Redeems the invitation by creating the account or setting the password.
@@ -188,34 +188,38 @@ impl InvitePages {
         let invitations = &self.self_service.services().invitations;
         let invitation = match invitations.open(token, client).await {
             Ok(invitation) => invitation,
-            Err(error) => return self.refusal(visitor, &error),
+            Err(error) => return self.error_response(visitor, &error),
         };
 
         let password = Password::new(form.raw("password").to_owned());
-        let (done, heading, contact) = match invitation.info.purpose {
+        let (result, heading, contact) = match invitation.info.purpose {
             InvitationFor::Password => {
-                let done = invitations.set_password(token, &password, client).await;
+                let result = invitations.set_password(token, &password, client).await;
                 (
-                    done.map(|address| (address, false)),
+                    result.map(|address| (address, false)),
                     t("Your password has been changed"),
                     None,
                 )
             }
             InvitationFor::Account | InvitationFor::Contact => {
                 let (name, full_name) = (form.get("name"), form.get("full_name"));
-                let done = invitations.register(token, &name, &full_name, &password, client).await;
-                (done, t("Your account is ready"), invitation.info.account.as_deref())
+                let result = invitations.register(token, &name, &full_name, &password, client).await;
+                (result, t("Your account is ready"), invitation.info.account.as_deref())
             }
         };
-        let (address, is_waiting) = match done {
-            Ok(done) => done,
-            Err(error @ OpsError::NoInvitation) => return self.refusal(visitor, &error),
-            Err(error) => return self.show(&invitation, visitor, form, Wrong::of(&error)).await,
+        let (address, is_waiting) = match result {
+            Ok(result) => result,
+            Err(error @ OpsError::NoInvitation) => return self.error_response(visitor, &error),
+            Err(error) => {
+                return self
+                    .show(&invitation, visitor, form, FormErrors::from_error(&error))
+                    .await;
+            }
         };
 
         let has_chat = !is_waiting && self.chat_page().package().await.is_some();
         let page = DonePage {
-            brand: Brand::of(self.chat_page(), &invitation.info.host),
+            brand: Brand::for_host(self.chat_page(), &invitation.info.host),
             heading: if is_waiting {
                 t("Your account is waiting for approval")
             } else {
@@ -241,10 +245,16 @@ impl InvitePages {
     }
 
     /// Renders the page for a valid invitation.
-    async fn show(&self, invitation: &OpenInvitation, visitor: &Visitor, form: &Fields, wrong: Wrong) -> Response {
-        let (info, status) = (&invitation.info, wrong.status());
+    async fn show(
+        &self,
+        invitation: &OpenInvitation,
+        visitor: &Visitor,
+        form: &Fields,
+        errors: FormErrors,
+    ) -> Response {
+        let (info, status) = (&invitation.info, errors.status());
         let has_chat = self.chat_page().package().await.is_some();
-        let brand = Brand::of(self.chat_page(), &info.host);
+        let brand = Brand::for_host(self.chat_page(), &info.host);
         let heading = heading(info, &brand);
         let page = match &invitation.uri {
             Some(uri) => rendered(&InvitePage {
@@ -255,19 +265,19 @@ impl InvitePages {
                 can_register: info.can_register(),
                 uri,
                 device: visitor.device,
-                picture: qr_code::of(&invitation.page),
+                picture: qr_code::encode(&invitation.page),
                 has_chat,
                 name: form.get("name"),
                 full_name: form.get("full_name"),
-                name_error: wrong.name,
-                password_error: wrong.password,
-                error: wrong.other,
+                name_error: errors.name,
+                password_error: errors.password,
+                error: errors.other,
             }),
             None => rendered(&PasswordPage {
                 brand,
                 heading,
-                password_error: wrong.password,
-                error: wrong.other,
+                password_error: errors.password,
+                error: errors.other,
             }),
         };
         (status, page).into_response()
@@ -275,37 +285,38 @@ impl InvitePages {
 
     /// Renders the error page for a link that is invalid or cannot be looked up. The wording is generic because the
     /// link's purpose is unknown.
-    fn refusal(&self, visitor: &Visitor, error: &OpsError) -> Response {
+    fn error_response(&self, visitor: &Visitor, error: &OpsError) -> Response {
         if !matches!(error, OpsError::NoInvitation) {
-            let why = t("The server is temporarily unavailable. Try again later.");
-            return error_page::bare(error_page::status(error), why);
+            let message = t("The server is temporarily unavailable. Try again later.");
+            return error_page::bare(error_page::status(error), message);
         }
-        let brand = Brand::of(self.chat_page(), &self.chat_page().domain_at(&visitor.host));
+        let brand = Brand::for_host(self.chat_page(), &self.chat_page().domain_at(&visitor.host));
         (StatusCode::NOT_FOUND, rendered(&NoticePage { brand })).into_response()
     }
 }
 
 impl Visitor {
-    fn of(request: &Request) -> Self {
+    fn from_request(request: &Request) -> Self {
         Self {
-            device: Device::of(request.headers()),
-            host: request_checks::host_of(request).unwrap_or_default(),
+            device: Platform::from_headers(request.headers()),
+            host: request_checks::hostname(request).unwrap_or_default(),
         }
     }
 }
 
-impl Wrong {
-    fn of(error: &OpsError) -> Self {
-        let mut wrong = Self::default();
+impl FormErrors {
+    fn from_error(error: &OpsError) -> Self {
+        let mut errors = Self::default();
         match error {
-            OpsError::NoAccountAddress(_) => {
-                wrong.name = Some(t("choose a username that contains only letters and digits, with no spaces").to_owned());
+            OpsError::InvalidAccountJid(_) => {
+                errors.name =
+                    Some(t("choose a username that contains only letters and digits, with no spaces").to_owned());
             }
-            OpsError::NameTaken => wrong.name = Some(translate_message(error)),
-            OpsError::Password(_) => wrong.password = Some(translate_message(error)),
-            _ => wrong.other = Some(translate_message(error)),
+            OpsError::NameTaken => errors.name = Some(translate_message(error)),
+            OpsError::Password(_) => errors.password = Some(translate_message(error)),
+            _ => errors.other = Some(translate_message(error)),
         }
-        wrong
+        errors
     }
 
     fn status(&self) -> StatusCode {

@@ -6,7 +6,7 @@ use polib::{message::MessageView, po_file::parse_from_reader};
 
 /// Parses a PO file, skipping fuzzy and untranslated entries. Keys use the source code notation described in the
 /// `language` module.
-pub(super) fn read(file: &str) -> HashMap<String, String> {
+pub(super) fn parse(file: &str) -> HashMap<String, String> {
     match parse_from_reader(file.as_bytes()) {
         Ok(catalog) => catalog
             .messages()
@@ -69,8 +69,8 @@ msgstr ""
 "#;
 
     #[test]
-    fn a_file_has_notes_and_plural_forms() {
-        let mut read: Vec<_> = read(FILE).into_iter().collect();
+    fn parses_contexts_and_plural_forms() {
+        let mut read: Vec<_> = parse(FILE).into_iter().collect();
         read.sort();
         let expected = [
             ("Accounts", "Konten"),

@@ -11,7 +11,7 @@ use askama::{
 use i18n::Translatable;
 use jiff::Timestamp;
 
-use super::{filled, form};
+use super::{interpolate, plural_form};
 use crate::format;
 
 /// Translates a string.
@@ -23,7 +23,7 @@ pub(crate) fn t(text: &'static str, _: &dyn Values) -> Result<Safe<&'static str>
 /// Translates a string with one placeholder.
 #[askama::filter_fn]
 pub(crate) fn t1<A: Display>(text: &'static str, _: &dyn Values, first: A) -> Result<Safe<String>> {
-    Ok(Safe(filled(super::t(text), &[&escape(first, Html)?])))
+    Ok(Safe(interpolate(super::t(text), &[&escape(first, Html)?])))
 }
 
 /// Translates a string with two placeholders.
@@ -35,7 +35,7 @@ pub(crate) fn t2<A: Display, B: Display>(
     second: B,
 ) -> Result<Safe<String>> {
     let values: [&dyn Display; 2] = [&escape(first, Html)?, &escape(second, Html)?];
-    Ok(Safe(filled(super::t(text), &values)))
+    Ok(Safe(interpolate(super::t(text), &values)))
 }
 
 /// Translates a string with three placeholders.
@@ -48,14 +48,14 @@ pub(crate) fn t3<A: Display, B: Display, C: Display>(
     third: C,
 ) -> Result<Safe<String>> {
     let values: [&dyn Display; 3] = [&escape(first, Html)?, &escape(second, Html)?, &escape(third, Html)?];
-    Ok(Safe(filled(super::t(text), &values)))
+    Ok(Safe(interpolate(super::t(text), &values)))
 }
 
 /// Translates a string with plural forms.
 #[askama::filter_fn]
 pub(crate) fn n<C: Count>(text: &'static str, _: &dyn Values, count: C) -> Result<Safe<String>> {
     let count = count.count();
-    Ok(Safe(filled(form(text, count), &[&format::count(count)])))
+    Ok(Safe(interpolate(plural_form(text, count), &[&format::count(count)])))
 }
 
 /// Like `n`, with an additional value for `{1}`.
@@ -63,7 +63,7 @@ pub(crate) fn n<C: Count>(text: &'static str, _: &dyn Values, count: C) -> Resul
 pub(crate) fn n1<C: Count, A: Display>(text: &'static str, _: &dyn Values, count: C, value: A) -> Result<Safe<String>> {
     let count = count.count();
     let values: [&dyn Display; 2] = [&format::count(count), &escape(value, Html)?];
-    Ok(Safe(filled(form(text, count), &values)))
+    Ok(Safe(interpolate(plural_form(text, count), &values)))
 }
 
 /// An integer that can select a plural form.

@@ -26,7 +26,7 @@ use std::{
 };
 
 use i18n::Translatable;
-pub(crate) use request::{Locale, choose, current, return_path, set_language, set_language_of_form, time_zone};
+pub(crate) use request::{Locale, choose, current, return_path, set_language, set_language_for_postback, time_zone};
 
 /// A supported UI language.
 pub(crate) struct Language {
@@ -35,11 +35,11 @@ pub(crate) struct Language {
     /// The language's native name.
     pub(crate) name: &'static str,
     /// Maps a count to a zero-based plural form index. Must match the catalog's `Plural-Forms` header.
-    form: fn(u64) -> usize,
+    plural_index: fn(u64) -> usize,
     /// Contents of the PO file. Empty for English.
     file: &'static str,
     /// Parsed from `file` on first use.
-    texts: OnceLock<HashMap<String, String>>,
+    translations: OnceLock<HashMap<String, String>>,
 }
 
 /// All languages. The first one is the default.
@@ -75,22 +75,22 @@ pub(crate) fn t(text: &'static str) -> &'static str {
 
 /// Translates a string and fills in `{0}`.
 pub(crate) fn t1(text: &'static str, value: impl Display) -> String {
-    filled(t(text), &[&value])
+    interpolate(t(text), &[&value])
 }
 
 /// Translates a string and fills in `{0}` and `{1}`.
 pub(crate) fn t2(text: &'static str, first: impl Display, second: impl Display) -> String {
-    filled(t(text), &[&first, &second])
+    interpolate(t(text), &[&first, &second])
 }
 
 /// Translates a string and fills in `{0}` through `{2}`.
 pub(crate) fn t3(text: &'static str, first: impl Display, second: impl Display, third: impl Display) -> String {
-    filled(t(text), &[&first, &second, &third])
+    interpolate(t(text), &[&first, &second, &third])
 }
 
 /// Translates a string with plural forms and substitutes `count` for `{0}`.
 pub(crate) fn n(text: &'static str, count: u64) -> String {
-    filled(form(text, count), &[&crate::format::count(count)])
+    interpolate(plural_form(text, count), &[&crate::format::count(count)])
 }
 
 /// Translates a message from another crate.
@@ -113,10 +113,10 @@ fn find_message(template: &str) -> Option<Cow<'static, str>> {
 /// Capitalizes a message, unless it starts with a JID, domain or similar value.
 fn capitalized(message: &str) -> String {
     let first = message.split([' ', ',', ':']).next().unwrap_or_default();
-    let is_word = first != "localhost" && first.chars().all(|letter| letter.is_alphabetic() || letter == '-');
-    let mut letters = message.chars();
-    match letters.next() {
-        Some(letter) if is_word => letter.to_uppercase().chain(letters).collect(),
+    let is_word = first != "localhost" && first.chars().all(|ch| ch.is_alphabetic() || ch == '-');
+    let mut chars = message.chars();
+    match chars.next() {
+        Some(ch) if is_word => ch.to_uppercase().chain(chars).collect(),
         _ => message.to_owned(),
     }
 }
@@ -130,23 +130,23 @@ fn sentence(message: &str) -> String {
 }
 
 /// Returns the translated plural form for `count`.
-fn form(text: &'static str, count: u64) -> &'static str {
+fn plural_form(text: &'static str, count: u64) -> &'static str {
     let language = current();
     let (forms, index) = match language.find(text) {
-        Some(forms) => (forms, (language.form)(count)),
-        None => (without_note(text), (LANGUAGES[0].form)(count)),
+        Some(forms) => (forms, (language.plural_index)(count)),
+        None => (without_note(text), (LANGUAGES[0].plural_index)(count)),
     };
     forms.split('|').nth(index).unwrap_or(forms)
 }
 
 /// Substitutes `values` for the numbered placeholders in `text`.
-fn filled(text: &str, values: &[&dyn Display]) -> String {
+fn interpolate(text: &str, values: &[&dyn Display]) -> String {
     use fmt::Write as _;
     let mut output = String::with_capacity(text.len() + 16);
     let mut rest = text;
-    while let Some((before, behind)) = rest.split_once('{') {
+    while let Some((before, tail)) = rest.split_once('{') {
         output.push_str(before);
-        let (number, after) = behind.split_once('}').unwrap_or((behind, ""));
+        let (number, after) = tail.split_once('}').unwrap_or((tail, ""));
         if let Some(value) = number.parse().ok().and_then(|number: usize| values.get(number)) {
             // Writing to a `String` cannot fail. A value that fails to format leaves its placeholder empty.
             let _ = write!(output, "{value}");
@@ -163,13 +163,13 @@ fn without_note(text: &str) -> &str {
 }
 
 impl Language {
-    const fn new(tag: &'static str, name: &'static str, form: fn(u64) -> usize, file: &'static str) -> Self {
+    const fn new(tag: &'static str, name: &'static str, plural_index: fn(u64) -> usize, file: &'static str) -> Self {
         Self {
             tag,
             name,
-            form,
+            plural_index,
             file,
-            texts: OnceLock::new(),
+            translations: OnceLock::new(),
         }
     }
 
@@ -178,11 +178,11 @@ impl Language {
         if self.file.is_empty() {
             return None;
         }
-        let texts = self.texts.get_or_init(|| catalog::read(self.file));
+        let texts = self.translations.get_or_init(|| catalog::parse(self.file));
         texts.get(text).map(String::as_str)
     }
 
-    fn with_tag(tag: &str) -> Option<&'static Self> {
+    fn from_tag(tag: &str) -> Option<&'static Self> {
         LANGUAGES.iter().find(|language| language.tag == tag)
     }
 }

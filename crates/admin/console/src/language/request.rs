@@ -34,24 +34,28 @@ const COOKIE_MAX_AGE_SECS: u32 = 31_536_000;
 pub(crate) async fn set_language(State(channel): State<Channel>, request: Request, next: Next) -> Response {
     // A redirect cannot return to the result of a POST.
     let return_path = if request.method() == Method::GET {
-        path_of(&request)
+        path_and_query(&request)
     } else {
         "/".to_owned()
     };
-    run(channel, return_path, request, next).await
+    run_with_locale(channel, return_path, request, next).await
 }
 
 /// Like [`set_language`], for pages whose forms post back to the page's own URL.
-pub(crate) async fn set_language_of_form(State(channel): State<Channel>, request: Request, next: Next) -> Response {
-    run(channel, path_of(&request), request, next).await
+pub(crate) async fn set_language_for_postback(
+    State(channel): State<Channel>,
+    request: Request,
+    next: Next,
+) -> Response {
+    run_with_locale(channel, path_and_query(&request), request, next).await
 }
 
-fn path_of(request: &Request) -> String {
+fn path_and_query(request: &Request) -> String {
     let path = request.uri().path_and_query();
     path.map_or("/", |path| path.as_str()).to_owned()
 }
 
-async fn run(channel: Channel, return_path: String, request: Request, next: Next) -> Response {
+async fn run_with_locale(channel: Channel, return_path: String, request: Request, next: Next) -> Response {
     let context = Locale {
         language: preferred(request.headers(), channel),
         time_zone: Cookie::TimeZone
@@ -97,9 +101,9 @@ impl Locale {
 
     /// Creates a locale from a language tag and an IANA time zone name.
     #[cfg(test)]
-    pub(crate) fn of(tag: &str, time_zone: &str) -> Self {
+    pub(crate) fn new(tag: &str, time_zone: &str) -> Self {
         Self {
-            language: Language::with_tag(tag).expect("supported language"),
+            language: Language::from_tag(tag).expect("supported language"),
             time_zone: time_zone_named(time_zone),
             return_path: return_path(),
         }
@@ -114,27 +118,27 @@ impl Locale {
 
 /// Builds the `Set-Cookie` value that selects a language. Returns `None` if `tag` is not supported.
 pub(crate) fn choose(tag: &str, channel: Channel) -> Option<HeaderValue> {
-    let value = format!("{}; Max-Age={COOKIE_MAX_AGE_SECS}", Language::with_tag(tag)?.tag);
+    let value = format!("{}; Max-Age={COOKIE_MAX_AGE_SECS}", Language::from_tag(tag)?.tag);
     Cookie::Language.set(&value, channel)
 }
 
 fn preferred(headers: &HeaderMap, channel: Channel) -> &'static Language {
-    let chosen = Cookie::Language.read(headers, channel).and_then(Language::with_tag);
+    let chosen = Cookie::Language.read(headers, channel).and_then(Language::from_tag);
     let accepted = || {
         let ranges = headers.get(ACCEPT_LANGUAGE)?.to_str().ok()?;
         // Browsers list the preferred language first (RFC 9110 §12.5.4).
-        let spoken = |range| {
+        let supported = |range| {
             LANGUAGES
                 .iter()
-                .find(|it| primary(it.tag).eq_ignore_ascii_case(primary(range)))
+                .find(|it| primary_subtag(it.tag).eq_ignore_ascii_case(primary_subtag(range)))
         };
-        ranges.split(',').find_map(spoken)
+        ranges.split(',').find_map(supported)
     };
     chosen.or_else(accepted).unwrap_or(&LANGUAGES[0])
 }
 
 /// Returns a language range's primary subtag: `de` for ` de-CH;q=0.8`.
-fn primary(range: &str) -> &str {
+fn primary_subtag(range: &str) -> &str {
     let tag = range.split(';').next().unwrap_or_default().trim();
     tag.split('-').next().unwrap_or_default()
 }
@@ -151,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_selected_language_takes_precedence_over_the_browsers() {
+    fn cookie_overrides_accept_language() {
         check("", "", "en");
         check("", "de-CH,de;q=0.9,en;q=0.8", "de");
         check("", "fr,de;q=0.5", "de");

@@ -4,7 +4,7 @@ mod search;
 
 use ops::Role;
 
-pub(crate) use self::search::{is_about, search, search_words};
+pub(crate) use self::search::{matches_keywords, query_terms, search};
 use crate::{language::Label, routes};
 
 /// A page's path and label.
@@ -21,8 +21,8 @@ struct Section {
 /// The menu's groups and their optional headings.
 const GROUPS: [(Option<Label>, &[Section]); 4] = [
     (None, &[OVERVIEW]),
-    (Some(Label("Users")), PEOPLE),
-    (Some(Label("Server")), SERVERS),
+    (Some(Label("Users")), USERS),
+    (Some(Label("Server")), SERVER),
     (Some(Label("Administration")), ADMINISTRATION),
 ];
 const OVERVIEW: Section = Section {
@@ -34,7 +34,7 @@ const OVERVIEW: Section = Section {
         ("/statistics", Label("Statistics")),
     ],
 };
-const PEOPLE: &[Section] = &[
+const USERS: &[Section] = &[
     Section {
         label: Label("Accounts"),
         icon: "M9 4.5a3.5 3.5 0 1 0 .01 0M2.5 20c0-7.5 13-7.5 13 0M16 5a3.3 3.3 0 0 1 0 6.3M18 14.8c2.3.8 3.5 2.5 3.5 5.2",
@@ -49,10 +49,7 @@ const PEOPLE: &[Section] = &[
     Section {
         label: Label("Sessions"),
         icon: "M8 3h8l1 1v16l-1 1H8l-1-1V4zM11 17.5h2",
-        pages: &[
-            ("/sessions", Label("Sessions")),
-            ("/trace", Label("Delivery trace")),
-        ],
+        pages: &[("/sessions", Label("Sessions")), ("/trace", Label("Delivery trace"))],
     },
     Section {
         label: Label("Chat rooms"),
@@ -81,7 +78,7 @@ const PEOPLE: &[Section] = &[
         ],
     },
 ];
-const SERVERS: &[Section] = &[
+const SERVER: &[Section] = &[
     Section {
         label: Label("Clustering"),
         icon: "M3.5 4h17v6.5h-17zM3.5 13.5h17V20h-17zM7 7.25h.5M7 16.75h.5",
@@ -170,7 +167,7 @@ pub(crate) struct Tab {
 
 /// Builds the menu and tabs that `role` sees at `path`. Single-page sections have no tabs.
 pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
-    let (allowed, here) = (paths(role), page_of(path));
+    let (allowed, here) = (allowed_paths(role), closest_page(path));
     let tabs_of = |section: &Section| -> Vec<Tab> {
         let pages = section.pages.iter().filter(|(path, _)| allowed.contains(path));
         let tab = |&(path, label): &Page| Tab {
@@ -204,22 +201,22 @@ fn sections() -> impl Iterator<Item = &'static Section> {
 }
 
 /// Returns the menu page at `path`, or its closest ancestor.
-fn page_of(path: &str) -> Option<&'static str> {
+fn closest_page(path: &str) -> Option<&'static str> {
     let path = if path.starts_with("/properties/") {
         "/settings"
     } else {
         path
     };
-    let is_above = |page: &&str| {
+    let is_ancestor = |page: &&str| {
         path.strip_prefix(*page)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let pages = sections().flat_map(|section| section.pages).map(|(page, _)| *page);
-    pages.filter(is_above).max_by_key(|page| page.len())
+    pages.filter(is_ancestor).max_by_key(|page| page.len())
 }
 
 /// Returns the paths of all pages that `role` may open.
-fn paths(role: &Role) -> Vec<&'static str> {
+fn allowed_paths(role: &Role) -> Vec<&'static str> {
     let routes = routes::table().into_iter();
     let allowed = routes.filter(|route| route.method == "GET" && route.needs.allows(role));
     allowed.map(|route| route.path).collect()
@@ -230,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_marks_its_section_and_its_tab() {
+    fn current_section_and_tab_are_highlighted() {
         for (path, section, tab) in [
             ("/", "/", Some("/")),
             ("/groups/localhost/staff", "/accounts", Some("/groups")),

@@ -2,18 +2,18 @@
 
 use ops::Role;
 
-use super::{Page, paths, sections};
+use super::{Page, allowed_paths, sections};
 use crate::language::Label;
 
 /// Searchable pages that are not in the menu.
-const OTHERS: &[Page] = &[
+const UNLISTED_PAGES: &[Page] = &[
     ("/sessions/announce", Label("Announcement")),
     ("/chat", Label("Web client")),
     ("/me", Label("Your account")),
 ];
 
 /// Keywords that match a page in addition to its label.
-const SEARCH_WORDS: &[Page] = &[
+const KEYWORDS: &[Page] = &[
     ("/", Label("health problems warnings dashboard status alerts##search")),
     (
         "/accounts",
@@ -58,20 +58,28 @@ const SEARCH_WORDS: &[Page] = &[
     ("/files", Label("uploads pictures attachments images media##search")),
     (
         "/trace",
-        Label("trace lost missing messages not delivered did not arrive late push notification phone ring where is \
-             my message undelivered troubleshooting##search"),
+        Label(
+            "trace lost missing messages not delivered did not arrive late push notification phone ring where is \
+             my message undelivered troubleshooting##search",
+        ),
     ),
     (
         "/abuse",
         Label("spam spamming us flood who floods senders limits attack flooding rate limiting throttling##search"),
     ),
-    ("/abuse/strangers", Label("spam refuse hold held only contacts of strangers reject quarantine##search")),
+    (
+        "/abuse/strangers",
+        Label("spam refuse hold held only contacts of strangers reject quarantine##search"),
+    ),
     ("/reports", Label("spam abuse##search")),
     (
         "/blocklist",
         Label("spam block unblock ban a domain an address blacklist rtbl denylist jid exempt##search"),
     ),
-    ("/statistics", Label("how many active users charts csv months usage analytics##search")),
+    (
+        "/statistics",
+        Label("how many active users charts csv months usage analytics##search"),
+    ),
     (
         "/cluster",
         Label(
@@ -79,40 +87,68 @@ const SEARCH_WORDS: &[Page] = &[
              servers high availability failover leader senior raft quorum drain shutdown scaling##search",
         ),
     ),
-    ("/database", Label("state slow queries postgresql mysql mariadb sqlite connection pool schema##search")),
+    (
+        "/database",
+        Label("state slow queries postgresql mysql mariadb sqlite connection pool schema##search"),
+    ),
     (
         "/backups",
-        Label("restore deleted account room export go back to yesterday state disaster recovery rollback \
-             snapshot##search"),
+        Label(
+            "restore deleted account room export go back to yesterday state disaster recovery rollback \
+             snapshot##search",
+        ),
     ),
     (
         "/cluster/outages",
-        Label("which server died last night crash failed down downtime restart users noticed node failure failover \
-             incidents##search"),
+        Label(
+            "which server died last night crash failed down downtime restart users noticed node failure failover \
+             incidents##search",
+        ),
     ),
-    ("/cluster/charts", Label("graphs metrics load memory history cpu latency performance##search")),
+    (
+        "/cluster/charts",
+        Label("graphs metrics load memory history cpu latency performance##search"),
+    ),
     (
         "/self-test",
         Label("check health interception certificate upload relay turn reachable diagnostics connectivity##search"),
     ),
     ("/jobs", Label("cron scheduled tasks maintenance cleanup##search")),
     ("/logs", Label("errors journal debug logging level##search")),
-    ("/hosts", Label("add a domain domains vhosts multi-tenant published data pubsub##search")),
+    (
+        "/hosts",
+        Label("add a domain domains vhosts multi-tenant published data pubsub##search"),
+    ),
     (
         "/sources",
-        Label("ldap active directory sql http jwt oauth oidc openid sso single sign-on keycloak sources of accounts \
-             external identity provider sync##search"),
+        Label(
+            "ldap active directory sql http jwt oauth oidc openid sso single sign-on keycloak sources of accounts \
+             external identity provider sync##search",
+        ),
     ),
-    ("/certificates", Label("tls https encryption expires renew ssl acme let’s encrypt letsencrypt certbot wildcard ca csr crl \
-         self-signed##search")),
-    ("/s2s", Label("federation s2s server to server other domains remote servers server-to-server dialback##search")),
+    (
+        "/certificates",
+        Label(
+            "tls https encryption expires renew ssl acme let’s encrypt letsencrypt certbot wildcard ca csr crl \
+         self-signed##search",
+        ),
+    ),
+    (
+        "/s2s",
+        Label("federation s2s server to server other domains remote servers server-to-server dialback##search"),
+    ),
     ("/components", Label("gateways bridges transports plugins##search")),
     (
         "/settings",
-        Label("configuration options system properties limits settings retention reverse proxy nginx quotas rate \
-             limiting smtp email branding logo timeouts stun##search"),
+        Label(
+            "configuration options system properties limits settings retention reverse proxy nginx quotas rate \
+             limiting smtp email branding logo timeouts stun##search",
+        ),
     ),
-    ("/administrators", Label("owner role rights colleague admins roles permissions rbac access control##search")),
+    (
+        "/administrators",
+        Label("owner role rights colleague admins roles permissions rbac access control##search"),
+    ),
     ("/tokens", Label("rest scripts bots scopes keys bearer openapi##search")),
     ("/integrations", Label("webhooks events plugins bots late##search")),
     ("/integrations/feeds", Label("events sse##search")),
@@ -121,63 +157,75 @@ const SEARCH_WORDS: &[Page] = &[
         "/integrations/rules",
         Label("packet filter content filter words links censor who may write to whom##search"),
     ),
-    ("/lockouts", Label("cannot log in failed address unblock ip lockouts brute force brute-force fail2ban##search")),
-    ("/audit", Label("who changed a setting an account property log trail##search")),
+    (
+        "/lockouts",
+        Label("cannot log in failed address unblock ip lockouts brute force brute-force fail2ban##search"),
+    ),
+    (
+        "/audit",
+        Label("who changed a setting an account property log trail##search"),
+    ),
     (
         "/compliance",
         Label("monitoring record all messages of all users legal hold retention ediscovery##search"),
     ),
-    ("/history", Label("who changed a setting undo yesterday history of changes property revert rollback##search")),
+    (
+        "/history",
+        Label("who changed a setting undo yesterday history of changes property revert rollback##search"),
+    ),
     (
         "/sessions/announce",
         Label("send a message to all users everybody broadcast news everyone##search"),
     ),
-    ("/chat", Label("open web client browser write converse chat page webchat##search")),
-    ("/me", Label("my password second factor two-factor 2fa mfa totp authentication recovery codes##search")),
+    (
+        "/chat",
+        Label("open web client browser write converse chat page webchat##search"),
+    ),
+    (
+        "/me",
+        Label("my password second factor two-factor 2fa mfa totp authentication recovery codes##search"),
+    ),
 ];
 
 /// Words that are ignored so that natural-language queries match.
-const FILLERS: Label = Label("how why do i long to from the a an is are which##search");
+const STOP_WORDS: Label = Label("how why do i long to from the a an is are which##search");
 
 fn pages() -> impl Iterator<Item = &'static Page> {
-    sections().flat_map(|section| section.pages).chain(OTHERS)
+    sections().flat_map(|section| section.pages).chain(UNLISTED_PAGES)
 }
 
 /// Splits a lowercase query into terms. Stop words are dropped unless nothing else remains.
-pub(crate) fn search_words(text: &str) -> Vec<&str> {
-    let fillers: Vec<&str> = FILLERS.translate().split(' ').collect();
+pub(crate) fn query_terms(text: &str) -> Vec<&str> {
+    let stop_words: Vec<&str> = STOP_WORDS.translate().split(' ').collect();
     let words = text
         .split_whitespace()
         .map(|word| word.trim_end_matches("'s").trim_end_matches("’s"));
-    let (ignored, words): (Vec<&str>, Vec<&str>) = words.partition(|word| fillers.contains(word));
+    let (ignored, words): (Vec<&str>, Vec<&str>) = words.partition(|word| stop_words.contains(word));
     if words.is_empty() { ignored } else { words }
 }
 
 /// Returns the pages that `role` may open and whose label or keywords contain every query term, ignoring case.
 pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
-    let allowed = paths(role);
+    let allowed = allowed_paths(role);
     let is_found = |(path, label): &&Page| {
-        let words = SEARCH_WORDS.iter().find(|(page, _)| page == path);
-        let known = words.map_or_else(|| label.to_string(), |(_, words)| format!("{label} {words}"));
-        allowed.contains(path) && is_about(text, &known)
+        let words = KEYWORDS.iter().find(|(page, _)| page == path);
+        let keywords = words.map_or_else(|| label.to_string(), |(_, words)| format!("{label} {words}"));
+        allowed.contains(path) && matches_keywords(text, &keywords)
     };
     pages().filter(is_found).copied().collect()
 }
 
 /// Returns whether a query matches a space-separated keyword list.
-pub(crate) fn is_about(text: &str, known: &str) -> bool {
-    let (text, known) = (text.to_lowercase().replace(['?', '？'], ""), known.to_lowercase());
-    let words = search_words(&text);
+pub(crate) fn matches_keywords(text: &str, keywords: &str) -> bool {
+    let (text, keywords) = (text.to_lowercase().replace(['?', '？'], ""), keywords.to_lowercase());
+    let words = query_terms(&text);
     // Chinese does not separate words with spaces, so look for the keywords in the query instead.
     let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);
-    !words.is_empty() && words.iter().all(|word| known.contains(word)) || known.split(' ').any(is_in_text)
+    !words.is_empty() && words.iter().all(|word| keywords.contains(word)) || keywords.split(' ').any(is_in_text)
 }
 
 fn is_chinese_word(word: &str) -> bool {
-    word.chars()
-        .filter(|letter| ('\u{4e00}'..='\u{9fff}').contains(letter))
-        .count()
-        > 1
+    word.chars().filter(|ch| ('\u{4e00}'..='\u{9fff}').contains(ch)).count() > 1
 }
 
 #[cfg(test)]
@@ -185,23 +233,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_page_of_the_menu_exists_and_has_search_words() {
-        let allowed = paths(&Role::Owner);
+    fn every_menu_page_has_route_and_keywords() {
+        let allowed = allowed_paths(&Role::Owner);
         for (page, _) in pages() {
             assert!(allowed.contains(page), "no route for {page}");
-            assert!(SEARCH_WORDS.iter().any(|(path, _)| path == page), "{page}");
+            assert!(KEYWORDS.iter().any(|(path, _)| path == page), "{page}");
         }
     }
 
     #[tokio::test]
-    async fn a_question_in_chinese_finds_its_page() {
+    async fn chinese_question_finds_page() {
         let found =
-            crate::language::Locale::of("zh-CN", "").scope(async { search(&Role::Owner, "谁在发垃圾消息") });
+            crate::language::Locale::new("zh-CN", "").scope(async { search(&Role::Owner, "谁在发垃圾消息") });
         assert!(found.await.iter().any(|(path, _)| *path == "/abuse"));
     }
 
     #[test]
-    fn pages_are_found_by_what_people_want_to_do() {
+    fn task_oriented_queries_find_pages() {
         for (text, expected) in [
             ("cannot log in", "/accounts"),
             ("who was in room", "/rooms"),
@@ -239,6 +287,9 @@ mod tests {
             assert!(found.iter().any(|(path, _)| *path == expected), "{text}: {found:?}");
         }
         let found = search(&Role::ReadOnly, "message to all");
-        assert!(found.is_empty(), "read-only role must not find the announcement page: {found:?}");
+        assert!(
+            found.is_empty(),
+            "read-only role must not find the announcement page: {found:?}"
+        );
     }
 }

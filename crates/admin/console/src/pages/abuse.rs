@@ -11,7 +11,7 @@ use crate::{
     error_page::rendered,
     frame::Frame,
     language::{filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -27,7 +27,7 @@ struct Page {
     incomplete: Option<Text>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let list = request.call(ListSenders {}).await?;
     let frame = request.frame(t("Spam and abuse")).await;
     let incomplete = list.node_names.incomplete_note(&list.unreachable_nodes);

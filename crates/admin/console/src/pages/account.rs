@@ -11,7 +11,7 @@ use ops::{
         Account, DeleteAccount, Device, DeviceList, ListDevices, LockAccount, Locked, PushRegistration, RevokeDevice,
         SetPassword, ShowAccount, UnlockAccount,
     },
-    groups::ListGroupsOfAccount,
+    groups::ListAccountGroups,
     hosts::ListDomains,
     sessions::{FilterSessions, Session, SessionFilter},
 };
@@ -19,11 +19,11 @@ use ops::{
 use super::{account_nav::AccountNav, blocklist, new_password, person, roles};
 use crate::{
     error_page::{self, rendered},
-    fields::{Choice, address, segment},
+    fields::{Choice, segment, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/accounts/{address}/lock", LockAccount::NEEDS, lock),
         Route::post("/accounts/{address}/unlock", UnlockAccount::NEEDS, unlock),
         Route::post("/accounts/{address}/devices/revoke", RevokeDevice::NEEDS, revoke_device),
-        Route::get("/accounts/{address}/delete", DeleteAccount::NEEDS, ask_to_delete),
+        Route::get("/accounts/{address}/delete", DeleteAccount::NEEDS, confirm_delete),
         Route::post("/accounts/{address}/delete", DeleteAccount::NEEDS, delete).with_reauth(),
     ]
 }
@@ -71,14 +71,14 @@ struct DeletePage {
 }
 
 /// Lock durations in hours, by form value. `None` locks the account indefinitely.
-const LOCKS: [(&str, Option<i64>); 4] = [
+const LOCK_DURATIONS: [(&str, Option<i64>); 4] = [
     ("ever", None),
     ("hour", Some(1)),
     ("day", Some(24)),
     ("week", Some(168)),
 ];
 /// Maximum number of sessions listed.
-const SESSIONS: u32 = 50;
+const SESSIONS_MAX: u32 = 50;
 /// Lock reasons are truncated to this many bytes.
 const REASON_MAX: usize = 500;
 
@@ -93,11 +93,11 @@ enum FormError {
     Failed(OpsError),
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn set_password(request: PageRequest) -> Answer {
+async fn set_password(request: PageRequest) -> PageResult {
     let password = new_password::read(&request.form);
     let changed = request
         .call(SetPassword {
@@ -120,9 +120,9 @@ async fn set_password(request: PageRequest) -> Answer {
     }
 }
 
-async fn lock(request: PageRequest) -> Answer {
+async fn lock(request: PageRequest) -> PageResult {
     let duration = request.form.raw("until");
-    let hours = LOCKS
+    let hours = LOCK_DURATIONS
         .iter()
         .find(|(name, _)| *name == duration)
         .and_then(|(_, hours)| *hours);
@@ -140,7 +140,7 @@ async fn lock(request: PageRequest) -> Answer {
         removed: Some(removed), ..
     }) = locked
     else {
-        return after(
+        return redirect_or_show(
             &request,
             locked.map(drop),
             Label("The account is locked. Its sessions are being closed."),
@@ -156,20 +156,23 @@ async fn lock(request: PageRequest) -> Answer {
         removed.subscriptions,
         0,
     ];
-    sentences.extend(blocklist::removal(counts, removed.is_finished));
-    Ok(request.done_saying(blocklist::source(&request).unwrap_or("/abuse"), &sentences.join(" ")))
+    sentences.extend(blocklist::describe_removals(counts, removed.is_finished));
+    Ok(request.done_with_message(
+        blocklist::return_path(&request).unwrap_or("/abuse"),
+        &sentences.join(" "),
+    ))
 }
 
-async fn unlock(request: PageRequest) -> Answer {
+async fn unlock(request: PageRequest) -> PageResult {
     let unlocked = request
         .call(UnlockAccount {
             jid: jid(&request).to_owned(),
         })
         .await;
-    after(&request, unlocked, Label("The account is unlocked.")).await
+    redirect_or_show(&request, unlocked, Label("The account is unlocked.")).await
 }
 
-async fn revoke_device(request: PageRequest) -> Answer {
+async fn revoke_device(request: PageRequest) -> PageResult {
     let revoked = match request.form.raw("id").parse::<i64>() {
         Ok(id) => request
             .call(RevokeDevice {
@@ -181,31 +184,31 @@ async fn revoke_device(request: PageRequest) -> Answer {
         Err(_) => Err(OpsError::NoDevice),
     };
     let notice = match revoked {
-        Ok(true) => {
-            Label("The device was logged out, but it still has the password. Change the password to prevent it from \
-                 logging in again.")
-        }
+        Ok(true) => Label(
+            "The device was logged out, but it still has the password. Change the password to prevent it from \
+                 logging in again.",
+        ),
         _ => Label("The device was logged out."),
     };
-    after(&request, revoked.map(drop), notice).await
+    redirect_or_show(&request, revoked.map(drop), notice).await
 }
 
-async fn ask_to_delete(request: PageRequest) -> Answer {
+async fn confirm_delete(request: PageRequest) -> PageResult {
     show_delete(&request, None, StatusCode::OK).await
 }
 
 /// Deletes the account, provided the user typed its JID as confirmation.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     let jid = jid(&request);
     if request.form.get("confirm") != jid {
-        let why = t1("type {0} to confirm", jid);
-        return show_delete(&request, Some(why), StatusCode::UNPROCESSABLE_ENTITY).await;
+        let message = t1("type {0} to confirm", jid);
+        return show_delete(&request, Some(message), StatusCode::UNPROCESSABLE_ENTITY).await;
     }
     match request.call(DeleteAccount { jid: jid.to_owned() }).await {
         Ok(_) => {
             let host = jid.rsplit('@').next().unwrap_or_default();
             Ok(request.done(
-                &address("/accounts", &[("host", host)]),
+                &with_query("/accounts", &[("host", host)]),
                 Label("The account was deleted."),
             ))
         }
@@ -217,21 +220,21 @@ fn jid(request: &PageRequest) -> &str {
     request.param("address")
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => Ok(request.done(&path(jid(request)), notice)),
         Err(error) => show(request, Some(FormError::Failed(error))).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     let account = request
         .call(ShowAccount {
             jid: jid(request).to_owned(),
         })
         .await?;
-    let facts = tokio::try_join!(
-        request.call(ListGroupsOfAccount {
+    let details = tokio::try_join!(
+        request.call(ListAccountGroups {
             jid: account.jid.clone()
         }),
         request.call(ListDevices {
@@ -242,10 +245,10 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         }),
         request.call(ListDomains),
     );
-    let (groups, DeviceList { devices, push }, role, hosts) = facts?;
+    let (groups, DeviceList { devices, push }, role, hosts) = details?;
 
     let (mut password_error, mut error, mut status) = (None, None, StatusCode::OK);
-    match wrong {
+    match failure {
         None => {}
         Some(FormError::Password(text)) => {
             status = StatusCode::UNPROCESSABLE_ENTITY;
@@ -260,7 +263,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
     // The substring filter also matches other accounts' resources that contain this JID, so check the prefix afterward.
     let filter = SessionFilter {
         text: format!("{}/", account.jid),
-        limit: SESSIONS,
+        limit: SESSIONS_MAX,
         ..SessionFilter::default()
     };
     let mut found = request
@@ -275,7 +278,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
 
     let page = Page {
         frame: request.frame(&account.jid).await,
-        nav: AccountNav::of(&account, ""),
+        nav: AccountNav::new(&account, ""),
         path: path(&account.jid),
         last_activity: account.last_login.max(account.last_logout),
         roles: roles::choices(&hosts, role.as_ref()),
@@ -314,7 +317,7 @@ fn push_advice(error: &str) -> &'static str {
     }
 }
 
-async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {
+async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> PageResult {
     let account = request
         .call(ShowAccount {
             jid: jid(request).to_owned(),
@@ -334,7 +337,7 @@ mod tests {
     use super::path;
 
     #[test]
-    fn special_characters_in_the_path_of_an_account_are_encoded() {
+    fn account_path_encodes_special_characters() {
         assert_eq!(path("alice@example.org"), "/accounts/alice@example.org");
         assert_eq!(path("..@x"), "/accounts/%2E.@x");
         assert_eq!(

@@ -8,23 +8,25 @@ use axum::http::StatusCode;
 use i18n::text;
 use ops::{
     Operation as _, OpsError, PAGE_MAX,
-    accounts::{Account, BULK_ACCOUNTS_MAX, BulkAction, ChangeAccounts, ChangedAccounts, ListGroupNames, ListPeople},
+    accounts::{
+        Account, BULK_ACCOUNTS_MAX, BulkAction, ChangeAccounts, ChangedAccounts, ListGroupNames, LookUpAccounts,
+    },
 };
 
 use super::{accounts::ListQuery, person};
 use crate::{
     auth::FORM_BYTES_MAX,
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, n, t, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/accounts/bulk", ChangeAccounts::NEEDS, ask),
+        Route::post("/accounts/bulk", ChangeAccounts::NEEDS, confirm),
         Route::post("/accounts/bulk/run", ChangeAccounts::NEEDS, run).with_reauth(),
     ]
 }
@@ -41,7 +43,7 @@ pub(super) const ACTIONS: [(BulkAction, Label); 6] = [
 /// Maximum number of accounts listed on the confirmation page.
 const NAMED_MAX: usize = 10;
 /// Maximum size of the encoded JID list, which leaves room for the form's other fields.
-const ADDRESSES_BYTES_MAX: usize = FORM_BYTES_MAX - 16 * 1024;
+const JIDS_BYTES_MAX: usize = FORM_BYTES_MAX - 16 * 1024;
 
 #[derive(Template)]
 #[template(path = "account_bulk.html")]
@@ -59,7 +61,7 @@ struct Page {
     error: Option<String>,
 }
 
-async fn ask(request: PageRequest) -> Answer {
+async fn confirm(request: PageRequest) -> PageResult {
     let accounts = match request.form.is_set("all") {
         true => all_matching(&request).await?,
         false => request.form.all("jid").into_iter().map(str::to_owned).collect(),
@@ -71,7 +73,7 @@ async fn ask(request: PageRequest) -> Answer {
     show(&request, read_change(&request, accounts)?, None).await
 }
 
-async fn run(request: PageRequest) -> Answer {
+async fn run(request: PageRequest) -> PageResult {
     let accounts = request.form.raw("accounts").split_whitespace().map(str::to_owned);
     let change = read_change(&request, accounts.collect())?;
     let count = change.accounts.len();
@@ -83,7 +85,7 @@ async fn run(request: PageRequest) -> Answer {
     match request.call(change.clone()).await {
         Ok(result) if result.skipped.is_empty() && result.remaining.is_empty() => {
             let notice = outcome(change.action, result.changed as u64);
-            Ok(request.done_saying(&ListQuery::of(&request.form).url(&[]), &notice))
+            Ok(request.done_with_message(&ListQuery::from_fields(&request.form).url(&[]), &notice))
         }
         Ok(result) => {
             let accounts = result.remaining.clone();
@@ -115,27 +117,27 @@ fn outcome(action: BulkAction, count: u64) -> String {
 }
 
 /// Collects the JIDs of all accounts that match the filter. Fails if there are too many to fit in a form.
-async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Refusal> {
-    let (params, mut addresses, mut next) = (ListQuery::of(&request.form), Vec::new(), Some(String::new()));
+async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Rejection> {
+    let (params, mut jids, mut next) = (ListQuery::from_fields(&request.form), Vec::new(), Some(String::new()));
     while let Some(after) = next {
         let found = request.call(params.search(ops::Page::after(&after, PAGE_MAX))).await?;
-        addresses.extend(found.accounts.into_iter().map(|account| account.jid));
-        let bytes = address("", &[("accounts", &addresses.join(" "))]).len();
-        if found.is_cut || found.total.max(addresses.len()) > BULK_ACCOUNTS_MAX || bytes > ADDRESSES_BYTES_MAX {
-            let why = t("Too many accounts for the console. Narrow the filter, or run hearth account bulk.");
-            return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, why));
+        jids.extend(found.accounts.into_iter().map(|account| account.jid));
+        let bytes = with_query("", &[("accounts", &jids.join(" "))]).len();
+        if found.is_cut || found.total.max(jids.len()) > BULK_ACCOUNTS_MAX || bytes > JIDS_BYTES_MAX {
+            let message = t("Too many accounts for the console. Narrow the filter, or run hearth account bulk.");
+            return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, message));
         }
         next = found.next;
     }
-    Ok(addresses)
+    Ok(jids)
 }
 
-fn read_change(request: &PageRequest, accounts: Vec<String>) -> Result<ChangeAccounts, Refusal> {
+fn read_change(request: &PageRequest, accounts: Vec<String>) -> Result<ChangeAccounts, Rejection> {
     let form = &request.form;
     let action = ACTIONS
         .into_iter()
-        .find(|(action, _)| action.word() == form.raw("action"));
-    let (action, _) = action.ok_or_else(|| Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, t("Choose an action.")))?;
+        .find(|(action, _)| action.name() == form.raw("action"));
+    let (action, _) = action.ok_or_else(|| Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, t("Choose an action.")))?;
     Ok(ChangeAccounts {
         action,
         accounts,
@@ -148,12 +150,12 @@ async fn show(
     request: &PageRequest,
     change: ChangeAccounts,
     result: Option<Result<ChangedAccounts, OpsError>>,
-) -> Answer {
-    let (result, wrong) = result
+) -> PageResult {
+    let (result, failure) = result
         .transpose()
         .map_or_else(|error| (None, Some(error)), |result| (result, None));
     let jids: Vec<String> = change.accounts.iter().take(NAMED_MAX).cloned().collect();
-    let mut people = request.call(ListPeople { jids: jids.clone() }).await?;
+    let mut users = request.call(LookUpAccounts { jids: jids.clone() }).await?;
     let (_, label) = ACTIONS
         .into_iter()
         .find(|(action, _)| *action == change.action)
@@ -162,15 +164,15 @@ async fn show(
 
     let page = Page {
         frame: request.frame(label.translate()).await,
-        params: ListQuery::of(&request.form),
-        named: jids.iter().filter_map(|jid| people.remove(jid)).collect(),
+        params: ListQuery::from_fields(&request.form),
+        named: jids.iter().filter_map(|jid| users.remove(jid)).collect(),
         groups: request.call(ListGroupNames { host }).await?,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         label,
         change,
         result,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 impl Page {

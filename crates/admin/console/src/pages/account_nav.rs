@@ -15,7 +15,7 @@ pub(crate) struct AccountNav {
     /// Path of the account's main page.
     pub(crate) path: String,
     /// Path suffix of the current subpage.
-    pub(crate) here: &'static str,
+    pub(crate) subpage: &'static str,
 }
 
 /// Each subpage's path suffix and label.
@@ -31,18 +31,18 @@ const PAGES: [(&str, Label); 8] = [
 ];
 
 impl AccountNav {
-    pub(crate) fn of(account: &Account, here: &'static str) -> Self {
+    pub(crate) fn new(account: &Account, subpage: &'static str) -> Self {
         Self {
             path: path(&account.jid),
             jid: account.jid.clone(),
-            here,
+            subpage,
         }
     }
 
     /// Looks up the account named in the request path.
-    pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, OpsError> {
+    pub(crate) async fn find(request: &PageRequest, subpage: &'static str) -> Result<Self, OpsError> {
         let jid = request.param("address").to_owned();
-        Ok(Self::of(&request.call(ShowAccount { jid }).await?, here))
+        Ok(Self::new(&request.call(ShowAccount { jid }).await?, subpage))
     }
 
     pub(crate) fn host(&self) -> &str {
@@ -51,12 +51,13 @@ impl AccountNav {
 
     /// Returns the path of the current subpage.
     pub(crate) fn url(&self) -> String {
-        format!("{}{}", self.path, self.here)
+        format!("{}{}", self.path, self.subpage)
     }
 
     /// Returns `(path, label, is_current)` for each subpage.
     pub(crate) fn links(&self) -> Vec<(String, Label, bool)> {
-        let link = |(end, name): (&'static str, Label)| (format!("{}{end}", self.path), name, end == self.here);
+        let link =
+            |(suffix, name): (&'static str, Label)| (format!("{}{suffix}", self.path), name, suffix == self.subpage);
         PAGES.into_iter().map(link).collect()
     }
 }

@@ -13,7 +13,7 @@ use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -42,11 +42,11 @@ struct NewPage {
     error: Option<String>,
 }
 
-async fn new(request: PageRequest) -> Answer {
+async fn new(request: PageRequest) -> PageResult {
     show_new(&request, FormErrors::default()).await
 }
 
-async fn add(request: PageRequest) -> Answer {
+async fn add(request: PageRequest) -> PageResult {
     let form = &request.form;
     let jid = format!("{}@{}", form.get("name"), form.get("host"));
     let allow_lookalike = !form.raw("lookalike").is_empty();
@@ -72,7 +72,7 @@ async fn add(request: PageRequest) -> Answer {
         Err(error) => {
             // An invalid username skips password validation, so run it separately to show both errors together.
             let errors = [Some(error), check(password).await?.password].into_iter().flatten();
-            show_new(&request, FormErrors::of(errors)).await
+            show_new(&request, FormErrors::new(errors)).await
         }
     }
 }
@@ -86,16 +86,16 @@ struct FormErrors {
 }
 
 impl FormErrors {
-    fn of(errors: impl IntoIterator<Item = OpsError>) -> Self {
+    fn new(errors: impl IntoIterator<Item = OpsError>) -> Self {
         let mut sorted = Self::default();
         for error in errors {
             match error {
                 OpsError::Password(_) => sorted.password = Some(translate_message(&error)),
                 OpsError::Exists(_)
-                | OpsError::InSource(_)
+                | OpsError::InAuthBackend(_)
                 | OpsError::Reserved(_)
                 | OpsError::LooksLike { .. }
-                | OpsError::NoAccountAddress(_)
+                | OpsError::InvalidAccountJid(_)
                 | OpsError::NoHost { .. } => sorted.name = Some(error),
                 _ => sorted.other = Some(error),
             }
@@ -112,7 +112,7 @@ impl FormErrors {
     }
 }
 
-async fn show_new(request: &PageRequest, errors: FormErrors) -> Answer {
+async fn show_new(request: &PageRequest, errors: FormErrors) -> PageResult {
     let hosts = request.call(ListDomains).await?;
     let (status, is_allowed) = (errors.status(), !request.form.raw("lookalike").is_empty());
     let page = NewPage {

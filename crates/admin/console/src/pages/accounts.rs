@@ -4,19 +4,19 @@ use askama::Template;
 use ops::{
     Operation as _,
     accounts::{AccountOrder, AccountSelection, FindAccounts, FoundAccounts, ListGroupNames, ListRegistrations},
+    auth_backends::ListBackends,
     hosts::ListDomains,
-    sources::ListSources,
 };
 
 use super::{account_bulk::ACTIONS, person};
 use crate::{
     error_page::rendered,
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t},
     menu,
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -54,7 +54,7 @@ pub(super) struct Column {
     pub(super) sort: &'static str,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 /// Default number of days without a session after which an account counts as inactive.
 const INACTIVE_DAYS: u32 = 90;
 /// The parameters that [`ListQuery`] preserves.
@@ -100,19 +100,19 @@ const VIEWS: [(&str, Label, Label); 4] = [
 ];
 
 /// Returns the URL and label of each view that matches a search query.
-pub(super) fn views_found(text: &str) -> Vec<(String, Label)> {
+pub(super) fn matching_views(text: &str) -> Vec<(String, Label)> {
     let found = VIEWS
         .into_iter()
-        .filter(|(_, label, more)| menu::is_about(text, &format!("{label} {more}")));
+        .filter(|(_, label, keywords)| menu::matches_keywords(text, &format!("{label} {keywords}")));
     found
-        .map(|(only, label, _)| (address("/accounts", &[("only", only)]), label))
+        .map(|(only, label, _)| (with_query("/accounts", &[("only", only)]), label))
         .collect()
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let hosts = request.call(ListDomains).await?;
-    let params = ListQuery::of(&request.query);
-    let search = params.search(request.page("after", PAGE));
+    let params = ListQuery::from_fields(&request.query);
+    let search = params.search(request.page("after", PAGE_SIZE));
     let host = search.host.clone();
     let list = request.call(search).await?;
 
@@ -123,7 +123,7 @@ async fn page(request: PageRequest) -> Answer {
     };
     let waiting = request.call(waiting).await;
     // Ignore errors, because not every role may list authentication backends.
-    let sources = request.call(ListSources { host: host.clone() }).await;
+    let sources = request.call(ListBackends { host: host.clone() }).await;
     let mut sources: Vec<String> = sources
         .into_iter()
         .flat_map(|list| list.sources)
@@ -142,8 +142,8 @@ async fn page(request: PageRequest) -> Answer {
             params.get("only") == only,
         )
     };
-    let paging = request.paging("after", PAGE, list.next.as_deref(), |after| {
-        address(&params.url(&[("size", "")]), &[("after", after)])
+    let paging = request.paging("after", PAGE_SIZE, list.next.as_deref(), |after| {
+        with_query(&params.url(&[("size", "")]), &[("after", after)])
     });
 
     Ok(rendered(&Page {
@@ -165,7 +165,7 @@ fn total(list: &FoundAccounts) -> String {
 }
 
 impl ListQuery {
-    pub(super) fn of(fields: &Fields) -> Self {
+    pub(super) fn from_fields(fields: &Fields) -> Self {
         Self(FIELDS.map(|name| (name, fields.get(name))).into())
     }
 
@@ -197,7 +197,7 @@ impl ListQuery {
     pub(super) fn url(&self, changed: &[(&str, &str)]) -> String {
         let mut fields = self.fields();
         fields.retain(|(name, _)| changed.iter().all(|(other, _)| other != name));
-        address("/accounts", &[&fields[..], changed].concat())
+        with_query("/accounts", &[&fields[..], changed].concat())
     }
 
     fn anywhere_url(&self) -> String {
@@ -236,19 +236,19 @@ impl ListQuery {
     }
 
     fn column(&self, (name, _, label): (&'static str, AccountOrder, Label)) -> Column {
-        let (is_this, is_descending) = (name == self.order().0, self.get("direction") == "down");
-        let direction = if is_this && !is_descending { "down" } else { "" };
+        let (is_sorted, is_descending) = (name == self.order().0, self.get("direction") == "down");
+        let direction = if is_sorted && !is_descending { "down" } else { "" };
         Column {
             label,
             address: self.url(&[("order", name), ("direction", direction)]),
-            sort: aria_sort(is_this, is_descending),
+            sort: aria_sort(is_sorted, is_descending),
         }
     }
 }
 
 /// Returns a column header's `aria-sort` value.
-pub(super) fn aria_sort(is_this: bool, is_descending: bool) -> &'static str {
-    match (is_this, is_descending) {
+pub(super) fn aria_sort(is_sorted: bool, is_descending: bool) -> &'static str {
+    match (is_sorted, is_descending) {
         (false, _) => "none",
         (true, false) => "ascending",
         (true, true) => "descending",

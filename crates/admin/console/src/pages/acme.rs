@@ -2,26 +2,26 @@
 
 use askama::Template;
 use certificates::{
-    AcmeOverview, AcmeState, AskAuthority, ChangeAcme, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, OrderCertificate,
+    AcmeOverview, AcmeState, ChangeAcme, FetchCaRequirements, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, OrderCertificate,
     OrderedHost, ShowAcme,
 };
 use ops::{Operation as _, OpsError, accounts::Password};
 
-use super::certificates::class;
+use super::certificates::css_class;
 use crate::{
     error_page::rendered_with,
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/certificates/acme", ShowAcme::NEEDS, page),
-        Route::post("/certificates/acme/on", ChangeAcme::NEEDS, turn_on),
-        Route::post("/certificates/acme/off", ChangeAcme::NEEDS, turn_off),
+        Route::post("/certificates/acme/on", ChangeAcme::NEEDS, enable),
+        Route::post("/certificates/acme/off", ChangeAcme::NEEDS, disable),
         Route::post("/certificates/host/{host}/order", OrderCertificate::NEEDS, order),
     ]
 }
@@ -57,14 +57,14 @@ struct Field {
     error: Option<String>,
 }
 
-const PAGE: &str = "/certificates/acme";
+const PATH: &str = "/certificates/acme";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Enables ACME, or shows the CA's terms of service if they must be accepted first.
-async fn turn_on(request: PageRequest) -> Answer {
+async fn enable(request: PageRequest) -> PageResult {
     let form = &request.form;
     let hosts = form.raw("hosts").split([',', ' ', '\r', '\n', '\t']);
     let params = ChangeAcme {
@@ -80,24 +80,24 @@ async fn turn_on(request: PageRequest) -> Answer {
     };
     match request.call(params).await {
         Ok(_) => Ok(request.done(
-            PAGE,
+            PATH,
             Label("Certificates are now ordered automatically. Their status is shown below."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn turn_off(request: PageRequest) -> Answer {
+async fn disable(request: PageRequest) -> PageResult {
     match request.call(ChangeAcme::default()).await {
         Ok(_) => Ok(request.done(
-            PAGE,
+            PATH,
             Label("Certificates are no longer ordered automatically. Existing certificates are kept."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn order(request: PageRequest) -> Answer {
+async fn order(request: PageRequest) -> PageResult {
     match request
         .call(OrderCertificate {
             host: request.param("host").to_owned(),
@@ -105,17 +105,17 @@ async fn order(request: PageRequest) -> Answer {
         .await
     {
         Ok(()) => Ok(request.done(
-            PAGE,
+            PATH,
             Label("The certificate is being ordered. Reload this page to see the progress."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let status = request.call(ShowAcme {}).await?;
-    let field_error = |field: &str| match &wrong {
-        Some(OpsError::Certificate(refusal)) if refusal.field == field => Some(translate_message(&refusal.why)),
+    let field_error = |field: &str| match &failure {
+        Some(OpsError::Certificate(rejection)) if rejection.field == field => Some(translate_message(&rejection.why)),
         _ => None,
     };
     let mut fields = fields(request, &status, field_error);
@@ -124,32 +124,42 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let mut terms = None;
     if terms_error.is_some() {
         let secret = fields.iter_mut().find(|field| field.kind == "password");
-        if let Some(secret) = secret && !request.form.raw("eab_secret").is_empty() {
+        if let Some(secret) = secret
+            && !request.form.raw("eab_secret").is_empty()
+        {
             secret.error = Some(t("re-enter this value; secrets are never sent back to the browser").to_owned());
         }
         // Refetch the terms in case the CA has changed them.
         let found = request
-            .call(AskAuthority {
+            .call(FetchCaRequirements {
                 directory: request.form.get("directory"),
             })
             .await;
         terms = found.ok().map(|found| found.terms);
     }
 
-    let is_shown_at_field = terms_error.is_some() || fields.iter().any(|field| field.error.is_some());
+    let has_field_error = terms_error.is_some() || fields.iter().any(|field| field.error.is_some());
     let page = Page {
         frame: request.frame(t("Automatic certificates (ACME)")).await,
         rows: rows(&status),
         fields,
         // Do not report missing consent until the user has seen the terms.
-        terms_error: if request.form.sent("terms").is_some() { terms_error } else { None },
+        terms_error: if request.form.raw_opt("terms").is_some() {
+            terms_error
+        } else {
+            None
+        },
         terms,
-        error: if is_shown_at_field { None } else { wrong.as_ref().map(translate_message) },
+        error: if has_field_error {
+            None
+        } else {
+            failure.as_ref().map(translate_message)
+        },
         status,
         production: LETS_ENCRYPT,
         staging: LETS_ENCRYPT_STAGING,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 fn rows(status: &AcmeOverview) -> Vec<Row> {
@@ -159,7 +169,7 @@ fn rows(status: &AcmeOverview) -> Vec<Row> {
             host: host.host.clone(),
             class: match host.state {
                 AcmeState::Off | AcmeState::Configured => "",
-                _ => class(severity),
+                _ => css_class(severity),
             },
             text: translate_message(text),
             can_order: matches!(host.state, AcmeState::Waiting | AcmeState::Failed | AcmeState::Valid),
@@ -169,16 +179,16 @@ fn rows(status: &AcmeOverview) -> Vec<Row> {
 }
 
 fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> Option<String>) -> Vec<Field> {
-    let is_sent = request.form.sent("directory").is_some();
-    let field = |name: &'static str, label: Label, hint: Label, kind: &'static str, held: &str| Field {
+    let is_submitted = request.form.raw_opt("directory").is_some();
+    let field = |name: &'static str, label: Label, hint: Label, kind: &'static str, stored: &str| Field {
         name,
         label,
         hint,
         kind,
-        value: match (is_sent, kind) {
+        value: match (is_submitted, kind) {
             (_, "password") => String::new(),
             (true, _) => request.form.raw(name).trim().to_owned(),
-            (false, _) => held.to_owned(),
+            (false, _) => stored.to_owned(),
         },
         error: error(name),
     };
@@ -226,6 +236,6 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
 
 /// Returns whether a URL is HTTP(S) and therefore safe to link to. The CA supplies the terms URL, so it could use any
 /// scheme.
-fn is_web(address: &str) -> bool {
-    address.starts_with("https://") || address.starts_with("http://")
+fn is_web(url: &str) -> bool {
+    url.starts_with("https://") || url.starts_with("http://")
 }

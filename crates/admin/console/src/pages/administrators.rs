@@ -19,7 +19,7 @@ use crate::{
     fields::Choice,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
@@ -60,18 +60,18 @@ struct RemovalPage {
     is_from_account: bool,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn grant(request: PageRequest) -> Answer {
+async fn grant(request: PageRequest) -> PageResult {
     let Some(role) = roles::read(&request.form) else {
-        return Err(Refusal::new(
+        return Err(Rejection::new(
             StatusCode::BAD_REQUEST,
             t("Unknown role. No changes were made."),
         ));
     };
-    let (role, host) = RoleName::of(&role);
+    let (role, host) = RoleName::from_role(&role);
     let granted = request
         .call(GrantRole {
             jid: request.form.get("address"),
@@ -85,10 +85,10 @@ async fn grant(request: PageRequest) -> Answer {
     }
 }
 
-async fn revoke(request: PageRequest) -> Answer {
+async fn revoke(request: PageRequest) -> PageResult {
     let removal = RevokeRole {
         jid: request.form.get("address"),
-        transfer_to: request.form.sent("transfer-to").map(str::to_owned),
+        transfer_to: request.form.raw_opt("transfer-to").map(str::to_owned),
         end: request.form.is_set("end"),
     };
     // If listing the grants fails, fall through and let `RevokeRole` report the error.
@@ -101,7 +101,7 @@ async fn revoke(request: PageRequest) -> Answer {
             .await
         && !list.grants.is_empty()
     {
-        return ask_about_grants(&request, removal.jid, list.grants).await;
+        return confirm_removal(&request, removal.jid, list.grants).await;
     }
 
     match request.call(removal).await {
@@ -110,7 +110,7 @@ async fn revoke(request: PageRequest) -> Answer {
     }
 }
 
-async fn ask_about_grants(request: &PageRequest, address: String, grants: Vec<GrantInfo>) -> Answer {
+async fn confirm_removal(request: &PageRequest, address: String, grants: Vec<GrantInfo>) -> PageResult {
     let mut successors = Vec::new();
     if grants.iter().any(|grant| grant.is_transferable) {
         successors = request.call(ListAdministrators {}).await?.administrators;
@@ -126,9 +126,9 @@ async fn ask_about_grants(request: &PageRequest, address: String, grants: Vec<Gr
 }
 
 /// Removes an administrator's second factor, for example after they lose their phone.
-async fn remove_second_factor(request: PageRequest) -> Answer {
-    let address = request.form.get("address");
-    match request.call(RemoveSecondFactor { jid: address.clone() }).await {
+async fn remove_second_factor(request: PageRequest) -> PageResult {
+    let jid = request.form.get("address");
+    match request.call(RemoveSecondFactor { jid: jid.clone() }).await {
         Ok(()) => Ok(request.done("/administrators", Label("The second factor was removed."))),
         Err(error) => show(&request, Some(error)).await,
     }
@@ -136,24 +136,24 @@ async fn remove_second_factor(request: PageRequest) -> Answer {
 
 /// Redirects to the page that the form came from: the account's page or the administrator list.
 fn done(request: &PageRequest, notice: Label) -> Response {
-    let place = if request.form.is_set("from-account") {
+    let target = if request.form.is_set("from-account") {
         path(&request.form.get("address"))
     } else {
         "/administrators".to_owned()
     };
-    request.done(&place, notice)
+    request.done(&target, notice)
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let rows = request.call(ListAdministrators {}).await?.administrators;
     let hosts = request.call(ListDomains).await?;
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let (mut address_error, mut error) = (None, None);
-    match wrong {
-        Some(wrong @ (OpsError::NoAccountAddress(_) | OpsError::NoAccount(_) | OpsError::NoHost { .. })) => {
-            address_error = Some(translate_message(&wrong));
+    match failure {
+        Some(failure @ (OpsError::InvalidAccountJid(_) | OpsError::NoAccount(_) | OpsError::NoHost { .. })) => {
+            address_error = Some(translate_message(&failure));
         }
-        wrong => error = wrong.map(|wrong| translate_message(&wrong)),
+        failure => error = failure.map(|failure| translate_message(&failure)),
     }
 
     let page = Page {

@@ -14,10 +14,10 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -39,7 +39,7 @@ struct Page {
     is_normal: bool,
     chars_max: usize,
     /// The outcome of the announcement that was just sent.
-    reached: Option<Reached>,
+    reached: Option<DeliverySummary>,
     error: Option<String>,
 }
 
@@ -50,7 +50,7 @@ struct Choice {
     is_chosen: bool,
 }
 
-struct Reached {
+struct DeliverySummary {
     sessions: u64,
     /// Number of nodes that did not respond.
     silent: u64,
@@ -58,14 +58,14 @@ struct Reached {
     unreachable: String,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn announce(request: PageRequest) -> Answer {
+async fn announce(request: PageRequest) -> PageResult {
     let Some(audience) = audience(&request) else {
-        let why = t("select the recipients").to_owned();
-        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t("select the recipients").to_owned();
+        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     };
     let announcement = Announce {
         keep: request.form.raw("kind") == "normal",
@@ -77,7 +77,7 @@ async fn announce(request: PageRequest) -> Answer {
     match request.call(announcement).await {
         Ok(reached) => {
             let (sessions, silent) = (reached.sessions.to_string(), reached.silent.len().to_string());
-            let mut url = address("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
+            let mut url = with_query("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
             if !reached.silent.is_empty() {
                 let ids: Vec<String> = reached.silent.iter().map(|it| it.node.to_string()).collect();
                 url = format!("{url}&nodes={}", ids.join(","));
@@ -105,7 +105,7 @@ fn audience(request: &PageRequest) -> Option<Announce> {
     Some(announce)
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let hosts = request.call(ListDomains).await?;
     let nodes = match request.actor().role() {
         Role::Owner => super::sessions::node_names(request).await,
@@ -119,7 +119,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         .filter_map(|id| Some(super::sessions::name(&nodes, id.parse().ok()?)))
         .collect();
 
-    let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(t("Announcement")).await,
         choices: choices(request, &hosts, &nodes),
@@ -128,7 +128,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         body: request.form.raw("body").to_owned(),
         is_normal: request.form.raw("kind") == "normal",
         chars_max: ANNOUNCEMENT_CHARS_MAX,
-        reached: number("reached").map(|sessions| Reached {
+        reached: number("reached").map(|sessions| DeliverySummary {
             sessions,
             silent: number("silent").unwrap_or(0),
             unreachable: unreachable.join(", "),
@@ -151,6 +151,11 @@ fn choices(request: &PageRequest, hosts: &[String], nodes: &[Node]) -> Vec<Choic
     let hosts = hosts.map(|host| choice(format!("host {host}"), t1("all users on {0}", host)));
     let nodes = nodes.iter().filter(|node| node.voter.is_some());
     let nodes = nodes.map(|node| choice(format!("server {}", node.id), t1("all users on node {0}", &node.name)));
-    let some = choice("accounts".to_owned(), t("selected accounts").to_owned());
-    everybody.into_iter().chain(hosts).chain(nodes).chain([some]).collect()
+    let selected = choice("accounts".to_owned(), t("selected accounts").to_owned());
+    everybody
+        .into_iter()
+        .chain(hosts)
+        .chain(nodes)
+        .chain([selected])
+        .collect()
 }

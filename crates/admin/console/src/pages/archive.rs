@@ -15,7 +15,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -23,7 +23,11 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/accounts/{address}/archive", ShowArchive::NEEDS, page),
         Route::post("/accounts/{address}/archive/search", SearchArchive::NEEDS, search),
-        Route::post("/accounts/{address}/archive/limits", SetArchiveLimits::NEEDS, limit),
+        Route::post(
+            "/accounts/{address}/archive/limits",
+            SetArchiveLimits::NEEDS,
+            set_limits,
+        ),
         Route::post("/accounts/{address}/archive/delete", DeleteArchive::NEEDS, delete),
     ]
 }
@@ -51,7 +55,7 @@ pub(super) struct LimitFields {
 }
 
 impl LimitFields {
-    pub(super) fn of(limits: ArchiveLimits) -> Self {
+    pub(super) fn new(limits: ArchiveLimits) -> Self {
         let text = |limit: Option<u32>| limit.map(|limit| limit.to_string()).unwrap_or_default();
         Self {
             days: text(limits.keep_days),
@@ -80,8 +84,8 @@ pub(super) fn read_search(request: &PageRequest) -> Result<MessageSearch, OpsErr
     let day = |name: &str, days_later| match request.form.get(name).as_str() {
         "" => Ok(None),
         day => {
-            let wrong = || OpsError::Field(text!("enter a date like 2026-11-28"));
-            format::day_start(day, days_later).ok_or_else(wrong).map(Some)
+            let invalid_date = || OpsError::Field(text!("enter a date like 2026-11-28"));
+            format::day_start(day, days_later).ok_or_else(invalid_date).map(Some)
         }
     };
     Ok(MessageSearch {
@@ -95,12 +99,12 @@ pub(super) fn read_search(request: &PageRequest) -> Result<MessageSearch, OpsErr
 
 const SUBPAGE: &str = "/archive";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Searches the archive. The search is recorded in the audit log.
-async fn search(request: PageRequest) -> Answer {
+async fn search(request: PageRequest) -> PageResult {
     let search = match read_search(&request) {
         Ok(search) => search,
         Err(error) => return show(&request, None, Some(error)).await,
@@ -117,7 +121,7 @@ async fn search(request: PageRequest) -> Answer {
     }
 }
 
-async fn limit(request: PageRequest) -> Answer {
+async fn set_limits(request: PageRequest) -> PageResult {
     let limits = match read_limits(&request) {
         Ok(limits) => limits,
         Err(error) => return show(&request, None, Some(error)).await,
@@ -128,24 +132,24 @@ async fn limit(request: PageRequest) -> Answer {
             body: limits,
         })
         .await;
-    after(&request, saved, Label("The limits were saved.")).await
+    redirect_or_show(&request, saved, Label("The limits were saved.")).await
 }
 
 /// Deletes the archive, provided the confirmation box is checked.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("check the box to confirm that all messages should be deleted"));
-        return show(&request, None, Some(why)).await;
+        let error = OpsError::Rejected(text!("check the box to confirm that all messages should be deleted"));
+        return show(&request, None, Some(error)).await;
     }
     let deleted = request
         .call(DeleteArchive {
             jid: request.param("address").to_owned(),
         })
         .await;
-    after(&request, deleted.map(drop), Label("The archive was deleted.")).await
+    redirect_or_show(&request, deleted.map(drop), Label("The archive was deleted.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => {
             let path = super::account::path(request.param("address"));
@@ -155,7 +159,7 @@ async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Labe
     }
 }
 
-async fn show(request: &PageRequest, found: Option<ArchivePage>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, found: Option<ArchivePage>, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let archive = request.call(ShowArchive { jid: nav.jid.clone() }).await?;
     let page = Page {
@@ -164,11 +168,11 @@ async fn show(request: &PageRequest, found: Option<ArchivePage>, wrong: Option<O
         text: request.form.get("text"),
         since: request.form.get("since"),
         until: request.form.get("until"),
-        limits: LimitFields::of(archive.limits),
-        error: wrong.as_ref().map(translate_message),
+        limits: LimitFields::new(archive.limits),
+        error: failure.as_ref().map(translate_message),
         archive,
         found,
         nav,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

@@ -9,11 +9,11 @@ use ops::{
 
 use crate::{
     error_page::rendered,
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     format,
     frame::Frame,
     language::{filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -37,7 +37,7 @@ struct Page {
     json: String,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
 /// Parses the search filters. Also returns an error message if a date is invalid.
 pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str>) {
@@ -55,14 +55,14 @@ pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str
         host: query.get("host"),
         since: since.unwrap_or_default(),
         until: until.unwrap_or_default(),
-        page: ops::Page::first(PAGE),
+        page: ops::Page::first(PAGE_SIZE),
     };
     (page, error)
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let (mut search, date_error) = parse_search(&request.query);
-    search.page = request.page("before", PAGE);
+    search.page = request.page("before", PAGE_SIZE);
     let (rows, next) = match date_error {
         Some(_) => (Vec::new(), None),
         None => request
@@ -76,12 +76,12 @@ async fn page(request: PageRequest) -> Answer {
     let url = |path: &str, name: &str, value: &str| {
         let kept = fields.iter().map(|(name, value)| (*name, value.as_str()));
         let kept: Vec<_> = kept.chain([(name, value)]).collect();
-        address(path, &kept)
+        with_query(path, &kept)
     };
 
     let page = Page {
         frame: request.frame(t("Audit")).await,
-        paging: request.paging("before", PAGE, next, |before| url("/audit", "before", before)),
+        paging: request.paging("before", PAGE_SIZE, next, |before| url("/audit", "before", before)),
         is_filtered: fields.iter().any(|(_, value)| !value.is_empty()),
         csv: url("/audit/export", "form", "csv"),
         json: url("/audit/export", "form", "jsonl"),

@@ -22,7 +22,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -75,7 +75,7 @@ struct RestorePage {
 #[derive(Default)]
 struct Live {
     is_busy: bool,
-    sent: String,
+    last_sent: String,
 }
 
 const PATH: &str = "/backups";
@@ -83,18 +83,18 @@ const PATH: &str = "/backups";
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn start(request: PageRequest) -> Answer {
+async fn start(request: PageRequest) -> PageResult {
     match request.call(StartBackup {}).await {
         Ok(_) => Ok(request.done(PATH, Label("The backup was started."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn check(request: PageRequest) -> Answer {
+async fn check(request: PageRequest) -> PageResult {
     let backup = request.form.get("backup");
     match request.call(CheckBackup { backup }).await {
         Ok(_) => Ok(request.done(PATH, Label("The check was started."))),
@@ -102,7 +102,7 @@ async fn check(request: PageRequest) -> Answer {
     }
 }
 
-async fn download(request: PageRequest) -> Answer {
+async fn download(request: PageRequest) -> PageResult {
     let name = request.form.get("backup");
     match request.call(DownloadBackup { backup: name.clone() }).await {
         Ok(content) => Ok(attachment(&name, content)),
@@ -111,7 +111,7 @@ async fn download(request: PageRequest) -> Answer {
 }
 
 /// Streams a fresh backup to the browser without storing it.
-async fn download_new(request: PageRequest) -> Answer {
+async fn download_new(request: PageRequest) -> PageResult {
     let files = Some(request.form.is_set("files"));
     let content = request.call(CreateBackup { files }).await?;
     Ok(attachment(
@@ -121,29 +121,29 @@ async fn download_new(request: PageRequest) -> Answer {
 }
 
 fn attachment(name: &str, content: Download) -> Response {
-    let head = [
+    let headers = [
         (CONTENT_TYPE, "application/gzip".to_owned()),
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
     ];
-    (head, Body::from_stream(content)).into_response()
+    (headers, Body::from_stream(content)).into_response()
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let page = Page {
-        list: List::read(request).await?,
+        list: List::load(request).await?,
         frame: request.frame(t("Backups")).await,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 /// Prompts for a JID or, once one is given, shows the restore plan for confirmation.
-async fn restore_page(request: PageRequest) -> Answer {
+async fn restore_page(request: PageRequest) -> PageResult {
     let (query, address) = (&request.query, request.query.get("address"));
     if address.is_empty() {
         return show_restore(&request, query, Ok(None)).await;
     }
-    let backup = chosen(query);
+    let backup = selected_backup(query);
     show_restore(
         &request,
         query,
@@ -152,11 +152,11 @@ async fn restore_page(request: PageRequest) -> Answer {
     .await
 }
 
-async fn restore(request: PageRequest) -> Answer {
+async fn restore(request: PageRequest) -> PageResult {
     let form = &request.form;
     let start = StartRestore {
         address: form.get("address"),
-        backup: chosen(form),
+        backup: selected_backup(form),
         merge: form.is_set("merge"),
     };
     match request.call(start).await {
@@ -165,26 +165,32 @@ async fn restore(request: PageRequest) -> Answer {
     }
 }
 
-fn chosen(fields: &Fields) -> Option<String> {
+fn selected_backup(fields: &Fields) -> Option<String> {
     Some(fields.get("backup")).filter(|name| !name.is_empty())
 }
 
-async fn show_restore(request: &PageRequest, fields: &Fields, plan: Result<Option<RestorePlan>, OpsError>) -> Answer {
+async fn show_restore(
+    request: &PageRequest,
+    fields: &Fields,
+    plan: Result<Option<RestorePlan>, OpsError>,
+) -> PageResult {
     let KeptBackups { mut backups, last, .. } = request.call(ListBackups {}).await?;
     backups.retain(|backup| matches!(backup.state, BackupState::Good | BackupState::Unchecked));
-    let (plan, wrong) = plan.map_or_else(|error| (None, Some(error)), |plan| (plan, None));
+    let (plan, failure) = plan.map_or_else(|error| (None, Some(error)), |plan| (plan, None));
     let page = RestorePage {
         frame: request.frame(t("Restore an account or room")).await,
         backups,
-        backup: chosen(fields).or(last.good.map(|good| good.name)).unwrap_or_default(),
+        backup: selected_backup(fields)
+            .or(last.good.map(|good| good.name))
+            .unwrap_or_default(),
         address: fields.get("address"),
         plan,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
-async fn events(request: PageRequest) -> Answer {
+async fn events(request: PageRequest) -> PageResult {
     Ok(event_stream::stream(request, Live::default()))
 }
 
@@ -196,15 +202,15 @@ impl Source for Live {
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
         // Skip the update on error; the banner already reports database outages.
-        if let Ok(list) = List::read(request).await {
+        if let Ok(list) = List::load(request).await {
             self.is_busy = list.is_busy();
-            updates.put("backups", &list, &mut self.sent);
+            updates.replace("backups", &list, &mut self.last_sent);
         }
     }
 }
 
 impl List {
-    async fn read(request: &PageRequest) -> Result<Self, OpsError> {
+    async fn load(request: &PageRequest) -> Result<Self, OpsError> {
         Ok(Self {
             kept: request.call(ListBackups {}).await?,
             restores: request.call(ListRestores {}).await?.restores,

@@ -4,7 +4,7 @@ use ops::Needs;
 
 use crate::{
     event_stream::{self, Source, SseUpdates},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -13,13 +13,13 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 /// An update source that never changes.
-struct Still;
+struct NoUpdates;
 
-async fn events(request: PageRequest) -> Answer {
-    Ok(event_stream::stream_banner(request, Still))
+async fn events(request: PageRequest) -> PageResult {
+    Ok(event_stream::stream_banner(request, NoUpdates))
 }
 
-impl Source for Still {
+impl Source for NoUpdates {
     async fn changed(&mut self) -> bool {
         std::future::pending().await
     }

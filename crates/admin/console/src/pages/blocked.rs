@@ -9,10 +9,10 @@ use ops::{
 use super::{account::path, account_nav::AccountNav};
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -38,14 +38,14 @@ struct Page {
     error: Option<String>,
 }
 
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 const SUBPAGE: &str = "/blocked";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn block(request: PageRequest) -> Answer {
+async fn block(request: PageRequest) -> PageResult {
     let jid = request.form.get("jid");
     let blocked = request
         .call(BlockForAccount {
@@ -53,10 +53,10 @@ async fn block(request: PageRequest) -> Answer {
             address: jid.clone(),
         })
         .await;
-    after(&request, blocked, Label("The JID was blocked.")).await
+    redirect_or_show(&request, blocked, Label("The JID was blocked.")).await
 }
 
-async fn unblock(request: PageRequest) -> Answer {
+async fn unblock(request: PageRequest) -> PageResult {
     // Use the raw value: the stored list may contain JIDs that would no longer pass validation.
     let jid = request.form.raw("jid");
     let unblocked = request
@@ -65,36 +65,36 @@ async fn unblock(request: PageRequest) -> Answer {
             address: jid.to_owned(),
         })
         .await;
-    after(&request, unblocked, Label("The JID was unblocked.")).await
+    redirect_or_show(&request, unblocked, Label("The JID was unblocked.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => Ok(request.done(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let text = request.query.get("text");
     let BlockedPage { blocked, next } = request
         .call(ListBlocked {
             jid: nav.jid.clone(),
             text: text.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await?;
     let path = nav.url();
-    let at = |after: &str| address(&path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&path, &[("text", text.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: request.paging("after", PAGE, next, at),
+        paging: request.paging("after", PAGE_SIZE, next, url),
         typed: request.form.get("jid"),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         blocked,
         text: text.clone(),
         nav,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

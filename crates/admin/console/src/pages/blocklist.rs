@@ -12,11 +12,11 @@ use ops::{
 
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, n, t, t1, t2, t3, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -41,14 +41,14 @@ struct Page {
     lists: Vec<SharedBlocklist>,
     /// Enabled hosts that can act as the subscriber to a shared list.
     hosts: Vec<String>,
-    typed: Typed,
+    typed: FormValues,
     /// The result of checking a single JID.
     checked: Option<String>,
     error: Option<String>,
 }
 
 /// Submitted values, used to repopulate the forms.
-struct Typed {
+struct FormValues {
     jid: String,
     reason: String,
     check: String,
@@ -58,14 +58,14 @@ struct Typed {
 
 const PATH: &str = "/blocklist";
 /// Other pages that have a block or lock button, and the only allowed targets for the `back` field.
-const SOURCES: [&str; 2] = ["/abuse", "/reports"];
-const PAGE: u32 = 100;
+const RETURN_PATHS: [&str; 2] = ["/abuse", "/reports"];
+const PAGE_SIZE: u32 = 100;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn block(request: PageRequest) -> Answer {
+async fn block(request: PageRequest) -> PageResult {
     let form = &request.form;
     match request
         .call(Block {
@@ -74,17 +74,17 @@ async fn block(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(result) => Ok(request.done_saying(source(&request).unwrap_or(PATH), &summary(&result))),
+        Ok(result) => Ok(request.done_with_message(return_path(&request).unwrap_or(PATH), &summary(&result))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-/// Returns the page that submitted the form, if it is one of [`SOURCES`].
-pub(super) fn source(request: &PageRequest) -> Option<&'static str> {
-    SOURCES.into_iter().find(|path| *path == request.form.raw("back"))
+/// Returns the page that submitted the form, if it is one of [`RETURN_PATHS`].
+pub(super) fn return_path(request: &PageRequest) -> Option<&'static str> {
+    RETURN_PATHS.into_iter().find(|path| *path == request.form.raw("back"))
 }
 
-async fn exempt(request: PageRequest) -> Answer {
+async fn exempt(request: PageRequest) -> PageResult {
     let form = &request.form;
     let exempted = request
         .call(Exempt {
@@ -92,20 +92,20 @@ async fn exempt(request: PageRequest) -> Answer {
             reason: Some(form.get("reason")),
         })
         .await;
-    after(&request, exempted, Label("The JID is now exempt from the blocklist.")).await
+    redirect_or_show(&request, exempted, Label("The JID is now exempt from the blocklist.")).await
 }
 
-async fn remove(request: PageRequest) -> Answer {
+async fn remove(request: PageRequest) -> PageResult {
     let removed = request
         .call(RemoveFromBlocklist {
             address: request.form.get("entry"),
             keeps_exemption: false,
         })
         .await;
-    after(&request, removed, Label("The entry was removed from the blocklist.")).await
+    redirect_or_show(&request, removed, Label("The entry was removed from the blocklist.")).await
 }
 
-async fn follow(request: PageRequest) -> Answer {
+async fn follow(request: PageRequest) -> PageResult {
     let [service, node, host] = ["service", "node", "host"].map(|name| request.form.get(name));
     let followed = request
         .call(FollowBlocklist {
@@ -114,7 +114,7 @@ async fn follow(request: PageRequest) -> Answer {
             host: Some(host.clone()),
         })
         .await;
-    after(
+    redirect_or_show(
         &request,
         followed,
         Label("The server now follows the list and is fetching it."),
@@ -122,7 +122,7 @@ async fn follow(request: PageRequest) -> Answer {
     .await
 }
 
-async fn unfollow(request: PageRequest) -> Answer {
+async fn unfollow(request: PageRequest) -> PageResult {
     let form = &request.form;
     let unfollowed = request
         .call(UnfollowBlocklist {
@@ -130,18 +130,18 @@ async fn unfollow(request: PageRequest) -> Answer {
             node: form.raw("node").to_owned(),
         })
         .await;
-    after(&request, unfollowed, Label("The server no longer follows the list.")).await
+    redirect_or_show(&request, unfollowed, Label("The server no longer follows the list.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => Ok(request.done(PATH, notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
-    let page = request.page("after", PAGE);
+async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResult {
+    let page = request.page("after", PAGE_SIZE);
     let BlocklistPage { entries, next } = request.call(ListBlocklist { page }).await?;
     let hosts = request.call(ListDomains).await?;
     let lists = request.call(ListSharedBlocklists {}).await?.lists;
@@ -149,28 +149,28 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
     let (check, mut checked) = (request.query.get("check"), None);
     if !check.is_empty() {
         match request.call(CheckBlocklist { address: check.clone() }).await {
-            Ok(answer) => checked = Some(explain(&answer)),
-            Err(error) => wrong = wrong.or(Some(error)),
+            Ok(response) => checked = Some(explain(&response)),
+            Err(error) => failure = failure.or(Some(error)),
         }
     }
 
     let page = Page {
         frame: request.frame(t("Blocklist")).await,
         entries,
-        paging: request.paging("after", PAGE, next, |after| address(PATH, &[("after", after)])),
+        paging: request.paging("after", PAGE_SIZE, next, |after| with_query(PATH, &[("after", after)])),
         lists,
         hosts,
-        typed: Typed {
+        typed: FormValues {
             jid: request.form.get("jid"),
             reason: request.form.get("reason"),
             check,
             service: request.form.get("service"),
-            node: request.form.sent("node").unwrap_or(DEFAULT_LIST_NODE).to_owned(),
+            node: request.form.raw_opt("node").unwrap_or(DEFAULT_LIST_NODE).to_owned(),
         },
         checked,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 /// Builds the flash message that summarizes a block's effects.
@@ -183,7 +183,7 @@ fn summary(result: &BlockResult) -> String {
         result.subscriptions,
         result.occupants,
     ];
-    sentences.extend(removal(counts, result.is_finished));
+    sentences.extend(describe_removals(counts, result.is_finished));
     if !result.is_everywhere {
         sentences.push(t("A cluster node has not confirmed the block.").to_owned());
     }
@@ -192,7 +192,7 @@ fn summary(result: &BlockResult) -> String {
 
 /// Describes what was removed, omitting zero counts. `counts` holds pending messages, held messages, contact requests,
 /// subscriptions and occupants, in that order.
-pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
+pub(super) fn describe_removals(counts: [u64; 5], is_finished: bool) -> Vec<String> {
     let [messages, held, requests, subscriptions, occupants] = counts;
     let texts = [
         n("{0} pending message|{0} pending messages", messages),

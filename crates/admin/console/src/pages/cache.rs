@@ -10,11 +10,11 @@ use ops::{
 use super::{node::CacheRow, server_state};
 use crate::{
     error_page::{self, rendered},
-    fields::{address, segment},
+    fields::{segment, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     paging::Paging,
     routes::Route,
 };
@@ -45,17 +45,17 @@ struct Entry {
     owner: String,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Clears the cache on all nodes.
-async fn clear(request: PageRequest) -> Answer {
+async fn clear(request: PageRequest) -> PageResult {
     if !request.form.is_set("confirm") {
-        let why = t("check the box to confirm that all entries should be removed").to_owned();
-        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t("check the box to confirm that all entries should be removed").to_owned();
+        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
     let cache = request.param("cache");
     match request
@@ -73,7 +73,7 @@ async fn clear(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let cache = request.param("cache");
     let node = request
         .call(FindNode {
@@ -87,7 +87,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
             node: node.id,
             cache: cache.to_owned(),
             text: text.clone(),
-            page: request.page("after", PAGE)
+            page: request.page("after", PAGE_SIZE)
         }),
         super::sessions::node_names(request),
     );
@@ -96,14 +96,14 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         (Ok(Some(info)), Ok(found)) => (info, found),
         (Ok(None), _) => return Err(OpsError::NoCache(cache.to_owned()).into()),
         (Err(error), _) | (_, Err(error)) => {
-            let why = server_state::explain(&node, &error);
-            return Err(Refusal::new(error_page::status(&error), &why));
+            let message = server_state::explain(&node, &error);
+            return Err(Rejection::new(error_page::status(&error), &message));
         }
     };
 
-    let row = CacheRow::of(info, &node);
-    let url = |after: &str| address(&row.path, &[("text", &text), ("after", after)]);
-    let paging = request.paging("after", PAGE, found.next, url);
+    let row = CacheRow::new(info, &node);
+    let url = |after: &str| with_query(&row.path, &[("text", &text), ("after", after)]);
+    let paging = request.paging("after", PAGE_SIZE, found.next, url);
     let name = |node| super::sessions::name(&names, node);
     let entries = found.entries.into_iter().map(|info| Entry {
         owner: info
@@ -112,7 +112,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         info,
     });
 
-    let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(&t1("Cache: {0}", cache)).await,
         node_path: server_state::path(&node),

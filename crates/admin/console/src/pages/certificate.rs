@@ -9,14 +9,14 @@ use ops::{
     certificates::{CertificateSource, KeyAlgorithm},
 };
 
-use super::certificates::{Row, ServerChoice};
+use super::certificates::{Row, SelectedNode};
 use crate::{
     error_page::rendered_with,
     fields::segment,
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -36,27 +36,27 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "certificate.html")]
 struct Page {
     frame: Frame,
-    server: ServerChoice,
+    server: SelectedNode,
     row: Row,
     /// The configuration key that specifies the certificate file, if any.
     configured: Option<String>,
     /// Additional names, as entered in the certificate signing request (CSR) form.
     names: String,
     key: String,
-    parts: Vec<Part>,
+    parts: Vec<SubjectField>,
     names_error: Option<String>,
     error: Option<String>,
 }
 
 /// A form field for one attribute of the CSR's subject.
-struct Part {
+struct SubjectField {
     name: &'static str,
     label: Label,
     value: String,
     error: Option<String>,
 }
 
-const PARTS: [(&str, Label); 5] = [
+const SUBJECT_FIELDS: [(&str, Label); 5] = [
     ("organization", Label("Organization")),
     ("unit", Label("Organizational unit")),
     ("city", Label("City")),
@@ -64,16 +64,16 @@ const PARTS: [(&str, Label); 5] = [
     ("country", Label("Country code (two capital letters)")),
 ];
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Replaces the host's certificate with a new self-signed one.
-async fn self_signed(request: PageRequest) -> Answer {
-    let server = ServerChoice::find(&request).await?;
+async fn self_signed(request: PageRequest) -> PageResult {
+    let server = SelectedNode::find(&request).await?;
     if !request.form.is_set("sure") {
         let why = text!("check the box to confirm that the current certificate should be replaced");
-        let why = OpsError::Refused(why);
+        let why = OpsError::Rejected(why);
         return show(&request, Some(why)).await;
     }
     match request
@@ -92,8 +92,8 @@ async fn self_signed(request: PageRequest) -> Answer {
 }
 
 /// Creates a CSR and redirects to the page that displays it.
-async fn request(request: PageRequest) -> Answer {
-    let server = ServerChoice::find(&request).await?;
+async fn request(request: PageRequest) -> PageResult {
+    let server = SelectedNode::find(&request).await?;
     let form = &request.form;
     let names = form.raw("names").split([',', ' ', '\r', '\n', '\t']);
     let params = RequestCertificate {
@@ -125,8 +125,8 @@ fn path(request: &PageRequest) -> String {
     format!("/certificates/host/{}", segment(request.param("host")))
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
-    let server = ServerChoice::find(request).await?;
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
+    let server = SelectedNode::find(request).await?;
     let hosts = request.call(ReadCertificates { node: server.node }).await?;
     let acme = request.call(ShowAcme {}).await?;
     let name = request.param("host");
@@ -139,13 +139,13 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         return Err(error.into());
     };
 
-    let field_error = |field: &str| match &wrong {
-        Some(OpsError::Certificate(refusal)) if refusal.field == field => Some(translate_message(&refusal.why)),
+    let field_error = |field: &str| match &failure {
+        Some(OpsError::Certificate(rejection)) if rejection.field == field => Some(translate_message(&rejection.why)),
         _ => None,
     };
-    let parts: Vec<Part> = PARTS
+    let parts: Vec<SubjectField> = SUBJECT_FIELDS
         .into_iter()
-        .map(|(name, label)| Part {
+        .map(|(name, label)| SubjectField {
             name,
             label,
             value: request.form.get(name),
@@ -153,7 +153,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         })
         .collect();
     let names_error = field_error("names");
-    let is_shown_at_field = names_error.is_some() || parts.iter().any(|part| part.error.is_some());
+    let has_field_error = names_error.is_some() || parts.iter().any(|part| part.error.is_some());
 
     let page = Page {
         frame: request.frame(&info.host).await,
@@ -161,13 +161,17 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             CertificateSource::Configuration(by) if !info.chain.is_empty() => Some(by.clone()),
             _ => None,
         },
-        row: Row::of(info, &server, Timestamp::now()).with_orders(&acme),
+        row: Row::new(info, &server, Timestamp::now()).with_acme_status(&acme),
         names: request.form.raw("names").to_owned(),
         key: request.form.get("key"),
         parts,
         names_error,
-        error: if is_shown_at_field { None } else { wrong.as_ref().map(translate_message) },
+        error: if has_field_error {
+            None
+        } else {
+            failure.as_ref().map(translate_message)
+        },
         server,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

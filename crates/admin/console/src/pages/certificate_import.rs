@@ -5,12 +5,12 @@ use axum::{http::StatusCode, response::IntoResponse};
 use certificates::{ImportCertificate, InstalledCertificate, ShowAcme};
 use ops::{Operation as _, OpsError, accounts::Password, hosts::ListDomains};
 
-use super::certificates::ServerChoice;
+use super::certificates::SelectedNode;
 use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "certificate_import.html")]
 struct Page {
     frame: Frame,
-    server: ServerChoice,
+    server: SelectedNode,
     hosts: Vec<String>,
     host: String,
     chain: String,
@@ -41,17 +41,17 @@ struct Page {
 }
 
 enum Outcome {
-    Nothing,
-    Partly(InstalledCertificate),
+    NotSubmitted,
+    Partial(InstalledCertificate),
     Failed(OpsError),
 }
 
-async fn page(request: PageRequest) -> Answer {
-    show(&request, Outcome::Nothing).await
+async fn page(request: PageRequest) -> PageResult {
+    show(&request, Outcome::NotSubmitted).await
 }
 
-async fn import(request: PageRequest) -> Answer {
-    let server = ServerChoice::find(&request).await?;
+async fn import(request: PageRequest) -> PageResult {
+    let server = SelectedNode::find(&request).await?;
     let key = text_or_file(&request, "key");
     let params = ImportCertificate {
         node: server.node,
@@ -67,7 +67,7 @@ async fn import(request: PageRequest) -> Answer {
             &server.link("/certificates"),
             Label("The certificate was installed and applies to new connections."),
         )),
-        Ok(installed) => show(&request, Outcome::Partly(installed)).await,
+        Ok(installed) => show(&request, Outcome::Partial(installed)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
@@ -80,24 +80,24 @@ fn text_or_file<'a>(request: &'a PageRequest, field: &str) -> &'a str {
     }
 }
 
-async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
-    let server = ServerChoice::find(request).await?;
+async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
+    let server = SelectedNode::find(request).await?;
     let hosts = request.call(ListDomains).await?;
     let is_ordered = request.call(ShowAcme {}).await?.enabled;
-    let is_sent = request.form.sent("csrf").is_some();
-    let host = if is_sent {
+    let is_submitted = request.form.raw_opt("csrf").is_some();
+    let host = if is_submitted {
         request.form.get("host")
     } else {
         request.query.get("host")
     };
     let mut page = Page {
         frame: request.frame(t("Import a certificate")).await,
-        is_everywhere: !is_sent || request.form.is_set("everywhere"),
+        is_everywhere: !is_submitted || request.form.is_set("everywhere"),
         is_ordered,
         server,
         hosts,
         host,
-        chain: correctable(text_or_file(request, "chain")).to_owned(),
+        chain: chain_for_redisplay(text_or_file(request, "chain")).to_owned(),
         host_error: None,
         chain_error: None,
         key_error: None,
@@ -107,15 +107,15 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
 
     let mut status = StatusCode::OK;
     match outcome {
-        Outcome::Nothing => {}
-        Outcome::Partly(installed) => {
+        Outcome::NotSubmitted => {}
+        Outcome::Partial(installed) => {
             status = StatusCode::BAD_GATEWAY;
             page.partly = Some(installed);
         }
         Outcome::Failed(error) => {
             status = error_page::status(&error);
             let (field, text) = match &error {
-                OpsError::Certificate(refusal) => (refusal.field.as_str(), translate_message(&refusal.why)),
+                OpsError::Certificate(rejection) => (rejection.field.as_str(), translate_message(&rejection.why)),
                 error => ("", translate_message(error)),
             };
             let slot = match field {
@@ -132,9 +132,8 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
 
 /// Returns the submitted chain for redisplay in the form, or an empty string if it is binary or contains a private key,
 /// which must never be echoed.
-fn correctable(chain: &str) -> &str {
-    let is_binary =
-        |letter: char| letter == char::REPLACEMENT_CHARACTER || letter.is_control() && !letter.is_whitespace();
+fn chain_for_redisplay(chain: &str) -> &str {
+    let is_binary = |ch: char| ch == char::REPLACEMENT_CHARACTER || ch.is_control() && !ch.is_whitespace();
     match chain.contains("PRIVATE KEY-----") || chain.contains(is_binary) {
         true => "",
         false => chain,

@@ -11,11 +11,11 @@ use ops::{
 
 use crate::{
     error_page::rendered,
-    fields::{address, segment},
+    fields::{segment, with_query},
     format,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -27,7 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "certificates.html")]
 struct Page {
     frame: Frame,
-    server: ServerChoice,
+    server: SelectedNode,
     rows: Vec<Row>,
     /// The ACME directory URL, if ACME is enabled.
     ordered_at: Option<String>,
@@ -49,7 +49,7 @@ pub(super) struct Row {
 }
 
 /// The node whose certificates are shown. Each node has its own certificate files.
-pub(super) struct ServerChoice {
+pub(super) struct SelectedNode {
     /// The node ID, or `None` for the local node.
     pub(super) node: Option<u64>,
     pub(super) name: String,
@@ -61,17 +61,17 @@ pub(super) struct ServerChoice {
     pub(super) others: Vec<(String, String)>,
 }
 
-async fn page(request: PageRequest) -> Answer {
-    let server = ServerChoice::find(&request).await?;
+async fn page(request: PageRequest) -> PageResult {
+    let server = SelectedNode::find(&request).await?;
     let hosts = request.call(ReadCertificates { node: server.node }).await?;
     let console_names = console_names(&request, &hosts).await?;
     let acme = request.call(ShowAcme {}).await?;
     let now = Timestamp::now();
     let (revocations, revocations_error) = match request.call(ListRevocations { node: server.node }).await {
-        Ok(lists) => (with_ages(lists, now), None),
+        Ok(lists) => (flag_outdated(lists, now), None),
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
-    let row = |info: HostCertificate| Row::of(info, &server, now).with_orders(&acme);
+    let row = |info: HostCertificate| Row::new(info, &server, now).with_acme_status(&acme);
     Ok(rendered(&Page {
         frame: request.frame(t("Certificates")).await,
         rows: hosts.into_iter().map(row).collect(),
@@ -87,23 +87,23 @@ async fn page(request: PageRequest) -> Answer {
 async fn console_names(request: &PageRequest, served: &[HostCertificate]) -> Result<Vec<(String, bool)>, OpsError> {
     let values = request.services().properties.effective_values().await?;
     let names = values.get("console.hosts").and_then(|names| names.value.as_list());
-    let with_cover = |name: &String| (name.clone(), served.iter().any(|host| host.covers(name)));
-    Ok(names.unwrap_or_default().iter().map(with_cover).collect())
+    let with_coverage = |name: &String| (name.clone(), served.iter().any(|host| host.covers(name)));
+    Ok(names.unwrap_or_default().iter().map(with_coverage).collect())
 }
 
 /// Pairs each CRL with whether its next update time has passed.
-fn with_ages(lists: Vec<RevocationListInfo>, now: Timestamp) -> Vec<(bool, RevocationListInfo)> {
+fn flag_outdated(lists: Vec<RevocationListInfo>, now: Timestamp) -> Vec<(bool, RevocationListInfo)> {
     let is_old = |list: &RevocationListInfo| list.next_at.is_some_and(|next| next < now);
     lists.into_iter().map(|list| (is_old(&list), list)).collect()
 }
 
 impl Row {
-    pub(super) fn of(info: HostCertificate, server: &ServerChoice, now: Timestamp) -> Self {
+    pub(super) fn new(info: HostCertificate, server: &SelectedNode, now: Timestamp) -> Self {
         let advice = info.advice(now).into_iter();
         Self {
             source: source(&info),
             advice: advice
-                .map(|(severity, text)| (class(severity), translate_message(text)))
+                .map(|(severity, text)| (css_class(severity), translate_message(text)))
                 .collect(),
             link: server.link(&format!("/certificates/host/{}", segment(&info.host))),
             info,
@@ -112,36 +112,36 @@ impl Row {
     }
 
     /// Adds the host's ACME order status.
-    pub(super) fn with_orders(self, acme: &AcmeOverview) -> Self {
+    pub(super) fn with_acme_status(self, acme: &AcmeOverview) -> Self {
         let host = acme.hosts.iter().find(|host| host.host == self.info.host);
         let shown = host.filter(|host| host.state != AcmeState::Off);
         let state = shown.map(|host| host.describe(&|at| format::time(&at)));
         Self {
-            ordered: state.map(|(severity, text)| (class(severity), translate_message(text))),
+            ordered: state.map(|(severity, text)| (css_class(severity), translate_message(text))),
             ..self
         }
     }
 }
 
-impl ServerChoice {
+impl SelectedNode {
     /// Resolves the `node` parameter from the query string or form, defaulting to the local node.
     pub(super) async fn find(request: &PageRequest) -> Result<Self, OpsError> {
-        let here = request.call(ShowCluster {}).await?.node;
+        let local_id = request.call(ShowCluster {}).await?.node;
         let chosen = match (request.query.raw("node"), request.form.raw("node")) {
             ("", "") => None,
             ("", text) | (text, _) => Some(request.call(FindNode { node: text.to_owned() }).await?),
         };
-        let chosen = chosen.filter(|node| Some(node.id) != here);
+        let chosen = chosen.filter(|node| Some(node.id) != local_id);
 
         let nodes = request.call(ListNodes {}).await?.nodes;
-        let shown = chosen.as_ref().map(|node| node.id).or(here);
+        let shown = chosen.as_ref().map(|node| node.id).or(local_id);
         let name = nodes.iter().find(|node| Some(node.id) == shown);
         let others = nodes
             .iter()
             .filter(|node| node.state == NodeState::Member && Some(node.id) != shown);
         let others = others.map(|node| {
             (
-                address("/certificates", &[("node", &node.link_name)]),
+                with_query("/certificates", &[("node", &node.link_name)]),
                 node.name.clone(),
             )
         });
@@ -157,7 +157,7 @@ impl ServerChoice {
 
     /// Returns a link to `path` that preserves the node selection.
     pub(super) fn link(&self, path: &str) -> String {
-        address(path, &[("node", &self.link_name)])
+        with_query(path, &[("node", &self.link_name)])
     }
 
     /// Returns the value for the hidden `node` form field.
@@ -175,7 +175,7 @@ impl ServerChoice {
     }
 }
 
-pub(super) fn class(severity: Severity) -> &'static str {
+pub(super) fn css_class(severity: Severity) -> &'static str {
     match severity {
         Severity::Good => "good",
         Severity::Warn => "warn",

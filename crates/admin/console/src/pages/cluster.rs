@@ -7,25 +7,25 @@ use axum::{http::StatusCode, response::IntoResponse};
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
-    cluster::{Cluster, ClusterSnapshot, Node, NodeReport, NodeState, ShowCluster, SwitchCluster, TakeSnapshot},
+    cluster::{Cluster, ClusterSnapshot, Node, NodeReport, NodeState, SetClustering, ShowCluster, TakeSnapshot},
 };
 
 use super::server_state::{self, is_silent};
 use crate::{
-    cluster_diagram::{Drawing, Member},
+    cluster_diagram::{Diagram, Member},
     error_page::{self, rendered},
     format,
     frame::Frame,
     language::{Label, filters, t, t1, t2, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/cluster", TakeSnapshot::NEEDS, page),
-        Route::get("/cluster/off", SwitchCluster::NEEDS, ask_off),
-        Route::post("/cluster/switch", SwitchCluster::NEEDS, switch),
+        Route::get("/cluster/off", SetClustering::NEEDS, confirm_disable),
+        Route::post("/cluster/switch", SetClustering::NEEDS, switch),
     ]
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct View {
     silent: Vec<Row>,
     members: Vec<Row>,
     others: Vec<Row>,
-    drawing: Option<Drawing>,
+    drawing: Option<Diagram>,
     /// The error to show if the node list could not be loaded.
     unknown: Option<String>,
     /// Node names, grouped by software version.
@@ -80,32 +80,32 @@ struct Row {
 /// Confirmation page for disabling clustering.
 #[derive(Template)]
 #[template(path = "cluster_off.html")]
-struct OffPage {
+struct DisablePage {
     frame: Frame,
     is_enabled: bool,
     members: usize,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Enables or disables clustering for all nodes that share the database.
-async fn switch(request: PageRequest) -> Answer {
+async fn switch(request: PageRequest) -> PageResult {
     if request.form.raw("to") == "off" && !request.form.is_set("confirm") {
-        return ask_off(request).await;
+        return confirm_disable(request).await;
     }
     let (switched, notice) = match request.form.raw("to") {
         "on" => (
-            request.call(SwitchCluster { enabled: true }).await,
+            request.call(SetClustering { enabled: true }).await,
             Label("Clustering was enabled for all nodes that share the database."),
         ),
         "off" => (
-            request.call(SwitchCluster { enabled: false }).await,
+            request.call(SetClustering { enabled: false }).await,
             Label("Clustering was disabled for all nodes that share the database."),
         ),
         _ => {
-            return Err(Refusal::new(
+            return Err(Rejection::new(
                 StatusCode::BAD_REQUEST,
                 t("Invalid clustering state. No changes were made."),
             ));
@@ -119,29 +119,29 @@ async fn switch(request: PageRequest) -> Answer {
 }
 
 /// Explains the consequences of disabling clustering and asks for confirmation.
-async fn ask_off(request: PageRequest) -> Answer {
+async fn confirm_disable(request: PageRequest) -> PageResult {
     let status = request.call(ShowCluster {}).await?;
-    Ok(rendered(&OffPage {
+    Ok(rendered(&DisablePage {
         frame: request.frame(t("Disable clustering?")).await,
         is_enabled: status.enabled,
         members: status.members,
     }))
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let snapshot = request.call(TakeSnapshot).await?;
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Clustering")).await,
-        view: View::of(&snapshot, request),
-        error: wrong.map(|error| translate_message(&error)),
+        view: View::new(&snapshot, request),
+        error: failure.map(|error| translate_message(&error)),
     };
     Ok((status, rendered(&page)).into_response())
 }
 
 impl View {
     /// Builds the view, with only the controls that the user's role permits.
-    pub(crate) fn of(snapshot: &ClusterSnapshot, request: &PageRequest) -> Self {
+    pub(crate) fn new(snapshot: &ClusterSnapshot, request: &PageRequest) -> Self {
         let status = snapshot.status.clone();
         let (mut nodes, unknown) = match &snapshot.nodes {
             Ok(nodes) => (nodes.clone(), None),
@@ -158,10 +158,10 @@ impl View {
                 .or_default()
                 .push(node.name.clone());
         }
-        let senior = nodes.iter().find(|node| node.senior).map(|node| node.name.clone());
+        let leader = nodes.iter().find(|node| node.senior).map(|node| node.name.clone());
 
         let now = Timestamp::now();
-        let rows = nodes.into_iter().map(|node| Row::of(node, snapshot, total, now));
+        let rows = nodes.into_iter().map(|node| Row::new(node, snapshot, total, now));
         let (members, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.info.voter.is_some());
         let (silent, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_silent(&row.info));
         let failed = if members.is_empty() { &[] } else { silent.as_slice() };
@@ -172,14 +172,14 @@ impl View {
         Self {
             database: format::database(&status.database),
             node_status: node_status(&status),
-            senior: senior.or_else(|| status.senior.map(|number| t1("node {0}", number))),
-            drawing: Drawing::of(&drawn),
+            senior: leader.or_else(|| status.senior.map(|number| t1("node {0}", number))),
+            drawing: Diagram::new(&drawn),
             silent,
             members,
             others,
             unknown,
             versions,
-            may_switch: request.may::<SwitchCluster>(),
+            may_switch: request.may::<SetClustering>(),
             csrf: request.user.token.csrf(),
             status,
         }
@@ -195,7 +195,7 @@ impl View {
 }
 
 impl Row {
-    fn of(info: Node, snapshot: &ClusterSnapshot, total: u64, now: Timestamp) -> Self {
+    fn new(info: Node, snapshot: &ClusterSnapshot, total: u64, now: Timestamp) -> Self {
         let status = &snapshot.status;
         let (severity, state) = server_state::describe(&info, status.enabled, now);
         let report = match snapshot.reports.get(&info.id) {
@@ -211,7 +211,7 @@ impl Row {
                 .as_ref()
                 .ok()
                 .map(|report| format::minutes(format::secs_between(report.started_at, now))),
-            share: info.sessions.and_then(|sessions| format::share(sessions, total)),
+            share: info.sessions.and_then(|sessions| format::percentage(sessions, total)),
             is_dead: info.is_removable(),
             report,
             info,
@@ -225,8 +225,8 @@ impl Row {
             severity: self.severity,
             state: &self.state,
             is_silent: is_silent(&self.info),
-            is_senior: self.info.senior,
-            is_here: self.is_here,
+            is_leader: self.info.senior,
+            is_local: self.is_here,
             report: self.report.as_ref().ok(),
         }
     }

@@ -15,7 +15,7 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -48,7 +48,7 @@ const RESTART_SECS_MAX: u64 = 600;
 /// How often the charts refresh. Matches the sampling interval.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
-async fn charts_page(request: PageRequest) -> Answer {
+async fn charts_page(request: PageRequest) -> PageResult {
     Ok(rendered(&ChartsPage {
         frame: request.frame(t("Charts")).await,
         ranges: RANGES,
@@ -57,7 +57,7 @@ async fn charts_page(request: PageRequest) -> Answer {
     }))
 }
 
-async fn outages_page(request: PageRequest) -> Answer {
+async fn outages_page(request: PageRequest) -> PageResult {
     Ok(rendered(&OutagesPage {
         outages: request.call(ListOutages::default()).await?.outages,
         frame: request.frame(t("Outages")).await,
@@ -66,7 +66,7 @@ async fn outages_page(request: PageRequest) -> Answer {
 
 /// Returns the selected time range, defaulting to the last 24 hours.
 pub(super) fn range(request: &PageRequest) -> Range {
-    Range::chosen(&request.query).unwrap_or(Range::DAY)
+    Range::from_query(&request.query).unwrap_or(Range::DAY)
 }
 
 /// Builds charts for all nodes, or for the node named by `only`.
@@ -77,8 +77,8 @@ pub(super) async fn charts(
     only: Option<&str>,
 ) -> Charts {
     match request.call(ReadHistory { span: range.span }).await {
-        Ok(history) => Charts::of_servers(metrics, &history, only),
-        Err(error) => Charts::unknown(translate_message(&error)),
+        Ok(history) => Charts::for_nodes(metrics, &history, only),
+        Err(error) => Charts::unavailable(translate_message(&error)),
     }
 }
 
@@ -116,7 +116,7 @@ pub(super) fn ending(outage: &OutageTime) -> String {
 #[derive(Default)]
 struct Live(String);
 
-async fn events(request: PageRequest) -> Answer {
+async fn events(request: PageRequest) -> PageResult {
     Ok(event_stream::stream(request, Live::default()))
 }
 
@@ -127,7 +127,7 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        updates.put(
+        updates.replace(
             "charts",
             &charts(request, METRICS, range(request), None).await,
             &mut self.0,

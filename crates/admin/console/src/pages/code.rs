@@ -14,7 +14,7 @@ use crate::{
     cookies::{self, Cookie},
     error_page::{PlainError, rendered},
     fields::Fields,
-    kept_form::KeptForm,
+    kept_form::PendingForm,
     language::{filters, t, translate_message},
     request_checks,
 };
@@ -38,7 +38,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
         Some(token) => console
             .services
             .subsystem::<Logins>()
-            .is_waiting(&token)
+            .is_pending(&token)
             .await
             .unwrap_or(false),
         None => false,
@@ -51,8 +51,8 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
 }
 
 /// Verifies the code and completes the login.
-pub(crate) async fn enter(State(console): State<Console>, request: Request) -> Response {
-    let Some(client) = request_checks::client(&request) else {
+pub(crate) async fn verify(State(console): State<Console>, request: Request) -> Response {
+    let Some(client) = request_checks::client_ip(&request) else {
         return PlainError(StatusCode::FORBIDDEN, t("Could not determine your IP address.")).into_response();
     };
     let (parts, form) = match auth::read_form(request).await {
@@ -60,18 +60,18 @@ pub(crate) async fn enter(State(console): State<Console>, request: Request) -> R
         Err(response) => return response,
     };
     let (headers, channel) = (&parts.headers, console.channel);
-    if !cookies::is_own_form(headers, channel, form.raw("csrf")) {
-        let why = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
-        return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(why));
+    if !cookies::form_token_matches(headers, channel, form.raw("csrf")) {
+        let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
+        return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
-    let Some(waiting) = cookies::code(headers, channel) else {
+    let Some(pending_login) = cookies::code(headers, channel) else {
         return Redirect::to("/login").into_response();
     };
 
     match console
         .services
         .subsystem::<Logins>()
-        .enter_code(&waiting, form.raw("code"), client)
+        .enter_code(&pending_login, form.raw("code"), client)
         .await
     {
         Ok((token, actor)) => {
@@ -82,10 +82,10 @@ pub(crate) async fn enter(State(console): State<Console>, request: Request) -> R
             }
             response
         }
-        Err(LoginError::TooLate) => Redirect::to("/login").into_response(),
+        Err(LoginError::Expired) => Redirect::to("/login").into_response(),
         Err(error) => {
             let status = match error {
-                LoginError::NotNow(_) => StatusCode::SERVICE_UNAVAILABLE,
+                LoginError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
                 _ => StatusCode::UNAUTHORIZED,
             };
             show(&console, headers, &form, status, Some(translate_message(&error)))
@@ -106,7 +106,7 @@ pub(super) fn show(
         icon: assets::icon(),
         form_token: &form_token,
         next: login::safe_path(fields.raw("next")),
-        kept: KeptForm::read(fields).map_or_else(Vec::new, |form| form.hidden()),
+        kept: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
         error,
     };
     let mut response = (status, rendered(&page)).into_response();

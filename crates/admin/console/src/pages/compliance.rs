@@ -17,11 +17,11 @@ use ops::{
 use super::archive::{read_limits, read_search};
 use crate::{
     error_page::rendered_with,
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -48,13 +48,13 @@ struct Page<'a> {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, Ok(None)).await
 }
 
-async fn change(request: PageRequest) -> Answer {
+async fn change(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
-    let path = address(PATH, &[("host", &host)]);
+    let path = with_query(PATH, &[("host", &host)]);
     match apply(&request, host).await {
         Ok(notice) => Ok(request.done(&path, notice)),
         Err(error) => show(&request, Err(error)).await,
@@ -90,7 +90,7 @@ async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
 }
 
 /// Searches the archive or exports the results as CSV. Both are recorded in the audit log.
-async fn search(request: PageRequest) -> Answer {
+async fn search(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let search = match read_search(&request) {
         Ok(search) => search,
@@ -120,9 +120,9 @@ async fn search(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, found: Result<Option<RecordedMessages>, OpsError>) -> Answer {
+async fn show(request: &PageRequest, found: Result<Option<RecordedMessages>, OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
-    let wrong = found.as_ref().err().cloned();
+    let failure = found.as_ref().err().cloned();
     let page = Page {
         archive: request.call(ShowCompliance { host: host.clone() }).await?,
         frame: request.frame(t("Compliance archive")).await,
@@ -130,7 +130,7 @@ async fn show(request: &PageRequest, found: Result<Option<RecordedMessages>, Ops
         host,
         form: &request.form,
         found: found.unwrap_or_default(),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

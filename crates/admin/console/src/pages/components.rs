@@ -11,7 +11,7 @@ use crate::{
     error_page::rendered_with,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -42,12 +42,12 @@ struct Row {
     privileges: String,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Adds a component. Renders the page instead of redirecting, because this is the only time the secret is shown.
-async fn add(request: PageRequest) -> Answer {
+async fn add(request: PageRequest) -> PageResult {
     let domain = request.form.get("domain");
     match request
         .call(AddComponent { domain: domain.clone() })
@@ -59,7 +59,7 @@ async fn add(request: PageRequest) -> Answer {
     }
 }
 
-async fn set_privileges(request: PageRequest) -> Answer {
+async fn set_privileges(request: PageRequest) -> PageResult {
     let (domain, privileges) = (request.form.get("component"), vec![request.form.get("privileges")]);
     match request.call(SetPrivileges { domain, privileges }).await {
         Ok(()) => Ok(request.done("/components", Label("The privileges were saved."))),
@@ -67,7 +67,7 @@ async fn set_privileges(request: PageRequest) -> Answer {
     }
 }
 
-async fn remove(request: PageRequest) -> Answer {
+async fn remove(request: PageRequest) -> PageResult {
     let domain = request.form.get("domain");
     match request.call(RemoveComponent { domain: domain.clone() }).await {
         Ok(()) => Ok(request.done("/components", Label("The component was removed."))),
@@ -75,7 +75,7 @@ async fn remove(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, created: Option<(String, String)>, failure: Option<OpsError>) -> PageResult {
     let components = request.call(ListComponents {}).await?.components;
     let names = node_names(request).await;
     let row = |Component {
@@ -90,9 +90,11 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: O
     let page = Page {
         frame: request.frame(t("Components")).await,
         rows: components.into_iter().map(row).collect(),
-        typed: wrong.as_ref().map_or_else(String::new, |_| request.form.get("domain")),
+        typed: failure
+            .as_ref()
+            .map_or_else(String::new, |_| request.form.get("domain")),
         created,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

@@ -9,10 +9,10 @@ use ops::{
 use super::{account::path, account_nav::AccountNav};
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -39,15 +39,15 @@ struct Page {
     error: Option<String>,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 const SUBPAGE: &str = "/contacts";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Adds or updates a roster item.
-async fn put(request: PageRequest) -> Answer {
+async fn put(request: PageRequest) -> PageResult {
     let groups = groups(&request);
     let (contact, name) = (request.form.get("contact"), request.form.get("name"));
     let put = request.call(SetContact {
@@ -56,7 +56,7 @@ async fn put(request: PageRequest) -> Answer {
         name: name.clone(),
         groups,
     });
-    after(
+    redirect_or_show(
         &request,
         put.await,
         Label("The contact was saved, and the user’s clients are being notified."),
@@ -64,7 +64,7 @@ async fn put(request: PageRequest) -> Answer {
     .await
 }
 
-async fn remove(request: PageRequest) -> Answer {
+async fn remove(request: PageRequest) -> PageResult {
     // Use the raw value: the stored roster may contain JIDs that would no longer pass validation.
     let contact = request.form.raw("contact");
     let removed = request.call(RemoveContact {
@@ -75,7 +75,7 @@ async fn remove(request: PageRequest) -> Answer {
         "The contact was removed from the user’s roster, but may still appear through a shared group. The user’s \
          clients are being notified.",
     );
-    after(&request, removed.await, notice).await
+    redirect_or_show(&request, removed.await, notice).await
 }
 
 /// Parses the roster groups field, which has one group per line.
@@ -84,35 +84,35 @@ fn groups(request: &PageRequest) -> Vec<String> {
     lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => Ok(request.done(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let text = request.query.get("text");
     let ContactPage { contacts, next } = request
         .call(ListContacts {
             jid: nav.jid.clone(),
             text: text.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await?;
     let path = nav.url();
-    let at = |after: &str| address(&path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&path, &[("text", text.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: request.paging("after", PAGE, next, at),
+        paging: request.paging("after", PAGE_SIZE, next, url),
         contact: request.form.get("contact"),
         name: request.form.get("name"),
         groups: request.form.raw("groups").to_owned(),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         contacts,
         text: text.clone(),
         nav,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

@@ -3,7 +3,7 @@
 use askama::Template;
 use jiff::Timestamp;
 use ops::{
-    COUNTED_ROWS_MAX, Known, Operation as _,
+    COUNTED_ROWS_MAX, Operation as _, Probed,
     server::{DatabaseInfo, ShowDatabase},
 };
 
@@ -12,7 +12,7 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, t1, t2},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -26,9 +26,9 @@ struct Page {
     frame: Frame,
     info: DatabaseInfo,
     kind: &'static str,
-    tables: Known<Vec<TableRow>>,
+    tables: Probed<Vec<TableRow>>,
     slow: Vec<SlowRow>,
-    needs: Option<Vec<Need>>,
+    needs: Option<Vec<Prerequisite>>,
 }
 
 struct TableRow {
@@ -45,16 +45,16 @@ struct SlowRow {
 }
 
 /// A clustering prerequisite and whether the database meets it.
-struct Need {
+struct Prerequisite {
     what: &'static str,
     severity: &'static str,
     text: String,
 }
 
 /// Maximum acceptable clock skew between the database and this node.
-const CLOCKS_APART_MILLIS: u64 = 1_000;
+const CLOCK_SKEW_MAX_MILLIS: u64 = 1_000;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let info = request.call(ShowDatabase).await?;
     let health = &info.health;
     // Databases that report table sizes only estimate their row counts; the others count rows up to a cap.
@@ -78,15 +78,15 @@ async fn page(request: PageRequest) -> Answer {
         kind: format::database(&info.kind),
         tables: health.tables.clone().map(|tables| tables.iter().map(row).collect()),
         slow: slow.collect(),
-        needs: health.shared.as_ref().map(needs),
+        needs: health.shared.as_ref().map(check_prerequisites),
         info,
     }))
 }
 
-fn needs(shared: &ops::Shared) -> Vec<Need> {
-    let need = |what, judged: Known<(&'static str, String)>| {
-        let (severity, text) = judged.unwrap_or_else(|why| ("warn", t1("unknown: {0}", why)));
-        Need { what, severity, text }
+fn check_prerequisites(shared: &ops::DatabaseServerStatus) -> Vec<Prerequisite> {
+    let prerequisite = |what, result: Probed<(&'static str, String)>| {
+        let (severity, text) = result.unwrap_or_else(|why| ("warn", t1("unknown: {0}", why)));
+        Prerequisite { what, severity, text }
     };
 
     let writable = shared.is_read_only.clone().map(|is_read_only| {
@@ -107,14 +107,14 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
     let connections = match (&shared.connections_max, &shared.connections) {
         (Ok(max), Ok(open)) => {
             let ours = shared.connections_ours;
-            let servers = max / ours.max(1);
-            let severity = if servers < 2 { "bad" } else { "good" };
+            let max_nodes = max / ours.max(1);
+            let severity = if max_nodes < 2 { "bad" } else { "good" };
             let text = [
                 t2("{0} of {1} are open, as seen by this node", open, max),
                 t2(
                     "this node opens at most {0}, so there is room for {1} such nodes",
                     ours,
-                    servers,
+                    max_nodes,
                 ),
             ]
             .join("; ");
@@ -124,18 +124,18 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
     };
 
     let clock = shared.clock_ahead_millis.clone().map(|ahead| {
-        let apart = ahead.unsigned_abs();
-        if apart <= CLOCKS_APART_MILLIS {
+        let skew = ahead.unsigned_abs();
+        if skew <= CLOCK_SKEW_MAX_MILLIS {
             (
                 "good",
-                t1("within {0} of this node’s clock", format::millis(CLOCKS_APART_MILLIS)),
+                t1("within {0} of this node’s clock", format::millis(CLOCK_SKEW_MAX_MILLIS)),
             )
         } else if ahead < 0 {
             (
                 "warn",
                 t1(
                     "{0} behind this node’s clock: synchronize both with NTP",
-                    format::millis(apart),
+                    format::millis(skew),
                 ),
             )
         } else {
@@ -143,16 +143,16 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
                 "warn",
                 t1(
                     "{0} ahead of this node’s clock: synchronize both with NTP",
-                    format::millis(apart),
+                    format::millis(skew),
                 ),
             )
         }
     });
 
     vec![
-        need(t("Writable"), writable),
-        need(t("Connections"), connections),
-        need(t("Clock"), clock),
+        prerequisite(t("Writable"), writable),
+        prerequisite(t("Connections"), connections),
+        prerequisite(t("Clock"), clock),
     ]
 }
 
@@ -160,8 +160,8 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
 mod tests {
     use super::*;
 
-    fn check(shared: &ops::Shared, expected: [(&str, &str); 3]) {
-        for (need, (severity, words)) in needs(shared).iter().zip(expected) {
+    fn check(shared: &ops::DatabaseServerStatus, expected: [(&str, &str); 3]) {
+        for (need, (severity, words)) in check_prerequisites(shared).iter().zip(expected) {
             assert!(
                 need.severity == severity && need.text.contains(words),
                 "{}: {} {}",
@@ -173,8 +173,8 @@ mod tests {
     }
 
     #[test]
-    fn requirements_of_clustering_are_checked() {
-        let fine = ops::Shared {
+    fn checks_clustering_prerequisites() {
+        let healthy = ops::DatabaseServerStatus {
             connections_max: Ok(100),
             connections: Ok(7),
             connections_ours: 15,
@@ -183,14 +183,14 @@ mod tests {
             clock_ahead_millis: Ok(-20),
         };
         check(
-            &fine,
+            &healthy,
             [("good", "yes"), ("good", "room for 6"), ("good", "within 1000\u{a0}ms")],
         );
-        let bad = ops::Shared {
+        let bad = ops::DatabaseServerStatus {
             connections_max: Ok(20),
             is_read_only: Ok(true),
             clock_ahead_millis: Ok(-5_000),
-            ..fine.clone()
+            ..healthy.clone()
         };
         check(
             &bad,
@@ -200,11 +200,11 @@ mod tests {
                 ("warn", "5000\u{a0}ms behind"),
             ],
         );
-        let unknown = ops::Shared {
+        let unknown = ops::DatabaseServerStatus {
             connections: Err("no answer".to_owned()),
             is_read_only: Err("no answer".to_owned()),
             clock_ahead_millis: Err("no answer".to_owned()),
-            ..fine
+            ..healthy
         };
         check(&unknown, [("warn", "unknown: no answer"); 3]);
     }

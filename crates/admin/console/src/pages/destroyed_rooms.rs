@@ -8,10 +8,10 @@ use ops::{
 
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -40,11 +40,11 @@ const PATH: &str = "/rooms/destroyed";
 /// Rooms per page.
 const PAGE: u32 = 100;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn release(request: PageRequest) -> Answer {
+async fn release(request: PageRequest) -> PageResult {
     match request
         .call(ReleaseRoom {
             room: request.form.raw("room").to_owned(),
@@ -53,13 +53,13 @@ async fn release(request: PageRequest) -> Answer {
     {
         Ok(()) => {
             let host = request.form.get("host");
-            Ok(request.done(&address(PATH, &[("host", &host)]), Label("The JID was released.")))
+            Ok(request.done(&with_query(PATH, &[("host", &host)]), Label("The JID was released.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let DestroyedRoomPage { rooms, next } = request
         .call(ListDestroyedRooms {
@@ -78,15 +78,15 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             })
             .await?;
     }
-    let url = |after: &str| address(PATH, &[("host", host.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(PATH, &[("host", host.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(t("Destroyed rooms")).await,
         rooms,
         past,
         paging: request.paging("after", PAGE, next, url),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         hosts,
         host,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

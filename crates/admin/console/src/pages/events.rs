@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::{
     event_stream::{self, Source, SseUpdates},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     pages::cluster::View,
     routes::Route,
 };
@@ -20,23 +20,23 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 /// Live update state for one browser.
-struct Page {
+struct Live {
     snapshots: watch::Receiver<Option<Arc<ClusterSnapshot>>>,
-    view: String,
+    last_sent: String,
 }
 
-async fn stream(request: PageRequest) -> Answer {
+async fn stream(request: PageRequest) -> PageResult {
     let snapshots = request.call(WatchCluster).await?;
     Ok(event_stream::stream(
         request,
-        Page {
+        Live {
             snapshots,
-            view: String::new(),
+            last_sent: String::new(),
         },
     ))
 }
 
-impl Source for Page {
+impl Source for Live {
     async fn changed(&mut self) -> bool {
         self.snapshots.changed().await.is_ok()
     }
@@ -45,6 +45,6 @@ impl Source for Page {
         let Some(snapshot) = self.snapshots.borrow_and_update().clone() else {
             return;
         };
-        updates.put("cluster", &View::of(&snapshot, request), &mut self.view);
+        updates.replace("cluster", &View::new(&snapshot, request), &mut self.last_sent);
     }
 }

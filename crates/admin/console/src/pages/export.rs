@@ -20,12 +20,12 @@ use super::audit::parse_search;
 use crate::{
     format,
     language::t,
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/audit/export", ListAuditLog::NEEDS, file)]
+    vec![Route::get("/audit/export", ListAuditLog::NEEDS, download)]
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +36,7 @@ enum Format {
     JsonLines,
 }
 
-const CSV_HEAD: &str = "id,time,actor,address,node,act,target,before,after,outcome\r\n";
+const CSV_HEADER: &str = "id,time,actor,address,node,act,target,before,after,outcome\r\n";
 
 /// An export in progress.
 struct Export {
@@ -48,18 +48,18 @@ struct Export {
     has_started: bool,
 }
 
-async fn file(request: PageRequest) -> Answer {
-    let (format, kind, name) = match request.query.raw("form") {
+async fn download(request: PageRequest) -> PageResult {
+    let (format, content_type, name) = match request.query.raw("form") {
         "jsonl" => (Format::JsonLines, "application/jsonl; charset=utf-8", "audit.jsonl"),
         "csv" | "" => (Format::Csv, "text/csv; charset=utf-8", "audit.csv"),
         _ => {
-            let why = t("The export format must be csv or jsonl.");
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
+            let message = t("The export format must be csv or jsonl.");
+            return Err(Rejection::new(StatusCode::BAD_REQUEST, message));
         }
     };
     let (mut search, date_error) = parse_search(&request.query);
-    if let Some(why) = date_error {
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
+    if let Some(message) = date_error {
+        return Err(Rejection::new(StatusCode::BAD_REQUEST, message));
     }
 
     search.page = Page::first(PAGE_MAX);
@@ -73,23 +73,26 @@ async fn file(request: PageRequest) -> Answer {
         next: Some(first),
         has_started: false,
     };
-    let parts = stream::try_unfold(export, |mut export| async move {
-        let part = export.part().await.map_err(io::Error::other)?;
+    let chunks = stream::try_unfold(export, |mut export| async move {
+        let part = export.next_chunk().await.map_err(io::Error::other)?;
         Ok::<_, io::Error>(part.map(|part| (part, export)))
     });
 
     let disposition = format!("attachment; filename=\"{name}\"");
-    let head = [(CONTENT_TYPE, kind.to_owned()), (CONTENT_DISPOSITION, disposition)];
-    Ok((head, Body::from_stream(parts)).into_response())
+    let headers = [
+        (CONTENT_TYPE, content_type.to_owned()),
+        (CONTENT_DISPOSITION, disposition),
+    ];
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
 impl Export {
     /// Returns the next chunk of the file. A database error aborts the response, so that a partial download does not
     /// look complete.
-    async fn part(&mut self) -> Result<Option<String>, OpsError> {
+    async fn next_chunk(&mut self) -> Result<Option<String>, OpsError> {
         let Some(page) = self.next.take() else { return Ok(None) };
         let mut text = match self.format {
-            Format::Csv if !self.has_started => CSV_HEAD.to_owned(),
+            Format::Csv if !self.has_started => CSV_HEADER.to_owned(),
             Format::Csv | Format::JsonLines => String::new(),
         };
         self.has_started = true;

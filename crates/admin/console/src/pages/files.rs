@@ -9,11 +9,11 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -37,13 +37,13 @@ struct Page {
     error: Option<String>,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     match request
         .call(DeleteFile {
             id: request.form.raw("id").to_owned(),
@@ -52,30 +52,33 @@ async fn delete(request: PageRequest) -> Answer {
     {
         Ok(()) => {
             let host = request.form.get("host");
-            Ok(request.done(&address("/files", &[("host", &host)]), Label("The file was deleted.")))
+            Ok(request.done(
+                &with_query("/files", &[("host", &host)]),
+                Label("The file was deleted."),
+            ))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let owner = request.query.get("owner");
     let files = ListFiles {
         host: Some(host.clone()),
         owner: owner.clone(),
-        page: request.page("after", PAGE),
+        page: request.page("after", PAGE_SIZE),
     };
     let list = request.call(files).await?;
     let url = |after: &str| {
         let fields = [("host", host.as_str()), ("owner", owner.as_str()), ("after", after)];
-        address("/files", &fields)
+        with_query("/files", &fields)
     };
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Files")).await,
-        paging: request.paging("after", PAGE, list.next.as_deref(), url),
-        error: wrong.map(|error| translate_message(&error)),
+        paging: request.paging("after", PAGE_SIZE, list.next.as_deref(), url),
+        error: failure.map(|error| translate_message(&error)),
         owner,
         host,
         hosts,

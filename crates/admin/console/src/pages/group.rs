@@ -6,7 +6,7 @@ use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
     Operation as _, OpsError,
-    accounts::{Account, ListPeople},
+    accounts::{Account, LookUpAccounts},
     groups::{
         AddMembers, ChangeGroup, DeleteGroup, GrantGroupAdmin, Group, ListMembers, Member, RefusedMember, RemoveMember,
         RevokeGroupAdmin, ShowGroup,
@@ -14,16 +14,16 @@ use ops::{
 };
 
 use super::{
-    groups::{GroupForm, SHOWN, form, path, shown},
+    groups::{GroupForm, SHOWN, parse_form, path, shown},
     person,
 };
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, t1, t2, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -39,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
             remove_member,
         ),
         Route::post("/groups/{host}/{name}/admins", GrantGroupAdmin::NEEDS, set_admin),
-        Route::get("/groups/{host}/{name}/delete", DeleteGroup::NEEDS, ask_to_delete),
+        Route::get("/groups/{host}/{name}/delete", DeleteGroup::NEEDS, confirm_delete),
         Route::post("/groups/{host}/{name}/delete", DeleteGroup::NEEDS, delete),
     ]
 }
@@ -76,7 +76,7 @@ struct DeletePage {
     error: Option<String>,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
 /// A form error. The variant determines where on the page it appears.
 enum FormError {
@@ -95,12 +95,12 @@ fn name(request: &PageRequest) -> &str {
     request.param("name")
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn change(request: PageRequest) -> Answer {
-    let form = form(&request.form);
+async fn change(request: PageRequest) -> PageResult {
+    let form = parse_form(&request.form);
     match request
         .call(ChangeGroup {
             host: host(&request).to_owned(),
@@ -118,10 +118,10 @@ async fn change(request: PageRequest) -> Answer {
 }
 
 /// Adds the accounts listed in the text area, one per line.
-async fn add_members(request: PageRequest) -> Answer {
+async fn add_members(request: PageRequest) -> PageResult {
     let lines = request.form.raw("lines");
     let added = request
-        .call(AddMembers::of_lines(host(&request), name(&request), lines))
+        .call(AddMembers::from_lines(host(&request), name(&request), lines))
         .await;
     match added {
         Ok(added) if added.refused.is_empty() => {
@@ -135,7 +135,7 @@ async fn add_members(request: PageRequest) -> Answer {
     }
 }
 
-async fn remove_member(request: PageRequest) -> Answer {
+async fn remove_member(request: PageRequest) -> PageResult {
     let member = request.form.get("member");
     let removed = request
         .call(RemoveMember {
@@ -144,10 +144,10 @@ async fn remove_member(request: PageRequest) -> Answer {
             jid: member.clone(),
         })
         .await;
-    after(&request, removed, Label("The member was removed.")).await
+    redirect_or_show(&request, removed, Label("The member was removed.")).await
 }
 
-async fn set_admin(request: PageRequest) -> Answer {
+async fn set_admin(request: PageRequest) -> PageResult {
     let (host, group, jid) = (
         host(&request).to_owned(),
         name(&request).to_owned(),
@@ -157,18 +157,18 @@ async fn set_admin(request: PageRequest) -> Answer {
         true => request.call(GrantGroupAdmin { host, group, jid }).await,
         false => request.call(RevokeGroupAdmin { host, group, jid }).await,
     };
-    after(&request, set, Label("The group was updated.")).await
+    redirect_or_show(&request, set, Label("The group was updated.")).await
 }
 
-async fn ask_to_delete(request: PageRequest) -> Answer {
+async fn confirm_delete(request: PageRequest) -> PageResult {
     show_delete(&request, None, StatusCode::OK).await
 }
 
 /// Deletes the group, provided the user typed its name as confirmation.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     if request.form.get("confirm") != name(&request) {
-        let why = t1("type {0} to confirm", name(&request));
-        return show_delete(&request, Some(why), StatusCode::UNPROCESSABLE_ENTITY).await;
+        let message = t1("type {0} to confirm", name(&request));
+        return show_delete(&request, Some(message), StatusCode::UNPROCESSABLE_ENTITY).await;
     }
     match request
         .call(DeleteGroup {
@@ -178,21 +178,21 @@ async fn delete(request: PageRequest) -> Answer {
         .await
     {
         Ok(()) => {
-            let groups = address("/groups", &[("host", host(&request))]);
+            let groups = with_query("/groups", &[("host", host(&request))]);
             Ok(request.done(&groups, Label("The group was deleted.")))
         }
         Err(error) => show_delete(&request, Some(translate_message(&error)), error_page::status(&error)).await,
     }
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => Ok(request.done(&path(host(request), name(request)), notice)),
         Err(error) => show(request, Some(FormError::Failed(error))).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     let prefix = request.query.get("prefix");
     let group = request
         .call(ShowGroup {
@@ -205,22 +205,22 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
             host: host(request).to_owned(),
             group: name(request).to_owned(),
             prefix: prefix.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await
         .map(|it| (it.members, it.next));
     let (members, next) = found?;
 
     let path = path(host(request), name(request));
-    let url = |after: &str| address(&path, &[("prefix", prefix.as_str()), ("after", after)]);
-    let mut paging = request.paging("after", PAGE, next, url);
+    let url = |after: &str| with_query(&path, &[("prefix", prefix.as_str()), ("after", after)]);
+    let mut paging = request.paging("after", PAGE_SIZE, next, url);
     if prefix.is_empty() {
         paging = paging.with_total(members.len(), group.members, false);
     }
 
     let jids = members.iter().map(|member| member.jid.clone()).collect();
     let mut page = Page {
-        people: request.call(ListPeople { jids }).await?,
+        people: request.call(LookUpAccounts { jids }).await?,
         frame: request.frame(&group.name).await,
         shown: shown(&group.sharing),
         form: GroupForm {
@@ -241,16 +241,16 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         path: path.clone(),
         group,
     };
-    let status = wrong.map_or(StatusCode::OK, |wrong| page.show_error(request, wrong));
+    let status = failure.map_or(StatusCode::OK, |failure| page.show_error(request, failure));
     Ok((status, rendered(&page)).into_response())
 }
 
 impl Page {
     /// Attaches an error to the page, preserves the submitted values, and returns the HTTP status.
-    fn show_error(&mut self, request: &PageRequest, wrong: FormError) -> StatusCode {
-        match wrong {
+    fn show_error(&mut self, request: &PageRequest, failure: FormError) -> StatusCode {
+        match failure {
             FormError::Form(error) => {
-                self.form = form(&request.form);
+                self.form = parse_form(&request.form);
                 self.viewers = request.form.raw("viewers").to_owned();
                 let (slot, status) = match error {
                     OpsError::Invalid {
@@ -267,11 +267,11 @@ impl Page {
                 self.lines_error = Some(translate_message(&error));
                 error_page::status(&error)
             }
-            FormError::Lines(added, refused) => {
-                let lines: Vec<&str> = refused.iter().map(|line| line.jid.as_str()).collect();
+            FormError::Lines(added, rejected) => {
+                let lines: Vec<&str> = rejected.iter().map(|line| line.jid.as_str()).collect();
                 self.lines = lines.join("\n");
                 self.added = Some(added);
-                self.refused = refused;
+                self.refused = rejected;
                 StatusCode::UNPROCESSABLE_ENTITY
             }
             FormError::Failed(error) => {
@@ -282,7 +282,7 @@ impl Page {
     }
 }
 
-async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {
+async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> PageResult {
     let group = request
         .call(ShowGroup {
             host: host(request).to_owned(),

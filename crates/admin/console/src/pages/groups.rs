@@ -10,10 +10,10 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    fields::{Fields, address, segment},
+    fields::{Fields, segment, with_query},
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -58,7 +58,7 @@ pub(crate) struct GroupForm {
     pub(crate) sharing: Sharing,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
 /// The options for whose rosters show a group: form value, variant and label.
 pub(crate) const SHOWN: [(&str, Shown, Label); 5] = [
@@ -89,7 +89,7 @@ pub(crate) fn shown(sharing: &Sharing) -> String {
 }
 
 /// Parses a group's settings from a submitted form.
-pub(crate) fn form(fields: &Fields) -> GroupForm {
+pub(crate) fn parse_form(fields: &Fields) -> GroupForm {
     let value = fields.raw("shown_to");
     let shown = SHOWN.iter().find(|(name, ..)| *name == value);
     let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
@@ -129,22 +129,22 @@ pub(super) async fn names(request: &PageRequest, host: &str) -> Result<Vec<Strin
     }
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let text = request.query.get("text");
     let list = ListGroups {
         host: Some(host.clone()),
         text: text.clone(),
-        page: request.page("after", PAGE),
+        page: request.page("after", PAGE_SIZE),
     };
     let GroupPage { groups, next } = request.call(list).await?;
     let url = |after: &str| {
         let fields = [("host", host.as_str()), ("text", text.as_str()), ("after", after)];
-        address("/groups", &fields)
+        with_query("/groups", &fields)
     };
     Ok(rendered(&Page {
         frame: request.frame(t("Groups")).await,
-        paging: request.paging("after", PAGE, next, url),
+        paging: request.paging("after", PAGE_SIZE, next, url),
         groups,
         hosts,
         text,
@@ -152,11 +152,11 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-async fn new(request: PageRequest) -> Answer {
+async fn new(request: PageRequest) -> PageResult {
     show_new(&request, None).await
 }
 
-async fn add(request: PageRequest) -> Answer {
+async fn add(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let (
         name,
@@ -165,7 +165,7 @@ async fn add(request: PageRequest) -> Answer {
             description,
             sharing,
         },
-    ) = (request.form.get("name"), form(&request.form));
+    ) = (request.form.get("name"), parse_form(&request.form));
     match request
         .call(CreateGroup {
             host: host.clone(),
@@ -182,14 +182,14 @@ async fn add(request: PageRequest) -> Answer {
     }
 }
 
-async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let hosts = request.call(ListDomains).await?;
     let (mut name_error, mut viewers_error, mut error) = (None, None, None);
-    let status = match &wrong {
+    let status = match &failure {
         None => StatusCode::OK,
         Some(error) => error_page::status(error),
     };
-    match wrong {
+    match failure {
         None => {}
         Some(failed @ (OpsError::GroupExists(_) | OpsError::BadGroupName | OpsError::NoHost { .. })) => {
             name_error = Some(translate_message(&failed));
@@ -209,7 +209,7 @@ async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         host: request.form.get("host"),
         name: request.form.get("name"),
         name_error,
-        form: form(&request.form),
+        form: parse_form(&request.form),
         viewers: request.form.raw("viewers").to_owned(),
         viewers_error,
         error,

@@ -5,8 +5,8 @@ use i18n::text;
 use ops::{
     Operation as _, OpsError,
     accounts::{
-        ChosenMessages, DiscardHeldMessages, HeldMessage, HeldSender, PolicyName, ReadHeldMessages,
-        ReleaseHeldMessages, SetStrangerPolicy, ShowStrangers,
+        DiscardHeldMessages, HeldMessage, HeldSelection, HeldSender, PolicyName, ReadHeldMessages, ReleaseHeldMessages,
+        SetStrangerPolicy, ShowStrangers,
     },
 };
 
@@ -19,7 +19,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -49,11 +49,11 @@ struct Page {
 
 const SUBPAGE: &str = "/held";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, Vec::new(), None).await
 }
 
-async fn set_policy(request: PageRequest) -> Answer {
+async fn set_policy(request: PageRequest) -> PageResult {
     let policy = Some(request.form.raw("policy").to_owned()).filter(|name| !name.is_empty());
     let jid = request.param("address").to_owned();
     let saved = request
@@ -62,11 +62,11 @@ async fn set_policy(request: PageRequest) -> Answer {
             body: PolicyName { policy },
         })
         .await;
-    after(&request, saved, Label("The policy was saved.")).await
+    redirect_or_show(&request, saved, Label("The policy was saved.")).await
 }
 
 /// Shows one sender's held messages. The access is recorded in the audit log.
-async fn read(request: PageRequest) -> Answer {
+async fn read(request: PageRequest) -> PageResult {
     let address = request.param("address");
     let sender = request.form.raw("sender");
     match request
@@ -82,30 +82,30 @@ async fn read(request: PageRequest) -> Answer {
     }
 }
 
-async fn release(request: PageRequest) -> Answer {
+async fn release(request: PageRequest) -> PageResult {
     let address = request.param("address");
     let released = request
         .call(ReleaseHeldMessages {
-            messages: ChosenMessages::new(address, sender(&request)),
+            messages: HeldSelection::new(address, sender(&request)),
         })
         .await;
     let released = released.and_then(|released| match released.kept {
         0 => Ok(()),
-        _ => Err(OpsError::Refused(text!(
+        _ => Err(OpsError::Rejected(text!(
             "some messages cannot be delivered right now and remain held"
         ))),
     });
-    after(&request, released, Label("The messages were released.")).await
+    redirect_or_show(&request, released, Label("The messages were released.")).await
 }
 
-async fn discard(request: PageRequest) -> Answer {
+async fn discard(request: PageRequest) -> PageResult {
     let address = request.param("address");
     let discarded = request
         .call(DiscardHeldMessages {
-            messages: ChosenMessages::new(address, sender(&request)),
+            messages: HeldSelection::new(address, sender(&request)),
         })
         .await;
-    after(&request, discarded.map(drop), Label("The messages were deleted.")).await
+    redirect_or_show(&request, discarded.map(drop), Label("The messages were deleted.")).await
 }
 
 /// Returns the selected sender, or `None` if the action applies to all senders.
@@ -113,7 +113,7 @@ fn sender(request: &PageRequest) -> Option<&str> {
     (!request.form.is_set("all")).then(|| request.form.raw("sender"))
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     let path = super::account::path(request.param("address"));
     match result {
         Ok(()) => Ok(request.done(&format!("{path}{SUBPAGE}"), notice)),
@@ -121,7 +121,7 @@ async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Labe
     }
 }
 
-async fn show(request: &PageRequest, read: Vec<HeldMessage>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, read: Vec<HeldMessage>, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let info = request.call(ShowStrangers { jid: nav.jid.clone() }).await?;
     let page = Page {
@@ -131,8 +131,8 @@ async fn show(request: &PageRequest, read: Vec<HeldMessage>, wrong: Option<OpsEr
         senders: info.senders,
         read,
         sender: request.form.get("sender"),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         nav,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

@@ -10,11 +10,11 @@ use ops::{
 use super::setting_loss::require_confirmation;
 use crate::{
     error_page::rendered,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -35,25 +35,25 @@ struct Page {
     paging: Paging,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let name = NameKind::Property.current(&request.query.get("name")).to_owned();
     let list = ListPropertyChanges {
         name: Some(name.clone()).filter(|name| !name.is_empty()),
-        page: request.page("before", PAGE),
+        page: request.page("before", PAGE_SIZE),
     };
     let ChangePage { changes: rows, next } = request.call(list).await?;
-    let url = |before: &str| address("/history", &[("name", name.as_str()), ("before", before)]);
+    let url = |before: &str| with_query("/history", &[("name", name.as_str()), ("before", before)]);
     Ok(rendered(&Page {
         frame: request.frame(t("Change history")).await,
-        paging: request.paging("before", PAGE, next, url),
+        paging: request.paging("before", PAGE_SIZE, next, url),
         rows,
         name,
     }))
 }
 
-async fn undo(request: PageRequest) -> Answer {
+async fn undo(request: PageRequest) -> PageResult {
     let Ok(id) = request.form.raw("id").parse() else {
         return Err(OpsError::BadCursor.into());
     };

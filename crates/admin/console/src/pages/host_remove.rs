@@ -13,14 +13,14 @@ use crate::{
     fields::segment,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/hosts/{host}", DeleteHost::NEEDS, page),
-        Route::post("/hosts/{host}/archive", SetHostArchiveLimits::NEEDS, limit_archives),
+        Route::post("/hosts/{host}/archive", SetHostArchiveLimits::NEEDS, set_archive_limits),
         Route::post("/hosts/{host}/disable", DisableHost::NEEDS, disable),
         Route::post("/hosts/{host}/enable", EnableHost::NEEDS, enable),
         Route::post("/hosts/{host}/delete", DeleteHost::NEEDS, delete),
@@ -51,12 +51,12 @@ pub(crate) fn path(domain: &str) -> String {
     format!("/hosts/{}", segment(domain))
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Sets the archive retention limits for the host's users.
-async fn limit_archives(request: PageRequest) -> Answer {
+async fn set_archive_limits(request: PageRequest) -> PageResult {
     let domain = request.param("host");
     let saved = match read_limits(&request) {
         Ok(limits) => {
@@ -72,19 +72,19 @@ async fn limit_archives(request: PageRequest) -> Answer {
     match saved {
         Ok(()) => Ok(request.done(&path(domain), Label("The limits were saved."))),
         Err(error) => {
-            let wrong = FormError::Archive(error_page::status(&error), translate_message(&error));
-            show(&request, Some(wrong)).await
+            let failure = FormError::Archive(error_page::status(&error), translate_message(&error));
+            show(&request, Some(failure)).await
         }
     }
 }
 
 /// Disables the host, provided the confirmation box is checked.
-async fn disable(request: PageRequest) -> Answer {
+async fn disable(request: PageRequest) -> PageResult {
     if !request.form.is_set("confirm") {
-        let why = t("check the box to confirm that this host should be disabled").to_owned();
+        let message = t("check the box to confirm that this host should be disabled").to_owned();
         return show(
             &request,
-            Some(FormError::Disable(StatusCode::UNPROCESSABLE_ENTITY, why)),
+            Some(FormError::Disable(StatusCode::UNPROCESSABLE_ENTITY, message)),
         )
         .await;
     }
@@ -111,7 +111,7 @@ async fn disable(request: PageRequest) -> Answer {
     }
 }
 
-async fn enable(request: PageRequest) -> Answer {
+async fn enable(request: PageRequest) -> PageResult {
     request
         .call(EnableHost {
             host: request.param("host").to_owned(),
@@ -124,11 +124,15 @@ async fn enable(request: PageRequest) -> Answer {
 }
 
 /// Deletes the host, provided the user typed its domain as confirmation.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     let domain = request.param("host");
     if request.form.get("domain") != domain {
-        let why = t1("type {0} to confirm", domain);
-        return show(&request, Some(FormError::Delete(StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t1("type {0} to confirm", domain);
+        return show(
+            &request,
+            Some(FormError::Delete(StatusCode::UNPROCESSABLE_ENTITY, message)),
+        )
+        .await;
     }
     match request
         .call(DeleteHost {
@@ -137,7 +141,10 @@ async fn delete(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(_) => Ok(request.done("/hosts", Label("The host was deleted, along with its accounts and groups."))),
+        Ok(_) => Ok(request.done(
+            "/hosts",
+            Label("The host was deleted, along with its accounts and groups."),
+        )),
         Err(error) => {
             show(
                 &request,
@@ -148,7 +155,7 @@ async fn delete(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     let hosts = request.call(ListHosts {}).await?.hosts;
     let domain = request.param("host");
     let names = hosts.iter().map(|host| host.domain.clone()).collect::<Vec<_>>();
@@ -165,7 +172,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         })
         .await?;
 
-    let (status, archive_error, disable_error, delete_error) = match wrong {
+    let (status, archive_error, disable_error, delete_error) = match failure {
         None => (StatusCode::OK, None, None, None),
         Some(FormError::Archive(status, why)) => (status, Some(why), None, None),
         Some(FormError::Disable(status, why)) => (status, None, Some(why), None),
@@ -175,7 +182,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         frame: request.frame(&host.domain).await,
         path: path(&host.domain),
         host,
-        limits: LimitFields::of(limits),
+        limits: LimitFields::new(limits),
         archive_error,
         disable_error,
         delete_error,

@@ -15,7 +15,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -45,11 +45,11 @@ struct Row {
     certificate: String,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn add(request: PageRequest) -> Answer {
+async fn add(request: PageRequest) -> PageResult {
     match request
         .call(AddHost {
             domain: request.form.raw("domain").to_owned(),
@@ -64,29 +64,29 @@ async fn add(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let hosts = request.call(ListHosts {}).await?.hosts;
     let server = request.call(ShowServer {}).await?;
     let now = Timestamp::now();
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Virtual hosts")).await,
         rows: hosts
             .into_iter()
-            .map(|info| Row::of(info, &server.certificates, now))
+            .map(|info| Row::new(info, &server.certificates, now))
             .collect(),
         domain: request.form.raw("domain").to_owned(),
-        error: wrong.map(|error| translate_message(&error)),
+        error: failure.map(|error| translate_message(&error)),
     };
     Ok((status, rendered(&page)).into_response())
 }
 
 impl Row {
-    fn of(info: Host, certificates: &[Certificate], now: Timestamp) -> Self {
+    fn new(info: Host, certificates: &[Certificate], now: Timestamp) -> Self {
         let covering = certificates.iter().find(|certificate| certificate.covers(&info.domain));
         let (severity, certificate) = match covering {
             Some(certificate) => {
-                let row = CertificateRow::of(certificate, now);
+                let row = CertificateRow::new(certificate, now);
                 (row.severity, row.text)
             }
             None if info.disabled_at.is_some() => ("calm", t("not needed").to_owned()),

@@ -9,7 +9,7 @@ use crate::{
     error_page::rendered_with,
     frame::Frame,
     language::{filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -33,24 +33,24 @@ struct Page {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn start(request: PageRequest) -> Answer {
+async fn start(request: PageRequest) -> PageResult {
     let (form, last) = (
         &request.form,
         request.call(ShowImport).await?.map(|last| last.request.options),
     );
-    let filled = |name: &str| Some(form.get(name)).filter(|value| !value.is_empty());
+    let non_empty = |name: &str| Some(form.get(name)).filter(|value| !value.is_empty());
     // The form shows the database URL with its password redacted. If it was not edited, reuse the original.
     let source = last
-        .filter(|last| last.shown_source() == form.get("source"))
+        .filter(|last| last.redacted_source() == form.get("source"))
         .map(|last| last.source);
     let options = OpenfireOptions {
         source: source.unwrap_or_else(|| form.get("source")),
-        security: filled("security").map(Into::into),
-        host: filled("domain"),
+        security: non_empty("security").map(Into::into),
+        host: non_empty("domain"),
         aliases: form
             .get("aliases")
             .split([',', ' '])
@@ -80,7 +80,7 @@ async fn start(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let last = request.call(ShowImport).await?;
     let page = Page {
         frame: request.frame(t("Migrate from Openfire")).await,
@@ -89,7 +89,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             .map(|last| last.request.options.clone())
             .unwrap_or_default(),
         last,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

@@ -22,13 +22,13 @@ enum Input {
     Flag,
     Select(Options),
     /// A multiple-choice list.
-    Ticks(Options),
+    Checkboxes(Options),
 }
 
 type Options = &'static [(&'static str, Label)];
 
 /// A field and its current value, ready for the template.
-pub(super) struct Filled {
+pub(super) struct FieldView {
     pub(super) name: &'static str,
     pub(super) label: Label,
     /// `line`, `lines`, `number`, `flag`, `select` or `ticks`.
@@ -58,7 +58,7 @@ pub(super) const EFFECTS: Options = &[
     ("allow", Label("Allow, overriding later rules")),
 ];
 
-const TYPES: Options = &[
+const EVENT_TYPES: Options = &[
     ("account.*", Label("Accounts")),
     ("session.*", Label("Logins and logouts")),
     ("message.sent", Label("All messages between users")),
@@ -71,10 +71,10 @@ const TYPES: Options = &[
     ("server.*", Label("Node startups")),
 ];
 
-pub(super) const ADDRESS: &[Field] = &[field("url", Label("Endpoint URL"), Input::Line)];
+pub(super) const ENDPOINT: &[Field] = &[field("url", Label("Endpoint URL"), Input::Line)];
 
 pub(super) const SUBSCRIPTION: &[Field] = &[
-    field("types", Label("Events"), Input::Ticks(TYPES)),
+    field("types", Label("Events"), Input::Checkboxes(EVENT_TYPES)),
     field(
         "addresses",
         Label("Only events about"),
@@ -93,7 +93,7 @@ pub(super) const WEBHOOK: &[Field] = &[
 ];
 
 pub(super) const CONDITIONS: &[Field] = &[
-    field("actions", Label("Applies to"), Input::Ticks(ACTIONS)),
+    field("actions", Label("Applies to"), Input::Checkboxes(ACTIONS)),
     field(
         "from",
         Label("Sender"),
@@ -105,7 +105,9 @@ pub(super) const CONDITIONS: &[Field] = &[
     field(
         "to",
         Label("Recipient or room"),
-        Input::Lines(Label("Same format as the sender field. Leave empty to match any recipient.")),
+        Input::Lines(Label(
+            "Same format as the sender field. Leave empty to match any recipient.",
+        )),
     ),
     field(
         "words",
@@ -158,19 +160,19 @@ pub(super) fn read<'a>(fields: impl Iterator<Item = &'a Field>, form: &Fields) -
             .parse::<u32>()
             .map_or_else(|_| form.get(name).into(), Value::from),
         Input::Flag => form.is_set(name).into(),
-        Input::Ticks(_) => form.all(name).into(),
+        Input::Checkboxes(_) => form.all(name).into(),
     };
     fields.map(|field| (field.name.to_owned(), value(field))).collect()
 }
 
 impl Field {
     /// Returns the field's name if it is numeric and `values` has no valid number for it.
-    pub(super) fn lacking_number(&self, values: &Value) -> Option<&'static str> {
+    pub(super) fn invalid_number(&self, values: &Value) -> Option<&'static str> {
         (matches!(self.input, Input::Number) && !values[self.name].is_number()).then_some(self.name)
     }
 
     /// Pairs the field with its entry in `values`.
-    pub(super) fn fill(&self, values: &Value) -> Filled {
+    pub(super) fn fill(&self, values: &Value) -> FieldView {
         let texts: Vec<String> = match &values[self.name] {
             Value::Array(list) => list.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             Value::String(text) => vec![text.clone()],
@@ -183,9 +185,9 @@ impl Field {
             Input::Number => ("number", None, None),
             Input::Flag => ("flag", None, None),
             Input::Select(options) => ("select", None, Some(options)),
-            Input::Ticks(options) => ("ticks", None, Some(options)),
+            Input::Checkboxes(options) => ("ticks", None, Some(options)),
         };
-        Filled {
+        FieldView {
             name: self.name,
             label: self.label,
             input,

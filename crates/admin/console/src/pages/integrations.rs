@@ -15,13 +15,13 @@ use ops::{
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::integration_forms::{self as forms, Field, Filled};
+use super::integration_forms::{self as forms, Field, FieldView};
 use crate::{
     error_page::rendered_with,
     format,
     frame::Frame,
     language::{Label, filters, t, t1, t2, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -37,13 +37,13 @@ enum Kind {
 }
 
 pub(crate) fn routes() -> Vec<Route> {
-    let of_kind = |kind: Kind| {
+    let routes_for = |kind: Kind| {
         [
             Route::get(kind.path(), Needs::Login, page),
             Route::post(kind.path(), Needs::Change, change).with_reauth(),
         ]
     };
-    Kind::ALL.into_iter().flat_map(of_kind).collect()
+    Kind::ALL.into_iter().flat_map(routes_for).collect()
 }
 
 #[derive(Template)]
@@ -59,7 +59,7 @@ struct Page {
     name: String,
     hosts: Vec<String>,
     host: String,
-    fields: Vec<Filled>,
+    fields: Vec<FieldView>,
     error: Option<String>,
     /// Name of the field that failed validation, or empty.
     wrong_field: &'static str,
@@ -81,7 +81,7 @@ struct Row {
 impl Kind {
     const ALL: [Self; 4] = [Self::Webhook, Self::Feed, Self::Hook, Self::Rule];
 
-    fn of(request: &PageRequest) -> Self {
+    fn from_request(request: &PageRequest) -> Self {
         Self::ALL
             .into_iter()
             .find(|kind| kind.path() == request.path())
@@ -141,9 +141,9 @@ impl Kind {
 
     fn fields(self) -> impl Iterator<Item = &'static Field> {
         let parts: &[&[Field]] = match self {
-            Self::Webhook => &[forms::ADDRESS, forms::SUBSCRIPTION, forms::WEBHOOK],
+            Self::Webhook => &[forms::ENDPOINT, forms::SUBSCRIPTION, forms::WEBHOOK],
             Self::Feed => &[forms::SUBSCRIPTION],
-            Self::Hook => &[forms::ADDRESS, forms::CONDITIONS, forms::HOOK],
+            Self::Hook => &[forms::ENDPOINT, forms::CONDITIONS, forms::HOOK],
             Self::Rule => &[forms::CONDITIONS, forms::RULE],
         };
         parts.iter().copied().flatten()
@@ -158,14 +158,14 @@ impl Kind {
     }
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Saves or removes an integration, or resends its events. If saving generates a signing key, renders the page instead
 /// of redirecting, because the key is shown only once.
-async fn change(request: PageRequest) -> Answer {
-    let (kind, name) = (Kind::of(&request), request.form.get("name"));
+async fn change(request: PageRequest) -> PageResult {
+    let (kind, name) = (Kind::from_request(&request), request.form.get("name"));
     let (outcome, notice) = match request.form.raw("act") {
         "remove" => (remove(&request, kind, name).await, Label("The entry was removed.")),
         "resend" => (
@@ -193,9 +193,9 @@ async fn remove(request: &PageRequest, kind: Kind, name: String) -> Result<(), O
 }
 
 async fn resend(request: &PageRequest, kind: Kind, name: String) -> Result<(), OpsError> {
-    let typed = request.form.get("since");
-    let wrong = || OpsError::Field(text!("enter a time such as 2027-01-31T12:00"));
-    let since = (!typed.is_empty()).then(|| format::read_time(&typed).ok_or_else(wrong));
+    let input = request.form.get("since");
+    let invalid_time = || OpsError::Field(text!("enter a time such as 2027-01-31T12:00"));
+    let since = (!input.is_empty()).then(|| format::parse_time(&input).ok_or_else(invalid_time));
     let since = since.transpose()?;
     match kind {
         Kind::Feed => request.call(ResendFeed { name, since }).await,
@@ -213,8 +213,8 @@ async fn save(request: &PageRequest, kind: Kind) -> Result<SavedIntegration, Ops
         request.call(operation).await
     }
 
-    let values = submitted(request, kind);
-    if let Some(field) = kind.fields().find_map(|field| field.lacking_number(&values)) {
+    let values = submitted_values(request, kind);
+    if let Some(field) = kind.fields().find_map(|field| field.invalid_number(&values)) {
         return Err(OpsError::Invalid {
             field,
             why: text!("Enter a whole number."),
@@ -235,7 +235,7 @@ async fn save(request: &PageRequest, kind: Kind) -> Result<SavedIntegration, Ops
     }
 }
 
-fn submitted(request: &PageRequest, kind: Kind) -> Value {
+fn submitted_values(request: &PageRequest, kind: Kind) -> Value {
     let mut values = Value::from(forms::read(kind.fields(), &request.form));
     values["name"] = request.form.get("name").into();
     values["host"] = request.form.get("host").into();
@@ -243,15 +243,15 @@ fn submitted(request: &PageRequest, kind: Kind) -> Value {
     values
 }
 
-async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: Option<OpsError>) -> Answer {
-    let kind = Kind::of(request);
+async fn show(request: &PageRequest, created: Option<(String, String)>, failure: Option<OpsError>) -> PageResult {
+    let kind = Kind::from_request(request);
     let rows = rows(request, kind).await?;
-    let is_refused = wrong.is_some() && request.form.raw("act").is_empty();
+    let save_failed = failure.is_some() && request.form.raw("act").is_empty();
     let chosen = rows
         .iter()
         .find(|row| row.may_change && row.name == request.query.raw("change"));
     let values = match chosen {
-        _ if is_refused => submitted(request, kind),
+        _ if save_failed => submitted_values(request, kind),
         Some(row) => row.values.clone(),
         None => json!({ "batch": default_batch(), "timeout_ms": default_timeout(), "order": default_order() }),
     };
@@ -261,7 +261,7 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: O
         frame: request.frame(kind.texts()[0].translate()).await,
         kind,
         created,
-        is_change: if is_refused {
+        is_change: if save_failed {
             request.form.is_set("is_change")
         } else {
             chosen.is_some()
@@ -270,14 +270,14 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: O
         hosts: request.call(ListDomains).await?,
         host: text("host"),
         fields: kind.fields().map(|field| field.fill(&values)).collect(),
-        error: wrong.as_ref().map(translate_message),
-        wrong_field: match wrong {
+        error: failure.as_ref().map(translate_message),
+        wrong_field: match failure {
             Some(OpsError::Invalid { field, .. }) => field,
             _ => "",
         },
         rows,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
@@ -300,16 +300,24 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
     }
     Ok(match kind {
         Kind::Webhook => rows!(request.call(ListWebhooks {}).await?.webhooks, |it| (
-            [vec![it.settings.url.clone()], events(&it.settings.events)].concat(),
-            delivery(&it.state, it.settings.paused)
+            [
+                vec![it.settings.url.clone()],
+                describe_subscription(&it.settings.events)
+            ]
+            .concat(),
+            delivery_status(&it.state, it.settings.paused)
         )),
         Kind::Feed => rows!(request.call(ListFeeds {}).await?.feeds, |it| (
-            events(&it.settings),
-            delivery(&it.state, false)
+            describe_subscription(&it.settings),
+            delivery_status(&it.state, false)
         )),
         Kind::Hook => rows!(request.call(ListHooks {}).await?.hooks, |it| (
-            [vec![it.settings.url.clone()], cases(&it.settings.conditions)].concat(),
-            questions(&it.state, it.settings.paused)
+            [
+                vec![it.settings.url.clone()],
+                describe_conditions(&it.settings.conditions)
+            ]
+            .concat(),
+            hook_status(&it.state, it.settings.paused)
         )),
         Kind::Rule => {
             let mut rules = request.call(ListRules {}).await?.rules;
@@ -324,7 +332,7 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
                 let state = vec![mode.to_owned(), t1("Hits: {0}", it.state.hits)];
                 (
                     [
-                        cases(&it.settings.conditions),
+                        describe_conditions(&it.settings.conditions),
                         vec![t1("Effect: {0}", effect), t1("Order: {0}", it.settings.order)],
                     ]
                     .concat(),
@@ -336,34 +344,34 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
 }
 
 /// Joins the first `SHOWN_MAX` entries, with an ellipsis if there are more. Returns `None` for an empty list.
-fn some_of(list: &[String]) -> Option<String> {
+fn abbreviate(list: &[String]) -> Option<String> {
     let more = if list.len() > SHOWN_MAX { ", …" } else { "" };
     (!list.is_empty()).then(|| format!("{}{more}", list[..list.len().min(SHOWN_MAX)].join(", ")))
 }
 
-fn events(subscription: &Subscription) -> Vec<String> {
-    let about = some_of(&subscription.addresses).map(|list| t1("About: {0}", list));
-    let texts = subscription.texts.then(|| t("Includes message bodies").to_owned());
-    [Some(t1("Events: {0}", subscription.types.join(", "))), about, texts]
+fn describe_subscription(subscription: &Subscription) -> Vec<String> {
+    let about = abbreviate(&subscription.addresses).map(|list| t1("About: {0}", list));
+    let bodies = subscription.texts.then(|| t("Includes message bodies").to_owned());
+    [Some(t1("Events: {0}", subscription.types.join(", "))), about, bodies]
         .into_iter()
         .flatten()
         .collect()
 }
 
-fn cases(it: &Conditions) -> Vec<String> {
-    let actions: Vec<_> = it
+fn describe_conditions(conditions: &Conditions) -> Vec<String> {
+    let actions: Vec<_> = conditions
         .actions
         .iter()
         .map(|action| forms::label_of(forms::ACTIONS, &action.name()))
         .collect();
     let lines = [
         Some(actions.join(", ")),
-        some_of(&it.from).map(|list| t1("From: {0}", list)),
-        some_of(&it.to).map(|list| t1("To: {0}", list)),
-        some_of(&it.networks).map(|list| t1("Networks: {0}", list)),
-        some_of(&it.words).map(|list| t1("Words: {0}", list)),
-        it.links.then(|| {
-            some_of(&it.allowed_links)
+        abbreviate(&conditions.from).map(|list| t1("From: {0}", list)),
+        abbreviate(&conditions.to).map(|list| t1("To: {0}", list)),
+        abbreviate(&conditions.networks).map(|list| t1("Networks: {0}", list)),
+        abbreviate(&conditions.words).map(|list| t1("Words: {0}", list)),
+        conditions.links.then(|| {
+            abbreviate(&conditions.allowed_links)
                 .map_or_else(|| t("All links").to_owned(), |list| t1("Links, except to: {0}", list))
         }),
     ];
@@ -372,7 +380,7 @@ fn cases(it: &Conditions) -> Vec<String> {
 
 /// Returns the severity and status lines for a webhook or feed. Brief lag is ignored, because the delivery position is
 /// persisted only once per second.
-fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
+fn delivery_status(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let delay = state
         .waiting_since
         .map(|since| format::secs_between(since, Timestamp::now()));
@@ -405,7 +413,7 @@ fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<Str
 }
 
 /// Returns the severity and status lines for a hook.
-fn questions(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
+fn hook_status(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let is_failing = state
         .failed_at
         .is_some_and(|at| format::secs_between(at, Timestamp::now()) < 300);

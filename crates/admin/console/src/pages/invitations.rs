@@ -12,25 +12,25 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
-    qr_code::{self, Picture},
+    qr_code::{self, QrImage},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/invitations", ListInvitations::NEEDS, page),
-        Route::post("/invitations", CreateInvitation::NEEDS, make),
+        Route::post("/invitations", CreateInvitation::NEEDS, create),
         Route::post("/invitations/revoke", RevokeInvitation::NEEDS, revoke),
         Route::post(
             "/accounts/{address}/password-link",
             CreatePasswordLink::NEEDS,
-            make_password_link,
+            create_password_link,
         )
         .with_reauth(),
     ]
@@ -66,7 +66,7 @@ struct Row {
 /// A newly created link and its QR code, which are shown only once.
 pub(super) struct NewLink {
     pub(super) links: CreatedInvitation,
-    pub(super) picture: Option<Picture>,
+    pub(super) picture: Option<QrImage>,
 }
 
 /// Submitted or default values for the invitation form.
@@ -82,19 +82,19 @@ struct InvitationForm {
 
 /// The result of a form submission.
 enum Outcome {
-    Nothing,
-    Made(CreatedInvitation),
+    NotSubmitted,
+    Created(CreatedInvitation),
     Failed(OpsError),
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
-async fn page(request: PageRequest) -> Answer {
-    show(&request, Outcome::Nothing).await
+async fn page(request: PageRequest) -> PageResult {
+    show(&request, Outcome::NotSubmitted).await
 }
 
 /// Creates an invitation. Renders the page instead of redirecting, because the link is not stored.
-async fn make(request: PageRequest) -> Answer {
+async fn create(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let form = &request.form;
     let groups = form.raw("groups").lines().map(str::trim);
@@ -110,12 +110,12 @@ async fn make(request: PageRequest) -> Answer {
         days: Some(form.get("days").parse().unwrap_or(0)),
     };
     match request.call(new).await {
-        Ok(links) => show(&request, Outcome::Made(links)).await,
+        Ok(links) => show(&request, Outcome::Created(links)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
 
-async fn revoke(request: PageRequest) -> Answer {
+async fn revoke(request: PageRequest) -> PageResult {
     let revoked = match request.form.raw("id").parse::<i64>() {
         Ok(id) => request.call(RevokeInvitation { id: id.to_string() }).await,
         Err(_) => Err(OpsError::NoInvitation),
@@ -123,7 +123,7 @@ async fn revoke(request: PageRequest) -> Answer {
     match revoked {
         Ok(()) => {
             let host = request.form.get("host");
-            let path = address("/invitations", &[("host", &host)]);
+            let path = with_query("/invitations", &[("host", &host)]);
             Ok(request.done(&path, Label("The invitation was revoked.")))
         }
         Err(error) => show(&request, Outcome::Failed(error)).await,
@@ -131,7 +131,7 @@ async fn revoke(request: PageRequest) -> Answer {
 }
 
 /// Creates a password reset link for an account.
-async fn make_password_link(request: PageRequest) -> Answer {
+async fn create_password_link(request: PageRequest) -> PageResult {
     let jid = request.param("address");
     let links = request
         .call(CreatePasswordLink {
@@ -146,7 +146,7 @@ async fn make_password_link(request: PageRequest) -> Answer {
     }))
 }
 
-async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
+async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let InvitationPage {
         invitations: rows,
@@ -154,15 +154,15 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
     } = request
         .call(ListInvitations {
             host: Some(host.clone()),
-            page: request.page("before", PAGE),
+            page: request.page("before", PAGE_SIZE),
         })
         .await?;
 
-    let (mut made, mut error, mut form) = (None, None, InvitationForm::of(request));
+    let (mut made, mut error, mut form) = (None, None, InvitationForm::from_request(request));
     let mut status = StatusCode::OK;
     match outcome {
-        Outcome::Nothing => {}
-        Outcome::Made(links) => {
+        Outcome::NotSubmitted => {}
+        Outcome::Created(links) => {
             made = Some(links.into());
             form.name.clear();
             form.full_name.clear();
@@ -180,10 +180,10 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         rows: rows.into_iter().map(Row::from).collect(),
         made,
         form,
-        paging: request.paging("before", PAGE, next, |before| {
-            address("/invitations", &[("host", &host), ("before", before)])
+        paging: request.paging("before", PAGE_SIZE, next, |before| {
+            with_query("/invitations", &[("host", &host), ("before", before)])
         }),
-        has_chat: request.services().chat_page.package().await.is_some(),
+        has_chat: request.services().web_client.package().await.is_some(),
         error,
         host,
     };
@@ -191,9 +191,9 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
 }
 
 impl InvitationForm {
-    fn of(request: &PageRequest) -> Self {
-        let or = |name: &str, default: &str| {
-            let sent = request.form.sent(name).is_some();
+    fn from_request(request: &PageRequest) -> Self {
+        let value_or = |name: &str, default: &str| {
+            let sent = request.form.raw_opt(name).is_some();
             if sent {
                 request.form.get(name)
             } else {
@@ -201,13 +201,13 @@ impl InvitationForm {
             }
         };
         Self {
-            name: or("name", ""),
-            full_name: or("full_name", ""),
-            email: or("email", ""),
-            contact: or("contact", ""),
+            name: value_or("name", ""),
+            full_name: value_or("full_name", ""),
+            email: value_or("email", ""),
+            contact: value_or("contact", ""),
             groups: request.form.raw("groups").to_owned(),
-            uses: or("uses", "1"),
-            days: or("days", "7"),
+            uses: value_or("uses", "1"),
+            days: value_or("days", "7"),
         }
     }
 }
@@ -215,7 +215,7 @@ impl InvitationForm {
 impl From<CreatedInvitation> for NewLink {
     fn from(links: CreatedInvitation) -> Self {
         Self {
-            picture: qr_code::of(&links.page),
+            picture: qr_code::encode(&links.page),
             links,
         }
     }

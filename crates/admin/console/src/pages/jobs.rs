@@ -13,7 +13,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -36,11 +36,11 @@ struct Page {
 
 impl Page {
     fn node_of(&self, run: &JobRun) -> String {
-        self.node_names.of(run.node)
+        self.node_names.display_name(run.node)
     }
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let list = request.call(ListJobs {}).await?;
     let mut jobs = list.jobs;
     // List failed jobs first.
@@ -55,7 +55,7 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-async fn confirm_date(request: PageRequest) -> Answer {
+async fn confirm_date(request: PageRequest) -> PageResult {
     let date = request.form.raw("date").to_owned();
     request.call(ConfirmClock { date }).await?;
     Ok(request.done("/jobs", Label("The date was confirmed.")))

@@ -11,7 +11,7 @@ use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -32,12 +32,12 @@ struct Page {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Lifts the lockout on an IP address.
-async fn clear(request: PageRequest) -> Answer {
+async fn clear(request: PageRequest) -> PageResult {
     let address = request.form.get("address");
     match request
         .call(ClearLockout {
@@ -50,7 +50,7 @@ async fn clear(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, error: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, error: Option<OpsError>) -> PageResult {
     let found = request.call(ListLockouts {}).await?;
     let status = error.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {

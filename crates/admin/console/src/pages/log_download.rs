@@ -19,12 +19,12 @@ use super::logs::parse_search;
 use crate::{
     format,
     language::{t1, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/logs/download", ReadLogs::NEEDS, file)]
+    vec![Route::get("/logs/download", ReadLogs::NEEDS, download)]
 }
 
 /// Once the file reaches this size, older lines are omitted.
@@ -32,23 +32,23 @@ const BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Time budget for reading logs. Must be shorter than the request timeout.
 const READING_TIME_MAX: Duration = Duration::from_secs(10);
 
-async fn file(request: PageRequest) -> Answer {
+async fn download(request: PageRequest) -> PageResult {
     let (search, filter_error) = parse_search(&request.query);
     if let Some(why) = filter_error {
-        return Err(Refusal::new(StatusCode::BAD_REQUEST, &why));
+        return Err(Rejection::new(StatusCode::BAD_REQUEST, &why));
     }
     let name = disposition(if search.node.is_empty() { "all" } else { &search.node });
-    let head = [
+    let headers = [
         (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
         (CONTENT_DISPOSITION, name),
     ];
-    Ok((head, read(&request, search).await?).into_response())
+    Ok((headers, read(&request, search).await?).into_response())
 }
 
 /// Pages backward through the logs and returns the lines in chronological order, preceded by notes about any that are
 /// missing.
-async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Refusal> {
-    let (began, mut pages, mut bytes) = (Instant::now(), Vec::new(), 0);
+async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rejection> {
+    let (started_at, mut pages, mut bytes) = (Instant::now(), Vec::new(), 0);
     let mut missing: Vec<String> = Vec::new();
     loop {
         let log = request.call(search.clone()).await?;
@@ -57,16 +57,16 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Ref
                 missing.push(note);
             }
         }
-        if pages.is_empty() && !missing.is_empty() && log.answers().next().is_none() {
-            return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, &missing.join("; ")));
+        if pages.is_empty() && !missing.is_empty() && log.responses().next().is_none() {
+            return Err(Rejection::new(StatusCode::UNPROCESSABLE_ENTITY, &missing.join("; ")));
         }
 
-        let text: String = log.lines.iter().map(written).collect();
+        let text: String = log.lines.iter().map(format_line).collect();
         bytes += text.len();
         pages.push(text);
         let Some(before) = log.older else { break };
         search.before = before;
-        if bytes >= BYTES_MAX || began.elapsed() >= READING_TIME_MAX {
+        if bytes >= BYTES_MAX || started_at.elapsed() >= READING_TIME_MAX {
             let size = format::bytes(&(bytes as u64));
             pages.push(t1("Older lines were omitted because this file reached {0}.", size) + "\n");
             break;
@@ -79,7 +79,7 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Ref
 }
 
 /// Formats a line as in the native log output, with the node name inserted after the timestamp.
-fn written(ServerLine { server, line }: &ServerLine) -> String {
+fn format_line(ServerLine { server, line }: &ServerLine) -> String {
     let LogLine {
         at,
         level,
@@ -97,9 +97,9 @@ fn written(ServerLine { server, line }: &ServerLine) -> String {
 
 /// Builds a `Content-Disposition` value whose filename includes the node name. Any character other than ASCII letters,
 /// digits and `.-_` is replaced.
-fn disposition(server: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
-    let name = server.replace(|letter: char| !is_plain(letter), "_");
+fn disposition(node_name: &str) -> String {
+    let is_plain = |ch: char| ch.is_ascii_alphanumeric() || ".-_".contains(ch);
+    let name = node_name.replace(|ch: char| !is_plain(ch), "_");
     format!("attachment; filename=\"hearth-{name}.log\"")
 }
 
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_look_like_those_of_the_server() {
+    fn lines_match_native_log_format() {
         let line = |at| ServerLine {
             server: "chat1".to_owned(),
             line: LogLine {
@@ -122,14 +122,14 @@ mod tests {
             },
         };
         assert_eq!(
-            written(&line(1)),
+            format_line(&line(1)),
             "1970-01-01T00:00:00.000001Z chat1  WARN c2s: words\n"
         );
-        assert_eq!(written(&line(0)), "chat1 words\n");
+        assert_eq!(format_line(&line(0)), "chat1 words\n");
     }
 
     #[test]
-    fn the_file_name_cannot_change_the_header() {
+    fn node_name_cannot_inject_headers() {
         assert_eq!(
             disposition("chat1.example.org"),
             "attachment; filename=\"hearth-chat1.example.org.log\""

@@ -15,10 +15,10 @@ use crate::{
     Console, assets, auth,
     cookies::{self, Cookie},
     error_page::{self, PlainError, rendered},
-    fields::{Fields, address},
-    kept_form::KeptForm,
+    fields::{Fields, with_query},
+    kept_form::PendingForm,
     language::{self, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     request_checks,
     routes::Route,
     sign_on::{self, Link, Site},
@@ -52,22 +52,22 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
 }
 
 /// Responds to a form submitted after the login expired with a login form that preserves the input.
-pub(crate) async fn keep_form(console: &Console, request: Request) -> Response {
+pub(crate) async fn preserve_form(console: &Console, request: Request) -> Response {
     let (parts, form) = match auth::read_form(request).await {
         Ok(form) => form,
         Err(response) => return response,
     };
-    let Some(kept) = KeptForm::of(&parts, &form) else {
-        let why = t("You are no longer logged in. No changes were made.");
-        return PlainError(StatusCode::UNAUTHORIZED, why).into_response();
+    let Some(kept) = PendingForm::capture(&parts, &form) else {
+        let message = t("You are no longer logged in. No changes were made.");
+        return PlainError(StatusCode::UNAUTHORIZED, message).into_response();
     };
-    let login = Fields::from(kept.hidden());
+    let login = Fields::from(kept.hidden_fields());
     show(console, &parts.headers, &login, StatusCode::UNAUTHORIZED, None)
 }
 
 /// Verifies the JID and password. A successful login replaces this browser's previous one.
 pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> Response {
-    let Some(client) = request_checks::client(&request) else {
+    let Some(client) = request_checks::client_ip(&request) else {
         return PlainError(StatusCode::FORBIDDEN, t("Could not determine your IP address.")).into_response();
     };
     let (parts, form) = match auth::read_form(request).await {
@@ -75,9 +75,9 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
         Err(response) => return response,
     };
     let headers = &parts.headers;
-    if !cookies::is_own_form(headers, console.channel, form.raw("csrf")) {
-        let why = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
-        return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(why));
+    if !cookies::form_token_matches(headers, console.channel, form.raw("csrf")) {
+        let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
+        return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));
     }
 
     let password = Password::new(form.raw("password").to_owned());
@@ -98,16 +98,16 @@ pub(crate) async fn sign_on(State(console): State<Console>, parts: Parts) -> Res
 }
 
 /// Handles the callback from the identity provider and logs the administrator in.
-pub(crate) async fn signed_on(State(console): State<Console>, parts: Parts) -> Response {
+pub(crate) async fn sign_on_callback(State(console): State<Console>, parts: Parts) -> Response {
     let arrival = match site(&console, &parts).finish(&parts).await {
         Ok(arrival) => arrival,
         Err(response) => return response,
     };
-    let present = cookies::login(&parts.headers, console.channel);
+    let current_login = cookies::login(&parts.headers, console.channel);
     let step = console
         .services
         .subsystem::<Logins>()
-        .sign_on(&arrival.person, present, arrival.client)
+        .sign_on(&arrival.identity, current_login, arrival.client)
         .await;
     let form = Fields::from(vec![("next".to_owned(), arrival.next)]);
     cookies::with(
@@ -132,16 +132,16 @@ async fn continue_login(
     form: &Fields,
 ) -> Response {
     match step {
-        Ok(LoginStep::In(token, actor)) => {
+        Ok(LoginStep::Complete(token, actor)) => {
             tracing::info!(%actor, address = actor.address().map(tracing::field::display), "administrator logged in");
             finish_login(console, headers, &token, form).await
         }
-        Ok(LoginStep::Code(token)) => {
-            let response = match KeptForm::read(form) {
+        Ok(LoginStep::NeedsCode(token)) => {
+            let response = match PendingForm::from_login_form(form) {
                 // A redirect would lose the preserved form.
                 Some(_) => super::code::show(console, headers, form, StatusCode::OK, None),
                 None => {
-                    let url = address("/login/code", &[("next", safe_path(form.raw("next")))]);
+                    let url = with_query("/login/code", &[("next", safe_path(form.raw("next")))]);
                     Redirect::to(&url).into_response()
                 }
             };
@@ -149,7 +149,7 @@ async fn continue_login(
         }
         Err(error) => {
             let status = match error {
-                LoginError::NotNow(_) => StatusCode::SERVICE_UNAVAILABLE,
+                LoginError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
                 _ => StatusCode::UNAUTHORIZED,
             };
             show(console, headers, form, status, Some(translate_message(&error)))
@@ -161,13 +161,13 @@ async fn continue_login(
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
     let channel = console.channel;
     if let Some(before) = cookies::login(headers, channel).filter(|before| before != token)
-        && let Err(error) = console.services.subsystem::<Logins>().forget(&before).await
+        && let Err(error) = console.services.subsystem::<Logins>().discard(&before).await
     {
         tracing::warn!(%error, "failed to invalidate the previous login; it remains valid until it expires");
     }
 
-    let mut response = match KeptForm::read(form) {
-        Some(kept) => kept.ask(StatusCode::OK, token),
+    let mut response = match PendingForm::from_login_form(form) {
+        Some(kept) => kept.prompt(StatusCode::OK, token),
         None => Redirect::to(safe_path(form.raw("next"))).into_response(),
     };
     let cookies = [Cookie::Login.set(&token.reveal(), channel), Cookie::Form.unset(channel)];
@@ -178,7 +178,7 @@ pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: 
 }
 
 /// Invalidates the login and clears its cookie.
-async fn log_out(request: PageRequest) -> Answer {
+async fn log_out(request: PageRequest) -> PageResult {
     let ended: Result<(), OpsError> = request
         .services()
         .subsystem::<Logins>()
@@ -208,7 +208,7 @@ fn show(
         form_token: &form_token,
         address: &fields.get("address"),
         next: safe_path(fields.raw("next")),
-        kept: KeptForm::read(fields).map_or_else(Vec::new, |form| form.hidden()),
+        kept: PendingForm::from_login_form(fields).map_or_else(Vec::new, |form| form.hidden_fields()),
         providers: sign_on::console_links(&console.services, None, safe_path(fields.raw("next"))),
         error,
     };
@@ -221,7 +221,7 @@ fn show(
 
 /// Returns a login URL that redirects back to the current page.
 pub(crate) fn path_back() -> String {
-    address("/login", &[("next", &language::return_path())])
+    with_query("/login", &[("next", &language::return_path())])
 }
 
 /// Guards against open redirects by returning `next` only if it is a plain local path, and `/` otherwise.
@@ -236,11 +236,11 @@ mod tests {
     use super::safe_path;
 
     #[test]
-    fn redirects_never_leave_the_console() {
+    fn safe_path_prevents_open_redirects() {
         for path in ["/accounts", "/accounts?host=a.example&prefix=x%20y", "/cluster/nodes/3"] {
             assert_eq!(safe_path(path), path);
         }
-        for trick in [
+        for unsafe_path in [
             "",
             "//evil.example",
             "/\\evil.example",
@@ -254,7 +254,7 @@ mod tests {
             " /accounts",
             "/ä",
         ] {
-            assert_eq!(safe_path(trick), "/", "{trick:?}");
+            assert_eq!(safe_path(unsafe_path), "/", "{unsafe_path:?}");
         }
     }
 }

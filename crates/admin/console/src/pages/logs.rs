@@ -9,8 +9,8 @@ use ops::{
     Operation as _, OpsError,
     cluster::FindNode,
     server::{
-        LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogPositions, MergedLog, MissingLog,
-        ReadLogs, ServerLine, ServerLog, SetLogLevel, SwitchedLevel,
+        LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogPositions, MergedLog,
+        MissingLog, NodeLog, ReadLogs, ServerLine, SetLogLevel,
     },
 };
 
@@ -18,11 +18,11 @@ use super::server_state;
 use crate::{
     error_page::{self, rendered},
     event_stream::{self, Source, SseUpdates},
-    fields::{Fields, address},
+    fields::{Fields, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/logs", ReadLogs::NEEDS, page),
         Route::get("/logs/events", ReadLogs::NEEDS, events),
-        Route::post("/logs/level", SetLogLevel::NEEDS, switch),
+        Route::post("/logs/level", SetLogLevel::NEEDS, set_level),
     ]
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     /// The nodes offered in the selector.
-    servers: Vec<ServerLog>,
+    servers: Vec<NodeLog>,
     /// Link name of the selected node, or empty for all nodes.
     selected: String,
     /// Link name of the node preselected in the log level form.
@@ -112,26 +112,26 @@ struct Levels {
 struct LevelRow {
     server: String,
     link_name: String,
-    info: SwitchedLevel,
+    info: LevelOverride,
     /// Time remaining until the override expires.
     left: String,
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(700);
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Temporarily overrides a module's log level on one node.
-async fn switch(request: PageRequest) -> Answer {
+async fn set_level(request: PageRequest) -> PageResult {
     let form = &request.form;
     let node = match form.raw("node") {
         "" => request
             .services()
             .clustering
             .node()
-            .ok_or(OpsError::NoServer)?
+            .ok_or(OpsError::NotRunning)?
             .to_string(),
         name => name.to_owned(),
     };
@@ -141,7 +141,7 @@ async fn switch(request: PageRequest) -> Answer {
         "as-configured" => Ok(None),
         name => name.parse::<LogLevel>().map_err(OpsError::Field).map(Some),
     };
-    let switched = match level {
+    let result = match level {
         Ok(level) => {
             let change = SetLogLevel {
                 node: server.id,
@@ -155,9 +155,9 @@ async fn switch(request: PageRequest) -> Answer {
         Err(error) => Err(error),
     };
 
-    match switched {
+    match result {
         Ok(()) => {
-            let page = address("/logs", &[("node", &server.link_name)]);
+            let page = with_query("/logs", &[("node", &server.link_name)]);
             Ok(request.done(&page, Label("The log level was changed.")))
         }
         Err(error) => {
@@ -170,43 +170,43 @@ async fn switch(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let (mut search, filter_error) = parse_search(&request.query);
     // After a form error, show the node that the form targeted.
-    if wrong.is_some() {
+    if failure.is_some() {
         request.form.raw("node").clone_into(&mut search.node);
     }
     let log = request.call(search.clone()).await?;
-    let status = match (&wrong, &filter_error) {
+    let status = match (&failure, &filter_error) {
         (Some((status, _)), _) => *status,
         (None, Some(_)) => StatusCode::BAD_REQUEST,
         (None, None) => StatusCode::OK,
     };
 
     let is_live = search.before.is_empty() && !search.filter.is_file;
-    let asked = log
+    let requested = log
         .servers
         .iter()
         .find(|server| server.page.is_some() && !search.node.is_empty());
-    let here = log
+    let local = log
         .servers
         .iter()
         .find(|server| Some(server.node) == request.services().clustering.node());
-    let link_name = |server: Option<&ServerLog>| server.map(|server| server.link_name.clone()).unwrap_or_default();
-    let (selected, switched) = (link_name(asked), link_name(asked.or(here)));
+    let link_name = |server: Option<&NodeLog>| server.map(|server| server.link_name.clone()).unwrap_or_default();
+    let (selected, switched) = (link_name(requested), link_name(requested.or(local)));
 
     let page = Page {
         frame: request.frame(t("Logs")).await,
-        levels_view: Levels::of(request, &log),
-        remembers: log.answers().map(|(_, page)| page.remembers).max().unwrap_or(0),
+        levels_view: Levels::new(request, &log),
+        remembers: log.responses().map(|(_, page)| page.remembers).max().unwrap_or(0),
         file_bytes: log
-            .answers()
+            .responses()
             .filter_map(|(_, page)| page.file_bytes)
             .reduce(u64::saturating_add),
-        links: Links::of(&selected, &request.query, &search.filter, &log),
+        links: Links::new(&selected, &request.query, &search.filter, &log),
         missing: Missing { servers: log.missing() },
         servers: log.servers.clone(),
-        lines: Lines::of(log, !is_live),
+        lines: Lines::new(log, !is_live),
         is_live,
         levels: LogLevel::ALL,
         targets: &LOG_TARGETS,
@@ -221,22 +221,22 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         switched,
         search: search.filter,
         filter_error,
-        error: wrong.map(|(_, why)| why),
+        error: failure.map(|(_, why)| why),
     };
     Ok((status, rendered(&page)).into_response())
 }
 
 impl Links {
-    fn of(server: &str, query: &Fields, search: &LogFilter, log: &MergedLog) -> Self {
+    fn new(node: &str, query: &Fields, search: &LogFilter, log: &MergedLog) -> Self {
         let fields = ["level", "target", "text"].map(|name| (name, query.get(name)));
         let link = |path: &str, more: &[(&str, &str)]| {
-            let mut all = vec![("node", server)];
+            let mut all = vec![("node", node)];
             all.extend(fields.iter().map(|(name, value)| (*name, value.as_str())));
             all.extend(more);
-            address(path, &all)
+            with_query(path, &all)
         };
         let source = if search.is_file { "yes" } else { "" };
-        let have_files = log.answers().all(|(_, page)| page.file_bytes.is_some());
+        let have_files = log.responses().all(|(_, page)| page.file_bytes.is_some());
         let older = log.older.as_ref().map(ToString::to_string);
         Self {
             events: link("/logs/events", &[]),
@@ -280,7 +280,7 @@ struct Live {
     missing: String,
 }
 
-async fn events(request: PageRequest) -> Answer {
+async fn events(request: PageRequest) -> PageResult {
     let mut search = parse_search(&request.query).0;
     (search.before, search.filter.is_file) = (LogPositions::default(), false);
     let source = Live {
@@ -302,36 +302,36 @@ impl Source for Live {
             Ok(log) => log,
             // The selected node has stopped. Keep polling, since its name resolves again after a restart.
             Err(error) => {
-                let servers = vec![MissingLog::of(&self.search.node, &error)];
-                return updates.put("missing", &Missing { servers }, &mut self.missing);
+                let servers = vec![MissingLog::new(&self.search.node, &error)];
+                return updates.replace("missing", &Missing { servers }, &mut self.missing);
             }
         };
 
-        updates.put("levels", &Levels::of(request, &log), &mut self.levels);
-        updates.put("missing", &Missing { servers: log.missing() }, &mut self.missing);
+        updates.replace("levels", &Levels::new(request, &log), &mut self.levels);
+        updates.replace("missing", &Missing { servers: log.missing() }, &mut self.missing);
         self.search.after = log.last.clone();
-        let lines = Lines::of(log, false);
+        let lines = Lines::new(log, false);
         if !lines.lines.is_empty() || lines.missed > 0 {
-            updates.add("lines", &lines);
+            updates.append("lines", &lines);
         }
     }
 }
 
 impl Lines {
-    fn of(log: MergedLog, has_dates: bool) -> Self {
+    fn new(log: MergedLog, has_dates: bool) -> Self {
         Self {
             has_dates,
             has_servers: log.servers.len() > 1,
-            missed: log.answers().map(|(_, page)| page.missed).sum(),
+            missed: log.responses().map(|(_, page)| page.missed).sum(),
             lines: log.lines,
         }
     }
 }
 
 impl Levels {
-    fn of(request: &PageRequest, log: &MergedLog) -> Self {
+    fn new(request: &PageRequest, log: &MergedLog) -> Self {
         let (mut configured, mut switched) = (Vec::<(String, Vec<String>)>::new(), Vec::new());
-        for (server, page) in log.answers() {
+        for (server, page) in log.responses() {
             match configured.iter_mut().find(|(filter, _)| *filter == page.configured) {
                 Some((_, servers)) => servers.push(server.name.clone()),
                 None => configured.push((page.configured.clone(), vec![server.name.clone()])),

@@ -9,7 +9,7 @@ use ops::{
 use super::{account, settings_topic};
 use crate::{
     language::Label,
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -25,7 +25,7 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn test(request: PageRequest) -> Answer {
+async fn test(request: PageRequest) -> PageResult {
     let address = request.form.get("address");
     match request
         .call(TestMail {
@@ -38,7 +38,7 @@ async fn test(request: PageRequest) -> Answer {
     }
 }
 
-async fn send_password_link(request: PageRequest) -> Answer {
+async fn send_password_link(request: PageRequest) -> PageResult {
     let jid = request.param("address");
     request
         .call(MailPasswordLink {

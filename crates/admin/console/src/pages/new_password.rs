@@ -9,7 +9,7 @@ use crate::{
     fields::Fields,
     frame::Frame,
     language::filters,
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
 };
 
 /// Displays a generated password. It cannot be shown again.
@@ -36,9 +36,9 @@ pub(super) fn read(form: &Fields) -> Password {
 
 /// Responds after a password has been set. A generated password is rendered directly instead of redirecting, because it
 /// is not stored.
-pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: &str) -> Answer {
+pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: &str) -> PageResult {
     if !is_generated(&request.form) {
-        return Ok(request.done_saying(&path(jid), notice));
+        return Ok(request.done_with_message(&path(jid), notice));
     }
     let mut frame = request.frame(jid).await;
     frame.notice = Some(notice.to_owned());

@@ -21,11 +21,11 @@ use crate::{
     chart::{Charts, METRICS, RANGES, Range, TimeAxis},
     error_page::{self, rendered},
     event_stream::{self, Source, SseUpdates},
-    fields::{address, segment},
+    fields::{segment, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -44,7 +44,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     path: String,
-    facts: Facts,
+    facts: Summary,
     actions: Actions,
     ranges: Vec<Range>,
     range: Range,
@@ -58,7 +58,7 @@ struct Page {
 /// The node's summary card.
 #[derive(Template)]
 #[template(path = "node_info.html")]
-struct Facts {
+struct Summary {
     node: Node,
     is_here: bool,
     state: String,
@@ -96,9 +96,9 @@ pub(super) struct CacheRow {
 
 /// The live-updated parts of the page at one point in time.
 struct Snapshot {
-    facts: Facts,
+    facts: Summary,
     actions: Actions,
-    now: Charts,
+    live_charts: Charts,
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -112,7 +112,7 @@ const LIVE: Range = Range {
 };
 
 /// Shows the node. URLs with a node ID redirect to the node's name, which is stable across restarts.
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let found = request.call(FindNode {
         node: request.param("node").to_owned(),
     });
@@ -126,10 +126,10 @@ async fn page(request: PageRequest) -> Answer {
 }
 
 /// Tells the node to hand over its sessions and stop.
-async fn drain(request: PageRequest) -> Answer {
+async fn drain(request: PageRequest) -> PageResult {
     if !request.form.is_set("confirm") {
-        let why = t("check the box to confirm that this node should stop").to_owned();
-        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t("check the box to confirm that this node should stop").to_owned();
+        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
     match request
         .call(DrainNode {
@@ -143,10 +143,10 @@ async fn drain(request: PageRequest) -> Answer {
 }
 
 /// Tells the node to hand over its sessions and restart.
-async fn restart(request: PageRequest) -> Answer {
+async fn restart(request: PageRequest) -> PageResult {
     if !request.form.is_set("confirm") {
-        let why = t("check the box to confirm that this node should restart").to_owned();
-        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t("check the box to confirm that this node should restart").to_owned();
+        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
     match request
         .call(RestartNode {
@@ -163,10 +163,10 @@ async fn restart(request: PageRequest) -> Answer {
 }
 
 /// Removes a failed node from the node list.
-async fn remove(request: PageRequest) -> Answer {
+async fn remove(request: PageRequest) -> PageResult {
     if !request.form.is_set("confirm") {
-        let why = t("check the box to confirm that this node will not come back").to_owned();
-        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t("check the box to confirm that this node will not come back").to_owned();
+        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
     match request
         .call(RemoveNode {
@@ -179,21 +179,25 @@ async fn remove(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let node = request
         .call(FindNode {
             node: request.param("node").to_owned(),
         })
         .await?;
     let (snapshot, caches) = tokio::join!(
-        Snapshot::of(request, node.clone()),
+        Snapshot::load(request, node.clone()),
         request.call(ListCaches { node: node.id })
     );
-    let Snapshot { facts, actions, now } = snapshot?;
+    let Snapshot {
+        facts,
+        actions,
+        live_charts,
+    } = snapshot?;
 
     let range = range(request, &node);
     let charts = if range == LIVE {
-        now
+        live_charts
     } else {
         cluster_history::charts(request, METRICS, range, Some(&node.name)).await
     };
@@ -202,7 +206,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         Err(error) => (Vec::new(), Some(server_state::explain(&node, &error))),
     };
 
-    let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(&t1("Node {0}", &node.name)).await,
         path: server_state::path(&node),
@@ -211,7 +215,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         ranges: [&[LIVE], RANGES].concat(),
         range,
         charts,
-        caches: caches.into_iter().map(|info| CacheRow::of(info, &node)).collect(),
+        caches: caches.into_iter().map(|info| CacheRow::new(info, &node)).collect(),
         unknown,
         error,
     };
@@ -219,7 +223,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
 }
 
 impl Snapshot {
-    async fn of(request: &PageRequest, mut node: Node) -> Result<Self, OpsError> {
+    async fn load(request: &PageRequest, mut node: Node) -> Result<Self, OpsError> {
         let (report, status) = tokio::join!(
             request.call(ReadNodeReport { node: node.id }),
             request.call(ShowCluster {})
@@ -227,8 +231,8 @@ impl Snapshot {
         let status = status?;
         let now = Timestamp::now();
         let charts = match &report {
-            Ok(report) => recent(&node.name, report, now),
-            Err(error) => Charts::unknown(server_state::explain(&node, error)),
+            Ok(report) => recent_charts(&node.name, report, now),
+            Err(error) => Charts::unavailable(server_state::explain(&node, error)),
         };
 
         let report = report.ok();
@@ -238,7 +242,7 @@ impl Snapshot {
             .or_else(|| report.as_ref().map(|report| report.now.sessions));
         let (severity, state) = server_state::describe(&node, status.enabled, now);
         Ok(Self {
-            now: charts,
+            live_charts: charts,
             actions: Actions {
                 name: node.name.clone(),
                 path: server_state::path(&node),
@@ -247,7 +251,7 @@ impl Snapshot {
                 is_removable: node.is_removable(),
                 csrf: request.user.token.csrf(),
             },
-            facts: Facts {
+            facts: Summary {
                 is_here: status.node == Some(node.id),
                 state,
                 severity,
@@ -255,7 +259,7 @@ impl Snapshot {
                     Some(report) => format::minutes(format::secs_between(report.started_at, now)),
                     None => t("unknown").to_owned(),
                 },
-                log: address("/logs", &[("node", &node.link_name)]),
+                log: with_query("/logs", &[("node", &node.link_name)]),
                 node,
                 report,
             },
@@ -266,25 +270,25 @@ impl Snapshot {
 /// Returns the selected time range. Defaults to live metrics, or to the last 24 hours if the node is unresponsive.
 fn range(request: &PageRequest, node: &Node) -> Range {
     let is_live = request.query.raw("range") == LIVE.key || !server_state::is_silent(node);
-    Range::chosen(&request.query).unwrap_or(if is_live { LIVE } else { Range::DAY })
+    Range::from_query(&request.query).unwrap_or(if is_live { LIVE } else { Range::DAY })
 }
 
 /// Builds charts from the node's in-memory samples.
-fn recent(name: &str, report: &NodeReport, now: Timestamp) -> Charts {
+fn recent_charts(name: &str, report: &NodeReport, now: Timestamp) -> Charts {
     let axis = TimeAxis {
         from: now - LIVE.span,
         until: now,
         step: 2 * REFRESH_INTERVAL,
         zone: format::zone(),
     };
-    Charts::of(METRICS, &[(name, &report.recent)], &axis)
+    Charts::new(METRICS, &[(name, &report.recent)], &axis)
 }
 
 impl CacheRow {
-    pub(super) fn of(info: CacheInfo, node: &Node) -> Self {
+    pub(super) fn new(info: CacheInfo, node: &Node) -> Self {
         let entries = info.max_entries.map(|max| t1("{0} entries", max));
         let used = |max| {
-            format::share(info.bytes, max).map_or_else(String::new, |used| t1(", {0} used", format::percent(used)))
+            format::percentage(info.bytes, max).map_or_else(String::new, |used| t1(", {0} used", format::percent(used)))
         };
         let bytes = info
             .max_bytes
@@ -297,7 +301,7 @@ impl CacheRow {
             } else {
                 bounds.join(", ")
             },
-            hit_rate: format::share(info.hits, info.hits.saturating_add(info.misses)),
+            hit_rate: format::percentage(info.hits, info.hits.saturating_add(info.misses)),
             info,
         }
     }
@@ -314,7 +318,7 @@ struct Live {
     charts: String,
 }
 
-async fn events(request: PageRequest) -> Answer {
+async fn events(request: PageRequest) -> PageResult {
     let found = request.call(FindNode {
         node: request.param("node").to_owned(),
     });
@@ -350,14 +354,19 @@ impl Source for Live {
         let range = range(request, &node);
         if range != LIVE && self.refreshes.is_multiple_of(REFRESHES_PER_STORED_CHART) {
             let charts = cluster_history::charts(request, METRICS, range, Some(&node.name)).await;
-            updates.put("charts", &charts, &mut self.charts);
+            updates.replace("charts", &charts, &mut self.charts);
         }
         self.refreshes += 1;
-        if let Ok(Snapshot { facts, actions, now }) = Snapshot::of(request, node).await {
-            updates.put("facts", &facts, &mut self.facts);
-            updates.put("actions", &actions, &mut self.actions);
+        if let Ok(Snapshot {
+            facts,
+            actions,
+            live_charts,
+        }) = Snapshot::load(request, node).await
+        {
+            updates.replace("facts", &facts, &mut self.facts);
+            updates.replace("actions", &actions, &mut self.actions);
             if range == LIVE {
-                updates.put("charts", &now, &mut self.charts);
+                updates.replace("charts", &live_charts, &mut self.charts);
             }
         }
     }

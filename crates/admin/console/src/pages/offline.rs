@@ -10,11 +10,11 @@ use ops::{
 use super::account_nav::AccountNav;
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -42,20 +42,20 @@ struct Page {
     error: Option<String>,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 const SUBPAGE: &str = "/offline";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Shows one message's content. The access is recorded in the audit log.
-async fn read(request: PageRequest) -> Answer {
-    let number = request.form.raw("message").parse().unwrap_or(-1_i64);
+async fn read(request: PageRequest) -> PageResult {
+    let id = request.form.raw("message").parse().unwrap_or(-1_i64);
     match request
         .call(ReadOfflineMessage {
             jid: request.param("address").to_owned(),
-            message: number.to_string(),
+            message: id.to_string(),
         })
         .await
     {
@@ -65,9 +65,9 @@ async fn read(request: PageRequest) -> Answer {
 }
 
 /// Deletes all offline messages, provided the confirmation box is checked.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("check the box to confirm that all messages should be deleted"));
+        let why = OpsError::Rejected(text!("check the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
     match request
@@ -84,23 +84,23 @@ async fn delete(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, read: Option<ReadMessage>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, read: Option<ReadMessage>, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let waiting = request
         .call(ListOfflineMessages {
             jid: nav.jid.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await?;
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: request.paging("after", PAGE, waiting.next.as_ref(), |after| {
-            address(&nav.url(), &[("after", after)])
+        paging: request.paging("after", PAGE_SIZE, waiting.next.as_ref(), |after| {
+            with_query(&nav.url(), &[("after", after)])
         }),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         waiting,
         read,
         nav,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

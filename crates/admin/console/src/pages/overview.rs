@@ -22,7 +22,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, n, t, t1, t2},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -39,7 +39,7 @@ struct Page {
     frame: Frame,
     server: Server,
     has_chat: bool,
-    now: Now,
+    now: Status,
     ranges: &'static [Range],
     range: Range,
     /// `None` if the user lacks server-wide read access.
@@ -47,17 +47,17 @@ struct Page {
 }
 
 /// The parts of the page that refresh every few seconds.
-struct Now {
-    figures: Figures,
+struct Status {
+    figures: Tiles,
     /// `None` if the user lacks server-wide read access.
     warnings: Option<WarningsView>,
-    servers: Option<Servers>,
+    servers: Option<Nodes>,
 }
 
 /// The tiles at the top of the page.
 #[derive(Template)]
 #[template(path = "overview_figures.html")]
-struct Figures {
+struct Tiles {
     /// Reasons why this node is not ready to serve clients.
     not_ready: Vec<NotReady>,
     /// The health tiles, then the usage tiles.
@@ -77,12 +77,12 @@ struct Tile {
 /// The node list and the most recent outages.
 #[derive(Template)]
 #[template(path = "overview_servers.html")]
-struct Servers {
-    rows: Vec<ServerRow>,
+struct Nodes {
+    rows: Vec<NodeRow>,
     outages: Vec<Outage>,
 }
 
-struct ServerRow {
+struct NodeRow {
     name: String,
     path: String,
     severity: &'static str,
@@ -102,13 +102,13 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 const REFRESHES_PER_CHART: u32 = 12;
 const OUTAGES_SHOWN: u32 = 3;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let server = request.call(ShowServer {}).await?;
-    let (now, charts) = tokio::join!(Now::of(&request, &server), charts(&request));
+    let (now, charts) = tokio::join!(Status::load(&request, &server), charts(&request));
     Ok(rendered(&Page {
         frame: request.frame(t("Overview")).await,
         server,
-        has_chat: request.services().chat_page.package().await.is_some(),
+        has_chat: request.services().web_client.package().await.is_some(),
         now,
         ranges: RANGES,
         range: cluster_history::range(&request),
@@ -123,41 +123,41 @@ async fn charts(request: &PageRequest) -> Option<Charts> {
     Some(cluster_history::charts(request, MAIN_METRICS, cluster_history::range(request), None).await)
 }
 
-impl Now {
-    async fn of(request: &PageRequest, server: &Server) -> Self {
+impl Status {
+    async fn load(request: &PageRequest, server: &Server) -> Self {
         let limit = Some(OUTAGES_SHOWN);
         let (snapshot, self_test, backup, outages, warnings, usage) = tokio::join!(
             request.call(TakeSnapshot),
             request.call(ReadSelfTest {}),
             request.call(ReadLastBackup {}),
             request.call(ListOutages { limit }),
-            WarningsView::of(request),
-            usage(request, server),
+            WarningsView::load(request),
+            usage_tiles(request, server),
         );
 
         let snapshot = snapshot.ok();
-        let not_ready = warnings.as_ref().map_or(0, |warnings| warnings.servers_without_key);
+        let not_ready = warnings.as_ref().map_or(0, |warnings| warnings.nodes_without_key);
         let health = [
-            snapshot.as_ref().map(|snapshot| servers_tile(snapshot, not_ready)),
+            snapshot.as_ref().map(|snapshot| nodes_tile(snapshot, not_ready)),
             self_test.ok().as_ref().map(self_test_tile),
             backup.ok().as_ref().map(backup_tile),
             certificate_tile(&server.certificates),
         ];
         Self {
-            figures: Figures {
+            figures: Tiles {
                 not_ready: server.not_ready.clone(),
                 rows: [health.into_iter().flatten().collect(), usage],
             },
             warnings,
-            servers: snapshot.map(|snapshot| Servers {
-                rows: server_rows(&snapshot),
+            servers: snapshot.map(|snapshot| Nodes {
+                rows: node_rows(&snapshot),
                 outages: outages.map(|list| list.outages).unwrap_or_default(),
             }),
         }
     }
 }
 
-fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
+fn nodes_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     let summary = &snapshot.summary;
     // A standalone node is not a cluster member, but still counts as working.
     let working = summary.members.max(1);
@@ -166,13 +166,10 @@ fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     let (severity, detail) = if not_ready > 0 && summary.failed.is_empty() {
         (
             "bad",
-            n(
-                "{0} is not ready|{0} are not ready##number of nodes",
-                not_ready as u64,
-            ),
+            n("{0} is not ready|{0} are not ready##number of nodes", not_ready as u64),
         )
     } else {
-        servers_state(summary.failed.len(), all - known, summary.slow.len(), working)
+        nodes_status(summary.failed.len(), all - known, summary.slow.len(), working)
     };
     Tile {
         label: Label("Nodes"),
@@ -185,7 +182,7 @@ fn servers_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
 
 /// Returns the severity and message for the worst problem among the nodes. `outside` counts nodes that share the
 /// database but are not cluster members.
-fn servers_state(failed: usize, outside: usize, slow: usize, working: usize) -> (&'static str, String) {
+fn nodes_status(failed: usize, outside: usize, slow: usize, working: usize) -> (&'static str, String) {
     match (failed as u64, outside as u64, slow as u64, working) {
         (0, 0, 0, 1) => ("good", t("single node, no failover").to_owned()),
         (0, 0, 0, _) => ("good", t("all healthy").to_owned()),
@@ -235,7 +232,7 @@ fn backup_tile(last: &LastBackup) -> Tile {
 /// Builds the tile for the certificate that most urgently needs attention.
 fn certificate_tile(certificates: &[Certificate]) -> Option<Tile> {
     let now = Timestamp::now();
-    let rows = certificates.iter().map(|info| (CertificateRow::of(info, now), info));
+    let rows = certificates.iter().map(|info| (CertificateRow::new(info, now), info));
     let (row, info) = rows.min_by_key(|(row, info)| (row.severity != "bad", row.severity != "warn", info.not_after))?;
     Some(Tile {
         label: Label("Certificate"),
@@ -253,7 +250,7 @@ fn certificate_tile(certificates: &[Certificate]) -> Option<Tile> {
     })
 }
 
-async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
+async fn usage_tiles(request: &PageRequest, server: &Server) -> Vec<Tile> {
     let filter = SessionFilter {
         limit: 1,
         ..SessionFilter::default()
@@ -276,7 +273,7 @@ async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
         detail: detail.to_owned(),
         severity: None,
     };
-    let reach = if sessions.silent.is_empty() {
+    let sessions_detail = if sessions.silent.is_empty() {
         t("connected now")
     } else {
         t("on the nodes that responded")
@@ -291,7 +288,7 @@ async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
         "/accounts"
     };
     vec![
-        tile(Label("Sessions"), "/sessions", Some(sessions.total), reach),
+        tile(Label("Sessions"), "/sessions", Some(sessions.total), sessions_detail),
         tile(Label("Accounts"), "/accounts", accounts, &hosts),
         tile(
             Label("Failed logins"),
@@ -303,13 +300,13 @@ async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
 }
 
 /// Lists the nodes by name, with failing ones first.
-fn server_rows(snapshot: &ClusterSnapshot) -> Vec<ServerRow> {
+fn node_rows(snapshot: &ClusterSnapshot) -> Vec<NodeRow> {
     let now = Timestamp::now();
     let nodes = snapshot.nodes.as_deref().unwrap_or_default().iter();
     let rows = nodes.map(|node| {
         let (severity, state) = server_state::describe(node, snapshot.status.enabled, now);
         let report = snapshot.reports.get(&node.id).and_then(|report| report.as_ref().ok());
-        ServerRow {
+        NodeRow {
             name: node.name.clone(),
             path: server_state::path(node),
             severity,
@@ -317,24 +314,24 @@ fn server_rows(snapshot: &ClusterSnapshot) -> Vec<ServerRow> {
             sessions: report.map(|report| report.now.sessions),
         }
     });
-    let mut rows: Vec<ServerRow> = rows.collect();
+    let mut rows: Vec<NodeRow> = rows.collect();
     rows.sort_by_cached_key(|row| (row.severity != "bad", row.name.clone()));
     rows
 }
 
 impl CertificateRow {
     /// Evaluates a certificate's validity as of `now`.
-    pub(super) fn of(info: &Certificate, now: Timestamp) -> Self {
-        let left = format::secs_between(now, info.not_after);
+    pub(super) fn new(info: &Certificate, now: Timestamp) -> Self {
+        let remaining_secs = format::secs_between(now, info.not_after);
         let urgency = info.expiry().severity(now);
         let (severity, text) = if now < info.not_before {
             ("bad", t("not valid yet").to_owned())
         } else if info.not_after <= now {
             ("bad", t("expired: clients will reject it").to_owned())
         } else if urgency == Severity::Bad {
-            ("bad", t1("expires in {0}", format::span(left)))
+            ("bad", t1("expires in {0}", format::span(remaining_secs)))
         } else if urgency == Severity::Warn {
-            ("warn", t1("expires in {0}", format::span(left)))
+            ("warn", t1("expires in {0}", format::span(remaining_secs)))
         } else if info.is_self_signed {
             ("warn", t("self-signed: clients ask whether to trust it").to_owned())
         } else {
@@ -354,7 +351,7 @@ struct Live {
     charts: String,
 }
 
-async fn events(request: PageRequest) -> Answer {
+async fn events(request: PageRequest) -> PageResult {
     Ok(event_stream::stream(request, Live::default()))
 }
 
@@ -368,18 +365,18 @@ impl Source for Live {
         let Ok(server) = request.call(ShowServer {}).await else {
             return;
         };
-        let now = Now::of(request, &server).await;
-        updates.put("figures", &now.figures, &mut self.figures);
+        let now = Status::load(request, &server).await;
+        updates.replace("figures", &now.figures, &mut self.figures);
         if let Some(warnings) = now.warnings {
-            updates.put("warnings", &warnings, &mut self.warnings);
+            updates.replace("warnings", &warnings, &mut self.warnings);
         }
         if let Some(servers) = now.servers {
-            updates.put("servers", &servers, &mut self.servers);
+            updates.replace("servers", &servers, &mut self.servers);
         }
         if self.refreshes.is_multiple_of(REFRESHES_PER_CHART)
             && let Some(charts) = charts(request).await
         {
-            updates.put("charts", &charts, &mut self.charts);
+            updates.replace("charts", &charts, &mut self.charts);
         }
         self.refreshes += 1;
     }
@@ -399,27 +396,27 @@ mod tests {
             not_before: time(from),
             not_after: time(until),
             is_self_signed,
-            is_ordered: false,
+            is_acme: false,
         };
-        let row = CertificateRow::of(&info, time(100 * DAY));
+        let row = CertificateRow::new(&info, time(100 * DAY));
         assert_eq!((row.severity, row.text.as_str()), expected);
     }
 
     #[test]
-    fn the_worst_state_of_the_servers_is_named() {
+    fn nodes_status_reports_worst_problem() {
         for ((failed, outside, slow), expected) in [
             ((0, 0, 0), ("good", "all are working")),
             ((0, 0, 2), ("warn", "2 are slow")),
             ((0, 1, 2), ("warn", "1 is not in the cluster")),
             ((1, 1, 2), ("bad", "1 is down")),
         ] {
-            let (severity, text) = servers_state(failed, outside, slow, 2);
+            let (severity, text) = nodes_status(failed, outside, slow, 2);
             assert_eq!((severity, text.as_str()), expected);
         }
     }
 
     #[test]
-    fn certificates_are_warned_of_before_they_expire() {
+    fn certificate_severity_rises_near_expiry() {
         check(0, 200 * DAY, false, ("good", "valid"));
         check(0, 131 * DAY, false, ("good", "valid"));
         check(0, 129 * DAY, false, ("warn", "expires in 29\u{a0}d"));

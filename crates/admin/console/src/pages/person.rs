@@ -9,28 +9,30 @@ use axum::{
 };
 use ops::{
     Operation as _,
-    accounts::{Account, ShowPicture},
+    accounts::{Account, ShowAvatar},
 };
 
 use super::account;
 use crate::{
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/accounts/{address}/picture", ShowPicture::NEEDS, picture)]
+    vec![Route::get("/accounts/{address}/picture", ShowAvatar::NEEDS, avatar)]
 }
 
 /// A new avatar almost always gets a new URL. If it does not, the cached copy expires within an hour.
-const CACHING: &str = "private,max-age=3600";
+const CACHE_POLICY: &str = "private,max-age=3600";
 /// Number of background colors that the stylesheet defines for initials.
-const TONES: u8 = 6;
+const COLOR_COUNT: u8 = 6;
 
-async fn picture(request: PageRequest) -> Answer {
+async fn avatar(request: PageRequest) -> PageResult {
     let jid = request.param("address").to_owned();
-    Ok(match request.call(ShowPicture { jid }).await? {
-        Some((kind, image)) => ([(CONTENT_TYPE, kind), (CACHE_CONTROL, CACHING)], image).into_response(),
+    Ok(match request.call(ShowAvatar { jid }).await? {
+        Some((content_type, image)) => {
+            ([(CONTENT_TYPE, content_type), (CACHE_CONTROL, CACHE_POLICY)], image).into_response()
+        }
         None => StatusCode::NOT_FOUND.into_response(),
     })
 }
@@ -48,14 +50,14 @@ pub(super) fn initials(account: &Account) -> String {
         .as_deref()
         .or(account.jid.split('@').next())
         .unwrap_or_default();
-    let mut letters = name
+    let mut chars = name
         .split([' ', '.', '_'])
         .filter_map(|word| word.chars().find(|it| it.is_alphanumeric()));
-    let letters = [letters.next(), letters.next_back()];
-    letters.into_iter().flatten().flat_map(char::to_uppercase).collect()
+    let chars = [chars.next(), chars.next_back()];
+    chars.into_iter().flatten().flat_map(char::to_uppercase).collect()
 }
 
 /// Derives a stable background color index from a JID.
 pub(super) fn tone(jid: &str) -> u8 {
-    jid.bytes().fold(0, u8::wrapping_add) % TONES
+    jid.bytes().fold(0, u8::wrapping_add) % COLOR_COUNT
 }

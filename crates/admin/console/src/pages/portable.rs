@@ -9,7 +9,7 @@ use import::accounts::ExportAccount;
 use ops::{Download, Operation as _};
 
 use crate::{
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -17,19 +17,15 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::post("/accounts/{address}/export", ExportAccount::NEEDS, export)]
 }
 
-async fn export(request: PageRequest) -> Answer {
-    let address = request.param("address");
-    let document = request
-        .call(ExportAccount {
-            jid: address.to_owned(),
-        })
-        .await?;
-    Ok(download(address, document))
+async fn export(request: PageRequest) -> PageResult {
+    let jid = request.param("address");
+    let document = request.call(ExportAccount { jid: jid.to_owned() }).await?;
+    Ok(download(jid, document))
 }
 
 /// Streams an account export as a file attachment.
-pub(crate) fn download(address: &str, document: Download) -> Response {
-    let name = format!("attachment; filename=\"{}.xml\"", file_name(address));
+pub(crate) fn download(jid: &str, document: Download) -> Response {
+    let name = format!("attachment; filename=\"{}.xml\"", file_name(jid));
     let headers = [
         (CONTENT_TYPE, "application/xml; charset=utf-8".to_owned()),
         (CONTENT_DISPOSITION, name),
@@ -38,9 +34,9 @@ pub(crate) fn download(address: &str, document: Download) -> Response {
 }
 
 /// Converts a JID to a safe filename by replacing special characters and stripping leading dots.
-fn file_name(address: &str) -> String {
+fn file_name(jid: &str) -> String {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_' | '.' | '@');
-    let name: String = address
+    let name: String = jid
         .chars()
         .map(|character| if is_plain(character) { character } else { '_' })
         .collect();
@@ -52,7 +48,7 @@ mod tests {
     use super::file_name;
 
     #[test]
-    fn the_file_is_named_after_the_account_without_special_characters() {
+    fn file_name_is_sanitized_jid() {
         assert_eq!(file_name("alice@example.org"), "alice@example.org");
         assert_eq!(file_name("../a\"\r\n;@x"), "_a____@x");
     }

@@ -17,7 +17,7 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -39,7 +39,7 @@ struct Page {
     logins: Vec<LoginInfo>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let (services, actor) = (request.services(), request.actor());
     let factor = request.call(ShowSecondFactor).await?;
     let logins = services.subsystem::<Logins>().list(&request.user.token).await?;
@@ -54,7 +54,7 @@ async fn page(request: PageRequest) -> Answer {
 }
 
 /// Invalidates all of the user's logins, including this one.
-async fn log_out_everywhere(request: PageRequest) -> Answer {
+async fn log_out_everywhere(request: PageRequest) -> PageResult {
     logins::log_out_everywhere(request.services(), request.actor(), &request.user.token).await?;
     let mut response = Redirect::to("/login").into_response();
     if let Some(cookie) = Cookie::Login.unset(request.console.channel) {

@@ -13,17 +13,17 @@ use ops::{
 };
 
 use super::{
-    setting_conflict::conflict,
-    setting_loss::{loss, require_confirmation},
+    setting_conflict::conflict_warning,
+    setting_loss::{data_loss_warning, require_confirmation},
 };
 use crate::{
     error_page::{self, rendered},
     format,
     frame::Frame,
     language::{Label, filters, t1},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
-    setting_field::{SettingField, in_words, sent_value, source},
+    setting_field::{SettingField, display_value, source, submitted_value},
     topics::Topic,
 };
 
@@ -56,7 +56,7 @@ struct Page {
 }
 
 /// The reason a change was not saved.
-enum Refused {
+enum SaveError {
     /// Another administrator changed the property after the form was loaded.
     Conflict(String),
     /// The change would delete data and has not been confirmed.
@@ -65,32 +65,32 @@ enum Refused {
 }
 
 /// Maximum number of history entries listed.
-const CHANGES: u32 = 10;
+const CHANGES_MAX: u32 = 10;
 /// The `name` and `id` of the value input.
-const VALUE: &str = "value";
+const VALUE_FIELD: &str = "value";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     if let Some(alias) = NameKind::Property.find(request.param("name")) {
         let notice = t1("This property has been renamed to {0}.", alias.new);
-        return Ok(request.done_saying(&path(alias.new), &notice));
+        return Ok(request.done_with_message(&path(alias.new), &notice));
     }
     show(&request, None).await
 }
 
-async fn set(request: PageRequest) -> Answer {
+async fn set(request: PageRequest) -> PageResult {
     let info = find(&request).await?;
-    let value = sent_value(&request.form, VALUE, &info).unwrap_or_default();
-    if let Some(text) = conflict(&request, VALUE, &info, &value).await {
-        return show(&request, Some(Refused::Conflict(text))).await;
+    let value = submitted_value(&request.form, VALUE_FIELD, &info).unwrap_or_default();
+    if let Some(text) = conflict_warning(&request, VALUE_FIELD, &info, &value).await {
+        return show(&request, Some(SaveError::Conflict(text))).await;
     }
-    if let Some(text) = loss(&request, VALUE, &info) {
-        return show(&request, Some(Refused::Unconfirmed(text))).await;
+    if let Some(text) = data_loss_warning(&request, VALUE_FIELD, &info) {
+        return show(&request, Some(SaveError::Unconfirmed(text))).await;
     }
 
     let set = request
         .call(SetProperty {
             scope: scope(&request),
-            ..SetProperty::of(&info.name, &value)
+            ..SetProperty::new(&info.name, &value)
         })
         .await;
     match set {
@@ -99,11 +99,11 @@ async fn set(request: PageRequest) -> Answer {
             Label("The property was saved. It takes effect after a restart."),
         )),
         Ok(info) => Ok(request.done(&path(&info.name), Label("The property was saved."))),
-        Err(error) => show(&request, Some(Refused::Failed(error))).await,
+        Err(error) => show(&request, Some(SaveError::Failed(error))).await,
     }
 }
 
-async fn unset(request: PageRequest) -> Answer {
+async fn unset(request: PageRequest) -> PageResult {
     let edit = PropertyEdit::Unset(scope(&request), property_name(&request));
     require_confirmation(&request, edit).await?;
     let unset = request
@@ -115,14 +115,14 @@ async fn unset(request: PageRequest) -> Answer {
         .await;
     match unset {
         Ok(info) => Ok(request.done(&path(&info.name), Label("The property was reset."))),
-        Err(error) => show(&request, Some(Refused::Failed(error))).await,
+        Err(error) => show(&request, Some(SaveError::Failed(error))).await,
     }
 }
 
-async fn encrypt(request: PageRequest) -> Answer {
+async fn encrypt(request: PageRequest) -> PageResult {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("check the box to confirm that the value should be hidden"));
-        return show(&request, Some(Refused::Failed(why))).await;
+        let why = OpsError::Rejected(text!("check the box to confirm that the value should be hidden"));
+        return show(&request, Some(SaveError::Failed(why))).await;
     }
     match request
         .call(EncryptProperty {
@@ -134,7 +134,7 @@ async fn encrypt(request: PageRequest) -> Answer {
             &path(&info.name),
             Label("The value is now encrypted and will no longer be shown."),
         )),
-        Err(error) => show(&request, Some(Refused::Failed(error))).await,
+        Err(error) => show(&request, Some(SaveError::Failed(error))).await,
     }
 }
 
@@ -159,33 +159,33 @@ async fn find(request: &PageRequest) -> Result<Property, OpsError> {
         .await
 }
 
-async fn show(request: &PageRequest, refused: Option<Refused>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<SaveError>) -> PageResult {
     let info = find(request).await?;
     let list = ListPropertyChanges {
         name: Some(info.name.clone()),
-        page: ops::Page::first(CHANGES),
+        page: ops::Page::first(CHANGES_MAX),
     };
     let ChangePage { changes: rows, next } = request.call(list).await?;
-    let status = match &refused {
+    let status = match &failure {
         None => StatusCode::OK,
-        Some(Refused::Conflict(_) | Refused::Unconfirmed(_)) => StatusCode::CONFLICT,
-        Some(Refused::Failed(error)) => error_page::status(error),
+        Some(SaveError::Conflict(_) | SaveError::Unconfirmed(_)) => StatusCode::CONFLICT,
+        Some(SaveError::Failed(error)) => error_page::status(error),
     };
 
-    let now = in_words(&info, &info.value);
+    let formatted = display_value(&info, &info.value);
     let without_spaces = |text: &str| text.replace(' ', "");
-    let is_same = without_spaces(&now) == without_spaces(&info.value.to_string());
-    let field = field(info, request, refused.as_ref());
+    let is_same = without_spaces(&formatted) == without_spaces(&info.value.to_string());
+    let field = field(info, request, failure.as_ref());
     let info = &field.info;
     let page = Page {
         frame: request.frame(&field.label).await,
-        topic: Topic::of(&info.name),
+        topic: Topic::for_property(&info.name),
         path: path(&info.name),
-        in_words: if is_same { None } else { Some(now) },
+        in_words: if is_same { None } else { Some(formatted) },
         source: source(info),
         pinned: info.pinned_by.clone(),
         is_set: matches!(info.source, PropertySource::Cluster | PropertySource::Node),
-        is_for_node: match refused {
+        is_for_node: match failure {
             Some(_) => scope(request) == ValueScope::Node,
             None => info.source == PropertySource::Node,
         },
@@ -196,20 +196,20 @@ async fn show(request: &PageRequest, refused: Option<Refused>) -> Answer {
     Ok((status, rendered(&page)).into_response())
 }
 
-fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
-    let mut field = SettingField::new(info, VALUE);
-    let now = field.was.clone();
-    if refused.is_some() {
-        field = field.with_sent(&request.form);
+fn field(info: Property, request: &PageRequest, failure: Option<&SaveError>) -> SettingField {
+    let mut field = SettingField::new(info, VALUE_FIELD);
+    let current = field.was.clone();
+    if failure.is_some() {
+        field = field.with_submitted(&request.form);
     }
-    match refused {
+    match failure {
         None => {}
-        Some(Refused::Failed(error)) => field.error = Some(field.error_text(error)),
-        Some(Refused::Unconfirmed(text)) => field = field.with_warning(text, &request.form),
-        Some(Refused::Conflict(text)) => {
+        Some(SaveError::Failed(error)) => field.error = Some(field.error_text(error)),
+        Some(SaveError::Unconfirmed(text)) => field = field.with_warning(text, &request.form),
+        Some(SaveError::Conflict(text)) => {
             field.error = Some(text.clone());
             // The user has now seen the conflicting value, so let the next submission overwrite it.
-            field.was = now;
+            field.was = current;
         }
     }
     if field.info.is_secret {

@@ -4,34 +4,34 @@
 use askama::Template;
 use ops::{
     Operation as _, OpsError,
-    pubsub::{DeletePubsubNode, ListPubsubNodes, Published, PublishedPage},
+    pubsub::{DeletePubsubNode, ListPubsubNodes, PubsubNodeInfo, PubsubNodePage},
 };
 
 use super::{account_nav::AccountNav, host_remove};
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/published", ListPubsubNodes::NEEDS, of_account),
+        Route::get("/accounts/{address}/published", ListPubsubNodes::NEEDS, account_page),
         Route::post(
             "/accounts/{address}/published/delete",
             DeletePubsubNode::NEEDS,
-            delete_of_account,
+            delete_from_account,
         ),
-        Route::get("/hosts/{host}/published", ListPubsubNodes::NEEDS, of_host),
+        Route::get("/hosts/{host}/published", ListPubsubNodes::NEEDS, host_page),
         Route::post(
             "/hosts/{host}/published/delete",
             DeletePubsubNode::NEEDS,
-            delete_of_host,
+            delete_from_host,
         ),
     ]
 }
@@ -51,7 +51,7 @@ struct Page {
 }
 
 struct Row {
-    node: Published,
+    node: PubsubNodeInfo,
     access: &'static str,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Owner {
     pub(super) path: String,
 }
 
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 const SUBPAGE: &str = "/published";
 
 impl Owner {
@@ -87,25 +87,25 @@ impl Owner {
     }
 }
 
-async fn of_account(request: PageRequest) -> Answer {
+async fn account_page(request: PageRequest) -> PageResult {
     let owner = Owner::account(&request).await?;
     show(&request, owner, None).await
 }
 
-async fn of_host(request: PageRequest) -> Answer {
+async fn host_page(request: PageRequest) -> PageResult {
     show(&request, Owner::host(&request), None).await
 }
 
-async fn delete_of_account(request: PageRequest) -> Answer {
+async fn delete_from_account(request: PageRequest) -> PageResult {
     let owner = Owner::account(&request).await?;
     delete(&request, owner).await
 }
 
-async fn delete_of_host(request: PageRequest) -> Answer {
+async fn delete_from_host(request: PageRequest) -> PageResult {
     delete(&request, Owner::host(&request)).await
 }
 
-async fn delete(request: &PageRequest, owner: Owner) -> Answer {
+async fn delete(request: &PageRequest, owner: Owner) -> PageResult {
     let node = request.form.raw("node");
     match request
         .call(DeletePubsubNode {
@@ -119,34 +119,34 @@ async fn delete(request: &PageRequest, owner: Owner) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, owner: Owner, failure: Option<OpsError>) -> PageResult {
     let text = request.query.get("text");
-    let PublishedPage { nodes, next } = request
+    let PubsubNodePage { nodes, next } = request
         .call(ListPubsubNodes {
             owner: owner.name.clone(),
             text: text.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await?;
-    let at = |after: &str| address(&owner.path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&owner.path, &[("text", text.as_str()), ("after", after)]);
     let title = match owner.nav {
         Some(_) => owner.name,
         None => t1("PubSub nodes of {0}", &owner.name),
     };
     let page = Page {
         frame: request.frame(&title).await,
-        paging: request.paging("after", PAGE, next, at),
-        error: wrong.as_ref().map(translate_message),
+        paging: request.paging("after", PAGE_SIZE, next, url),
+        error: failure.as_ref().map(translate_message),
         rows: nodes.into_iter().map(Row::from).collect(),
         text,
         nav: owner.nav,
         path: owner.path,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
-impl From<Published> for Row {
-    fn from(node: Published) -> Self {
+impl From<PubsubNodeInfo> for Row {
+    fn from(node: PubsubNodeInfo) -> Self {
         let access = match node.access.as_str() {
             "open" => t("everyone"),
             "presence" => t("contacts"),

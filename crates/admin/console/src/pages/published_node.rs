@@ -5,7 +5,7 @@ use askama::Template;
 use ops::{
     Operation as _, OpsError,
     pubsub::{
-        DeletePubsubItem, ListPubsubItems, ListSubscribers, PublishedAffiliation, PublishedItem, PublishedItemPage,
+        DeletePubsubItem, ListPubsubItems, ListSubscribers, PubsubAffiliationInfo, PubsubItemInfo, PubsubItemPage,
         Subscriber, Subscribers,
     },
 };
@@ -13,25 +13,33 @@ use ops::{
 use super::published::Owner;
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/published/node", ListSubscribers::NEEDS, of_account),
+        Route::get(
+            "/accounts/{address}/published/node",
+            ListSubscribers::NEEDS,
+            account_page,
+        ),
         Route::post(
             "/accounts/{address}/published/node",
             DeletePubsubItem::NEEDS,
-            delete_of_account,
+            delete_from_account,
         ),
-        Route::get("/hosts/{host}/published/node", ListSubscribers::NEEDS, of_host),
-        Route::post("/hosts/{host}/published/node", DeletePubsubItem::NEEDS, delete_of_host),
+        Route::get("/hosts/{host}/published/node", ListSubscribers::NEEDS, host_page),
+        Route::post(
+            "/hosts/{host}/published/node",
+            DeletePubsubItem::NEEDS,
+            delete_from_host,
+        ),
     ]
 }
 
@@ -45,16 +53,16 @@ struct Page {
     list: String,
     node: String,
     subscribers: Subscribers,
-    items: Vec<PublishedItem>,
+    items: Vec<PubsubItemInfo>,
     paging: Paging,
     error: Option<String>,
 }
 
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 /// Returns the URL of a PubSub node's page, given the path of its owner's node list.
 pub(super) fn path(list: &str, node: &str) -> String {
-    address(&format!("{list}/node"), &[("node", node)])
+    with_query(&format!("{list}/node"), &[("node", node)])
 }
 
 /// Returns the label for a subscription state or affiliation.
@@ -71,25 +79,25 @@ fn in_words(name: &str) -> &str {
     }
 }
 
-async fn of_account(request: PageRequest) -> Answer {
+async fn account_page(request: PageRequest) -> PageResult {
     let owner = Owner::account(&request).await?;
     show(&request, &owner, None).await
 }
 
-async fn of_host(request: PageRequest) -> Answer {
+async fn host_page(request: PageRequest) -> PageResult {
     show(&request, &Owner::host(&request), None).await
 }
 
-async fn delete_of_account(request: PageRequest) -> Answer {
+async fn delete_from_account(request: PageRequest) -> PageResult {
     let owner = Owner::account(&request).await?;
     delete(&request, &owner).await
 }
 
-async fn delete_of_host(request: PageRequest) -> Answer {
+async fn delete_from_host(request: PageRequest) -> PageResult {
     delete(&request, &Owner::host(&request)).await
 }
 
-async fn delete(request: &PageRequest, owner: &Owner) -> Answer {
+async fn delete(request: &PageRequest, owner: &Owner) -> PageResult {
     let form = &request.form;
     let (node, item) = (form.raw("node"), form.raw("item"));
     let deleted = request.call(DeletePubsubItem {
@@ -103,7 +111,7 @@ async fn delete(request: &PageRequest, owner: &Owner) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, owner: &Owner, failure: Option<OpsError>) -> PageResult {
     let node = match request.form.raw("node") {
         "" => request.query.raw("node"),
         node => node,
@@ -117,11 +125,11 @@ async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> 
     let items = request.call(ListPubsubItems {
         owner: owner.name.clone(),
         node: node.to_owned(),
-        page: request.page("before", PAGE),
+        page: request.page("before", PAGE_SIZE),
     });
-    let PublishedItemPage { items, next } = items.await?;
+    let PubsubItemPage { items, next } = items.await?;
 
-    let url = |before: &str| address(&path(&owner.path, node), &[("before", before)]);
+    let url = |before: &str| with_query(&path(&owner.path, node), &[("before", before)]);
     let page = Page {
         frame: request.frame(node).await,
         owner: owner.name.clone(),
@@ -129,8 +137,8 @@ async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> 
         node: node.to_owned(),
         subscribers,
         items,
-        paging: request.paging("before", PAGE, next, url),
-        error: wrong.as_ref().map(translate_message),
+        paging: request.paging("before", PAGE_SIZE, next, url),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

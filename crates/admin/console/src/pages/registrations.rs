@@ -12,11 +12,11 @@ use ops::{
 
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -27,8 +27,8 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/registrations/approve", ApproveAccount::NEEDS, approve),
         Route::post("/registrations/reject", RejectAccount::NEEDS, reject),
         Route::post("/registrations/lift-limits", LiftLimits::NEEDS, lift_limits),
-        Route::get(DELETED, ListDeletedAccounts::NEEDS, deleted_page),
-        Route::post(DELETED, ReleaseAccountName::NEEDS, release),
+        Route::get(DELETED_PATH, ListDeletedAccounts::NEEDS, deleted_page),
+        Route::post(DELETED_PATH, ReleaseAccountName::NEEDS, release),
     ]
 }
 
@@ -55,38 +55,38 @@ struct DeletedPage {
 }
 
 const PATH: &str = "/registrations";
-const DELETED: &str = "/registrations/deleted";
-const PAGE: u32 = 100;
+const DELETED_PATH: &str = "/registrations/deleted";
+const PAGE_SIZE: u32 = 100;
 
 /// Returns the URL that lists registrations from one IP address.
 pub(crate) fn path_from(client: &std::net::IpAddr) -> String {
-    address(PATH, &[("network", &client.to_string())])
+    with_query(PATH, &[("network", &client.to_string())])
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn approve(request: PageRequest) -> Answer {
+async fn approve(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     let approved = request.call(ApproveAccount { jid: jid.to_owned() }).await;
     after_decision(&request, approved, Label("The account was approved.")).await
 }
 
-async fn reject(request: PageRequest) -> Answer {
+async fn reject(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     let rejected = request.call(RejectAccount { jid: jid.to_owned() }).await;
     after_decision(&request, rejected, Label("The account was rejected and deleted.")).await
 }
 
-async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
-        Ok(()) => Ok(request.done(&address(PATH, &[("waiting", "yes")]), notice)),
+        Ok(()) => Ok(request.done(&with_query(PATH, &[("waiting", "yes")]), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn lift_limits(request: PageRequest) -> Answer {
+async fn lift_limits(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     match request.call(LiftLimits { jid: jid.to_owned() }).await {
         Ok(()) => Ok(request.done(
@@ -97,45 +97,45 @@ async fn lift_limits(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResult {
     let (network, waiting) = (request.query.get("network"), request.query.raw("waiting"));
     let list = ListRegistrations {
         host: None,
         network: Some(network.clone()).filter(|network| !network.is_empty()),
         waiting: !waiting.is_empty(),
-        page: request.page("before", PAGE),
+        page: request.page("before", PAGE_SIZE),
     };
     let (registrations, next) = match request.call(list).await {
         Ok(found) => (found.registrations, found.next),
         Err(error @ OpsError::Field(_)) => {
-            wrong = Some(error);
+            failure = Some(error);
             (Vec::new(), None)
         }
         Err(error) => return Err(error.into()),
     };
-    let url = |before: &str| address(PATH, &[("network", &network), ("waiting", waiting), ("before", before)]);
+    let url = |before: &str| with_query(PATH, &[("network", &network), ("waiting", waiting), ("before", before)]);
     let page = Page {
         frame: request.frame(t("Registrations")).await,
         is_waiting: !waiting.is_empty(),
         registrations,
-        paging: request.paging("before", PAGE, next, url),
-        error: wrong.as_ref().map(translate_message),
+        paging: request.paging("before", PAGE_SIZE, next, url),
+        error: failure.as_ref().map(translate_message),
         network,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
-async fn deleted_page(request: PageRequest) -> Answer {
+async fn deleted_page(request: PageRequest) -> PageResult {
     show_deleted(&request, None).await
 }
 
-async fn release(request: PageRequest) -> Answer {
+async fn release(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     match request.call(ReleaseAccountName { jid: jid.to_owned() }).await {
         Ok(()) => {
             let host = request.form.get("host");
             Ok(request.done(
-                &address(DELETED, &[("host", &host)]),
+                &with_query(DELETED_PATH, &[("host", &host)]),
                 Label("The JID was released."),
             ))
         }
@@ -143,22 +143,22 @@ async fn release(request: PageRequest) -> Answer {
     }
 }
 
-async fn show_deleted(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show_deleted(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let DeletedAccountPage { accounts, next } = request
         .call(ListDeletedAccounts {
             host: host.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await?;
-    let url = |after: &str| address(DELETED, &[("host", host.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(DELETED_PATH, &[("host", host.as_str()), ("after", after)]);
     let page = DeletedPage {
         frame: request.frame(t("Deleted accounts")).await,
         accounts,
-        paging: request.paging("after", PAGE, next, url),
-        error: wrong.as_ref().map(translate_message),
+        paging: request.paging("after", PAGE_SIZE, next, url),
+        error: failure.as_ref().map(translate_message),
         hosts,
         host,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

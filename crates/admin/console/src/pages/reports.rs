@@ -11,10 +11,10 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -48,13 +48,13 @@ struct Row {
     is_domain_blocked: bool,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn dismiss(request: PageRequest) -> Answer {
+async fn dismiss(request: PageRequest) -> PageResult {
     let dismissed = match request.form.raw("id").parse::<i64>() {
         Ok(id) => request.call(DismissReport { report: id.to_string() }).await,
         Err(_) => Err(OpsError::NoReport),
@@ -65,21 +65,21 @@ async fn dismiss(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
-    let page = request.page("before", PAGE);
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
+    let page = request.page("before", PAGE_SIZE);
     let ReportPage { reports, next } = request.call(ListReports { page }).await?;
     let hosts = request.call(ListDomains).await?;
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let mut shown = Vec::new();
     for info in reports {
         shown.push(Row::new(request, info, &hosts).await);
     }
     let page = Page {
         frame: request.frame(t("Reports")).await,
-        paging: request.paging("before", PAGE, next, |before| {
-            address("/reports", &[("before", before)])
+        paging: request.paging("before", PAGE_SIZE, next, |before| {
+            with_query("/reports", &[("before", before)])
         }),
-        error: wrong.map(|error| translate_message(&error)),
+        error: failure.map(|error| translate_message(&error)),
         rows: shown,
     };
     Ok((status, rendered(&page)).into_response())
@@ -103,18 +103,18 @@ impl Row {
             let is_deleted = matches!(account, Err(OpsError::NoAccount(_)));
             (is_deleted || account.is_ok_and(|account| account.lock.is_some()), false)
         } else {
-            let of_address = request
+            let jid_check = request
                 .call(CheckBlocklist {
                     address: bare.to_owned(),
                 })
                 .await;
-            let of_domain = request
+            let domain_check = request
                 .call(CheckBlocklist {
                     address: domain.to_owned(),
                 })
                 .await;
             let blocks = |check: Result<BlockCheck, _>| check.is_ok_and(|check| check.is_blocked);
-            (blocks(of_address), blocks(of_domain))
+            (blocks(jid_check), blocks(domain_check))
         };
 
         Self {

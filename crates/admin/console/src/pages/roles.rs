@@ -10,7 +10,7 @@ use crate::{
 const READ_ONLY: &str = "read-only";
 const OWNER: &str = "owner";
 /// Prefix of the form value for a host administrator, followed by the host's domain.
-const HOST: &str = "host:";
+const HOST_PREFIX: &str = "host:";
 
 /// Returns an option for every role that can be granted.
 pub(super) fn choices(hosts: &[String], selected: Option<&Role>) -> Vec<Choice> {
@@ -23,7 +23,7 @@ pub(super) fn choices(hosts: &[String], selected: Option<&Role>) -> Vec<Choice> 
     let owner = t("Owner: full access").to_owned();
     let hosts = hosts.iter().map(|host| {
         let label = t1("Administrator of {0}", host);
-        choice(&Role::Host(host.clone()), format!("{HOST}{host}"), label)
+        choice(&Role::Host(host.clone()), format!("{HOST_PREFIX}{host}"), label)
     });
     [choice(&Role::ReadOnly, READ_ONLY.to_owned(), read_only)]
         .into_iter()
@@ -37,7 +37,7 @@ pub(super) fn read(form: &Fields) -> Option<Role> {
     match form.raw("role") {
         OWNER => Some(Role::Owner),
         READ_ONLY => Some(Role::ReadOnly),
-        text => text.strip_prefix(HOST).map(|host| Role::Host(host.to_owned())),
+        text => text.strip_prefix(HOST_PREFIX).map(|host| Role::Host(host.to_owned())),
     }
 }
 
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_role_that_a_form_offers_can_be_read() {
+    fn offered_roles_round_trip() {
         let hosts = ["a.example".to_owned(), "b.example".to_owned()];
         let chosen = Role::Host("b.example".to_owned());
         let offered = choices(&hosts, Some(&chosen));
@@ -59,9 +59,9 @@ mod tests {
         assert_eq!(read, expected);
         let selected: Vec<bool> = offered.iter().map(|choice| choice.is_selected).collect();
         assert_eq!(selected, [false, false, true, false]);
-        for wrong in ["", "host", "king", "Owner"] {
-            let form = Fields::from(vec![("role".to_owned(), wrong.to_owned())]);
-            assert_eq!(super::read(&form), None, "{wrong}");
+        for invalid in ["", "host", "king", "Owner"] {
+            let form = Fields::from(vec![("role".to_owned(), invalid.to_owned())]);
+            assert_eq!(super::read(&form), None, "{invalid}");
         }
     }
 }

@@ -15,11 +15,11 @@ use ops::{
 use super::{groups, room_nav::RoomNav};
 use crate::{
     error_page::{self, rendered, rendered_with},
-    fields::{address, segment},
+    fields::{segment, with_query},
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -30,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::post("/rooms/{room}/kick", KickOccupant::NEEDS, kick),
         Route::post("/rooms/{room}/affiliations", SetAffiliation::NEEDS, set_affiliation),
         Route::post("/rooms/{room}/groups", SetRoomGroup::NEEDS, set_group),
-        Route::get("/rooms/{room}/delete", DestroyRoom::NEEDS, ask_to_delete),
+        Route::get("/rooms/{room}/delete", DestroyRoom::NEEDS, confirm_delete),
         Route::post("/rooms/{room}/delete", DestroyRoom::NEEDS, delete),
     ]
 }
@@ -71,7 +71,7 @@ struct DeletePage {
     error: Option<String>,
 }
 
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 /// Affiliations that can be assigned to a user.
 const GIVEN: [Affiliation; 4] = [
     Affiliation::Member,
@@ -108,11 +108,11 @@ fn role(role: &str) -> &'static str {
     }
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn kick(request: PageRequest) -> Answer {
+async fn kick(request: PageRequest) -> PageResult {
     let nick = request.form.raw("nick");
     let kicked = request
         .call(KickOccupant {
@@ -121,33 +121,33 @@ async fn kick(request: PageRequest) -> Answer {
             reason: String::new(),
         })
         .await;
-    after(&request, kicked, Label("The occupant was removed from the room.")).await
+    redirect_or_show(&request, kicked, Label("The occupant was removed from the room.")).await
 }
 
-async fn set_affiliation(request: PageRequest) -> Answer {
+async fn set_affiliation(request: PageRequest) -> PageResult {
     let form = &request.form;
-    let (person, why) = (form.get("person"), form.get("why"));
+    let (jid, reason) = (form.get("person"), form.get("why"));
     let room = request.param("room");
-    let set = match sent_affiliation(&request) {
+    let set = match submitted_affiliation(&request) {
         Ok(affiliation) => {
             request
                 .call(SetAffiliation {
                     room: room.to_owned(),
-                    address: person.clone(),
+                    address: jid.clone(),
                     affiliation,
-                    reason: why.clone(),
+                    reason: reason.clone(),
                 })
                 .await
         }
         Err(error) => Err(error),
     };
-    after(&request, set, Label("The affiliation was saved.")).await
+    redirect_or_show(&request, set, Label("The affiliation was saved.")).await
 }
 
-async fn set_group(request: PageRequest) -> Answer {
+async fn set_group(request: PageRequest) -> PageResult {
     let group = request.form.get("group");
     let room = request.param("room");
-    let set = match sent_affiliation(&request) {
+    let set = match submitted_affiliation(&request) {
         Ok(affiliation) => {
             request
                 .call(SetRoomGroup {
@@ -159,24 +159,24 @@ async fn set_group(request: PageRequest) -> Answer {
         }
         Err(error) => Err(error),
     };
-    after(&request, set, Label("The affiliation was saved.")).await
+    redirect_or_show(&request, set, Label("The affiliation was saved.")).await
 }
 
 /// Parses the submitted affiliation. An unknown value must be an error, because defaulting to `none` would remove the
 /// current affiliation.
-fn sent_affiliation(request: &PageRequest) -> Result<Affiliation, OpsError> {
+fn submitted_affiliation(request: &PageRequest) -> Result<Affiliation, OpsError> {
     let affiliation = Affiliation::parse(request.form.raw("affiliation"));
     affiliation.ok_or_else(|| OpsError::Field(text!("choose an affiliation")))
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => Ok(request.done(&path(request.param("room")), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = RoomNav::find(request, "").await?;
     let text = request.query.get("text");
     let AffiliationPage { affiliations, next } = request
@@ -184,7 +184,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             room: nav.room.jid.clone(),
             affiliation: None,
             text: text.clone(),
-            page: request.page("after", PAGE),
+            page: request.page("after", PAGE_SIZE),
         })
         .await?;
     let groups = request
@@ -205,13 +205,13 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
 
-    let url = |after: &str| address(&nav.path, &[("text", text.as_str()), ("after", after)]);
+    let url = |after: &str| with_query(&nav.path, &[("text", text.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.room.jid).await,
         occupants,
         silence,
         affiliations,
-        paging: request.paging("after", PAGE, next, url),
+        paging: request.paging("after", PAGE_SIZE, next, url),
         person: request.form.get("person"),
         chosen: Affiliation::parse(request.form.raw("affiliation")).unwrap_or(Affiliation::Member),
         why: request.form.get("why"),
@@ -219,11 +219,11 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         host,
         offered,
         group: request.form.get("group"),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         nav,
         text,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 /// Returns the room's host and that host's groups, which are the ones eligible for an affiliation.
@@ -236,22 +236,22 @@ async fn host_groups(request: &PageRequest, room: &str) -> Result<(String, Vec<S
     }
 }
 
-async fn ask_to_delete(request: PageRequest) -> Answer {
+async fn confirm_delete(request: PageRequest) -> PageResult {
     show_delete(&request, None, StatusCode::OK).await
 }
 
 /// Destroys the room, provided the user typed its JID as confirmation.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     let (form, room) = (&request.form, request.param("room"));
     if form.get("confirm") != room {
-        let why = t1("type {0} to confirm", room);
-        return show_delete(&request, Some(why), StatusCode::UNPROCESSABLE_ENTITY).await;
+        let message = t1("type {0} to confirm", room);
+        return show_delete(&request, Some(message), StatusCode::UNPROCESSABLE_ENTITY).await;
     }
-    let (why, alternate) = (form.get("why"), form.get("alternate"));
+    let (message, alternate) = (form.get("why"), form.get("alternate"));
     match request
         .call(DestroyRoom {
             room: room.to_owned(),
-            reason: why.clone(),
+            reason: message.clone(),
             alternate: alternate.clone(),
         })
         .await
@@ -261,7 +261,7 @@ async fn delete(request: PageRequest) -> Answer {
     }
 }
 
-async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {
+async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> PageResult {
     let nav = RoomNav::find(request, "/delete").await?;
     let page = DeletePage {
         frame: request.frame(t("Delete a chat room")).await,

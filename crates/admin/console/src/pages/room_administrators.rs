@@ -9,10 +9,10 @@ use ops::{
 use super::groups;
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -37,31 +37,31 @@ struct Page {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Adds or removes a group.
-async fn change(request: PageRequest) -> Answer {
+async fn change(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let form = &request.form;
-    let (group, of) = (form.get("group"), host.clone());
+    let (group, domain) = (form.get("group"), host.clone());
     let changed = match form.raw("act") {
-        "add" => request.call(AddRoomAdministrators { host: of, group }).await,
-        _ => request.call(RemoveRoomAdministrators { host: of, group }).await,
+        "add" => request.call(AddRoomAdministrators { host: domain, group }).await,
+        _ => request.call(RemoveRoomAdministrators { host: domain, group }).await,
     };
     match changed {
         Ok(()) => {
-            let path = address("/rooms/administrators", &[("host", &host)]);
+            let path = with_query("/rooms/administrators", &[("host", &host)]);
             Ok(request.done(&path, Label("The room administrators were updated.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
-    let (groups, offered) = find(request, &host).await?;
+    let (groups, offered) = partition_groups(request, &host).await?;
     let page = Page {
         frame: request.frame(t("Room administrators")).await,
         hosts,
@@ -69,13 +69,13 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         groups,
         offered,
         group: request.form.get("group"),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 /// Splits a host's groups into those that administer its rooms and the rest.
-async fn find(request: &PageRequest, host: &str) -> Result<(Vec<String>, Vec<String>), OpsError> {
+async fn partition_groups(request: &PageRequest, host: &str) -> Result<(Vec<String>, Vec<String>), OpsError> {
     let administrators = request
         .call(ListRoomAdministrators { host: host.to_owned() })
         .await?

@@ -15,7 +15,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -45,12 +45,12 @@ struct Page {
 
 const SUBPAGE: &str = "/archive";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Searches the archive. The search is recorded in the audit log.
-async fn search(request: PageRequest) -> Answer {
+async fn search(request: PageRequest) -> PageResult {
     let search = match read_search(&request) {
         Ok(search) => search,
         Err(error) => return show(&request, None, Some(error)).await,
@@ -68,7 +68,7 @@ async fn search(request: PageRequest) -> Answer {
 }
 
 /// Retracts one message.
-async fn retract(request: PageRequest) -> Answer {
+async fn retract(request: PageRequest) -> PageResult {
     let room = request.param("room");
     let retracted = match request.form.raw("message").parse::<i64>() {
         Ok(id) => {
@@ -82,24 +82,24 @@ async fn retract(request: PageRequest) -> Answer {
         }
         Err(_) => Err(OpsError::NoMessage),
     };
-    after(&request, retracted, Label("The message was deleted.")).await
+    redirect_or_show(&request, retracted, Label("The message was deleted.")).await
 }
 
 /// Deletes all messages, provided the confirmation box is checked.
-async fn delete(request: PageRequest) -> Answer {
+async fn delete(request: PageRequest) -> PageResult {
     if !request.form.is_set("sure") {
-        let why = OpsError::Refused(text!("check the box to confirm that all messages should be deleted"));
-        return show(&request, None, Some(why)).await;
+        let error = OpsError::Rejected(text!("check the box to confirm that all messages should be deleted"));
+        return show(&request, None, Some(error)).await;
     }
     let deleted = request
         .call(DeleteRoomArchive {
             room: request.param("room").to_owned(),
         })
         .await;
-    after(&request, deleted.map(drop), Label("The archive was deleted.")).await
+    redirect_or_show(&request, deleted.map(drop), Label("The archive was deleted.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+async fn redirect_or_show(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     match result {
         Ok(()) => {
             let path = super::room::path(request.param("room"));
@@ -109,7 +109,7 @@ async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Labe
     }
 }
 
-async fn show(request: &PageRequest, found: Option<ArchivePage>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, found: Option<ArchivePage>, failure: Option<OpsError>) -> PageResult {
     let nav = RoomNav::find(request, SUBPAGE).await?;
     let archive = request
         .call(ShowRoomArchive {
@@ -125,8 +125,8 @@ async fn show(request: &PageRequest, found: Option<ArchivePage>, wrong: Option<O
         since: request.form.get("since"),
         until: request.form.get("until"),
         found,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     Ok((status, rendered(&page)).into_response())
 }

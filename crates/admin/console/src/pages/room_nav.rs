@@ -14,9 +14,9 @@ pub(crate) struct RoomNav {
     /// Path of the room's main page.
     pub(crate) path: String,
     /// Path suffix of the current subpage.
-    pub(crate) here: &'static str,
+    pub(crate) subpage: &'static str,
     /// Whether the user may view the room's visit history.
-    sees_visits: bool,
+    may_view_visits: bool,
 }
 
 /// Each subpage's path suffix and label.
@@ -32,21 +32,24 @@ const VISITS: &str = "/visits";
 
 impl RoomNav {
     /// Looks up the room named in the request path.
-    pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, OpsError> {
+    pub(crate) async fn find(request: &PageRequest, subpage: &'static str) -> Result<Self, OpsError> {
         let room = request.param("room").to_owned();
         let room = request.call(ShowRoom { room }).await?;
         Ok(Self {
             path: path(&room.jid),
             room,
-            here,
-            sees_visits: request.may::<SearchVisits>(),
+            subpage,
+            may_view_visits: request.may::<SearchVisits>(),
         })
     }
 
     /// Returns `(path, label, is_current)` for each subpage that the user may open.
     pub(crate) fn links(&self) -> Vec<(String, Label, bool)> {
-        let link = |(end, name): (&'static str, Label)| (format!("{}{end}", self.path), name, end == self.here);
-        let pages = PAGES.into_iter().filter(|(end, _)| self.sees_visits || *end != VISITS);
+        let link =
+            |(suffix, name): (&'static str, Label)| (format!("{}{suffix}", self.path), name, suffix == self.subpage);
+        let pages = PAGES
+            .into_iter()
+            .filter(|(suffix, _)| self.may_view_visits || *suffix != VISITS);
         pages.map(link).collect()
     }
 }

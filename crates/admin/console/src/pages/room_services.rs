@@ -8,10 +8,10 @@ use ops::{
 
 use crate::{
     error_page::rendered_with,
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -36,14 +36,14 @@ struct Page {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Adds, updates or removes a service.
-async fn change(request: PageRequest) -> Answer {
+async fn change(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
-    let path = address(PATH, &[("host", &host)]);
+    let path = with_query(PATH, &[("host", &host)]);
     let subdomain = request.form.get("subdomain");
     let changed = match request.form.raw("act") {
         "remove" => request.call(RemoveRoomService { host, subdomain }).await,
@@ -66,7 +66,7 @@ fn read_form(request: &PageRequest, host: String) -> SetRoomService {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let services = request.call(ListRoomServices { host: host.clone() }).await?.services;
     let chosen = services.iter().find(|it| it.subdomain == request.query.raw("change"));
@@ -82,11 +82,11 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     };
     let page = Page {
         frame: request.frame(t("Chat room services")).await,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         hosts,
         host,
         services,
         form,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

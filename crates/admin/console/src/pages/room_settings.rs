@@ -13,7 +13,7 @@ use crate::{
     fields::{Choice, Fields},
     frame::Frame,
     language::{Label, filters, translate_label, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -50,14 +50,14 @@ struct SettingField {
 
 const SUBPAGE: &str = "/settings";
 /// The values of a boolean setting, false first.
-const SWITCH: [&str; 2] = ["0", "1"];
+const FLAG_VALUES: [&str; 2] = ["0", "1"];
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Saves only the settings that the user edited, so that concurrent changes to the others are not overwritten.
-async fn save(request: PageRequest) -> Answer {
+async fn save(request: PageRequest) -> PageResult {
     let room = request.param("room");
     let settings = request.call(ShowRoomSettings { room: room.to_owned() }).await?.settings;
     let changes: BTreeMap<_, _> = settings
@@ -87,15 +87,15 @@ async fn save(request: PageRequest) -> Answer {
 
 /// Returns the setting's name and new values if the user edited it.
 fn change(form: &Fields, setting: &RoomSetting) -> Option<(String, Vec<String>)> {
-    let was = form.sent(&value_before(&setting.name))?;
-    let values = sent_values(form, setting);
+    let was = form.raw_opt(&original_value_field(&setting.name))?;
+    let values = submitted_values(form, setting);
     (values.join(" ") != was).then(|| (setting.name.clone(), values))
 }
 
 /// Reads a setting's values from the submitted form.
-fn sent_values(form: &Fields, setting: &RoomSetting) -> Vec<String> {
+fn submitted_values(form: &Fields, setting: &RoomSetting) -> Vec<String> {
     match setting.kind {
-        RoomSettingKind::Flag => vec![SWITCH[usize::from(form.is_set(&setting.name))].to_owned()],
+        RoomSettingKind::Flag => vec![FLAG_VALUES[usize::from(form.is_set(&setting.name))].to_owned()],
         RoomSettingKind::Choices => form.all(&setting.name).into_iter().map(str::to_owned).collect(),
         RoomSettingKind::Text | RoomSettingKind::Choice => vec![form.get(&setting.name)],
         RoomSettingKind::Password => vec![form.raw(&setting.name).to_owned()],
@@ -103,11 +103,11 @@ fn sent_values(form: &Fields, setting: &RoomSetting) -> Vec<String> {
 }
 
 /// Returns the name of the hidden field that holds a setting's original value.
-fn value_before(name: &str) -> String {
+fn original_value_field(name: &str) -> String {
     format!("was:{name}")
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = RoomNav::find(request, SUBPAGE).await?;
     let settings = request
         .call(ShowRoomSettings {
@@ -122,16 +122,16 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             .into_iter()
             .map(|setting| SettingField::new(&request.form, setting))
             .collect(),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 impl SettingField {
     /// Builds the control from the submitted value, falling back to the setting's current value.
     fn new(form: &Fields, setting: RoomSetting) -> Self {
-        let (was, values) = match form.sent(&value_before(&setting.name)) {
-            Some(was) => (was.to_owned(), sent_values(form, &setting)),
+        let (was, values) = match form.raw_opt(&original_value_field(&setting.name)) {
+            Some(was) => (was.to_owned(), submitted_values(form, &setting)),
             None => (setting.values.join(" "), setting.values.clone()),
         };
         let choice = |(value, label): (String, String)| Choice {

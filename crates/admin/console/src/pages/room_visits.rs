@@ -13,7 +13,7 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -39,19 +39,19 @@ struct Page {
     error: Option<String>,
 }
 
-const PAGE: u32 = 100;
+const PAGE_SIZE: u32 = 100;
 
 /// Returns the path of a room's visit history.
 pub(super) fn path(room: &str) -> String {
     format!("{}/visits", super::room::path(room))
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Searches the visit history. The search is recorded in the audit log.
-async fn search(request: PageRequest) -> Answer {
+async fn search(request: PageRequest) -> PageResult {
     let MessageSearch {
         with,
         since,
@@ -68,7 +68,7 @@ async fn search(request: PageRequest) -> Answer {
         since,
         until,
         before,
-        limit: Some(PAGE),
+        limit: Some(PAGE_SIZE),
     };
     match request.call(search).await {
         Ok(found) => show(&request, Some(found), None).await,
@@ -76,7 +76,7 @@ async fn search(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, found: Option<VisitPage>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, found: Option<VisitPage>, failure: Option<OpsError>) -> PageResult {
     let room = request.param("room");
     let nav = match RoomNav::find(request, "/visits").await {
         Err(OpsError::NoRoom(_)) => None,
@@ -90,7 +90,7 @@ async fn show(request: &PageRequest, found: Option<VisitPage>, wrong: Option<Ops
         since: request.form.get("since"),
         until: request.form.get("until"),
         found,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

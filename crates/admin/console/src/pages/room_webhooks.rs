@@ -11,7 +11,7 @@ use crate::{
     error_page::rendered_with,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -33,12 +33,12 @@ struct Page {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None, None).await
 }
 
 /// Adds or removes a webhook.
-async fn change(request: PageRequest) -> Answer {
+async fn change(request: PageRequest) -> PageResult {
     let (room, name) = (request.param("room").to_owned(), request.form.get("name"));
     let created = match request.form.raw("act") {
         "remove" => request.call(RemoveRoomWebhook { room, name }).await.map(|()| None),
@@ -51,7 +51,7 @@ async fn change(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, created: Option<String>, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, created: Option<String>, failure: Option<OpsError>) -> PageResult {
     let nav = RoomNav::find(request, "/webhooks").await?;
     let room = nav.room.jid.clone();
     let page = Page {
@@ -59,7 +59,7 @@ async fn show(request: &PageRequest, created: Option<String>, wrong: Option<OpsE
         webhooks: request.call(ListRoomWebhooks { room }).await?.webhooks,
         nav,
         created,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

@@ -14,10 +14,10 @@ use super::{
 };
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::Paging,
     routes::Route,
 };
@@ -52,7 +52,7 @@ struct ListQuery {
     is_without_owner: bool,
     is_without_archive: bool,
     order: &'static str,
-    by: RoomOrder,
+    sort_by: RoomOrder,
     is_descending: bool,
 }
 
@@ -70,7 +70,7 @@ struct NewPage {
     error: Option<String>,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 const ORDERS: [(&str, RoomOrder, Label); 4] = [
     ("name", RoomOrder::Name, Label("Room")),
     ("people", RoomOrder::Occupants, Label("Occupants")),
@@ -82,16 +82,16 @@ const WITHOUT_OWNER: &str = "none";
 /// Value of the `archive` parameter that selects rooms without an archive.
 const WITHOUT_ARCHIVE: &str = "off";
 
-async fn page(request: PageRequest) -> Answer {
-    let params = ListQuery::of(&request);
-    let RoomPage { rooms, next } = request.call(params.list(request.page("after", PAGE))).await?;
+async fn page(request: PageRequest) -> PageResult {
+    let params = ListQuery::from_request(&request);
+    let RoomPage { rooms, next } = request.call(params.list(request.page("after", PAGE_SIZE))).await?;
     Ok(rendered(&Page {
         frame: request.frame(t("Chat rooms")).await,
         hosts: request.call(ListDomains).await?,
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         rooms,
         is_off: request.call(ListRoomDomains { host: None }).await?.is_empty(),
-        paging: request.paging("after", PAGE, next, |after| {
+        paging: request.paging("after", PAGE_SIZE, next, |after| {
             params.url(params.order, params.is_descending, after)
         }),
         params,
@@ -99,18 +99,18 @@ async fn page(request: PageRequest) -> Answer {
 }
 
 impl ListQuery {
-    fn of(request: &PageRequest) -> Self {
+    fn from_request(request: &PageRequest) -> Self {
         let query = &request.query;
         let named = query.raw("order");
         let order = ORDERS.into_iter().find(|(name, ..)| *name == named);
-        let (order, by, _) = order.unwrap_or(ORDERS[0]);
+        let (order, sort_by, _) = order.unwrap_or(ORDERS[0]);
         Self {
             text: query.get("text"),
             host: query.get("host"),
             is_without_owner: query.raw("owner") == WITHOUT_OWNER,
             is_without_archive: query.raw("archive") == WITHOUT_ARCHIVE,
             order,
-            by,
+            sort_by,
             is_descending: query.raw("direction") == "down",
         }
     }
@@ -121,7 +121,7 @@ impl ListQuery {
             text: self.text.clone(),
             without_owner: self.is_without_owner,
             without_archive: self.is_without_archive,
-            order: self.by,
+            order: self.sort_by,
             descending: self.is_descending,
             page,
         }
@@ -137,26 +137,26 @@ impl ListQuery {
             ("direction", if is_descending { "down" } else { "" }),
             ("after", after),
         ];
-        address("/rooms", &fields)
+        with_query("/rooms", &fields)
     }
 
     fn column(&self, (name, by, label): (&'static str, RoomOrder, Label)) -> Column {
-        let is_this = name == self.order;
+        let is_sorted = name == self.order;
         // Sorting by occupants is always descending.
-        let is_one_way = by == RoomOrder::Occupants;
+        let always_descending = by == RoomOrder::Occupants;
         Column {
             label,
-            address: self.url(name, is_this && !self.is_descending && !is_one_way, ""),
-            sort: aria_sort(is_this, self.is_descending || is_one_way),
+            address: self.url(name, is_sorted && !self.is_descending && !always_descending, ""),
+            sort: aria_sort(is_sorted, self.is_descending || always_descending),
         }
     }
 }
 
-async fn new(request: PageRequest) -> Answer {
+async fn new(request: PageRequest) -> PageResult {
     show_new(&request, None).await
 }
 
-async fn add(request: PageRequest) -> Answer {
+async fn add(request: PageRequest) -> PageResult {
     let form = &request.form;
     let title = Some(form.get("title")).filter(|title| !title.is_empty());
     let settings = title.map(|title| ("muc#roomconfig_roomname".to_owned(), vec![title]));
@@ -171,23 +171,23 @@ async fn add(request: PageRequest) -> Answer {
     }
 }
 
-async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let domains = request.call(ListRoomDomains { host: None }).await?;
     let (mut name_error, mut owner_error, mut error, mut status) = (None, None, None, StatusCode::OK);
-    if let Some(wrong) = wrong {
-        let text = Some(translate_message(&wrong));
+    if let Some(failure) = failure {
+        let text = Some(translate_message(&failure));
         status = StatusCode::UNPROCESSABLE_ENTITY;
-        match wrong {
-            OpsError::RoomExists(_) | OpsError::NoRoom(_) | OpsError::NoRoomAddress(_) => name_error = text,
-            OpsError::NoAccount(_) | OpsError::NoAccountAddress(_) => owner_error = text,
-            wrong => {
-                status = error_page::status(&wrong);
+        match failure {
+            OpsError::RoomExists(_) | OpsError::NoRoom(_) | OpsError::InvalidRoomJid(_) => name_error = text,
+            OpsError::NoAccount(_) | OpsError::InvalidAccountJid(_) => owner_error = text,
+            failure => {
+                status = error_page::status(&failure);
                 error = text;
             }
         }
     }
 
-    let owner = request.form.sent("owner").map(str::to_owned);
+    let owner = request.form.raw_opt("owner").map(str::to_owned);
     let page = NewPage {
         frame: request.frame(t("New room")).await,
         domains,

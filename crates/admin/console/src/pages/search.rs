@@ -12,12 +12,12 @@ use ops::{
 use super::{account, property, room, room_visits, session, settings};
 use crate::{
     error_page::rendered,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, t1},
     menu,
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -48,9 +48,9 @@ struct Hit {
 }
 
 /// Maximum number of results per category.
-const HITS: u32 = 10;
+const HITS_MAX: u32 = 10;
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let text = request.query.get("text");
     let frame = request.frame(t("Search")).await;
     let mut sections = Vec::new();
@@ -72,7 +72,7 @@ async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsErro
         sections.push(past_rooms(request, text).await?);
     }
     if request.may::<ListProperties>() {
-        sections.push(found_settings(request, text).await?);
+        sections.push(properties(request, text).await?);
     }
     Ok(sections)
 }
@@ -80,7 +80,7 @@ async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsErro
 fn pages(request: &PageRequest, text: &str) -> Section {
     let found = menu::search(request.actor().role(), text).into_iter();
     let pages = found.map(|(path, label)| (path.to_owned(), label, ""));
-    let views = super::accounts::views_found(text).into_iter();
+    let views = super::accounts::matching_views(text).into_iter();
     let found = pages.chain(views.map(|(path, label)| (path, label, t("Accounts"))));
     let hits = found.map(|(path, label, about)| Hit {
         label: label.to_string(),
@@ -98,13 +98,13 @@ async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError
     let search = FindAccounts {
         text: text.to_owned(),
         is_quick: true,
-        page: ops::Page::first(HITS),
+        page: ops::Page::first(HITS_MAX),
         ..FindAccounts::default()
     };
     let found = request.call(search).await?;
     let hits = found.accounts.iter().map(|account| {
         let state = account.is_online.then(|| t("online now").to_owned());
-        let about: Vec<String> = account.person().into_iter().chain(state).collect();
+        let about: Vec<String> = account.name_and_email().into_iter().chain(state).collect();
         Hit {
             label: account.jid.clone(),
             about: about.join(", "),
@@ -114,14 +114,14 @@ async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError
     Ok(Section {
         title: Label("Accounts"),
         hits: hits.collect(),
-        more: more(found.total, address("/accounts", &[("text", text)])),
+        more: more(found.total, with_query("/accounts", &[("text", text)])),
     })
 }
 
 async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let page = ListRooms {
         text: text.to_owned(),
-        page: ops::Page::first(HITS),
+        page: ops::Page::first(HITS_MAX),
         ..ListRooms::default()
     };
     let RoomPage { rooms, next } = request.call(page).await?;
@@ -136,7 +136,7 @@ async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
         more: next.map(|_| Hit {
             label: t("Show all").to_owned(),
             about: String::new(),
-            path: Some(address("/rooms", &[("text", text)])),
+            path: Some(with_query("/rooms", &[("text", text)])),
         }),
     })
 }
@@ -145,7 +145,7 @@ async fn past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsErr
     let search = FindPastRooms {
         host: None,
         text: text.to_owned(),
-        limit: HITS,
+        limit: HITS_MAX,
     };
     let hits = request.call(search).await?.into_iter().map(|room| Hit {
         path: Some(room_visits::path(&room.jid)),
@@ -162,7 +162,7 @@ async fn past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsErr
 async fn sessions(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let filter = SessionFilter {
         text: text.to_owned(),
-        limit: HITS,
+        limit: HITS_MAX,
         ..SessionFilter::default()
     };
     let found = request.call(FilterSessions { node: None, filter }).await?;
@@ -175,15 +175,15 @@ async fn sessions(request: &PageRequest, text: &str) -> Result<Section, OpsError
     Ok(Section {
         title: Label("Sessions"),
         hits: hits.collect(),
-        more: more(total, address("/sessions", &[("text", text)])),
+        more: more(total, with_query("/sessions", &[("text", text)])),
     })
 }
 
-async fn found_settings(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+async fn properties(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let infos = request.call(ListProperties::default()).await?.properties;
-    let found = settings::found(infos, text);
+    let found = settings::search(infos, text);
     let total = found.len();
-    let hits = found.into_iter().take(HITS as usize).map(|row| Hit {
+    let hits = found.into_iter().take(HITS_MAX as usize).map(|row| Hit {
         path: Some(property::path(&row.info.name)),
         about: row.topic.title.to_string(),
         label: row.label,
@@ -191,13 +191,13 @@ async fn found_settings(request: &PageRequest, text: &str) -> Result<Section, Op
     Ok(Section {
         title: Label("Properties"),
         hits: hits.collect(),
-        more: more(total, address("/settings", &[("text", text)])),
+        more: more(total, with_query("/settings", &[("text", text)])),
     })
 }
 
 /// Returns a link to the remaining results, if there are any.
 fn more(total: usize, path: String) -> Option<Hit> {
-    let rest = total.checked_sub(HITS as usize).filter(|rest| *rest > 0)?;
+    let rest = total.checked_sub(HITS_MAX as usize).filter(|rest| *rest > 0)?;
     Some(Hit {
         label: t1("{0} more", rest),
         about: String::new(),

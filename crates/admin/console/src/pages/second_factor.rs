@@ -8,7 +8,7 @@ use axum::{
 use ops::{
     Operation as _, OpsError,
     access::{
-        BeginSecondFactor, ConfirmSecondFactor, Enrolment, RemoveOwnSecondFactor, RenewRecoveryCodes, ShowEnrolment,
+        BeginSecondFactor, ConfirmSecondFactor, Enrollment, RemoveOwnSecondFactor, RenewRecoveryCodes, ShowEnrollment,
     },
 };
 
@@ -16,14 +16,14 @@ use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
-    qr_code::{self, Picture},
+    page_request::{PageRequest, PageResult},
+    qr_code::{self, QrImage},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/me/second-factor", ShowEnrolment::NEEDS, page),
+        Route::get("/me/second-factor", ShowEnrollment::NEEDS, page),
         Route::post("/me/second-factor", BeginSecondFactor::NEEDS, begin).with_reauth(),
         Route::post("/me/second-factor/confirm", ConfirmSecondFactor::NEEDS, confirm),
         Route::post("/me/second-factor/codes", RenewRecoveryCodes::NEEDS, renew_codes).with_reauth(),
@@ -35,8 +35,8 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "second_factor.html")]
 struct Page {
     frame: Frame,
-    enrolment: Option<Enrolment>,
-    picture: Option<Picture>,
+    enrolment: Option<Enrollment>,
+    picture: Option<QrImage>,
     is_required: bool,
     error: Option<String>,
 }
@@ -51,20 +51,20 @@ struct CodesPage {
 }
 
 /// Shows the pending TOTP secret, or a button to start enrollment.
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     if request.user.has_second_factor {
         return Ok(Redirect::to("/me").into_response());
     }
     show(&request, None).await
 }
 
-async fn begin(request: PageRequest) -> Answer {
+async fn begin(request: PageRequest) -> PageResult {
     request.call(BeginSecondFactor).await?;
     Ok(Redirect::to("/me/second-factor").into_response())
 }
 
 /// Verifies the first TOTP code and displays the recovery codes, which cannot be shown again.
-async fn confirm(request: PageRequest) -> Answer {
+async fn confirm(request: PageRequest) -> PageResult {
     let code = request.form.raw("code");
     match request.call(ConfirmSecondFactor { code: code.to_owned() }).await {
         Ok(codes) => show_codes(&request, codes, true).await,
@@ -73,30 +73,30 @@ async fn confirm(request: PageRequest) -> Answer {
     }
 }
 
-async fn renew_codes(request: PageRequest) -> Answer {
+async fn renew_codes(request: PageRequest) -> PageResult {
     let codes = request.call(RenewRecoveryCodes).await?;
     show_codes(&request, codes, false).await
 }
 
-async fn remove(request: PageRequest) -> Answer {
+async fn remove(request: PageRequest) -> PageResult {
     request.call(RemoveOwnSecondFactor).await?;
     Ok(request.done("/me", Label("The second factor was removed.")))
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
-    let enrolment = request.call(ShowEnrolment).await?;
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
+    let enrolment = request.call(ShowEnrollment).await?;
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Set up two-factor authentication")).await,
-        picture: enrolment.as_ref().and_then(|enrolment| qr_code::of(&enrolment.uri)),
+        picture: enrolment.as_ref().and_then(|enrolment| qr_code::encode(&enrolment.uri)),
         enrolment,
         is_required: request.user.is_factor_required,
-        error: wrong.map(|error| translate_message(&error)),
+        error: failure.map(|error| translate_message(&error)),
     };
     Ok((status, rendered(&page)).into_response())
 }
 
-async fn show_codes(request: &PageRequest, codes: Vec<String>, is_first: bool) -> Answer {
+async fn show_codes(request: &PageRequest, codes: Vec<String>, is_first: bool) -> PageResult {
     Ok(rendered(&CodesPage {
         frame: request.frame(t("Recovery codes")).await,
         codes,

@@ -11,7 +11,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -29,14 +29,14 @@ struct Page {
     test: SelfTest,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     Ok(rendered(&Page {
         test: request.call(ReadSelfTest {}).await?,
         frame: request.frame(t("Self-test")).await,
     }))
 }
 
-async fn run(request: PageRequest) -> Answer {
+async fn run(request: PageRequest) -> PageResult {
     request.call(RunSelfTest {}).await?;
     Ok(request.done("/self-test", Label("The self-test has finished.")))
 }

@@ -40,10 +40,7 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
         NodeState::Alone if is_clustered => ("warn", t("not in the cluster").to_owned()),
         NodeState::Alone => ("calm", t("standalone").to_owned()),
         NodeState::Joining => ("warn", t("joining").to_owned()),
-        NodeState::Fenced => (
-            "bad",
-            t("fenced: not serving clients until it rejoins").to_owned(),
-        ),
+        NodeState::Fenced => ("bad", t("fenced: not serving clients until it rejoins").to_owned()),
         NodeState::Draining => ("warn", t("draining").to_owned()),
         NodeState::Unknown => ("warn", t("unknown: running a newer version").to_owned()),
         NodeState::Silent => ("bad", format::silence(info.silent_secs, now)),
@@ -53,7 +50,7 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
 /// Formats an error about this node, identifying the node by name rather than by ID.
 pub(super) fn explain(info: &Node, error: &OpsError) -> String {
     match error {
-        OpsError::NoAnswer { node, why, .. } if *node == info.id => {
+        OpsError::NodeUnreachable { node, why, .. } if *node == info.id => {
             t2("{0} is not responding: {1}", &info.name, translate_message(why))
         }
         error => translate_message(error),
@@ -85,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_server_is_never_shown_as_live() {
+    fn unresponsive_node_is_never_shown_as_live() {
         let member = Some(true);
         for (info, is_clustered, severity, words) in [
             (info(NodeState::Member, member, 0), true, "good", "live"),
@@ -100,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_server_is_shown_as_slow_unless_it_has_a_worse_problem() {
+    fn slow_state_yields_to_worse_problems() {
         for (state, is_clustered, cause, severity, words) in [
             (
                 NodeState::Member,
@@ -131,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn links_use_the_name() {
+    fn path_uses_node_name() {
         let info = info(NodeState::Member, None, 0);
         assert_eq!(path(&info), "/cluster/nodes/chat2.example.org");
     }

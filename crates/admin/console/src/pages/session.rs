@@ -19,11 +19,11 @@ use ops::{
 use crate::{
     error_page::{self, rendered},
     event_stream::{self, Source, SseUpdates},
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
@@ -83,16 +83,16 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the URL of a session's page.
 pub(crate) fn path(jid: &str) -> String {
-    address("/sessions/one", &[("jid", jid)])
+    with_query("/sessions/one", &[("jid", jid)])
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let jid = request.query.raw("jid").to_owned();
     show(&request, &jid, None).await
 }
 
 /// Starts or stops the stanza inspector.
-async fn inspect(request: PageRequest) -> Answer {
+async fn inspect(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     let result = match request.form.raw("to") {
         "begin" => {
@@ -108,8 +108,8 @@ async fn inspect(request: PageRequest) -> Answer {
         }
         "end" => request.call(EndInspection { jid: jid.to_owned() }).await,
         _ => {
-            let why = t("Invalid inspector action. No changes were made.");
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
+            let message = t("Invalid inspector action. No changes were made.");
+            return Err(Rejection::new(StatusCode::BAD_REQUEST, message));
         }
     };
     match result {
@@ -118,22 +118,22 @@ async fn inspect(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, jid: &str, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, jid: &str, failure: Option<OpsError>) -> PageResult {
     let (found, inspection, names) = tokio::join!(
         request.call(ShowSession { jid: jid.to_owned() }),
         inspection(request, jid, 0),
         super::sessions::node_names(request),
     );
-    let view = View::of(found?, |node| super::sessions::name(&names, node));
-    let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let view = View::new(found?, |node| super::sessions::name(&names, node));
+    let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Session")).await,
         account: super::account::path(jid.split('/').next().unwrap_or_default()),
-        events: address("/sessions/one/events", &[("jid", jid)]),
-        inspection: inspection.map(|inspected| InspectionView::of(request, jid, &inspected)),
+        events: with_query("/sessions/one/events", &[("jid", jid)]),
+        inspection: inspection.map(|inspected| InspectionView::new(request, jid, &inspected)),
         jid: jid.to_owned(),
         view,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
     Ok((status, rendered(&page)).into_response())
 }
@@ -156,21 +156,21 @@ async fn inspection(request: &PageRequest, jid: &str, after: u64) -> Option<Insp
 struct Live {
     jid: String,
     /// Sequence number of the last stanza sent to the browser.
-    seen: u64,
+    last_seq: u64,
     view: String,
     inspection: String,
-    is_over: bool,
+    is_finished: bool,
 }
 
-async fn events(request: PageRequest) -> Answer {
+async fn events(request: PageRequest) -> PageResult {
     let jid = request.query.raw("jid").to_owned();
     request.call(ShowSession { jid: jid.clone() }).await?;
     let source = Live {
         jid,
-        seen: 0,
+        last_seq: 0,
         view: String::new(),
         inspection: String::new(),
-        is_over: false,
+        is_finished: false,
     };
     Ok(event_stream::stream(request, source))
 }
@@ -178,23 +178,23 @@ async fn events(request: PageRequest) -> Answer {
 impl Source for Live {
     async fn changed(&mut self) -> bool {
         tokio::time::sleep(REFRESH_INTERVAL).await;
-        !self.is_over
+        !self.is_finished
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
         let (found, inspected) = tokio::join!(
             request.call(ShowSession { jid: self.jid.clone() }),
-            inspection(request, &self.jid, self.seen),
+            inspection(request, &self.jid, self.last_seq),
         );
         match found {
-            Ok(on) => {
+            Ok(session) => {
                 let names = super::sessions::node_names(request).await;
-                let view = View::of(on, |node| super::sessions::name(&names, node));
-                updates.put("session", &view, &mut self.view);
+                let view = View::new(session, |node| super::sessions::name(&names, node));
+                updates.replace("session", &view, &mut self.view);
             }
             Err(error) => {
-                self.is_over = matches!(error, OpsError::NoSession(_) | OpsError::Denied { .. });
-                updates.put(
+                self.is_finished = matches!(error, OpsError::NoSession(_) | OpsError::Denied { .. });
+                updates.replace(
                     "session",
                     &View::gone(&self.jid, translate_message(&error)),
                     &mut self.view,
@@ -203,26 +203,26 @@ impl Source for Live {
         }
 
         let Some(inspected) = inspected else { return };
-        let view = InspectionView::of(request, &self.jid, &inspected);
-        updates.put("inspection", &view, &mut self.inspection);
+        let view = InspectionView::new(request, &self.jid, &inspected);
+        updates.replace("inspection", &view, &mut self.inspection);
         match inspected.stanzas.last() {
             Some(last) => {
-                self.seen = last.number;
+                self.last_seq = last.number;
                 let stanzas = &inspected.stanzas;
-                updates.add("stanzas", &Stanzas { stanzas });
+                updates.append("stanzas", &Stanzas { stanzas });
             }
             // The next inspection restarts its sequence numbers.
-            None if inspected.left_secs.is_none() => self.seen = 0,
+            None if inspected.left_secs.is_none() => self.last_seq = 0,
             None => {}
         }
     }
 }
 
 impl View {
-    fn of(on: Session, name: impl Fn(u64) -> String) -> Self {
-        let session = on.info;
+    fn new(found: Session, node_name: impl Fn(u64) -> String) -> Self {
+        let session = found.info;
         Self {
-            node: name(on.node),
+            node: node_name(found.node),
             acks: match session.acks {
                 Acks::Off => t("disabled: stanzas may be lost"),
                 Acks::On => t("enabled: stanzas are acknowledged"),
@@ -234,19 +234,19 @@ impl View {
         }
     }
 
-    fn gone(jid: &str, why: String) -> Self {
+    fn gone(jid: &str, reason: String) -> Self {
         let session = SessionInfo {
             jid: jid.to_owned(),
             ..SessionInfo::default()
         };
-        let mut view = Self::of(Session { node: 0, info: session }, |_| String::new());
-        view.gone = Some(why);
+        let mut view = Self::new(Session { node: 0, info: session }, |_| String::new());
+        view.gone = Some(reason);
         view
     }
 }
 
 impl InspectionView {
-    fn of(request: &PageRequest, jid: &str, inspected: &Inspected) -> Self {
+    fn new(request: &PageRequest, jid: &str, inspected: &Inspected) -> Self {
         Self {
             jid: jid.to_owned(),
             csrf: request.user.token.csrf(),

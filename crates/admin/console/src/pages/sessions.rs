@@ -5,7 +5,7 @@ use axum::{http::StatusCode, response::IntoResponse};
 use jiff::Timestamp;
 use ops::{
     Operation as _,
-    accounts::ListPeople,
+    accounts::LookUpAccounts,
     cluster::{ListNodes, Node},
     hosts::ListDomains,
     sessions::{CloseSessions, FilterSessions, SessionFilter, SessionInfo, SessionOrder, Silent, StateFilter},
@@ -13,11 +13,11 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     paging::{self, Paging},
     routes::Route,
 };
@@ -78,17 +78,13 @@ struct SessionQuery {
     filter: SessionFilter,
 }
 
-const PAGE: u32 = 50;
+const PAGE_SIZE: u32 = 50;
 /// The reason sent to clients whose sessions are closed from this page.
-const REASON: &str = "closed by an operator";
+const CLOSE_REASON: &str = "closed by an operator";
 const KINDS: [(&str, StateFilter, Label); 6] = [
     ("", StateFilter::All, Label("all sessions")),
     ("available", StateFilter::Available, Label("available clients")),
-    (
-        "unavailable",
-        StateFilter::Unavailable,
-        Label("unavailable clients"),
-    ),
+    ("unavailable", StateFilter::Unavailable, Label("unavailable clients")),
     ("inactive", StateFilter::Inactive, Label("inactive clients")),
     ("away", StateFilter::Away, Label("disconnected clients")),
     ("plain", StateFilter::Plain, Label("unencrypted connections")),
@@ -102,12 +98,12 @@ const COLUMNS: [(Label, &str, Option<SessionOrder>); 6] = [
     (Label("Since"), "since", Some(SessionOrder::Since)),
 ];
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
 /// Closes the selected sessions, or the single session whose button was clicked.
-async fn close(request: PageRequest) -> Answer {
+async fn close(request: PageRequest) -> PageResult {
     let one = request.form.raw("one");
     let chosen = if one.is_empty() {
         request.form.all("jid")
@@ -115,8 +111,8 @@ async fn close(request: PageRequest) -> Answer {
         vec![one]
     };
     if chosen.is_empty() {
-        let why = t("select the sessions to close").to_owned();
-        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
+        let message = t("select the sessions to close").to_owned();
+        return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
 
     let mut failed = None;
@@ -124,7 +120,7 @@ async fn close(request: PageRequest) -> Answer {
         if let Err(error) = request
             .call(CloseSessions {
                 jid: jid.to_owned(),
-                reason: REASON.to_owned(),
+                reason: CLOSE_REASON.to_owned(),
             })
             .await
         {
@@ -138,10 +134,10 @@ async fn close(request: PageRequest) -> Answer {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let hosts = request.call(ListDomains).await?;
     let names = node_names(request).await;
-    let params = SessionQuery::of(request, &names);
+    let params = SessionQuery::from_request(request, &names);
     let found = request
         .call(FilterSessions {
             node: params.node_id,
@@ -150,30 +146,34 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         .await?;
 
     let now = Timestamp::now();
-    let last = if found.next.is_some() { found.sessions.last() } else { None };
-    let next = last.map(|on| format!("{}:{}", params.filter.place(&on.info), on.info.jid));
-    let url = |after: &str| params.address(params.order, params.direction, &[("after", after)]);
+    let last = if found.next.is_some() {
+        found.sessions.last()
+    } else {
+        None
+    };
+    let next = last.map(|session| format!("{}:{}", params.filter.sort_key(&session.info), session.info.jid));
+    let url = |after: &str| params.url(params.order, params.direction, &[("after", after)]);
     let paging = request
-        .paging("after", PAGE, next, url)
+        .paging("after", PAGE_SIZE, next, url)
         .with_total(found.sessions.len(), found.total, false);
 
-    let jids = found.sessions.iter().map(|on| on.info.jid.clone()).collect();
+    let jids = found.sessions.iter().map(|session| session.info.jid.clone()).collect();
     // Ignore errors so that the list stays usable during a database outage.
-    let people = request.call(ListPeople { jids }).await.unwrap_or_default();
-    let rows = found.sessions.into_iter().map(|on| Row {
-        person: on
+    let users = request.call(LookUpAccounts { jids }).await.unwrap_or_default();
+    let rows = found.sessions.into_iter().map(|session| Row {
+        person: session
             .info
             .jid
             .split('/')
             .next()
-            .and_then(|bare| people.get(bare)?.name.clone()),
-        path: super::session::path(&on.info.jid),
-        node: name(&names, on.node),
-        idle: format::span(format::secs_between(on.info.heard_at, now)),
-        session: on.info,
+            .and_then(|bare| users.get(bare)?.name.clone()),
+        path: super::session::path(&session.info.jid),
+        node: name(&names, session.node),
+        idle: format::span(format::secs_between(session.info.heard_at, now)),
+        session: session.info,
     });
 
-    let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
         frame: request.frame(t("Sessions")).await,
         hosts,
@@ -199,9 +199,9 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
 }
 
 impl SessionQuery {
-    fn of(request: &PageRequest, names: &[Node]) -> Self {
+    fn from_request(request: &PageRequest, names: &[Node]) -> Self {
         let query = &request.query;
-        let (node, node_id) = selected_server(query.raw("node"), names);
+        let (node, node_id) = selected_node(query.raw("node"), names);
         let (only, kind) = (query.raw("only"), query.raw("order"));
         let (only, kind_filter, _) = KINDS.into_iter().find(|(name, ..)| *name == only).unwrap_or(KINDS[0]);
         let sorted = COLUMNS
@@ -211,14 +211,14 @@ impl SessionQuery {
         let is_down = query.raw("direction") == "down";
         let (text, host) = (query.get("text"), query.get("host"));
         // The cursor is the sort key and JID of the last session on the previous page.
-        let (place, after) = query.raw("after").split_once(':').unwrap_or_default();
+        let (sort_key, after) = query.raw("after").split_once(':').unwrap_or_default();
         Self {
             filter: SessionFilter {
                 host: Some(host.clone()).filter(|host| !host.is_empty()),
                 text: text.clone(),
                 after: after.to_owned(),
-                after_place: place.parse().unwrap_or(0),
-                limit: paging::size(query, PAGE),
+                after_place: sort_key.parse().unwrap_or(0),
+                limit: paging::size(query, PAGE_SIZE),
                 order: by.unwrap_or_default(),
                 is_down,
                 only: kind_filter,
@@ -234,7 +234,7 @@ impl SessionQuery {
         }
     }
 
-    fn address(&self, order: &str, direction: &str, more: &[(&str, &str)]) -> String {
+    fn url(&self, order: &str, direction: &str, more: &[(&str, &str)]) -> String {
         let fields = [
             ("text", self.text.as_str()),
             ("host", &self.host),
@@ -243,26 +243,26 @@ impl SessionQuery {
             ("order", order),
             ("direction", direction),
         ];
-        address("/sessions", &[&fields[..], more].concat())
+        with_query("/sessions", &[&fields[..], more].concat())
     }
 
     fn column(&self, (label, name, order): (Label, &'static str, Option<SessionOrder>)) -> Column {
-        let is_here = order.is_some() && name == self.order;
-        let (sort, next) = match (is_here, self.filter.is_down) {
+        let is_sorted = order.is_some() && name == self.order;
+        let (sort, next) = match (is_sorted, self.filter.is_down) {
             (true, false) => ("ascending", "down"),
             (true, true) => ("descending", ""),
             (false, _) => ("none", ""),
         };
         Column {
             label,
-            address: order.map(|_| self.address(name, next, &[])),
+            address: order.map(|_| self.url(name, next, &[])),
             sort,
         }
     }
 }
 
 /// Resolves the node filter to a link name and ID. An unknown name disables the filter.
-fn selected_server(text: &str, names: &[Node]) -> (String, Option<u64>) {
+fn selected_node(text: &str, names: &[Node]) -> (String, Option<u64>) {
     let number = text.parse().ok();
     let is_selected = |node: &&Node| node.link_name == text || Some(node.id) == number;
     match (names.iter().find(is_selected), number) {

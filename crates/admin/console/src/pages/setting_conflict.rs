@@ -9,15 +9,15 @@ use crate::{
     format,
     language::{t, t3},
     page_request::PageRequest,
-    setting_field::{in_words, plain, value_before},
+    setting_field::{display_value, normalize, original_value},
 };
 
 /// Returns a warning if the property has changed since the form was loaded, unless it changed to the value being
 /// submitted.
-pub(super) async fn conflict(request: &PageRequest, id: &str, info: &Property, value: &str) -> Option<String> {
-    let before = value_before(&request.form, id)?;
-    let now = plain(&info.value.to_string());
-    if info.is_secret || now == before || now == value {
+pub(super) async fn conflict_warning(request: &PageRequest, id: &str, info: &Property, value: &str) -> Option<String> {
+    let original = original_value(&request.form, id)?;
+    let current = normalize(&info.value.to_string());
+    if info.is_secret || current == original || current == value {
         return None;
     }
 
@@ -33,7 +33,7 @@ pub(super) async fn conflict(request: &PageRequest, id: &str, info: &Property, v
         Some(change) => t3(
             "{0} changed this to “{1}” at {2}. Save again to overwrite it.",
             change.actor,
-            in_words(info, &info.value),
+            display_value(info, &info.value),
             format::time(&change.at),
         ),
         None => t("This value has changed since you opened the page. Save again to overwrite it.").to_owned(),

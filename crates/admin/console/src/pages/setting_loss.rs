@@ -11,8 +11,8 @@ use crate::{
     error_page::rendered,
     frame::Frame,
     language::{filters, n, t},
-    page_request::{PageRequest, Refusal},
-    setting_field::{confirmation_field, sent_value},
+    page_request::{PageRequest, Rejection},
+    setting_field::{confirmation_field, submitted_value},
 };
 
 /// A confirmation page that resubmits the original form.
@@ -26,10 +26,11 @@ struct Page<'a> {
 }
 
 /// Returns a warning if the submitted value would delete messages and the user has not yet confirmed it.
-pub(super) fn loss(request: &PageRequest, id: &str, info: &Property) -> Option<String> {
-    let value = sent_value(&request.form, id, info)?;
+pub(super) fn data_loss_warning(request: &PageRequest, id: &str, info: &Property) -> Option<String> {
+    let value = submitted_value(&request.form, id, info)?;
     let (before, days) = (info.value.as_int()?, value.parse::<i64>().ok()?);
-    if !deletes_messages(&info.name, before, days) || request.form.sent(&confirmation_field(id)) == Some(value.as_str())
+    if !deletes_messages(&info.name, before, days)
+        || request.form.raw_opt(&confirmation_field(id)) == Some(value.as_str())
     {
         return None;
     }
@@ -42,7 +43,7 @@ pub(super) fn loss(request: &PageRequest, id: &str, info: &Property) -> Option<S
 }
 
 /// Succeeds if the edit deletes nothing or has been confirmed. Otherwise, rejects the request with a confirmation page.
-pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEdit<'_>) -> Result<(), Refusal> {
+pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEdit<'_>) -> Result<(), Rejection> {
     if request.form.is_set("confirmed") {
         return Ok(());
     }
@@ -63,6 +64,6 @@ pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEd
             days.unsigned_abs(),
         ),
     };
-    let question = (StatusCode::CONFLICT, rendered(&page)).into_response();
-    Err(Refusal::Question(Box::new(question)))
+    let prompt = (StatusCode::CONFLICT, rendered(&page)).into_response();
+    Err(Rejection::Confirmation(Box::new(prompt)))
 }

@@ -12,9 +12,9 @@ use crate::{
     frame::Frame,
     language::{filters, t, translate_message},
     menu,
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
-    setting_field::{in_words, source},
+    setting_field::{display_value, source},
     topics::{TOPICS, Topic},
 };
 
@@ -29,7 +29,7 @@ struct Page {
     text: String,
     topics: Vec<TopicRow>,
     /// The search results or, without a query, the properties that have been changed.
-    rows: Vec<SettingRow>,
+    rows: Vec<PropertyRow>,
 }
 
 struct TopicRow {
@@ -40,7 +40,7 @@ struct TopicRow {
 }
 
 /// One row in a property list.
-pub(super) struct SettingRow {
+pub(super) struct PropertyRow {
     pub(super) label: String,
     pub(super) topic: &'static Topic,
     pub(super) value: String,
@@ -48,14 +48,14 @@ pub(super) struct SettingRow {
     pub(super) info: Property,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let infos = request.call(ListProperties::default()).await?.properties;
     let text = request.query.get("text");
     let topics = if text.is_empty() { topics(&infos) } else { Vec::new() };
     let rows = if text.is_empty() {
-        infos.into_iter().filter(is_changed).map(SettingRow::of).collect()
+        infos.into_iter().filter(is_changed).map(PropertyRow::new).collect()
     } else {
-        found(infos, &text)
+        search(infos, &text)
     };
     Ok(rendered(&Page {
         frame: request.frame(t("Properties")).await,
@@ -67,34 +67,34 @@ async fn page(request: PageRequest) -> Answer {
 
 /// Pairs of a search term and the wording that property descriptions may use instead.
 const SYNONYMS: [(&str, &str); 14] = [
-("'", "’"),
-("e-mail", "mail"),
-("email", "mail"),
-("limits", "maximum"),
-("limit", "maximum"),
-("limits", "volume"),
-("limit", "volume"),
-("limit", "quota"),
-("keep", "retention"),
-("retention", "keep"),
-("proxy", "proxies"),
-("ssl", "tls"),
-("2fa", "factor"),
-("letsencrypt", "acme"),
+    ("'", "’"),
+    ("e-mail", "mail"),
+    ("email", "mail"),
+    ("limits", "maximum"),
+    ("limit", "maximum"),
+    ("limits", "volume"),
+    ("limit", "volume"),
+    ("limit", "quota"),
+    ("keep", "retention"),
+    ("retention", "keep"),
+    ("proxy", "proxies"),
+    ("ssl", "tls"),
+    ("2fa", "factor"),
+    ("letsencrypt", "acme"),
 ];
 
 /// Returns the properties whose label, description, topic or name contain every query term, ignoring case. Label
 /// matches and exact phrase matches rank first.
-pub(super) fn found(infos: Vec<Property>, text: &str) -> Vec<SettingRow> {
+pub(super) fn search(infos: Vec<Property>, text: &str) -> Vec<PropertyRow> {
     let text = NameKind::Property.current(text.trim()).to_lowercase();
-    let rows = infos.into_iter().map(SettingRow::of);
-    let mut found: Vec<(usize, SettingRow)> = rows.filter_map(|row| Some((rank(&row, &text)?, row))).collect();
+    let rows = infos.into_iter().map(PropertyRow::new);
+    let mut found: Vec<(usize, PropertyRow)> = rows.filter_map(|row| Some((rank(&row, &text)?, row))).collect();
     found.sort_by_key(|(rank, row)| (*rank, row.info.place));
     found.into_iter().map(|(_, row)| row).collect()
 }
 
 /// Ranks a property against a lowercase query, with 0 as the best match. Returns `None` if it does not match.
-fn rank(row: &SettingRow, text: &str) -> Option<usize> {
+fn rank(row: &PropertyRow, text: &str) -> Option<usize> {
     let help = translate_message(&row.info.description);
     let (label, topic) = (row.label.to_lowercase(), row.topic.title.translate());
     let all = [label.as_str(), &help, topic, &row.info.name].join("\n").to_lowercase();
@@ -108,18 +108,20 @@ fn rank(row: &SettingRow, text: &str) -> Option<usize> {
 }
 
 /// Returns whether `text` contains every query term or one of its synonyms. Both arguments must be lowercase.
-fn has_words(text: &str, search: &str) -> bool {
+fn has_words(text: &str, query: &str) -> bool {
     let has_synonym = |word: &str| {
         let mut synonyms = SYNONYMS.iter().filter(|(term, _)| word.contains(*term));
         synonyms.any(|(term, synonym)| text.contains(&word.replace(*term, synonym)))
     };
-    let words = menu::search_words(search);
+    let words = menu::query_terms(query);
     words.into_iter().all(|word| text.contains(word) || has_synonym(word))
 }
 
 fn topics(infos: &[Property]) -> Vec<TopicRow> {
     let row = |topic: &'static Topic| {
-        let members = infos.iter().filter(|info| Topic::of(&info.name).slug == topic.slug);
+        let members = infos
+            .iter()
+            .filter(|info| Topic::for_property(&info.name).slug == topic.slug);
         TopicRow {
             topic,
             count: members.clone().count(),
@@ -133,12 +135,12 @@ fn is_changed(info: &Property) -> bool {
     info.source != PropertySource::Default || info.problem.is_some()
 }
 
-impl SettingRow {
-    fn of(info: Property) -> Self {
+impl PropertyRow {
+    fn new(info: Property) -> Self {
         Self {
             label: translate_message(&info.label),
-            topic: Topic::of(&info.name),
-            value: in_words(&info, &info.value),
+            topic: Topic::for_property(&info.name),
+            value: display_value(&info, &info.value),
             source: source(&info),
             info,
         }

@@ -9,14 +9,14 @@ use ops::{
     properties::{ListProperties, Property, PropertySource, SetProperties},
 };
 
-use super::{setting_conflict::conflict, setting_loss::loss};
+use super::{setting_conflict::conflict_warning, setting_loss::data_loss_warning};
 use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, n, t, t1, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
-    setting_field::{SettingField, sent_value, value_before},
+    setting_field::{SettingField, original_value, submitted_value},
     topics::Topic,
 };
 
@@ -39,43 +39,43 @@ struct Page {
 }
 
 /// The reason a submission failed.
-enum Refused {
+enum FormError {
     /// Validation errors, by property name.
-    Wrong(BTreeMap<String, OpsError>),
+    Invalid(BTreeMap<String, OpsError>),
     /// Warnings about concurrent edits, by property name.
     Conflicts(HashMap<String, String>),
     /// Data loss warnings, by property name.
     Unconfirmed(HashMap<String, String>),
     /// The test email could not be sent.
-    Test(OpsError),
+    TestEmail(OpsError),
     Other(OpsError),
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, request.param("topic"), None).await
 }
 
 /// Shows the email properties along with the error from sending a test email.
-pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> Answer {
-    show(request, "mail", Some(Refused::Test(error))).await
+pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> PageResult {
+    show(request, "mail", Some(FormError::TestEmail(error))).await
 }
 
-async fn save(request: PageRequest) -> Answer {
+async fn save(request: PageRequest) -> PageResult {
     let slug = request.param("topic");
-    let (_, infos) = of_topic(&request, slug).await?;
+    let (_, infos) = load_topic(&request, slug).await?;
     let (mut values, mut conflicts, mut warnings) = (Vec::new(), HashMap::new(), HashMap::new());
     let mut needs_restart = false;
     for info in &infos {
-        let Some(value) = sent_value(&request.form, &info.name, info) else {
+        let Some(value) = submitted_value(&request.form, &info.name, info) else {
             continue;
         };
-        if value_before(&request.form, &info.name).as_ref() == Some(&value) {
+        if original_value(&request.form, &info.name).as_ref() == Some(&value) {
             continue;
         }
-        if let Some(text) = conflict(&request, &info.name, info, &value).await {
+        if let Some(text) = conflict_warning(&request, &info.name, info, &value).await {
             conflicts.insert(info.name.clone(), text);
         }
-        if let Some(text) = loss(&request, &info.name, info) {
+        if let Some(text) = data_loss_warning(&request, &info.name, info) {
             warnings.insert(info.name.clone(), text);
         }
         needs_restart |= info.needs_restart;
@@ -83,19 +83,19 @@ async fn save(request: PageRequest) -> Answer {
     }
 
     if !conflicts.is_empty() {
-        return show(&request, slug, Some(Refused::Conflicts(conflicts))).await;
+        return show(&request, slug, Some(FormError::Conflicts(conflicts))).await;
     }
     if !warnings.is_empty() {
-        return show(&request, slug, Some(Refused::Unconfirmed(warnings))).await;
+        return show(&request, slug, Some(FormError::Unconfirmed(warnings))).await;
     }
 
     let (path, notice) = (format!("/settings/{slug}"), notice(values.len(), needs_restart));
-    let refused = match request.call(SetProperties::of(values)).await {
+    let failure = match request.call(SetProperties::new(values)).await {
         Ok(()) => return Ok(request.done(&path, notice)),
-        Err(OpsError::Values(errors)) => Refused::Wrong(errors),
-        Err(error) => Refused::Other(error),
+        Err(OpsError::Values(errors)) => FormError::Invalid(errors),
+        Err(error) => FormError::Other(error),
     };
-    show(&request, slug, Some(refused)).await
+    show(&request, slug, Some(failure)).await
 }
 
 fn notice(changed: usize, needs_restart: bool) -> Label {
@@ -107,47 +107,44 @@ fn notice(changed: usize, needs_restart: bool) -> Label {
 }
 
 /// Looks up a topic by slug and returns it with its properties in display order.
-async fn of_topic(request: &PageRequest, slug: &str) -> Result<(&'static Topic, Vec<Property>), Refusal> {
+async fn load_topic(request: &PageRequest, slug: &str) -> Result<(&'static Topic, Vec<Property>), Rejection> {
     let mut infos = request.call(ListProperties::default()).await?.properties;
     let topic = Topic::find(slug);
-    infos.retain(|info| topic.is_some_and(|topic| Topic::of(&info.name).slug == topic.slug));
+    infos.retain(|info| topic.is_some_and(|topic| Topic::for_property(&info.name).slug == topic.slug));
     infos.sort_by_key(|info| info.place);
     match topic {
-    Some(topic) if !infos.is_empty() => Ok((topic, infos)),
-    _ => Err(Refusal::new(
-            StatusCode::NOT_FOUND,
-            t("Property topic not found."),
-        )),
+        Some(topic) if !infos.is_empty() => Ok((topic, infos)),
+        _ => Err(Rejection::new(StatusCode::NOT_FOUND, t("Property topic not found."))),
     }
 }
 
-async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> Answer {
-    let (topic, infos) = of_topic(request, slug).await?;
-    let (status, error) = match &refused {
+async fn show(request: &PageRequest, slug: &str, failure: Option<FormError>) -> PageResult {
+    let (topic, infos) = load_topic(request, slug).await?;
+    let (status, error) = match &failure {
         None => (StatusCode::OK, None),
-        Some(Refused::Other(error)) => (error_page::status(error), Some(translate_message(error))),
-        Some(Refused::Test(error)) => {
+        Some(FormError::Other(error)) => (error_page::status(error), Some(translate_message(error))),
+        Some(FormError::TestEmail(error)) => {
             let text = t1("Could not send the test email: {0}.", translate_message(error));
             (error_page::status(error), Some(text))
         }
-        Some(Refused::Wrong(errors)) => {
+        Some(FormError::Invalid(errors)) => {
             let text = n(
                 "Nothing was saved: one field is invalid.|Nothing was saved: {0} fields are invalid.",
                 errors.len() as u64,
             );
             (StatusCode::UNPROCESSABLE_ENTITY, Some(text))
         }
-        Some(Refused::Conflicts(_)) => {
+        Some(FormError::Conflicts(_)) => {
             let text = t("Nothing was saved yet: another administrator changed the same properties.");
             (StatusCode::CONFLICT, Some(text.to_owned()))
         }
-        Some(Refused::Unconfirmed(_)) => {
+        Some(FormError::Unconfirmed(_)) => {
             let text = t("Nothing was saved yet: one of your changes would delete data.");
             (StatusCode::CONFLICT, Some(text.to_owned()))
         }
     };
 
-    let fields = infos.into_iter().map(|info| field(info, request, refused.as_ref()));
+    let fields = infos.into_iter().map(|info| field(info, request, failure.as_ref()));
     let page = Page {
         frame: request.frame(topic.title.translate()).await,
         topic,
@@ -158,7 +155,7 @@ async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> An
     Ok((status, rendered(&page)).into_response())
 }
 
-fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
+fn field(info: Property, request: &PageRequest, failure: Option<&FormError>) -> SettingField {
     let name = info.name.clone();
     let mut field = SettingField::new(info, &name);
     field.has_link = true;
@@ -172,26 +169,26 @@ fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> Se
         PropertySource::Default | PropertySource::Cluster => None,
     };
 
-    let Some(refused) = refused else {
+    let Some(failure) = failure else {
         return field;
     };
-    let now = field.was.clone();
-    field = field.with_sent(&request.form);
-    match refused {
-        Refused::Wrong(errors) => field.error = errors.get(&name).map(|error| field.error_text(error)),
-        Refused::Conflicts(conflicts) => {
+    let current = field.was.clone();
+    field = field.with_submitted(&request.form);
+    match failure {
+        FormError::Invalid(errors) => field.error = errors.get(&name).map(|error| field.error_text(error)),
+        FormError::Conflicts(conflicts) => {
             if let Some(text) = conflicts.get(&name) {
                 field.error = Some(text.clone());
                 // The user has now seen the conflicting value, so let the next submission overwrite it.
-                field.was = now;
+                field.was = current;
             }
         }
-        Refused::Unconfirmed(warnings) => {
+        FormError::Unconfirmed(warnings) => {
             if let Some(text) = warnings.get(&name) {
                 field = field.with_warning(text, &request.form);
             }
         }
-        Refused::Test(_) | Refused::Other(_) => {}
+        FormError::TestEmail(_) | FormError::Other(_) => {}
     }
     field
 }

@@ -5,8 +5,8 @@ use askama::Template;
 use ops::{
     Operation as _, OpsError,
     accounts::Password,
+    auth_backends::{BackendChange, BackendInfo, Kind, ListBackends, SetBackend, SourceReport, TestBackend},
     settings::Value,
-    sources::{Kind, ListSources, SetSource, Source, SourceChange, SourceReport, TestSource},
 };
 
 use super::sources;
@@ -15,17 +15,17 @@ use crate::{
     fields::{Choice, Fields},
     frame::Frame,
     language::{Label, filters, t, t1, t2, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
-    setting_field::{SettingField, sent_value},
+    setting_field::{SettingField, submitted_value},
     sign_on,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sources/edit", SetSource::NEEDS, page),
-        Route::post("/sources/edit", SetSource::NEEDS, save),
-        Route::post("/sources/test", TestSource::NEEDS, test),
+        Route::get("/sources/edit", SetBackend::NEEDS, page),
+        Route::post("/sources/edit", SetBackend::NEEDS, save),
+        Route::post("/sources/test", TestBackend::NEEDS, test),
     ]
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "source.html")]
 struct Page {
     frame: Frame,
-    source: Source,
+    source: BackendInfo,
     is_new: bool,
     positions: Vec<Choice>,
     fields: Vec<SettingField>,
@@ -49,40 +49,43 @@ struct Page {
 }
 
 /// The backend being created or edited.
-struct Edited {
-    source: Source,
+struct EditTarget {
+    backend: BackendInfo,
     is_new: bool,
     /// Names of the host's other backends, in priority order.
     others: Vec<String>,
 }
 
-async fn page(request: PageRequest) -> Answer {
-    show(&request, Edited::find(&request, &request.query).await?, None).await
+async fn page(request: PageRequest) -> PageResult {
+    show(&request, EditTarget::find(&request, &request.query).await?, None).await
 }
 
-async fn save(request: PageRequest) -> Answer {
-    let edited = Edited::find(&request, &request.form).await?;
-    let Source { host, name, .. } = edited.source.clone();
+async fn save(request: PageRequest) -> PageResult {
+    let edited = EditTarget::find(&request, &request.form).await?;
+    let BackendInfo { host, name, .. } = edited.backend.clone();
     let saved = match edited.change(&request.form) {
-        Ok(body) => request.call(SetSource { host, name, body }).await,
+        Ok(body) => request.call(SetBackend { host, name, body }).await,
         Err(error) => Err(error),
     };
     match saved {
-        Ok(()) => Ok(request.done(&sources::path(&edited.source.host), Label("The authentication backend was saved."))),
+        Ok(()) => Ok(request.done(
+            &sources::path(&edited.backend.host),
+            Label("The authentication backend was saved."),
+        )),
         Err(error) => show(&request, edited, Some(Err(error))).await,
     }
 }
 
-async fn test(request: PageRequest) -> Answer {
-    let (edited, form) = (Edited::find(&request, &request.form).await?, &request.form);
-    let Source { host, name, .. } = edited.source.clone();
+async fn test(request: PageRequest) -> PageResult {
+    let (edited, form) = (EditTarget::find(&request, &request.form).await?, &request.form);
+    let BackendInfo { host, name, .. } = edited.backend.clone();
     let password = Some(form.raw("test-password"))
         .filter(|text| !text.is_empty())
         .map(|text| Password::new(text.to_owned()));
     let report = match edited.change(form) {
         Ok(change) => {
             request
-                .call(TestSource {
+                .call(TestBackend {
                     host,
                     name,
                     change,
@@ -96,21 +99,23 @@ async fn test(request: PageRequest) -> Answer {
     show(&request, edited, Some(report)).await
 }
 
-impl Edited {
+impl EditTarget {
     /// Loads the named backend, or prepares a new one if the request specifies a kind.
     async fn find(request: &PageRequest, fields: &Fields) -> Result<Self, OpsError> {
         let ((_, host), name, kind) = (request.hosts().await?, fields.get("name"), fields.get("kind"));
         let mut all = request
-            .call(ListSources {
+            .call(ListBackends {
                 host: Some(host.clone()),
             })
             .await?
             .sources;
         if kind.is_empty() {
-            let place = all.iter().position(|source| source.name == name && !source.is_local());
-            let source = all.remove(place.ok_or(OpsError::NoSource(name))?);
+            let index = all
+                .iter()
+                .position(|backend| backend.name == name && !backend.is_local());
+            let backend = all.remove(index.ok_or(OpsError::NoAuthBackend(name))?);
             return Ok(Self {
-                source,
+                backend,
                 is_new: false,
                 others: all.into_iter().map(|other| other.name).collect(),
             });
@@ -118,19 +123,19 @@ impl Edited {
 
         let comes_first = Kind::named(&kind).map_err(OpsError::Field)?.comes_first;
         let mut others: Vec<String> = all.into_iter().map(|other| other.name).collect();
-        others.extend(others.is_empty().then(|| Source::LOCAL.to_owned()));
+        others.extend(others.is_empty().then(|| BackendInfo::LOCAL.to_owned()));
         let position = 1 + others
             .iter()
-            .position(|other| comes_first && other == Source::LOCAL)
+            .position(|other| comes_first && other == BackendInfo::LOCAL)
             .unwrap_or(others.len());
-        let name = fields.sent("name").map_or_else(|| kind.clone(), |_| name);
+        let name = fields.raw_opt("name").map_or_else(|| kind.clone(), |_| name);
         Ok(Self {
-            source: Source {
+            backend: BackendInfo {
                 host,
                 name,
                 kind,
                 position,
-                ..Source::default()
+                ..BackendInfo::default()
             },
             is_new: true,
             others,
@@ -138,16 +143,16 @@ impl Edited {
     }
 
     /// Parses the submitted form into a change to the backend.
-    fn change(&self, form: &Fields) -> Result<SourceChange, OpsError> {
-        if self.others.contains(&self.source.name) {
+    fn change(&self, form: &Fields) -> Result<BackendChange, OpsError> {
+        if self.others.contains(&self.backend.name) {
             return Err(OpsError::Field(i18n::text!("another backend already has this name")));
         }
-        let sent = self.source.fields().into_iter().filter_map(|info| {
-            let value = sent_value(form, &info.name, &info)?;
+        let sent = self.backend.fields().into_iter().filter_map(|info| {
+            let value = submitted_value(form, &info.name, &info)?;
             Some((info.name, Value::Text(value)))
         });
-        Ok(SourceChange {
-            kind: Some(self.source.kind.clone()),
+        Ok(BackendChange {
+            kind: Some(self.backend.kind.clone()),
             position: form.raw("position").parse().ok(),
             settings: sent.collect(),
         })
@@ -155,7 +160,7 @@ impl Edited {
 
     fn positions(&self, chosen: usize) -> Vec<Choice> {
         let after = self.others.iter().map(|other| match other.as_str() {
-            Source::LOCAL => t("After local accounts").to_owned(),
+            BackendInfo::LOCAL => t("After local accounts").to_owned(),
             other => t1("After {0}", other),
         });
         let labels = [t("First").to_owned()].into_iter().chain(after);
@@ -169,21 +174,22 @@ impl Edited {
 }
 
 /// Renders the form, preserving the submitted values after a test or an error.
-async fn show(request: &PageRequest, edited: Edited, result: Option<Result<SourceReport, OpsError>>) -> Answer {
-    let (source, form) = (&edited.source, &request.form);
+async fn show(request: &PageRequest, edited: EditTarget, result: Option<Result<SourceReport, OpsError>>) -> PageResult {
+    let (source, form) = (&edited.backend, &request.form);
     let field = |info: ops::properties::Property| {
         let id = info.name.clone();
-        SettingField::new(info, &id).with_sent(form)
+        SettingField::new(info, &id).with_submitted(form)
     };
     let mut fields: Vec<SettingField> = source.fields().into_iter().map(field).collect();
     let main = Kind::named(&source.kind).map_or(0, |kind| kind.main_settings);
     let more_fields = fields.split_off(main.min(fields.len()));
     let is_changed = |field: &SettingField| {
-        sent_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone()) != field.info.default.to_string()
+        submitted_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone())
+            != field.info.default.to_string()
     };
 
     let origins = [
-        request.services().chat_page.origin(&source.host),
+        request.services().web_client.origin(&source.host),
         request.origin.clone(),
     ];
     let (report, error) = result.map_or((None, None), |result| (result.clone().ok(), result.err()));
@@ -194,14 +200,14 @@ async fn show(request: &PageRequest, edited: Edited, result: Option<Result<Sourc
         positions: edited.positions(form.raw("position").parse().unwrap_or(source.position)),
         has_more: more_fields.iter().any(is_changed),
         callbacks: if source.kind == "oidc" {
-        origins.into_iter().map(|origin| origin + sign_on::CALLBACK).collect()
+            origins.into_iter().map(|origin| origin + sign_on::CALLBACK).collect()
         } else {
-        Vec::new()
+            Vec::new()
         },
         person: form.get("test-person"),
         error: error.as_ref().map(translate_message),
         is_new: edited.is_new,
-        source: edited.source,
+        source: edited.backend,
         fields,
         more_fields,
         report,

@@ -3,29 +3,29 @@
 use askama::Template;
 use ops::{
     Operation as _,
-    sources::{CompareSource, KINDS, Kind, ListSources, RemoveSource, Source},
+    auth_backends::{BackendInfo, KINDS, Kind, ListBackends, RemoveBackend, SyncBackend},
 };
 
 use crate::{
     error_page::rendered,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sources", ListSources::NEEDS, page),
-        Route::post("/sources/compare", CompareSource::NEEDS, compare),
-        Route::post("/sources/remove", RemoveSource::NEEDS, remove),
+        Route::get("/sources", ListBackends::NEEDS, page),
+        Route::post("/sources/compare", SyncBackend::NEEDS, sync),
+        Route::post("/sources/remove", RemoveBackend::NEEDS, remove),
     ]
 }
 
 /// How long a request waits for a sync to finish before reporting it as still running.
-const WAIT_SECS: u64 = 10;
+const SYNC_WAIT_SECS: u64 = 10;
 
 #[derive(Template)]
 #[template(path = "sources.html")]
@@ -33,14 +33,14 @@ struct Page {
     frame: Frame,
     hosts: Vec<String>,
     host: String,
-    sources: Vec<Source>,
+    sources: Vec<BackendInfo>,
     kinds: &'static [Kind],
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let (hosts, host) = request.hosts().await?;
     let sources = request
-        .call(ListSources {
+        .call(ListBackends {
             host: Some(host.clone()),
         })
         .await?
@@ -54,14 +54,14 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-async fn compare(request: PageRequest) -> Answer {
+async fn sync(request: PageRequest) -> PageResult {
     let (host, name) = (request.form.get("host"), request.form.get("name"));
     let next = path(&host);
     let notice = match request
-        .call(CompareSource {
+        .call(SyncBackend {
             host,
             name,
-            wait_secs: WAIT_SECS,
+            wait_secs: SYNC_WAIT_SECS,
         })
         .await?
         .report
@@ -72,16 +72,16 @@ async fn compare(request: PageRequest) -> Answer {
     Ok(request.done(&next, notice))
 }
 
-async fn remove(request: PageRequest) -> Answer {
+async fn remove(request: PageRequest) -> PageResult {
     let (host, name) = (request.form.get("host"), request.form.get("name"));
     let next = path(&host);
-    request.call(RemoveSource { host, name }).await?;
+    request.call(RemoveBackend { host, name }).await?;
     Ok(request.done(&next, Label("The authentication backend was removed.")))
 }
 
 /// Returns the URL of a host's backend list.
 pub(crate) fn path(host: &str) -> String {
-    address("/sources", &[("host", host)])
+    with_query("/sources", &[("host", host)])
 }
 
 /// Returns the display name for a backend kind.

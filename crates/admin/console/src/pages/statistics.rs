@@ -16,11 +16,11 @@ use ops::{
 use crate::{
     chart::{Charts, DAY_METRICS, TimeAxis},
     error_page::rendered,
-    fields::address,
+    fields::with_query,
     format,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -46,47 +46,47 @@ struct Page {
 /// Selectable time ranges, in days.
 const RANGES: [(u32, Label); 3] = [(30, Label("30 days")), (90, Label("90 days")), (365, Label("one year"))];
 const DAY: Duration = Duration::from_hours(24);
-const CSV_HEAD: &str = "day,active_accounts,new_accounts,messages,sessions\r\n";
+const CSV_HEADER: &str = "day,active_accounts,new_accounts,messages,sessions\r\n";
 
 /// The host and range selected in the query string, with their statistics.
-struct Shown {
+struct Selection {
     hosts: Vec<String>,
     host: String,
     days: u32,
     statistics: Vec<HostDay>,
 }
 
-async fn page(request: PageRequest) -> Answer {
-    let shown = Shown::read(&request).await?;
+async fn page(request: PageRequest) -> PageResult {
+    let selection = Selection::load(&request).await?;
     let now = Timestamp::now();
     let today = now - SignedDuration::from_micros(now.as_microsecond() % 86_400_000_000);
     let axis = TimeAxis {
-        from: today - DAY * (shown.days - 1),
+        from: today - DAY * (selection.days - 1),
         until: today,
         step: DAY,
         zone: TimeZone::UTC,
     };
-    let days = shown.days.to_string();
+    let days = selection.days.to_string();
     let page = Page {
         frame: request.frame(t("Statistics")).await,
-        charts: Charts::of(DAY_METRICS, &[(&shown.host, &shown.statistics)], &axis),
-        file: address("/statistics/export", &[("host", &shown.host), ("days", &days)]),
-        hosts: shown.hosts,
-        host: shown.host,
-        days: shown.days,
+        charts: Charts::new(DAY_METRICS, &[(&selection.host, &selection.statistics)], &axis),
+        file: with_query("/statistics/export", &[("host", &selection.host), ("days", &days)]),
+        hosts: selection.hosts,
+        host: selection.host,
+        days: selection.days,
     };
     Ok(rendered(&page))
 }
 
-async fn export(request: PageRequest) -> Answer {
-    let shown = Shown::read(&request).await?;
-    let rows = shown.statistics.iter().map(csv);
-    let file = std::iter::once(CSV_HEAD.to_owned()).chain(rows).collect::<String>();
-    let head = [
+async fn export(request: PageRequest) -> PageResult {
+    let selection = Selection::load(&request).await?;
+    let rows = selection.statistics.iter().map(csv);
+    let file = std::iter::once(CSV_HEADER.to_owned()).chain(rows).collect::<String>();
+    let headers = [
         (CONTENT_TYPE, "text/csv; charset=utf-8"),
         (CONTENT_DISPOSITION, "attachment; filename=\"statistics.csv\""),
     ];
-    Ok((head, file).into_response())
+    Ok((headers, file).into_response())
 }
 
 fn csv(day: &HostDay) -> String {
@@ -101,8 +101,8 @@ fn csv(day: &HostDay) -> String {
     format!("{at},{active_accounts},{new_accounts},{messages},{sessions}\r\n")
 }
 
-impl Shown {
-    async fn read(request: &PageRequest) -> Result<Self, OpsError> {
+impl Selection {
+    async fn load(request: &PageRequest) -> Result<Self, OpsError> {
         let (hosts, host) = request.hosts().await?;
         let wanted = request.query.raw("days").parse::<u32>().ok();
         let days = wanted.filter(|wanted| RANGES.iter().any(|(days, _)| days == wanted));

@@ -11,7 +11,7 @@ use crate::{
     error_page::rendered,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -41,7 +41,7 @@ pub(super) struct Choice {
     pub(super) is_chosen: bool,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let hosts = request.call(ListHosts {}).await?.hosts;
     let row = |host: Host| Row {
         host: host.domain,
@@ -53,7 +53,7 @@ async fn page(request: PageRequest) -> Answer {
     }))
 }
 
-async fn set(request: PageRequest) -> Answer {
+async fn set(request: PageRequest) -> PageResult {
     let (host, policy) = (
         request.param("host").to_owned(),
         Some(request.form.raw("policy").to_owned()),

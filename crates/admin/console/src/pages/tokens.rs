@@ -15,7 +15,7 @@ use crate::{
     fields::Choice,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
@@ -45,29 +45,29 @@ struct Page {
 
 /// The result of a form submission.
 enum Outcome {
-    Nothing,
+    NotSubmitted,
     Created(String),
-    BadDays,
+    InvalidLifetime,
     Failed(OpsError),
 }
 
 /// Maximum token lifetime (ten years).
 const DAYS_MAX: i64 = 3_650;
 
-async fn page(request: PageRequest) -> Answer {
-    show(&request, Outcome::Nothing).await
+async fn page(request: PageRequest) -> PageResult {
+    show(&request, Outcome::NotSubmitted).await
 }
 
 /// Creates a token. Renders the page instead of redirecting, because the token is not stored.
-async fn add(request: PageRequest) -> Answer {
+async fn add(request: PageRequest) -> PageResult {
     let Some(role) = roles::read(&request.form) else {
-        return Err(Refusal::new(
+        return Err(Rejection::new(
             StatusCode::BAD_REQUEST,
             t("Unknown role. No changes were made."),
         ));
     };
     let Ok(expires_at) = expiry(&request.form.get("days")) else {
-        return show(&request, Outcome::BadDays).await;
+        return show(&request, Outcome::InvalidLifetime).await;
     };
     let scopes: Vec<String> = request
         .form
@@ -77,7 +77,7 @@ async fn add(request: PageRequest) -> Answer {
         .map(str::to_owned)
         .collect();
 
-    let (role, host) = RoleName::of(&role);
+    let (role, host) = RoleName::from_role(&role);
     // The form preselects the read-only role. If scopes are given, treat that default as no role, so that the scopes
     // alone define the token's permissions.
     let role = (scopes.is_empty() || role != RoleName::ReadOnly).then_some(role);
@@ -95,7 +95,7 @@ async fn add(request: PageRequest) -> Answer {
     }
 }
 
-async fn revoke(request: PageRequest) -> Answer {
+async fn revoke(request: PageRequest) -> PageResult {
     let name = request.form.get("name");
     match request.call(RevokeToken { name: name.clone() }).await {
         Ok(()) => Ok(request.done("/tokens", Label("The token was revoked."))),
@@ -112,7 +112,7 @@ fn expiry(days: &str) -> Result<Option<Timestamp>, ()> {
     }
 }
 
-async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
+async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
     let rows = request.call(ListTokens {}).await?.tokens;
     let hosts = request.call(ListDomains).await?;
     let mut page = Page {
@@ -130,13 +130,13 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
 
     let mut status = StatusCode::OK;
     match outcome {
-        Outcome::Nothing => page.days = "90".to_owned(),
+        Outcome::NotSubmitted => page.days = "90".to_owned(),
         Outcome::Created(token) => {
             page.created = Some(token);
             page.name.clear();
             page.scopes.clear();
         }
-        Outcome::BadDays => {
+        Outcome::InvalidLifetime => {
             status = StatusCode::UNPROCESSABLE_ENTITY;
             page.days_error = Some(t1(
                 "enter 1 to {0} days, or leave the field empty for a token that never expires",

@@ -15,7 +15,7 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -42,15 +42,15 @@ struct Page {
 
 /// Returns the page's URL with the recipient prefilled.
 pub(crate) fn path(to: &str) -> String {
-    crate::fields::address("/trace", &[("to", to)])
+    crate::fields::with_query("/trace", &[("to", to)])
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, &request.query, None).await
 }
 
 /// Looks up delivery traces. The search is recorded in the audit log.
-async fn search(request: PageRequest) -> Answer {
+async fn search(request: PageRequest) -> PageResult {
     let found = match read_search(&request.form) {
         Ok(search) => request.call(search).await,
         Err(error) => Err(error),
@@ -64,7 +64,7 @@ fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     let at = if time.is_empty() && (day.is_empty() || day == format::day(&Timestamp::now())) {
         None
     } else {
-        let at = format::read_time(&format!("{day}T{time}"));
+        let at = format::parse_time(&format!("{day}T{time}"));
         Some(at.ok_or_else(|| OpsError::Field(text!("enter a date and a time, such as 2026-11-28 and 14:30")))?)
     };
     Ok(TraceMessages {
@@ -74,8 +74,8 @@ fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     })
 }
 
-async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<MessageTraces, OpsError>>) -> Answer {
-    let (report, wrong) = found
+async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<MessageTraces, OpsError>>) -> PageResult {
+    let (report, failure) = found
         .transpose()
         .map_or_else(|error| (None, Some(error)), |it| (it, None));
     let now = Timestamp::now();
@@ -89,9 +89,9 @@ async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<Messa
         time: fields.get("time"),
         now,
         report,
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }
 
 fn has_failed_push(message: &MessageTrace) -> bool {

@@ -13,7 +13,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -42,15 +42,15 @@ struct Field {
 
 const SUBPAGE: &str = "/vcard";
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     show(&request, None).await
 }
 
-async fn set(request: PageRequest) -> Answer {
+async fn set(request: PageRequest) -> PageResult {
     let set = request
         .call(SetVcard {
             jid: request.param("address").to_owned(),
-            body: card(&request.form),
+            body: parse_form(&request.form),
         })
         .await
         .map(drop);
@@ -63,7 +63,7 @@ async fn set(request: PageRequest) -> Answer {
     }
 }
 
-fn card(form: &Fields) -> VcardFields {
+fn parse_form(form: &Fields) -> VcardFields {
     VcardFields {
         full_name: form.get("full_name"),
         nickname: form.get("nickname"),
@@ -98,19 +98,19 @@ fn fields(card: &VcardFields) -> Vec<Field> {
     .into()
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let nav = AccountNav::find(request, SUBPAGE).await?;
     let info = request.call(ShowVcard { jid: nav.jid.clone() }).await?;
-    let shown = match wrong {
-        Some(_) => card(&request.form),
+    let shown = match failure {
+        Some(_) => parse_form(&request.form),
         None => info.fields.clone(),
     };
     let page = Page {
         frame: request.frame(&nav.jid).await,
         fields: fields(&shown),
-        error: wrong.as_ref().map(translate_message),
+        error: failure.as_ref().map(translate_message),
         info,
         nav,
     };
-    Ok(rendered_with(&page, wrong.as_ref()))
+    Ok(rendered_with(&page, failure.as_ref()))
 }

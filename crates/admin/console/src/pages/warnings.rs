@@ -4,14 +4,14 @@ use askama::Template;
 use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
-    server::{CheckAgain, DismissWarning, KEY_TOPIC, ReadWarnings, RestoreWarning, Warning},
+    server::{DismissWarning, KEY_TOPIC, ReadWarnings, RerunChecks, RestoreWarning, Warning},
 };
 
 use crate::{
     fields::segment,
     format,
     language::{Label, filters, translate_message},
-    page_request::{Answer, PageRequest},
+    page_request::{PageRequest, PageResult},
     routes::Route,
 };
 
@@ -19,7 +19,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::post("/warnings/dismiss", DismissWarning::NEEDS, dismiss),
         Route::post("/warnings/restore", RestoreWarning::NEEDS, restore),
-        Route::post("/warnings/check", CheckAgain::NEEDS, check),
+        Route::post("/warnings/check", RerunChecks::NEEDS, check),
     ]
 }
 
@@ -33,7 +33,7 @@ pub(super) struct WarningsView {
     checked: Option<Timestamp>,
     is_checking: bool,
     /// Number of nodes that are not ready because of an encryption key problem.
-    pub(super) servers_without_key: usize,
+    pub(super) nodes_without_key: usize,
     csrf: String,
 }
 
@@ -47,10 +47,10 @@ struct Row {
     cure: (String, Label),
 }
 
-const SOURCES: &str = "source of accounts";
+const AUTH_BACKEND_TOPIC: &str = "source of accounts";
 
 /// Maps each warning topic to the page that helps resolve it, and to the button's label.
-const CURES: &[(&str, &str, Label)] = &[
+const REMEDIES: &[(&str, &str, Label)] = &[
     ("abuse", "/abuse", Label("View senders")),
     ("backup", "/backups", Label("Go to backups")),
     ("certificate", "/certificates", Label("Get a certificate")),
@@ -64,19 +64,19 @@ const CURES: &[(&str, &str, Label)] = &[
     ("integration", "/integrations", Label("Go to integrations")),
     ("logins", "/lockouts", Label("View blocked logins")),
     ("self-test", "/self-test", Label("View results")),
-    (SOURCES, "/sources", Label("Go to authentication backends")),
+    (AUTH_BACKEND_TOPIC, "/sources", Label("Go to authentication backends")),
 ];
 
 impl WarningsView {
     /// Loads the warnings. Returns `None` if the user lacks server-wide read access or the database is unavailable.
-    pub(super) async fn of(request: &PageRequest) -> Option<Self> {
+    pub(super) async fn load(request: &PageRequest) -> Option<Self> {
         let list = request.call(ReadWarnings).await.ok()?;
         let (dismissed, shown): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
-        let about_key = list.warnings.iter().filter(|warning| warning.topic() == KEY_TOPIC.0);
+        let key_warnings = list.warnings.iter().filter(|warning| warning.topic() == KEY_TOPIC.0);
         Some(Self {
-            servers_without_key: about_key.map(|warning| warning.servers.len()).sum(),
-            shown: shown.into_iter().map(Row::of).collect(),
-            dismissed: dismissed.into_iter().map(Row::of).collect(),
+            nodes_without_key: key_warnings.map(|warning| warning.nodes.len()).sum(),
+            shown: shown.into_iter().map(Row::new).collect(),
+            dismissed: dismissed.into_iter().map(Row::new).collect(),
             checked: list.checked_at,
             is_checking: list.is_checking,
             csrf: request.user.token.csrf(),
@@ -85,7 +85,7 @@ impl WarningsView {
 }
 
 impl Row {
-    fn of(warning: &Warning) -> Self {
+    fn new(warning: &Warning) -> Self {
         let finding = warning.describe(&|time| format::minute(&time));
         Self {
             id: warning.id.clone(),
@@ -93,50 +93,53 @@ impl Row {
             subject: translate_message(finding.subject),
             message: translate_message(finding.message),
             advice: finding.advice.map(translate_message),
-            cure: cure(warning),
+            cure: remedy(warning),
         }
     }
 }
 
-fn cure(warning: &Warning) -> (String, Label) {
+fn remedy(warning: &Warning) -> (String, Label) {
     let topic = warning.topic();
-    match (warning.server(), CURES.iter().find(|(known, ..)| *known == topic)) {
+    match (
+        warning.node_link_name(),
+        REMEDIES.iter().find(|(known, ..)| *known == topic),
+    ) {
         (Some(name), _) => (format!("/cluster/nodes/{}", segment(name)), Label("View node")),
         (None, Some((_, path, label))) => ((*path).to_owned(), *label),
         (None, None) => ("/manual/troubleshooting.html".to_owned(), Label("Read the manual")),
     }
 }
 
-async fn dismiss(request: PageRequest) -> Answer {
+async fn dismiss(request: PageRequest) -> PageResult {
     let dismissed = request
         .call(DismissWarning {
             warning: request.form.raw("warning").to_owned(),
         })
         .await;
-    answer(
+    redirect_to_overview(
         &request,
         dismissed,
         Label("The warning is hidden from you until it changes."),
     )
 }
 
-async fn restore(request: PageRequest) -> Answer {
+async fn restore(request: PageRequest) -> PageResult {
     let restored = request
         .call(RestoreWarning {
             warning: request.form.raw("warning").to_owned(),
         })
         .await;
-    answer(&request, restored, Label("The warning was restored."))
+    redirect_to_overview(&request, restored, Label("The warning was restored."))
 }
 
 /// Reruns the health checks.
-async fn check(request: PageRequest) -> Answer {
-    let started = request.call(CheckAgain {}).await;
+async fn check(request: PageRequest) -> PageResult {
+    let started = request.call(RerunChecks {}).await;
     let notice = Label("The checks have started. Results will appear here within seconds.");
-    answer(&request, started, notice)
+    redirect_to_overview(&request, started, notice)
 }
 
-fn answer(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+fn redirect_to_overview(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> PageResult {
     result?;
     Ok(request.done("/", notice))
 }

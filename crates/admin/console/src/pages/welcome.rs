@@ -18,7 +18,7 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t},
-    page_request::{Answer, PageRequest, Refusal},
+    page_request::{PageRequest, PageResult, Rejection},
     routes::Route,
 };
 
@@ -47,7 +47,7 @@ struct Page {
     is_self_signed: bool,
 }
 
-async fn page(request: PageRequest) -> Answer {
+async fn page(request: PageRequest) -> PageResult {
     let mut server = request.call(ShowServer {}).await?;
     server.listeners.retain(|listener| listener.is_for_clients);
     let is_loopback = |listener: &Listener| {
@@ -57,15 +57,15 @@ async fn page(request: PageRequest) -> Answer {
 
     let frame = request.frame(t("Welcome! Your server is ready.")).await;
     let host = frame.who.rsplit('@').next().unwrap_or_default().to_owned();
-    let chat_page = &request.services().chat_page;
+    let chat_page = &request.services().web_client;
     let has_chat = chat_page.package().await.is_some();
-    let made = match &request.first_invitation {
+    let links = match &request.first_invitation {
         Some(token) => request.services().invitations.links(token).await.ok(),
         None => None,
     };
 
     Ok(rendered(&Page {
-        made: made.map(NewLink::from),
+        made: links.map(NewLink::from),
         has_chat,
         is_chat_missing: chat_page.is_enabled() && !has_chat,
         host,
@@ -90,24 +90,22 @@ pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String>
 }
 
 /// Redirects to the web client. An administrator who authenticated recently is logged in automatically.
-async fn open_chat(request: PageRequest) -> Answer {
-    let (services, address) = (request.services(), request.actor().to_string());
-    if services.chat_page.package().await.is_none() {
-        let why = t("The web client is disabled or not installed.");
-        return Err(Refusal::new(StatusCode::NOT_FOUND, why));
+async fn open_chat(request: PageRequest) -> PageResult {
+    let (services, jid) = (request.services(), request.actor().to_string());
+    if services.web_client.package().await.is_none() {
+        let message = t("The web client is disabled or not installed.");
+        return Err(Rejection::new(StatusCode::NOT_FOUND, message));
     }
 
-    let ticket = if request.user.is_proven {
+    let ticket = if request.user.is_recently_authenticated {
         logins::chat_ticket(services, request.actor(), &request.user.token)
             .await?
             .reveal()
     } else {
         String::new()
     };
-    let origin = services
-        .chat_page
-        .origin(address.rsplit('@').next().unwrap_or_default());
+    let origin = services.web_client.origin(jid.rsplit('@').next().unwrap_or_default());
     // Browsers never send the fragment to a server, which keeps the ticket out of logs and `Referer` headers.
-    let url = format!("{origin}{}#ticket={ticket}", chat::path(&address, None));
+    let url = format!("{origin}{}#ticket={ticket}", chat::path(&jid, None));
     Ok(Redirect::to(&url).into_response())
 }

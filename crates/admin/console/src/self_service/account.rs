@@ -8,17 +8,17 @@ use axum::{
 use logins::self_service::{AddressUpdate, OwnAccount, User};
 use ops::OpsError;
 
-use super::{Answer, PATH, Visit, error_text, login};
+use super::{PATH, PortalRequest, PortalResult, error_text, login};
 use crate::{
     brand::Brand,
     chat,
-    chat_apps::Device,
+    chat_apps::Platform,
     error_page::{rendered, rendered_with},
-    fields::address,
+    fields::with_query,
     format,
     language::{Label, filters},
     pages::portable,
-    qr_code::{self, Picture},
+    qr_code::{self, QrImage},
     sign_on::{self, Link},
 };
 
@@ -44,8 +44,8 @@ struct DevicePage<'a> {
     jid: &'a str,
     name: &'a str,
     password: &'a str,
-    picture: Option<Picture>,
-    device: Device,
+    picture: Option<QrImage>,
+    device: Platform,
 }
 
 /// Flash messages, keyed by the `done` query parameter.
@@ -70,84 +70,88 @@ const NOTICES: [(&str, Label); 6] = [
     ("mail-removed", Label("The recovery address was removed.")),
 ];
 
-pub(super) async fn page(visit: Visit) -> Answer {
-    match visit.user().await? {
-        Some(user) => show(&visit, &user, None).await,
-        None => Ok(login::show(&visit, StatusCode::OK, None)),
+pub(super) async fn page(request: PortalRequest) -> PortalResult {
+    match request.user().await? {
+        Some(user) => show(&request, &user, None).await,
+        None => Ok(login::show(&request, StatusCode::OK, None)),
     }
 }
 
-pub(super) async fn add_device(visit: Visit, user: User) -> Answer {
-    let (jid, name) = (user.jid.as_str(), visit.fields.get("name"));
-    let password = match visit.ops().add_device(&user, &name).await {
+pub(super) async fn add_device(request: PortalRequest, user: User) -> PortalResult {
+    let (jid, name) = (user.jid.as_str(), request.fields.get("name"));
+    let password = match request.ops().add_device(&user, &name).await {
         Ok(password) => password,
-        Err(error) => return show(&visit, &user, Some(error)).await,
+        Err(error) => return show(&request, &user, Some(error)).await,
     };
     // Conversations and its forks can provision an account from this QR payload.
-    let for_apps = serde_json::json!({"protocol": "xmpp", "address": jid, "password": password});
+    let payload = serde_json::json!({"protocol": "xmpp", "address": jid, "password": password});
     Ok(rendered(&DevicePage {
-        brand: visit.brand_of(&user),
+        brand: request.brand_for(&user),
         jid,
         name: &name,
         password: &password,
-        picture: qr_code::of(&for_apps.to_string()),
-        device: Device::of(&visit.parts.headers),
+        picture: qr_code::encode(&payload.to_string()),
+        device: Platform::from_headers(&request.parts.headers),
     }))
 }
 
-pub(super) async fn end_device(visit: Visit, user: User) -> Answer {
-    match visit.ops().end_device(&user, visit.fields.raw("id")).await {
+pub(super) async fn revoke_device(request: PortalRequest, user: User) -> PortalResult {
+    match request.ops().revoke_device(&user, request.fields.raw("id")).await {
         Ok(knows_password) => {
-            Ok(Redirect::to(&done(if knows_password { "known-device" } else { "device" })).into_response())
+            Ok(Redirect::to(&notice_url(if knows_password { "known-device" } else { "device" })).into_response())
         }
-        Err(error) => show(&visit, &user, Some(error)).await,
+        Err(error) => show(&request, &user, Some(error)).await,
     }
 }
 
-pub(super) async fn change_password(visit: Visit, user: User) -> Answer {
-    let (present, new) = (visit.password("present"), visit.password("password"));
-    match visit.ops().change_password(&user, &present, &new, visit.client).await {
-        Ok(token) => Ok(visit.enter(&token, &done("password"))),
-        Err(error) => show(&visit, &user, Some(error)).await,
-    }
-}
-
-pub(super) async fn set_reset_address(visit: Visit, user: User) -> Answer {
-    let (present, mail) = (visit.password("present"), visit.fields.get("mail"));
-    match visit
+pub(super) async fn change_password(request: PortalRequest, user: User) -> PortalResult {
+    let (current, new) = (request.password("present"), request.password("password"));
+    match request
         .ops()
-        .set_reset_address(&user, &present, &mail, visit.client)
+        .change_password(&user, &current, &new, request.client)
         .await
     {
-        Ok(AddressUpdate::Active) => Ok(Redirect::to(&done("mail")).into_response()),
-        Ok(AddressUpdate::ConfirmationSent) => Ok(Redirect::to(&done("mail-sent")).into_response()),
-        Ok(AddressUpdate::Removed) => Ok(Redirect::to(&done("mail-removed")).into_response()),
-        Err(error) => show(&visit, &user, Some(error)).await,
+        Ok(token) => Ok(request.redirect_with_login(&token, &notice_url("password"))),
+        Err(error) => show(&request, &user, Some(error)).await,
     }
 }
 
-pub(super) async fn export(visit: Visit, user: User) -> Answer {
-    match visit.ops().export(&user).await {
+pub(super) async fn set_recovery_address(request: PortalRequest, user: User) -> PortalResult {
+    let (password, email) = (request.password("present"), request.fields.get("mail"));
+    match request
+        .ops()
+        .set_recovery_address(&user, &password, &email, request.client)
+        .await
+    {
+        Ok(AddressUpdate::Active) => Ok(Redirect::to(&notice_url("mail")).into_response()),
+        Ok(AddressUpdate::ConfirmationSent) => Ok(Redirect::to(&notice_url("mail-sent")).into_response()),
+        Ok(AddressUpdate::Removed) => Ok(Redirect::to(&notice_url("mail-removed")).into_response()),
+        Err(error) => show(&request, &user, Some(error)).await,
+    }
+}
+
+pub(super) async fn export(request: PortalRequest, user: User) -> PortalResult {
+    match request.ops().export(&user).await {
         Ok(document) => Ok(portable::download(user.jid.as_str(), document)),
-        Err(error) => show(&visit, &user, Some(error)).await,
+        Err(error) => show(&request, &user, Some(error)).await,
     }
 }
 
-fn done(word: &str) -> String {
-    address(PATH, &[("done", word)])
+fn notice_url(key: &str) -> String {
+    with_query(PATH, &[("done", key)])
 }
 
-async fn show(visit: &Visit, user: &User, error: Option<OpsError>) -> Answer {
-    let (services, account) = (visit.ops().services(), visit.ops().show(user).await?);
+async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> PortalResult {
+    let (services, account) = (request.ops().services(), request.ops().show(user).await?);
     let mut providers = sign_on::user_links(services, user.jid.domain(), PATH);
     providers.retain(|_| account.is_in_source && !account.can_add_device);
-    let notice = NOTICES.into_iter().find(|(word, _)| *word == visit.fields.raw("done"));
+    let notice = NOTICES.into_iter().find(|(key, _)| *key == request.fields.raw("done"));
     let page = Page {
-        brand: visit.brand_of(user),
+        brand: request.brand_for(user),
         jid: user.jid.as_str(),
         csrf: user.token.csrf(),
         chat: services
-            .chat_page
+            .web_client
             .package()
             .await
             .map(|_| chat::path(user.jid.as_str(), None)),

@@ -10,7 +10,7 @@ use axum::{
 use logins::self_service::User;
 use ops::{OpsError, access::Token};
 
-use super::{Answer, PATH, Visit, error_text};
+use super::{PATH, PortalRequest, PortalResult, error_text};
 use crate::{
     brand::Brand,
     cookies::{self, Cookie},
@@ -40,106 +40,110 @@ struct ForgotPage<'a> {
 }
 
 /// Renders the login form.
-pub(super) fn show(visit: &Visit, status: StatusCode, error: Option<String>) -> Response {
+pub(super) fn show(request: &PortalRequest, status: StatusCode, error: Option<String>) -> Response {
     let page = LoginPage {
-        brand: visit.brand(),
-        host: &visit.host,
-        address: visit.fields.get("address"),
-        providers: sign_on::user_links(visit.ops().services(), &visit.host, PATH),
+        brand: request.brand(),
+        host: &request.host,
+        address: request.fields.get("address"),
+        providers: sign_on::user_links(request.ops().services(), &request.host, PATH),
         error,
     };
     (status, rendered(&page)).into_response()
 }
 
-pub(super) async fn log_in(visit: Visit) -> Answer {
-    let (address, password) = (visit.fields.get("address"), visit.password("password"));
+pub(super) async fn log_in(request: PortalRequest) -> PortalResult {
+    let (address, password) = (request.fields.get("address"), request.password("password"));
     Ok(
-        match visit.ops().log_in(&visit.host, &address, &password, visit.client).await {
-            Ok(token) => visit.enter(&token, PATH),
-            Err(error @ OpsError::Refused(_)) => show(&visit, StatusCode::UNAUTHORIZED, Some(error_text(&error))),
-            Err(error) => show(&visit, error_page::status(&error), Some(error_text(&error))),
+        match request
+            .ops()
+            .log_in(&request.host, &address, &password, request.client)
+            .await
+        {
+            Ok(token) => request.redirect_with_login(&token, PATH),
+            Err(error @ OpsError::Rejected(_)) => show(&request, StatusCode::UNAUTHORIZED, Some(error_text(&error))),
+            Err(error) => show(&request, error_page::status(&error), Some(error_text(&error))),
         },
     )
 }
 
 /// Exchanges the ticket that the console passed to the web client for a login cookie.
-pub(super) async fn redeem_ticket(visit: Visit) -> Answer {
-    let token = match Token::read(visit.fields.raw("ticket")) {
+pub(super) async fn redeem_ticket(request: PortalRequest) -> PortalResult {
+    let token = match Token::parse(request.fields.raw("ticket")) {
         Some(ticket) => {
-            visit
+            request
                 .ops()
-                .redeem_ticket(&ticket, visit.user().await?.as_ref(), visit.client)
+                .redeem_ticket(&ticket, request.user().await?.as_ref(), request.client)
                 .await?
         }
         None => None,
     };
-    let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), visit.pages.channel));
+    let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), request.portal.channel));
     Ok(cookies::with(cookie, StatusCode::NO_CONTENT))
 }
 
-pub(super) async fn log_out(visit: Visit, user: User) -> Answer {
-    visit.ops().log_out(&user).await?;
+pub(super) async fn log_out(request: PortalRequest, user: User) -> PortalResult {
+    request.ops().log_out(&user).await?;
     Ok(cookies::with(
-        Cookie::User.unset(visit.pages.channel),
+        Cookie::User.unset(request.portal.channel),
         Redirect::to(PATH),
     ))
 }
 
 /// Redirects to the identity provider.
-pub(super) async fn sign_on(visit: Visit) -> Answer {
-    Ok(site(&visit).begin(&visit.fields, None).await)
+pub(super) async fn sign_on(request: PortalRequest) -> PortalResult {
+    Ok(site(&request).begin(&request.fields, None).await)
 }
 
 /// Handles the callback from the identity provider, replacing any existing login in this browser.
-pub(super) async fn signed_on(visit: Visit) -> Answer {
-    let arrival = match site(&visit).finish(&visit.parts).await {
+pub(super) async fn sign_on_callback(request: PortalRequest) -> PortalResult {
+    let arrival = match site(&request).finish(&request.parts).await {
         Ok(arrival) => arrival,
         Err(response) => return Ok(response),
     };
-    if let Some(before) = visit.user().await? {
-        visit.ops().log_out(&before).await?;
+    if let Some(previous) = request.user().await? {
+        request.ops().log_out(&previous).await?;
     }
-    let token = visit
+    let token = request
         .ops()
-        .sign_on(&arrival.source, &arrival.person, visit.client)
+        .sign_on(&arrival.backend, &arrival.identity, request.client)
         .await?;
     Ok(cookies::with(
-        Cookie::SignOn.unset(visit.pages.channel),
-        visit.enter(&token, &arrival.next),
+        Cookie::SignOn.unset(request.portal.channel),
+        request.redirect_with_login(&token, &arrival.next),
     ))
 }
 
-fn site(visit: &Visit) -> Site<'_> {
+fn site(request: &PortalRequest) -> Site<'_> {
     Site {
-        services: visit.ops().services(),
-        channel: visit.pages.channel,
+        services: request.ops().services(),
+        channel: request.portal.channel,
         origin: None,
     }
 }
 
-pub(super) async fn forgot_page(visit: Visit) -> Answer {
-    Ok(show_forgot(&visit, false))
+pub(super) async fn forgot_page(request: PortalRequest) -> PortalResult {
+    Ok(show_forgot(&request, false))
 }
 
 /// Responds immediately and looks up the account in the background, so that timing does not reveal whether it exists.
-pub(super) async fn forgot(visit: Visit) -> Answer {
-    visit.ops().admit_reset(visit.client)?;
+pub(super) async fn request_reset(request: PortalRequest) -> PortalResult {
+    request.ops().admit_reset(request.client)?;
     let (ops, host, address, client) = (
-        Arc::clone(&visit.pages.ops),
-        visit.host.clone(),
-        visit.fields.get("address"),
-        visit.client,
+        Arc::clone(&request.portal.ops),
+        request.host.clone(),
+        request.fields.get("address"),
+        request.client,
     );
     let send = async move { ops.send_reset_link(&host, &address, client).await };
-    visit.pages.changes.spawn(ops::on_behalf_of(client, send));
-    Ok(show_forgot(&visit, true))
+    request.portal.changes.spawn(ops::on_behalf_of(client, send));
+    Ok(show_forgot(&request, true))
 }
 
-fn show_forgot(visit: &Visit, is_sent: bool) -> Response {
+fn show_forgot(request: &PortalRequest, is_sent: bool) -> Response {
     rendered(&ForgotPage {
-        brand: visit.brand(),
-        host: &visit.host,
-        is_offered: visit.ops().offers_reset(),
+        brand: request.brand(),
+        host: &request.host,
+        is_offered: request.ops().offers_reset(),
         is_sent,
     })
 }

@@ -40,7 +40,7 @@ pub(crate) const PATH: &str = "/account";
 
 /// State shared by the handlers.
 #[derive(Clone)]
-struct Pages {
+struct Portal {
     ops: Arc<SelfService>,
     channel: Channel,
     /// Tracks in-flight requests.
@@ -48,8 +48,8 @@ struct Pages {
 }
 
 /// A parsed request that has passed the access checks.
-struct Visit {
-    pages: Pages,
+struct PortalRequest {
+    portal: Portal,
     parts: Parts,
     client: IpAddr,
     /// The virtual host that corresponds to the requested hostname.
@@ -58,7 +58,7 @@ struct Visit {
     fields: Fields,
 }
 
-type Answer = Result<Response, OpsError>;
+type PortalResult = Result<Response, OpsError>;
 
 /// Builds the account portal's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
 /// assets on the same origin.
@@ -73,18 +73,21 @@ pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTrac
         .route("/account/login", form(login::log_in))
         .route("/account/ticket", form(login::redeem_ticket))
         .route("/account/logout", user_form(login::log_out))
-        .route("/account/forgot", page(login::forgot_page).merge(form(login::forgot)))
+        .route(
+            "/account/forgot",
+            page(login::forgot_page).merge(form(login::request_reset)),
+        )
         .route("/account/devices", user_form(account::add_device))
-        .route("/account/devices/end", user_form(account::end_device))
+        .route("/account/devices/end", user_form(account::revoke_device))
         .route("/account/password", user_form(account::change_password))
-        .route("/account/mail", user_form(account::set_reset_address))
+        .route("/account/mail", user_form(account::set_recovery_address))
         .route(CONFIRMATION_PATH, page(recovery::page).merge(form(recovery::confirm)))
         .route("/account/export", user_form(account::export))
         .route(sign_on::PATH, page(login::sign_on))
-        .route(sign_on::CALLBACK, page(login::signed_on))
+        .route(sign_on::CALLBACK, page(login::sign_on_callback))
         .route_layer(from_fn_with_state(channel, check))
         .route_layer(from_fn_with_state(channel, language::set_language))
-        .with_state(Pages {
+        .with_state(Portal {
             ops,
             channel,
             changes: changes.clone(),
@@ -103,27 +106,29 @@ pub(crate) async fn user(
     headers: &HeaderMap,
     client: IpAddr,
 ) -> Result<Option<User>, OpsError> {
-    match Cookie::User.read(headers, channel).and_then(Token::read) {
-    Some(token) if ops.is_enabled() => ops.find(token, client).await,
-    _ => Ok(None),
+    match Cookie::User.read(headers, channel).and_then(Token::parse) {
+        Some(token) if ops.is_enabled() => ops.find(token, client).await,
+        _ => Ok(None),
     }
 }
 
-fn page<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<Pages> {
-    get(move |State(pages): State<Pages>, request: Request| pages.serve(request, handler))
+fn page<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalRequest) -> F) -> MethodRouter<Portal> {
+    get(move |State(pages): State<Portal>, request: Request| pages.serve(request, handler))
 }
 
-fn form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit) -> F) -> MethodRouter<Pages> {
-    post(move |State(pages): State<Pages>, request: Request| pages.serve(request, handler))
+fn form<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalRequest) -> F) -> MethodRouter<Portal> {
+    post(move |State(pages): State<Portal>, request: Request| pages.serve(request, handler))
 }
 
 /// Builds a POST route that requires a login and a matching CSRF token.
-fn user_form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit, User) -> F) -> MethodRouter<Pages> {
-    let checked = move |visit: Visit| async move {
+fn user_form<F: Future<Output = PortalResult> + Send + 'static>(
+    handler: fn(PortalRequest, User) -> F,
+) -> MethodRouter<Portal> {
+    let checked = move |visit: PortalRequest| async move {
         match visit
             .user()
             .await?
-            .filter(|user| cookies::is_same(&user.token.csrf(), visit.fields.raw("csrf")))
+            .filter(|user| cookies::constant_time_eq(&user.token.csrf(), visit.fields.raw("csrf")))
         {
             Some(user) => handler(visit, user).await,
             None => Ok(login::show(
@@ -133,29 +138,28 @@ fn user_form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit, Use
             )),
         }
     };
-    post(move |State(pages): State<Pages>, request: Request| pages.serve(request, checked))
+    post(move |State(pages): State<Portal>, request: Request| pages.serve(request, checked))
 }
 
-impl Pages {
+impl Portal {
     /// Runs a handler in its own task, so that a change completes even if the browser disconnects.
-    async fn serve<F: Future<Output = Answer> + Send + 'static>(
+    async fn serve<F: Future<Output = PortalResult> + Send + 'static>(
         self,
         request: Request,
-        handler: impl FnOnce(Visit) -> F,
+        handler: impl FnOnce(PortalRequest) -> F,
     ) -> Response {
         if !self.ops.is_enabled() {
             return error_page::bare(StatusCode::NOT_FOUND, t("Page not found."));
         }
-        let Some(client) = request_checks::client(&request).filter(|client| self.ops.is_address_allowed(*client))
-        else {
+        let Some(client) = request_checks::client_ip(&request).filter(|client| self.ops.is_ip_allowed(*client)) else {
             return error_page::bare(StatusCode::FORBIDDEN, t("Logging in from your network is not allowed."));
         };
 
         let host = self
             .ops
             .services()
-            .chat_page
-            .domain_at(&request_checks::host_of(&request).unwrap_or_default());
+            .web_client
+            .domain_at(&request_checks::hostname(&request).unwrap_or_default());
         let (parts, body) = request.into_parts();
         let fields = match parts.method.is_safe() {
             true => Fields::parse(parts.uri.query().unwrap_or_default().as_bytes()),
@@ -164,8 +168,8 @@ impl Pages {
         };
 
         let changes = self.changes.clone();
-        let work = handler(Visit {
-            pages: self,
+        let work = handler(PortalRequest {
+            portal: self,
             parts,
             client,
             host,
@@ -180,23 +184,23 @@ impl Pages {
     }
 }
 
-impl Visit {
+impl PortalRequest {
     fn ops(&self) -> &SelfService {
-        &self.pages.ops
+        &self.portal.ops
     }
 
     async fn user(&self) -> Result<Option<User>, OpsError> {
-        user(self.ops(), self.pages.channel, &self.parts.headers, self.client).await
+        user(self.ops(), self.portal.channel, &self.parts.headers, self.client).await
     }
 
     /// Returns the branding for the requested host.
     fn brand(&self) -> Brand {
-        Brand::of(&self.ops().services().chat_page, &self.host)
+        Brand::for_host(&self.ops().services().web_client, &self.host)
     }
 
     /// Returns the branding for the user's own host.
-    fn brand_of(&self, user: &User) -> Brand {
-        Brand::of(&self.ops().services().chat_page, user.jid.domain())
+    fn brand_for(&self, user: &User) -> Brand {
+        Brand::for_host(&self.ops().services().web_client, user.jid.domain())
     }
 
     fn password(&self, field: &str) -> Password {
@@ -204,9 +208,9 @@ impl Visit {
     }
 
     /// Sets the login cookie and redirects to `path`.
-    fn enter(&self, token: &Token, path: &str) -> Response {
+    fn redirect_with_login(&self, token: &Token, path: &str) -> Response {
         cookies::with(
-            Cookie::User.set(&token.reveal(), self.pages.channel),
+            Cookie::User.set(&token.reveal(), self.portal.channel),
             Redirect::to(path).into_response(),
         )
     }

@@ -3,7 +3,7 @@
 use askama::Template;
 use ops::OpsError;
 
-use super::{Answer, Visit, error_text};
+use super::{PortalRequest, PortalResult, error_text};
 use crate::{brand::Brand, error_page::rendered_with, language::filters};
 
 #[derive(Template)]
@@ -17,29 +17,29 @@ struct Page<'a> {
     error: Option<String>,
 }
 
-pub(super) async fn page(visit: Visit) -> Answer {
-    respond(&visit, false).await
+pub(super) async fn page(request: PortalRequest) -> PortalResult {
+    respond(&request, false).await
 }
 
-pub(super) async fn confirm(visit: Visit) -> Answer {
-    respond(&visit, true).await
+pub(super) async fn confirm(request: PortalRequest) -> PortalResult {
+    respond(&request, true).await
 }
 
-async fn respond(visit: &Visit, is_submitted: bool) -> Answer {
-    let token = visit.fields.raw("token");
-    let pending = visit.ops().pending_reset_address(token, visit.client).await?;
+async fn respond(request: &PortalRequest, is_submitted: bool) -> PortalResult {
+    let token = request.fields.raw("token");
+    let pending = request.ops().pending_recovery_address(token, request.client).await?;
     let mut error: Option<OpsError> = None;
     if is_submitted {
-        let password = visit.password("present");
-        error = visit
+        let password = request.password("present");
+        error = request
             .ops()
-            .confirm_reset_address(token, &password, visit.client)
+            .confirm_recovery_address(token, &password, request.client)
             .await
             .err();
     }
 
     let page = Page {
-        brand: visit.brand(),
+        brand: request.brand(),
         token,
         jid: &pending.jid,
         mail: &pending.address,

@@ -57,11 +57,11 @@ pub struct Addresses {
 #[derive(Debug)]
 pub enum Machine {
     /// The local machine.
-    This(Vec<IpAddr>),
+    Local(Vec<IpAddr>),
     /// The machine that hosts the Compose containers.
-    OfContainers(Vec<IpAddr>),
+    ContainerHost(Vec<IpAddr>),
     /// A remote machine, whose IP addresses are unknown.
-    Other,
+    Remote,
 }
 
 impl Machine {
@@ -69,11 +69,11 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if the local network interfaces cannot be listed.
-    pub fn of(file: Option<&ConfigFile>) -> anyhow::Result<Self> {
-        let Some(file) = file else { return Ok(Self::Other) };
+    pub fn detect(file: Option<&ConfigFile>) -> anyhow::Result<Self> {
+        let Some(file) = file else { return Ok(Self::Remote) };
         if let Ok(text) = fs::read_to_string(file.path().with_file_name(CONTAINER_ADDRESSES)) {
             let addresses = text.split_whitespace().filter_map(|word| word.parse().ok());
-            return Ok(Self::OfContainers(addresses.collect()));
+            return Ok(Self::ContainerHost(addresses.collect()));
         }
         let interfaces = getifaddrs().context("failed to list this machine's IP addresses")?;
         let addresses = interfaces.filter_map(|interface| {
@@ -82,12 +82,14 @@ impl Machine {
             ipv4.or_else(|| address.as_sockaddr_in6().map(|address| address.ip().into()))
         });
         let addresses = outgoing_address().into_iter().chain(addresses);
-        Ok(Self::This(addresses.filter(|address| !address.is_loopback()).collect()))
+        Ok(Self::Local(
+            addresses.filter(|address| !address.is_loopback()).collect(),
+        ))
     }
 
     /// Returns whether coturn runs in a Compose container.
-    pub fn has_container(&self) -> bool {
-        matches!(self, Self::OfContainers(_))
+    pub fn is_containerized(&self) -> bool {
+        matches!(self, Self::ContainerHost(_))
     }
 
     /// Determines the relay's IP addresses, detecting any that the operator did not specify. `resolved` holds the DNS
@@ -114,11 +116,11 @@ impl Machine {
             "{public} and {local} must both be IPv4 addresses, or both IPv6 addresses"
         );
         ensure!(
-            matches!(self, Self::Other) || self.own().contains(&local),
+            matches!(self, Self::Remote) || self.interface_addresses().contains(&local),
             "this machine does not have the IP address {local}; to configure another machine, add --output -"
         );
 
-        let mut own = self.own().iter().copied();
+        let mut own = self.interface_addresses().iter().copied();
         let ipv6 = own.find(|address| address.is_ipv6() && !is_private(*address) && resolved.contains(address));
         Ok(Addresses {
             public,
@@ -136,7 +138,7 @@ impl Machine {
             }
             found
         };
-        let (named, own) = (public_of(resolved), public_of(self.own()));
+        let (named, own) = (public_of(resolved), public_of(self.interface_addresses()));
         if let Some(address) = named.iter().find(|address| own.contains(address)) {
             return Ok(*address);
         }
@@ -154,18 +156,18 @@ impl Machine {
     }
 
     fn local_address(&self, public: IpAddr) -> anyhow::Result<IpAddr> {
-        if matches!(self, Self::Other) || self.own().contains(&public) {
+        if matches!(self, Self::Remote) || self.interface_addresses().contains(&public) {
             return Ok(public);
         }
-        let mut own = self.own().iter().copied();
+        let mut own = self.interface_addresses().iter().copied();
         own.find(|address| address.is_ipv4() && public.is_ipv4())
             .with_context(|| format!("no local IP address matches {public}: specify one with --local-address"))
     }
 
-    fn own(&self) -> &[IpAddr] {
+    fn interface_addresses(&self) -> &[IpAddr] {
         match self {
-            Self::This(addresses) | Self::OfContainers(addresses) => addresses,
-            Self::Other => &[],
+            Self::Local(addresses) | Self::ContainerHost(addresses) => addresses,
+            Self::Remote => &[],
         }
     }
 }
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_found_or_asked_for() {
+    fn detects_addresses_or_asks_for_them() {
         // (interface addresses, DNS results, `--public-address`, expected result)
         for (own, resolved, given, expected) in [
             ("172.17.0.1 192.0.2.1", "192.0.2.1", "", Ok("192.0.2.1 192.0.2.1")),
@@ -219,7 +221,7 @@ mod tests {
             ("10.0.0.5", "", "127.0.0.1", Err("cannot send to")),
             ("", "192.0.2.1", "", Err("--local-address")),
         ] {
-            let found = Machine::This(list(own)).addresses("turn", &list(resolved), list(given).pop(), None);
+            let found = Machine::Local(list(own)).addresses("turn", &list(resolved), list(given).pop(), None);
             match (found, expected) {
                 (Ok(found), Ok(expected)) => {
                     let found: Vec<_> = [found.public, found.local].into_iter().chain(found.ipv6).collect();

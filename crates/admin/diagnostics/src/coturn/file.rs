@@ -61,7 +61,10 @@ impl ConfigFile {
     /// Fails if `path` is unreadable or is not a regular file.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-            bail!("{} is not a file; use --output - to print the configuration", path.display());
+            bail!(
+                "{} is not a file; use --output - to print the configuration",
+                path.display()
+            );
         }
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
@@ -79,7 +82,7 @@ impl ConfigFile {
     }
 
     /// Returns whether this is a hand-written configuration, rather than Hearth's or the package default.
-    pub fn is_foreign(&self) -> bool {
+    pub fn is_hand_written(&self) -> bool {
         let is_setting = |line: &str| !(line.is_empty() || line.starts_with('#') || PACKAGED_SETTINGS.contains(&line));
         self.parts().is_none() && self.text.lines().map(str::trim).any(is_setting)
     }
@@ -96,7 +99,7 @@ impl ConfigFile {
     pub fn write(&self, configuration: &str) -> anyhow::Result<bool> {
         let own_lines = self.parts().map_or("", |(_, own_lines)| own_lines);
         let text = format!("{configuration}{}", own_lines.strip_prefix('\n').unwrap_or(own_lines));
-        let written = self.keep_foreign_text().and_then(|()| self.replace(&text));
+        let written = self.back_up_if_hand_written().and_then(|()| self.replace(&text));
         written.with_context(|| format!("failed to write {}", self.path.display()))?;
         Ok(text != self.text)
     }
@@ -106,8 +109,8 @@ impl ConfigFile {
         self.text.strip_prefix(FIRST_LINE)?.split_once(LAST_LINE)
     }
 
-    fn keep_foreign_text(&self) -> io::Result<()> {
-        match self.is_foreign() {
+    fn back_up_if_hand_written(&self) -> io::Result<()> {
+        match self.is_hand_written() {
             true => fs::write(self.path.with_added_extension("before-hearth"), &self.text),
             false => Ok(()),
         }
@@ -120,9 +123,9 @@ impl ConfigFile {
         new.write_all(text.as_bytes())?;
         if Uid::effective().is_root() {
             let before = fs::metadata(&self.path).ok();
-            let of_coturn = GROUPS.into_iter().find_map(|name| Group::from_name(name).ok()?);
+            let coturn_group = GROUPS.into_iter().find_map(|name| Group::from_name(name).ok()?);
             let group = before.as_ref().map(fs::Metadata::gid).filter(|group| *group != 0);
-            let group = group.or(of_coturn.map(|group| group.gid.as_raw()));
+            let group = group.or(coturn_group.map(|group| group.gid.as_raw()));
             fchown(new.as_file(), before.as_ref().map(fs::Metadata::uid), group)?;
             new.as_file().set_permissions(Permissions::from_mode(0o640))?;
         }

@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_add_lines_or_ports() {
+    fn name_cannot_inject_lines_or_ports() {
         for (text, expected) in [
             ("Turn.Example.org.", Some("turn.example.org")),
             ("bücher.example", Some("xn--bcher-kva.example")),
@@ -157,9 +157,9 @@ mod tests {
     }
 
     #[test]
-    fn a_range_has_two_ascending_ports() {
-        for wrong in ["", "5000", "5000-4000", "80-5000", "5000-70000", "a-b"] {
-            assert!(wrong.parse::<PortRange>().is_err(), "{wrong}");
+    fn invalid_port_ranges_are_rejected() {
+        for invalid in ["", "5000", "5000-4000", "80-5000", "5000-70000", "a-b"] {
+            assert!(invalid.parse::<PortRange>().is_err(), "{invalid}");
         }
     }
 }

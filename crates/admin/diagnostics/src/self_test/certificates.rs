@@ -15,19 +15,19 @@ use transport::{CertificateDetails, InvalidCertificate, Io, TlsClient, TlsConnec
 use super::{STEP_TIMEOUT, SelfTester, StepResult, failed, skipped};
 
 /// Timeout for responses from peers.
-const ASK_TIMEOUT: Duration = Duration::from_secs(5);
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Requests the hashes of the certificates that a node presents.
 #[derive(Serialize, Deserialize)]
-struct AskCertificates;
+struct GetCertificateHashes;
 
 base::rpc::requests! {
-    "hearth.certificate_hashes": AskCertificates => Vec<Vec<u8>>;
+    "hearth.certificate_hashes": GetCertificateHashes => Vec<Vec<u8>>;
 }
 
 /// Registers the RPC handler that reports this node's certificate hashes to its peers.
 pub fn register(handlers: &Handlers, certificates: CertificateManager) {
-    handlers.register(move |_, AskCertificates| ready(Ok(hashes(&certificates))));
+    handlers.register(move |_, GetCertificateHashes| ready(Ok(hashes(&certificates))));
 }
 
 /// Performs TLS handshakes and verifies the presented certificates.
@@ -36,11 +36,11 @@ pub(super) struct Verifier<'a> {
     anchors: TrustAnchors,
     /// Certificates in use before connecting. A renewal can race with the test, so they are fetched again on a
     /// mismatch.
-    before: OwnCertificates,
+    before: ClusterCertificates,
 }
 
 /// The certificates served by any node.
-struct OwnCertificates {
+struct ClusterCertificates {
     hashes: Vec<Vec<u8>>,
     /// Whether every peer responded. Peers that run an older version do not.
     is_complete: bool,
@@ -51,13 +51,13 @@ impl<'a> Verifier<'a> {
         Self {
             tester,
             // Other checks report files that cannot be read.
-            anchors: TrustAnchors::read(&tester.certificates.authority_files(), true).unwrap_or_default(),
-            before: OwnCertificates::ask(tester).await,
+            anchors: TrustAnchors::read(&tester.certificates.ca_files(), true).unwrap_or_default(),
+            before: ClusterCertificates::fetch(tester).await,
         }
     }
 
     /// Returns whether every peer responded, which implies that all of them support the self-test.
-    pub(super) fn knows_all_members(&self) -> bool {
+    pub(super) fn all_peers_responded(&self) -> bool {
         self.before.is_complete
     }
 
@@ -77,28 +77,28 @@ impl<'a> Verifier<'a> {
 
     /// Verifies a c2s connection's certificate. It must belong to one of the nodes or, if a proxy is expected, be
     /// issued by a trusted CA.
-    pub(super) fn check_for_chat<'b>(
+    pub(super) fn verify_c2s<'b>(
         &'b self,
         domain: &'b str,
         port: u16,
         connected: &TlsConnected,
     ) -> impl Future<Output = StepResult<()>> + use<'a, 'b> {
-        let seen = Seen::of(connected);
+        let presented = PresentedCertificate::from_connection(connected);
         async move {
-            let is_own = self.is_own(&seen).await;
-            let Seen {
+            let is_own = self.is_own(&presented).await;
+            let PresentedCertificate {
                 issuer,
                 fingerprint,
                 is_trusted,
                 ..
-            } = seen;
+            } = presented;
             match (is_own, self.tester.settings.load().expects_proxy) {
                 (Some(true), _) => Ok(((), text!("port {port} presents this server's own certificate"))),
                 (_, true) if is_trusted => Ok((
                     (),
                     text!("port {port} presents a trusted certificate, issued by {issuer}"),
                 )),
-                (None, _) => Err(skipped(not_all_members())),
+                (None, _) => Err(skipped(peer_unavailable())),
                 (Some(false), true) => Err(failed(
                     text!(
                         "{domain} presents a certificate on port {port} that clients do not trust: SHA-256 {fingerprint}"
@@ -120,18 +120,18 @@ impl<'a> Verifier<'a> {
     }
 
     /// Returns whether any node serves this certificate, or `None` if an unresponsive peer leaves that undecided.
-    pub(super) async fn is_own(&self, seen: &Seen) -> Option<bool> {
-        if self.before.hashes.contains(&seen.hash) {
+    pub(super) async fn is_own(&self, presented: &PresentedCertificate) -> Option<bool> {
+        if self.before.hashes.contains(&presented.hash) {
             return Some(true);
         }
-        let after = OwnCertificates::ask(self.tester).await;
-        let is_own = after.hashes.contains(&seen.hash);
+        let after = ClusterCertificates::fetch(self.tester).await;
+        let is_own = after.hashes.contains(&presented.hash);
         (is_own || after.is_complete).then_some(is_own)
     }
 }
 
 /// The certificate presented in a TLS handshake.
-pub(super) struct Seen {
+pub(super) struct PresentedCertificate {
     hash: Vec<u8>,
     issuer: String,
     fingerprint: String,
@@ -139,13 +139,13 @@ pub(super) struct Seen {
     pub(super) is_trusted: bool,
 }
 
-impl Seen {
-    pub(super) fn of(connected: &TlsConnected) -> Self {
+impl PresentedCertificate {
+    pub(super) fn from_connection(connected: &TlsConnected) -> Self {
         let certificate = connected.certificate.as_ref();
-        let details = certificate.and_then(|it| CertificateDetails::parse(it).ok());
-        let (issuer, fingerprint) = details.map(|it| (it.issuer, it.fingerprint)).unwrap_or_default();
+        let details = certificate.and_then(|cert| CertificateDetails::parse(cert).ok());
+        let (issuer, fingerprint) = details.map(|cert| (cert.issuer, cert.fingerprint)).unwrap_or_default();
         Self {
-            hash: certificate.map(|it| hash(it)).unwrap_or_default(),
+            hash: certificate.map(|cert| hash(cert)).unwrap_or_default(),
             issuer: super::client::excerpt(&issuer),
             fingerprint,
             is_trusted: connected.certificate_error.is_none(),
@@ -153,21 +153,25 @@ impl Seen {
     }
 }
 
-impl OwnCertificates {
-    async fn ask(tester: &SelfTester) -> Self {
-        let answers = tester
+impl ClusterCertificates {
+    async fn fetch(tester: &SelfTester) -> Self {
+        let responses = tester
             .cluster
-            .call(Targets::Others, &AskCertificates, Some(ASK_TIMEOUT))
+            .call(Targets::Others, &GetCertificateHashes, Some(RPC_TIMEOUT))
             .await;
-        let is_complete = answers.iter().all(|(_, answer)| answer.is_ok());
+        let is_complete = responses.iter().all(|(_, response)| response.is_ok());
         let mut hashes = hashes(&tester.certificates);
-        hashes.extend(answers.into_iter().flat_map(|(_, answer)| answer.unwrap_or_default()));
+        hashes.extend(
+            responses
+                .into_iter()
+                .flat_map(|(_, response)| response.unwrap_or_default()),
+        );
         Self { hashes, is_complete }
     }
 }
 
 /// Returns the reason for skipping a step that is inconclusive without a response from every peer.
-pub(super) fn not_all_members() -> Text {
+pub(super) fn peer_unavailable() -> Text {
     text!("a cluster node is not responding or runs an older version")
 }
 

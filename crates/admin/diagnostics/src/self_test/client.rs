@@ -12,7 +12,7 @@ use transport::{Io, TlsConnected};
 
 use super::{
     SUBJECT, SelfTester, StepResult,
-    certificates::{Verifier, not_all_members},
+    certificates::{Verifier, peer_unavailable},
     failed,
     network::Service,
     skipped,
@@ -44,8 +44,12 @@ pub(super) enum ClientError {
 impl Translatable for ClientError {
     fn text(&self) -> Text {
         match self {
-            Self::Stream(error) => Text::untranslated(explained(error.condition.as_str(), error.text.as_deref())),
-            Self::Stanza(error) => Text::untranslated(explained(error.condition.as_str(), error.text.as_deref())),
+            Self::Stream(error) => {
+                Text::untranslated(format_condition(error.condition.as_str(), error.text.as_deref()))
+            }
+            Self::Stanza(error) => {
+                Text::untranslated(format_condition(error.condition.as_str(), error.text.as_deref()))
+            }
             Self::Sasl(why) | Self::Network(why) => Text::untranslated(why),
             Self::NoStartTls => text!("STARTTLS is not offered"),
             Self::Closed => text!("the stream was closed"),
@@ -90,8 +94,8 @@ impl SelfTester {
 
     /// Returns a note if the stream was rejected because `c2s.allowed` excludes this node's network.
     pub(super) fn excluded_network(&self, error: &ClientError) -> Option<Finding> {
-        let is_refused = matches!(error, ClientError::Stream(it) if it.condition == StreamCondition::PolicyViolation);
-        (is_refused && !self.client_settings.load().allowed.is_empty()).then(|| {
+        let is_rejected = matches!(error, ClientError::Stream(it) if it.condition == StreamCondition::PolicyViolation);
+        (is_rejected && !self.client_settings.load().allowed.is_empty()).then(|| {
             Finding::note(
                 SUBJECT,
                 text!("logins are not allowed from this server's own IP address"),
@@ -101,16 +105,14 @@ impl SelfTester {
     }
 
     /// Logs in and returns the session's full JID.
-    pub(super) async fn log_in(&self, client: &mut Client, knows_all_members: bool) -> StepResult<Jid> {
+    pub(super) async fn log_in(&self, client: &mut Client, all_peers_responded: bool) -> StepResult<Jid> {
         match client.log_in(&self.authenticator).await {
-            Ok(own) => Ok((own, text!("logged in without an account"))),
-            Err(ClientError::Sasl(_)) if !knows_all_members => Err(skipped(not_all_members())),
+            Ok(own_jid) => Ok((own_jid, text!("logged in without an account"))),
+            Err(ClientError::Sasl(_)) if !all_peers_responded => Err(skipped(peer_unavailable())),
             Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
                 failed(
                     text!("failed to log in to {domain}: {error}", domain = &client.domain),
-                    text!(
-                        "check that DNS points to this server and that all nodes have the same encryption key"
-                    ),
+                    text!("check that DNS points to this server and that all nodes have the same encryption key"),
                 )
             })),
         }
@@ -126,9 +128,9 @@ impl Client {
     }
 
     /// Sends a message to this session's own JID and waits for it to arrive.
-    pub(super) async fn echo(&mut self, own: Jid) -> StepResult<()> {
+    pub(super) async fn echo(&mut self, own_jid: Jid) -> StepResult<()> {
         let body = base::random::hex_id();
-        let message = Stanza::message(MessageType::Chat).to(own);
+        let message = Stanza::message(MessageType::Chat).to(own_jid);
         let message = message.child(&Element::new("body", ns::CLIENT).text(&body));
         let error = match self.exchange(message).await {
             Ok(echo) if echo.find("body", ns::CLIENT).is_some_and(|it| it.text() == body) => {
@@ -138,7 +140,10 @@ impl Client {
             Err(error) => error,
         };
         Err(failed(
-            text!("a test message on {domain} was not delivered: {error}", domain = &self.domain),
+            text!(
+                "a test message on {domain} was not delivered: {error}",
+                domain = &self.domain
+            ),
             see_the_log(),
         ))
     }
@@ -210,10 +215,11 @@ impl Client {
         let id = base::random::hex_id();
         self.connection.write_stanza(&stanza.id(&id));
         loop {
-            if let Frame::Stanza(answer) = self.next_frame().await?
-                && answer.id.as_deref() == Some(id.as_str())
+            if let Frame::Stanza(response) = self.next_frame().await?
+                && response.id.as_deref() == Some(id.as_str())
             {
-                return StanzaError::of(&answer).map_or(Ok(answer), |error| Err(ClientError::Stanza(error)));
+                return StanzaError::from_stanza(&response)
+                    .map_or(Ok(response), |error| Err(ClientError::Stanza(error)));
             }
         }
     }
@@ -253,7 +259,7 @@ pub(super) fn excerpt(text: &str) -> String {
     ops::one_line(&text.chars().take(EXCERPT_CHARS).collect::<String>())
 }
 
-fn explained(condition: &str, text: Option<&str>) -> String {
+fn format_condition(condition: &str, text: Option<&str>) -> String {
     text.map_or_else(
         || condition.to_owned(),
         |text| format!("{condition} ({})", excerpt(text)),
@@ -265,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn client_errors_are_translated_inside_a_message() {
+    fn nested_client_errors_are_translated() {
         let message = text!("{error}", error = ClientError::NoKey);
         let translated = message.translate(&|template| template.contains("key").then(|| "kein Schlüssel".into()));
         assert_eq!(translated, "kein Schlüssel");

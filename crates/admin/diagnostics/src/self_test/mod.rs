@@ -71,9 +71,9 @@ impl SelfTester {
         let mut steps = Steps::default();
         let verifier = Verifier::new(self).await;
         if let Some(mut client) = self.connect(domain, &verifier, &mut steps).await {
-            let login = self.log_in(&mut client, verifier.knows_all_members());
-            if let Some(own) = steps.run(StepKind::Login, login).await {
-                steps.run(StepKind::Message, client.echo(own)).await;
+            let login = self.log_in(&mut client, verifier.all_peers_responded());
+            if let Some(own_jid) = steps.run(StepKind::Login, login).await {
+                steps.run(StepKind::Message, client.echo(own_jid)).await;
                 upload::test(&mut client, &self.files, &verifier, &mut steps).await;
                 relays::test(&mut client, &mut steps).await;
             }
@@ -91,8 +91,8 @@ impl SelfTester {
             let Some(connected) = steps.run(StepKind::Connection, connecting).await else {
                 continue;
             };
-            let comparing = verifier.check_for_chat(domain, service.port(), &connected);
-            if steps.run(StepKind::Certificate, comparing).await.is_some() && accepted.is_none() {
+            let verifying = verifier.verify_c2s(domain, service.port(), &connected);
+            if steps.run(StepKind::Certificate, verifying).await.is_some() && accepted.is_none() {
                 accepted = Some(Client::new(connected.io, domain));
             }
         }
@@ -103,7 +103,7 @@ impl SelfTester {
 impl Steps {
     /// Runs a step and records the result. Returns the step's output if it passed.
     async fn run<T>(&mut self, step: StepKind, work: impl Future<Output = StepResult<T>>) -> Option<T> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let result = timeout(STEP_TIMEOUT, Box::pin(work)).await.unwrap_or_else(|_| {
             let (name, secs) = (Text::from(step.label()), STEP_TIMEOUT.as_secs());
             Err(failed(
@@ -115,7 +115,7 @@ impl Steps {
             Ok((value, message)) => (Some(value), Finding::ok(SUBJECT, message)),
             Err(finding) => (None, finding),
         };
-        self.add(step, finding, began.elapsed());
+        self.add(step, finding, started_at.elapsed());
         value
     }
 
@@ -144,9 +144,9 @@ impl Steps {
     /// Marks the steps that never ran as skipped, and returns all results in order.
     fn complete(mut self) -> Vec<SelfTestStep> {
         let mut missing = StepKind::ALL.to_vec();
-        missing.retain(|kind| self.0.iter().all(|it| it.step != *kind));
+        missing.retain(|kind| self.0.iter().all(|result| result.step != *kind));
         self.skip(&missing, &text!("an earlier step did not pass"));
-        self.0.sort_by_key(|it| it.step);
+        self.0.sort_by_key(|result| result.step);
         self.0
     }
 }

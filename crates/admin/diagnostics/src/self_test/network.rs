@@ -10,7 +10,7 @@ use i18n::text;
 use tokio::{net::TcpStream, time::timeout};
 
 use super::{SUBJECT, failed};
-use crate::{Finding, addresses_of, dns::is_private, reach::srv_targets};
+use crate::{Finding, addresses_of, dns::is_private, reachability::srv_targets};
 
 /// Fallback port for a domain without SRV records.
 const DEFAULT_PORT: u16 = 5222;
@@ -31,7 +31,7 @@ pub(super) struct Service {
 pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tls_port: Option<u16>) -> Vec<Service> {
     let name = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
     let mut services = Vec::new();
-    if fixed_addresses(&name).is_none() {
+    if resolve_without_dns(&name).is_none() {
         let (starttls, direct_tls) = tokio::join!(
             srv_targets("_xmpp-client._tcp", &name),
             srv_targets("_xmpps-client._tcp", &name)
@@ -104,7 +104,7 @@ impl Service {
     async fn addresses(&self) -> Vec<SocketAddr> {
         let mut all = Vec::new();
         for (name, port) in self.targets.iter().take(ADDRESSES_MAX) {
-            let found = match fixed_addresses(name) {
+            let found = match resolve_without_dns(name) {
                 Some(fixed) => fixed,
                 None => addresses_of(name).await,
             };
@@ -116,7 +116,7 @@ impl Service {
 }
 
 /// Resolves names that need no DNS lookup: IP literals and localhost names (RFC 6761 §6.3).
-fn fixed_addresses(name: &str) -> Option<Vec<IpAddr>> {
+fn resolve_without_dns(name: &str) -> Option<Vec<IpAddr>> {
     if name.rsplit('.').next() == Some("localhost") {
         return Some(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
     }

@@ -24,7 +24,7 @@ struct Relay {
 
 pub(super) async fn test(client: &mut Client, steps: &mut Steps) {
     for relay in steps
-        .run(StepKind::RelayCredentials, ask(client))
+        .run(StepKind::RelayCredentials, discover(client))
         .await
         .unwrap_or_default()
     {
@@ -32,7 +32,7 @@ pub(super) async fn test(client: &mut Client, steps: &mut Steps) {
     }
 }
 
-async fn ask(client: &mut Client) -> StepResult<Vec<Relay>> {
+async fn discover(client: &mut Client) -> StepResult<Vec<Relay>> {
     let domain = client.domain.clone();
     let mut relays: Vec<Relay> = match client
         .get(&domain, &Element::new("services", ns::EXTERNAL_SERVICES))

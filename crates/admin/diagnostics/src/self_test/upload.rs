@@ -17,7 +17,7 @@ use uploads::{Files, SELF_TEST_BYTES};
 
 use super::{
     StepResult, Steps,
-    certificates::{Seen, Verifier, not_all_members},
+    certificates::{PresentedCertificate, Verifier, peer_unavailable},
     client::{Client, ClientError, see_the_log},
     failed,
     network::Service,
@@ -35,7 +35,7 @@ pub(super) async fn test(client: &mut Client, files: &Files, verifier: &Verifier
         let all = [StepKind::UploadSlot, StepKind::Upload, StepKind::Download];
         return steps.skip(&all, &text!("uploads are disabled"));
     }
-    let Some((put, get)) = steps.run(StepKind::UploadSlot, slot(client)).await else {
+    let Some((put, get)) = steps.run(StepKind::UploadSlot, request_slot(client)).await else {
         return;
     };
     let content: String = base::random::hex_id().chars().cycle().take(SELF_TEST_BYTES).collect();
@@ -50,7 +50,7 @@ pub(super) async fn test(client: &mut Client, files: &Files, verifier: &Verifier
 }
 
 /// Requests an upload slot and returns its PUT and GET URLs.
-async fn slot(client: &mut Client) -> StepResult<(Uri, Uri)> {
+async fn request_slot(client: &mut Client) -> StepResult<(Uri, Uri)> {
     let service = format!("{}{}", UploadService::PREFIX, client.domain);
     let request = Element::new("request", ns::HTTP_UPLOAD)
         .attr("filename", "self-test.bin")
@@ -84,7 +84,7 @@ async fn download(verifier: &Verifier<'_>, url: &Uri, content: &str) -> StepResu
                 "{origin} returned content that differs from the upload",
                 origin = origin(url)
             ),
-            check_the_address(),
+            public_url_advice(),
         )),
     }
 }
@@ -96,12 +96,14 @@ async fn send(verifier: &Verifier<'_>, method: Method, url: &Uri, body: String) 
         Ok((status, body)) if status.is_success() => Ok(body),
         Ok((status, _)) => Err(failed(
             text!("{origin} responded to the file {method} request with {status}"),
-            text!("check http.public_url, make sure that any proxy forwards /upload, and look for file store errors \
-                 in the log"),
+            text!(
+                "check http.public_url, make sure that any proxy forwards /upload, and look for file store errors \
+                 in the log"
+            ),
         )),
         Err(error) => Err(failed(
             text!("{origin} did not respond to the file {method} request: {error}"),
-            check_the_address(),
+            public_url_advice(),
         )),
     }
 }
@@ -126,17 +128,17 @@ async fn connect(verifier: &Verifier<'_>, url: &Uri) -> Result<Io, Finding> {
     let connected = connected.map_err(|error| {
         failed(
             text!("failed to establish TLS with {origin}: {error}"),
-            check_the_address(),
+            public_url_advice(),
         )
     })?;
 
-    let seen = Seen::of(&connected);
-    if seen.is_trusted {
+    let presented = PresentedCertificate::from_connection(&connected);
+    if presented.is_trusted {
         return Ok(connected.io);
     }
-    match verifier.is_own(&seen).await {
+    match verifier.is_own(&presented).await {
         Some(true) => Ok(connected.io),
-        None => Err(skipped(not_all_members())),
+        None => Err(skipped(peer_unavailable())),
         Some(false) => Err(failed(
             text!("{origin} presents an untrusted certificate that does not belong to this server"),
             text!("renew the proxy's certificate, or add its CA to tls.trust"),
@@ -167,6 +169,6 @@ fn origin(url: &Uri) -> String {
     format!("{}://{authority}", url.scheme_str().unwrap_or_default())
 }
 
-fn check_the_address() -> Text {
+fn public_url_advice() -> Text {
     text!("check http.public_url and any proxy at that URL")
 }

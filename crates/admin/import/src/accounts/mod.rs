@@ -7,8 +7,8 @@ mod record;
 use std::collections::HashMap;
 
 use ops::{
-    accounts::{Creator, ListAccounts, Lock, lookalike_note},
-    lookup::{account_address, prepared_or_same},
+    accounts::{AccountCreator, ListAccounts, Lock, lookalike_note},
+    lookup::{normalize_domain, parse_account_jid},
     prelude::*,
 };
 use protocol::Jid;
@@ -28,10 +28,10 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// Maximum number of accounts per transaction. The transaction blocks all other account creation on the host.
-const ACCOUNTS_AT_ONCE: usize = 100;
+const ACCOUNTS_PER_TRANSACTION: usize = 100;
 
 /// Maximum number of pre-existing accounts listed in an import result.
-pub const EXISTING_NAMED_MAX: usize = 20;
+pub const EXISTING_LISTED_MAX: usize = 20;
 
 /// Export a host's accounts with their SCRAM keys.
 ///
@@ -67,11 +67,11 @@ impl Operation for ExportAccounts {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let host = self.host.as_deref().unwrap_or("the first host");
-        Some(Entry::of(format!("accounts of {host}, after {:?}", self.page.after)))
+        Some(Entry::new(format!("accounts of {host}, after {:?}", self.page.after)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RecordPage, OpsError> {
-        let domain = prepared_or_same(&cx.domain_or_first(self.host).await?);
+        let domain = normalize_domain(&cx.domain_or_first(self.host).await?);
         let list = ListAccounts {
             prefix: self.prefix,
             page: self.page,
@@ -83,7 +83,7 @@ impl Operation for ExportAccounts {
         for account in &accounts {
             // The account may have been deleted since the page was read.
             if let Some(credentials) = cx.storage.accounts().credentials(account.id).await? {
-                records.push(AccountRecord::of(
+                records.push(AccountRecord::from_account(
                     format!("{}@{domain}", account.localpart),
                     account,
                     &credentials,
@@ -162,8 +162,8 @@ impl Operation for ImportAccounts {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let entry = match &self.document {
-            Some(xml) => Entry::of(format!("a document of {} bytes", xml.len())).named("account.import.portable"),
-            None => Entry::of(counted(self.records.len(), "record", "records")),
+            Some(xml) => Entry::new(format!("a document of {} bytes", xml.len())).named("account.import.portable"),
+            None => Entry::new(counted(self.records.len(), "record", "records")),
         };
         Some(entry.after(lookalike_note(self.allow_lookalikes)))
     }
@@ -171,7 +171,7 @@ impl Operation for ImportAccounts {
     async fn run(self, cx: Call<'_>) -> Result<ImportResult, OpsError> {
         let importer = Importer {
             cx,
-            creator: Creator::new(cx, self.allow_lookalikes),
+            creator: AccountCreator::new(cx, self.allow_lookalikes),
             expects_archives: self.archives_follow,
         };
         let imported = match &self.document {
@@ -187,7 +187,7 @@ impl ImportResult {
     /// Counts a pre-existing account, and lists its JID unless the list is full.
     fn add_existing(&mut self, jid: &str) {
         self.existing += 1;
-        if self.existing_named.len() < EXISTING_NAMED_MAX {
+        if self.existing_named.len() < EXISTING_LISTED_MAX {
             self.existing_named.push(jid.to_owned());
         }
     }
@@ -204,7 +204,7 @@ struct Candidate {
 
 impl Candidate {
     /// Builds the storage record. The lock is included so that there is no window in which a locked user could log in.
-    fn to_new(&self) -> NewAccount<'_> {
+    fn to_new_account(&self) -> NewAccount<'_> {
         NewAccount {
             lock: self.lock.as_ref(),
             source: OriginKind::Import,
@@ -216,7 +216,7 @@ impl Candidate {
 /// Imports the accounts in one request.
 struct Importer<'a> {
     cx: Call<'a>,
-    creator: Creator<'a>,
+    creator: AccountCreator<'a>,
     /// Whether message archives will follow in separate requests. If so, accounts are created without their private
     /// XML, PEP data and messages, and a second import completes them.
     expects_archives: bool,
@@ -228,7 +228,7 @@ impl Importer<'_> {
     async fn import_records(&self, records: &[AccountRecord]) -> Result<ImportResult, OpsError> {
         let mut hosts = HashMap::new();
         let mut imported = ImportResult::default();
-        for records in records.chunks(ACCOUNTS_AT_ONCE) {
+        for records in records.chunks(ACCOUNTS_PER_TRANSACTION) {
             let mut candidates = Vec::with_capacity(records.len());
             for record in records {
                 match self.check_record(record, &mut hosts).await {
@@ -251,17 +251,17 @@ impl Importer<'_> {
         let new: Vec<(&Jid, NewAccount<'_>)> = candidates
             .iter()
             .flatten()
-            .map(|candidate| (&candidate.jid, candidate.to_new()))
+            .map(|candidate| (&candidate.jid, candidate.to_new_account()))
             .collect();
-        let mut made = self.creator.make_many(&new).await?.into_iter();
+        let mut results = self.creator.create_many(&new).await?.into_iter();
         for (record, candidate) in records.iter().zip(candidates) {
             let created = candidate.and_then(|candidate| {
-                let id = made.next().expect("each candidate has a result")?;
+                let id = results.next().expect("each candidate has a result")?;
                 Ok(id.map(|_| candidate.jid))
             });
             match created {
                 Ok(Some(jid)) => {
-                    self.cx.sessions.forget(&jid);
+                    self.cx.sessions.evict_account(&jid);
                     imported.created += 1;
                     imported.sha_1_only += u64::from(record.sha1.is_some() && record.sha256.is_none());
                 }
@@ -282,7 +282,7 @@ impl Importer<'_> {
         record: &AccountRecord,
         hosts: &mut HashMap<String, HostId>,
     ) -> Result<Candidate, OpsError> {
-        let (jid, local) = account_address(&record.jid)?;
+        let (jid, local) = parse_account_jid(&record.jid)?;
         let host = match hosts.get(jid.domain()) {
             Some(host) => *host,
             None => {
@@ -292,7 +292,7 @@ impl Importer<'_> {
             }
         };
         let credentials = match record.password()? {
-            Some(password) => self.cx.authenticator.make_credentials(password.reveal()).await?,
+            Some(password) => self.cx.authenticator.derive_credentials(password.reveal()).await?,
             None => record.credentials()?,
         };
         Ok(Candidate {

@@ -35,13 +35,13 @@ pub struct AccountRecord {
 impl AccountRecord {
     /// Builds the export record for a stored account.
     #[must_use]
-    pub fn of(jid: String, account: &Account, credentials: &Credentials) -> Self {
+    pub fn from_account(jid: String, account: &Account, credentials: &Credentials) -> Self {
         Self {
             jid,
             password: None,
-            sha1: credentials.sha1.as_ref().map(Keys::of),
-            sha256: credentials.sha256.as_ref().map(Keys::of),
-            lock: account.lock.as_ref().map(Lock::of),
+            sha1: credentials.sha1.as_ref().map(Keys::encode),
+            sha256: credentials.sha256.as_ref().map(Keys::encode),
+            lock: account.lock.as_ref().map(Lock::from_stored),
         }
     }
 
@@ -49,14 +49,14 @@ impl AccountRecord {
     ///
     /// # Errors
     /// Fails if the password is invalid or the record also has keys.
-    pub fn derive(&mut self, iterations: u32) -> Result<(), OpsError> {
+    pub fn derive_keys(&mut self, iterations: u32) -> Result<(), OpsError> {
         let Some(password) = self.password()? else {
             return Ok(());
         };
         let credentials = password_keys(password.reveal(), iterations).map_err(PasswordError::from)?;
         self.password = None;
-        self.sha1 = credentials.sha1.as_ref().map(Keys::of);
-        self.sha256 = credentials.sha256.as_ref().map(Keys::of);
+        self.sha1 = credentials.sha1.as_ref().map(Keys::encode);
+        self.sha256 = credentials.sha256.as_ref().map(Keys::encode);
         Ok(())
     }
 
@@ -81,13 +81,13 @@ impl AccountRecord {
         let sha1 = self
             .sha1
             .as_ref()
-            .map(|keys| keys.read(20))
+            .map(|keys| keys.decode(20))
             .transpose()
             .map_err(OpsError::Record)?;
         let sha256 = self
             .sha256
             .as_ref()
-            .map(|keys| keys.read(32))
+            .map(|keys| keys.decode(32))
             .transpose()
             .map_err(OpsError::Record)?;
         if sha1.is_none() && sha256.is_none() {

@@ -8,19 +8,19 @@ use url::Url;
 ///
 /// `user` and `password` apply if the URL has no credentials, and may be empty.
 pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, String), Text> {
-    let unknown = || {
-        let address = without_secrets(jdbc);
+    let unsupported = || {
+        let address = redact(jdbc);
         text!("{address} is not a PostgreSQL or MySQL database: move the data to one of these first")
     };
     let (kind, rest) = jdbc
         .trim()
         .strip_prefix("jdbc:")
-        .and_then(|it| it.split_once(':'))
-        .ok_or_else(unknown)?;
+        .and_then(|tail| tail.split_once(':'))
+        .ok_or_else(unsupported)?;
     let scheme = match kind {
         "postgresql" => "postgres",
         "mysql" | "mariadb" => "mysql",
-        _ => return Err(unknown()),
+        _ => return Err(unsupported()),
     };
     // PostgreSQL's driver accepts a database name without a hostname.
     let rest = if rest.starts_with("//") {
@@ -28,7 +28,7 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
     } else {
         format!("//localhost/{rest}")
     };
-    let mut url = Url::parse(&format!("{scheme}:{}", rest.replace("&amp;", "&"))).map_err(|_| unknown())?;
+    let mut url = Url::parse(&format!("{scheme}:{}", rest.replace("&amp;", "&"))).map_err(|_| unsupported())?;
 
     let pairs = url
         .query()
@@ -63,7 +63,7 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
             .finish(),
     };
     url.set_username(parameter("user").unwrap_or(user))
-        .map_err(|()| unknown())?;
+        .map_err(|()| unsupported())?;
     Ok((url.into(), parameter("password").unwrap_or(password).to_owned()))
 }
 
@@ -87,7 +87,7 @@ fn mysql_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> String {
         Some("trust") => "required",
         Some("verify-ca") => "verify_ca",
         Some("verify-full") => "verify_identity",
-        Some(same) => same,
+        Some(other) => other,
         None if is_true(parameter("verifyservercertificate")) => "verify_ca",
         None if is_true(parameter("usessl")) || is_true(parameter("requiressl")) => "required",
         None => "preferred",
@@ -100,8 +100,8 @@ fn is_true(value: Option<&str>) -> bool {
 }
 
 /// Strips the username, password and parameters from a database URL. Input that is not a URL is returned unchanged.
-pub(crate) fn without_secrets(address: &str) -> String {
-    match address.split_once("://") {
+pub(crate) fn redact(url: &str) -> String {
+    match url.split_once("://") {
         Some((scheme, rest)) => {
             // Cut off any password parameter first, because it may contain an `@`.
             let rest = rest.split("password=").next().unwrap_or_default();
@@ -112,8 +112,8 @@ pub(crate) fn without_secrets(address: &str) -> String {
             };
             format!("{scheme}://{}", location.split(['?', ';']).next().unwrap_or_default())
         }
-        None if address.starts_with("jdbc:") => address.split(':').take(2).collect::<Vec<_>>().join(":"),
-        None => address.to_owned(),
+        None if url.starts_with("jdbc:") => url.split(':').take(2).collect::<Vec<_>>().join(":"),
+        None => url.to_owned(),
     }
 }
 
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_converted() {
+    fn converts_jdbc_urls() {
         for (jdbc, expected) in [
             (
                 "jdbc:postgresql://db:5433/of",
@@ -146,14 +146,14 @@ mod tests {
                     .map(|(url, password)| (url.as_str(), password.as_str())),
                 expected
             );
-            assert!(!without_secrets(jdbc).contains("tiger") && !without_secrets(jdbc).contains("a@1"));
+            assert!(!redact(jdbc).contains("tiger") && !redact(jdbc).contains("a@1"));
         }
-        assert_eq!(without_secrets("mysql://of:p@ss@db/x?a=b"), "mysql://db/x");
-        assert_eq!(without_secrets("postgres://db/x?password=p@ss"), "postgres://db/x");
+        assert_eq!(redact("mysql://of:p@ss@db/x?a=b"), "mysql://db/x");
+        assert_eq!(redact("postgres://db/x?password=p@ss"), "postgres://db/x");
     }
 
     #[test]
-    fn encryption_that_an_address_demands_stays() {
+    fn tls_requirements_are_preserved() {
         for (kind, parameters, expected) in [
             ("postgresql", "ssl=true", "sslmode=verify-full"),
             (

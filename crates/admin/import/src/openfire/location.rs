@@ -13,7 +13,7 @@ use storage::ForeignDatabase;
 use crate::{
     openfire::{
         Options, Progress, blocking,
-        dump::{self, Lobs, unreadable},
+        dump::{self, Lobs, read_error},
         jdbc,
         properties::XmlProperties,
         security::Security,
@@ -24,9 +24,9 @@ use crate::{
 
 /// Directories searched for the configuration, relative to the given path. The Debian package uses `/etc/openfire` and
 /// `/var/lib/openfire`, but symlinks both from its home directory.
-const CONFIGURATIONS: [&str; 3] = ["conf", ".", "../conf"];
+const CONFIG_DIRS: [&str; 3] = ["conf", ".", "../conf"];
 /// Directories searched for the embedded database, relative to the given path.
-const EMBEDDED: [&str; 3] = ["embedded-db", ".", "../embedded-db"];
+const EMBEDDED_DB_DIRS: [&str; 3] = ["embedded-db", ".", "../embedded-db"];
 /// ID of the audit log sequence in `ofID`. The row exists only after Openfire has run.
 const AUDIT_SEQUENCE: i64 = 25;
 
@@ -53,9 +53,9 @@ impl Location {
     pub(crate) fn find(options: &Options) -> Result<Self, Text> {
         let (source, path) = (options.source.trim(), Path::new(options.source.trim()));
         let is_url = source.contains("://") || source.starts_with("jdbc:");
-        let is_directory = !is_url && fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir();
+        let is_directory = !is_url && fs::metadata(path).map_err(|error| read_error(path, &error))?.is_dir();
         if is_directory {
-            fs::read_dir(path).map_err(|error| unreadable(path, &error))?;
+            fs::read_dir(path).map_err(|error| read_error(path, &error))?;
         }
         let home = if is_directory {
             Some(path)
@@ -65,27 +65,27 @@ impl Location {
             path.parent()
         };
 
-        let find = |places: [&str; 3], name: &str| {
+        let find = |dirs: [&str; 3], name: &str| {
             let mut found = home
                 .iter()
-                .flat_map(|home| places.map(|place| home.join(place).join(name)));
+                .flat_map(|home| dirs.map(|location| home.join(location).join(name)));
             // Treat an inaccessible path as existing, so that reading it reports the permission error.
             found.find(|path| path.try_exists().unwrap_or(true))
         };
-        let configuration = find(CONFIGURATIONS, "openfire.xml")
+        let configuration = find(CONFIG_DIRS, "openfire.xml")
             .map(|path| read_xml(&path))
             .transpose()?;
-        let xml_properties = configuration.as_ref().map(XmlProperties::of).unwrap_or_default();
+        let xml_properties = configuration.as_ref().map(XmlProperties::from_xml).unwrap_or_default();
 
-        let provider = xml_properties.plain("connectionProvider.className");
+        let provider = xml_properties.raw("connectionProvider.className");
         // Installations upgraded from Wildfire keep the old file names.
-        let script = find(EMBEDDED, "openfire.script").or_else(|| find(EMBEDDED, "wildfire.script"));
+        let script = find(EMBEDDED_DB_DIRS, "openfire.script").or_else(|| find(EMBEDDED_DB_DIRS, "wildfire.script"));
         let is_embedded = provider.is_none_or(|class| class.contains("Embedded"));
         let database = match script {
             _ if is_url => Database::Url(source.to_owned()),
             _ if !is_directory => Database::File(path.to_owned()),
             Some(script) if is_embedded => Database::File(script),
-            _ if xml_properties.plain("database.defaultProvider.serverURL").is_some() => Database::Configured,
+            _ if xml_properties.raw("database.defaultProvider.serverURL").is_some() => Database::Configured,
             _ => {
                 return Err(text!(
                     "{source} contains neither embedded-db/openfire.script nor a conf/openfire.xml with database \
@@ -94,11 +94,15 @@ impl Location {
             }
         };
 
-        let plugins = if is_directory { fs::read_dir(path.join("plugins")).ok() } else { None };
+        let plugins = if is_directory {
+            fs::read_dir(path.join("plugins")).ok()
+        } else {
+            None
+        };
         let plugins = plugins.into_iter().flatten().flatten().map(|entry| entry.path());
         let plugins =
-            plugins.filter(|path| path.is_dir() || path.extension().is_some_and(|it| it == "jar" || it == "war"));
-        let named = options.security.as_ref().map(|path| {
+            plugins.filter(|path| path.is_dir() || path.extension().is_some_and(|ext| ext == "jar" || ext == "war"));
+        let explicit_security = options.security.as_ref().map(|path| {
             if path.is_dir() {
                 path.join("security.xml")
             } else {
@@ -107,7 +111,7 @@ impl Location {
         });
         Ok(Self {
             database,
-            security: named.or_else(|| find(CONFIGURATIONS, "security.xml")),
+            security: explicit_security.or_else(|| find(CONFIG_DIRS, "security.xml")),
             xml_properties,
             plugins: plugins
                 .filter_map(|path| Some(path.file_stem()?.to_string_lossy().to_lowercase()))
@@ -134,44 +138,46 @@ impl Location {
         };
 
         progress.begin(StaticText("reading Openfire's database"), 0);
-        let (mut tables, address) = (Collector::default(), jdbc::without_secrets(&url));
+        let (mut tables, address) = (Collector::default(), jdbc::redact(&url));
         let others = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
-        let others = others
-            .await
-            .map_err(|why| text!("failed to read Openfire's database {address}: {why}. Start it, or specify another URL, a dump, or \
-                 the file embedded-db/openfire.script"))?;
-        let sign = (others > 0).then(|| text!("its database has other connections ({others})"));
-        Ok((tables.finish()?, sign))
+        let others = others.await.map_err(|why| {
+            text!(
+                "failed to read Openfire's database {address}: {why}. Start it, or specify another URL, a dump, or \
+                 the file embedded-db/openfire.script"
+            )
+        })?;
+        let evidence = (others > 0).then(|| text!("its database has other connections ({others})"));
+        Ok((tables.finish()?, evidence))
     }
 }
 
 /// Reads a dump, or an embedded database together with its log and LOBs.
 fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
-    let (mut tables, beside) = (Collector::default(), |extension| path.with_extension(extension));
+    let (mut tables, sibling) = (Collector::default(), |extension| path.with_extension(extension));
     if !dump::read(path, &mut tables, progress)? {
         return Ok((tables.finish()?, None));
     }
-    let has_log = fs::metadata(beside("log")).is_ok_and(|log| log.len() > 0);
+    let has_log = fs::metadata(sibling("log")).is_ok_and(|log| log.len() > 0);
     if has_log {
-        dump::read(&beside("log"), &mut tables, progress)?;
+        dump::read(&sibling("log"), &mut tables, progress)?;
     }
 
     let mut tables = tables.finish()?;
     // HSQLDB scripts have no trailer, so truncation has to be inferred.
-    tables.may_be_cut = tables.is_last_empty();
+    tables.may_be_truncated = tables.is_last_empty();
     let has_run = tables
         .all("ofid")?
         .iter()
         .any(|row| row.int("idtype") == Some(AUDIT_SEQUENCE));
-    if tables.may_be_cut && has_run {
+    if tables.may_be_truncated && has_run {
         return Err(text!(
             "{file} is truncated: its last lines are missing. Copy it again, or create a new dump",
             file = path.display()
         ));
     }
 
-    tables.lobs = Lobs::open(&beside("lobs"), &tables)?;
-    let is_open = fs::read_to_string(beside("properties")).is_ok_and(|state| state.contains("modified=yes"));
+    tables.lobs = Lobs::open(&sibling("lobs"), &tables)?;
+    let is_open = fs::read_to_string(sibling("properties")).is_ok_and(|state| state.contains("modified=yes"));
     Ok((
         tables,
         (has_log || is_open).then(|| text!("its embedded database was not closed")),
@@ -182,12 +188,12 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
 pub(crate) fn read_xml(path: &Path) -> Result<Element, Text> {
     let (file, mut xml) = (fs::File::open(path), String::new());
     let read = file.and_then(|file| LenientXml::new(BufReader::new(file)).read_to_string(&mut xml));
-    read.map_err(|error| unreadable(path, &error))?;
-    let damaged = |_| {
+    read.map_err(|error| read_error(path, &error))?;
+    let corrupt = |_| {
         text!(
             "{file} is corrupt: it is not well-formed XML. Copy it again",
             file = path.display()
         )
     };
-    parse_leniently(&xml, "").map(|(root, _)| root).map_err(damaged)
+    parse_leniently(&xml, "").map(|(root, _)| root).map_err(corrupt)
 }

@@ -14,10 +14,10 @@
 //! - `transfer`: sending batches to the target
 //! - `report`, `plugins`: counts and notes for the operator
 
-mod addresses;
 mod convert;
 mod dump;
 mod jdbc;
+mod jid_mapper;
 mod location;
 mod plugins;
 mod properties;
@@ -33,7 +33,7 @@ use i18n::{StaticText, Text, text};
 use parking_lot::Mutex;
 
 use crate::records::{Batch, Outcome};
-use addresses::Addresses;
+use jid_mapper::JidMapper;
 use location::Location;
 use properties::Properties;
 use security::Security;
@@ -93,9 +93,9 @@ pub struct Progress(Arc<Mutex<Option<(StaticText, u64, u64)>>>);
 
 /// A snapshot of an Openfire server's data.
 #[derive(Clone)]
-pub struct Openfire(Arc<Data>);
+pub struct Openfire(Arc<Snapshot>);
 
-pub(crate) struct Data {
+pub(crate) struct Snapshot {
     options: Options,
     progress: Progress,
     location: Location,
@@ -103,7 +103,7 @@ pub(crate) struct Data {
     tables: Tables,
     security: Security,
     properties: Properties,
-    addresses: Addresses,
+    jids: JidMapper,
     /// Evidence that Openfire is still running, if any.
     running: Option<Text>,
 }
@@ -119,10 +119,10 @@ impl Openfire {
         let security = Security::read(location.security.as_deref())?;
         let (tables, running) = location.read(&security, &progress).await?;
         blocking(move || {
-            let schema = schema_of(&tables)?;
+            let schema = schema_version(&tables)?;
             let properties = Properties::read(&tables, &location.xml_properties, &security)?;
-            let addresses = Addresses::new(&options, &properties, &tables)?;
-            let data = Data {
+            let jids = JidMapper::new(&options, &properties, &tables)?;
+            let data = Snapshot {
                 options,
                 progress,
                 location,
@@ -130,7 +130,7 @@ impl Openfire {
                 tables,
                 security,
                 properties,
-                addresses,
+                jids,
                 running,
             };
             convert::check_keys(&data)?;
@@ -142,7 +142,7 @@ impl Openfire {
     /// Returns the domain of the destination host.
     #[must_use]
     pub fn host(&self) -> &str {
-        self.0.addresses.host()
+        self.0.jids.host()
     }
 
     /// Checks that Openfire has stopped, unless `--while-running` was given. If this check fails, only a dry run is
@@ -165,18 +165,18 @@ impl Openfire {
     }
 }
 
-impl Data {
+impl Snapshot {
     /// Returns whether any rows were unreadable or may be missing.
     fn is_incomplete(&self) -> bool {
-        !self.tables.unreadable.is_empty() || self.tables.may_be_cut
+        !self.tables.unreadable.is_empty() || self.tables.may_be_truncated
     }
 }
 
 impl Options {
     /// Returns the source with any password removed.
     #[must_use]
-    pub fn shown_source(&self) -> String {
-        jdbc::without_secrets(&self.source)
+    pub fn redacted_source(&self) -> String {
+        jdbc::redact(&self.source)
     }
 }
 
@@ -184,8 +184,8 @@ impl Progress {
     /// Returns the current step and its completion percentage, or `None` before the first step.
     #[must_use]
     pub fn get(&self) -> Option<(StaticText, u64)> {
-        let now = *self.0.lock();
-        now.map(|(step, done, total)| (step, (done * 100).checked_div(total).unwrap_or(0).min(100)))
+        let current = *self.0.lock();
+        current.map(|(step, done, total)| (step, (done * 100).checked_div(total).unwrap_or(0).min(100)))
     }
 
     /// Starts a step that consists of `total` units of work.
@@ -200,7 +200,7 @@ impl Progress {
     }
 }
 
-fn schema_of(tables: &Tables) -> Result<i64, Text> {
+fn schema_version(tables: &Tables) -> Result<i64, Text> {
     let mut versions = tables.all("ofversion")?.into_iter();
     match versions
         .find(|row| row.text("name") == "openfire")

@@ -3,7 +3,7 @@
 use i18n::{Text, text};
 
 /// Describes what replaces a plugin and what happens to its data. `name` must be lowercase.
-pub(crate) fn fate(name: &str) -> Text {
+pub(crate) fn migration_note(name: &str) -> Text {
     match name.split(['-', '.']).next().unwrap_or_default() {
         "monitoring" => {
             text!("the archive is imported; statistics and conversation lists without message text are not")
@@ -13,7 +13,9 @@ pub(crate) fn fate(name: &str) -> Text {
              Spark settings are not imported"
         ),
         "hazelcast" | "clustering" => text!("built in: connect the nodes to one database and enable clustering"),
-        "restapi" | "userservice" => text!("its endpoints are built in: see the properties that begin with openfire_api"),
+        "restapi" | "userservice" => {
+            text!("its endpoints are built in: see the properties that begin with openfire_api")
+        }
         "userimportexport" => text!("built in: hearth account import and export"),
         "httpfileupload" => text!("built in; its files are not imported, so old links to them stop working"),
         "externalservicediscovery" | "stunserver" | "jinglenodes" => {

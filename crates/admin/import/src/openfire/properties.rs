@@ -19,12 +19,12 @@ pub(crate) struct Properties {
 }
 
 impl XmlProperties {
-    pub(crate) fn of(root: &Element) -> Self {
-        let (mut values, mut open) = (BTreeMap::new(), vec![(String::new(), root)]);
-        while let Some((path, parent)) = open.pop() {
+    pub(crate) fn from_xml(root: &Element) -> Self {
+        let (mut values, mut stack) = (BTreeMap::new(), vec![(String::new(), root)]);
+        while let Some((path, parent)) = stack.pop() {
             for element in parent.elements() {
                 let (name, value) = (format!("{path}{}", element.name), element.own_text());
-                open.push((format!("{name}."), element));
+                stack.push((format!("{name}."), element));
                 let iv = (element.get("encrypted") == Some("true"))
                     .then(|| element.get("iv").unwrap_or_default().to_owned());
                 if !value.trim().is_empty() {
@@ -36,7 +36,7 @@ impl XmlProperties {
     }
 
     /// Returns a value as stored, without decrypting it.
-    pub(crate) fn plain(&self, name: &str) -> Option<&str> {
+    pub(crate) fn raw(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|(value, _)| value.as_str())
     }
 
@@ -56,7 +56,7 @@ impl Properties {
         let is_system = |name: &&String| {
             ["provider.", "ldap.", "jdbc", "hybrid", "admin.", "database."]
                 .iter()
-                .any(|it| name.starts_with(it))
+                .any(|prefix| name.starts_with(prefix))
         };
         let mut all: BTreeMap<String, Option<String>> = xml
             .0
@@ -72,7 +72,7 @@ impl Properties {
             if name.starts_with("database.") && all.contains_key(name) {
                 continue;
             }
-            let clear = match (row.flag("encrypted"), is_listed) {
+            let plaintext = match (row.flag("encrypted"), is_listed) {
                 _ if value.is_empty() => Some(String::new()),
                 (true, _) => security.decrypt(value, row.get("iv")),
                 // A listed value may still be plaintext that Openfire will encrypt on its next start.
@@ -81,7 +81,7 @@ impl Properties {
                     .or_else(|| (!looks_encrypted(value)).then(|| value.to_owned())),
                 (false, false) => Some(value.to_owned()),
             };
-            all.insert(name.to_owned(), clear);
+            all.insert(name.to_owned(), plaintext);
         }
 
         Ok(Self {
@@ -118,7 +118,10 @@ impl Properties {
     pub(crate) fn list(&self, name: &str) -> Vec<&str> {
         let is_entry = |other: &str| {
             other.strip_prefix(name).is_some_and(|rest| {
-                rest.is_empty() || rest.strip_prefix('.').is_some_and(|it| it.parse::<u32>().is_ok())
+                rest.is_empty()
+                    || rest
+                        .strip_prefix('.')
+                        .is_some_and(|suffix| suffix.parse::<u32>().is_ok())
             })
         };
         let values = self.values.iter().filter(|(other, _)| is_entry(other));
@@ -140,18 +143,18 @@ impl Properties {
         match short(&format!("provider.{subject}.className")) {
             None => vec!["Default"],
             Some(hybrid) if hybrid.starts_with("Hybrid") => {
-                let of = |place| short(&format!("h{}.{place}Provider.className", &hybrid[1..]));
+                let delegate = |location| short(&format!("h{}.{location}Provider.className", &hybrid[1..]));
                 ["primary", "secondary", "tertiary"]
                     .into_iter()
-                    .filter_map(of)
+                    .filter_map(delegate)
                     .collect()
             }
-            Some(one) => vec![one],
+            Some(provider) => vec![provider],
         }
     }
 
     /// Returns whether Openfire stores at least some of the data for `subject` in its own tables.
-    pub(crate) fn is_own(&self, subject: &str) -> bool {
+    pub(crate) fn uses_default_provider(&self, subject: &str) -> bool {
         self.providers(subject)
             .iter()
             .any(|provider| provider.starts_with("Default"))
@@ -160,7 +163,8 @@ impl Properties {
 
 /// Returns whether `value` looks like Blowfish or AES ciphertext.
 fn looks_encrypted(value: &str) -> bool {
-    let is_hex = value.len() >= 32 && value.len().is_multiple_of(16) && value.bytes().all(|it| it.is_ascii_hexdigit());
+    let is_hex =
+        value.len() >= 32 && value.len().is_multiple_of(16) && value.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_hex || value.len() >= 24 && value.ends_with('=')
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use i18n::Text;
 use serde::Serialize;
 
-use crate::records::{Category, Fate, Note, Outcome};
+use crate::records::{Category, Disposition, Note, Outcome};
 
 /// Maximum number of locations kept per note group.
-const PLACES_MAX: usize = 10_000;
+const LOCATIONS_MAX: usize = 10_000;
 
 /// Result of an import or a dry run.
 #[derive(Debug, Default, Serialize)]
@@ -69,16 +69,16 @@ impl Report {
         let Note {
             category,
             is_loss,
-            why,
-            place,
+            reason,
+            location,
         } = note;
         self.count(category).left_out += u64::from(is_loss);
-        let is_same = |group: &NoteGroup| (group.category, group.is_loss, &group.why) == (category, is_loss, &why);
+        let is_same = |group: &NoteGroup| (group.category, group.is_loss, &group.why) == (category, is_loss, &reason);
         let index = self.notes.iter().position(is_same).unwrap_or_else(|| {
             self.notes.push(NoteGroup {
                 category,
                 is_loss,
-                why,
+                why: reason,
                 count: 0,
                 places: BTreeMap::new(),
             });
@@ -86,8 +86,8 @@ impl Report {
         });
         let group = &mut self.notes[index];
         group.count += 1;
-        if group.places.len() < PLACES_MAX || group.places.contains_key(&place) {
-            *group.places.entry(place).or_default() += 1;
+        if group.places.len() < LOCATIONS_MAX || group.places.contains_key(&location) {
+            *group.places.entry(location).or_default() += 1;
         }
     }
 
@@ -95,9 +95,9 @@ impl Report {
         for (category, fate, number) in &outcome.counts {
             let count = self.count(*category);
             *match fate {
-                Fate::Taken => &mut count.new,
-                Fate::Unchanged => &mut count.unchanged,
-                Fate::Removed => &mut count.removed,
+                Disposition::Imported => &mut count.new,
+                Disposition::Unchanged => &mut count.unchanged,
+                Disposition::Removed => &mut count.removed,
             } += number;
         }
         outcome.notes.drain(..).for_each(|note| self.note(note));

@@ -21,7 +21,7 @@ impl Operation for ReplaceVcard {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid))
+        Some(Entry::new(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

@@ -36,7 +36,7 @@ pub(crate) struct Tables {
     /// Table name and line number of each row that failed to parse.
     pub(crate) unreadable: Vec<(String, u64)>,
     /// Whether the input file may be truncated.
-    pub(crate) may_be_cut: bool,
+    pub(crate) may_be_truncated: bool,
     /// Large objects, if the source is an embedded database.
     pub(crate) lobs: Option<crate::openfire::dump::Lobs>,
 }
@@ -114,7 +114,11 @@ impl Collector {
         // MySQL can have both `ofUser` and `ofuser`. Openfire uses the former, which sorts first.
         for ((schema, name), mut table) in self.tables {
             if table.rows > 0 && schemas.first().is_none_or(|chosen| *chosen == schema) {
-                table.file.as_mut().map_or(Ok(()), BufWriter::flush).map_err(no_space)?;
+                table
+                    .file
+                    .as_mut()
+                    .map_or(Ok(()), BufWriter::flush)
+                    .map_err(spool_error)?;
                 by_name.entry(name.to_lowercase()).or_insert(table);
             }
         }
@@ -122,7 +126,7 @@ impl Collector {
             by_name,
             empty,
             unreadable: self.unreadable,
-            may_be_cut: false,
+            may_be_truncated: false,
             lobs: None,
         })
     }
@@ -189,9 +193,9 @@ impl Table {
 
         let file = match self.file.take() {
             Some(file) => file,
-            None => BufWriter::new(tempfile::tempfile_in(directory()).map_err(no_space)?),
+            None => BufWriter::new(tempfile::tempfile_in(spool_dir()).map_err(spool_error)?),
         };
-        self.file.insert(file).write_all(&row).map_err(no_space)?;
+        self.file.insert(file).write_all(&row).map_err(spool_error)?;
         (self.bytes, self.rows) = (self.bytes + u64::from(length), self.rows + 1);
         Ok(())
     }
@@ -217,7 +221,7 @@ impl Table {
     fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, Text> {
         let mut bytes = vec![0; length];
         let file = self.file.as_ref().expect("a table with rows has a file");
-        file.get_ref().read_exact_at(&mut bytes, offset).map_err(no_space)?;
+        file.get_ref().read_exact_at(&mut bytes, offset).map_err(spool_error)?;
         Ok(bytes)
     }
 
@@ -235,7 +239,7 @@ impl Tables {
     /// so this suggests a truncated file.
     pub(crate) fn is_last_empty(&self) -> bool {
         const LAST: &str = "ofpubsubdefaultconf";
-        self.empty.iter().any(|it| it == LAST) && self.len(LAST) == 0
+        self.empty.iter().any(|name| name == LAST) && self.len(LAST) == 0
     }
 
     /// Returns a table's row count, including rows that the HSQLDB log deleted.
@@ -244,7 +248,7 @@ impl Tables {
     }
 
     /// Calls `visit` on each row of `table`. A missing table is treated as empty.
-    pub(crate) fn each(&self, table: &str, mut visit: impl FnMut(Row) -> Result<(), Text>) -> Result<(), Text> {
+    pub(crate) fn for_each_row(&self, table: &str, mut visit: impl FnMut(Row) -> Result<(), Text>) -> Result<(), Text> {
         let Some(table) = self.by_name.get(table) else {
             return Ok(());
         };
@@ -273,7 +277,7 @@ impl Tables {
     /// Loads an entire table into memory. Use only for small tables.
     pub(crate) fn all(&self, table: &str) -> Result<Vec<Row>, Text> {
         let mut rows = Vec::new();
-        self.each(table, |row| {
+        self.for_each_row(table, |row| {
             rows.push(row);
             Ok(())
         })?;
@@ -283,7 +287,7 @@ impl Tables {
     /// Indexes a table by the key that `key` computes for each row.
     pub(crate) fn index(&self, table: &str, mut key: impl FnMut(&Row) -> String) -> Result<Index<'_>, Text> {
         let mut entries = Vec::new();
-        self.each(table, |row| {
+        self.for_each_row(table, |row| {
             let length = u32::try_from(row.bytes.len()).unwrap_or(NULL);
             entries.push((hash([key(&row).as_str()]), row.offset, length, false));
             Ok(())
@@ -311,13 +315,13 @@ impl Index<'_> {
     }
 
     /// Yields the rows that were never claimed with `take`.
-    pub(crate) fn rest(&self) -> impl Iterator<Item = Result<Row, Text>> {
-        let left = self
+    pub(crate) fn unclaimed(&self) -> impl Iterator<Item = Result<Row, Text>> {
+        let remaining = self
             .entries
             .iter()
             .filter(|(.., is_taken)| !is_taken)
             .zip(self.table.into_iter().cycle());
-        left.map(|((_, offset, length, _), table)| Ok(table.row(*offset, table.read(*offset, *length as usize)?)))
+        remaining.map(|((_, offset, length, _), table)| Ok(table.row(*offset, table.read(*offset, *length as usize)?)))
     }
 }
 
@@ -343,7 +347,7 @@ impl Row {
     }
 
     /// Like [`Self::get`], but also returns `None` for an empty string.
-    pub(crate) fn filled(&self, column: &str) -> Option<&str> {
+    pub(crate) fn non_empty(&self, column: &str) -> Option<&str> {
         self.get(column).filter(|value| !value.is_empty())
     }
 
@@ -365,7 +369,7 @@ impl Row {
     }
 
     /// Formats a location for a note: `name`, followed by the row's source line if it has one.
-    pub(crate) fn place(&self, name: &str) -> String {
+    pub(crate) fn location(&self, name: &str) -> String {
         match self.bytes[4..]
             .first_chunk()
             .map_or(0, |line| u64::from_le_bytes(*line))
@@ -391,7 +395,7 @@ fn hash<'a>(values: impl IntoIterator<Item = &'a str>) -> u64 {
 }
 
 /// Returns the spool directory. `/var/tmp` is preferred because `/tmp` is often memory-backed.
-fn directory() -> PathBuf {
+fn spool_dir() -> PathBuf {
     let is_default = std::env::var_os("TMPDIR").is_none() && tempfile::tempfile_in("/var/tmp").is_ok();
     if is_default {
         "/var/tmp".into()
@@ -401,10 +405,10 @@ fn directory() -> PathBuf {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn no_space(error: io::Error) -> Text {
+fn spool_error(error: io::Error) -> Text {
     text!(
         "failed to store a temporary copy of Openfire's data in {directory}: {error}. Free up space there, or set \
          TMPDIR to another directory",
-        directory = directory().display()
+        directory = spool_dir().display()
     )
 }

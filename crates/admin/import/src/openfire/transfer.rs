@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Maximum number of day markers per batch.
-const DAYS_AT_ONCE: usize = 1000;
+const DAYS_PER_BATCH: usize = 1000;
 
 /// One batch of converter output.
 #[derive(Default)]
@@ -37,12 +37,12 @@ struct Transfer<'a, T> {
     /// Database IDs of the accounts and rooms that can receive messages.
     owners: HashMap<(RecordKind, String), i64>,
     /// Accounts and rooms that the target rejected.
-    refused: HashSet<(RecordKind, String)>,
+    rejected: HashSet<(RecordKind, String)>,
     changed_rooms: BTreeSet<String>,
     /// Previously imported records. If the target rejects one of these, it has since been deleted in Hearth.
     known: HashSet<(RecordKind, String)>,
     /// Days with messages whose owner was rejected. They get no marker, so that a later import can retry them.
-    open_days: HashSet<i64>,
+    incomplete_days: HashSet<i64>,
     is_incomplete: bool,
 }
 
@@ -53,22 +53,22 @@ impl Openfire {
     /// # Errors
     /// Fails if Openfire is running or the target fails. Data that was already stored is kept, and the next call
     /// resumes from there.
-    pub async fn transfer(&self, target: &mut impl Target, is_rehearsal: bool) -> Result<Report, Text> {
-        if !is_rehearsal {
+    pub async fn transfer(&self, target: &mut impl Target, is_dry_run: bool) -> Result<Report, Text> {
+        if !is_dry_run {
             self.require_stopped()?;
         }
 
         let mut transfer = Transfer {
             target,
-            report: self.empty_report(is_rehearsal)?,
+            report: self.empty_report(is_dry_run)?,
             owners: HashMap::new(),
-            refused: HashSet::new(),
+            rejected: HashSet::new(),
             changed_rooms: BTreeSet::new(),
             known: HashSet::new(),
-            open_days: HashSet::new(),
+            incomplete_days: HashSet::new(),
             is_incomplete: self.0.is_incomplete(),
         };
-        let source = Some(self.0.options.shown_source());
+        let source = Some(self.0.options.redacted_source());
         let known = transfer
             .store(Batch {
                 source,
@@ -80,9 +80,9 @@ impl Openfire {
         let ((sender, mut receiver), data) = (mpsc::channel(1), Arc::clone(&self.0));
         let known: HashSet<_> = known.into_iter().collect();
         transfer.known.clone_from(&known);
-        let converting = blocking(move || convert::all(&data, known, sender));
+        let converting = blocking(move || convert::run(&data, known, sender));
         while let Some(converted) = receiver.recv().await {
-            transfer.pass_on(converted).await?;
+            transfer.forward(converted).await?;
         }
         converting.await?;
 
@@ -102,7 +102,7 @@ impl Openfire {
         Ok(transfer.report)
     }
 
-    fn empty_report(&self, is_rehearsal: bool) -> Result<Report, Text> {
+    fn empty_report(&self, is_dry_run: bool) -> Result<Report, Text> {
         let versions = self.0.tables.all("ofversion")?;
         let plugins = versions
             .iter()
@@ -113,18 +113,20 @@ impl Openfire {
         let running =
             running.map(|sign| text!("Openfire seems to be running: {sign}. Import again after it has stopped."));
         Ok(Report {
-            is_rehearsal,
+            is_rehearsal: is_dry_run,
             host: self.host().to_owned(),
             schema: self.0.schema,
             remarks: running.collect(),
-            plugins: plugins.map(|name| (name.clone(), plugins::fate(&name))).collect(),
+            plugins: plugins
+                .map(|name| (name.clone(), plugins::migration_note(&name)))
+                .collect(),
             ..Report::default()
         })
     }
 }
 
 impl<T: Target> Transfer<'_, T> {
-    async fn pass_on(&mut self, converted: Converted) -> Result<(), Text> {
+    async fn forward(&mut self, converted: Converted) -> Result<(), Text> {
         let Converted {
             mut records,
             messages,
@@ -138,16 +140,16 @@ impl<T: Target> Transfer<'_, T> {
             self.report.count(note.category).found += u64::from(note.is_loss);
             self.report.note(note);
         }
-        for (category, number) in unchanged {
+        for (category, id) in unchanged {
             let count = self.report.count(category);
-            (count.found, count.unchanged) = (count.found + number, count.unchanged + number);
+            (count.found, count.unchanged) = (count.found + id, count.unchanged + id);
         }
         for part in records.iter().flat_map(|record| &record.parts) {
             self.report.count(part.key().0).found += 1;
         }
 
         for record in &mut records {
-            self.withhold_rights(record);
+            self.drop_rejected_grants(record);
         }
         if !records.is_empty() {
             let names: Vec<_> = records
@@ -162,20 +164,20 @@ impl<T: Target> Transfer<'_, T> {
                 .await?
                 .owners;
             self.owners
-                .extend(owners.into_iter().map(|(kind, name, number)| ((kind, name), number)));
+                .extend(owners.into_iter().map(|(kind, name, id)| ((kind, name), id)));
             let is_owner = |(kind, _): &&(RecordKind, String)| matches!(kind, RecordKind::Account | RecordKind::Room);
-            self.refused.extend(
+            self.rejected.extend(
                 names
                     .iter()
                     .filter(is_owner)
-                    .filter(|it| !self.owners.contains_key(*it))
+                    .filter(|owner| !self.owners.contains_key(*owner))
                     .cloned(),
             );
         }
 
-        self.pass_on_messages(messages).await?;
-        let days = days.into_iter().filter(|(day, _)| !self.open_days.contains(day));
-        for days in Vec::from_iter(days.map(|(_, mark)| mark)).chunks(DAYS_AT_ONCE) {
+        self.forward_messages(messages).await?;
+        let days = days.into_iter().filter(|(day, _)| !self.incomplete_days.contains(day));
+        for days in Vec::from_iter(days.map(|(_, marker)| marker)).chunks(DAYS_PER_BATCH) {
             self.store(Batch {
                 records: days.to_vec(),
                 ..Batch::default()
@@ -187,26 +189,31 @@ impl<T: Target> Transfer<'_, T> {
 
     /// Drops the affiliations and subscriptions of rejected accounts, because another user may hold the same JID in
     /// Hearth.
-    fn withhold_rights(&mut self, record: &mut Record) {
+    fn drop_rejected_grants(&mut self, record: &mut Record) {
         for part in std::mem::take(&mut record.parts) {
             let holder = match &part {
                 Part::Affiliation { jid, affiliation, .. } | Part::NodeAffiliation { jid, affiliation, .. } => {
-                    if affiliation == "outcast" { None } else { Some(jid) }
+                    if affiliation == "outcast" {
+                        None
+                    } else {
+                        Some(jid)
+                    }
                 }
                 Part::Subscription { jid, .. } => Some(jid),
                 _ => None,
             };
             let holder = holder.and_then(|jid| jid.split('/').next()?.split_once('@'));
-            let is_refused = holder.is_some_and(|(name, domain)| {
-                domain == self.report.host && self.refused.contains(&(RecordKind::Account, name.to_owned()))
+            let is_rejected = holder.is_some_and(|(name, domain)| {
+                domain == self.report.host && self.rejected.contains(&(RecordKind::Account, name.to_owned()))
             });
-            if is_refused {
-                let ((category, key), why) = (part.key(), text!("the account was skipped, or was deleted in Hearth"));
+            if is_rejected {
+                let ((category, key), reason) =
+                    (part.key(), text!("the account was skipped, or was deleted in Hearth"));
                 self.report.note(Note {
                     category,
                     is_loss: true,
-                    why,
-                    place: record.place(&key),
+                    reason,
+                    location: record.location(&key),
                 });
             } else {
                 record.parts.push(part);
@@ -214,17 +221,19 @@ impl<T: Target> Transfer<'_, T> {
         }
     }
 
-    async fn pass_on_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
+    async fn forward_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
         let (mut categories, mut messages) = (Vec::new(), Vec::new());
         for (category, mut message) in converted {
             self.report.count(category).found += 1;
-            if let Some(missing) = self.find_owners(&mut message) && message.copies.is_empty() {
-                let why = text!("the account or room does not exist or was skipped");
+            if let Some(missing) = self.resolve_owners(&mut message)
+                && message.copies.is_empty()
+            {
+                let reason = text!("the account or room does not exist or was skipped");
                 self.report.note(Note {
                     category,
                     is_loss: true,
-                    why,
-                    place: missing,
+                    reason,
+                    location: missing,
                 });
                 continue;
             }
@@ -233,7 +242,7 @@ impl<T: Target> Transfer<'_, T> {
                 category,
                 rooms
                     .filter(|(kind, _)| *kind == RecordKind::Room)
-                    .map(|(_, it)| it.clone())
+                    .map(|(_, name)| name.clone())
                     .next(),
             ));
             messages.push(message);
@@ -262,16 +271,16 @@ impl<T: Target> Transfer<'_, T> {
 
     /// Fills in the owner ID for each copy of a message, and drops the copies whose owner is missing. Returns the name
     /// of a missing owner, if any.
-    fn find_owners(&mut self, message: &mut Message) -> Option<String> {
+    fn resolve_owners(&mut self, message: &mut Message) -> Option<String> {
         let mut missing = None;
         message.copies.retain_mut(|copy| {
             let Some(owner) = &copy.owner else { return true };
             match self.owners.get(owner) {
-                Some(number) => copy.number = *number,
+                Some(number) => copy.owner_id = *number,
                 None => missing = Some(owner.1.clone()),
             }
-            if self.refused.contains(owner) && !self.known.contains(owner) {
-                self.open_days.insert(convert::day_of(message.id));
+            if self.rejected.contains(owner) && !self.known.contains(owner) {
+                self.incomplete_days.insert(convert::day_of(message.id));
             }
             self.owners.contains_key(owner)
         });
@@ -279,17 +288,17 @@ impl<T: Target> Transfer<'_, T> {
     }
 
     async fn store(&mut self, batch: Batch) -> Result<Outcome, Text> {
-        let (host, is_rehearsal) = (self.report.host.clone(), self.report.is_rehearsal);
+        let (host, is_dry_run) = (self.report.host.clone(), self.report.is_rehearsal);
         let stored = self
             .target
             .store(&Batch {
                 host,
-                is_rehearsal,
+                is_dry_run,
                 is_incomplete: self.is_incomplete,
                 ..batch
             })
             .await;
-        let mut outcome = stored.map_err(|why| match is_rehearsal {
+        let mut outcome = stored.map_err(|why| match is_dry_run {
             true => why,
             false => text!(
                 "the import stopped: {why}. The data imported so far is intact. If Hearth's database is out of \

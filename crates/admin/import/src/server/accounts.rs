@@ -7,13 +7,13 @@ use futures_util::future::join_all;
 use ops::prelude::*;
 use protocol::{Element, Jid, element::Node, ns, stream::tree, xep::search::names_in_vcard};
 use storage::{
-    Account, AccountId, Creation, Credentials, ListQuota, Lock, LogId, NewAccount, NewAccountData, NodeOwner,
-    NodeOwnerId, OriginKind, RosterEdit, RosterItem, SourceLink, StoredMessage, Subscription, ValueOwner,
+    Account, AccountId, BackendLink, Creation, Credentials, ListQuota, Lock, LogId, NewAccount, NewAccountData,
+    NodeOwner, NodeOwnerId, OriginKind, RosterEdit, RosterItem, StoredMessage, Subscription, ValueOwner,
 };
 
 use super::{
     Writer,
-    change::{Change, deleted_here},
+    change::{Change, deleted_locally},
 };
 use crate::records::{Category, Part, RecordKind};
 
@@ -25,13 +25,13 @@ const NO_QUOTA: ListQuota = ListQuota {
 
 /// The data stored in the same transaction that creates an account.
 #[derive(Default)]
-struct FirstData {
+struct InitialData {
     credentials: Credentials,
     lock: Option<Lock>,
-    link: SourceLink,
+    link: BackendLink,
     contacts: Vec<RosterItem>,
     blocked: Vec<String>,
-    card: Option<(Vec<u8>, storage::PersonNames)>,
+    card: Option<(Vec<u8>, storage::VcardNames)>,
 }
 
 impl Writer<'_> {
@@ -45,36 +45,38 @@ impl Writer<'_> {
                 .find(self.host.id, &change.record.name)
                 .await?;
             let stored = match found {
-                None if !change.is_known() => {
+                None if !change.was_imported() => {
                     new.push(change);
                     continue;
                 }
                 None if change.record.parts.is_empty() => Ok(()),
-                None => Err(deleted_here()),
+                None => Err(deleted_locally()),
                 Some(account) => Box::pin(self.update_account(&account, change, &mut offline)).await,
             };
-            change.refuse_after(stored)?;
+            change.skip_all_if_rejected(stored)?;
         }
-        if self.is_rehearsal {
-            let owners = new.iter().map(|change| (RecordKind::Account, change.record.name.clone(), 0));
+        if self.is_dry_run {
+            let owners = new
+                .iter()
+                .map(|change| (RecordKind::Account, change.record.name.clone(), 0));
             self.outcome.owners.extend(owners);
             return Ok(());
         }
 
         let mut times = Vec::new();
-        for (made, change) in self.create_accounts(&mut new).await?.into_iter().zip(new) {
+        for (created, change) in self.create_accounts(&mut new).await?.into_iter().zip(new) {
             let stored = async {
-                let id = made?;
+                let id = created?;
                 times.push((id, change.record.times));
                 self.outcome
                     .owners
                     .push((RecordKind::Account, change.record.name.clone(), id.get()));
                 self.store_other_data(id, change, &mut offline).await?;
-                self.cx.sessions.forget(&self.address(&change.record.name)?);
+                self.cx.sessions.evict_account(&self.account_jid(&change.record.name)?);
                 Ok(())
             };
             let stored = Box::pin(stored).await;
-            change.refuse_after(stored)?;
+            change.skip_all_if_rejected(stored)?;
         }
         if !times.is_empty() {
             self.cx.storage.hosts().backdate_accounts(&times).await?;
@@ -87,53 +89,55 @@ impl Writer<'_> {
         &self,
         changes: &mut [&mut Change<'_>],
     ) -> Result<Vec<Result<AccountId, OpsError>>, OpsError> {
-        let mut first = Vec::new();
+        let mut initial = Vec::new();
         // Key derivation is CPU-bound, so run one per CPU.
-        for some in changes.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
-            for data in join_all(some.iter_mut().map(|change| self.first_data(change))).await {
-                first.push(data?);
+        for chunk in changes.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
+            for data in join_all(chunk.iter_mut().map(|change| self.initial_data(change))).await {
+                initial.push(data?);
             }
         }
 
-        let data = first.iter().map(|first| NewAccountData {
-            contacts: &first.contacts,
+        let data = initial.iter().map(|initial| NewAccountData {
+            contacts: &initial.contacts,
             contacts_quota: NO_QUOTA,
-            blocked: &first.blocked,
+            blocked: &initial.blocked,
             blocked_quota: NO_QUOTA,
-            card: first.card.as_ref().map(|(xml, _)| xml.as_slice()),
-            names: first.card.as_ref().map(|(_, names)| names),
+            card: initial.card.as_ref().map(|(xml, _)| xml.as_slice()),
+            names: initial.card.as_ref().map(|(_, names)| names),
         });
         let data: Vec<_> = data.collect();
         let new = changes
             .iter()
-            .zip(&first)
+            .zip(&initial)
             .zip(&data)
-            .map(|((change, first), data)| NewAccount {
-                lock: first.lock.as_ref(),
-                link: Some(&first.link),
+            .map(|((change, initial), data)| NewAccount {
+                lock: initial.lock.as_ref(),
+                link: Some(&initial.link),
                 data: Some(data),
                 source: OriginKind::Import,
-                ..NewAccount::open(self.host.id, &change.record.name, &first.credentials)
+                ..NewAccount::open(self.host.id, &change.record.name, &initial.credentials)
             });
 
-        let (new, accounts, mut made) = (new.collect::<Vec<_>>(), self.cx.storage.accounts(), Vec::new());
+        let (new, accounts, mut results) = (new.collect::<Vec<_>>(), self.cx.storage.accounts(), Vec::new());
         for (new, id) in new.iter().zip(accounts.add_many(&new).await?) {
             // Retry a failed account on its own to get the specific error.
             let created = match id {
-                Some(id) => Ok(Creation::Made(id)),
+                Some(id) => Ok(Creation::Created(id)),
                 None => accounts.add(new).await,
             };
-            made.push(match created {
-                Ok(Creation::Made(id)) => Ok(id),
-                Ok(_) => Err(OpsError::Refused(text!("the name is reserved or already taken in Hearth"))),
+            results.push(match created {
+                Ok(Creation::Created(id)) => Ok(id),
+                Ok(_) => Err(OpsError::Rejected(text!(
+                    "the name is reserved or already taken in Hearth"
+                ))),
                 Err(error) => Err(error.into()),
             });
         }
-        Ok(made)
+        Ok(results)
     }
 
-    async fn first_data(&self, change: &mut Change<'_>) -> Result<FirstData, OpsError> {
-        let mut data = FirstData::default();
+    async fn initial_data(&self, change: &mut Change<'_>) -> Result<InitialData, OpsError> {
+        let mut data = InitialData::default();
         for part in change.parts.clone() {
             match part {
                 Part::Account { display_name, source } => {
@@ -141,11 +145,13 @@ impl Writer<'_> {
                     data.link.source.clone_from(source);
                 }
                 Part::Password { .. } => {
-                    data.credentials = change.check(part, self.credentials(part).await)?.unwrap_or_default();
+                    data.credentials = change
+                        .skip_if_rejected(part, self.credentials(part).await)?
+                        .unwrap_or_default();
                 }
                 Part::Lock { until } => data.lock = Some(lock(*until)),
                 Part::Blocked { jid } => data.blocked.push(jid.clone()),
-                Part::Vcard { xml } => data.card = Some((xml.clone().into_bytes(), names_in(xml))),
+                Part::Vcard { xml } => data.card = Some((xml.clone().into_bytes(), vcard_names(xml))),
                 _ => data.contacts.extend(roster_item(part)),
             }
         }
@@ -165,7 +171,7 @@ impl Writer<'_> {
                 }
             },
             Part::Password { keys: Some(keys), .. } => Ok(Credentials {
-                sha1: Some(keys.read(20).map_err(OpsError::Record)?),
+                sha1: Some(keys.decode(20).map_err(OpsError::Record)?),
                 sha256: None,
             }),
             _ => Ok(Credentials::default()),
@@ -181,8 +187,8 @@ impl Writer<'_> {
         offline: &mut Vec<StoredMessage>,
     ) -> Result<(), OpsError> {
         let (storage, id) = (&self.cx.storage, account.id);
-        if !change.is_known() {
-            self.protect_own_data(account, change).await?;
+        if !change.was_imported() {
+            self.guard_existing_account(account, change).await?;
         }
         if change.record.parts.is_empty() {
             return self.lock_deleted(account, change).await;
@@ -191,11 +197,14 @@ impl Writer<'_> {
             .owners
             .push((RecordKind::Account, account.localpart.clone(), id.get()));
         self.reject_weak_password(account, change).await?;
-        if self.is_rehearsal || change.is_empty() {
+        if self.is_dry_run || change.is_empty() {
             return Ok(());
         }
 
-        let is_locked_by_import = account.lock.as_ref().is_some_and(|it| it.reason == lock(None).reason);
+        let is_locked_by_import = account
+            .lock
+            .as_ref()
+            .is_some_and(|current| current.reason == lock(None).reason);
         let has_lock = change.record.parts.iter().any(|part| matches!(part, Part::Lock { .. }));
         if is_locked_by_import && !has_lock && (change.was_deleted() || change.removed(Category::Locks).count() > 0) {
             storage.accounts().set_lock(id, None).await?;
@@ -223,18 +232,18 @@ impl Writer<'_> {
 
         for part in change.parts.clone() {
             let stored = self
-                .update_first_data(account, part, change.knows(part) || change.was_deleted())
+                .update_initial_data(account, part, change.had_part(part) || change.was_deleted())
                 .await;
-            change.check(part, stored)?;
+            change.skip_if_rejected(part, stored)?;
         }
         self.store_other_data(id, change, offline).await?;
-        self.cx.sessions.profile_changed(&self.address(&account.localpart)?);
+        self.cx.sessions.profile_changed(&self.account_jid(&account.localpart)?);
         Ok(())
     }
 
     /// Guards an account that predates the import. The record is rejected if the account was self-registered, because
     /// it may belong to a different user. Otherwise, notes that any existing password is kept.
-    async fn protect_own_data(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
+    async fn guard_existing_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
         let origin = self
             .cx
             .storage
@@ -246,14 +255,14 @@ impl Writer<'_> {
             origin,
             Some(OriginKind::OpenRegistration | OriginKind::Invitation | OriginKind::UserInvitation)
         ) {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "a user has already registered this name in Hearth: delete that account and import again"
             )));
         }
         let has_password = change.parts.iter().any(|part| matches!(part, Part::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
-            let why = text!("the account already exists in Hearth and keeps its current password");
-            change.remark(&(Category::Passwords, String::new()), why);
+            let reason = text!("the account already exists in Hearth and keeps its current password");
+            change.remark(&(Category::Passwords, String::new()), reason);
         }
         Ok(())
     }
@@ -271,11 +280,14 @@ impl Writer<'_> {
             );
             return Ok(());
         }
-        change.remark(&key, text!("removed on the old server, so the account is locked in Hearth"));
-        match self.is_rehearsal {
+        change.remark(
+            &key,
+            text!("removed on the old server, so the account is locked in Hearth"),
+        );
+        match self.is_dry_run {
             true => Ok(()),
             false => {
-                self.update_first_data(account, &Part::Lock { until: None }, false)
+                self.update_initial_data(account, &Part::Lock { until: None }, false)
                     .await
             }
         }
@@ -283,11 +295,11 @@ impl Writer<'_> {
 
     /// Updates a part that is normally stored at account creation. `is_update` is true if an earlier import stored the
     /// part.
-    async fn update_first_data(&self, account: &Account, part: &Part, is_update: bool) -> Result<(), OpsError> {
-        let (storage, id, jid) = (&self.cx.storage, account.id, self.address(&account.localpart)?);
+    async fn update_initial_data(&self, account: &Account, part: &Part, is_update: bool) -> Result<(), OpsError> {
+        let (storage, id, jid) = (&self.cx.storage, account.id, self.account_jid(&account.localpart)?);
         match part {
             Part::Account { display_name, .. } if account.link.source.is_none() => {
-                let link = SourceLink {
+                let link = BackendLink {
                     display_name: display_name.clone(),
                     ..account.link.clone()
                 };
@@ -295,7 +307,7 @@ impl Writer<'_> {
             }
             // A new password would readmit a user whom the backend has dropped.
             Part::Password { .. } if account.link.left_at.is_some() => {
-                return Err(OpsError::Refused(text!("the account cannot log in")));
+                return Err(OpsError::Rejected(text!("the account cannot log in")));
             }
             Part::Password { .. } if is_update || !account.has_keys => {
                 storage
@@ -316,10 +328,10 @@ impl Writer<'_> {
                 if is_update || account.last_login.is_none() || storage.vcards().get(id).await?.is_none() =>
             {
                 storage.vcards().set(id, xml.as_bytes(), usize::MAX).await?;
-                storage.vcards().set_names(id, &names_in(xml)).await?;
+                storage.vcards().set_names(id, &vcard_names(xml)).await?;
             }
             Part::Vcard { .. } => {
-                return Err(OpsError::Refused(text!(
+                return Err(OpsError::Rejected(text!(
                     "the account already exists in Hearth and has a vCard"
                 )));
             }
@@ -344,7 +356,7 @@ impl Writer<'_> {
         change: &mut Change<'_>,
         offline: &mut Vec<StoredMessage>,
     ) -> Result<(), OpsError> {
-        let (storage, jid) = (&self.cx.storage, self.address(&change.record.name)?);
+        let (storage, jid) = (&self.cx.storage, self.account_jid(&change.record.name)?);
         for part in change.parts.clone() {
             let stored = match part {
                 Part::Private { name, namespace, xml } => {
@@ -366,10 +378,10 @@ impl Writer<'_> {
                 }
                 _ => Ok(()),
             };
-            change.check(part, stored)?;
+            change.skip_if_rejected(part, stored)?;
         }
 
-        self.store_old_bookmarks(id, change).await?;
+        self.store_legacy_bookmarks(id, change).await?;
         let owner = NodeOwner {
             jid: jid.to_string(),
             id: NodeOwnerId::Account(id),
@@ -378,7 +390,7 @@ impl Writer<'_> {
     }
 
     /// Updates the bookmarks in private XML (XEP-0048), preserving those that the user added in Hearth.
-    async fn store_old_bookmarks(&self, id: AccountId, change: &Change<'_>) -> Result<(), OpsError> {
+    async fn store_legacy_bookmarks(&self, id: AccountId, change: &Change<'_>) -> Result<(), OpsError> {
         let mut changed: Vec<&str> = change.removed(Category::Bookmarks).collect();
         let mut new = Vec::new();
         for part in &change.parts {
@@ -395,9 +407,11 @@ impl Writer<'_> {
         let stored = private.get(id, "storage", ns::OLD_BOOKMARKS).await?;
         let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
         let mut all = stored.unwrap_or_else(|| Element::new("storage", ns::OLD_BOOKMARKS));
-        let is_changed = |it: &Element| changed.contains(&it.get("jid").or(it.get("url")).unwrap_or(&it.name));
+        let is_changed = |bookmark: &Element| {
+            changed.contains(&bookmark.get("jid").or(bookmark.get("url")).unwrap_or(&bookmark.name))
+        };
         all.nodes
-            .retain(|node| matches!(node, Node::Element(it) if !is_changed(it)));
+            .retain(|node| matches!(node, Node::Element(bookmark) if !is_changed(bookmark)));
         let xml = all.children_from(new).to_xml();
         Ok(private
             .set(id, "storage", ns::OLD_BOOKMARKS, xml.as_bytes(), usize::MAX)
@@ -417,11 +431,13 @@ impl Writer<'_> {
         let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
         match account {
             Some(account) if is_imported => Ok(account),
-            _ => Err(OpsError::Refused(text!("the account was skipped, or was deleted in Hearth"))),
+            _ => Err(OpsError::Rejected(text!(
+                "the account was skipped, or was deleted in Hearth"
+            ))),
         }
     }
 
-    pub(super) fn address(&self, localpart: &str) -> Result<Jid, OpsError> {
+    pub(super) fn account_jid(&self, localpart: &str) -> Result<Jid, OpsError> {
         Jid::from_parts(Some(localpart), &self.host.domain, None).map_err(|error| OpsError::Record(error.text()))
     }
 }
@@ -433,7 +449,7 @@ fn lock(until: Option<Timestamp>) -> Lock {
     }
 }
 
-fn names_in(vcard: &str) -> storage::PersonNames {
+fn vcard_names(vcard: &str) -> storage::VcardNames {
     let card = tree::parse(vcard.as_bytes(), "");
     card.map(|card| names_in_vcard(&card)).unwrap_or_default()
 }

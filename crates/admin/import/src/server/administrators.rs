@@ -51,7 +51,7 @@ impl Writer<'_> {
 
             if change.take(part) {
                 let granted = self.promote(localpart, password, account, change).await;
-                if change.check(part, granted)?.is_some() {
+                if change.skip_if_rejected(part, granted)?.is_some() {
                     change.remark(
                         &part.key(),
                         text!("the account becomes an owner, with full access to all hosts"),
@@ -81,7 +81,7 @@ impl Writer<'_> {
             && self.is_weak(&account.localpart, Some(part)).await?
         {
             change.take(part);
-            change.leave_out(
+            change.skip(
                 part,
                 text!("the new password is too weak for an administrator, so the previous one stays valid"),
             );
@@ -100,7 +100,7 @@ impl Writer<'_> {
             self.require_same_credential(account, password, change).await?;
         }
         let is_weak = self.is_weak(localpart, password).await?;
-        if self.is_rehearsal {
+        if self.is_dry_run {
             return if is_weak { Err(weak_password()) } else { Ok(()) };
         }
 
@@ -114,7 +114,7 @@ impl Writer<'_> {
             return Err(cannot_log_in());
         }
         let grant = GrantRole {
-            jid: self.address(localpart)?.to_string(),
+            jid: self.account_jid(localpart)?.to_string(),
             role: RoleName::Owner,
             host: None,
         };
@@ -130,7 +130,7 @@ impl Writer<'_> {
         let is_same = match &account.link.source {
             Some(source) => change.has(&(Category::Sources, source.clone())),
             None if !account.has_keys && password.is_none() => return Err(cannot_log_in()),
-            None if self.is_rehearsal => {
+            None if self.is_dry_run => {
                 self.would_get_password(account, password).await? || self.has_password(account, password).await?
             }
             None => self.has_password(account, password).await?,
@@ -138,7 +138,7 @@ impl Writer<'_> {
         if is_same {
             return Ok(());
         }
-        Err(OpsError::Refused(text!(
+        Err(OpsError::Rejected(text!(
             "the account has a different password or authentication backend in Hearth: if it belongs to the same \
              user, run hearth admin grant"
         )))
@@ -152,7 +152,7 @@ impl Writer<'_> {
         let name = record_name(RecordKind::Account, &account.localpart);
         let mut digests = self.cx.storage.hosts().imported(self.host.id, &[&name]).await?;
         let record = Record::new(RecordKind::Account, account.localpart.as_str(), vec![password.clone()]);
-        let change = Change::of(&record, digests.remove(&name));
+        let change = Change::diff(&record, digests.remove(&name));
         Ok(!change.parts.is_empty() && replaces_password(account, &change, password))
     }
 
@@ -167,7 +167,7 @@ impl Writer<'_> {
                 ..
             }) => matches_any(stored, vec![password.clone()]).await,
             Some(Part::Password { keys: Some(keys), .. }) => {
-                Ok(keys.read(SHA_1_BYTES).is_ok_and(|keys| keys == stored))
+                Ok(keys.decode(SHA_1_BYTES).is_ok_and(|keys| keys == stored))
             }
             _ => Ok(false),
         }
@@ -186,8 +186,8 @@ impl Writer<'_> {
                 .is_err()),
             Some(Part::Password { keys: Some(keys), .. }) => {
                 let mut guesses = vec![DEFAULT_PASSWORD.to_owned(), localpart.to_owned()];
-                guesses.extend(PasswordRules::default().refused);
-                matches_any(keys.read(SHA_1_BYTES).map_err(OpsError::Record)?, guesses).await
+                guesses.extend(PasswordRules::default().blocklist);
+                matches_any(keys.decode(SHA_1_BYTES).map_err(OpsError::Record)?, guesses).await
             }
             _ => Ok(false),
         }
@@ -196,7 +196,7 @@ impl Writer<'_> {
 
 /// Returns whether a new or changed [`Part::Password`] overwrites the account's password.
 fn replaces_password(account: &Account, change: &Change<'_>, part: &Part) -> bool {
-    change.knows(part) || change.was_deleted() || !account.has_keys
+    change.had_part(part) || change.was_deleted() || !account.has_keys
 }
 
 /// Returns whether the SCRAM-SHA-1 `keys` were derived from any of `passwords`.
@@ -210,9 +210,9 @@ async fn matches_any(keys: ScramKeys, passwords: Vec<String>) -> Result<bool, Op
     });
     search
         .await
-        .map_err(|error| OpsError::Refused(Text::untranslated(error)))
+        .map_err(|error| OpsError::Rejected(Text::untranslated(error)))
 }
 
 fn cannot_log_in() -> OpsError {
-    OpsError::Refused(text!("the account cannot log in"))
+    OpsError::Rejected(text!("the account cannot log in"))
 }

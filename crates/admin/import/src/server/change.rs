@@ -6,7 +6,7 @@ use ops::prelude::*;
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use sha2::{Digest as _, Sha256};
 
-use crate::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
+use crate::records::{Category, Disposition, Note, Outcome, Part, Record, RecordKind};
 
 /// Identifies a part within its record.
 pub(super) type Key = (Category, String);
@@ -24,8 +24,8 @@ pub(super) struct Change<'a> {
     before: Option<Digests>,
     after: Digests,
     /// Parts that were not stored, and therefore keep their previous digest.
-    left_out: BTreeSet<Key>,
-    is_refused: bool,
+    skipped: BTreeSet<Key>,
+    is_rejected: bool,
     notes: Vec<Note>,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn record_name(kind: RecordKind, name: &str) -> String {
 
 impl<'a> Change<'a> {
     /// Compares a record with its stored digests.
-    pub(super) fn of(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
+    pub(super) fn diff(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
         let before = stored.map(|stored| serde_json::from_slice::<Vec<(Key, u64)>>(&stored).unwrap_or_default());
         let before: Option<Digests> = before.map(Digests::from_iter);
         let (mut after, mut parts) = (Digests::new(), Vec::new());
@@ -57,8 +57,8 @@ impl<'a> Change<'a> {
             parts,
             before,
             after,
-            left_out: BTreeSet::new(),
-            is_refused: false,
+            skipped: BTreeSet::new(),
+            is_rejected: false,
             notes: Vec::new(),
         }
     }
@@ -67,7 +67,7 @@ impl<'a> Change<'a> {
     pub(super) fn keep_removed(&mut self) {
         for key in std::mem::take(&mut self.removed) {
             self.after.insert(key.clone(), 0);
-            self.left_out.insert(key);
+            self.skipped.insert(key);
         }
     }
 
@@ -77,12 +77,12 @@ impl<'a> Change<'a> {
     }
 
     /// Returns whether an earlier import stored the record.
-    pub(super) fn is_known(&self) -> bool {
+    pub(super) fn was_imported(&self) -> bool {
         self.before.is_some()
     }
 
     /// Returns whether an earlier import stored any version of `part`.
-    pub(super) fn knows(&self, part: &Part) -> bool {
+    pub(super) fn had_part(&self, part: &Part) -> bool {
         self.before
             .as_ref()
             .is_some_and(|before| before.contains_key(&part.key()))
@@ -94,19 +94,22 @@ impl<'a> Change<'a> {
 
     /// Yields the keys of the removed parts in `category`.
     pub(super) fn removed(&self, category: Category) -> impl Iterator<Item = &str> {
-        let keys = self.removed.iter().filter(move |(its, _)| *its == category);
+        let keys = self
+            .removed
+            .iter()
+            .filter(move |(key_category, _)| *key_category == category);
         keys.map(|(_, key)| key.as_str())
     }
 
     /// Reports a part as skipped. The next import will retry it.
-    pub(super) fn leave_out(&mut self, part: &Part, why: Text) {
-        self.add_note(&part.key(), true, why);
-        self.left_out.insert(part.key());
+    pub(super) fn skip(&mut self, part: &Part, reason: Text) {
+        self.add_note(&part.key(), true, reason);
+        self.skipped.insert(part.key());
     }
 
     /// Returns whether the record contains this part and it has not been skipped.
     pub(super) fn has(&self, key: &Key) -> bool {
-        self.after.contains_key(key) && !self.left_out.contains(key)
+        self.after.contains_key(key) && !self.skipped.contains(key)
     }
 
     /// Removes `part` from the pending parts, and returns whether it was among them.
@@ -117,37 +120,37 @@ impl<'a> Change<'a> {
     }
 
     /// Adds an informational note about a part.
-    pub(super) fn remark(&mut self, key: &Key, why: Text) {
-        self.add_note(key, false, why);
+    pub(super) fn remark(&mut self, key: &Key, reason: Text) {
+        self.add_note(key, false, reason);
     }
 
     /// Handles the result of storing `part`. If it was rejected, skips it and returns `None`.
     ///
     /// # Errors
     /// Propagates database failures.
-    pub(super) fn check<T>(
+    pub(super) fn skip_if_rejected<T>(
         &mut self,
         part: &Part,
         stored: Result<T, impl Into<OpsError>>,
     ) -> Result<Option<T>, OpsError> {
         match stored.map_err(Into::into) {
             Err(error) if !error.is_unavailable() => {
-                self.leave_out(part, error.text());
+                self.skip(part, error.text());
                 Ok(None)
             }
             stored => stored.map(Some),
         }
     }
 
-    /// Skips the whole record if storing it was rejected. Like [`Self::check`], propagates database failures.
-    pub(super) fn refuse_after(&mut self, stored: Result<(), OpsError>) -> Result<(), OpsError> {
+    /// Skips the whole record if storing it was rejected. Like [`Self::skip_if_rejected`], propagates database failures.
+    pub(super) fn skip_all_if_rejected(&mut self, stored: Result<(), OpsError>) -> Result<(), OpsError> {
         match stored {
             Err(error) if !error.is_unavailable() => {
                 self.removed.clear();
-                self.is_refused = true;
+                self.is_rejected = true;
                 for part in self.parts.clone() {
-                    if !self.left_out.contains(&part.key()) {
-                        self.leave_out(part, error.text());
+                    if !self.skipped.contains(&part.key()) {
+                        self.skip(part, error.text());
                     }
                 }
                 Ok(())
@@ -160,7 +163,7 @@ impl<'a> Change<'a> {
     pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
         let before = |key: &Key| self.before.as_ref().and_then(|before| before.get(key).copied());
-        for (key, digest) in self.after.iter().filter(|(key, _)| !self.left_out.contains(key)) {
+        for (key, digest) in self.after.iter().filter(|(key, _)| !self.skipped.contains(key)) {
             counts.entry(key.0).or_default()[usize::from(before(key) == Some(*digest))] += 1;
         }
         for (category, _) in &self.removed {
@@ -168,41 +171,43 @@ impl<'a> Change<'a> {
         }
 
         for (category, counts) in counts {
-            let fates = [Fate::Taken, Fate::Unchanged, Fate::Removed].into_iter().zip(counts);
+            let dispositions = [Disposition::Imported, Disposition::Unchanged, Disposition::Removed]
+                .into_iter()
+                .zip(counts);
             outcome
                 .counts
-                .extend(fates.map(|(fate, count)| (category, fate, count)));
+                .extend(dispositions.map(|(disposition, count)| (category, disposition, count)));
         }
         outcome.notes.append(&mut self.notes);
 
         let kept = self
             .after
             .iter()
-            .filter_map(|(key, digest)| match self.left_out.contains(key) {
+            .filter_map(|(key, digest)| match self.skipped.contains(key) {
                 true => Some((key.clone(), before(key)?)),
                 false => Some((key.clone(), *digest)),
             });
         let kept: Digests = kept.collect();
-        let has_changed = !self.is_refused && self.before.as_ref() != Some(&kept);
+        let has_changed = !self.is_rejected && self.before.as_ref() != Some(&kept);
         if !has_changed {
             return None;
         }
         serde_json::to_vec(&Vec::from_iter(kept)).ok()
     }
 
-    fn add_note(&mut self, (category, key): &Key, is_loss: bool, why: Text) {
+    fn add_note(&mut self, (category, key): &Key, is_loss: bool, reason: Text) {
         self.notes.push(Note {
             category: *category,
             is_loss,
-            why,
-            place: self.record.place(key),
+            reason,
+            location: self.record.location(key),
         });
     }
 }
 
 /// Returns the error for a previously imported record that an administrator or user has since deleted in Hearth.
-pub(super) fn deleted_here() -> OpsError {
-    OpsError::Refused(text!("deleted in Hearth after an earlier import"))
+pub(super) fn deleted_locally() -> OpsError {
+    OpsError::Rejected(text!("deleted in Hearth after an earlier import"))
 }
 
 fn digest(part: &Part) -> u64 {

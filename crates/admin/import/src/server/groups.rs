@@ -5,7 +5,7 @@ use storage::{Group, GroupConfig, ShownTo};
 
 use super::{
     Writer,
-    change::{Change, deleted_here},
+    change::{Change, deleted_locally},
 };
 use crate::records::{Category, Part, RecordKind};
 
@@ -14,10 +14,10 @@ impl Writer<'_> {
         let (groups, name) = (self.cx.storage.groups(), &change.record.name);
         check_name(name)?;
         let found = groups.get(self.host.id, name).await?;
-        if found.is_none() && change.is_known() && !change.was_deleted() && !change.record.parts.is_empty() {
-            return Err(deleted_here());
+        if found.is_none() && change.was_imported() && !change.was_deleted() && !change.record.parts.is_empty() {
+            return Err(deleted_locally());
         }
-        if self.is_rehearsal || change.is_empty() {
+        if self.is_dry_run || change.is_empty() {
             return Ok(());
         }
 
@@ -50,24 +50,24 @@ impl Writer<'_> {
                 groups.remove_member(group, account.id).await?;
             }
         }
-        let (mut members, mut marks) = (Vec::new(), Vec::new());
+        let (mut members, mut admin_updates) = (Vec::new(), Vec::new());
         for part in change.parts.clone() {
             if let Part::Member { localpart, is_admin } = part
-                && let Some(account) = change.check(part, self.imported_account(localpart).await)?
+                && let Some(account) = change.skip_if_rejected(part, self.imported_account(localpart).await)?
             {
                 members.push(account.id);
-                marks.extend((*is_admin || change.knows(part)).then_some((account.id, *is_admin)));
+                admin_updates.extend((*is_admin || change.had_part(part)).then_some((account.id, *is_admin)));
             }
         }
         groups.add_members(group, &members).await?;
-        for (account, is_admin) in marks {
+        for (account, is_admin) in admin_updates {
             groups.set_admin(group, account, is_admin).await?;
         }
         Ok(())
     }
 
     pub(super) async fn store_sharing(&self, change: &Change<'_>) -> Result<(), OpsError> {
-        if self.is_rehearsal || change.is_empty() {
+        if self.is_dry_run || change.is_empty() {
             return Ok(());
         }
         let name = &change.record.name;
@@ -98,7 +98,7 @@ impl Writer<'_> {
 
     pub(super) async fn group(&self, name: &str) -> Result<Group, OpsError> {
         let group = self.cx.storage.groups().get(self.host.id, name).await?;
-        group.ok_or_else(|| OpsError::Refused(text!("the group was skipped, or was deleted in Hearth")))
+        group.ok_or_else(|| OpsError::Rejected(text!("the group was skipped, or was deleted in Hearth")))
     }
 }
 

@@ -54,8 +54,8 @@ pub struct ImportedRecords {
 impl ImportRecords {
     /// Encodes `batch` as a request.
     #[must_use]
-    pub fn of(batch: &Batch) -> Self {
-        let source = if batch.is_rehearsal { None } else { batch.source.as_ref() };
+    pub fn from_batch(batch: &Batch) -> Self {
+        let source = if batch.is_dry_run { None } else { batch.source.as_ref() };
         Self {
             data: records::encode(batch),
             source: source.map(|source| format!("{} from {source}", batch.host)),
@@ -69,7 +69,7 @@ impl ImportedRecords {
     /// # Errors
     /// Fails if a different Hearth version produced it.
     pub fn outcome(&self) -> Result<Outcome, Text> {
-        records::decode(&self.data).ok_or_else(other_version)
+        records::decode(&self.data).ok_or_else(version_mismatch)
     }
 }
 
@@ -81,11 +81,11 @@ impl Operation for ImportRecords {
     type Output = ImportedRecords;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        self.source.as_ref().map(Entry::of)
+        self.source.as_ref().map(Entry::new)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ImportedRecords, OpsError> {
-        let batch: Batch = records::decode(&self.data).ok_or_else(|| OpsError::Refused(other_version()))?;
+        let batch: Batch = records::decode(&self.data).ok_or_else(|| OpsError::Rejected(version_mismatch()))?;
         let mut writer = Writer::new(cx, &batch).await?;
         if batch.source.is_some() {
             writer.read_known().await?;
@@ -93,7 +93,7 @@ impl Operation for ImportRecords {
         for records in batch.records.chunk_by(|one, next| one.kind == next.kind) {
             Box::pin(writer.store(records)).await?;
         }
-        if !writer.is_rehearsal {
+        if !writer.is_dry_run {
             writer.store_messages(batch.messages).await?;
             for room in &batch.changed_rooms {
                 writer.reload_room(room).await;
@@ -105,7 +105,7 @@ impl Operation for ImportRecords {
     }
 }
 
-fn other_version() -> Text {
+fn version_mismatch() -> Text {
     text!("the running server is a different version: use the matching hearth binary")
 }
 
@@ -114,7 +114,7 @@ struct Writer<'a> {
     cx: Call<'a>,
     /// The destination host. If it does not exist in a dry run, this is a placeholder whose ID of 0 matches no rows.
     host: Host,
-    is_rehearsal: bool,
+    is_dry_run: bool,
     is_incomplete: bool,
     outcome: Outcome,
 }
@@ -122,7 +122,7 @@ struct Writer<'a> {
 impl<'a> Writer<'a> {
     async fn new(cx: Call<'a>, batch: &Batch) -> Result<Self, OpsError> {
         let host = match cx.host_details(&batch.host).await {
-            Err(OpsError::NoHost { .. }) if batch.is_rehearsal => Host {
+            Err(OpsError::NoHost { .. }) if batch.is_dry_run => Host {
                 id: HostId::new(0),
                 domain: batch.host.clone(),
                 disabled_at: None,
@@ -136,7 +136,7 @@ impl<'a> Writer<'a> {
         Ok(Self {
             cx,
             host,
-            is_rehearsal: batch.is_rehearsal,
+            is_dry_run: batch.is_dry_run,
             is_incomplete: batch.is_incomplete,
             outcome: Outcome::default(),
         })
@@ -157,14 +157,17 @@ impl<'a> Writer<'a> {
     async fn store(&mut self, records: &[records::Record]) -> Result<(), OpsError> {
         let cx = self.cx;
         let hosts = cx.storage.hosts();
-        let names: Vec<_> = records.iter().map(|record| record_name(record.kind, &record.name)).collect();
+        let names: Vec<_> = records
+            .iter()
+            .map(|record| record_name(record.kind, &record.name))
+            .collect();
         let mut before = hosts
             .imported(self.host.id, &names.iter().map(String::as_str).collect::<Vec<_>>())
             .await?;
         let changes = records
             .iter()
             .zip(&names)
-            .map(|(record, name)| Change::of(record, before.remove(name)));
+            .map(|(record, name)| Change::diff(record, before.remove(name)));
         let mut changes: Vec<Change<'_>> = changes.collect();
         if self.is_incomplete {
             changes.iter_mut().for_each(Change::keep_removed);
@@ -185,13 +188,13 @@ impl<'a> Writer<'a> {
                 RecordKind::Room => self.store_room(change).await,
                 RecordKind::Node => self.store_service_node(change).await,
             };
-            change.refuse_after(stored)?;
+            change.skip_all_if_rejected(stored)?;
         }
 
         let digests = names.into_iter().zip(changes);
         let digests = digests.filter_map(|(name, change)| Some((name, change.finish(&mut self.outcome)?)));
         let digests: Vec<_> = digests.collect();
-        if self.is_rehearsal || digests.is_empty() {
+        if self.is_dry_run || digests.is_empty() {
             return Ok(());
         }
         hosts.set_imported(self.host.id, &digests).await?;
@@ -212,8 +215,8 @@ impl<'a> Writer<'a> {
                 let id = message.id + copy.owner.as_ref().map_or(2, |_| i64::from(copy.is_sent));
                 let id = self.cx.storage.clock().backdated_id(LogId::from_raw(id));
                 let owner = match copy.owner {
-                    Some((RecordKind::Room, _)) => LogOwner::Room(copy.number),
-                    Some(_) => AccountId::new(copy.number).into(),
+                    Some((RecordKind::Room, _)) => LogOwner::Room(copy.owner_id),
+                    Some(_) => AccountId::new(copy.owner_id).into(),
                     None => LogOwner::Host(self.host.id),
                 };
                 let stanza = copy.stanza.map_or_else(|| stanza.clone(), Into::into);

@@ -9,7 +9,7 @@ use storage::{NewPubsubItem, NodeOwner, NodeOwnerId, PubsubChange, PubsubNode, P
 
 use super::{
     Writer,
-    change::{Change, deleted_here},
+    change::{Change, deleted_locally},
 };
 use crate::records::{Category, Part};
 
@@ -24,7 +24,7 @@ impl Writer<'_> {
             .to_string()
             .is_empty()
         {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "the PubSub service is disabled because the property pubsub.service is empty"
             )));
         }
@@ -32,7 +32,7 @@ impl Writer<'_> {
             jid: self.host.domain.clone(),
             id: NodeOwnerId::Service(self.host.id),
         };
-        match self.is_rehearsal {
+        match self.is_dry_run {
             true => Ok(()),
             false => self.store_nodes(&owner, change).await,
         }
@@ -42,18 +42,18 @@ impl Writer<'_> {
     /// items (XEP-0402).
     pub(super) async fn store_nodes(&self, owner: &NodeOwner, change: &mut Change<'_>) -> Result<(), OpsError> {
         use Category::{Bookmarks, Items, NodeAffiliations, Nodes, Subscriptions};
-        let is_of_node = |it: Category| matches!(it, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
+        let is_pubsub = |kind: Category| matches!(kind, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
         let removed: Vec<_> = change
             .removed
             .iter()
-            .filter(|(it, _)| is_of_node(*it))
+            .filter(|(kind, _)| is_pubsub(*kind))
             .cloned()
             .collect();
         let parts: Vec<_> = change
             .parts
             .iter()
             .copied()
-            .filter(|part| is_of_node(part.key().0))
+            .filter(|part| is_pubsub(part.key().0))
             .collect();
         if removed.is_empty() && parts.is_empty() {
             return Ok(());
@@ -65,7 +65,7 @@ impl Writer<'_> {
         }
         for part in parts {
             let stored = store(&mut nodes, &owner.jid, part).await;
-            change.check(part, stored)?;
+            change.skip_if_rejected(part, stored)?;
         }
         Ok(nodes.commit().await?)
     }
@@ -99,14 +99,14 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
             item: Some(payload),
             ..
         } => {
-            let config = known_nodes::config(ns::BOOKMARKS).to_stored(&NodeConfig::of_account());
+            let config = known_nodes::config(ns::BOOKMARKS).to_stored(&NodeConfig::pep_default());
             if find(nodes, ns::BOOKMARKS).await?.is_none() {
                 nodes.create(ns::BOOKMARKS, owner, &config, None).await?;
             }
             put(nodes, ns::BOOKMARKS, [address, owner, payload]).await?;
         }
         Part::NodeAffiliation { node, jid, affiliation } => {
-            let node = find(nodes, node).await?.ok_or_else(deleted_here)?;
+            let node = find(nodes, node).await?.ok_or_else(deleted_locally)?;
             nodes.affiliate(&node, jid, Some(affiliation)).await?;
         }
         Part::Subscription { node, jid, state } => {
@@ -116,7 +116,7 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
                 state: state.clone(),
                 options: SubscriptionOptions::default().to_stored(),
             };
-            let node = find(nodes, node).await?.ok_or_else(deleted_here)?;
+            let node = find(nodes, node).await?.ok_or_else(deleted_locally)?;
             nodes
                 .subscribe(&node, jid.split('/').next().unwrap_or_default(), &subscription)
                 .await?;
@@ -127,7 +127,7 @@ async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(),
 }
 
 async fn put(nodes: &mut PubsubChange, node: &str, [id, publisher, payload]: [&str; 3]) -> Result<(), OpsError> {
-    let node = find(nodes, node).await?.ok_or_else(deleted_here)?;
+    let node = find(nodes, node).await?.ok_or_else(deleted_locally)?;
     let item = NewPubsubItem {
         id,
         publisher,

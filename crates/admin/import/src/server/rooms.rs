@@ -7,7 +7,7 @@ use storage::{RoomAffiliation, RoomConfig, RoomNumber, RoomService};
 
 use super::{
     Writer,
-    change::{Change, deleted_here},
+    change::{Change, deleted_locally},
 };
 use crate::records::{Category, Part, RecordKind};
 
@@ -17,26 +17,32 @@ impl Writer<'_> {
         let (localpart, subdomain) = name.split_once('@').unwrap_or_default();
         let found = match self.room_service(subdomain) {
             Ok(service) => rooms.find(service, localpart).await?,
-            Err(_) if self.is_rehearsal => None,
+            Err(_) if self.is_dry_run => None,
             Err(error) => return Err(error),
         };
         let is_destroyed = found.as_ref().is_none_or(|room| room.destroyed.is_some());
         if change.record.parts.is_empty() {
             if !std::mem::take(&mut change.removed).is_empty() && !is_destroyed {
-                let why = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
-                change.remark(&(Category::Rooms, String::new()), why);
+                let reason = text!("removed on the old server: destroy the room in Hearth if you no longer need it");
+                change.remark(&(Category::Rooms, String::new()), reason);
             }
             return Ok(());
         }
-        if is_destroyed && change.is_known() {
-            return Err(deleted_here());
+        if is_destroyed && change.was_imported() {
+            return Err(deleted_locally());
         }
 
-        let mut number = if is_destroyed { None } else { found.map(|room| room.number) };
-        if let Some(number) = number && !change.is_known() {
+        let mut number = if is_destroyed {
+            None
+        } else {
+            found.map(|room| room.number)
+        };
+        if let Some(number) = number
+            && !change.was_imported()
+        {
             self.require_known_owners(number, change).await?;
         }
-        if !self.is_rehearsal && !change.is_empty() {
+        if !self.is_dry_run && !change.is_empty() {
             number = Some(self.write_room(number, change).await?);
             if !is_destroyed {
                 self.reload_room(name).await;
@@ -50,15 +56,17 @@ impl Writer<'_> {
     /// Rejects the record if a different user owns a room with the same JID in Hearth, because that user would gain
     /// access to the imported history.
     async fn require_known_owners(&self, room: RoomNumber, change: &Change<'_>) -> Result<(), OpsError> {
-        let is_owner_there = |owner: &str| {
+        let is_imported_owner = |owner: &str| {
             let mut parts = change.parts.iter();
             parts.any(|part| matches!(part, Part::Affiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
         };
-        let here = self.cx.storage.rooms().affiliations(room).await?;
-        let mut owners = here.iter().filter(|it| it.affiliation == "owner" && !it.jid.is_empty());
-        match owners.all(|owner| is_owner_there(&owner.jid)) {
+        let existing = self.cx.storage.rooms().affiliations(room).await?;
+        let mut owners = existing
+            .iter()
+            .filter(|entry| entry.affiliation == "owner" && !entry.jid.is_empty());
+        match owners.all(|owner| is_imported_owner(&owner.jid)) {
             true => Ok(()),
-            false => Err(OpsError::Refused(text!(
+            false => Err(OpsError::Rejected(text!(
                 "another user owns a room with this JID in Hearth: destroy that room and import again"
             ))),
         }
@@ -86,7 +94,7 @@ impl Writer<'_> {
                 }
             }
         }
-        let room = room.ok_or_else(|| OpsError::Refused(text!("the name is reserved or already taken in Hearth")))?;
+        let room = room.ok_or_else(|| OpsError::Rejected(text!("the name is reserved or already taken in Hearth")))?;
 
         for group in change.removed(Category::RoomGroups) {
             if let Some(group) = self.cx.storage.groups().get(self.host.id, group).await? {
@@ -102,7 +110,7 @@ impl Writer<'_> {
                 }),
                 Part::Subject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
                 Part::RoomGroup { group, affiliation } => {
-                    if let Some(group) = change.check(part, self.group(group).await)? {
+                    if let Some(group) = change.skip_if_rejected(part, self.group(group).await)? {
                         rooms.set_group(room, group.number, Some(affiliation)).await?;
                     }
                 }
@@ -129,7 +137,7 @@ impl Writer<'_> {
     pub(super) fn room_service(&self, subdomain: &str) -> Result<RoomService, OpsError> {
         let domain = format!("{subdomain}.{}", self.host.domain);
         let found = domains_of(self.cx, &self.host).find(|(known, _)| *known == domain);
-        let missing = || OpsError::Refused(text!("the room service was skipped, or was removed in Hearth"));
+        let missing = || OpsError::Rejected(text!("the room service was skipped, or was removed in Hearth"));
         found.map(|(_, service)| service).ok_or_else(missing)
     }
 }

@@ -45,26 +45,26 @@ impl Operation for StartImport {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let rehearsal = self.is_rehearsal.then(|| "rehearsal".to_owned());
-        Some(Entry::of(self.options.shown_source()).after(rehearsal))
+        Some(Entry::new(self.options.redacted_source()).after(rehearsal))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let mut state = cx.subsystem::<RunningImport>().0.lock();
         if state.as_ref().is_some_and(|state| state.result.is_none()) {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "an import is already running: wait for it to finish, or stop it"
             )));
         }
 
         let (progress, request) = (Progress::default(), self.clone());
-        let (mut server, shown) = (Server(Services::clone(&cx), cx.actor.clone()), progress.clone());
+        let (mut target, task_progress) = (LocalTarget(Services::clone(&cx), cx.actor.clone()), progress.clone());
         let task = tokio::spawn(async move {
             let report = async {
-                let openfire = Openfire::open(self.options, shown).await?;
-                openfire.transfer(&mut server, self.is_rehearsal).await
+                let openfire = Openfire::open(self.options, task_progress).await?;
+                openfire.transfer(&mut target, self.is_rehearsal).await
             };
             let report = report.await;
-            server.0.subsystem::<RunningImport>().finish(report.map(Arc::new));
+            target.0.subsystem::<RunningImport>().finish(report.map(Arc::new));
         });
         let (result, task) = (None, task.abort_handle());
         *state = Some(ImportState {
@@ -125,11 +125,11 @@ impl RunningImport {
 }
 
 /// Stores batches in-process, on behalf of the administrator who started the import.
-struct Server(Services, Actor);
+struct LocalTarget(Services, Actor);
 
-impl crate::openfire::Target for Server {
+impl crate::openfire::Target for LocalTarget {
     async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
-        let stored = self.0.call(&self.1, ImportRecords::of(batch)).await;
+        let stored = self.0.call(&self.1, ImportRecords::from_batch(batch)).await;
         stored.map_err(|error| error.text())?.outcome()
     }
 }

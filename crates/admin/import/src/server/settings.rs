@@ -4,13 +4,13 @@
 use base::settings::Value;
 use ops::{
     access::RevokeRole,
+    auth_backends::{BackendChange, SetBackend},
     compliance::EnableCompliance,
     prelude::*,
     properties::{PropertySource, SetProperty},
     rooms::SetRoomService,
-    sources::{SetSource, SourceChange},
 };
-use storage::OwnArchiveLimits;
+use storage::ArchiveLimitOverrides;
 
 use super::{Writer, change::Change};
 use crate::records::{Category, Part};
@@ -39,18 +39,18 @@ impl Writer<'_> {
                 _ => continue,
             };
             let is_default = self.cx.properties.get(name).await?.source == PropertySource::Default;
-            let stored = Box::pin(self.store_setting(part, change.knows(part))).await;
+            let stored = Box::pin(self.store_setting(part, change.had_part(part))).await;
             if let Err(error) = &stored
                 && is_default
                 && !error.is_unavailable()
             {
-                return Err(OpsError::Refused(text!(
+                return Err(OpsError::Rejected(text!(
                     "an access restriction would be lost: {why}. Set the property {name} yourself, then import again",
                     why = error.text()
                 )));
             }
             change.take(part);
-            change.check(part, stored)?;
+            change.skip_if_rejected(part, stored)?;
         }
         Ok(())
     }
@@ -61,15 +61,15 @@ impl Writer<'_> {
         parts.sort_by_key(|part| !self.destination_of(part).is_empty());
         for part in parts {
             let stored = match Box::pin(self.require_imported_destination(part, change)).await {
-                Ok(()) => Box::pin(self.store_setting(part, change.knows(part))).await,
+                Ok(()) => Box::pin(self.store_setting(part, change.had_part(part))).await,
                 Err(error) => Err(error),
             };
-            change.check(part, stored)?;
+            change.skip_if_rejected(part, stored)?;
         }
         Box::pin(self.store_administrators(change)).await?;
 
         for key in std::mem::take(&mut change.removed) {
-            let why = if key.0 != Category::Administrators {
+            let reason = if key.0 != Category::Administrators {
                 text!("removed on the old server, but kept in Hearth")
             } else if let Err(error) = self.revoke(&key.1).await {
                 error.text()
@@ -77,9 +77,9 @@ impl Writer<'_> {
                 change.removed.push(key);
                 continue;
             };
-            change.remark(&key, why);
+            change.remark(&key, reason);
         }
-        if !self.is_rehearsal {
+        if !self.is_dry_run {
             self.host = self.cx.host_details(&self.host.domain).await?;
         }
         Ok(())
@@ -89,7 +89,11 @@ impl Writer<'_> {
     /// secret.
     fn destination_of(&self, part: &Part) -> &'static [&'static str] {
         match part {
-            Part::Property { name, .. } => self.cx.properties.definition(name).map_or(&[], |it| it.sent_to),
+            Part::Property { name, .. } => self
+                .cx
+                .properties
+                .definition(name)
+                .map_or(&[], |definition| definition.sent_to),
             _ => &[],
         }
     }
@@ -101,12 +105,12 @@ impl Writer<'_> {
             if let (Part::Property { name: secret, .. }, Part::Property { name, value, .. }) = (part, other)
                 && destination.contains(&name.as_str())
             {
-                let is_imported = match self.is_rehearsal {
+                let is_imported = match self.is_dry_run {
                     true => change.has(&other.key()),
                     false => self.cx.properties.get(name).await?.value.to_string() == *value,
                 };
                 if !is_imported {
-                    return Err(OpsError::Refused(text!(
+                    return Err(OpsError::Rejected(text!(
                         "{secret} would be sent to a different server: unset it first, or enter it again along with {name}"
                     )));
                 }
@@ -123,10 +127,10 @@ impl Writer<'_> {
                 self.set_property(&name, &value, entry.as_deref(), is_update).await
             }
             Part::Source { name, settings } => {
-                if !is_update && ops::sources::exists(cx, &host, &name).await? {
-                    return Err(OpsError::Refused(text!("already set in Hearth")));
+                if !is_update && ops::auth_backends::exists(cx, &host, &name).await? {
+                    return Err(OpsError::Rejected(text!("already set in Hearth")));
                 }
-                let body = SourceChange {
+                let body = BackendChange {
                     kind: None,
                     position: (!is_update).then_some(1),
                     settings: settings
@@ -134,15 +138,17 @@ impl Writer<'_> {
                         .map(|(name, value)| (name, Value::Text(value)))
                         .collect(),
                 };
-                match self.is_rehearsal {
+                match self.is_dry_run {
                     true => body.check(cx, &host, &name).await,
-                    false => cx.call(SetSource { host, name, body }).await,
+                    false => cx.call(SetBackend { host, name, body }).await,
                 }
             }
-            Part::Unconvertible { origin, .. } => Err(OpsError::Refused(text!("{origin} cannot be converted"))),
-            _ if self.is_rehearsal => Ok(()),
+            Part::Unconvertible { origin, .. } => Err(OpsError::Rejected(text!("{origin} cannot be converted"))),
+            _ if self.is_dry_run => Ok(()),
             Part::RoomService { subdomain, .. }
-                if self.room_service(&subdomain).is_ok_and(|it| it.subdomain.is_empty()) =>
+                if self
+                    .room_service(&subdomain)
+                    .is_ok_and(|service| service.subdomain.is_empty()) =>
             {
                 Ok(())
             }
@@ -187,11 +193,11 @@ impl Writer<'_> {
             }
             None if before.value.to_string() == value => return Ok(()),
             None if is_update || before.source == PropertySource::Default => value.to_owned(),
-            None => return Err(OpsError::Refused(text!("already set in Hearth"))),
+            None => return Err(OpsError::Rejected(text!("already set in Hearth"))),
         };
-        match self.is_rehearsal {
-            true => properties.refusal(name, &value).map_or(Ok(()), Err),
-            false => self.cx.call(SetProperty::of(name, &value)).await.map(drop),
+        match self.is_dry_run {
+            true => properties.validation_error(name, &value).map_or(Ok(()), Err),
+            false => self.cx.call(SetProperty::new(name, &value)).await.map(drop),
         }
     }
 
@@ -199,8 +205,8 @@ impl Writer<'_> {
     /// old imported messages would be pruned within an hour.
     async fn set_archives(&self, keep_days: u32, is_compliance: bool, is_update: bool) -> Result<(), OpsError> {
         let archives = self.cx.storage.archives();
-        if is_update || archives.host_limits(self.host.id).await? == OwnArchiveLimits::default() {
-            let limits = OwnArchiveLimits {
+        if is_update || archives.host_limits(self.host.id).await? == ArchiveLimitOverrides::default() {
+            let limits = ArchiveLimitOverrides {
                 max_days: Some(keep_days),
                 max_messages: Some(0),
             };
@@ -219,8 +225,8 @@ impl Writer<'_> {
     }
 
     async fn revoke(&self, localpart: &str) -> Result<(), OpsError> {
-        let jid = self.address(localpart)?.to_string();
-        match self.is_rehearsal {
+        let jid = self.account_jid(localpart)?.to_string();
+        match self.is_dry_run {
             true => Ok(()),
             false => {
                 self.cx

@@ -18,11 +18,11 @@ use i18n::{Text, text};
 
 use super::{
     Omissions, limits,
-    read::{shown, stored},
+    read::{excerpt, serialize},
 };
 
 /// Number of messages fetched per query.
-const ROWS_AT_ONCE: u32 = 64;
+const ROWS_PER_PAGE: u32 = 64;
 /// Number of distinct message IDs that share one timestamp.
 const IDS_PER_MICROSECOND: i64 = 4096;
 
@@ -48,7 +48,7 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
         };
         let log = storage.log();
         let rows = log
-            .archived(owner.into(), &filter, PageEnd::Oldest, ROWS_AT_ONCE)
+            .archived(owner.into(), &filter, PageEnd::Oldest, ROWS_PER_PAGE)
             .await?;
         let Some(last) = rows.last().map(|row| row.id) else {
             return Ok(None);
@@ -56,14 +56,14 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
         let results: String = rows
             .iter()
             .filter(|row| row.is_delivered)
-            .filter_map(|row| result(row, log.clock()))
+            .filter_map(|row| to_mam_result(row, log.clock()))
             .collect();
         Ok::<_, StorageError>(Some((results, (storage, Some(last)))))
     })
 }
 
 /// Serializes a message as a MAM `<result/>`.
-fn result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
+fn to_mam_result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
     let result = mam::result(None, &row.id.to_string(), clock.time_of(row.id), &message);
     String::from_utf8(result.bytes().to_vec()).ok()
@@ -73,22 +73,22 @@ fn result(row: &StoredMessage, clock: &ServerClock) -> Option<String> {
 ///
 /// # Errors
 /// Fails if `xml` is not such an element.
-pub fn read_archive(xml: &str, account: &Jid, left_out: &mut Omissions) -> Result<Vec<ArchivedMessage>, Text> {
-    match tree::parse_within(xml.as_bytes(), "", limits()) {
-        Ok(archive) if archive.is("archive", ns::PORTABLE_ARCHIVE) => Ok(read(&archive, account, left_out)),
+pub fn read_archive(xml: &str, account: &Jid, omissions: &mut Omissions) -> Result<Vec<ArchivedMessage>, Text> {
+    match tree::parse_with_limits(xml.as_bytes(), "", limits()) {
+        Ok(archive) if archive.is("archive", ns::PORTABLE_ARCHIVE) => Ok(read(&archive, account, omissions)),
         _ => Err(text!("this is not an XEP-0227 message archive")),
     }
 }
 
 /// Parses an archive's messages, skipping and reporting invalid ones.
-pub(super) fn read(archive: &Element, account: &Jid, left_out: &mut Omissions) -> Vec<ArchivedMessage> {
+pub(super) fn read(archive: &Element, account: &Jid, omissions: &mut Omissions) -> Vec<ArchivedMessage> {
     let mut messages = Vec::new();
     for (index, result) in archive.elements().enumerate() {
         if let Some(message) = ArchivedMessage::read(result, account) {
             messages.push(message);
         } else {
-            let id = result.get("id").map_or_else(|| (index + 1).to_string(), shown);
-            left_out.add(text!("the invalid archived message {id}"));
+            let id = result.get("id").map_or_else(|| (index + 1).to_string(), excerpt);
+            omissions.add(text!("the invalid archived message {id}"));
         }
     }
     messages
@@ -118,7 +118,7 @@ impl ArchivedMessage {
             id: id.filter(|id| id.timestamp() == at),
             peer: peer.clone().unwrap_or_else(|| account.clone()),
             direction,
-            stanza: stored(&message),
+            stanza: serialize(&message),
         })
     }
 

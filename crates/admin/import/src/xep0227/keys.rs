@@ -31,7 +31,7 @@ const ITERATIONS: std::ops::RangeInclusive<u32> = 1..=10_000_000;
 impl Keys {
     /// Encodes stored keys as base64.
     #[must_use]
-    pub fn of(keys: &ScramKeys) -> Self {
+    pub fn encode(keys: &ScramKeys) -> Self {
         Self {
             salt: STANDARD.encode(&keys.salt),
             iterations: keys.iterations,
@@ -44,8 +44,12 @@ impl Keys {
     ///
     /// # Errors
     /// Fails on invalid base64, a wrong key length, or an out-of-range salt length or iteration count.
-    pub fn read(&self, length: usize) -> Result<ScramKeys, Text> {
-        let bytes = |text: &str| STANDARD.decode(text).map_err(|_| text!("a key or salt is not valid base64"));
+    pub fn decode(&self, length: usize) -> Result<ScramKeys, Text> {
+        let bytes = |text: &str| {
+            STANDARD
+                .decode(text)
+                .map_err(|_| text!("a key or salt is not valid base64"))
+        };
         let (salt, stored_key, server_key) = (bytes(&self.salt)?, bytes(&self.stored_key)?, bytes(&self.server_key)?);
         if stored_key.len() != length || server_key.len() != length {
             return Err(text!("a key has the wrong length for its mechanism"));
@@ -89,10 +93,13 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
     // Tigase stores the password in a separate element.
     let plain = user.elements().find(|part| part.name == "plain-credentials");
     let plain = plain.map(|part| part.elements().next().unwrap_or(part).own_text());
-    let password = user.get("password").filter(|it| !it.is_empty()).or(plain.as_deref());
+    let password = user
+        .get("password")
+        .filter(|value| !value.is_empty())
+        .or(plain.as_deref());
     if let Some(password) = password.filter(|password| !password.is_empty()) {
-        match in_password(password) {
-            Some((mechanism, old)) => keys.push((mechanism, Ok(old))),
+        match parse_legacy_keys(password) {
+            Some((mechanism, legacy)) => keys.push((mechanism, Ok(legacy))),
             None => data.password = Some(password.to_owned()),
         }
     }
@@ -104,7 +111,7 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
                 data.credentials.sha1 = sha1.or(data.credentials.sha1);
                 data.credentials.sha256 = sha256.or(data.credentials.sha256);
             }
-            Err(why) => problem = Some(why),
+            Err(reason) => problem = Some(reason),
         }
     }
     let has_keys = data.credentials.sha1.is_some() || data.credentials.sha256.is_some();
@@ -132,7 +139,7 @@ fn parse(part: &Element) -> Result<Keys, Text> {
 /// Parses the keys that older ejabberd versions write in place of a password. Returns `None` for an ordinary password.
 ///
 /// The format is `scram:[hash,]stored_key,server_key,salt,iterations`, where the hash defaults to SHA-1.
-fn in_password(password: &str) -> Option<(&'static str, Keys)> {
+fn parse_legacy_keys(password: &str) -> Option<(&'static str, Keys)> {
     let parts: Vec<&str> = password.strip_prefix("scram:")?.split(',').collect();
     let (mechanism, keys) = match parts.as_slice() {
         ["sha256", keys @ ..] => (SHA256.0, keys),
@@ -154,18 +161,20 @@ fn in_password(password: &str) -> Option<(&'static str, Keys)> {
 /// Validates and decodes the keys for `mechanism`.
 fn credentials(mechanism: &str, keys: Keys) -> Result<Credentials, Text> {
     let (sha1, sha256) = match mechanism {
-        "SCRAM-SHA-1" => (Some(with_one_base64(keys, SHA1.1).read(SHA1.1)?), None),
-        "SCRAM-SHA-256" => (None, Some(with_one_base64(keys, SHA256.1).read(SHA256.1)?)),
+        "SCRAM-SHA-1" => (Some(strip_double_base64(keys, SHA1.1).decode(SHA1.1)?), None),
+        "SCRAM-SHA-256" => (None, Some(strip_double_base64(keys, SHA256.1).decode(SHA256.1)?)),
         _ => {
             let mechanism: String = mechanism.chars().take(40).collect();
-            return Err(text!("the only keys are for {mechanism}, which this server does not support"));
+            return Err(text!(
+                "the only keys are for {mechanism}, which this server does not support"
+            ));
         }
     };
     Ok(Credentials { sha1, sha256 })
 }
 
 /// Undoes ejabberd's double base64 encoding, which is detected by the decoded key length.
-fn with_one_base64(keys: Keys, key_bytes: usize) -> Keys {
+fn strip_double_base64(keys: Keys, key_bytes: usize) -> Keys {
     let inner = |text: &str| String::from_utf8(STANDARD.decode(text).ok()?).ok();
     let is_key = |text: &String| STANDARD.decode(text).is_ok_and(|key| key.len() == key_bytes);
     let inner_key = |text: &str| inner(text).filter(is_key);
@@ -204,7 +213,7 @@ mod tests {
         )
     }
 
-    fn old(prefix: &str, key_bytes: usize) -> String {
+    fn legacy(prefix: &str, key_bytes: usize) -> String {
         let (key, salt) = (encode(&KEY[..key_bytes], 1), encode(SALT, 1));
         format!("{prefix}{key},{key},{salt},4096")
     }
@@ -227,21 +236,21 @@ mod tests {
                 let Credentials { sha1, sha256 } = data.credentials.clone();
                 Ok((data.password.as_deref(), length(sha1), length(sha256)))
             }
-            Err(why) => Err(why.to_string()),
+            Err(reason) => Err(reason.to_string()),
         };
         assert_eq!(found, expected.map_err(str::to_owned), "{password:?} {inside}");
     }
 
     #[test]
-    fn keys_are_read_in_all_forms() {
+    fn parses_all_credential_formats() {
         for layers in [1, 2] {
             check(None, &element("SCRAM-SHA-1", 20, layers), Ok((None, Some(20), None)));
             check(None, &element("SCRAM-SHA-256", 32, layers), Ok((None, None, Some(32))));
         }
         let both = element("SCRAM-SHA-512", 32, 1) + &element("SCRAM-SHA-1", 20, 1) + &element("SCRAM-SHA-256", 32, 1);
         check(None, &both, Ok((None, Some(20), Some(32))));
-        check(Some(&old("scram:", 20)), "", Ok((None, Some(20), None)));
-        check(Some(&old("scram:sha256,", 32)), "", Ok((None, None, Some(32))));
+        check(Some(&legacy("scram:", 20)), "", Ok((None, Some(20), None)));
+        check(Some(&legacy("scram:sha256,", 32)), "", Ok((None, None, Some(32))));
         check(Some(""), "", Ok((None, None, None)));
         let tigase =
             "<plain-credentials xmlns='tigase:xep-0227:sasl:0#plain'><password>pw</password></plain-credentials>";
@@ -252,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn accounts_that_nobody_could_use_are_refused() {
+    fn unusable_keys_are_rejected() {
         let length = "a key has the wrong length for its mechanism";
         check(None, "", Ok((None, None, None)));
         check(Some("scram:aaaa,bbbb,cccc,4096"), "", Err(length));

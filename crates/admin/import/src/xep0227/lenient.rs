@@ -18,11 +18,11 @@ const CDATA: usize = 2;
 pub struct LenientXml<'a> {
     source: Box<dyn BufRead + 'a>,
     /// Cleaned text up to the most recent `>`, and how many of its bytes have been consumed.
-    piece: (String, usize),
+    chunk: (String, usize),
     /// Index into `SECTIONS` of the currently open section.
     section: Option<usize>,
     line: u64,
-    replaced_in: Option<u64>,
+    replacement_line: Option<u64>,
 }
 
 impl<'a> LenientXml<'a> {
@@ -31,11 +31,11 @@ impl<'a> LenientXml<'a> {
         // Any I/O error will recur on the first read.
         let start = String::from_utf8_lossy(source.fill_buf().unwrap_or_default());
         let declaration = start.strip_prefix("<?xml").and_then(|rest| rest.split("?>").next());
-        let label = declaration.and_then(|it| it.split_once("encoding")?.1.split(['"', '\'']).nth(1));
+        let label = declaration.and_then(|decl| decl.split_once("encoding")?.1.split(['"', '\'']).nth(1));
         let encoding = label.and_then(|label| Encoding::for_label(label.as_bytes()));
         // A declaration that is readable as ASCII cannot be UTF-16, whatever it claims.
         let encoding = encoding.map(Encoding::output_encoding);
-        Self::of_utf_8(BufReader::new(
+        Self::from_utf8(BufReader::new(
             DecodeReaderBytesBuilder::new()
                 .encoding(encoding)
                 .strip_bom(true)
@@ -44,13 +44,13 @@ impl<'a> LenientXml<'a> {
     }
 
     /// Wraps a source that is known to be UTF-8, ignoring its declaration.
-    pub(crate) fn of_utf_8(source: impl BufRead + 'a) -> Self {
+    pub(crate) fn from_utf8(source: impl BufRead + 'a) -> Self {
         Self {
             source: Box::new(source),
-            piece: (String::new(), 0),
+            chunk: (String::new(), 0),
             section: None,
             line: 1,
-            replaced_in: None,
+            replacement_line: None,
         }
     }
 
@@ -62,7 +62,7 @@ impl<'a> LenientXml<'a> {
 
     /// Returns the first line on which a character was replaced since the previous call.
     pub fn take_replacement(&mut self) -> Option<u64> {
-        self.replaced_in.take()
+        self.replacement_line.take()
     }
 
     /// Cleans one chunk of input, which may contain `>` only as its last character.
@@ -74,21 +74,21 @@ impl<'a> LenientXml<'a> {
                 Some((at, section?))
             });
             let (before, rest) = text.split_at(found.map_or(text.len(), |(at, _)| at));
-            self.add(before, true);
+            self.push_sanitized(before, true);
             (inside, self.section) = (rest, found.map(|(_, section)| section));
         }
         if self.section == Some(CDATA) {
-            self.add(inside, false);
+            self.push_sanitized(inside, false);
         }
         self.section.take_if(|section| inside.ends_with(SECTIONS[*section].1));
     }
 
-    fn add(&mut self, mut text: &str, has_references: bool) {
+    fn push_sanitized(&mut self, mut text: &str, has_references: bool) {
         let is_suspect = |character: char| !is_allowed(character) || has_references && character == '&';
         while let Some((at, first)) = text.char_indices().find(|(_, character)| is_suspect(*character)) {
-            self.piece.0.push_str(&text[..at]);
+            self.chunk.0.push_str(&text[..at]);
             let rest = &text[at + first.len_utf8()..];
-            let (replacement, after) = match reference(&text[at..]) {
+            let (replacement, after) = match parse_char_ref(&text[at..]) {
                 None if first == '&' => (Some('&'), rest),
                 Some((code, _)) if char::from_u32(code).is_some_and(is_allowed) => (Some('&'), rest),
                 // Java writes characters outside the BMP, such as emoji, as a pair of surrogate references.
@@ -96,38 +96,38 @@ impl<'a> LenientXml<'a> {
                 None => (None, rest),
             };
             if replacement.is_none() {
-                self.replaced_in.get_or_insert(self.line);
+                self.replacement_line.get_or_insert(self.line);
             }
-            self.piece.0.push(replacement.unwrap_or(char::REPLACEMENT_CHARACTER));
+            self.chunk.0.push(replacement.unwrap_or(char::REPLACEMENT_CHARACTER));
             text = after;
         }
-        self.piece.0.push_str(text);
+        self.chunk.0.push_str(text);
     }
 }
 
 impl BufRead for LenientXml<'_> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         let mut bytes = Vec::new();
-        while self.piece.1 == self.piece.0.len() {
+        while self.chunk.1 == self.chunk.0.len() {
             bytes.clear();
             // Anything longer would exceed the parser's limits anyway.
-            let mut limited = (&mut self.source).take(2 * crate::xep0227::PORTABLE_MAX_BYTES as u64);
+            let mut limited = (&mut self.source).take(2 * crate::xep0227::DOCUMENT_MAX_BYTES as u64);
             if limited.read_until(b'>', &mut bytes)? == 0 {
                 break;
             }
             let text = String::from_utf8_lossy(&bytes);
             self.line += text.matches('\n').count() as u64;
             if text.len() != bytes.len() {
-                self.replaced_in.get_or_insert(self.line);
+                self.replacement_line.get_or_insert(self.line);
             }
-            self.piece = (String::new(), 0);
+            self.chunk = (String::new(), 0);
             self.clean(&text);
         }
-        Ok(&self.piece.0.as_bytes()[self.piece.1..])
+        Ok(&self.chunk.0.as_bytes()[self.chunk.1..])
     }
 
     fn consume(&mut self, count: usize) {
-        self.piece.1 += count;
+        self.chunk.1 += count;
     }
 }
 
@@ -144,9 +144,9 @@ impl Read for LenientXml<'_> {
 /// # Errors
 /// Fails if the XML is malformed or too large.
 pub fn parse_leniently(xml: &str, parent_ns: &str) -> Result<(Element, bool), StreamError> {
-    let parse = |xml: &str| tree::parse_within(xml.trim().as_bytes(), parent_ns, crate::xep0227::limits());
+    let parse = |xml: &str| tree::parse_with_limits(xml.trim().as_bytes(), parent_ns, crate::xep0227::limits());
     parse(xml).map(|element| (element, false)).or_else(|error| {
-        let (mut reader, mut cleaned) = (LenientXml::of_utf_8(xml.as_bytes()), String::new());
+        let (mut reader, mut cleaned) = (LenientXml::from_utf8(xml.as_bytes()), String::new());
         reader.read_to_string(&mut cleaned).map_err(|_| error)?;
         Ok((parse(&cleaned)?, reader.take_replacement().is_some()))
     })
@@ -158,7 +158,7 @@ fn is_allowed(character: char) -> bool {
 }
 
 /// Parses a leading numeric character reference, returning its code point and the remaining text.
-fn reference(text: &str) -> Option<(u32, &str)> {
+fn parse_char_ref(text: &str) -> Option<(u32, &str)> {
     let number = text.strip_prefix("&#")?;
     let end = number.bytes().take(12).position(|byte| byte == b';')?;
     let code = match number[..end].strip_prefix('x') {
@@ -169,12 +169,12 @@ fn reference(text: &str) -> Option<(u32, &str)> {
 }
 
 fn with_low_surrogate(high: u32, rest: &str) -> Option<(Option<char>, &str)> {
-    let (low, after) = reference(rest)?;
+    let (low, after) = parse_char_ref(rest)?;
     let units = [u16::try_from(high).ok()?, u16::try_from(low).ok()?];
     let character = char::decode_utf16(units)
         .next()?
         .ok()
-        .filter(|it| it.len_utf16() == 2)?;
+        .filter(|ch| ch.len_utf16() == 2)?;
     Some((Some(character), after))
 }
 
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_become_what_a_stream_may_have() {
+    fn normalizes_files_for_stream_parser() {
         for (file, expected, replaced_in) in [
             (&b"<a>x<!-- <b> -> -->y<?pi >?></a>"[..], "<a>xy</a>", None),
             (

@@ -16,9 +16,9 @@
 
 mod archive;
 mod keys;
-mod left_out;
 mod lenient;
 mod nodes;
+mod omissions;
 mod pep;
 mod read;
 pub mod reader;
@@ -33,10 +33,10 @@ use storage::{AccountId, Credentials, Lock, LogId, RosterItem, Storage, StorageE
 
 pub use archive::{ArchivedMessage, id_at, read_archive, store_archive};
 pub use keys::Keys;
-pub use left_out::Omissions;
 pub use lenient::{LenientXml, parse_leniently};
 pub use nodes::{NodeData, load as load_nodes, store_node};
-pub use ops::export::{PORTABLE_MAX_BYTES, too_large};
+pub use omissions::Omissions;
+pub use ops::export::{DOCUMENT_MAX_BYTES, too_large};
 pub use read::{ParsedAccounts, document as read};
 
 /// Maximum nesting depth of a document, which must be able to wrap the deepest stanza that a stream allows.
@@ -44,7 +44,7 @@ pub const PORTABLE_MAX_DEPTH: usize = Limits::server().depth + 16;
 /// Maximum number of element and text nodes in an imported document.
 const NODES_MAX: usize = 1_000_000;
 /// Number of offline messages fetched per query.
-const MESSAGES_AT_ONCE: u32 = 200;
+const MESSAGES_PER_PAGE: u32 = 200;
 
 /// All data that belongs to one account.
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ pub struct AccountData {
     /// Message archive. Import only.
     pub archive: Vec<ArchivedMessage>,
     /// Notes on the data that was skipped.
-    pub left_out: Omissions,
+    pub omissions: Omissions,
 }
 
 impl AccountData {
@@ -100,13 +100,13 @@ pub enum PasswordKeys {
     /// The user can log in to the destination server with the same password.
     Included,
     /// The document cannot be used to brute-force the password.
-    LeftOut,
+    Omitted,
 }
 
 /// Exports an account, or returns `None` if it does not exist. The archive is read lazily as the stream is polled.
 ///
 /// # Errors
-/// Fails on a database error, or if the data excluding the archive exceeds [`PORTABLE_MAX_BYTES`].
+/// Fails on a database error, or if the data excluding the archive exceeds [`DOCUMENT_MAX_BYTES`].
 #[crate::boxed]
 pub async fn export(
     storage: &Storage,
@@ -117,11 +117,11 @@ pub async fn export(
     let Some(mut data) = load(storage, account, jid).await? else {
         return Ok(None);
     };
-    if keys == PasswordKeys::LeftOut {
+    if keys == PasswordKeys::Omitted {
         data.credentials = Credentials::default();
     }
     let [start, end] = write::document(jid.domain(), &data);
-    if start.len() > PORTABLE_MAX_BYTES {
+    if start.len() > DOCUMENT_MAX_BYTES {
         return Err(too_large());
     }
     let archive = archive::export(storage.clone(), account);
@@ -146,15 +146,15 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
     let (mut after, mut bytes): (Option<LogId>, usize) = (None, 0);
     data.nodes = nodes::load(storage, jid.as_str(), &mut bytes).await?;
     loop {
-        let rows = storage.log().undelivered(id.into(), after, MESSAGES_AT_ONCE).await?;
+        let rows = storage.log().undelivered(id.into(), after, MESSAGES_PER_PAGE).await?;
         let Some(last) = rows.last() else { break };
         after = Some(last.id);
         for row in rows {
             bytes += row.stanza.len();
-            if bytes > PORTABLE_MAX_BYTES {
+            if bytes > DOCUMENT_MAX_BYTES {
                 return Err(too_large());
             }
-            let stanza = write::dated(&row.stanza, storage.clock().time_of(row.id), jid.domain());
+            let stanza = write::with_delay_stamp(&row.stanza, storage.clock().time_of(row.id), jid.domain());
             data.messages.push((row.peer, stanza));
         }
     }
@@ -164,7 +164,7 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
 /// Returns the parser limits for an imported document.
 fn limits() -> Limits {
     Limits {
-        stanza_bytes: PORTABLE_MAX_BYTES * 2,
+        stanza_bytes: DOCUMENT_MAX_BYTES * 2,
         nodes: NODES_MAX,
         depth: PORTABLE_MAX_DEPTH,
         ..Limits::server()

@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use i18n::text;
 use jiff::Timestamp;
-use ops::export::{items_element, published_items};
+use ops::export::{items_element, read_all_items};
 use protocol::{
     Element, Jid, ns,
     xep::{
         data_forms::{Form, FormKind},
         pubsub::{
-            AccessModel, Affiliation, Limit, NodeConfig, NodeKind, SubscriptionOptions, SubscriptionState, Unknown,
-            known_nodes,
+            AccessModel, Affiliation, Limit, NodeConfig, NodeKind, SubscriptionOptions, SubscriptionState,
+            UnknownFields, known_nodes,
         },
     },
 };
@@ -20,10 +20,10 @@ use storage::{
     Storage, StorageError,
 };
 
-use super::{Omissions, pep, read::shown};
+use super::{Omissions, pep, read::excerpt};
 
 /// Number of PEP nodes fetched per query.
-const NODES_AT_ONCE: u32 = 50;
+const NODES_PER_PAGE: u32 = 50;
 /// Hard item limit for an imported node. No server lets a node accumulate more.
 const ITEMS_MAX: u32 = 1_000_000;
 
@@ -41,16 +41,16 @@ pub struct NodeData {
 impl NodeData {
     /// Returns the bare JIDs that have an affiliation or a subscription.
     #[must_use]
-    pub fn addresses(&self) -> Vec<String> {
+    pub fn jids(&self) -> Vec<String> {
         let affiliated = self.affiliations.iter().map(|entry| entry.jid.as_str());
         let subscribed = self.subscriptions.iter().map(|entry| bare(&entry.jid));
         affiliated.chain(subscribed).map(str::to_owned).collect()
     }
 
     /// Removes a bare JID's affiliation and subscriptions.
-    pub fn forget(&mut self, address: &str) {
-        self.affiliations.retain(|entry| entry.jid != address);
-        self.subscriptions.retain(|entry| bare(&entry.jid) != address);
+    pub fn remove_jid(&mut self, bare_jid: &str) {
+        self.affiliations.retain(|entry| entry.jid != bare_jid);
+        self.subscriptions.retain(|entry| bare(&entry.jid) != bare_jid);
     }
 }
 
@@ -61,12 +61,12 @@ fn bare(jid: &str) -> &str {
 /// Loads all of an account's PEP nodes, adding the size of their items to `bytes`.
 ///
 /// # Errors
-/// Fails on a database error, or if the total exceeds [`super::PORTABLE_MAX_BYTES`].
+/// Fails on a database error, or if the total exceeds [`super::DOCUMENT_MAX_BYTES`].
 #[crate::boxed]
 pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
     let (mut nodes, mut after) = (Vec::new(), String::new());
     loop {
-        let found = storage.pubsub().nodes(owner, "", &after, NODES_AT_ONCE).await?;
+        let found = storage.pubsub().nodes(owner, "", &after, NODES_PER_PAGE).await?;
         let Some((last, _)) = found.last() else {
             return Ok(nodes);
         };
@@ -80,12 +80,12 @@ pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<V
 async fn load_node(storage: &Storage, node: PubsubNode, bytes: &mut usize) -> Result<NodeData, StorageError> {
     let pubsub = storage.pubsub();
     // Fail closed, so that a corrupt configuration does not expose private items.
-    let config = NodeConfig::of_stored(&node.config, NodeConfig::of_account()).unwrap_or_else(private);
+    let config = NodeConfig::from_stored(&node.config, NodeConfig::pep_default()).unwrap_or_else(private_config);
     Ok(NodeData {
         config,
         affiliations: pubsub.affiliations(&node).await?,
         subscriptions: pubsub.subscriptions(&node).await?,
-        items: published_items(storage, &node, bytes).await?,
+        items: read_all_items(storage, &node, bytes).await?,
         name: node.name,
     })
 }
@@ -101,7 +101,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         id: NodeOwnerId::Account(id),
     };
     let mut change = storage.pubsub().change(&owner).await?;
-    let config = node.config.to_stored(&NodeConfig::of_account());
+    let config = node.config.to_stored(&NodeConfig::pep_default());
     let Some(stored) = change.create(&node.name, &owner.jid, &config, None).await? else {
         return Ok(());
     };
@@ -123,7 +123,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         };
         change.put(&stored, &item).await?;
     }
-    change.trim(&stored, node.config.max_items.within(ITEMS_MAX)).await?;
+    change.trim(&stored, node.config.max_items.capped_at(ITEMS_MAX)).await?;
 
     // The account is always the owner, so skip any explicit affiliation for it.
     for entry in node.affiliations.iter().filter(|entry| entry.jid != owner.jid) {
@@ -149,13 +149,13 @@ pub(super) fn write(nodes: &[NodeData]) -> Vec<Element> {
 }
 
 /// Parses a user's PEP nodes, skipping and reporting invalid data.
-pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
+pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
     let mut nodes = BTreeMap::new();
-    let is_of_nodes = |part: &&Element| part.is("pubsub", pep::SETTINGS) || part.is("pubsub", pep::NS);
-    for part in user.elements().filter(is_of_nodes).flat_map(Element::elements) {
+    let is_pubsub = |part: &&Element| part.is("pubsub", pep::SETTINGS) || part.is("pubsub", pep::NS);
+    for part in user.elements().filter(is_pubsub).flat_map(Element::elements) {
         let name = part.get("node").unwrap_or_default();
         if name.is_empty() {
-            left_out.add(text!("an unnamed PEP node"));
+            omissions.add(text!("an unnamed PEP node"));
         }
         // Legacy bookmarks are imported as private XML instead.
         if name.is_empty() || name == ns::OLD_BOOKMARKS {
@@ -163,26 +163,26 @@ pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
         }
         let node = nodes.entry(name).or_insert_with(|| NodeData::new(name));
         match part.name.as_str() {
-            "configure" => node.read_config(part, left_out),
+            "configure" => node.read_config(part, omissions),
             "affiliations" => node
                 .affiliations
-                .extend(entries(part, |it| affiliation(name, it), left_out)),
+                .extend(entries(part, |entry| affiliation(name, entry), omissions)),
             "subscriptions" => node
                 .subscriptions
-                .extend(entries(part, |it| subscription(name, it), left_out)),
-            "items" => node.items.extend(entries(part, item, left_out)),
-            other => left_out.add(text!(
+                .extend(entries(part, |entry| subscription(name, entry), omissions)),
+            "items" => node.items.extend(entries(part, item, omissions)),
+            other => omissions.add(text!(
                 "the element {other} in PEP node {node}",
-                other = shown(other),
-                node = shown(name)
+                other = excerpt(other),
+                node = excerpt(name)
             )),
         }
     }
 
     for node in nodes.values() {
-        if node.items.len() > node.config.max_items.within(ITEMS_MAX) as usize {
-            let name = shown(&node.name);
-            left_out.add(text!(
+        if node.items.len() > node.config.max_items.capped_at(ITEMS_MAX) as usize {
+            let name = excerpt(&node.name);
+            omissions.add(text!(
                 "the oldest items in PEP node {name}, which exceeds its item limit"
             ));
         }
@@ -191,16 +191,16 @@ pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
 }
 
 /// Parses each child of `list` with `read`, skipping and reporting invalid ones.
-fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, left_out: &mut Omissions) -> Vec<T> {
-    let says_nothing = |entry: &Element| entry.get(&entry.name) == Some("none");
+fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, omissions: &mut Omissions) -> Vec<T> {
+    let is_none_entry = |entry: &Element| entry.get(&entry.name) == Some("none");
     let entries = list
         .elements()
-        .filter(|entry| !says_nothing(entry))
+        .filter(|entry| !is_none_entry(entry))
         .filter_map(|entry| {
             let read = read(entry);
             if read.is_none() {
-                let (kind, node) = (shown(&entry.name), shown(list.get("node").unwrap_or_default()));
-                left_out.add(text!("an invalid {kind} element in PEP node {node}"));
+                let (kind, node) = (excerpt(&entry.name), excerpt(list.get("node").unwrap_or_default()));
+                omissions.add(text!("an invalid {kind} element in PEP node {node}"));
             }
             read
         });
@@ -218,17 +218,17 @@ impl NodeData {
         }
     }
 
-    fn read_config(&mut self, configure: &Element, left_out: &mut Omissions) {
+    fn read_config(&mut self, configure: &Element, omissions: &mut Omissions) {
         let Some(form) = configure.elements().find_map(Form::parse) else {
             return;
         };
         let mut config = self.config.clone();
-        if config.apply(&form, Unknown::Ignored).is_err() {
-            let name = shown(&self.name);
-            left_out.add(text!(
+        if config.apply(&form, UnknownFields::Ignore).is_err() {
+            let name = excerpt(&self.name);
+            omissions.add(text!(
                 "the settings for PEP node {name}, which is now readable only by its owner"
             ));
-            self.config = private();
+            self.config = private_config();
             return;
         }
         if known_nodes::is_private(&self.name) {
@@ -241,15 +241,15 @@ impl NodeData {
     }
 
     fn settings(&self) -> Vec<Element> {
-        let of_node = |name: &str| Element::new(name, pep::SETTINGS).attr("node", &self.name);
-        let mut settings = vec![of_node("configure").child(self.config.to_form(FormKind::Submit).to_element())];
+        let node_element = |name: &str| Element::new(name, pep::SETTINGS).attr("node", &self.name);
+        let mut settings = vec![node_element("configure").child(self.config.to_form(FormKind::Submit).to_element())];
         if !self.affiliations.is_empty() {
             let entry = |entry: &PubsubAffiliation| {
                 Element::new("affiliation", pep::SETTINGS)
                     .attr("jid", &entry.jid)
                     .attr("affiliation", &entry.affiliation)
             };
-            settings.push(of_node("affiliations").children_from(self.affiliations.iter().map(entry)));
+            settings.push(node_element("affiliations").children_from(self.affiliations.iter().map(entry)));
         }
         if !self.subscriptions.is_empty() {
             let entry = |entry: &PubsubSubscription| {
@@ -257,18 +257,18 @@ impl NodeData {
                     .attr("jid", &entry.jid)
                     .attr("subscription", &entry.state)
             };
-            settings.push(of_node("subscriptions").children_from(self.subscriptions.iter().map(entry)));
+            settings.push(node_element("subscriptions").children_from(self.subscriptions.iter().map(entry)));
         }
         settings
     }
 }
 
 /// Returns a configuration under which only the owner can read the node.
-fn private() -> NodeConfig {
+fn private_config() -> NodeConfig {
     NodeConfig {
         access: AccessModel::Whitelist,
         max_items: Limit::Max,
-        ..NodeConfig::of_account()
+        ..NodeConfig::pep_default()
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) fn read(pubsub: &Element, data: &mut AccountData) {
         match node.get("node").unwrap_or_default() {
             ns::VCARD4_NODE => {
                 let stored = payloads(node, "vcard", ns::VCARD4).last();
-                card = stored.map(|(_, card)| vcard4::to_old(card, None));
+                card = stored.map(|(_, card)| vcard4::to_vcard_temp(card, None));
             }
             ns::AVATAR_DATA => {
                 let stored = payloads(node, "data", ns::AVATAR_DATA).last();
@@ -87,7 +87,7 @@ fn convert_photo(pubsub: &Element, base64: &str) -> Element {
 
 fn convert_bookmarks(node: &Element) -> Element {
     let rooms = payloads(node, "conference", ns::BOOKMARKS);
-    let rooms: Vec<Bookmark> = rooms.filter_map(|(id, room)| Bookmark::of_item(id, room)).collect();
+    let rooms: Vec<Bookmark> = rooms.filter_map(|(id, room)| Bookmark::from_item(id, room)).collect();
     bookmarks::to_storage(&rooms, None)
 }
 

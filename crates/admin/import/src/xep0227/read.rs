@@ -19,7 +19,7 @@ const BANNED: &str = "jabber:ejabberd:banned";
 /// Namespace for Tigase's user attributes.
 const TIGASE: &str = "tigase:xep-0227:user:0";
 /// Maximum length of document text quoted in a note.
-const SHOWN_CHARS_MAX: usize = 200;
+const EXCERPT_CHARS_MAX: usize = 200;
 
 /// Returns whether `element` is the XEP-0227 element called `name`.
 fn is(element: &Element, name: &str) -> bool {
@@ -50,15 +50,15 @@ pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
         let domain = host.get("jid").unwrap_or_default();
         for user in host.elements().filter(|user| is(user, "user")) {
             check_includes(user)?;
-            let address = format!("{}@{domain}", user.get("name").unwrap_or_default());
-            let mut data = parse_user(user, &address);
+            let jid = format!("{}@{domain}", user.get("name").unwrap_or_default());
+            let mut data = parse_user(user, &jid);
             if let Ok(data) = &mut data
                 && has_replaced
                 && user.to_xml().contains(char::REPLACEMENT_CHARACTER)
             {
-                data.left_out.add(text!("invalid XML characters"));
+                data.omissions.add(text!("invalid XML characters"));
             }
-            accounts.push((address, data));
+            accounts.push((jid, data));
         }
     }
     if accounts.is_empty() {
@@ -78,7 +78,7 @@ fn check_includes(parent: &Element) -> Result<(), Text> {
     }
 }
 
-fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
+fn parse_user(user: &Element, jid: &str) -> Result<AccountData, Text> {
     let mut data = keys::read(user)?;
     data.local = user.get("name").unwrap_or_default().to_owned();
     // COMPAT(Openfire, plugin User Import Export): the plugin exports the username when it does not know the password,
@@ -92,13 +92,13 @@ fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
         });
     }
 
-    let account = address.parse::<Jid>().ok();
+    let account = jid.parse::<Jid>().ok();
     let mut contacts = Contacts::new(account.as_ref());
     for part in user.elements() {
         match (part.name.as_str(), part.ns.as_str()) {
             ("scram-credentials", SCRAM) | ("plain-credentials", _) | ("pubsub", pep::NS | pep::SETTINGS) => {}
-            ("query", ns::ROSTER) => contacts.read(part, &mut data.left_out),
-            ("presence", _) if is_stanza(part) => contacts.read_request(part, &mut data.left_out),
+            ("query", ns::ROSTER) => contacts.read(part, &mut data.omissions),
+            ("presence", _) if is_stanza(part) => contacts.read_request(part, &mut data.omissions),
             ("vCard", ns::VCARD) => data.card = Some(part.to_xml().into_bytes()),
             ("blocklist", ns::BLOCKING) => {
                 for item in part.elements() {
@@ -108,29 +108,29 @@ fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
             ("query", PRIVACY) => privacy_lists(part, &mut data),
             ("query", ns::PRIVATE) => {
                 for part in part.elements() {
-                    private(part, &mut data);
+                    read_private_xml(part, &mut data);
                 }
             }
             ("offline-messages", _) if is(part, "offline-messages") => {
                 for part in part.elements() {
-                    message(part, account.as_ref(), &mut data);
+                    read_offline_message(part, account.as_ref(), &mut data);
                 }
             }
             ("archive", ns::PORTABLE_ARCHIVE) => {
                 // An account with an invalid JID is rejected later anyway.
                 if let Some(account) = &account {
-                    data.archive.extend(archive::read(part, account, &mut data.left_out));
+                    data.archive.extend(archive::read(part, account, &mut data.omissions));
                 }
             }
             (name, namespace) => {
-                let (name, namespace) = (shown(name), shown(namespace));
-                data.left_out.add(text!("the element {name} in namespace {namespace}"));
+                let (name, namespace) = (excerpt(name), excerpt(namespace));
+                data.omissions.add(text!("the element {name} in namespace {namespace}"));
             }
         }
     }
 
     data.contacts = contacts.items.into_values().collect();
-    data.nodes = nodes::read(user, &mut data.left_out);
+    data.nodes = nodes::read(user, &mut data.omissions);
     // Runs last, so that a native vCard or bookmarks take precedence over those converted from PEP.
     for part in user.elements().filter(|part| part.is("pubsub", pep::NS)) {
         pep::read(part, &mut data);
@@ -152,7 +152,7 @@ impl<'a> Contacts<'a> {
         }
     }
 
-    fn read(&mut self, query: &Element, left_out: &mut Omissions) {
+    fn read(&mut self, query: &Element, omissions: &mut Omissions) {
         for item in query.elements() {
             match self.contact(item) {
                 Ok(item) => {
@@ -162,8 +162,8 @@ impl<'a> Contacts<'a> {
                 }
                 Err(why) => {
                     let address = item.get("jid").or_else(|| item.get("name"));
-                    let address = shown(address.unwrap_or_default());
-                    left_out.add(text!("the contact {address}: {why}"));
+                    let address = excerpt(address.unwrap_or_default());
+                    omissions.add(text!("the contact {address}: {why}"));
                 }
             }
         }
@@ -177,7 +177,7 @@ impl<'a> Contacts<'a> {
             Some("both") => Subscription::Both,
             Some(_) => return Err(text!("unknown subscription state")),
         };
-        let jid = parse(item.get("jid"))?.to_bare();
+        let jid = parse_jid(item.get("jid"))?.to_bare();
         if Some(&jid) == self.account {
             return Err(text!("an account cannot be its own contact"));
         }
@@ -197,17 +197,17 @@ impl<'a> Contacts<'a> {
         })
     }
 
-    fn read_request(&mut self, part: &Element, left_out: &mut Omissions) {
+    fn read_request(&mut self, part: &Element, omissions: &mut Omissions) {
         let request = stanza(part, self.account).filter(|stanza| is_request(stanza, self.account));
         let Some((from, request)) = request.and_then(|request| Some((request.from.clone()?.to_bare(), request))) else {
-            return left_out.add(text!("an invalid subscription request"));
+            return omissions.add(text!("an invalid subscription request"));
         };
         let stranger = || RosterItem {
             jid: from.to_string(),
             ..RosterItem::default()
         };
         let item = self.items.entry(from.to_string()).or_insert_with(stranger);
-        item.pending_in = Some(stored(&request.from(from)));
+        item.pending_in = Some(serialize(&request.from(from)));
     }
 }
 
@@ -219,11 +219,11 @@ fn is_request(stanza: &Stanza, account: Option<&Jid>) -> bool {
 
 /// Adds a JID to the blocklist, or reports it if it is invalid.
 fn block(address: Option<&str>, data: &mut AccountData) {
-    match parse(address) {
+    match parse_jid(address) {
         Ok(jid) => data.blocked.push(jid.to_string()),
         Err(why) => {
-            let address = shown(address.unwrap_or_default());
-            data.left_out.add(text!("the blocked JID {address}: {why}"));
+            let address = excerpt(address.unwrap_or_default());
+            data.omissions.add(text!("the blocked JID {address}: {why}"));
         }
     }
 }
@@ -247,13 +247,13 @@ fn privacy_lists(query: &Element, data: &mut AccountData) {
         }
     }
     if has_other_rules {
-        data.left_out.add(text!(
+        data.omissions.add(text!(
             "privacy lists (XEP-0016), except for JIDs that are blocked unconditionally"
         ));
     }
 }
 
-fn private(part: &Element, data: &mut AccountData) {
+fn read_private_xml(part: &Element, data: &mut AccountData) {
     if part.is("banned", BANNED) {
         let reason = part.find("reason", BANNED).map(Element::own_text);
         data.lock = Some(Lock { reason, until: None });
@@ -263,23 +263,23 @@ fn private(part: &Element, data: &mut AccountData) {
     data.private.push((name, namespace, part.to_xml().into_bytes()));
 }
 
-fn message(part: &Element, account: Option<&Jid>, data: &mut AccountData) {
+fn read_offline_message(part: &Element, account: Option<&Jid>, data: &mut AccountData) {
     let stanza = stanza(part, account).filter(|stanza| matches!(stanza.kind, Kind::Message(_)));
     let from = stanza.as_ref().and_then(|stanza| stanza.from.clone());
     match (stanza, from) {
         (Some(mut stanza), Some(from)) => {
             // COMPAT(Openfire, plugin User Import Export): the plugin writes the delay stamp twice, and older versions
             // use a different format. Keep only the first valid one.
-            let mut has_time = false;
+            let mut has_delay = false;
             stanza.children.retain(|child| {
-                let is_first_time = || Delay::parse(&child.to_element()).is_some() && !has_time;
-                let is_kept = !child.is("delay", ns::DELAY) || is_first_time();
-                has_time |= is_kept && child.is("delay", ns::DELAY);
+                let is_first_delay = || Delay::parse(&child.to_element()).is_some() && !has_delay;
+                let is_kept = !child.is("delay", ns::DELAY) || is_first_delay();
+                has_delay |= is_kept && child.is("delay", ns::DELAY);
                 is_kept
             });
-            data.messages.push((from.bare_str().to_owned(), stored(&stanza)));
+            data.messages.push((from.bare_str().to_owned(), serialize(&stanza)));
         }
-        _ => data.left_out.add(text!("an invalid offline message")),
+        _ => data.omissions.add(text!("an invalid offline message")),
     }
 }
 
@@ -313,18 +313,18 @@ fn set_stanza_namespace(element: &mut Element) {
 }
 
 /// Serializes a stanza in Hearth's storage format.
-pub(super) fn stored(stanza: &Stanza) -> Vec<u8> {
+pub(super) fn serialize(stanza: &Stanza) -> Vec<u8> {
     let mut xml = Vec::new();
     stanza.write_standalone(&mut xml);
     xml
 }
 
-fn parse(address: Option<&str>) -> Result<Jid, Text> {
-    let address = address.ok_or_else(|| text!("missing JID"))?;
-    address.parse::<Jid>().map_err(|error| error.text())
+fn parse_jid(jid: Option<&str>) -> Result<Jid, Text> {
+    let jid = jid.ok_or_else(|| text!("missing JID"))?;
+    jid.parse::<Jid>().map_err(|error| error.text())
 }
 
 /// Truncates text from the document for quoting in a note.
-pub(super) fn shown(text: &str) -> String {
-    text.chars().take(SHOWN_CHARS_MAX).collect()
+pub(super) fn excerpt(text: &str) -> String {
+    text.chars().take(EXCERPT_CHARS_MAX).collect()
 }

@@ -88,7 +88,7 @@ fn stanza(xml: &[u8]) -> Option<Element> {
 }
 
 /// Stamps a message with its arrival time (XEP-0203), unless it already has a delay stamp.
-pub(super) fn dated(xml: &[u8], at: Timestamp, domain: &str) -> Vec<u8> {
+pub(super) fn with_delay_stamp(xml: &[u8], at: Timestamp, domain: &str) -> Vec<u8> {
     let stanza = Stanza::parse(xml).ok();
     let Some(stanza) = stanza.filter(|stanza| !stanza.has("delay", ns::DELAY)) else {
         return xml.to_vec();
@@ -96,7 +96,7 @@ pub(super) fn dated(xml: &[u8], at: Timestamp, domain: &str) -> Vec<u8> {
     let delay = Element::new("delay", ns::DELAY)
         .attr("from", domain)
         .attr("stamp", datetime::format(at));
-    let mut dated = Vec::new();
-    stanza.child(&delay).write_standalone(&mut dated);
-    dated
+    let mut stamped = Vec::new();
+    stanza.child(&delay).write_standalone(&mut stamped);
+    stamped
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ops::{Actor, OpsError, access::SecondFactorRule, lookup::find_account};
+use ops::{Actor, OpsError, access::SecondFactorPolicy, lookup::find_account};
 use storage::AccountId;
 
 use super::{LoginError, Logins, login::unavailable};
@@ -15,7 +15,7 @@ impl Logins {
     ///
     /// # Errors
     /// Fails if the IP address is not allowed.
-    pub fn check_address(&self, actor: &Actor) -> Result<(), OpsError> {
+    pub fn check_ip(&self, actor: &Actor) -> Result<(), OpsError> {
         match actor.address() {
             Some(from) if !self.settings.load().is_address_allowed(from) => Err(OpsError::AddressNotAllowed(from)),
             _ => Ok(()),
@@ -33,7 +33,7 @@ impl Logins {
             None => None,
         };
         let has_factor = factor.is_some_and(|factor| factor.confirmed_at.is_some());
-        let is_required = self.settings.load().second_factor == SecondFactorRule::Required;
+        let is_required = self.settings.load().second_factor == SecondFactorPolicy::Required;
         if is_required && !has_factor {
             return Err(OpsError::SecondFactorRequired);
         }
@@ -48,7 +48,7 @@ impl Logins {
     pub async fn confirm_code(&self, actor: &Actor, code: &str) -> Result<(), LoginError> {
         let account = self.account(actor).await.map_err(unavailable)?;
         let (Some(account), Some(from), Actor::Account { jid, .. }) = (account, actor.address(), actor) else {
-            return Err(LoginError::Wrong);
+            return Err(LoginError::InvalidCredentials);
         };
         let parts = (jid.local().unwrap_or_default().to_owned(), jid.domain().to_owned());
         self.check_code(account, &parts, code, from).await
@@ -56,8 +56,8 @@ impl Logins {
 
     /// Returns how long a verified code authorizes further changes.
     #[must_use]
-    pub fn proof_lasts(&self) -> Duration {
-        self.settings.load().proof_lasts
+    pub fn reauth_interval(&self) -> Duration {
+        self.settings.load().reauth_interval
     }
 
     async fn account(&self, actor: &Actor) -> Result<Option<AccountId>, storage::StorageError> {

@@ -27,12 +27,12 @@ struct Minute {
 }
 
 /// The audit log write that a new failure requires.
-enum Next {
-    Begin,
+enum AuditAction {
+    Insert,
     /// Update the entry with this ID to the given count.
-    Restate(i64, u64),
+    Update(i64, u64),
     /// Another task is inserting the entry and will include this failure.
-    Nothing,
+    Skip,
 }
 
 impl FailedLogins {
@@ -52,11 +52,11 @@ impl FailedLogins {
 
     async fn record(&self, from: IpAddr, target: &str, now: jiff::Timestamp) -> Result<(), OpsError> {
         let (origin, number) = (origin(from), now.as_duration().as_mins());
-        let (origin, next) = count(&mut self.minutes.lock(), origin, number);
-        match next {
-            Next::Nothing => Ok(()),
-            Next::Restate(entry, count) => self.audit.update_outcome(entry, &outcome(count)).await,
-            Next::Begin => {
+        let (origin, action) = count(&mut self.minutes.lock(), origin, number);
+        match action {
+            AuditAction::Skip => Ok(()),
+            AuditAction::Update(entry, count) => self.audit.update_outcome(entry, &outcome(count)).await,
+            AuditAction::Insert => {
                 let entry = self.audit.record_failed_login(from, target).await?;
                 let counted = {
                     let mut minutes = self.minutes.lock();
@@ -73,7 +73,7 @@ impl FailedLogins {
 }
 
 /// Counts a failure in minute `number`. Returns the key it was counted under and the write it requires.
-fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> (IpAddr, Next) {
+fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> (IpAddr, AuditAction) {
     if minutes.len() >= ADDRESSES_MAX && !minutes.contains_key(&origin) {
         minutes.retain(|_, minute| minute.number == number);
     }
@@ -91,13 +91,13 @@ fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> 
             count: 1,
             entry: None,
         };
-        return (origin, Next::Begin);
+        return (origin, AuditAction::Insert);
     }
     minute.count += 1;
-    let next = minute
+    let action = minute
         .entry
-        .map_or(Next::Nothing, |entry| Next::Restate(entry, minute.count));
-    (origin, next)
+        .map_or(AuditAction::Skip, |entry| AuditAction::Update(entry, minute.count));
+    (origin, action)
 }
 
 /// Returns the key to count failures under. IPv6 addresses are grouped by /64, because a single client can control the
@@ -123,21 +123,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn number_of_audit_entries_for_failed_logins_is_limited() {
+    fn failed_login_audit_entries_are_bounded() {
         let mut minutes = HashMap::new();
-        let mut begun = 0;
+        let mut inserted = 0;
         for address in 0..10_000_u32 {
-            let (_, next) = count(&mut minutes, IpAddr::V4(address.into()), 7);
-            begun += usize::from(matches!(next, Next::Begin));
+            let (_, action) = count(&mut minutes, IpAddr::V4(address.into()), 7);
+            inserted += usize::from(matches!(action, AuditAction::Insert));
         }
-        assert_eq!(begun, ADDRESSES_MAX + 1, "excess IP addresses share one entry");
-        let (_, next) = count(&mut minutes, IpAddr::V4(9_999.into()), 8);
-        assert!(matches!(next, Next::Begin), "a new minute starts a new entry");
+        assert_eq!(inserted, ADDRESSES_MAX + 1, "excess IP addresses share one entry");
+        let (_, action) = count(&mut minutes, IpAddr::V4(9_999.into()), 8);
+        assert!(matches!(action, AuditAction::Insert), "a new minute starts a new entry");
         assert!(minutes.len() <= ADDRESSES_MAX + 1);
     }
 
     #[test]
-    fn addresses_of_one_ipv6_network_count_together() {
+    fn ipv6_addresses_are_grouped_by_prefix() {
         for (one, other, is_same) in [
             ("2001:db8::1", "2001:db8::2:3", true),
             ("2001:db8::1", "2001:db8:0:1::1", false),

@@ -10,10 +10,10 @@ use auth::{
 use i18n::{Text, Translatable, text};
 use ops::{
     Actor, OpsError, Role,
-    access::{Token, decrypt_secret, recovery, without_spaces},
+    access::{Token, decrypt_secret, recovery, strip_whitespace},
     accounts::Password,
     audit::Entry,
-    lookup::account_address,
+    lookup::parse_account_jid,
 };
 use protocol::{Jid, sasl::FailureCondition};
 use storage::{AccountId, PendingConsoleLogin};
@@ -27,22 +27,22 @@ impl Logins {
     /// # Errors
     /// Fails if the JID or password is wrong, the account has no role, or there have been too many attempts.
     #[crate::boxed]
-    pub async fn log_in(&self, address: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
-        let parts = self.split_address(address).await?;
+    pub async fn log_in(&self, username: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
+        let parts = self.split_username(username).await?;
         let grant = self
             .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
             .await?;
-        self.enter_or_wait(&grant).await
+        self.complete_or_challenge(&grant).await
     }
 
     /// Verifies an administrator's password for a single API request, and returns the bare JID and role.
-    pub(crate) async fn check_program(
+    pub(crate) async fn authenticate_api_client(
         &self,
-        address: &str,
+        username: &str,
         password: &Password,
         from: IpAddr,
     ) -> Result<Grant<(Jid, Role)>, LoginError> {
-        let parts = self.split_address(address).await?;
+        let parts = self.split_username(username).await?;
         let grant = self
             .check_administrator(EntryPoint::OpenfirePassword, &parts, password, from)
             .await?;
@@ -64,27 +64,27 @@ impl Logins {
             }
             None => None,
         };
-        let caller = jid.zip(role).ok_or(LoginError::Wrong)?;
+        let caller = jid.zip(role).ok_or(LoginError::InvalidCredentials)?;
         Ok(grant.map(|_| caller))
     }
 
     /// Completes the login, or leaves it pending if the account requires a 2FA code.
-    pub(super) async fn enter_or_wait(&self, grant: &Grant<(AccountId, i64)>) -> Result<LoginStep, LoginError> {
+    pub(super) async fn complete_or_challenge(&self, grant: &Grant<(AccountId, i64)>) -> Result<LoginStep, LoginError> {
         let (account, _) = **grant;
         let from = grant.address();
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         if factor.is_none_or(|factor| factor.confirmed_at.is_none()) {
-            let (token, actor) = self.enter(grant).await?;
-            return Ok(LoginStep::In(token, actor));
+            let (token, actor) = self.complete_login(grant).await?;
+            return Ok(LoginStep::Complete(token, actor));
         }
 
         let token = Token::generate();
         let sessions = self.storage.console_sessions();
-        let waits = sessions.wait(&token.hash(), **grant, &from.to_string()).await;
-        if !waits.map_err(unavailable)? {
-            return Err(LoginError::TooLate);
+        let added = sessions.add_pending(&token.hash(), **grant, &from.to_string()).await;
+        if !added.map_err(unavailable)? {
+            return Err(LoginError::Expired);
         }
-        Ok(LoginStep::Code(token))
+        Ok(LoginStep::NeedsCode(token))
     }
 
     /// Completes a pending login with a 2FA code.
@@ -95,14 +95,14 @@ impl Logins {
     pub async fn enter_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
         let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
         let sessions = self.storage.console_sessions();
-        let waiting = sessions.find_waiting(&token.hash()).await.map_err(unavailable)?;
+        let pending = sessions.find_pending(&token.hash()).await.map_err(unavailable)?;
         let PendingConsoleLogin {
             account,
             localpart: local,
             domain,
             credentials_version,
-        } = waiting.ok_or(LoginError::TooLate)?;
-        let jid = Jid::from_parts(Some(&local), &domain, None).map_err(|_| LoginError::TooLate)?;
+        } = pending.ok_or(LoginError::Expired)?;
+        let jid = Jid::from_parts(Some(&local), &domain, None).map_err(|_| LoginError::Expired)?;
 
         // The real lock state and role are checked later, when `complete_login` admits the new cookie.
         let grant = arrival
@@ -110,10 +110,10 @@ impl Logins {
             .await?;
         self.check_code(account, &(local, domain), code, from).await?;
         // If two requests race with the same token, only one succeeds.
-        if sessions.remove_waiting(&token.hash()).await.map_err(unavailable)? {
-            self.enter(&grant).await
+        if sessions.remove_pending(&token.hash()).await.map_err(unavailable)? {
+            self.complete_login(&grant).await
         } else {
-            Err(LoginError::TooLate)
+            Err(LoginError::Expired)
         }
     }
 
@@ -122,9 +122,9 @@ impl Logins {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn is_waiting(&self, token: &Token) -> Result<bool, OpsError> {
-        let waiting = self.storage.console_sessions().find_waiting(&token.hash()).await?;
-        Ok(waiting.is_some())
+    pub async fn is_pending(&self, token: &Token) -> Result<bool, OpsError> {
+        let pending = self.storage.console_sessions().find_pending(&token.hash()).await?;
+        Ok(pending.is_some())
     }
 
     /// Re-authenticates an administrator with their password and, if enabled, a 2FA code. This unlocks sensitive
@@ -133,7 +133,7 @@ impl Logins {
     /// # Errors
     /// Fails if the password or code is wrong, or there have been too many attempts.
     #[crate::boxed]
-    pub async fn prove(
+    pub async fn reauthenticate(
         &self,
         actor: &Actor,
         token: &Token,
@@ -141,7 +141,7 @@ impl Logins {
         code: &str,
         from: IpAddr,
     ) -> Result<(), LoginError> {
-        let parts = self.split_address(&actor.to_string()).await?;
+        let parts = self.split_username(&actor.to_string()).await?;
         let grant = self
             .check_administrator(EntryPoint::ConsolePassword, &parts, password, from)
             .await?;
@@ -152,7 +152,7 @@ impl Logins {
         }
         self.storage
             .console_sessions()
-            .prove(&token.hash(), self.storage.now())
+            .record_reauthentication(&token.hash(), self.storage.now())
             .await
             .map_err(unavailable)
     }
@@ -166,22 +166,22 @@ impl Logins {
         from: IpAddr,
     ) -> Result<Grant<(AccountId, i64)>, LoginError> {
         let arrival = self.authenticator.arrive(entry, from)?;
-        let proven = self
+        let verified = self
             .authenticator
             .check_password(domain, local, password.reveal(), from)
             .await;
-        let account = match proven {
+        let account = match verified {
             Ok(authenticated) => authenticated
                 .account_id
                 .zip(Some((authenticated.jid, authenticated.credentials_version))),
             Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => {
                 let is_blocked = self.authenticator.is_address_blocked(LoginKind::Console, from);
-                let why = match failure.text {
+                let reason = match failure.text {
                     _ if is_blocked => text!("too many failed logins from this IP address; try again in an hour"),
-                    Some(why) => Text::untranslated(why),
+                    Some(reason) => Text::untranslated(reason),
                     None => text!("try again later"),
                 };
-                return Err(LoginError::NotNow(why));
+                return Err(LoginError::Unavailable(reason));
             }
             Err(_) => None,
         };
@@ -192,8 +192,8 @@ impl Logins {
         };
         match (account, role) {
             (Some((account, (jid, version))), Some(role)) => {
-                match self.storage.administrators().needs_sign_on(account).await {
-                    Ok(true) => Err(LoginError::NotNow(text!(
+                match self.storage.administrators().requires_sso(account).await {
+                    Ok(true) => Err(LoginError::Unavailable(text!(
                         "your role comes from single sign-on, so log in with single sign-on"
                     ))),
                     Ok(false) => {
@@ -205,7 +205,7 @@ impl Logins {
             }
             _ => {
                 self.record_failed_login(local, domain, from).await;
-                Err(LoginError::Wrong)
+                Err(LoginError::InvalidCredentials)
             }
         }
     }
@@ -223,30 +223,32 @@ impl Logins {
             .get(account)
             .await
             .map_err(unavailable)?
-            .ok_or(LoginError::TooLate)?;
+            .ok_or(LoginError::Expired)?;
         if !factors.attempt(account).await.map_err(unavailable)? {
-            return Err(LoginError::NotNow(OpsError::TooManyCodes.text()));
+            return Err(LoginError::Unavailable(OpsError::TooManyCodes.text()));
         }
 
-        let code = without_spaces(code);
+        let code = strip_whitespace(code);
         let secret = decrypt_secret(&self.sealing, account, &factor.secret).await;
         let now = self.storage.now();
         let step = secret
             .as_ref()
             .ok()
-            .and_then(|secret| totp::step_of(secret, &code, now));
-        let is_right = match step {
+            .and_then(|secret| totp::matching_step(secret, &code, now));
+        let is_valid = match step {
             Some(step) => factors.use_step(account, step).await,
             None => factors.use_recovery(account, &recovery::hash(&code)).await,
         };
-        if is_right.map_err(unavailable)? {
+        if is_valid.map_err(unavailable)? {
             return Ok(());
         }
 
         if let Err(error) = secret {
             // Reported only now, because a recovery code works even without the secret.
             tracing::error!("failed to read the 2FA secret for {local}@{domain}: {error}");
-            return Err(LoginError::NotNow(text!("failed to read your two-factor authentication secret: {error}")));
+            return Err(LoginError::Unavailable(text!(
+                "failed to read your two-factor authentication secret: {error}"
+            )));
         }
         self.authenticator.count_wrong_code(domain, local, from);
         self.record_failed_login(local, domain, from).await;
@@ -256,14 +258,14 @@ impl Logins {
     /// Records a failed login. An invalid JID is redacted, because it may be a password typed into the wrong field.
     async fn record_failed_login(&self, local: &str, domain: &str, from: IpAddr) {
         let address = format!("{local}@{domain}");
-        let target = match account_address(&address) {
+        let target = match parse_account_jid(&address) {
             Ok((jid, _)) => jid.to_string(),
             Err(_) => "(not an address)".to_owned(),
         };
         self.failed.record_failure(from, &target, self.storage.now()).await;
     }
 
-    async fn enter(&self, grant: &Grant<(AccountId, i64)>) -> Result<(Token, Actor), LoginError> {
+    async fn complete_login(&self, grant: &Grant<(AccountId, i64)>) -> Result<(Token, Actor), LoginError> {
         let (account, _) = **grant;
         let from = grant.address();
         let token = Token::generate();
@@ -272,16 +274,16 @@ impl Logins {
             .add(&token.hash(), **grant, &from.to_string(), self.limits())
             .await;
         if !added.map_err(unavailable)? {
-            return Err(LoginError::TooLate);
+            return Err(LoginError::Expired);
         }
 
-        let failed = |error: OpsError| LoginError::NotNow(error.text());
+        let failed = |error: OpsError| LoginError::Unavailable(error.text());
         let login = self.find(&token, from, true).await.map_err(failed)?;
-        let actor = login.ok_or(LoginError::Wrong)?.actor;
+        let actor = login.ok_or(LoginError::InvalidCredentials)?.actor;
         self.storage.accounts().record_login(account);
         let recorded = self
             .audit
-            .record_work(&actor, "console.login", Entry::of(actor.to_string()), async { Ok(()) })
+            .record_work(&actor, "console.login", Entry::new(actor.to_string()), async { Ok(()) })
             .await;
         recorded.map_err(failed)?;
         Ok((token, actor))
@@ -289,20 +291,20 @@ impl Logins {
 
     /// Splits a login name into localpart and domain. An invalid JID is passed through and later fails the account
     /// lookup.
-    async fn split_address(&self, address: &str) -> Result<(String, String), LoginError> {
-        let address = address.trim();
-        if let Some((local, domain)) = address.rsplit_once('@') {
-            let prepared = account_address(address).map(|(jid, local)| (local, jid.domain().to_owned()));
+    async fn split_username(&self, username: &str) -> Result<(String, String), LoginError> {
+        let username = username.trim();
+        if let Some((local, domain)) = username.rsplit_once('@') {
+            let prepared = parse_account_jid(username).map(|(jid, local)| (local, jid.domain().to_owned()));
             return Ok(prepared.unwrap_or_else(|_| (local.to_owned(), domain.to_owned())));
         }
         let hosts = self.storage.hosts().list().await.map_err(unavailable)?;
         let first = hosts.into_iter().next().map(|host| host.domain);
-        Ok((address.to_owned(), first.unwrap_or_default()))
+        Ok((username.to_owned(), first.unwrap_or_default()))
     }
 }
 
 #[allow(clippy::needless_pass_by_value)]
 pub(super) fn unavailable(error: storage::StorageError) -> LoginError {
     tracing::error!(%error, "console login failed: database unavailable");
-    LoginError::NotNow(text!("the database is not responding; try again later"))
+    LoginError::Unavailable(text!("the database is not responding; try again later"))
 }

@@ -23,7 +23,7 @@ use i18n::{Text, Translatable, text};
 use jiff::Timestamp;
 use ops::{
     Actor, OpsError, Role, Services, Subsystem,
-    access::{ConsoleSettings, SecondFactorRule, Token, account_id},
+    access::{ConsoleSettings, SecondFactorPolicy, Token, account_id},
     audit::{Audit, Entry},
 };
 use protocol::Jid;
@@ -53,9 +53,9 @@ pub struct Logins {
 #[derive(Debug)]
 pub enum LoginStep {
     /// The login is complete.
-    In(Token, Actor),
+    Complete(Token, Actor),
     /// A 2FA code is required. The token identifies the pending login and must accompany the code.
-    Code(Token),
+    NeedsCode(Token),
 }
 
 /// A logged-in administrator.
@@ -64,7 +64,7 @@ pub struct Login {
     /// The administrator, with their current role.
     pub actor: Actor,
     /// Whether the administrator authenticated recently enough for sensitive operations.
-    pub is_proven: bool,
+    pub is_recently_authenticated: bool,
     /// Whether the administrator has enabled 2FA.
     pub has_second_factor: bool,
     /// Whether 2FA is mandatory for all administrators.
@@ -88,15 +88,15 @@ pub struct LoginInfo {
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LoginError {
     /// The JID or password is wrong, or the account has no role. The client cannot distinguish these cases.
-    Wrong,
+    InvalidCredentials,
     /// SSO succeeded for this JID, but the account has no role.
     NoRole(String),
     /// The 2FA code is wrong or has already been used.
     WrongCode,
     /// The token matches no pending login, or the password changed during the login.
-    TooLate,
+    Expired,
     /// Login is currently unavailable for the given reason, regardless of the password.
-    NotNow(Text),
+    Unavailable(Text),
     /// Admission control denied the client.
     Denied(#[from] Denial),
 }
@@ -104,11 +104,11 @@ pub enum LoginError {
 impl Translatable for LoginError {
     fn text(&self) -> Text {
         match self {
-            Self::Wrong => text!("this JID and password do not belong to an administrator"),
+            Self::InvalidCredentials => text!("this JID and password do not belong to an administrator"),
             Self::NoRole(account) => text!("{account} is not an administrator"),
             Self::WrongCode => text!("the code is incorrect or has already been used: wait for the next one"),
-            Self::TooLate => text!("the login timed out: enter your password again"),
-            Self::NotNow(why) => why.clone(),
+            Self::Expired => text!("the login timed out: enter your password again"),
+            Self::Unavailable(reason) => reason.clone(),
             Self::Denied(denial) => denial.text(),
         }
     }
@@ -139,13 +139,13 @@ impl Logins {
         }
     }
 
-    /// Looks up the login for `token`, resetting its idle timer if `is_use` is set. Returns `None` if there is no such
+    /// Looks up the login for `token`, resetting its idle timer if `is_activity` is set. Returns `None` if there is no such
     /// login or it is not admitted from this IP address.
     ///
     /// # Errors
     /// Fails if the IP address is denied, or on a database error.
     #[crate::boxed]
-    pub async fn find(&self, token: &Token, from: IpAddr, is_use: bool) -> Result<Option<Login>, OpsError> {
+    pub async fn find(&self, token: &Token, from: IpAddr, is_activity: bool) -> Result<Option<Login>, OpsError> {
         let arrival = self.authenticator.arrive(EntryPoint::ConsoleCookie, from)?;
         let hash = token.hash();
         let sessions = self.storage.console_sessions();
@@ -160,7 +160,7 @@ impl Logins {
         let Ok(session) = arrival.admit(subject, session).await else {
             return Ok(None);
         };
-        if is_use {
+        if is_activity {
             sessions.touch(&hash, &session).await?;
         }
 
@@ -170,9 +170,10 @@ impl Logins {
         let settings = self.settings.load();
         Ok(Some(Login {
             actor,
-            is_proven: self.storage.now() < storage::later(session.proven_at, settings.proof_lasts),
+            is_recently_authenticated: self.storage.now()
+                < storage::later(session.authenticated_at, settings.reauth_interval),
             has_second_factor: session.has_second_factor,
-            is_factor_required: settings.second_factor == SecondFactorRule::Required,
+            is_factor_required: settings.second_factor == SecondFactorPolicy::Required,
         }))
     }
 
@@ -212,7 +213,7 @@ impl Logins {
             Ok(())
         };
         self.audit
-            .record_work(actor, "console.logout-everywhere", Entry::of(actor.to_string()), work)
+            .record_work(actor, "console.logout-everywhere", Entry::new(actor.to_string()), work)
             .await
     }
 
@@ -221,7 +222,7 @@ impl Logins {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn forget(&self, token: &Token) -> Result<(), OpsError> {
+    pub async fn discard(&self, token: &Token) -> Result<(), OpsError> {
         Ok(self.storage.console_sessions().remove(&token.hash()).await?)
     }
 
@@ -233,7 +234,7 @@ impl Logins {
     pub async fn log_out(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
         let work = async { Ok(self.storage.console_sessions().remove(&token.hash()).await?) };
         self.audit
-            .record_work(actor, "console.logout", Entry::of(actor.to_string()), work)
+            .record_work(actor, "console.logout", Entry::new(actor.to_string()), work)
             .await
     }
 

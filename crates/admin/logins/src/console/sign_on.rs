@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Instant};
 
 use auth::admission::{EntryPoint, Subject, on_behalf_of};
-use auth_backends::{Attempt, SignedOn, SourceError};
+use auth_backends::{BackendError, SsoAttempt, SsoLogin};
 use base::limits::{Bound, Limit, Rate, Unit};
 use i18n::{Translatable, text};
 use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
@@ -18,7 +18,7 @@ pub(crate) const SIGN_ONS: Limit = Limit {
     subject: "Single sign-on callbacks",
     unit: Unit::Count,
     bounds: &[("IP address, per node", Bound::Rate(RATE))],
-    excess: "The page asks the user to try again.",
+    when_exceeded: "The page asks the user to try again.",
 };
 
 /// Validates the query string of an SSO callback. Callbacks are rate-limited, because anyone can forge one and each
@@ -29,17 +29,17 @@ pub(crate) const SIGN_ONS: Limit = Limit {
 #[crate::boxed]
 pub async fn finish_sign_on(
     services: &Services,
-    attempt: &Attempt,
+    attempt: &SsoAttempt,
     query: &str,
     from: IpAddr,
-) -> Result<SignedOn, SourceError> {
+) -> Result<SsoLogin, BackendError> {
     let allowed =
         services
             .subsystem::<Logins>()
             .sign_ons
             .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
-    allowed.map_err(|_| SourceError::Entry(text!("too many logins from this IP address; try again in a minute")))?;
-    on_behalf_of(from, services.sources.finish_sign_on(attempt, query)).await
+    allowed.map_err(|_| BackendError::Entry(text!("too many logins from this IP address; try again in a minute")))?;
+    on_behalf_of(from, services.backends.finish_sign_on(attempt, query)).await
 }
 
 /// Returns whether an administrator authenticates through SSO rather than with a password.
@@ -51,7 +51,7 @@ pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, Op
     let Actor::Account { jid, .. } = actor else {
         return Ok(false);
     };
-    let mut providers = services.sources.providers();
+    let mut providers = services.backends.providers();
     providers.retain(|provider| provider.host == jid.domain());
     let Some(account) = find_account(&services.storage, jid).await? else {
         return Ok(false);
@@ -60,14 +60,14 @@ pub async fn uses_sign_on(services: &Services, actor: &Actor) -> Result<bool, Op
         return Ok(false);
     }
 
-    let is_of_provider = providers
+    let is_linked = providers
         .iter()
         .any(|provider| account.link.source.as_ref() == Some(&provider.source));
-    Ok(is_of_provider || services.storage.administrators().needs_sign_on(account.id).await?)
+    Ok(is_linked || services.storage.administrators().requires_sso(account.id).await?)
 }
 
 impl Logins {
-    /// Completes a login after SSO, or requests a 2FA code. If the browser's `present` login belongs to the same
+    /// Completes a login after SSO, or requests a 2FA code. If the browser's `current` login belongs to the same
     /// administrator and needs no code, that login is re-authenticated instead.
     ///
     /// # Errors
@@ -75,45 +75,45 @@ impl Logins {
     #[crate::boxed]
     pub async fn sign_on(
         &self,
-        person: &SignedOn,
-        present: Option<Token>,
+        user: &SsoLogin,
+        current: Option<Token>,
         from: IpAddr,
     ) -> Result<LoginStep, LoginError> {
         let arrival = self.authenticator.arrive(EntryPoint::ConsoleSso, from)?;
-        if !person.has_role {
+        if !user.has_role {
             self.failed
-                .record_failure(from, person.jid.as_str(), self.storage.now())
+                .record_failure(from, user.jid.as_str(), self.storage.now())
                 .await;
-            return Err(LoginError::NoRole(person.jid.to_string()));
+            return Err(LoginError::NoRole(user.jid.to_string()));
         }
 
         // `find` checks the real role later, and admits only owners if the host is disabled.
-        let subject = Subject::account(&person.jid, person.account.is_locked(self.storage.now())).owner(true);
+        let subject = Subject::account(&user.jid, user.account.is_locked(self.storage.now())).owner(true);
         let grant = arrival
-            .admit(subject, (person.account.id, person.account.credentials_version))
+            .admit(subject, (user.account.id, user.account.credentials_version))
             .await?;
 
-        let login = match &present {
+        let login = match &current {
             Some(token) => self
                 .find(token, from, true)
                 .await
-                .map_err(|error| LoginError::NotNow(error.text()))?,
+                .map_err(|error| LoginError::Unavailable(error.text()))?,
             None => None,
         };
-        let login = login.filter(|login| login.actor.to_string() == person.jid.as_str() && !login.has_second_factor);
-        let step = match present.zip(login) {
-            Some((token, login)) => LoginStep::In(token, login.actor),
-            None => self.enter_or_wait(&grant).await?,
+        let login = login.filter(|login| login.actor.to_string() == user.jid.as_str() && !login.has_second_factor);
+        let step = match current.zip(login) {
+            Some((token, login)) => LoginStep::Complete(token, login.actor),
+            None => self.complete_or_challenge(&grant).await?,
         };
 
-        if let LoginStep::In(token, _) = &step {
+        if let LoginStep::Complete(token, _) = &step {
             // Use the provider's authentication time, because it may have reused an existing browser session. It
             // reports no time if `max_age` was stripped from the authorization URL.
             let now = self.storage.now();
-            let (hash, proven_at) = (token.hash(), person.proven_at.unwrap_or_default().min(now));
+            let (hash, proven_at) = (token.hash(), user.authenticated_at.unwrap_or_default().min(now));
             self.storage
                 .console_sessions()
-                .prove(&hash, proven_at)
+                .record_reauthentication(&hash, proven_at)
                 .await
                 .map_err(unavailable)?;
         }

@@ -16,7 +16,7 @@ impl SelfService {
     /// # Errors
     /// Fails if the user has no such device, or on a database error.
     #[crate::boxed]
-    pub async fn end_device(&self, user: &User, id: &str) -> Result<bool, OpsError> {
+    pub async fn revoke_device(&self, user: &User, id: &str) -> Result<bool, OpsError> {
         let id = DeviceId::new(parse_id(id, "device")?);
         Ok(user.found().revoke_device(&self.services, id).await?.knows_password)
     }
@@ -28,8 +28,8 @@ impl SelfService {
     #[crate::boxed]
     pub async fn add_device(&self, user: &User, name: &str) -> Result<String, OpsError> {
         let backend = match provider_of(&user.session) {
-            Some(backend) if self.is_in_source(user) => backend,
-            _ => return Err(OpsError::Refused(text!("your apps log in with your usual password"))),
+            Some(backend) if self.is_in_backend(user) => backend,
+            _ => return Err(OpsError::Rejected(text!("your apps log in with your usual password"))),
         };
         if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) {
             return Err(OpsError::Field(text!(

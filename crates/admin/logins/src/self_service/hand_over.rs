@@ -14,7 +14,7 @@ use super::{SelfService, User};
 use crate::Logins;
 
 /// Long enough for the browser to load the web client.
-const TICKET_LASTS: Duration = Duration::from_mins(2);
+const TICKET_TTL: Duration = Duration::from_mins(2);
 
 /// Issues a ticket for an administrator's own account, to be passed to [`SelfService::redeem_ticket`].
 ///
@@ -34,7 +34,7 @@ pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> 
         return Err(auth::PasswordError::OutdatedLogin.into());
     }
 
-    let (ticket, expires_at) = (Token::generate(), storage::later(services.now(), TICKET_LASTS));
+    let (ticket, expires_at) = (Token::generate(), storage::later(services.now(), TICKET_TTL));
     let (accounts, account) = (services.storage.accounts(), (account.id, account.credentials_version));
     let is_added = accounts
         .add_user_session(&ticket.ticket_hash(), account, None, expires_at)
@@ -47,7 +47,7 @@ pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> 
 impl SelfService {
     /// Consumes a ticket and starts a login for the web client.
     ///
-    /// Returns `None` if the ticket is spent or expired, or if the browser's `present` login already opens the web
+    /// Returns `None` if the ticket is spent or expired, or if the browser's `current` login already opens the web
     /// client for this account.
     ///
     /// # Errors
@@ -56,7 +56,7 @@ impl SelfService {
     pub async fn redeem_ticket(
         &self,
         ticket: &Token,
-        present: Option<&User>,
+        current: Option<&User>,
         from: IpAddr,
     ) -> Result<Option<Token>, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::ChatTicket, from)?;
@@ -66,7 +66,7 @@ impl SelfService {
         };
         let account = found.account;
         let has_chat =
-            present.is_some_and(|user| user.session.account.id == account.id && user.session.source.is_some());
+            current.is_some_and(|user| user.session.account.id == account.id && user.session.source.is_some());
         if !accounts.remove_user_session(&hash).await? || has_chat {
             return Ok(None);
         }
@@ -78,7 +78,7 @@ impl SelfService {
         let grant = arrival
             .admit(subject, (account.id, account.credentials_version))
             .await?;
-        self.start_login(grant, Some(DevicePassword::OWN_SOURCE))
+        self.start_login(grant, Some(DevicePassword::NO_BACKEND))
             .await
             .map(Some)
     }
@@ -89,15 +89,15 @@ impl SelfService {
     /// # Errors
     /// Fails if the account is not admitted, or on a database error.
     #[crate::boxed]
-    pub async fn hand_over(&self, address: &str, password: &Password, from: IpAddr) -> Result<Option<Token>, OpsError> {
+    pub async fn hand_over(&self, jid: &str, password: &Password, from: IpAddr) -> Result<Option<Token>, OpsError> {
         if !self.is_enabled() {
             return Ok(None);
         }
-        let (name, host) = address.split_once('@').unwrap_or_default();
+        let (name, host) = jid.split_once('@').unwrap_or_default();
         let Some(account) = self.check_password(host, name, password, from).await? else {
             return Ok(None);
         };
-        self.start_login(account, Some(DevicePassword::OWN_SOURCE))
+        self.start_login(account, Some(DevicePassword::NO_BACKEND))
             .await
             .map(Some)
     }

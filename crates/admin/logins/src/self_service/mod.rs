@@ -20,7 +20,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use auth::admission::{EntryPoint, Grant, Subject};
-use auth_backends::SignedOn;
+use auth_backends::SsoLogin;
 use base::{
     limits::{Bound, KeyedRate, Limit, Rate, Unit},
     settings::Properties,
@@ -29,7 +29,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use ops::{
     access::Token,
     accounts::{Device, Password},
-    lookup::{FoundAccount, prepared_or_same},
+    lookup::{FoundAccount, normalize_domain},
     prelude::*,
 };
 use protocol::{Jid, sasl::FailureCondition};
@@ -40,9 +40,9 @@ pub(crate) use recovery::CONFIRMATION_MAILS;
 pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
 /// Lifetime of a password login.
-const PASSWORD_LOGIN_LASTS: Duration = Duration::from_hours(1);
+const PASSWORD_LOGIN_TTL: Duration = Duration::from_hours(1);
 /// Lifetime of a login from SSO or a handover. The web client's password expires with it.
-const SIGN_ON_LASTS: Duration = Duration::from_hours(12);
+const SIGN_ON_TTL: Duration = Duration::from_hours(12);
 
 const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);
 
@@ -51,7 +51,7 @@ pub(crate) const EXPORTS: Limit = Limit {
     subject: "Self-service data exports",
     unit: Unit::Count,
     bounds: &[("account, per node", Bound::Rate(EXPORT_RATE))],
-    excess: "The page asks the user to try again later.",
+    when_exceeded: "The page asks the user to try again later.",
 };
 
 /// Account portal settings.
@@ -137,7 +137,7 @@ impl SelfService {
 
     /// Returns whether users may log in from this IP address.
     #[must_use]
-    pub fn is_address_allowed(&self, from: IpAddr) -> bool {
+    pub fn is_ip_allowed(&self, from: IpAddr) -> bool {
         self.services
             .authenticator
             .is_network_allowed(EntryPoint::PortalCookie, from)
@@ -151,36 +151,36 @@ impl SelfService {
     pub async fn log_in(
         &self,
         host: &str,
-        address: &str,
+        username: &str,
         password: &Password,
         from: IpAddr,
     ) -> Result<Token, OpsError> {
-        let (name, host) = self.split_address(host, address);
+        let (name, host) = self.split_username(host, username);
         let account = self.check_password(&host, name, password, from).await?;
         // During an outage, every username gets the same message, which hides which ones depend on the unreachable
         // backend.
-        let account = account.ok_or_else(|| match self.services.sources.has_outage(&host) {
-            true => OpsError::Refused(text!(
+        let account = account.ok_or_else(|| match self.services.backends.has_outage(&host) {
+            true => OpsError::Rejected(text!(
                 "the chat address or password is incorrect, or your organization's server is not responding"
             )),
-            false => OpsError::Refused(text!("the chat address or password is incorrect")),
+            false => OpsError::Rejected(text!("the chat address or password is incorrect")),
         })?;
         self.start_login(account, None).await
     }
 
-    /// Starts a login for a user who has authenticated with the SSO provider `source`.
+    /// Starts a login for a user who has authenticated with the SSO provider `backend`.
     ///
     /// # Errors
     /// Fails if the user is not admitted, or on a database error.
     #[crate::boxed]
-    pub async fn sign_on(&self, source: &str, person: &SignedOn, from: IpAddr) -> Result<Token, OpsError> {
+    pub async fn sign_on(&self, backend: &str, user: &SsoLogin, from: IpAddr) -> Result<Token, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::PortalSso, from)?;
-        let account = &person.account;
-        let subject = Subject::account(&person.jid, account.is_locked(self.services.now()));
+        let account = &user.account;
+        let subject = Subject::account(&user.jid, account.is_locked(self.services.now()));
         let grant = arrival
             .admit(subject, (account.id, account.credentials_version))
             .await?;
-        self.start_login(grant, Some(source)).await
+        self.start_login(grant, Some(backend)).await
     }
 
     /// Looks up the login for `token`. Returns `None` if there is no such login or a login rule denies it from this IP
@@ -191,12 +191,12 @@ impl SelfService {
     #[crate::boxed]
     pub async fn find(&self, token: Token, from: IpAddr) -> Result<Option<User>, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::PortalCookie, from)?;
-        let providers = self.services.sources.providers();
+        let providers = self.services.backends.providers();
         let has_provider = |session: &UserSession| {
             let is_offered = |name: &str| {
                 providers
                     .iter()
-                    .any(|it| it.host == session.domain && it.source == name)
+                    .any(|provider| provider.host == session.domain && provider.source == name)
             };
             provider_of(session).is_none_or(is_offered)
         };
@@ -238,7 +238,7 @@ impl SelfService {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn show(&self, user: &User) -> Result<OwnAccount, OpsError> {
-        let (found, is_in_source) = (user.found(), self.is_in_source(user));
+        let (found, is_in_source) = (user.found(), self.is_in_backend(user));
         Ok(OwnAccount {
             devices: found.devices(&self.services).await?,
             is_in_source,
@@ -263,7 +263,7 @@ impl SelfService {
         let account = user.session.account.id;
         let allowed = self.exports.try_spend(&account, EXPORT_RATE, Instant::now(), 1);
         allowed.map_err(|_| {
-            OpsError::Refused(text!(
+            OpsError::Rejected(text!(
                 "you have exported your data several times; try again in 20 minutes"
             ))
         })?;
@@ -271,7 +271,7 @@ impl SelfService {
             &self.services.storage,
             account,
             &user.jid,
-            import::xep0227::PasswordKeys::LeftOut,
+            import::xep0227::PasswordKeys::Omitted,
         )
         .await?;
         Ok(parts
@@ -280,22 +280,22 @@ impl SelfService {
             .boxed())
     }
 
-    fn is_in_source(&self, user: &User) -> bool {
+    fn is_in_backend(&self, user: &User) -> bool {
         self.services
             .authenticator
-            .source_of(user.jid.domain(), &user.session.account.link)
+            .backend_of(user.jid.domain(), &user.session.account.link)
             .is_some()
     }
 
     /// Splits a login name into username and host. Backend usernames may themselves contain `@`, so only a local domain
     /// is split off.
-    fn split_address<'a>(&self, host: &str, address: &'a str) -> (&'a str, String) {
-        let address = address.trim();
-        let parts = address
+    fn split_username<'a>(&self, host: &str, input: &'a str) -> (&'a str, String) {
+        let input = input.trim();
+        let parts = input
             .rsplit_once('@')
-            .map(|(name, domain)| (name, prepared_or_same(domain)));
-        let parts = parts.filter(|(_, domain)| self.services.chat_page.domain_at(domain) == *domain);
-        parts.unwrap_or_else(|| (address, host.to_owned()))
+            .map(|(name, domain)| (name, normalize_domain(domain)));
+        let parts = parts.filter(|(_, domain)| self.services.web_client.domain_at(domain) == *domain);
+        parts.unwrap_or_else(|| (input, host.to_owned()))
     }
 
     /// Verifies a password and returns a grant with the account ID and credentials version, or `None` if the username
@@ -324,7 +324,7 @@ impl SelfService {
                 ))
             }
             // Reporting the outage would reveal that the username is not a local account.
-            Err(failure) if failure == auth::no_source_answer() => Ok(None),
+            Err(failure) if failure == auth::backend_unavailable() => Ok(None),
             Err(failure) => match failure.condition {
                 FailureCondition::TemporaryAuthFailure
                     if self
@@ -332,30 +332,27 @@ impl SelfService {
                         .authenticator
                         .is_address_blocked(auth::LoginKind::Xmpp, from) =>
                 {
-                    Err(OpsError::TooManyTries)
+                    Err(OpsError::TooManyAttempts)
                 }
-                FailureCondition::TemporaryAuthFailure => Err(OpsError::Refused(text!(
+                FailureCondition::TemporaryAuthFailure => Err(OpsError::Rejected(text!(
                     "the server cannot check passwords now; try again later"
                 ))),
                 // Safe to report, because this condition is returned only for a correct password.
-                FailureCondition::AccountDisabled => Err(OpsError::Refused(text!("the account is locked"))),
+                FailureCondition::AccountDisabled => Err(OpsError::Rejected(text!("the account is locked"))),
                 _ => Ok(None),
             },
         }
     }
 
-    async fn start_login(&self, grant: Grant<(AccountId, i64)>, source: Option<&str>) -> Result<Token, OpsError> {
+    async fn start_login(&self, grant: Grant<(AccountId, i64)>, backend: Option<&str>) -> Result<Token, OpsError> {
         let account = *grant;
-        let (token, lasts) = (
-            Token::generate(),
-            source.map_or(PASSWORD_LOGIN_LASTS, |_| SIGN_ON_LASTS),
-        );
+        let (token, ttl) = (Token::generate(), backend.map_or(PASSWORD_LOGIN_TTL, |_| SIGN_ON_TTL));
         let (accounts, expires_at) = (
             self.services.storage.accounts(),
-            storage::later(self.services.now(), lasts),
+            storage::later(self.services.now(), ttl),
         );
         if !accounts
-            .add_user_session(&token.user_hash(), account, source, expires_at)
+            .add_user_session(&token.user_hash(), account, backend, expires_at)
             .await?
         {
             return Err(auth::PasswordError::OutdatedLogin.into());
@@ -378,5 +375,5 @@ impl User {
 /// Returns the SSO provider that authenticated the login, if any.
 fn provider_of(session: &UserSession) -> Option<&str> {
     let source = session.source.as_deref();
-    source.filter(|source| *source != DevicePassword::OWN_SOURCE)
+    source.filter(|source| *source != DevicePassword::NO_BACKEND)
 }

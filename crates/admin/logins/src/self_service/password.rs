@@ -19,7 +19,7 @@ use protocol::Jid;
 use super::{SelfService, User};
 
 /// Minimum interval between reset emails for one account, unless the previous link has been used.
-const RESET_PAUSE: Duration = Duration::from_mins(15);
+const RESET_COOLDOWN: Duration = Duration::from_mins(15);
 
 const REQUEST_RATE: Rate = Rate::per(1, 360, 10);
 const MAIL_RATE: Rate = Rate::per(1, 20, 100);
@@ -29,7 +29,7 @@ pub(crate) const RESET_REQUESTS: Limit = Limit {
     subject: "Password reset requests",
     unit: Unit::Count,
     bounds: &[("IP address, per node", Bound::Rate(REQUEST_RATE))],
-    excess: "The page asks the user to try again later.",
+    when_exceeded: "The page asks the user to try again later.",
 };
 
 pub(crate) const RESET_MAILS: Limit = Limit {
@@ -37,7 +37,7 @@ pub(crate) const RESET_MAILS: Limit = Limit {
     subject: "Password reset emails",
     unit: Unit::Count,
     bounds: &[("server", Bound::Rate(MAIL_RATE))],
-    excess: "The email is not sent, and a warning is logged. The page shows no error, which would reveal that the \
+    when_exceeded: "The email is not sent, and a warning is logged. The page shows no error, which would reveal that the \
          account exists.",
 };
 
@@ -50,7 +50,7 @@ impl SelfService {
     pub async fn change_password(
         &self,
         user: &User,
-        present: &Password,
+        current: &Password,
         new: &Password,
         from: IpAddr,
     ) -> Result<Token, OpsError> {
@@ -64,12 +64,12 @@ impl SelfService {
             account,
         ) = (&*self.services, &user.session.account);
         if !self.settings.load().allows_password_change {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "only an administrator can change passwords here"
             )));
         }
 
-        let grant = self.confirm(&user.found(), present, from).await?;
+        let grant = self.reauthenticate(&user.found(), current, from).await?;
         let (_, version) = *grant;
         let is_administrator = storage.administrators().role(account.id).await?.is_some();
         authenticator.check_new_password(&account.localpart, new.reveal(), is_administrator)?;
@@ -83,7 +83,9 @@ impl SelfService {
             .await?;
         sessions.access_changed(&user.jid, account.id).await;
         if is_administrator && let Some(reminder) = token_reminder(&self.services.api_tokens_of(&user.jid).await?) {
-            self.services.tell(user.jid.as_str(), &reminder.to_string()).await;
+            self.services
+                .notify_administrator(user.jid.as_str(), &reminder.to_string())
+                .await;
         }
         tracing::info!(account = %user.jid, "user changed their password");
         self.start_login(grant.map(|(account, _)| (account, version)), None)
@@ -105,15 +107,15 @@ impl SelfService {
         let allowed = self
             .reset_requests
             .try_spend(&transport::client_network(from), REQUEST_RATE, Instant::now(), 1);
-        allowed.map_err(|_| OpsError::TooManyTries)
+        allowed.map_err(|_| OpsError::TooManyAttempts)
     }
 
     /// Emails a password reset link if the account exists and is eligible. Errors are only logged.
     ///
     /// The caller must respond without waiting for this, because the response time would reveal which accounts exist.
     #[crate::boxed]
-    pub async fn send_reset_link(&self, host: &str, address: &str, from: IpAddr) {
-        let (name, host) = self.split_address(host, address);
+    pub async fn send_reset_link(&self, host: &str, username: &str, from: IpAddr) {
+        let (name, host) = self.split_username(host, username);
         let Ok(jid) = Jid::from_parts(Some(name), &host, None) else {
             return;
         };
@@ -138,7 +140,7 @@ impl SelfService {
         };
         let has_link = storage
             .invitations()
-            .has_password_link(account.id, storage.now() - RESET_PAUSE)
+            .has_password_link(account.id, storage.now() - RESET_COOLDOWN)
             .await?;
         let found = FoundAccount {
             jid: jid.clone(),
@@ -152,7 +154,7 @@ impl SelfService {
         };
 
         let allowed = self.reset_mails.try_spend(&(), MAIL_RATE, Instant::now(), 1);
-        allowed.map_err(|_| OpsError::Refused(text!("too many password reset emails have been sent")))?;
+        allowed.map_err(|_| OpsError::Rejected(text!("too many password reset emails have been sent")))?;
         self.services
             .call(&Actor::server(), MailResetLink { found, to })
             .await?;
@@ -161,7 +163,7 @@ impl SelfService {
 
     /// Verifies a logged-in user's password, in case someone else is using their browser. The grant carries the
     /// credentials version.
-    pub(super) async fn confirm(
+    pub(super) async fn reauthenticate(
         &self,
         found: &FoundAccount,
         password: &Password,
@@ -170,6 +172,6 @@ impl SelfService {
         let checked = self
             .check_password(found.jid.domain(), &found.account.localpart, password, from)
             .await?;
-        checked.ok_or_else(|| OpsError::Refused(text!("your current password is wrong")))
+        checked.ok_or_else(|| OpsError::Rejected(text!("your current password is wrong")))
     }
 }

@@ -14,7 +14,7 @@ use base::limits::{Bound, Limit, Rate, Unit};
 use ops::{
     access::Token,
     accounts::Password,
-    lookup::{FoundAccount, account_address, find_account},
+    lookup::{FoundAccount, find_account, parse_account_jid},
     prelude::*,
 };
 use storage::{AccountId, RecoveryAddress, RecoveryChange, RecoveryConfirmation, RecoveryOutcome};
@@ -24,9 +24,9 @@ use super::{SelfService, User};
 /// Path of the confirmation page. The token is in the query parameter `token`.
 pub const CONFIRMATION_PATH: &str = "/account/mail/confirm";
 
-const CONFIRMATION_LASTS: Duration = Duration::from_hours(24);
+const CONFIRMATION_TTL: Duration = Duration::from_hours(24);
 
-const PERSON_RATE: Rate = Rate::per(1, 1200, 5);
+const USER_RATE: Rate = Rate::per(1, 1200, 5);
 const NETWORK_RATE: Rate = Rate::per(1, 30, 100);
 const SERVER_RATE: Rate = Rate::per(1, 10, 300);
 
@@ -35,12 +35,12 @@ pub(crate) const CONFIRMATION_MAILS: Limit = Limit {
     subject: "Recovery address confirmation emails",
     unit: Unit::Count,
     bounds: &[
-        ("account, per node", Bound::Rate(PERSON_RATE)),
-        ("recipient, per node", Bound::Rate(PERSON_RATE)),
+        ("account, per node", Bound::Rate(USER_RATE)),
+        ("recipient, per node", Bound::Rate(USER_RATE)),
         ("IP address, per node", Bound::Rate(NETWORK_RATE)),
         ("server", Bound::Rate(SERVER_RATE)),
     ],
-    excess: "The page asks the user to try again later.",
+    when_exceeded: "The page asks the user to try again later.",
 };
 
 /// Key for one of the [`CONFIRMATION_MAILS`] rate limit buckets.
@@ -71,7 +71,7 @@ impl SelfService {
     /// Fails if the password is wrong, the email address is invalid, the account cannot use recovery, the rate limit is
     /// exceeded, or the email cannot be sent.
     #[crate::boxed]
-    pub async fn set_reset_address(
+    pub async fn set_recovery_address(
         &self,
         user: &User,
         password: &Password,
@@ -79,7 +79,7 @@ impl SelfService {
         from: IpAddr,
     ) -> Result<AddressUpdate, OpsError> {
         let found = user.found();
-        let (_, version) = *self.confirm(&found, password, from).await?;
+        let (_, version) = *self.reauthenticate(&found, password, from).await?;
         if address.is_empty() {
             self.change_address(&found, version, RecoveryChange::Remove).await?;
             return Ok(AddressUpdate::Removed);
@@ -111,7 +111,7 @@ impl SelfService {
     /// # Errors
     /// Fails if the link is unknown, used or expired, or the client is not admitted.
     #[crate::boxed]
-    pub async fn pending_reset_address(
+    pub async fn pending_recovery_address(
         &self,
         token: &str,
         from: IpAddr,
@@ -124,9 +124,14 @@ impl SelfService {
     /// # Errors
     /// Fails if the link is unknown, used or expired, the password is wrong, or the account cannot use recovery.
     #[crate::boxed]
-    pub async fn confirm_reset_address(&self, token: &str, password: &Password, from: IpAddr) -> Result<(), OpsError> {
+    pub async fn confirm_recovery_address(
+        &self,
+        token: &str,
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<(), OpsError> {
         let (found, _) = self.admit_confirmation(token, from).await?;
-        let (_, version) = *self.confirm(&found, password, from).await?;
+        let (_, version) = *self.reauthenticate(&found, password, from).await?;
         self.require_recovery(&found).await?;
         let hash = confirmation_hash(token)?;
         self.change_address(&found, version, RecoveryChange::Confirm(&hash))
@@ -145,7 +150,7 @@ impl SelfService {
         let hash = confirmation_hash(token)?;
         let pending = storage.accounts().recovery_confirmation(&hash).await?;
         let pending = pending.ok_or_else(invalid_link)?;
-        let (jid, _) = account_address(&pending.jid)?;
+        let (jid, _) = parse_account_jid(&pending.jid)?;
         let account = find_account(storage, &jid).await?.ok_or_else(invalid_link)?;
 
         let subject = Subject::account(&jid, account.is_locked(storage.now()));
@@ -157,7 +162,7 @@ impl SelfService {
         if found.can_recover(&self.services).await? {
             return Ok(());
         }
-        Err(OpsError::Refused(text!(
+        Err(OpsError::Rejected(text!(
             "this account cannot reset its password by email"
         )))
     }
@@ -165,13 +170,13 @@ impl SelfService {
     fn charge_confirmation(&self, account: AccountId, address: &str, from: IpAddr) -> Result<(), OpsError> {
         // Charge the narrowest bucket first, so that rejected requests do not drain the shared ones.
         for (budget, rate) in [
-            (MailBudget::Account(account), PERSON_RATE),
-            (MailBudget::Recipient(address.to_lowercase()), PERSON_RATE),
+            (MailBudget::Account(account), USER_RATE),
+            (MailBudget::Recipient(address.to_lowercase()), USER_RATE),
             (MailBudget::Network(transport::client_network(from)), NETWORK_RATE),
             (MailBudget::Server, SERVER_RATE),
         ] {
             let allowed = self.confirmation_mails.try_spend(&budget, rate, Instant::now(), 1);
-            allowed.map_err(|_| OpsError::TooManyTries)?;
+            allowed.map_err(|_| OpsError::TooManyAttempts)?;
         }
         Ok(())
     }
@@ -182,12 +187,12 @@ impl SelfService {
         let request = RecoveryChange::Request {
             address,
             token_hash: &hash,
-            expires_at: storage::later(self.services.now(), CONFIRMATION_LASTS),
+            expires_at: storage::later(self.services.now(), CONFIRMATION_TTL),
         };
         self.change_address(found, version, request).await?;
 
         let jid = &found.jid;
-        let origin = self.services.invitations.public_url.of(jid.domain());
+        let origin = self.services.invitations.public_url.for_domain(jid.domain());
         let body = format!(
             "Open this link to receive password reset links for the chat account {jid} at this address:\n\n\
              {origin}{CONFIRMATION_PATH}?token={}\n\n\
@@ -202,7 +207,7 @@ impl SelfService {
         // The underlying error identifies the mail server, so log it instead of showing it to the user.
         sent.map_err(|error| {
             tracing::warn!(account = %jid, %error, "failed to send a recovery address confirmation");
-            OpsError::Refused(text!(
+            OpsError::Rejected(text!(
                 "the email could not be sent; check the address, or try again later"
             ))
         })
@@ -228,7 +233,7 @@ impl SelfService {
             } => address,
             RecoveryOutcome::Done { replaced: None } => return Ok(()),
             RecoveryOutcome::Outdated => {
-                return Err(OpsError::Refused(text!("your account has just changed; try again")));
+                return Err(OpsError::Rejected(text!("your account has just changed; try again")));
             }
         };
 
@@ -251,9 +256,9 @@ impl SelfService {
 }
 
 fn confirmation_hash(token: &str) -> Result<[u8; 32], OpsError> {
-    Ok(Token::read(token).ok_or_else(invalid_link)?.confirmation_hash())
+    Ok(Token::parse(token).ok_or_else(invalid_link)?.confirmation_hash())
 }
 
 fn invalid_link() -> OpsError {
-    OpsError::Refused(text!("this link has expired or was already used"))
+    OpsError::Rejected(text!("this link has expired or was already used"))
 }

@@ -23,7 +23,7 @@ pub(crate) const ENTRIES: Limit = Limit {
     subject: "Blocklist entries",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(ENTRIES_MAX as usize))],
-    excess: "The administrator gets an error.",
+    when_exceeded: "The administrator gets an error.",
 };
 
 /// List blocked and exempt JIDs and domains.
@@ -86,7 +86,7 @@ impl Operation for ListBlocklist {
             .as_list()
             .unwrap_or_default()
             .iter()
-            .map(|domain| normalised(domain));
+            .map(|domain| normalize(domain));
         let domains = domains.filter(|domain| domain > after).map(|jid| BlocklistEntry {
             jid,
             is_exempt: false,
@@ -98,7 +98,7 @@ impl Operation for ListBlocklist {
         let mut entries: Vec<BlocklistEntry> = stored.chain(domains).collect();
         entries.sort_by(|one, other| one.jid.cmp(&other.jid));
         entries.dedup_by(|one, other| one.jid == other.jid);
-        let next = cut_page(&mut entries, size).map(|last| last.jid.clone());
+        let next = truncate_page(&mut entries, size).map(|last| last.jid.clone());
         Ok(BlocklistPage { entries, next })
     }
 }
@@ -162,7 +162,7 @@ impl Operation for Block {
     type Output = BlockResult;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(entry(&self.address, self.reason.as_deref()))
+        Some(audit_entry(&self.address, self.reason.as_deref()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<BlockResult, OpsError> {
@@ -175,7 +175,7 @@ impl Command for Block {
     const COMMAND: &str = "blocklist.add";
 
     fn print(&self, result: &BlockResult) -> Printout {
-        result.line().into()
+        result.summary().into()
     }
 }
 
@@ -199,7 +199,12 @@ impl Operation for BlockAll {
         for address in &self.addresses {
             match cx
                 .audit
-                .record_work(cx.actor, Block::NAME, entry(address, None), put(cx, address, false, ""))
+                .record_work(
+                    cx.actor,
+                    Block::NAME,
+                    audit_entry(address, None),
+                    put(cx, address, false, ""),
+                )
                 .await
             {
                 Ok((jid, latest)) => {
@@ -228,7 +233,7 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
             continue;
         }
         closed_connections += match cx.federation.close(jid.domain()).await {
-            Err(OpsError::NoServer) => 0,
+            Err(OpsError::NotRunning) => 0,
             closed => closed?,
         };
     }
@@ -260,7 +265,7 @@ async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult
 impl BlockResult {
     /// Formats the result as one line of CLI output.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub fn summary(&self) -> String {
         let counts = [
             self.messages,
             self.held_messages,
@@ -318,7 +323,7 @@ impl Operation for Exempt {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(entry(&self.address, self.reason.as_deref()))
+        Some(audit_entry(&self.address, self.reason.as_deref()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -352,16 +357,16 @@ impl Operation for RemoveFromBlocklist {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.address))
+        Some(Entry::new(&self.address))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let jid = parsed(&self.address)?.to_string();
-        let is_named = |domain: &String| normalised(domain) == jid;
-        let is_in_property = cx.properties.effective_list(PROPERTY).await?.iter().any(is_named);
+        let jid = parse_bare_jid(&self.address)?.to_string();
+        let matches_jid = |domain: &String| normalize(domain) == jid;
+        let is_in_property = cx.properties.effective_list(PROPERTY).await?.iter().any(matches_jid);
         if is_in_property {
             let remove = |domains: &mut Vec<String>| {
-                domains.retain(|domain| !is_named(domain));
+                domains.retain(|domain| !matches_jid(domain));
                 Ok(())
             };
             change_list(cx, PROPERTY, remove).await?;
@@ -420,8 +425,8 @@ impl Operation for CheckBlocklist {
             .address
             .trim()
             .parse::<Jid>()
-            .map_err(|_| no_address(&self.address))?;
-        let router = cx.router.as_ref().ok_or(OpsError::NoServer)?;
+            .map_err(|_| invalid_jid(&self.address))?;
+        let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         Antispam::of(router).blocklist.refresh(router).await?;
         let rule = Antispam::of(router).blocklist.rule(&jid);
         let is_blocked = rule.as_ref().is_some_and(BlockRule::is_block);
@@ -458,7 +463,7 @@ impl Command for CheckBlocklist {
 
 /// Validates and stores an entry. Returns its JID and the new blocklist version.
 async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Result<(Jid, i64), OpsError> {
-    let (jid, reason) = (parsed(address)?, reason.trim());
+    let (jid, reason) = (parse_bare_jid(address)?, reason.trim());
     require_remote(cx, &jid).await?;
     if jid.local().is_none() && is_public_suffix(jid.domain()) {
         return Err(OpsError::Field(text!(
@@ -473,8 +478,8 @@ async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Resu
     }
     let (blocklist, by) = (cx.storage.blocklist(), cx.actor.to_string());
     let Some(version) = blocklist.put(jid.as_str(), is_exempt, reason, &by, ENTRIES_MAX).await? else {
-        ENTRIES.count_refusal();
-        return Err(OpsError::Refused(text!(
+        ENTRIES.count_rejection();
+        return Err(OpsError::Rejected(text!(
             "the blocklist is full ({max} entries); block whole domains instead of individual JIDs",
             max = ENTRIES_MAX
         )));
@@ -508,7 +513,7 @@ pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Remov
     match &cx.router {
         Some(router) => Ok(Antispam::of(router)
             .blocklist
-            .refresh_everywhere(router, version)
+            .refresh_all_nodes(router, version)
             .await?),
         None => Ok((Removed::default(), true)),
     }
@@ -523,23 +528,23 @@ pub fn is_public_suffix(domain: &str) -> bool {
     !is_ipv6 && registrable_domain(&format!("a.{domain}")).len() > domain.len()
 }
 
-fn entry(address: &str, reason: Option<&str>) -> Entry {
+fn audit_entry(address: &str, reason: Option<&str>) -> Entry {
     let reason: String = reason
         .unwrap_or_default()
         .trim()
         .chars()
         .take(REASON_CHARS_MAX)
         .collect();
-    Entry::of(address).after((!reason.is_empty()).then_some(reason))
+    Entry::new(address).after((!reason.is_empty()).then_some(reason))
 }
 
 /// Parses a bare JID or a domain.
-pub(super) fn parsed(address: &str) -> Result<Jid, OpsError> {
+pub(super) fn parse_bare_jid(address: &str) -> Result<Jid, OpsError> {
     let jid = address.trim().parse().ok().filter(Jid::is_bare);
-    jid.ok_or_else(|| no_address(address))
+    jid.ok_or_else(|| invalid_jid(address))
 }
 
-fn no_address(address: &str) -> OpsError {
+fn invalid_jid(address: &str) -> OpsError {
     OpsError::Field(text!(
         "{address} is not a valid JID (such as name@example.org) or domain",
         address = i18n::quoted(address)
@@ -547,6 +552,6 @@ fn no_address(address: &str) -> OpsError {
 }
 
 /// Normalizes a domain from `s2s.blocked`, which stores domains as they were typed.
-fn normalised(domain: &str) -> String {
-    parsed(domain).map_or_else(|_| domain.to_owned(), |jid| jid.to_string())
+fn normalize(domain: &str) -> String {
+    parse_bare_jid(domain).map_or_else(|_| domain.to_owned(), |jid| jid.to_string())
 }

@@ -51,9 +51,9 @@ impl Operation for ListReports {
             Role::Host(domain) => domain.as_str(),
             _ => "",
         };
-        let (before, size) = (self.page.number()?.map(LogId::from_raw), self.page.size()?);
+        let (before, size) = (self.page.numeric_cursor()?.map(LogId::from_raw), self.page.size()?);
         let mut sent = cx.storage.reports().list(host, before, size + 1).await?;
-        let next = cut_page(&mut sent, size).map(|last| last.report.id.raw().to_string());
+        let next = truncate_page(&mut sent, size).map(|last| last.report.id.raw().to_string());
         let reports = sent.into_iter().map(|sent| Report {
             id: sent.report.id.raw().to_string(),
             at: cx.storage.clock().time_of(sent.report.id),
@@ -103,7 +103,7 @@ impl Operation for DismissReport {
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let reported = self.find(cx).await.map(|sent| sent.report.jid);
         Some(
-            Entry::of(reported.unwrap_or_default())
+            Entry::new(reported.unwrap_or_default())
                 .logged(|actor, _, reported| tracing::info!(%actor, reported, "report dismissed")),
         )
     }
@@ -128,7 +128,7 @@ impl DismissReport {
             .reports()
             .get(LogId::from_raw(parse_id(&self.report, "report")?))
             .await?;
-        sent.filter(|sent| cx.actor.reaches(&sent.domain))
+        sent.filter(|sent| cx.actor.can_access(&sent.domain))
             .ok_or(OpsError::NoReport)
     }
 }

@@ -76,17 +76,17 @@ impl Operation for ListSenders {
             Role::Host(domain) => format!("@{domain}"),
             _ => String::new(),
         };
-        let counted = cx.sessions.senders().await?;
+        let stats = cx.sessions.senders().await?;
         let mut senders = Vec::new();
-        for counts in counted.senders {
+        for counts in stats.senders {
             if counts.origin.ends_with(&host) {
-                senders.push(Sender::of(&cx, counts).await?);
+                senders.push(Sender::from_counts(&cx, counts).await?);
             }
         }
         Ok(SenderList {
             senders,
-            is_complete: counted.unreachable_nodes.is_empty(),
-            unreachable_nodes: counted.unreachable_nodes,
+            is_complete: stats.unreachable_nodes.is_empty(),
+            unreachable_nodes: stats.unreachable_nodes,
             node_names: NodeNames::read(&cx, cx.actor).await,
         })
     }
@@ -145,7 +145,7 @@ impl Services {
             if counts.suspicion().is_none() || findings.len() == WARNINGS_MAX {
                 break;
             }
-            findings.extend(Sender::of(self, counts).await?.warning.map(|message| Finding {
+            findings.extend(Sender::from_counts(self, counts).await?.warning.map(|message| Finding {
                 severity: "warn",
                 subject: text!("abuse"),
                 message,
@@ -159,7 +159,7 @@ impl Services {
 }
 
 impl Sender {
-    async fn of(services: &Services, counts: SenderCounts) -> Result<Self, OpsError> {
+    async fn from_counts(services: &Services, counts: SenderCounts) -> Result<Self, OpsError> {
         let is_blocked = |address: &str| address.parse().is_ok_and(|jid| services.sessions.is_blocked(&jid));
         let is_stopped = match (counts.kind, counts.origin.parse::<Jid>()) {
             (SenderKind::Account, Ok(jid)) => {
@@ -168,17 +168,17 @@ impl Sender {
             }
             _ => is_blocked(&counts.origin),
         };
-        let is_calmed = is_stopped || counts.main_address().is_some_and(is_blocked);
+        let is_mitigated = is_stopped || counts.dominant_jid().is_some_and(is_blocked);
         let origin = &counts.origin;
-        let (suspicion, main_address) = if is_calmed {
+        let (suspicion, main_address) = if is_mitigated {
             (None, None)
         } else {
-            (counts.suspicion(), counts.main_address().map(str::to_owned))
+            (counts.suspicion(), counts.dominant_jid().map(str::to_owned))
         };
         let warning = suspicion.map(|suspicion| match suspicion {
             Suspicion::ManyStrangers => text!("{origin} is messaging many strangers"),
             Suspicion::ManyMessages => text!("{origin} is sending a large number of messages to strangers"),
-            Suspicion::Excesses => text!("{origin} keeps hitting limits"),
+            Suspicion::LimitViolations => text!("{origin} keeps hitting limits"),
         });
         Ok(Self {
             strangers: counts.strangers(),
@@ -200,7 +200,7 @@ impl Sender {
 impl SenderList {
     /// Returns `(stanzas to strangers, limit hits)` for the registrable domain that `domain` belongs to.
     #[must_use]
-    pub fn of_domain(&self, domain: &str) -> (u64, u64) {
+    pub fn domain_totals(&self, domain: &str) -> (u64, u64) {
         let origin = registrable_domain(domain);
         let found = self.senders.iter().find(|sender| sender.origin == origin);
         found.map_or((0, 0), |sender| (sender.stanzas, sender.limits.values().sum()))

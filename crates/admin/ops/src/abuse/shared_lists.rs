@@ -6,8 +6,8 @@ use base::limits::{Bound, Limit, Unit};
 use protocol::{Element, IqType, Jid, Stanza, ns};
 use storage::SharedListState;
 
-use super::blocklist::{parsed, refresh};
-use crate::{lookup::prepared, operation::prelude::*};
+use super::blocklist::{parse_bare_jid, refresh};
+use crate::{lookup::parse_domain, operation::prelude::*};
 
 /// PubSub node on which services conventionally publish their blocklist.
 pub const DEFAULT_LIST_NODE: &str = "muc_bans_sha256";
@@ -20,7 +20,7 @@ pub(crate) const LISTS: Limit = Limit {
     subject: "Shared blocklists that the server follows",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(LISTS_MAX as usize))],
-    excess: "The administrator gets an error.",
+    when_exceeded: "The administrator gets an error.",
 };
 
 /// List the shared blocklists that the server follows, and their status.
@@ -110,13 +110,13 @@ impl Operation for FollowBlocklist {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.service).after(self.node.clone()))
+        Some(Entry::new(&self.service).after(self.node.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let (service, host) = (
-            parsed(&self.service)?,
-            subscriber(cx, &self.host.unwrap_or_default()).await?,
+            parse_bare_jid(&self.service)?,
+            subscribing_host(cx, &self.host.unwrap_or_default()).await?,
         );
         if self.node.is_empty() {
             return Err(OpsError::Field(text!(
@@ -130,8 +130,8 @@ impl Operation for FollowBlocklist {
             .follow(service.as_str(), &self.node, &host, LISTS_MAX)
             .await?
         {
-            LISTS.count_refusal();
-            return Err(OpsError::Refused(text!(
+            LISTS.count_rejection();
+            return Err(OpsError::Rejected(text!(
                 "the server already follows {max} shared blocklists; remove one first",
                 max = LISTS_MAX
             )));
@@ -165,11 +165,11 @@ impl Operation for UnfollowBlocklist {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.service).after(self.node.clone()))
+        Some(Entry::new(&self.service).after(self.node.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (service, blocklist) = (parsed(&self.service)?, cx.storage.blocklist());
+        let (service, blocklist) = (parse_bare_jid(&self.service)?, cx.storage.blocklist());
         let mut lists = blocklist.shared_lists().await?.into_iter();
         let Some(list) = lists.find(|list| list.service == service.as_str() && list.node == self.node) else {
             return Err(OpsError::Field(text!(
@@ -189,8 +189,8 @@ impl Command for UnfollowBlocklist {
 }
 
 /// Returns the enabled host named `domain`, or the oldest enabled host if `domain` is empty.
-async fn subscriber(cx: Call<'_>, domain: &str) -> Result<String, OpsError> {
-    let wanted = (!domain.is_empty()).then(|| prepared(domain)).transpose()?;
+async fn subscribing_host(cx: Call<'_>, domain: &str) -> Result<String, OpsError> {
+    let wanted = (!domain.is_empty()).then(|| parse_domain(domain)).transpose()?;
     let mut hosts = cx.storage.hosts().list().await?;
     hosts.retain(|host| host.disabled_at.is_none());
     hosts.sort_by_key(|host| host.id.get());
@@ -229,9 +229,7 @@ impl From<storage::SharedBlocklist> for SharedBlocklist {
             SharedListState::Incomplete => text!("the service returned only part of the list"),
             SharedListState::TooLong => text!("the list is too long and was truncated"),
             SharedListState::Failed => {
-                text!(
-                    "failed to fetch the list ({detail}); existing entries are kept, and the server will retry"
-                )
+                text!("failed to fetch the list ({detail}); existing entries are kept, and the server will retry")
             }
             SharedListState::Deleted => text!("the service has deleted the list"),
         };

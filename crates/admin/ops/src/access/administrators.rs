@@ -8,7 +8,7 @@ use storage::{AccountId, RoleChange, Storage};
 use super::grants::{require_nothing_to_transfer, successor};
 use crate::{
     Role, Services,
-    lookup::{account_address, find_account},
+    lookup::{find_account, parse_account_jid},
     operation::prelude::*,
 };
 
@@ -91,7 +91,7 @@ impl Command for ListAdministrators {
         Printout::table(&list.administrators, ["ACCOUNT", "ROLE", "SINCE", "GRANTED BY"], |it| {
             [
                 it.jid.clone(),
-                it.role.on(it.host.as_deref()).to_string(),
+                it.role.to_role(it.host.as_deref()).to_string(),
                 time_text(it.granted_at),
                 it.granted_by.clone(),
             ]
@@ -113,8 +113,8 @@ impl Operation for ShowRole {
     type Output = Option<Role>;
 
     async fn run(self, cx: Call<'_>) -> Result<Option<Role>, OpsError> {
-        cx.actor.require_host(account_address(&self.jid)?.0.domain())?;
-        present_role(&cx.storage, account_id(&cx.storage, &self.jid).await?).await
+        cx.actor.require_host(parse_account_jid(&self.jid)?.0.domain())?;
+        current_role(&cx.storage, account_id(&cx.storage, &self.jid).await?).await
     }
 }
 
@@ -140,26 +140,26 @@ impl Operation for GrantRole {
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        let role = self.role.on(self.host.as_deref());
+        let role = self.role.to_role(self.host.as_deref());
         Some(
-            Entry::of(&self.jid)
+            Entry::new(&self.jid)
                 .before(role_before(cx, &self.jid).await)
                 .after(role.to_string()),
         )
     }
 
     async fn has_effect(&self, _: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        let role = self.role.with(self.host.as_deref())?;
+        let role = self.role.try_to_role(self.host.as_deref())?;
         Ok(effect != Effect::FullControl || role == Role::Owner)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let role = self.role.with(self.host.as_deref())?;
+        let role = self.role.try_to_role(self.host.as_deref())?;
         let (account, stored) = (account_id(&cx.storage, &self.jid).await?, stored_role(cx, &role).await?);
         if cx.storage.accounts().has_weak_password(account).await? {
             return Err(weak_password());
         }
-        outcome(
+        check_role_change(
             cx.storage
                 .administrators()
                 .grant(account, stored, &cx.actor.to_string())
@@ -173,19 +173,19 @@ impl Operation for GrantRole {
 
 /// Returns the error for granting a role to an account that was imported with a weak password.
 pub fn weak_password() -> OpsError {
-    OpsError::Refused(text!(
+    OpsError::Rejected(text!(
         "the imported password is too weak for an administrator: replace it with hearth account password, \
          then run hearth admin grant"
     ))
 }
 
 impl Command for GrantRole {
-    fn wrong_arguments(&self) -> Option<&str> {
-        self.role.wrong_flags(self.host.as_deref())
+    fn usage_error(&self) -> Option<&str> {
+        self.role.flag_error(self.host.as_deref())
     }
 
     fn print(&self, (): &()) -> Printout {
-        format!("{} is now: {}", self.jid, self.role.on(self.host.as_deref())).into()
+        format!("{} is now: {}", self.jid, self.role.to_role(self.host.as_deref())).into()
     }
 }
 
@@ -215,7 +215,7 @@ impl Operation for RevokeRole {
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(&self.jid)
+            Entry::new(&self.jid)
                 .before(role_before(cx, &self.jid).await)
                 .logged(|actor, _, account| tracing::info!(%actor, account, "role revoked")),
         )
@@ -241,7 +241,7 @@ impl Operation for RevokeRole {
                 None
             }
         };
-        outcome(
+        check_role_change(
             administrators.revoke_with_successor(account, successor).await?,
             &self.jid,
         )
@@ -268,10 +268,10 @@ impl Services {
             Err(OpsError::Storage(error)) => return Err(error.into()),
             Err(_) => return Ok(None),
         };
-        if self.storage.administrators().needs_sign_on(account).await? {
+        if self.storage.administrators().requires_sso(account).await? {
             return Ok(None);
         }
-        let role = present_role(&self.storage, account).await?;
+        let role = current_role(&self.storage, account).await?;
         Ok(role.map(|role| Actor::Account {
             jid: jid.to_bare(),
             role,
@@ -280,7 +280,7 @@ impl Services {
     }
 }
 
-async fn present_role(storage: &Storage, account: AccountId) -> Result<Option<Role>, OpsError> {
+async fn current_role(storage: &Storage, account: AccountId) -> Result<Option<Role>, OpsError> {
     Ok(match storage.administrators().role(account).await? {
         None => None,
         Some(storage::Role::Owner) => Some(Role::Owner),
@@ -295,7 +295,7 @@ async fn present_role(storage: &Storage, account: AccountId) -> Result<Option<Ro
 
 /// Looks up an account by its bare JID.
 pub async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, OpsError> {
-    let (jid, _) = account_address(address)?;
+    let (jid, _) = parse_account_jid(address)?;
     let account = find_account(storage, &jid).await?;
     Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
 }
@@ -312,10 +312,10 @@ async fn role_before(cx: Call<'_>, address: &str) -> Option<String> {
     })
 }
 
-fn outcome(change: RoleChange, address: &str) -> Result<(), OpsError> {
+fn check_role_change(change: RoleChange, address: &str) -> Result<(), OpsError> {
     match change {
         RoleChange::Done => Ok(()),
-        RoleChange::NoAdministrator => Err(OpsError::NoAdministrator(address.to_owned())),
+        RoleChange::NotAdministrator => Err(OpsError::NoAdministrator(address.to_owned())),
         RoleChange::LastOwner => Err(OpsError::LastOwner(address.to_owned())),
         RoleChange::NotFirst => Err(OpsError::AlreadySetUp),
     }
@@ -325,26 +325,26 @@ pub(super) async fn stored_role(cx: Call<'_>, role: &Role) -> Result<storage::Ro
     Ok(match role {
         Role::Owner => storage::Role::Owner,
         Role::Host(domain) => storage::Role::Host(cx.host(domain).await?),
-        // A request cannot specify `GroupAdmin`, `User` or `Program`.
-        Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => storage::Role::ReadOnly,
+        // A request cannot specify `GroupAdmin`, `User` or `Scoped`.
+        Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Scoped { .. } => storage::Role::ReadOnly,
     })
 }
 
 impl RoleName {
     /// Splits a role into its name and its host.
     #[must_use]
-    pub fn of(role: &Role) -> (Self, Option<String>) {
+    pub fn from_role(role: &Role) -> (Self, Option<String>) {
         match role {
             Role::Owner => (Self::Owner, None),
             Role::Host(domain) => (Self::Host, Some(domain.clone())),
             // Listed tokens and administrators never have the `GroupAdmin` or `User` role.
-            Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => (Self::ReadOnly, None),
+            Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Scoped { .. } => (Self::ReadOnly, None),
         }
     }
 
     /// Converts the name to a role. `host` is ignored unless this is the host role.
     #[must_use]
-    pub fn on(self, host: Option<&str>) -> Role {
+    pub fn to_role(self, host: Option<&str>) -> Role {
         match self {
             Self::Owner => Role::Owner,
             Self::Host => Role::Host(host.unwrap_or_default().to_owned()),
@@ -354,21 +354,21 @@ impl RoleName {
 
     /// Returns a usage error if the `--role` and `--host` flags are inconsistent.
     #[must_use]
-    pub fn wrong_flags(self, host: Option<&str>) -> Option<&'static str> {
-        self.with(host)
+    pub fn flag_error(self, host: Option<&str>) -> Option<&'static str> {
+        self.try_to_role(host)
             .err()
             .map(|_| "--host is required with --role host, and not allowed otherwise")
     }
 
-    /// Like [`RoleName::on`], but fails unless `host` is present for the host role and absent for all others.
-    pub(super) fn with(self, host: Option<&str>) -> Result<Role, OpsError> {
+    /// Like [`RoleName::to_role`], but fails unless `host` is present for the host role and absent for all others.
+    pub(super) fn try_to_role(self, host: Option<&str>) -> Result<Role, OpsError> {
         if (self == Self::Host) != host.is_some() {
             return Err(OpsError::invalid(
                 "host",
                 text!("The host role requires a host. Other roles cannot have one."),
             ));
         }
-        Ok(self.on(host))
+        Ok(self.to_role(host))
     }
 }
 

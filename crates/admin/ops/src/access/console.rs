@@ -21,12 +21,12 @@ pub struct ConsoleSettings {
     #[property("console.reauth_interval_secs", "Re-authentication interval for critical actions", range = 0..=43_200)]
     #[effects(LastingAccess, FullControl)]
     #[default(Duration::from_secs(600))]
-    pub proof_lasts: Duration,
+    pub reauth_interval: Duration,
     /// If required, administrators must set up two-factor authentication (2FA) before they can use the console.
     #[property("console.second_factor", "Two-factor authentication for administrators")]
     #[effects(LastingAccess, FullControl)]
-    #[default(SecondFactorRule::Optional)]
-    pub second_factor: SecondFactorRule,
+    #[default(SecondFactorPolicy::Optional)]
+    pub second_factor: SecondFactorPolicy,
     /// Also applies to the API. This machine is always allowed. Empty: all networks. If the console is behind a proxy,
     /// list the proxy in http.proxies.
     #[property("console.allowed", "Networks allowed to access the console", list = Network::CHECK)]
@@ -46,14 +46,14 @@ pub struct ConsoleSettings {
 
 /// Two-factor authentication policy for administrators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SecondFactorRule {
+pub enum SecondFactorPolicy {
     /// Each administrator decides.
     Optional,
     /// Every administrator must enroll before using the console.
     Required,
 }
 
-impl Choice for SecondFactorRule {
+impl Choice for SecondFactorPolicy {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Optional, "optional", StaticText("Optional")),
         (Self::Required, "required", StaticText("Required")),
@@ -89,7 +89,7 @@ fn is_allowed(allowed: &[Network], from: IpAddr) -> bool {
 }
 
 /// Returns the actor's IP address if this change to `console.allowed` would lock them out.
-pub(crate) fn address_blocked(actor: &Actor, property: &str, value: &Value) -> Option<IpAddr> {
+pub(crate) fn locked_out_ip(actor: &Actor, property: &str, value: &Value) -> Option<IpAddr> {
     let (from, Value::List(texts)) = (actor.address()?, value) else {
         return None;
     };
@@ -107,7 +107,7 @@ mod tests {
     const OFFICE: &str = "192.0.2.0/24";
 
     #[test]
-    fn only_allowed_networks_and_this_machine_have_access() {
+    fn only_allowed_networks_and_loopback_have_access() {
         let check = |allowed: &[&str], from: &str, expected: bool| {
             let allowed: Vec<Network> = allowed.iter().map(|text| text.parse().unwrap()).collect();
             assert_eq!(
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn actor_who_would_be_locked_out_is_detected() {
+    fn self_lockout_is_detected() {
         let at = |address: &str| Actor::Account {
             jid: "juliet@capulet.example".parse().unwrap(),
             role: Role::Owner,
@@ -136,7 +136,7 @@ mod tests {
         };
         let check = |actor: &Actor, property: &str, texts: &[&str], expected: bool| {
             let value = Value::List(texts.iter().map(|text| (*text).to_owned()).collect());
-            let is_address_blocked = address_blocked(actor, property, &value).is_some();
+            let is_address_blocked = locked_out_ip(actor, property, &value).is_some();
             assert_eq!(is_address_blocked, expected, "{actor} {property} {texts:?}");
         };
         check(&at("198.51.100.7"), ALLOWED, &[OFFICE], true);

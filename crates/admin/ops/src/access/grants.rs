@@ -9,7 +9,7 @@ use super::administrators::{account_id, stored_role};
 use crate::{Role, operation::prelude::*};
 
 /// Maximum number of grants listed in an error message.
-const NAMED_MAX: usize = 20;
+const LISTED_MAX: usize = 20;
 
 /// List the API tokens, links, webhooks and hooks that an administrator created.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -47,7 +47,7 @@ impl Operation for ListGrants {
         let account = account_id(&cx.storage, &self.jid).await?;
         let stored = cx.storage.administrators().child_grants(account).await?;
         Ok(GrantList {
-            grants: stored.iter().map(GrantInfo::of).collect(),
+            grants: stored.iter().map(GrantInfo::from_stored).collect(),
         })
     }
 }
@@ -61,7 +61,7 @@ impl Command for ListGrants {
 }
 
 impl GrantInfo {
-    fn of(grant: &ChildGrant) -> Self {
+    fn from_stored(grant: &ChildGrant) -> Self {
         let name = grant.name.as_str();
         let description = match grant.kind {
             GrantKind::ApiToken | GrantKind::ScopedToken => text!("API token {name}"),
@@ -93,24 +93,24 @@ pub(super) async fn require_nothing_to_transfer(cx: Call<'_>, account: &str) -> 
 
     let mut names: Vec<_> = grants
         .iter()
-        .take(NAMED_MAX)
+        .take(LISTED_MAX)
         .map(|grant| grant.description.to_string())
         .collect();
-    if grants.len() > NAMED_MAX {
+    if grants.len() > LISTED_MAX {
         names.push("…".to_owned());
     }
-    Err(OpsError::Refused(text!(
+    Err(OpsError::Rejected(text!(
         "{account} created {list}: transfer or end them (CLI: --transfer-to or --end; REST: transfer_to or end)",
         list = names.join(", ")
     )))
 }
 
-/// Looks up and validates the owner who will inherit the grants of `leaver`.
-pub(super) async fn successor(cx: Call<'_>, address: &str, leaver: AccountId) -> Result<AccountId, OpsError> {
+/// Looks up and validates the owner who will inherit the grants of `predecessor`.
+pub(super) async fn successor(cx: Call<'_>, address: &str, predecessor: AccountId) -> Result<AccountId, OpsError> {
     let account = cx.account(address).await?.account;
     let role = cx.storage.administrators().role(account.id).await?;
-    if account.id == leaver || account.is_locked(cx.now()) || role != Some(storage::Role::Owner) {
-        return Err(OpsError::Refused(text!(
+    if account.id == predecessor || account.is_locked(cx.now()) || role != Some(storage::Role::Owner) {
+        return Err(OpsError::Rejected(text!(
             "the successor must be another owner whose account is not locked"
         )));
     }
@@ -138,7 +138,7 @@ impl Call<'_> {
         };
         let role = match self.actor.role() {
             role @ (Role::Owner | Role::Host(_) | Role::ReadOnly) => Some(stored_role(self, role).await?),
-            Role::GroupAdmin | Role::User | Role::Program { .. } => None,
+            Role::GroupAdmin | Role::User | Role::Scoped { .. } => None,
         };
         let account = account_id(&self.storage, jid.bare_str()).await?;
         Ok(Parent {

@@ -80,8 +80,8 @@ impl Operation for ListLockouts {
         sources.truncate(LISTED_MAX);
         let guessed = sources.iter().flat_map(|limited| &limited.guessed);
         let accounts: Vec<AccountId> = guessed.map(|(account, _)| *account).take(NAMES_MAX).collect();
-        let names = names(cx, &accounts).await?;
-        let lockouts = sources.iter().map(|limited| Lockout::of(limited, &names));
+        let names = resolve_jids(cx, &accounts).await?;
+        let lockouts = sources.iter().map(|limited| Lockout::new(limited, &names));
         Ok(LockoutList {
             lockouts: lockouts.collect(),
             total,
@@ -136,20 +136,18 @@ impl Operation for ClearLockout {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.address).logged(
-            |actor, _, address| tracing::info!(%actor, address, "lockout cleared"),
-        ))
+        Some(Entry::new(&self.address).logged(|actor, _, address| tracing::info!(%actor, address, "lockout cleared")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         cx.clustering.require_running()?;
-        for (node, forgotten) in cx
+        for (node, result) in cx
             .clustering
             .live
-            .forget_failed_logins(parse_address(&self.address)?)
+            .clear_failed_logins(parse_address(&self.address)?)
             .await
         {
-            forgotten.map_err(|why| OpsError::no_answer(node, why))?;
+            result.map_err(|why| OpsError::node_unreachable(node, why))?;
         }
         Ok(())
     }
@@ -162,7 +160,7 @@ impl Command for ClearLockout {
 }
 
 /// Resolves account IDs to bare JIDs, skipping deleted accounts.
-async fn names(cx: Call<'_>, accounts: &[AccountId]) -> Result<HashMap<AccountId, String>, OpsError> {
+async fn resolve_jids(cx: Call<'_>, accounts: &[AccountId]) -> Result<HashMap<AccountId, String>, OpsError> {
     let hosts = cx.storage.hosts().list().await?.into_iter();
     let domains: HashMap<HostId, String> = hosts.map(|host| (host.id, host.domain)).collect();
     let mut names = HashMap::new();
@@ -177,7 +175,7 @@ async fn names(cx: Call<'_>, accounts: &[AccountId]) -> Result<HashMap<AccountId
 }
 
 impl Lockout {
-    fn of(limited: &LimitedSource, names: &HashMap<AccountId, String>) -> Self {
+    fn new(limited: &LimitedSource, names: &HashMap<AccountId, String>) -> Self {
         let network = limited.source.network;
         let guessed = limited.guessed.iter().filter_map(|(account, guesses)| {
             Some(GuessedAccount {
@@ -217,7 +215,7 @@ mod tests {
     use super::parse_address;
 
     #[test]
-    fn addresses_are_read_as_they_are_listed() {
+    fn parses_listed_address_formats() {
         for (text, expected) in [
             ("192.0.2.1", Some("192.0.2.1")),
             (" 2001:db8::/64 ", Some("2001:db8::")),

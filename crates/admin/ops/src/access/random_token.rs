@@ -21,7 +21,7 @@ impl Token {
 
     /// Parses a token from a cookie or header value. Returns `None` if it is malformed.
     #[must_use]
-    pub fn read(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         Some(Self(bytes.try_into().ok()?))
     }
@@ -35,58 +35,58 @@ impl Token {
     /// Derives the CSRF token for this login's forms. It does not reveal the login token.
     #[must_use]
     pub fn csrf(&self) -> String {
-        URL_SAFE_NO_PAD.encode(self.derived(b"csrf"))
+        URL_SAFE_NO_PAD.encode(self.derive(b"csrf"))
     }
 
     /// Signs `text` for this login. Computing the signature requires the login token.
     #[must_use]
     pub fn sign(&self, text: &str) -> String {
-        URL_SAFE_NO_PAD.encode(self.derived(format!("text {text}").as_bytes()))
+        URL_SAFE_NO_PAD.encode(self.derive(format!("text {text}").as_bytes()))
     }
 
     /// Returns the hash under which a console login is stored.
     pub fn hash(&self) -> [u8; 32] {
-        self.derived(b"session")
+        self.derive(b"session")
     }
 
     /// Returns the hash under which an unscoped API token is stored.
     pub(crate) fn api_hash(&self) -> [u8; 32] {
-        self.derived(b"api")
+        self.derive(b"api")
     }
 
     /// Returns the hash under which a scoped API token is stored.
     ///
     /// A separate hash keeps nodes that predate scopes from finding the token.
     pub(crate) fn scoped_hash(&self) -> [u8; 32] {
-        self.derived(b"scoped")
+        self.derive(b"scoped")
     }
 
     /// Returns the hash under which a room webhook token is stored.
     pub(crate) fn webhook_hash(&self) -> [u8; 32] {
-        self.derived(b"room webhook")
+        self.derive(b"room webhook")
     }
 
     /// Returns the hash under which an account portal login is stored.
     pub fn user_hash(&self) -> [u8; 32] {
-        self.derived(b"user")
+        self.derive(b"user")
     }
 
     /// Returns the hash under which a recovery email confirmation link is stored.
     pub fn confirmation_hash(&self) -> [u8; 32] {
-        self.derived(b"recovery address")
+        self.derive(b"recovery address")
     }
 
     /// Returns the hash under which a web client ticket is stored.
     pub fn ticket_hash(&self) -> [u8; 32] {
-        self.derived(b"chat ticket")
+        self.derive(b"chat ticket")
     }
 
     /// Derives the secret that the web client's password is generated from. It does not reveal the login token.
     pub fn chat_key(&self) -> [u8; 32] {
-        self.derived(b"chat")
+        self.derive(b"chat")
     }
 
-    fn derived(&self, purpose: &[u8]) -> [u8; 32] {
+    fn derive(&self, purpose: &[u8]) -> [u8; 32] {
         let mut hash = Sha256::new();
         hash.update(purpose);
         hash.update(self.0);
@@ -105,9 +105,9 @@ mod tests {
     use super::Token;
 
     #[test]
-    fn token_is_parsed_from_its_text_and_invalid_texts_are_refused() {
+    fn token_round_trips_and_malformed_input_is_rejected() {
         let token = Token::generate();
-        assert_eq!(Token::read(&token.reveal()).as_ref(), Some(&token));
+        assert_eq!(Token::parse(&token.reveal()).as_ref(), Some(&token));
         assert_ne!(Token::generate(), token);
         for text in [
             "",
@@ -116,15 +116,15 @@ mod tests {
             &format!("{}A", token.reveal()),
             &"ä".repeat(43),
         ] {
-            assert_eq!(Token::read(text), None, "{text}");
+            assert_eq!(Token::parse(text), None, "{text}");
         }
     }
 
     #[test]
-    fn derived_values_differ_by_purpose_and_hide_the_token() {
+    fn derived_values_differ_by_purpose_and_hide_token() {
         let token = Token::generate();
         assert_ne!(token.csrf(), token.reveal());
-        assert_ne!(token.derived(b"csrf"), token.hash());
+        assert_ne!(token.derive(b"csrf"), token.hash());
         assert_eq!(token.csrf(), token.csrf());
         assert_eq!(token.sign("a"), token.sign("a"));
         assert_ne!(token.sign("a"), token.sign("b"));

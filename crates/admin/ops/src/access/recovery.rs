@@ -9,8 +9,8 @@ const CODE_BYTES: usize = 10;
 pub(crate) const CODES: usize = 10;
 
 /// Generates a full set of codes.
-pub(crate) fn codes() -> Vec<String> {
-    (0..CODES).map(|_| code()).collect()
+pub(crate) fn generate_codes() -> Vec<String> {
+    (0..CODES).map(|_| generate_code()).collect()
 }
 
 /// Hashes a code for storage, ignoring case, spaces and dashes.
@@ -24,7 +24,7 @@ pub fn hash(code: &str) -> [u8; 32] {
 }
 
 /// Generates a random 80-bit code, formatted as base32 in groups of four characters.
-pub(crate) fn code() -> String {
+pub(crate) fn generate_code() -> String {
     let text = BASE32_NOPAD.encode(&base::random::bytes::<CODE_BYTES>()).to_lowercase();
     let groups = text.as_bytes().chunks(4).map(String::from_utf8_lossy);
     groups.collect::<Vec<_>>().join("-")
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn recovery_code_ignores_case_and_separators() {
-        let codes = codes();
+        let codes = generate_codes();
         assert_eq!(codes.len(), CODES);
         let code = &codes[0];
         assert_eq!(code.len(), 19, "{code}");

@@ -9,10 +9,10 @@ use cluster::secrets::Sealing;
 use storage::{AccountId, SecondFactor};
 
 use super::administrators::account_id;
-use crate::{access::recovery, lookup::account_address, operation::prelude::*};
+use crate::{access::recovery, lookup::parse_account_jid, operation::prelude::*};
 
 /// Time allowed for confirming a new secret, so that it cannot be stolen later from an unattended browser.
-const PENDING_TIME: Duration = Duration::from_mins(10);
+const ENROLLMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Show the actor's two-factor authentication status.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub struct FactorInfo {
 
 /// A new secret that has not been confirmed yet.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Enrolment {
+pub struct Enrollment {
     /// The secret, formatted for manual entry in an authenticator app.
     pub secret: String,
     /// URI for the QR code.
@@ -72,21 +72,21 @@ impl Operation for BeginSecondFactor {
 
 /// Show the actor's pending enrollment, if any.
 #[derive(Debug, Default)]
-pub struct ShowEnrolment;
+pub struct ShowEnrollment;
 
-impl Operation for ShowEnrolment {
+impl Operation for ShowEnrollment {
     const NAME: &str = "console.second-factor.pending";
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
-    type Output = Option<Enrolment>;
+    type Output = Option<Enrollment>;
 
-    async fn run(self, cx: Call<'_>) -> Result<Option<Enrolment>, OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<Option<Enrollment>, OpsError> {
         let account = own_account(cx).await?;
-        let Some(factor) = unconfirmed(cx, account).await? else {
+        let Some(factor) = pending_factor(cx, account).await? else {
             return Ok(None);
         };
         let secret = decrypt_secret(&cx.sealing, account, &factor.secret).await?;
-        Ok(Some(Enrolment {
+        Ok(Some(Enrollment {
             secret: totp::grouped(&secret),
             uri: totp::uri(&secret, &cx.actor.to_string()),
         }))
@@ -107,19 +107,20 @@ impl Operation for ConfirmSecondFactor {
     type Output = Vec<String>;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(cx.actor.to_string()))
+        Some(Entry::new(cx.actor.to_string()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
         let (account, factors) = (own_account(cx).await?, cx.storage.second_factors());
         let missing = || OpsError::NoSecondFactor(cx.actor.to_string());
-        let pending = unconfirmed(cx, account).await?.ok_or_else(missing)?;
+        let pending = pending_factor(cx, account).await?.ok_or_else(missing)?;
         if !factors.attempt(account).await? {
             return Err(OpsError::TooManyCodes);
         }
         let secret = decrypt_secret(&cx.sealing, account, &pending.secret).await?;
-        let step = totp::step_of(&secret, &without_spaces(&self.code), cx.storage.now()).ok_or(OpsError::WrongCode)?;
-        let codes = recovery::codes();
+        let step =
+            totp::matching_step(&secret, &strip_whitespace(&self.code), cx.storage.now()).ok_or(OpsError::WrongCode)?;
+        let codes = recovery::generate_codes();
         let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
         let is_confirmed = factors.confirm(account, &pending.secret, step, &hashes).await?;
         is_confirmed.then_some(codes).ok_or_else(missing)
@@ -137,11 +138,11 @@ impl Operation for RenewRecoveryCodes {
     type Output = Vec<String>;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(cx.actor.to_string()))
+        Some(Entry::new(cx.actor.to_string()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
-        let (account, codes) = (own_account(cx).await?, recovery::codes());
+        let (account, codes) = (own_account(cx).await?, recovery::generate_codes());
         let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
         let is_replaced = cx.storage.second_factors().replace_recovery(account, &hashes).await?;
         is_replaced
@@ -162,7 +163,7 @@ impl Operation for RemoveOwnSecondFactor {
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(cx.actor.to_string())
+            Entry::new(cx.actor.to_string())
                 .logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
         )
     }
@@ -191,14 +192,11 @@ impl Operation for RemoveSecondFactor {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(
-            Entry::of(&self.jid)
-                .logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")),
-        )
+        Some(Entry::new(&self.jid).logged(|actor, _, account| tracing::info!(%actor, account, "second factor removed")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let ((jid, _), account) = (account_address(&self.jid)?, account_id(&cx.storage, &self.jid).await?);
+        let ((jid, _), account) = (parse_account_jid(&self.jid)?, account_id(&cx.storage, &self.jid).await?);
         if !cx.storage.second_factors().remove(account).await? {
             return Err(OpsError::NoSecondFactor(jid.to_string()));
         }
@@ -217,17 +215,17 @@ impl Command for RemoveSecondFactor {
     }
 }
 
-async fn unconfirmed(cx: Call<'_>, account: AccountId) -> Result<Option<SecondFactor>, OpsError> {
-    let since = cx.storage.now() - PENDING_TIME;
+async fn pending_factor(cx: Call<'_>, account: AccountId) -> Result<Option<SecondFactor>, OpsError> {
+    let since = cx.storage.now() - ENROLLMENT_TIMEOUT;
     let factor = cx.storage.second_factors().get(account).await?;
-    Ok(factor.filter(|factor| factor.confirmed_at.is_none() && factor.made_at > since))
+    Ok(factor.filter(|factor| factor.confirmed_at.is_none() && factor.created_at > since))
 }
 
 async fn own_account(cx: Call<'_>) -> Result<AccountId, OpsError> {
     match cx.actor {
         Actor::Account { jid, .. } => account_id(&cx.storage, jid.as_str()).await,
         // Local users and API tokens cannot log in to the console.
-        Actor::Local { user: name } | Actor::Token { name, .. } => Err(OpsError::NoAccountAddress(name.clone())),
+        Actor::Local { user: name } | Actor::Token { name, .. } => Err(OpsError::InvalidAccountJid(name.clone())),
     }
 }
 
@@ -237,7 +235,7 @@ fn context(account: AccountId) -> String {
 }
 
 /// Strips whitespace, which users often paste along with a code.
-pub fn without_spaces(code: &str) -> String {
+pub fn strip_whitespace(code: &str) -> String {
     code.chars().filter(|character| !character.is_whitespace()).collect()
 }
 

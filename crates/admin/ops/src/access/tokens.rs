@@ -20,7 +20,7 @@ use crate::{
     Role, Services, Success,
     access::Token,
     integrations::Scope,
-    lookup::{account_address, find_account},
+    lookup::{find_account, parse_account_jid},
     operation::prelude::*,
 };
 
@@ -79,7 +79,7 @@ impl Operation for ListTokens {
     async fn run(self, cx: Call<'_>) -> Result<TokenList, OpsError> {
         let stored = cx.storage.api_tokens().list().await?;
         Ok(TokenList {
-            tokens: stored.iter().map(TokenInfo::of).collect(),
+            tokens: stored.iter().map(TokenInfo::from_stored).collect(),
         })
     }
 }
@@ -88,7 +88,7 @@ impl Command for ListTokens {
     fn print(&self, list: &TokenList) -> Printout {
         let headings = ["NAME", "OWNER", "ROLE", "NOW", "EXPIRES", "LAST USED"];
         Printout::table(&list.tokens, headings, |token| {
-            let rights = |role: Role| match (token.scopes.is_empty(), role) {
+            let permissions = |role: Role| match (token.scopes.is_empty(), role) {
                 (true, role) => role.to_string(),
                 (false, Role::Host(host)) => format!("only {} at {host}", token.scopes.join(",")),
                 (false, _) => format!("only {}", token.scopes.join(",")),
@@ -96,9 +96,9 @@ impl Command for ListTokens {
             [
                 token.name.clone(),
                 token.owner.clone(),
-                rights(token.role.on(token.host.as_deref())),
-                match token.role_now() {
-                    Some(role) if token.usable => rights(role),
+                permissions(token.role.to_role(token.host.as_deref())),
+                match token.current_role() {
+                    Some(role) if token.usable => permissions(role),
                     _ => "no permissions".to_owned(),
                 },
                 token.expires_at.map_or_else(|| "never".to_owned(), time_text),
@@ -151,14 +151,14 @@ impl Operation for CreateToken {
     type Output = CreatedToken;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let role = self.role.map(|role| role.on(self.host.as_deref()).to_string());
-        let rights: Vec<_> = role.into_iter().chain(self.scopes.iter().cloned()).collect();
-        Some(Entry::of(&self.name).after(rights.join(", ")))
+        let role = self.role.map(|role| role.to_role(self.host.as_deref()).to_string());
+        let permissions: Vec<_> = role.into_iter().chain(self.scopes.iter().cloned()).collect();
+        Some(Entry::new(&self.name).after(permissions.join(", ")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedToken, OpsError> {
-        in_future(self.expires_at, cx.now(), "expires_at")?;
-        let scopes = checked_scopes(cx, &self.scopes).await?;
+        require_future(self.expires_at, cx.now(), "expires_at")?;
+        let scopes = validate_scopes(cx, &self.scopes).await?;
         let role = match (self.role, scopes.is_empty()) {
             (None, true) => return Err(OpsError::invalid("role", text!("Choose either a role or scopes."))),
             (Some(RoleName::ReadOnly), false) => {
@@ -169,12 +169,12 @@ impl Operation for CreateToken {
             }
             (role, _) => role.unwrap_or(RoleName::Owner),
         };
-        let (role, expires_at) = (role.with(self.host.as_deref())?, self.expires_at);
-        if !is_name(&self.name) {
+        let (role, expires_at) = (role.try_to_role(self.host.as_deref())?, self.expires_at);
+        if !is_valid_name(&self.name) {
             return Err(OpsError::TokenName);
         }
         // Otherwise a token could renew itself indefinitely.
-        if let Some(end) = cx.actor.ends_at()
+        if let Some(end) = cx.actor.expires_at()
             && expires_at.is_none_or(|requested| requested > end)
         {
             return Err(OpsError::TokenOutlives);
@@ -211,12 +211,12 @@ impl Operation for CreateToken {
             ApiTokenAdded::TooMany => return Err(OpsError::TooManyTokens(ApiTokens::MAX_TOKENS)),
         }
 
-        let made = cx.storage.api_tokens().by_name(&new.name).await?;
-        let made = made.ok_or(OpsError::NoToken(new.name))?;
-        tracing::info!(actor = %cx.actor, name = made.name, %role, "API token created");
+        let created = cx.storage.api_tokens().by_name(&new.name).await?;
+        let created = created.ok_or(OpsError::NoToken(new.name))?;
+        tracing::info!(actor = %cx.actor, name = created.name, %role, "API token created");
         Ok(CreatedToken {
             token: format!("{prefix}{}", token.reveal()),
-            info: TokenInfo::of(&made),
+            info: TokenInfo::from_stored(&created),
         })
     }
 }
@@ -236,7 +236,7 @@ impl Operation for RevokeToken {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "API token revoked")))
+        Some(Entry::new(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "API token revoked")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -256,7 +256,7 @@ impl Command for RevokeToken {
 pub enum TokenError {
     /// The token is unknown or no longer valid. The two cases are indistinguishable to the client.
     #[error("this token is unknown or no longer valid")]
-    Wrong,
+    Invalid,
     /// The token is unknown, and the client's IP address has already sent too many invalid tokens.
     #[error("too many invalid tokens from this IP address; try again in an hour")]
     TooManyAttempts,
@@ -287,9 +287,9 @@ impl Services {
         let failed = |error: storage::StorageError| TokenError::Failed(error.into());
         let scoped = text
             .strip_prefix(SCOPED_PREFIX)
-            .and_then(Token::read)
+            .and_then(Token::parse)
             .map(|token| token.scoped_hash());
-        let found = match scoped.or_else(|| Some(Token::read(text.strip_prefix(PREFIX)?)?.api_hash())) {
+        let found = match scoped.or_else(|| Some(Token::parse(text.strip_prefix(PREFIX)?)?.api_hash())) {
             Some(hash) => self.storage.api_tokens().find(&hash).await.map_err(failed)?,
             None => None,
         };
@@ -298,15 +298,15 @@ impl Services {
                 return Err(TokenError::TooManyAttempts);
             }
             self.authenticator.count_wrong_secret(LoginKind::Api, from, text);
-            return Err(TokenError::Wrong);
+            return Err(TokenError::Invalid);
         };
         // The token was valid at some point, so a failure from here on does not count toward a lockout.
-        let (role, jid) = actor_role(&token).zip(owner_of(&token)).ok_or(TokenError::Wrong)?;
+        let (role, jid) = actor_role(&token).zip(owner_of(&token)).ok_or(TokenError::Invalid)?;
         let grant = arrival
             .admit(Subject::account(&jid, token.is_locked), (jid.clone(), role))
             .await?;
         self.storage.api_tokens().touch(&token).await.map_err(failed)?;
-        Ok(Actor::program(&grant, token.name, token.expires_at))
+        Ok(Actor::api_client(&grant, token.name, token.expires_at))
     }
 
     /// Returns whether the actor's token still exists with the same permissions. Used during long-running requests.
@@ -321,9 +321,9 @@ impl Services {
 }
 
 impl TokenInfo {
-    fn of(token: &ApiToken) -> Self {
-        let (role, host) = RoleName::of(&role(token.role, token.host.as_deref()).unwrap_or(Role::ReadOnly));
-        let (effective_role, effective_host) = effective_role(token).as_ref().map(RoleName::of).unzip();
+    fn from_stored(token: &ApiToken) -> Self {
+        let (role, host) = RoleName::from_role(&role(token.role, token.host.as_deref()).unwrap_or(Role::ReadOnly));
+        let (effective_role, effective_host) = effective_role(token).as_ref().map(RoleName::from_role).unzip();
         Self {
             name: token.name.clone(),
             owner: format!("{}@{}", token.localpart, token.domain),
@@ -341,20 +341,21 @@ impl TokenInfo {
 
     /// Returns the token's effective role, or `None` if the token is not valid.
     #[must_use]
-    pub fn role_now(&self) -> Option<Role> {
-        self.effective_role.map(|role| role.on(self.effective_host.as_deref()))
+    pub fn current_role(&self) -> Option<Role> {
+        self.effective_role
+            .map(|role| role.to_role(self.effective_host.as_deref()))
     }
 }
 
 /// Returns whether `text` is a well-formed unscoped API token.
 pub fn is_api_token(text: &str) -> bool {
-    text.strip_prefix(PREFIX).and_then(Token::read).is_some()
+    text.strip_prefix(PREFIX).and_then(Token::parse).is_some()
 }
 
 /// Returns the JID of the administrator who will own the new token.
 fn owner(actor: &Actor, request: &CreateToken) -> Result<String, OpsError> {
     match (actor, &request.owner) {
-        (Actor::Local { .. }, Some(owner)) => Ok(account_address(owner)?.0.to_string()),
+        (Actor::Local { .. }, Some(owner)) => Ok(parse_account_jid(owner)?.0.to_string()),
         (Actor::Local { .. }, None) => Err(OpsError::TokenWithoutOwner),
         (Actor::Account { jid, .. } | Actor::Token { jid, .. }, None) => Ok(jid.to_string()),
         (Actor::Account { jid, .. } | Actor::Token { jid, .. }, Some(owner)) if *owner == jid.to_string() => {
@@ -370,10 +371,10 @@ fn owner_of(token: &ApiToken) -> Option<Jid> {
 
 /// Validates a token or integration name. Names appear in URLs and the audit log, so spaces and confusable characters
 /// are not allowed.
-pub(crate) fn is_name(name: &str) -> bool {
-    let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     (1..=ApiTokens::MAX_NAME_BYTES).contains(&name.len())
-        && name.bytes().all(is_part)
+        && name.bytes().all(is_allowed)
         && name.bytes().any(|byte| byte.is_ascii_alphanumeric())
 }
 
@@ -386,9 +387,12 @@ fn role(stored: storage::Role, host: Option<&str>) -> Option<Role> {
 }
 
 /// Validates and normalizes scopes, so that a typo is caught now rather than when the token is first used.
-async fn checked_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, OpsError> {
+async fn validate_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, OpsError> {
     if texts.len() > SCOPES_MAX {
-        return Err(OpsError::invalid("scopes", text!("A token can have at most 50 scopes.")));
+        return Err(OpsError::invalid(
+            "scopes",
+            text!("A token can have at most 50 scopes."),
+        ));
     }
     let mut scopes = Vec::new();
     for text in texts {
@@ -424,7 +428,7 @@ fn actor_role(token: &ApiToken) -> Option<Role> {
         Role::ReadOnly => None,
         // Scopes can expose message bodies and impersonate users, which only owners may do.
         _ if token.account_role != Some(storage::Role::Owner) => None,
-        role => Some(Role::Program {
+        role => Some(Role::Scoped {
             within: Box::new(role),
             scopes: token.scopes.iter().filter_map(|scope| scope.parse().ok()).collect(),
         }),
@@ -462,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn token_role_is_limited_by_the_role_of_its_owner() {
+    fn token_role_is_capped_by_owner_role() {
         let (owner, reader) = (Role::Owner, Role::ReadOnly);
         let (one, two) = (Role::Host("one".to_owned()), Role::Host("two".to_owned()));
         for role in [&owner, &reader, &one] {
@@ -478,10 +482,10 @@ mod tests {
     #[test]
     fn token_names_are_safe_in_urls_and_logs() {
         for good in ["backup", "CI-2.prod_x", "9", &"x".repeat(64)] {
-            assert!(is_name(good), "{good}");
+            assert!(is_valid_name(good), "{good}");
         }
         for bad in ["", ".", "..", "-_", "a b", "a/b", "ä", "a\0", &"x".repeat(65)] {
-            assert!(!is_name(bad), "{bad}");
+            assert!(!is_valid_name(bad), "{bad}");
         }
     }
 }

@@ -2,16 +2,16 @@
 
 use protocol::{Jid, xep::full_text::searchable_text};
 use storage::{
-    ArchiveFilter, LogDirection, LogId, LogOwner, OwnArchiveLimits, PageEnd, ServerClock, Storage, StoredMessage,
+    ArchiveFilter, ArchiveLimitOverrides, LogDirection, LogId, LogOwner, PageEnd, ServerClock, Storage, StoredMessage,
 };
 
 use super::account_change;
-use crate::{lookup::logged_address, operation::prelude::*};
+use crate::{lookup::audit_jid, operation::prelude::*};
 
 /// Maximum number of matches per page.
-const FOUND_MAX: usize = 50;
+const MATCHES_MAX: usize = 50;
 /// Maximum number of messages scanned per page.
-const SEARCHED_MAX: usize = 5000;
+const SCANNED_MAX: usize = 5000;
 /// Rows fetched per database query.
 const PAGE_ROWS: u32 = 100;
 
@@ -58,7 +58,7 @@ impl Operation for ShowArchive {
         Ok(Archive {
             first_at: ends.map(|ends| cx.storage.clock().time_of(ends.first)),
             last_at: ends.map(|ends| cx.storage.clock().time_of(ends.last)),
-            limits: ArchiveLimits::of(cx.storage.archives().account_limits(id).await?),
+            limits: ArchiveLimits::from_stored(cx.storage.archives().account_limits(id).await?),
         })
     }
 }
@@ -94,15 +94,15 @@ impl Operation for SetArchiveLimits {
 }
 
 impl ArchiveLimits {
-    pub(crate) fn of(stored: OwnArchiveLimits) -> Self {
+    pub(crate) fn from_stored(stored: ArchiveLimitOverrides) -> Self {
         Self {
             keep_days: stored.max_days,
             max_messages: stored.max_messages,
         }
     }
 
-    pub(crate) fn to_stored(self) -> OwnArchiveLimits {
-        OwnArchiveLimits {
+    pub(crate) fn to_stored(self) -> ArchiveLimitOverrides {
+        ArchiveLimitOverrides {
             max_days: self.keep_days,
             max_messages: self.max_messages,
         }
@@ -214,7 +214,7 @@ impl Operation for SearchArchive {
     type Output = ArchivePage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid).after(self.body.describe()))
+        Some(Entry::new(&self.jid).after(self.body.describe()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ArchivePage, OpsError> {
@@ -229,7 +229,7 @@ impl MessageSearch {
     /// # Errors
     /// Fails if `with` is not a valid JID, or on a database error.
     pub(crate) async fn find(&self, storage: &Storage, owner: LogOwner) -> Result<ArchivePage, OpsError> {
-        let with = searched_address(&self.with)?;
+        let with = parse_jid_filter(&self.with)?;
         let clock = storage.clock();
         let before = self.before.as_ref().map(|id| parse_id(id, "before")).transpose()?;
         let mut filter = ArchiveFilter {
@@ -242,7 +242,7 @@ impl MessageSearch {
             peer: with.as_ref().map(|with| with.bare_str().to_owned()),
             peer_resource: with.as_ref().and_then(Jid::resource).map(str::to_owned),
         };
-        let wanted = self.text.trim().to_lowercase();
+        let needle = self.text.trim().to_lowercase();
 
         let (mut messages, mut searched) = (Vec::new(), 0);
         loop {
@@ -253,17 +253,17 @@ impl MessageSearch {
             let is_last = page.len() < PAGE_ROWS as usize;
             searched += page.len();
             for row in page.iter().rev() {
-                let message = ArchivedMessage::of(row, clock);
+                let message = ArchivedMessage::from_stored(row, clock);
                 let body = message.body.as_deref().unwrap_or_default();
-                if wanted.is_empty() || body.to_lowercase().contains(&wanted) {
+                if needle.is_empty() || body.to_lowercase().contains(&needle) {
                     messages.push(message);
                 }
                 filter.before = Some(row.id);
-                if messages.len() == FOUND_MAX {
+                if messages.len() == MATCHES_MAX {
                     break;
                 }
             }
-            let is_full = messages.len() == FOUND_MAX || searched >= SEARCHED_MAX;
+            let is_full = messages.len() == MATCHES_MAX || searched >= SCANNED_MAX;
             if is_full || is_last {
                 let cursor = if is_full { filter.before } else { None };
                 let next = cursor.map(|id| id.raw().to_string());
@@ -276,7 +276,7 @@ impl MessageSearch {
     pub(crate) fn describe(&self) -> String {
         let with = match self.with.trim() {
             "" => "messages".to_owned(),
-            with => format!("messages with {}", logged_address(with)),
+            with => format!("messages with {}", audit_jid(with)),
         };
         if self.text.trim().is_empty() {
             with
@@ -287,18 +287,18 @@ impl MessageSearch {
 }
 
 /// Parses a JID search filter. Returns `None` if it is blank.
-pub(crate) fn searched_address(with: &str) -> Result<Option<Jid>, OpsError> {
+pub(crate) fn parse_jid_filter(with: &str) -> Result<Option<Jid>, OpsError> {
     let jid = Some(with.trim()).filter(|with| !with.is_empty()).map(str::parse::<Jid>);
     jid.transpose()
         .map_err(|error| OpsError::Field(text!("invalid JID: {error}")))
 }
 
 impl ArchivedMessage {
-    fn of(row: &StoredMessage, clock: &ServerClock) -> Self {
+    fn from_stored(row: &StoredMessage, clock: &ServerClock) -> Self {
         Self {
             id: row.id.raw().to_string(),
             at: clock.time_of(row.id),
-            other: row.peer_address(),
+            other: row.peer_jid(),
             is_sent: row.direction == LogDirection::Sent,
             body: searchable_text(&row.stanza),
         }

@@ -16,7 +16,7 @@ use crate::{
 /// Maximum number of JIDs per request.
 pub const BULK_ACCOUNTS_MAX: usize = 5_000;
 /// A request stops processing accounts after this long, so that browsers and proxies do not time out.
-const WORK_TIME: Duration = Duration::from_secs(10);
+const TIME_BUDGET: Duration = Duration::from_secs(10);
 
 /// Lock, unlock or delete accounts in bulk, close their sessions, or change their groups. Administrators are never
 /// locked or deleted. A request stops after 10 seconds and returns the JIDs it did not process.
@@ -81,8 +81,8 @@ impl Operation for ChangeAccounts {
     type Output = ChangedAccounts;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let action = format!("{} {}", self.action.word(), self.group);
-        Some(Entry::of(format!("{} addresses", self.accounts.len())).after(action.trim_end().to_owned()))
+        let action = format!("{} {}", self.action.name(), self.group);
+        Some(Entry::new(format!("{} addresses", self.accounts.len())).after(action.trim_end().to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ChangedAccounts, OpsError> {
@@ -103,7 +103,7 @@ impl Operation for ChangeAccounts {
             .filter(|address| seen.insert(*address))
             .collect::<Vec<_>>()
         {
-            if started.elapsed() > WORK_TIME {
+            if started.elapsed() > TIME_BUDGET {
                 result.remaining.push(address.clone());
                 continue;
             }
@@ -118,15 +118,15 @@ impl Operation for ChangeAccounts {
                 Ok(found) => self.change(cx, found).await,
                 Err(error) => Err(error),
             };
-            result.note(std::slice::from_ref(address), changed)?;
+            result.record(std::slice::from_ref(address), changed)?;
         }
 
         for (host, members) in new_members {
             for members in members.chunks(BULK_LINES_MAX) {
                 let added = cx
-                    .call(AddMembers::of_lines(&host, &self.group, &members.join("\n")))
+                    .call(AddMembers::from_lines(&host, &self.group, &members.join("\n")))
                     .await;
-                result.note(members, added.map(drop))?;
+                result.record(members, added.map(drop))?;
             }
         }
         Ok(result)
@@ -145,17 +145,17 @@ impl ChangeAccounts {
         let FoundAccount { jid, account } = &found;
         let is_locked = account.is_locked(cx.now());
         let is_member = self.action.needs_group() && {
-            let groups = cx.storage.groups().of_account(account.id).await?;
+            let groups = cx.storage.groups().memberships(account.id).await?;
             groups.iter().any(|membership| membership.group == self.group)
         };
-        let is_final = matches!(self.action, BulkAction::Lock | BulkAction::Delete);
-        let why = match self.action {
-            _ if is_final && cx.is_administrator(account).await? => {
+        let is_destructive = matches!(self.action, BulkAction::Lock | BulkAction::Delete);
+        let reason = match self.action {
+            _ if is_destructive && cx.is_administrator(account).await? => {
                 text!("administrator accounts must be changed individually")
             }
             BulkAction::Lock if is_locked => text!("already locked"),
             BulkAction::Unlock if !is_locked => text!("not locked"),
-            BulkAction::Unlock if account.lock.as_ref().is_some_and(storage::Lock::is_until_approval) => {
+            BulkAction::Unlock if account.lock.as_ref().is_some_and(storage::Lock::is_pending_approval) => {
                 text!("awaiting approval")
             }
             BulkAction::AddToGroup if is_member => text!("already a member"),
@@ -163,7 +163,7 @@ impl ChangeAccounts {
             BulkAction::EndSessions if !cx.sessions.is_online(jid) => text!("no active sessions"),
             _ => return Ok(found),
         };
-        Err(OpsError::Refused(why))
+        Err(OpsError::Rejected(reason))
     }
 
     async fn change(&self, cx: Call<'_>, found: FoundAccount) -> Result<(), OpsError> {
@@ -196,7 +196,7 @@ impl ChangeAccounts {
 
 impl ChangedAccounts {
     /// Records the result for these JIDs. Fails, aborting the bulk action, if the database is unavailable.
-    fn note(&mut self, addresses: &[String], result: Result<(), OpsError>) -> Result<(), OpsError> {
+    fn record(&mut self, addresses: &[String], result: Result<(), OpsError>) -> Result<(), OpsError> {
         match result {
             Ok(()) => self.changed += addresses.len(),
             Err(error) if error.is_unavailable() => return Err(error),
@@ -212,7 +212,7 @@ impl ChangedAccounts {
 impl BulkAction {
     /// Returns the name used in requests, such as `end-sessions`.
     #[must_use]
-    pub fn word(self) -> String {
+    pub fn name(self) -> String {
         self.to_possible_value()
             .map(|value| value.get_name().to_owned())
             .unwrap_or_default()

@@ -8,12 +8,12 @@ use std::time::Duration;
 use antispam::Removed;
 use auth::PasswordError;
 
-use super::{account_change, registrations::end_waiting};
+use super::{account_change, registrations::approve_pending};
 use crate::{
     abuse::describe_removal,
     access::token_reminder,
     accounts::{Lock, Password},
-    lookup::{FoundAccount, account_address},
+    lookup::{FoundAccount, parse_account_jid},
     operation::prelude::*,
     parse_time,
     sessions::Closed,
@@ -59,7 +59,7 @@ impl Operation for SetPassword {
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        cx.opening_has_effect(&self.jid, effect).await
+        cx.account_access_has_effect(&self.jid, effect).await
     }
 
     async fn run(self, cx: Call<'_>) -> Result<PasswordSet, OpsError> {
@@ -133,7 +133,7 @@ impl Operation for LockAccount {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let entry = match self.remove_waiting {
-            true => Entry::of(&self.jid).named("account.stop"),
+            true => Entry::new(&self.jid).named("account.stop"),
             false => account_change(&self.jid),
         };
         Some(entry.after(self.lock().to_string()))
@@ -142,19 +142,19 @@ impl Operation for LockAccount {
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
         // Replacing a lock with one that expires amounts to unlocking.
         let may_shorten = self.until.is_some() && cx.account(&self.jid).await?.account.is_locked(cx.now());
-        Ok(may_shorten && cx.opening_has_effect(&self.jid, effect).await?)
+        Ok(may_shorten && cx.account_access_has_effect(&self.jid, effect).await?)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Locked, OpsError> {
-        in_future(self.until, cx.now(), "until")?;
-        let (jid, _) = account_address(&self.jid)?;
+        require_future(self.until, cx.now(), "until")?;
+        let (jid, _) = parse_account_jid(&self.jid)?;
         if matches!(cx.actor, Actor::Account { jid: own, .. } | Actor::Token { jid: own, .. } if *own == jid) {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "{jid} is your own account; you would lock yourself out"
             )));
         }
         if self.remove_waiting {
-            return self.stop(cx).await;
+            return self.lock_and_purge(cx).await;
         }
         let closed_sessions = lock(cx, &cx.account_to_change(&self.jid).await?, &self.lock()).await?;
         Ok(Locked {
@@ -166,11 +166,16 @@ impl Operation for LockAccount {
 
 impl Command for LockAccount {
     fn print(&self, locked: &Locked) -> Printout {
-        let Some(it) = &locked.removed else {
-            return Closed::line(&format!("{} locked", self.jid), locked.closed_sessions).into();
+        let Some(removed) = &locked.removed else {
+            return Closed::summary(&format!("{} locked", self.jid), locked.closed_sessions).into();
         };
-        let counts = [it.messages, it.held_messages, it.contact_requests, it.subscriptions];
-        describe_removal(format!("{} is stopped", self.jid), &counts, it.is_finished).into()
+        let counts = [
+            removed.messages,
+            removed.held_messages,
+            removed.contact_requests,
+            removed.subscriptions,
+        ];
+        describe_removal(format!("{} is stopped", self.jid), &counts, removed.is_finished).into()
     }
 }
 
@@ -185,8 +190,8 @@ impl LockAccount {
     /// Stops a spammer by locking the account and removing its pending stanzas on all hosts.
     ///
     /// If no reason is given, the existing lock's reason is kept.
-    async fn stop(self, cx: Call<'_>) -> Result<Locked, OpsError> {
-        let (jid, _) = account_address(&self.jid)?;
+    async fn lock_and_purge(self, cx: Call<'_>) -> Result<Locked, OpsError> {
+        let (jid, _) = parse_account_jid(&self.jid)?;
         cx.require_account_change(&jid).await?;
         let closed = match cx.account(&self.jid).await {
             Ok(found) => {
@@ -200,7 +205,7 @@ impl LockAccount {
 
         let mut removed = Removed::default();
         let is_finished = match cx.sessions.remove_sent_by(&jid, &mut removed).await {
-            Err(OpsError::NoServer) => removed.sweep_sender(&cx.storage, None, &jid, Duration::MAX).await?,
+            Err(OpsError::NotRunning) => removed.sweep_sender(&cx.storage, None, &jid, Duration::MAX).await?,
             outcome => outcome?,
         };
         if closed.is_none() && is_finished && removed == Removed::default() {
@@ -253,14 +258,15 @@ impl Operation for UnlockAccount {
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        cx.opening_has_effect(&self.jid, effect).await
+        cx.account_access_has_effect(&self.jid, effect).await
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
         // Unlocking an account that is awaiting approval approves it.
-        let is_open = end_waiting(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
-        is_open.then_some(()).ok_or(OpsError::NoAccount(jid))
+        let is_unlocked =
+            approve_pending(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
+        is_unlocked.then_some(()).ok_or(OpsError::NoAccount(jid))
     }
 }
 
@@ -302,11 +308,11 @@ pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, O
     }
     cx.sessions.announce_deletion(jid, id).await;
     // If the server is not running, the announcement above did not update the contacts' rosters.
-    cx.storage.roster().end_contact(jid.as_str(), None).await?;
+    cx.storage.roster().cancel_subscriptions(jid.as_str(), None).await?;
     let is_deleted = cx.storage.accounts().delete(id).await?;
     // Close the remaining sessions, including any that logged in after the announcement.
     let closed = cx.sessions.access_changed(jid, id).await;
-    cx.sessions.forget(jid);
+    cx.sessions.evict_account(jid);
     if !is_deleted {
         return Err(OpsError::NoAccount(found.jid));
     }

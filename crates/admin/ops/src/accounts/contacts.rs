@@ -9,7 +9,7 @@ use storage::RosterItem;
 
 use super::account_change;
 use crate::{
-    lookup::{FoundAccount, logged_address},
+    lookup::{FoundAccount, audit_jid},
     operation::prelude::*,
 };
 
@@ -69,11 +69,11 @@ impl Operation for ListContacts {
     async fn run(self, cx: Call<'_>) -> Result<ContactPage, OpsError> {
         let (size, found) = (self.page.size()?, cx.account(&self.jid).await?);
         let (items, _) = cx.storage.roster().load(found.account.id).await?;
-        let mut contacts: Vec<Contact> = items.into_iter().map(Contact::of).collect();
+        let mut contacts: Vec<Contact> = items.into_iter().map(Contact::from_item).collect();
         for (jid, share) in cx.sessions.shared_contacts(&found.jid) {
             let position = contacts.iter().position(|contact| contact.jid == jid.as_str());
             let position = position.unwrap_or_else(|| {
-                contacts.push(Contact::of(RosterItem {
+                contacts.push(Contact::from_item(RosterItem {
                     jid: jid.to_string(),
                     ..RosterItem::default()
                 }));
@@ -91,7 +91,7 @@ impl Operation for ListContacts {
             contact.jid > self.page.after
                 && (contact.jid.to_lowercase().contains(&text) || contact.name.to_lowercase().contains(&text))
         });
-        let next = cut_page(&mut contacts, size).map(|contact| contact.jid.clone());
+        let next = truncate_page(&mut contacts, size).map(|contact| contact.jid.clone());
         Ok(ContactPage { contacts, next })
     }
 }
@@ -142,7 +142,7 @@ impl Operation for SetContact {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let (contact, groups) = (logged_address(&self.contact), self.groups.join(", "));
+        let (contact, groups) = (audit_jid(&self.contact), self.groups.join(", "));
         Some(account_change(&self.jid).after(format!("{contact} as {:?} in {groups}", self.name)))
     }
 
@@ -177,7 +177,7 @@ impl Operation for RemoveContact {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).before(logged_address(&self.contact)))
+        Some(account_change(&self.jid).before(audit_jid(&self.contact)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -224,7 +224,7 @@ impl Operation for ListBlocked {
         let text = self.text.to_lowercase();
         blocked.sort();
         blocked.retain(|jid| *jid > self.page.after && jid.to_lowercase().contains(&text));
-        let next = cut_page(&mut blocked, size).cloned();
+        let next = truncate_page(&mut blocked, size).cloned();
         Ok(BlockedPage { blocked, next })
     }
 }
@@ -246,13 +246,13 @@ impl Operation for BlockForAccount {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).after(logged_address(&self.address)))
+        Some(account_change(&self.jid).after(audit_jid(&self.address)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
         found
-            .send(cx, block_list("block", parse_blocked(&self.address)?.as_str()))
+            .send(cx, blocking_payload("block", parse_blocked(&self.address)?.as_str()))
             .await
     }
 }
@@ -274,7 +274,7 @@ impl Operation for UnblockForAccount {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(account_change(&self.jid).before(logged_address(&self.address)))
+        Some(account_change(&self.jid).before(audit_jid(&self.address)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -287,7 +287,7 @@ impl Operation for UnblockForAccount {
                 all.into_iter().find(|listed| *listed == self.address).ok_or(error)?
             }
         };
-        found.send(cx, block_list("unblock", &listed)).await
+        found.send(cx, blocking_payload("unblock", &listed)).await
     }
 }
 
@@ -299,18 +299,23 @@ impl FoundAccount {
 }
 
 /// Builds an XEP-0191 `block` or `unblock` payload for one JID.
-fn block_list(command: &str, blocked: &str) -> Element {
+fn blocking_payload(command: &str, blocked: &str) -> Element {
     let item = Element::new("item", ns::BLOCKING).attr("jid", blocked);
     Element::new(command, ns::BLOCKING).child(item)
 }
 
 fn parse_blocked(address: &str) -> Result<Jid, OpsError> {
     let jid = address.parse::<Jid>();
-    jid.map_err(|error| OpsError::Refused(text!("{blocked} is not a valid JID: {error}", blocked = quoted(address))))
+    jid.map_err(|error| {
+        OpsError::Rejected(text!(
+            "{blocked} is not a valid JID: {error}",
+            blocked = quoted(address)
+        ))
+    })
 }
 
 impl Contact {
-    fn of(item: RosterItem) -> Self {
+    fn from_item(item: RosterItem) -> Self {
         Self {
             jid: item.jid,
             name: item.name,

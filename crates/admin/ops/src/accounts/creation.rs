@@ -3,8 +3,8 @@
 use protocol::Jid;
 use storage::{AccountId, Creation, HostId, Lookalikes, NewAccount};
 
-use super::{Account, ShowAccount, new_card};
-use crate::{Success, accounts::Password, lookup::account_address, operation::prelude::*};
+use super::{Account, ShowAccount, initial_vcard};
+use crate::{Success, accounts::Password, lookup::parse_account_jid, operation::prelude::*};
 
 /// Create an account.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -39,22 +39,22 @@ impl Operation for AddAccount {
     type Output = Account;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid).after(lookalike_note(self.allow_lookalike)))
+        Some(Entry::new(&self.jid).after(lookalike_note(self.allow_lookalike)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
-        let creator = Creator::new(cx, self.allow_lookalike);
-        let (jid, local, host) = creator.free_address(&self.jid).await?;
+        let creator = AccountCreator::new(cx, self.allow_lookalike);
+        let (jid, local, host) = creator.check_available(&self.jid).await?;
         cx.check_new_password(&local, &self.password, self.is_administrator)?;
-        let card = new_card(&self.full_name, &self.email)?;
-        let credentials = cx.authenticator.make_credentials(self.password.reveal()).await?;
+        let card = initial_vcard(&self.full_name, &self.email)?;
+        let credentials = cx.authenticator.derive_credentials(self.password.reveal()).await?;
         let new = NewAccount {
             card: card.as_ref(),
             ..NewAccount::open(host, &local, &credentials)
         };
-        let made = creator.make(&jid, new).await?;
-        made.ok_or_else(|| OpsError::Exists(jid.clone()))?;
-        cx.sessions.forget(&jid);
+        let created = creator.create(&jid, new).await?;
+        created.ok_or_else(|| OpsError::Exists(jid.clone()))?;
+        cx.sessions.evict_account(&jid);
         tracing::info!(actor = %cx.actor, account = %jid, "account created");
         cx.call(ShowAccount { jid: self.jid }).await
     }
@@ -87,13 +87,13 @@ impl Operation for CheckNewAccount {
     type Output = NewAccountErrors;
 
     async fn run(self, cx: Call<'_>) -> Result<NewAccountErrors, OpsError> {
-        let local = account_address(&self.jid).map_or_else(|_| self.jid.clone(), |(_, local)| local);
+        let local = parse_account_jid(&self.jid).map_or_else(|_| self.jid.clone(), |(_, local)| local);
         let password = cx
             .authenticator
             .check_new_password(&local, self.password.reveal(), false);
         Ok(NewAccountErrors {
-            name: Creator::new(cx, self.allow_lookalike)
-                .free_address(&self.jid)
+            name: AccountCreator::new(cx, self.allow_lookalike)
+                .check_available(&self.jid)
                 .await
                 .err(),
             password: password.err().map(OpsError::from),
@@ -107,47 +107,47 @@ pub fn lookalike_note(is_allowed: bool) -> Option<String> {
 }
 
 /// Creates accounts in the database.
-pub struct Creator<'a> {
+pub struct AccountCreator<'a> {
     cx: Call<'a>,
     /// Whether new names may look like existing ones.
     allows_lookalikes: bool,
 }
 
 /// The new account's ID, or `None` if the name is taken.
-pub type Made = Result<Option<AccountId>, OpsError>;
+pub type CreationResult = Result<Option<AccountId>, OpsError>;
 
-impl<'a> Creator<'a> {
+impl<'a> AccountCreator<'a> {
     /// Returns a creator that acts on behalf of `cx.actor`.
     pub fn new(cx: Call<'a>, allows_lookalikes: bool) -> Self {
         Self { cx, allows_lookalikes }
     }
 
     /// Checks that a JID is valid and available. Returns it along with its localpart and host.
-    async fn free_address(&self, address: &str) -> Result<(Jid, String, HostId), OpsError> {
-        let (jid, local) = account_address(address)?;
+    async fn check_available(&self, address: &str) -> Result<(Jid, String, HostId), OpsError> {
+        let (jid, local) = parse_account_jid(address)?;
         let host = self.cx.host(jid.domain()).await?;
         if self.cx.storage.accounts().find(host, &local).await?.is_some() {
             return Err(OpsError::Exists(jid));
         }
         // Proceed if the backend is unreachable: an administrator may need a new account to fix its settings.
-        if self.cx.authenticator.is_in_source(&jid).await == Some(true) {
-            return Err(OpsError::InSource(jid));
+        if self.cx.authenticator.exists_in_backend(&jid).await == Some(true) {
+            return Err(OpsError::InAuthBackend(jid));
         }
-        if self.refuses_lookalikes()
+        if self.rejects_lookalikes()
             && let Some(other) = self.cx.storage.accounts().find_lookalike(host, &local).await?
         {
-            return Err(looks_like(&jid, &other));
+            return Err(lookalike_error(&jid, &other));
         }
         Ok((jid, local, host))
     }
 
     /// Creates one account. Returns `None` if the name is taken.
-    async fn make(&self, jid: &Jid, new: NewAccount<'_>) -> Made {
-        match self.cx.storage.accounts().add(&self.with_name_rule(new)).await? {
-            Creation::Made(id) => Ok(Some(id)),
+    async fn create(&self, jid: &Jid, new: NewAccount<'_>) -> CreationResult {
+        match self.cx.storage.accounts().add(&self.with_lookalike_policy(new)).await? {
+            Creation::Created(id) => Ok(Some(id)),
             Creation::Taken => Ok(None),
             Creation::Reserved | Creation::NotInvited | Creation::TooMany(_) => Err(OpsError::Reserved(jid.clone())),
-            Creation::LooksLike(other) => Err(looks_like(jid, &other)),
+            Creation::LooksLike(other) => Err(lookalike_error(jid, &other)),
         }
     }
 
@@ -155,29 +155,32 @@ impl<'a> Creator<'a> {
     ///
     /// # Errors
     /// Fails if the database is unavailable. Per-account errors are reported in the returned list.
-    pub async fn make_many(&self, accounts: &[(&Jid, NewAccount<'_>)]) -> Result<Vec<Made>, OpsError> {
-        let mut made = Vec::with_capacity(accounts.len());
+    pub async fn create_many(&self, accounts: &[(&Jid, NewAccount<'_>)]) -> Result<Vec<CreationResult>, OpsError> {
+        let mut created = Vec::with_capacity(accounts.len());
         for accounts in accounts.chunk_by(|(_, one), (_, next)| one.host == next.host) {
-            let new: Vec<NewAccount<'_>> = accounts.iter().map(|(_, new)| self.with_name_rule(*new)).collect();
+            let new: Vec<NewAccount<'_>> = accounts
+                .iter()
+                .map(|(_, new)| self.with_lookalike_policy(*new))
+                .collect();
             let ids = self.cx.storage.accounts().add_many(&new).await?;
             for ((jid, new), id) in accounts.iter().zip(ids) {
-                made.push(match id {
+                created.push(match id {
                     Some(id) => Ok(Some(id)),
                     // Retry the account on its own to find out why it failed.
-                    None => self.make(jid, *new).await,
+                    None => self.create(jid, *new).await,
                 });
             }
         }
-        Ok(made)
+        Ok(created)
     }
 
-    fn refuses_lookalikes(&self) -> bool {
-        self.cx.authenticator.settings().refuses_lookalikes && !self.allows_lookalikes
+    fn rejects_lookalikes(&self) -> bool {
+        self.cx.authenticator.settings().rejects_lookalikes && !self.allows_lookalikes
     }
 
-    fn with_name_rule<'n>(&self, new: NewAccount<'n>) -> NewAccount<'n> {
-        let lookalikes = if self.refuses_lookalikes() {
-            Lookalikes::Refused
+    fn with_lookalike_policy<'n>(&self, new: NewAccount<'n>) -> NewAccount<'n> {
+        let lookalikes = if self.rejects_lookalikes() {
+            Lookalikes::Rejected
         } else {
             Lookalikes::Allowed
         };
@@ -186,7 +189,7 @@ impl<'a> Creator<'a> {
 }
 
 /// Builds the error for a name that is confusable with `other`, an existing localpart on the same host.
-fn looks_like(jid: &Jid, other: &str) -> OpsError {
+fn lookalike_error(jid: &Jid, other: &str) -> OpsError {
     let other = Jid::from_parts(Some(other), jid.domain(), None);
     OpsError::LooksLike {
         other: other.unwrap_or_else(|_| jid.clone()),

@@ -176,7 +176,7 @@ impl FoundAccount {
             let is_connected = full.is_ok_and(|full| services.sessions.is_bound(&full));
             // A client can invalidate its token (XEP-0484 §3.6) and stay online under an earlier resource.
             let may_be_online = has_unlisted_session && !device.client.starts_with(DevicePassword::CLIENT_PREFIX);
-            (device.has_access() || is_connected || may_be_online).then(|| Device::of(device, is_connected))
+            (device.has_access() || is_connected || may_be_online).then(|| Device::from_stored(device, is_connected))
         });
         Ok(devices.collect())
     }
@@ -206,7 +206,7 @@ impl FoundAccount {
 }
 
 impl Device {
-    fn of(device: storage::Device, is_connected: bool) -> Self {
+    fn from_stored(device: storage::Device, is_connected: bool) -> Self {
         Self {
             id: device.id.get().to_string(),
             name: device.name,

@@ -50,7 +50,7 @@ impl Operation for ShowStrangers {
     type Output = Strangers;
 
     async fn run(self, cx: Call<'_>) -> Result<Strangers, OpsError> {
-        Held::of(&cx, cx.account(&self.jid).await?).strangers().await
+        HeldInbox::new(&cx, cx.account(&self.jid).await?).strangers().await
     }
 }
 
@@ -98,7 +98,7 @@ impl Operation for SetStrangerPolicy {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let policy = self.body.parse()?;
-        Held::of(&cx, cx.account_to_change(&self.jid).await?)
+        HeldInbox::new(&cx, cx.account_to_change(&self.jid).await?)
             .set_policy(policy)
             .await
     }
@@ -161,11 +161,13 @@ impl Operation for ReadHeldMessages {
     type Output = HeldMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid).after(messages_of(Some(&self.sender))))
+        Some(Entry::new(&self.jid).after(describe_selection(Some(&self.sender))))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<HeldMessages, OpsError> {
-        let messages = Held::of(&cx, cx.account(&self.jid).await?).read(&self.sender).await?;
+        let messages = HeldInbox::new(&cx, cx.account(&self.jid).await?)
+            .read(&self.sender)
+            .await?;
         Ok(HeldMessages { messages })
     }
 }
@@ -183,7 +185,7 @@ impl Command for ReadHeldMessages {
 
 /// Selects an account's held messages from one sender or from all senders.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
-pub struct ChosenMessages {
+pub struct HeldSelection {
     /// Account JID, such as alice@localhost.
     #[arg(value_name = "ACCOUNT")]
     pub jid: String,
@@ -196,7 +198,7 @@ pub struct ChosenMessages {
     all: bool,
 }
 
-impl ChosenMessages {
+impl HeldSelection {
     /// Selects the messages held for `jid` from `sender`, or from all senders if it is `None`.
     #[must_use]
     pub fn new(jid: &str, sender: Option<&str>) -> Self {
@@ -207,8 +209,8 @@ impl ChosenMessages {
         }
     }
 
-    fn entry(&self) -> Entry {
-        account_change(&self.jid).after(messages_of(self.sender.as_deref()))
+    fn audit_entry(&self) -> Entry {
+        account_change(&self.jid).after(describe_selection(self.sender.as_deref()))
     }
 }
 
@@ -218,7 +220,7 @@ pub struct ReleaseHeldMessages {
     /// Messages to deliver.
     #[serde(flatten)]
     #[command(flatten)]
-    pub messages: ChosenMessages,
+    pub messages: HeldSelection,
 }
 
 /// Result of releasing messages.
@@ -238,11 +240,11 @@ impl Operation for ReleaseHeldMessages {
     type Output = ReleasedMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(self.messages.entry())
+        Some(self.messages.audit_entry())
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ReleasedMessages, OpsError> {
-        let held = Held::of(&cx, cx.account_to_change(&self.messages.jid).await?);
+        let held = HeldInbox::new(&cx, cx.account_to_change(&self.messages.jid).await?);
         held.release(self.messages.sender.as_deref()).await
     }
 }
@@ -262,7 +264,7 @@ pub struct DiscardHeldMessages {
     /// Messages to delete.
     #[serde(flatten)]
     #[command(flatten)]
-    pub messages: ChosenMessages,
+    pub messages: HeldSelection,
 }
 
 /// Result of discarding messages.
@@ -280,11 +282,11 @@ impl Operation for DiscardHeldMessages {
     type Output = DiscardedMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(self.messages.entry())
+        Some(self.messages.audit_entry())
     }
 
     async fn run(self, cx: Call<'_>) -> Result<DiscardedMessages, OpsError> {
-        let held = Held::of(&cx, cx.account_to_change(&self.messages.jid).await?);
+        let held = HeldInbox::new(&cx, cx.account_to_change(&self.messages.jid).await?);
         let discarded = held.discard(self.messages.sender.as_deref()).await?;
         Ok(DiscardedMessages { discarded })
     }
@@ -298,24 +300,24 @@ impl Command for DiscardHeldMessages {
     }
 }
 
-fn messages_of(sender: Option<&str>) -> String {
+fn describe_selection(sender: Option<&str>) -> String {
     format!("messages from {}", sender.unwrap_or("all senders"))
 }
 
 /// An authorized handle to one account's held messages.
 ///
 /// Methods that take an optional `sender` JID act on all senders if it is `None`.
-pub struct Held<'a> {
+pub struct HeldInbox<'a> {
     services: &'a Services,
     jid: Jid,
     id: AccountId,
 }
 
-impl<'a> Held<'a> {
-    /// Permission required for [`Held::own`].
+impl<'a> HeldInbox<'a> {
+    /// Permission required for [`HeldInbox::own`].
     pub const NEEDS: Needs = Needs::Account;
 
-    fn of(services: &'a Services, FoundAccount { jid, account }: FoundAccount) -> Self {
+    fn new(services: &'a Services, FoundAccount { jid, account }: FoundAccount) -> Self {
         Self {
             services,
             jid,
@@ -333,7 +335,7 @@ impl<'a> Held<'a> {
         };
         let account = find_account(&services.storage, jid).await?;
         let (jid, account) = (jid.clone(), account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?);
-        Ok(Self::of(services, FoundAccount { jid, account }))
+        Ok(Self::new(services, FoundAccount { jid, account }))
     }
 
     /// Returns the stranger policy and the senders of held messages.
@@ -352,7 +354,7 @@ impl<'a> Held<'a> {
             last_at: sender.last_at,
         });
         Ok(Strangers {
-            policy: storage.stranger_policies().of_account(self.id).await?,
+            policy: storage.stranger_policies().for_account(self.id).await?,
             host_policy: host.map(|host| host.strangers).unwrap_or_default(),
             senders: senders.collect(),
         })
@@ -376,11 +378,11 @@ impl<'a> Held<'a> {
     /// Fails if there are no held messages from `sender`, or on a database error.
     #[crate::boxed]
     pub async fn read(&self, sender: &str) -> Result<Vec<HeldMessage>, OpsError> {
-        let peer = self.peer(Some(sender)).await?.unwrap_or_default();
+        let peer = self.resolve_sender(Some(sender)).await?.unwrap_or_default();
         let messages = self.services.storage.held().read(self.id, &peer).await?;
         Ok(messages
             .iter()
-            .map(|message| HeldMessage::of(message, self.services.storage.clock()))
+            .map(|message| HeldMessage::from_stored(message, self.services.storage.clock()))
             .collect())
     }
 
@@ -390,7 +392,7 @@ impl<'a> Held<'a> {
     /// Fails if there are no held messages from `sender`, if the server is not running, or on a database error.
     #[crate::boxed]
     pub async fn release(&self, sender: Option<&str>) -> Result<ReleasedMessages, OpsError> {
-        let peer = self.peer(sender).await?;
+        let peer = self.resolve_sender(sender).await?;
         let released = self.services.sessions.release_held(&self.jid, self.id, peer.as_deref());
         let antispam::Released { delivered, kept } = released.await?;
         Ok(ReleasedMessages { delivered, kept })
@@ -402,12 +404,12 @@ impl<'a> Held<'a> {
     /// Fails if there are no held messages from `sender`, or on a database error.
     #[crate::boxed]
     pub async fn discard(&self, sender: Option<&str>) -> Result<u64, OpsError> {
-        let peer = self.peer(sender).await?;
+        let peer = self.resolve_sender(sender).await?;
         Ok(self.services.storage.held().discard(self.id, peer.as_deref()).await?)
     }
 
     /// Resolves `sender` to the bare JID under which its messages are stored.
-    async fn peer(&self, sender: Option<&str>) -> Result<Option<String>, OpsError> {
+    async fn resolve_sender(&self, sender: Option<&str>) -> Result<Option<String>, OpsError> {
         let Some(sender) = sender else { return Ok(None) };
         let jid = sender.trim().parse::<Jid>().ok();
         let mut senders = self.services.storage.held().senders(self.id).await?.into_iter();
@@ -418,7 +420,7 @@ impl<'a> Held<'a> {
 }
 
 impl HeldMessage {
-    fn of(message: &storage::HeldMessage, clock: &ServerClock) -> Self {
+    fn from_stored(message: &storage::HeldMessage, clock: &ServerClock) -> Self {
         let stanza = Stanza::parse(&message.stanza).ok();
         let find = |name: &str, ns: &str| stanza.as_ref()?.find(name, ns);
         let direct = find("x", ns::CONFERENCE).and_then(|x| x.attr("jid"));

@@ -11,7 +11,7 @@ use crate::{Role, access::ListAdministrators, operation::prelude::*};
 /// Refresh interval for SCRAM iteration counts.
 const ITERATIONS_PERIOD: Duration = Duration::from_mins(10);
 /// Maximum number of accounts listed in one notification.
-const NAMED_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 
 pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
     let cx = || Arc::clone(services);
@@ -22,9 +22,9 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             StaticText("Notify administrators of accounts awaiting approval"),
             MINUTE / 2,
             cx(),
-            tell_of_waiting,
+            notify_pending_approvals,
         )
-        .not_at_start(),
+        .skip_startup_run(),
         Job::new(StaticText("Delete old registrations"), HOUR, cx(), |cx| async move {
             cx.expire_registrations(&Actor::server()).await?;
             Ok(Done::quietly())
@@ -43,18 +43,18 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             |cx| async move {
                 Ok(match cx.storage.accounts().update_skeletons().await? {
                     0 => Done::quietly(),
-                    count => Done::saying(text!("updated: {count}")),
+                    count => Done::with_summary(text!("updated: {count}")),
                 })
             },
         )
-        .on_every_server(),
+        .on_every_node(),
         Job::new(
             StaticText("Refresh SCRAM iteration counts"),
             ITERATIONS_PERIOD,
             cx(),
-            read_iteration_counts,
+            refresh_iteration_counts,
         )
-        .on_every_server()
+        .on_every_node()
         .woken_by(changes),
     ]
 }
@@ -62,22 +62,22 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
 /// Refreshes the iteration counts that fake credentials for nonexistent accounts are modeled on.
 ///
 /// Runs are aligned to the clock so that all nodes mimic the same accounts.
-async fn read_iteration_counts(cx: Arc<Services>) -> Outcome {
+async fn refresh_iteration_counts(cx: Arc<Services>) -> Outcome {
     cx.authenticator.refresh_fake_credentials().await?;
-    let passed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_PERIOD.as_micros();
-    Ok(Done::quietly().again_in(ITERATIONS_PERIOD - Duration::from_micros(passed.try_into()?)))
+    let elapsed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_PERIOD.as_micros();
+    Ok(Done::quietly().again_in(ITERATIONS_PERIOD - Duration::from_micros(elapsed.try_into()?)))
 }
 
 /// Sends administrators a chat message about new accounts awaiting approval.
-async fn tell_of_waiting(cx: Arc<Services>) -> Outcome {
-    let waiting = cx.take_newly_waiting().await?;
+async fn notify_pending_approvals(cx: Arc<Services>) -> Outcome {
+    let waiting = cx.take_newly_pending().await?;
     if waiting.is_empty() {
         return Ok(Done::quietly());
     }
     for administrator in cx.call(&Actor::server(), ListAdministrators {}).await?.administrators {
-        let role = administrator.role.on(administrator.host.as_deref());
-        if let Some(text) = text(&role, &waiting) {
-            cx.tell(&administrator.jid, &text).await;
+        let role = administrator.role.to_role(administrator.host.as_deref());
+        if let Some(text) = approval_notice(&role, &waiting) {
+            cx.notify_administrator(&administrator.jid, &text).await;
         }
     }
     // Anyone can register, so limit notifications to one per hour.
@@ -85,14 +85,14 @@ async fn tell_of_waiting(cx: Arc<Services>) -> Outcome {
 }
 
 /// Builds the notification for an administrator, or returns `None` if `role` cannot approve any of the accounts.
-fn text(role: &Role, waiting: &[Registration]) -> Option<String> {
+fn approval_notice(role: &Role, waiting: &[Registration]) -> Option<String> {
     let can_approve = |jid: &&str| match role {
         Role::Owner => true,
         Role::Host(host) => jid.rsplit('@').next() == Some(host),
-        Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => false,
+        Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Scoped { .. } => false,
     };
     let jids: Vec<&str> = waiting.iter().map(|it| it.jid.as_str()).filter(can_approve).collect();
-    let (named, others) = jids.split_at(jids.len().min(NAMED_MAX));
+    let (named, others) = jids.split_at(jids.len().min(LISTED_MAX));
     let more = match others.len() {
         0 => String::new(),
         count => format!(" and {count} more"),
@@ -110,7 +110,7 @@ mod tests {
     use crate::{OriginKind, accounts::AccountOrigin};
 
     #[test]
-    fn administrators_hear_of_the_accounts_that_they_can_approve() {
+    fn notice_lists_only_accounts_administrator_can_approve() {
         let registration = |jid: String| Registration {
             jid,
             registered_at: Timestamp::UNIX_EPOCH,
@@ -130,7 +130,7 @@ mod tests {
             (Role::Host("three.example".to_owned()), None),
             (Role::ReadOnly, None),
         ] {
-            let text = text(&role, &waiting);
+            let text = approval_notice(&role, &waiting);
             assert_eq!(text.is_some(), expected.is_some(), "{role:?}");
             assert!(
                 text.unwrap_or_default().contains(expected.unwrap_or_default()),

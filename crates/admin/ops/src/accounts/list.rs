@@ -3,7 +3,7 @@
 use std::{collections::HashMap, slice};
 
 use protocol::Jid;
-use storage::{AccountId, PersonNames};
+use storage::{AccountId, VcardNames};
 
 use super::AccountOrigin;
 use crate::operation::prelude::*;
@@ -94,7 +94,7 @@ impl Operation for ShowAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
         let found = cx.account(&self.jid).await?;
-        let cards = Cards::read(cx, slice::from_ref(&found.account)).await?;
+        let cards = VcardSummaries::read(cx, slice::from_ref(&found.account)).await?;
         let failed = cx
             .storage
             .failed_logins()
@@ -109,7 +109,7 @@ impl Operation for ShowAccount {
                 last_hour,
             }),
             origin: AccountOrigin::find(cx, found.account.id).await?,
-            ..Account::of(cx, found.jid.domain(), &found.account, &cards)
+            ..Account::from_stored(cx, found.jid.domain(), &found.account, &cards)
         })
     }
 }
@@ -122,16 +122,16 @@ impl Command for ShowAccount {
             ("email", or_dash(account.email.as_deref())),
             ("online", yes_or_no(account.is_online)),
             ("created", time_text(account.created_at)),
-            ("origin", or_dash(account.origin.as_ref().map(AccountOrigin::line))),
+            ("origin", or_dash(account.origin.as_ref().map(AccountOrigin::summary))),
             ("last login", or_dash(account.last_login.map(time_text))),
             ("last logout", or_dash(account.last_logout.map(time_text))),
             ("password", if account.has_password { "yes" } else { "none" }.to_owned()),
             ("auth backend", or_dash(account.source.clone())),
             ("left backend", or_dash(account.left_source_at.map(time_text))),
-            ("locked", or_dash(account.lock.as_ref().map(AccountLock::line))),
+            ("locked", or_dash(account.lock.as_ref().map(AccountLock::summary))),
             (
                 "last failed login",
-                or_dash(account.last_failed_login.as_ref().map(FailedLogin::line)),
+                or_dash(account.last_failed_login.as_ref().map(FailedLogin::summary)),
             ),
         ])
     }
@@ -160,25 +160,25 @@ impl Operation for ListLockedAccounts {
 }
 
 /// vCard names and avatar versions, prefetched for a batch of accounts.
-pub(super) struct Cards {
-    names: HashMap<AccountId, PersonNames>,
-    pictures: HashMap<AccountId, u64>,
+pub(super) struct VcardSummaries {
+    names: HashMap<AccountId, VcardNames>,
+    avatars: HashMap<AccountId, u64>,
 }
 
-impl Cards {
+impl VcardSummaries {
     pub(super) async fn read(cx: Call<'_>, accounts: &[storage::Account]) -> Result<Self, OpsError> {
         let vcards = cx.storage.vcards();
         Ok(Self {
             names: vcards.names_of(accounts).await?,
-            pictures: vcards.with_pictures(accounts).await?,
+            avatars: vcards.with_avatars(accounts).await?,
         })
     }
 }
 
 impl Account {
-    pub(super) fn of(cx: Call<'_>, domain: &str, account: &storage::Account, cards: &Cards) -> Self {
+    pub(super) fn from_stored(cx: Call<'_>, domain: &str, account: &storage::Account, cards: &VcardSummaries) -> Self {
         let jid = Jid::from_parts(Some(&account.localpart), domain, None);
-        let source = cx.authenticator.source_of(domain, &account.link);
+        let backend = cx.authenticator.backend_of(domain, &account.link);
         let [first, last, _nickname, email] = cards.names.get(&account.id).cloned().unwrap_or_default();
         Self {
             jid: format!("{}@{domain}", account.localpart),
@@ -195,13 +195,13 @@ impl Account {
                 until: lock.until,
             }),
             is_online: jid.is_ok_and(|jid| cx.sessions.is_online(&jid)),
-            has_password: account.has_keys || source.is_some(),
+            has_password: account.has_keys || backend.is_some(),
             last_failed_login: None,
             origin: None,
-            is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_until_approval),
-            source: source.map(str::to_owned),
+            is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_pending_approval),
+            source: backend.map(str::to_owned),
             left_source_at: account.link.left_at,
-            picture: cards.pictures.get(&account.id).copied(),
+            picture: cards.avatars.get(&account.id).copied(),
         }
     }
 
@@ -215,7 +215,7 @@ impl Account {
 
     /// Returns the full name and email address, omitting whichever is unknown.
     #[must_use]
-    pub fn person(&self) -> Option<String> {
+    pub fn name_and_email(&self) -> Option<String> {
         match (&self.name, &self.email) {
             (Some(name), Some(email)) => Some(format!("{name}, {email}")),
             (name, email) => name.clone().or_else(|| email.clone()),
@@ -232,7 +232,7 @@ impl Account {
                 time_text(account.created_at),
                 or_dash(account.last_login.map(time_text)),
                 if account.has_password { "yes" } else { "none" }.to_owned(),
-                or_dash(account.lock.as_ref().map(AccountLock::line)),
+                or_dash(account.lock.as_ref().map(AccountLock::summary)),
                 or_dash(account.name.as_deref()),
             ]
         })
@@ -240,7 +240,7 @@ impl Account {
 }
 
 impl AccountLock {
-    fn line(&self) -> String {
+    fn summary(&self) -> String {
         match (self.until.map(time_text), &self.reason) {
             (Some(until), Some(reason)) => format!("until {until}: {reason}"),
             (Some(until), None) => format!("until {until}"),
@@ -250,7 +250,7 @@ impl AccountLock {
 }
 
 impl FailedLogin {
-    fn line(&self) -> String {
+    fn summary(&self) -> String {
         let Self {
             reason,
             address,

@@ -11,7 +11,7 @@ mod held;
 mod jobs;
 mod list;
 mod offline;
-mod person;
+mod profile;
 mod record;
 mod recovery;
 mod registrations;
@@ -21,7 +21,7 @@ mod vcard;
 pub(crate) use self::jobs::jobs;
 pub use self::{
     archive::*, bulk::*, change::*, contacts::*, count::*, creation::*, devices::*, held::*, list::*, offline::*,
-    person::*, record::*, registrations::*, search::*, vcard::*,
+    profile::*, record::*, registrations::*, search::*, vcard::*,
 };
 use crate::operation::prelude::*;
 
@@ -67,5 +67,5 @@ pub(crate) fn declare(table: &mut impl Table) {
 
 /// Builds the audit entry for an account change.
 pub(crate) fn account_change(address: &str) -> Entry {
-    Entry::of(address).logged(|actor, operation, account| tracing::info!(target: "ops::accounts::change", %actor, %account, operation, "account changed"))
+    Entry::new(address).logged(|actor, operation, account| tracing::info!(target: "ops::accounts::change", %actor, %account, operation, "account changed"))
 }

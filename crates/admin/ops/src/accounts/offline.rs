@@ -6,7 +6,7 @@ use storage::{LogId, ServerClock};
 use super::account_change;
 use crate::operation::prelude::*;
 
-const DELETED_AT_A_TIME: u32 = 1_000;
+const DELETE_BATCH_SIZE: u32 = 1_000;
 
 /// List an account's offline messages.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -54,15 +54,18 @@ impl Operation for ListOfflineMessages {
     type Output = WaitingPage;
 
     async fn run(self, cx: Call<'_>) -> Result<WaitingPage, OpsError> {
-        let (after, size) = (self.page.number()?.map(LogId::from_raw), self.page.size()?);
+        let (after, size) = (self.page.numeric_cursor()?.map(LogId::from_raw), self.page.size()?);
         let (log, id) = (cx.storage.log(), cx.account(&self.jid).await?.account.id.into());
         let usage = log.usage(id).await?;
         let mut stored = log.undelivered(id, after, size + 1).await?;
         Ok(WaitingPage {
             total: usage.rows,
             bytes: usage.bytes,
-            next: cut_page(&mut stored, size).map(|message| message.id.raw().to_string()),
-            messages: stored.iter().map(|row| WaitingMessage::of(row, log.clock())).collect(),
+            next: truncate_page(&mut stored, size).map(|message| message.id.raw().to_string()),
+            messages: stored
+                .iter()
+                .map(|row| WaitingMessage::from_stored(row, log.clock()))
+                .collect(),
         })
     }
 }
@@ -95,7 +98,7 @@ impl Operation for ReadOfflineMessage {
     type Output = ReadMessage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid).after(format!("message {}", self.message)))
+        Some(Entry::new(&self.jid).after(format!("message {}", self.message)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ReadMessage, OpsError> {
@@ -112,7 +115,7 @@ impl Operation for ReadOfflineMessage {
         let stanza = Stanza::parse(&stored.stanza).ok();
         let body = stanza.as_ref().and_then(|stanza| stanza.find("body", ns::CLIENT));
         Ok(ReadMessage {
-            message: WaitingMessage::of(&stored, cx.storage.clock()),
+            message: WaitingMessage::from_stored(&stored, cx.storage.clock()),
             body: body.map(Child::text),
             xml: String::from_utf8_lossy(&stored.stanza).into_owned(),
         })
@@ -147,14 +150,14 @@ impl Operation for DeleteOfflineMessages {
     async fn run(self, cx: Call<'_>) -> Result<Deleted, OpsError> {
         let (log, id) = (cx.storage.log(), cx.account_to_change(&self.jid).await?.account.id);
         // Keep messages that arrive after this point.
-        let last = log.next_id();
+        let cutoff = log.next_id();
         let (mut deleted_messages, mut after) = (0, None);
         loop {
-            let stored = log.undelivered_page(id.into(), after, DELETED_AT_A_TIME).await?.rows;
+            let stored = log.undelivered_page(id.into(), after, DELETE_BATCH_SIZE).await?.rows;
             let ids: Vec<LogId> = stored
                 .iter()
                 .map(|message| message.id)
-                .filter(|id| *id < last)
+                .filter(|id| *id < cutoff)
                 .collect();
             let Some(end) = ids.last() else { break };
             after = Some(*end);
@@ -167,7 +170,7 @@ impl Operation for DeleteOfflineMessages {
 }
 
 impl WaitingMessage {
-    fn of(row: &storage::StoredMessage, clock: &ServerClock) -> Self {
+    fn from_stored(row: &storage::StoredMessage, clock: &ServerClock) -> Self {
         Self {
             id: row.id.raw().to_string(),
             from: row.peer.clone(),

@@ -26,7 +26,7 @@ pub struct Lock {
 impl Lock {
     /// Converts a stored lock.
     #[must_use]
-    pub fn of(lock: &storage::Lock) -> Self {
+    pub fn from_stored(lock: &storage::Lock) -> Self {
         Self {
             reason: lock.reason.clone(),
             until: lock.until.map(jiff::Timestamp::as_microsecond),
@@ -67,7 +67,7 @@ impl Password {
     /// Generates a random password that is easy to type.
     #[must_use]
     pub fn generate() -> Self {
-        Self(recovery::code())
+        Self(recovery::generate_code())
     }
 
     /// Returns the plaintext password.

@@ -8,7 +8,7 @@ use transport::Network;
 use super::{account_change, change::delete};
 use crate::{
     Services,
-    lookup::{FoundAccount, account_address},
+    lookup::{FoundAccount, parse_account_jid},
     operation::prelude::*,
 };
 
@@ -85,7 +85,7 @@ impl Operation for ListRegistrations {
     async fn run(self, cx: Call<'_>) -> Result<RegistrationPage, OpsError> {
         let size = self.page.size()?;
         let host = cx
-            .only_host(self.host.as_deref().filter(|host| !host.is_empty()))
+            .host_filter(self.host.as_deref().filter(|host| !host.is_empty()))
             .await?;
         let addresses = match self.network.unwrap_or_default().trim() {
             "" => None,
@@ -95,12 +95,15 @@ impl Operation for ListRegistrations {
             host,
             addresses,
             is_waiting: self.waiting,
-            before: self.page.number()?.map(AccountId::new),
+            before: self.page.numeric_cursor()?.map(AccountId::new),
         };
         let mut stored = cx.storage.accounts().registrations(&filter, size + 1).await?;
         Ok(RegistrationPage {
-            next: cut_page(&mut stored, size).map(|last| last.account.get().to_string()),
-            registrations: stored.into_iter().map(|it| Registration::of(it, cx.now())).collect(),
+            next: truncate_page(&mut stored, size).map(|last| last.account.get().to_string()),
+            registrations: stored
+                .into_iter()
+                .map(|it| Registration::from_stored(it, cx.now()))
+                .collect(),
         })
     }
 }
@@ -115,7 +118,7 @@ impl Command for ListRegistrations {
                     it.jid.clone(),
                     time_text(it.registered_at),
                     yes_or_no(it.is_waiting),
-                    it.origin.line(),
+                    it.origin.summary(),
                 ]
             },
         )
@@ -142,13 +145,13 @@ impl Operation for ApproveAccount {
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        cx.opening_has_effect(&self.jid, effect).await
+        cx.account_access_has_effect(&self.jid, effect).await
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
-        let is_approved = end_waiting(cx, found.account.id).await?;
-        is_approved.then_some(()).ok_or_else(|| not_waiting(&found))
+        let is_approved = approve_pending(cx, found.account.id).await?;
+        is_approved.then_some(()).ok_or_else(|| not_pending(&found))
     }
 }
 
@@ -161,10 +164,10 @@ impl Command for ApproveAccount {
 }
 
 /// Approves an account and starts its new-account period. Returns `false` if it was not awaiting approval.
-pub(super) async fn end_waiting(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
+pub(super) async fn approve_pending(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
     let now = cx.storage.now();
-    let young_until = cx.authenticator.settings().registration.young_until(now);
-    Ok(cx.storage.accounts().approve(account, young_until).await?)
+    let new_until = cx.authenticator.settings().registration.new_until(now);
+    Ok(cx.storage.accounts().approve(account, new_until).await?)
 }
 
 /// Reject a pending registration and delete the account.
@@ -188,8 +191,8 @@ impl Operation for RejectAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
-        if !found.account.lock.as_ref().is_some_and(Lock::is_until_approval) || found.account.last_login.is_some() {
-            return Err(not_waiting(&found));
+        if !found.account.lock.as_ref().is_some_and(Lock::is_pending_approval) || found.account.last_login.is_some() {
+            return Err(not_pending(&found));
         }
         delete(cx, found).await.map(drop)
     }
@@ -224,7 +227,7 @@ impl Operation for LiftLimits {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let id = cx.account_to_change(&self.jid).await?.account.id;
-        Ok(cx.storage.accounts().end_young_limits(id).await?)
+        Ok(cx.storage.accounts().lift_new_account_limits(id).await?)
     }
 }
 
@@ -284,7 +287,7 @@ impl Operation for ListDeletedAccounts {
             .accounts()
             .deleted(host, since, &self.page.after, size + 1)
             .await?;
-        let next = cut_page(&mut names, size).map(|(name, _)| name.clone());
+        let next = truncate_page(&mut names, size).map(|(name, _)| name.clone());
         let accounts = names.into_iter().map(|(name, at)| DeletedAccount {
             jid: format!("{name}@{}", self.host),
             deleted_at: time(at),
@@ -321,14 +324,13 @@ impl Operation for ReleaseAccountName {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(&self.jid).logged(
-                |actor, _, account| tracing::info!(%actor, %account, "reserved account name released"),
-            ),
+            Entry::new(&self.jid)
+                .logged(|actor, _, account| tracing::info!(%actor, %account, "reserved account name released")),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (jid, local) = account_address(&self.jid)?;
+        let (jid, local) = parse_account_jid(&self.jid)?;
         let is_released = cx
             .storage
             .accounts()
@@ -350,9 +352,12 @@ impl Services {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn take_newly_waiting(&self) -> Result<Vec<Registration>, OpsError> {
-        let rows = self.storage.accounts().take_newly_waiting().await?;
-        Ok(rows.into_iter().map(|row| Registration::of(row, self.now())).collect())
+    pub async fn take_newly_pending(&self) -> Result<Vec<Registration>, OpsError> {
+        let rows = self.storage.accounts().take_newly_pending().await?;
+        Ok(rows
+            .into_iter()
+            .map(|row| Registration::from_stored(row, self.now()))
+            .collect())
     }
 
     /// Rejects accounts that have been pending for [`APPROVAL_DAYS`], and prunes expired registration IP addresses,
@@ -367,10 +372,10 @@ impl Services {
         let accounts = self.storage.accounts();
         let cutoff = |days| self.storage.cutoff_days(days);
         let rules = self.authenticator.settings().registration.clone();
-        accounts.forget_registrations(cutoff(rules.address_days)).await?;
-        accounts.forget_deleted(cutoff(rules.reserved_days)).await?;
-        accounts.forget_young_uses().await?;
-        for waiting in accounts.waiting_since(cutoff(APPROVAL_DAYS)).await? {
+        accounts.prune_registrations(cutoff(rules.ip_retention_days)).await?;
+        accounts.prune_deleted(cutoff(rules.reserved_days)).await?;
+        accounts.prune_new_account_charges().await?;
+        for waiting in accounts.pending_since(cutoff(APPROVAL_DAYS)).await? {
             match self.call(actor, RejectAccount { jid: waiting.jid }).await {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // Any other error means an administrator approved or rejected the account first.
@@ -382,12 +387,12 @@ impl Services {
 }
 
 impl Registration {
-    fn of(stored: storage::Registration, now: Timestamp) -> Self {
+    fn from_stored(stored: storage::Registration, now: Timestamp) -> Self {
         Self {
             jid: stored.jid,
             registered_at: stored.registered_at,
             is_waiting: stored.is_waiting,
-            origin: AccountOrigin::of(stored.origin, Some(stored.address), now),
+            origin: AccountOrigin::from_stored(stored.origin, Some(stored.address), now),
         }
     }
 }
@@ -397,22 +402,22 @@ impl AccountOrigin {
     pub(super) async fn find(cx: Call<'_>, account: AccountId) -> Result<Option<Self>, OpsError> {
         let address = cx.storage.accounts().registration(account).await?.map(|it| it.address);
         let origin = cx.storage.accounts().origin(account).await?;
-        Ok(origin.map(|origin| Self::of(origin, address, cx.now())))
+        Ok(origin.map(|origin| Self::from_stored(origin, address, cx.now())))
     }
 
-    fn of(stored: storage::AccountOrigin, address: Option<IpAddr>, now: Timestamp) -> Self {
+    fn from_stored(stored: storage::AccountOrigin, address: Option<IpAddr>, now: Timestamp) -> Self {
         Self {
             source: stored.source,
             invited_by: stored.invited_by,
             address,
-            young_until: stored.young_until.filter(|until| *until > now),
+            young_until: stored.new_until.filter(|until| *until > now),
         }
     }
 
     /// Formats the origin as one line of CLI output.
-    pub(super) fn line(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let parts = [
-            Some(self.source.word().to_owned()),
+            Some(self.source.as_str().to_owned()),
             self.invited_by.as_ref().map(|by| format!("by {by}")),
             self.address.map(|address| format!("from {address}")),
             self.young_until
@@ -432,6 +437,6 @@ fn parse_network(text: &str) -> Result<Network, OpsError> {
     }
 }
 
-fn not_waiting(found: &FoundAccount) -> OpsError {
-    OpsError::Refused(text!("{account} is not awaiting approval", account = &found.jid))
+fn not_pending(found: &FoundAccount) -> OpsError {
+    OpsError::Rejected(text!("{account} is not awaiting approval", account = &found.jid))
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use storage::{AccountFilter, AccountId, Cursor, Host, HostId, LoginFilter};
 
-use super::{Account, list::Cards};
-use crate::{lookup::prepared_or_same, operation::prelude::*, sources::Source};
+use super::{Account, list::VcardSummaries};
+use crate::{auth_backends::BackendInfo, lookup::normalize_domain, operation::prelude::*};
 
 /// Upper bound for [`AccountSelection::inactive_days`].
 const INACTIVE_DAYS_MAX: u32 = 36_500;
@@ -90,14 +90,16 @@ impl Operation for ListAccounts {
 
     async fn run(self, cx: Call<'_>) -> Result<AccountPage, OpsError> {
         let (size, filter) = (self.page.size()?, self.filter()?);
-        let domain = prepared_or_same(&cx.domain_or_first(self.host).await?);
+        let domain = normalize_domain(&cx.domain_or_first(self.host).await?);
         let host = cx.host(&domain).await?;
         let filter = self.selection.apply(cx, host, &domain, filter).await?;
         let filter = filter.ok_or_else(|| self.selection.no_group())?;
         let mut stored = cx.storage.accounts().list(host, &filter, size + 1).await?;
-        let next = cut_page(&mut stored, size).map(|account| format_cursor(&filter.cursor(account)));
-        let cards = Cards::read(cx, &stored).await?;
-        let accounts = stored.iter().map(|account| Account::of(cx, &domain, account, &cards));
+        let next = truncate_page(&mut stored, size).map(|account| format_cursor(&filter.cursor(account)));
+        let cards = VcardSummaries::read(cx, &stored).await?;
+        let accounts = stored
+            .iter()
+            .map(|account| Account::from_stored(cx, &domain, account, &cards));
         Ok(AccountPage {
             accounts: accounts.collect(),
             next,
@@ -180,7 +182,7 @@ impl Operation for FindAccounts {
                 true => accounts.recent_count(host.id).await?,
                 false => {
                     let counted = accounts.count_matching(host.id, filter).await?;
-                    found.is_cut |= counted.is_cut;
+                    found.is_cut |= counted.is_truncated;
                     counted.count
                 }
             };
@@ -211,15 +213,15 @@ impl Operation for FindAccounts {
         if self.descending {
             stored.reverse();
         }
-        found.next = cut_page(&mut stored, size).map(|last| {
+        found.next = truncate_page(&mut stored, size).map(|last| {
             let host = self.host_in_cursor(last).map(|host| format!("@{host}"));
             format_cursor(&start.cursor(last)) + &host.unwrap_or_default()
         });
 
-        let cards = Cards::read(cx, &stored).await?;
+        let cards = VcardSummaries::read(cx, &stored).await?;
         found.accounts.extend(stored.iter().filter_map(|account| {
             let (host, _) = hosts.iter().find(|(host, _)| host.id == account.host)?;
-            Some(Account::of(cx, &host.domain, account, &cards))
+            Some(Account::from_stored(cx, &host.domain, account, &cards))
         }));
         Ok(found)
     }
@@ -256,7 +258,7 @@ impl FindAccounts {
             let filter = AccountFilter {
                 is_text_at_start: self.is_quick
                     && !text.is_empty()
-                    && accounts.count_matching(host.id, &all).await?.is_cut,
+                    && accounts.count_matching(host.id, &all).await?.is_truncated,
                 text: text.clone(),
                 ..start.clone()
             };
@@ -294,7 +296,7 @@ impl Operation for ListGroupNames {
 
 /// Returns the requested host, or all hosts that the actor can access.
 async fn hosts(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<Host>, OpsError> {
-    let only = cx.only_host(requested.map(prepared_or_same).as_deref()).await?;
+    let only = cx.host_filter(requested.map(normalize_domain).as_deref()).await?;
     let mut hosts = cx.storage.hosts().list().await?;
     hosts.retain(|host| only.is_none_or(|only| host.id == only));
     Ok(hosts)
@@ -320,12 +322,12 @@ impl AccountSelection {
                 Some(LoginFilter::NotSince(storage::earlier(now, storage::days(days))))
             }
             (true, Some(_)) => {
-                let why = text!("choose either inactive accounts or accounts that have never logged in");
-                return Err(OpsError::invalid("inactive_days", why));
+                let reason = text!("choose either inactive accounts or accounts that have never logged in");
+                return Err(OpsError::invalid("inactive_days", reason));
             }
             (false, Some(number)) => {
-                let why = text!("{number} is not a number from 1 to {max}", max = INACTIVE_DAYS_MAX);
-                return Err(OpsError::invalid("inactive_days", why));
+                let reason = text!("{number} is not a number from 1 to {max}", max = INACTIVE_DAYS_MAX);
+                return Err(OpsError::invalid("inactive_days", reason));
             }
         };
         if let Some(name) = &self.group {
@@ -336,10 +338,13 @@ impl AccountSelection {
         }
         filter.is_locked = self.locked;
         filter.among = self.online.then(|| cx.sessions.online_at(domain));
-        filter.source = self
-            .source
-            .clone()
-            .map(|name| if name == Source::LOCAL { String::new() } else { name });
+        filter.backend = self.source.clone().map(|name| {
+            if name == BackendInfo::LOCAL {
+                String::new()
+            } else {
+                name
+            }
+        });
         Ok(Some(filter))
     }
 
@@ -354,7 +359,7 @@ impl AccountOrder {
         Ok(AccountFilter {
             order: match self {
                 Self::Name => storage::AccountOrder::Name,
-                Self::Created => storage::AccountOrder::Made,
+                Self::Created => storage::AccountOrder::Created,
                 Self::LastLogin => storage::AccountOrder::LastLogin,
             },
             is_descending,

@@ -79,7 +79,7 @@ impl Operation for ShowVcard {
         let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
         Ok(Vcard {
             bytes: xml.map_or(0, |xml| xml.len() as u64),
-            ..stored.as_ref().map(Vcard::of).unwrap_or_default()
+            ..stored.as_ref().map(Vcard::from_element).unwrap_or_default()
         })
     }
 }
@@ -121,7 +121,7 @@ impl crate::lookup::FoundAccount {
         let xml = services.storage.vcards().get(self.account.id).await?;
         let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
         let stored = stored.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
-        let changed = change(VcardFields::read(&stored)).put_into(&stored);
+        let changed = change(VcardFields::read(&stored)).apply_to(&stored);
         services.sessions.change(&self.jid, self.account.id, changed).await
     }
 }
@@ -171,7 +171,7 @@ impl VcardFields {
     /// Returns a copy of `card` with these values applied.
     ///
     /// Unchanged elements are copied whole, because an element such as `EMAIL` can have children besides its value.
-    fn put_into(&self, card: &Element) -> Element {
+    fn apply_to(&self, card: &Element) -> Element {
         let before = Self::read(card);
         let mut parts: Vec<Element> = card.elements().cloned().collect();
         for (((name, inner), before), after) in FIELDS.into_iter().zip(before.values()).zip(self.values()) {
@@ -196,7 +196,7 @@ impl VcardFields {
 }
 
 impl Vcard {
-    fn of(card: &Element) -> Self {
+    fn from_element(card: &Element) -> Self {
         let photo = card.find("PHOTO", ns::VCARD).map(|photo| {
             let part = |name: &str| photo.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default();
             (part("TYPE"), part("BINVAL").len() as u64)
@@ -233,18 +233,18 @@ mod tests {
         let stored = tree::parse(STORED.as_bytes(), "").unwrap();
         let mut card = VcardFields::read(&stored);
         change(&mut card);
-        card.put_into(&stored).to_xml().replace('"', "'")
+        card.apply_to(&stored).to_xml().replace('"', "'")
     }
 
     #[test]
-    fn unchanged_vcard_elements_stay_the_same() {
+    fn unchanged_vcard_elements_are_preserved() {
         assert_eq!(changed(|_| {}), STORED);
         let renamed = changed(|card| card.full_name = "Juliet <Capulet>".to_owned());
         assert_eq!(renamed, STORED.replace("<FN>Juliet<", "<FN>Juliet &lt;Capulet><"));
     }
 
     #[test]
-    fn emptied_field_is_removed_and_a_new_one_added() {
+    fn fields_can_be_cleared_and_added() {
         let without = changed(|card| card.email.clear());
         assert_eq!(
             without,

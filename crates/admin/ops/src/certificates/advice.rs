@@ -53,12 +53,15 @@ impl HostCertificate {
     /// Returns how urgently the certificate needs renewing.
     #[must_use]
     pub fn expiry_severity(&self, now: Timestamp) -> Severity {
-        let is_ordered = self.source == CertificateSource::Acme;
-        let ends = self
+        let is_acme = self.source == CertificateSource::Acme;
+        let expiries = self
             .chain
             .iter()
-            .map(|it| Expiry::of(it.not_before, it.not_after, is_ordered));
-        ends.map(|expiry| expiry.severity(now)).max().unwrap_or(Severity::Good)
+            .map(|it| Expiry::new(it.not_before, it.not_after, is_acme));
+        expiries
+            .map(|expiry| expiry.severity(now))
+            .max()
+            .unwrap_or(Severity::Good)
     }
 
     /// Describes the certificate's status and problems, most severe first.
@@ -69,13 +72,13 @@ impl HostCertificate {
             return advice;
         }
         if !self.covers_host {
-            let why = text!(
+            let message = text!(
                 "is not valid for {host}: clients and remote servers will reject it",
                 host = self.host
             );
-            advice.push((Severity::Bad, why));
+            advice.push((Severity::Bad, message));
         }
-        advice.extend(self.uncovered().map(|why| (Severity::Warn, why)));
+        advice.extend(self.uncovered().map(|message| (Severity::Warn, message)));
         match &self.trust {
             ChainTrust::Complete => {}
             ChainTrust::SelfSigned => advice.push((
@@ -125,8 +128,9 @@ impl HostCertificate {
 
     fn validity(&self, now: Timestamp) -> (Severity, Text) {
         let Some(days) = self.days_left(now) else {
-            let why = text!("no certificate for this host: clients are offered a different certificate and will reject it");
-            return (Severity::Bad, why);
+            let message =
+                text!("no certificate for this host: clients are offered a different certificate and will reject it");
+            return (Severity::Bad, message);
         };
         let is_early = self.chain.iter().any(|certificate| now < certificate.not_before);
         if is_early {
@@ -206,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn services_without_a_certificate_are_named() {
+    fn uncovered_services_are_reported() {
         let mut host = HostCertificate {
             chain: vec![CertificateFacts {
                 not_after: in_days(90),

@@ -23,10 +23,10 @@ impl Expiry {
     /// ACME certificates are renewed automatically with a third of their lifetime left, so their thresholds fall after
     /// that point.
     #[must_use]
-    pub fn of(not_before: Timestamp, not_after: Timestamp, is_ordered: bool) -> Self {
+    pub fn new(not_before: Timestamp, not_after: Timestamp, is_acme: bool) -> Self {
         let lifetime = not_after.duration_since(not_before);
-        let before_end = |usual: SignedDuration, part: i32| {
-            let before = if is_ordered { usual.min(lifetime / part) } else { usual };
+        let before_end = |usual: SignedDuration, divisor: i32| {
+            let before = if is_acme { usual.min(lifetime / divisor) } else { usual };
             not_after.checked_sub(before).unwrap_or(not_after)
         };
         Self {
@@ -55,8 +55,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ordered_certificate_is_a_problem_only_if_its_renewal_is_late() {
-        for (days, hours_left, is_ordered, expected) in [
+    fn acme_certificate_warns_only_when_renewal_is_overdue() {
+        for (days, hours_left, is_acme, expected) in [
             (365, 31 * 24, false, Good),
             (365, 19 * 24, false, Warn),
             (19, 19 * 24, false, Warn),
@@ -73,8 +73,8 @@ mod tests {
         ] {
             let end = Timestamp::UNIX_EPOCH + SignedDuration::from_hours(days * 24);
             let now = end - SignedDuration::from_hours(hours_left);
-            let severity = Expiry::of(Timestamp::UNIX_EPOCH, end, is_ordered).severity(now);
-            assert_eq!(severity, expected, "{days} {hours_left} {is_ordered}");
+            let severity = Expiry::new(Timestamp::UNIX_EPOCH, end, is_acme).severity(now);
+            assert_eq!(severity, expected, "{days} {hours_left} {is_acme}");
         }
     }
 }

@@ -201,7 +201,7 @@ pub enum CertificateAction {
 
 /// Result of a [`CertificateAction`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum CertificateAnswer {
+pub enum CertificateResponse {
     /// Each host's certificate.
     Hosts(Vec<HostCertificate>),
     /// A certificate was installed.
@@ -219,17 +219,17 @@ pub enum CertificateAnswer {
 
 /// The error returned when a [`CertificateAction`] is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CertificateRefusal {
+pub struct CertificateRejection {
     /// The invalid field: `host`, `names`, `country`, `chain` or `key`. Empty if the error is not field-specific.
     pub field: String,
     /// The problem and how to fix it, as a sentence fragment.
     pub why: Text,
 }
 
-impl CertificateRefusal {
+impl CertificateRejection {
     /// Creates an error for `field`.
     #[must_use]
-    pub fn of(field: &str, why: impl Into<Text>) -> Self {
+    pub fn new(field: &str, why: impl Into<Text>) -> Self {
         Self {
             field: field.to_owned(),
             why: why.into(),

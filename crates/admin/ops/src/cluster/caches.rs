@@ -33,7 +33,7 @@ impl Operation for ListCaches {
             existing_node(cx, node).await?;
             live.caches_of(node)
                 .await
-                .map_err(|why| OpsError::no_answer(node, why))?
+                .map_err(|why| OpsError::node_unreachable(node, why))?
         };
         caches.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(CacheList { caches })
@@ -127,9 +127,9 @@ impl Operation for ListCacheEntries {
             limit: size + 1,
         };
         let page = cx.clustering.live.entries(node, filter).await;
-        let page = page.map_err(|why| OpsError::no_answer(node, why))?;
+        let page = page.map_err(|why| OpsError::node_unreachable(node, why))?;
         let EntriesPage { total, mut entries, .. } = page.ok_or(OpsError::NoCache(self.cache))?;
-        let next = cut_page(&mut entries, size).map(|entry| entry.key.clone());
+        let next = truncate_page(&mut entries, size).map(|entry| entry.key.clone());
         Ok(EntryPage { entries, total, next })
     }
 }
@@ -156,7 +156,7 @@ impl Operation for ClearCache {
     type Output = Cleared;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.cache))
+        Some(Entry::new(&self.cache))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Cleared, OpsError> {

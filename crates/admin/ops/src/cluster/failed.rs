@@ -1,14 +1,14 @@
 //! Detection of failed nodes.
 
 use jiff::Timestamp;
-use storage::{NodeStatus, Server};
+use storage::{NodeStatus, RegisteredNode};
 
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::time;
 
 /// A node that has stopped sending heartbeats or is partitioned from the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FailedServer {
+pub struct FailedNode {
     /// Node ID.
     pub node: u64,
     /// Display name.
@@ -22,14 +22,14 @@ pub struct FailedServer {
 
 const MINUTE_MICROS: i64 = 60 * 1_000_000;
 
-impl FailedServer {
+impl FailedNode {
     /// Returns the failed peers, sorted by name. A node that shut down cleanly has deregistered and is not included.
-    pub(super) fn among(servers: &[Server], here: &LocalClusterState, now: Timestamp) -> Vec<Self> {
-        let others = servers.iter().filter(|server| Some(server.id) != here.node);
-        let failed = others.filter_map(|server| {
+    pub(super) fn detect(servers: &[RegisteredNode], here: &LocalClusterState, now: Timestamp) -> Vec<Self> {
+        let peers = servers.iter().filter(|server| Some(server.id) != here.node);
+        let failed = peers.filter_map(|server| {
             // During and just after a database write outage every heartbeat is stale, so trust live membership first.
-            let is_in_touch = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
-            let is_silent = is_silent(server) && !is_in_touch;
+            let is_live_member = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
+            let is_silent = is_silent(server) && !is_live_member;
             let since = now
                 .as_microsecond()
                 .saturating_sub(server.silent_millis.saturating_mul(1000));
@@ -48,12 +48,12 @@ impl FailedServer {
 
 #[cfg(test)]
 mod tests {
-    use storage::ServerState;
+    use storage::HeartbeatState;
 
     use super::*;
 
-    fn server(id: u64, node_status: NodeStatus, silent_millis: i64) -> Server {
-        Server {
+    fn server(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
+        RegisteredNode {
             id,
             server_key: String::new(),
             name: format!("chat{id}"),
@@ -61,7 +61,7 @@ mod tests {
             protocol_min: 1,
             protocol_max: 1,
             link_key: [0; 32],
-            state: ServerState {
+            state: HeartbeatState {
                 node_status,
                 addresses: Vec::new(),
             },
@@ -71,9 +71,9 @@ mod tests {
         }
     }
 
-    fn check(server: &Server, expected: Option<Option<i64>>) {
-        let here = LocalClusterState::alone(Some(1));
-        let failed = FailedServer::among(
+    fn check(server: &RegisteredNode, expected: Option<Option<i64>>) {
+        let here = LocalClusterState::standalone(Some(1));
+        let failed = FailedNode::detect(
             std::slice::from_ref(server),
             &here,
             time(10 * MINUTE_MICROS + 5_000_000),
@@ -85,11 +85,14 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_heartbeats_or_without_its_cluster_has_failed() {
+    fn silent_or_fenced_peer_counts_as_failed() {
         check(&server(2, NodeStatus::Member, 0), None);
         check(&server(2, NodeStatus::Member, 3_999), None);
         check(&server(2, NodeStatus::Member, 4_000), Some(Some(10 * MINUTE_MICROS)));
-        check(&server(2, NodeStatus::Alone, 125_000), Some(Some(8 * MINUTE_MICROS)));
+        check(
+            &server(2, NodeStatus::Standalone, 125_000),
+            Some(Some(8 * MINUTE_MICROS)),
+        );
         check(&server(2, NodeStatus::Fenced, 0), Some(None));
         check(&server(2, NodeStatus::Joining, 0), None);
         check(&server(2, NodeStatus::Draining, 0), None);

@@ -9,7 +9,7 @@ use base::jobs::{Done, HOUR, Job};
 use i18n::StaticText;
 use storage::{OutageCause, Slowness, Storage};
 
-use super::{FailedServer, NodeMetrics, OutageTime, info::SILENT_MILLIS};
+use super::{FailedNode, NodeMetrics, OutageTime, info::SILENT_MILLIS};
 use crate::{cluster::Clustering, operation::prelude::*};
 
 /// Retention period for metrics and outages.
@@ -43,7 +43,7 @@ impl Operation for ShowNodeHistory {
         let server = cx
             .storage
             .cluster()
-            .servers()
+            .nodes()
             .await?
             .into_iter()
             .find(|server| server.id == self.node);
@@ -52,7 +52,7 @@ impl Operation for ShowNodeHistory {
             .server_key;
         let samples = cx.storage.node_history().since(&key, cx.storage.days_ago(1)).await?;
         Ok(NodeHistory {
-            metrics: samples.iter().map(NodeMetrics::of).collect(),
+            metrics: samples.iter().map(NodeMetrics::from_sample).collect(),
         })
     }
 }
@@ -95,16 +95,16 @@ impl Operation for ReadHistory {
             .div_ceil(60);
         let step = Duration::from_mins(minutes.max(1));
 
-        let (outages, registered) = (history.outages(from).await?, cx.storage.cluster().servers().await?);
+        let (outages, registered) = (history.outages(from).await?, cx.storage.cluster().nodes().await?);
         // A stopped node is no longer registered, so take its name from its outages.
         let former = outages.iter().rev().map(|outage| (&outage.server_key, &outage.name));
-        let present = registered.iter().map(|server| (&server.server_key, &server.name));
-        let names: BTreeMap<&String, &String> = former.chain(present).collect();
+        let current = registered.iter().map(|server| (&server.server_key, &server.name));
+        let names: BTreeMap<&String, &String> = former.chain(current).collect();
 
         let mut servers = BTreeMap::<String, Vec<NodeMetrics>>::new();
         for (key, sample) in history.averages(from, until, step).await? {
             let name = names.get(&key).map_or_else(|| key.clone(), |name| (*name).clone());
-            servers.entry(name).or_default().push(NodeMetrics::of(&sample));
+            servers.entry(name).or_default().push(NodeMetrics::from_sample(&sample));
         }
         Ok(ClusterHistory {
             from,
@@ -137,7 +137,7 @@ impl History {
     #[crate::boxed]
     pub async fn add(&self, node_metrics: &NodeMetrics) -> Result<(), OpsError> {
         let history = self.storage.node_history();
-        Ok(history.add(&self.server_key, &node_metrics.sample()).await?)
+        Ok(history.add(&self.server_key, &node_metrics.to_sample()).await?)
     }
 
     /// Records an outage for each peer in `failed`, and marks all other nodes as recovered.
@@ -145,8 +145,8 @@ impl History {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn record_outages(&self, failed: &[FailedServer]) -> Result<(), OpsError> {
-        let cause = |server: &FailedServer| match server.silent_since {
+    pub async fn record_outages(&self, failed: &[FailedNode]) -> Result<(), OpsError> {
+        let cause = |server: &FailedNode| match server.silent_since {
             Some(_) => (server.node, OutageCause::Failed),
             None => (server.node, OutageCause::CutOff),
         };

@@ -1,8 +1,8 @@
 //! Node and cluster status as shown to administrators.
 
-use storage::{NodeStatus, Server};
+use storage::{NodeStatus, RegisteredNode};
 
-use super::{FailedServer, HEARTBEAT_TIMEOUT, LocalClusterState, Slow, SlowServer, names::link_name, slow::slowness};
+use super::{FailedNode, HEARTBEAT_TIMEOUT, LocalClusterState, Slow, SlowNode, names::link_name, slow::slowness};
 use crate::operation::prelude::*;
 
 /// A node registered in the shared database.
@@ -46,13 +46,13 @@ pub struct ClusterSummary {
     /// Number of cluster members that have not failed.
     pub members: usize,
     /// The leader's name, or its ID if the name is unavailable.
-    pub senior: Option<String>,
+    pub leader: Option<String>,
     /// Explains why this node has not joined even though clustering is enabled.
     pub problem: Option<Text>,
     /// Peers that have failed.
-    pub failed: Vec<FailedServer>,
+    pub failed: Vec<FailedNode>,
     /// Slow nodes, which may include this one.
-    pub slow: Vec<SlowServer>,
+    pub slow: Vec<SlowNode>,
 }
 
 /// A node's membership state.
@@ -82,7 +82,7 @@ pub(super) const SILENT_MILLIS: i64 = 4_000;
 
 /// Returns whether a node's heartbeat has timed out.
 #[must_use]
-pub fn is_silent(server: &Server) -> bool {
+pub fn is_silent(server: &RegisteredNode) -> bool {
     server.silent_millis >= SILENT_MILLIS
 }
 
@@ -94,11 +94,11 @@ impl Node {
     }
 
     /// Combines a node's database row with the local view of the cluster. `all` is used to detect duplicate names.
-    pub(super) fn of(server: &Server, here: &LocalClusterState, all: &[Server]) -> Self {
+    pub(super) fn new(server: &RegisteredNode, here: &LocalClusterState, all: &[RegisteredNode]) -> Self {
         let member = here.member(server.id);
         Self {
             state: state(server, here),
-            senior: here.senior == Some(server.id),
+            senior: here.leader == Some(server.id),
             sessions: member.map(|member| member.sessions),
             joined_at: member.and_then(|member| member.joined_at),
             id: server.id,
@@ -116,18 +116,18 @@ impl Node {
 
 impl ClusterSummary {
     /// Builds a summary from the local state and the node list, which was read at `read_at`.
-    pub(super) fn of(here: LocalClusterState, servers: &[Server], read_at: Timestamp) -> Self {
-        let senior = here.senior.map(|senior| {
-            let named = servers.iter().find(|server| server.id == senior);
-            named.map_or_else(|| format!("node {senior}"), |server| server.name.clone())
+    pub(super) fn new(here: LocalClusterState, servers: &[RegisteredNode], read_at: Timestamp) -> Self {
+        let leader = here.leader.map(|leader| {
+            let named = servers.iter().find(|server| server.id == leader);
+            named.map_or_else(|| format!("node {leader}"), |server| server.name.clone())
         });
-        let failed = FailedServer::among(servers, &here, read_at);
+        let failed = FailedNode::detect(servers, &here, read_at);
         let has_failed = |node: u64| failed.iter().any(|server| server.node == node);
         Self {
             state: here.node_status.into(),
             members: here.members.iter().filter(|member| !has_failed(member.node)).count(),
-            senior,
-            slow: SlowServer::among(servers, &here),
+            leader,
+            slow: SlowNode::detect(servers, &here),
             problem: here.problem,
             failed,
         }
@@ -139,7 +139,7 @@ fn secs(millis: i64) -> u64 {
 }
 
 /// Returns a node's state. For this node, the local state is used because it is fresher than the database.
-fn state(server: &Server, here: &LocalClusterState) -> NodeState {
+fn state(server: &RegisteredNode, here: &LocalClusterState) -> NodeState {
     if here.node == Some(server.id) {
         here.node_status.into()
     } else if is_silent(server) {
@@ -152,7 +152,7 @@ fn state(server: &Server, here: &LocalClusterState) -> NodeState {
 impl From<NodeStatus> for NodeState {
     fn from(node_status: NodeStatus) -> Self {
         match node_status {
-            NodeStatus::Alone => Self::Alone,
+            NodeStatus::Standalone => Self::Alone,
             NodeStatus::Joining => Self::Joining,
             NodeStatus::Member => Self::Member,
             NodeStatus::Fenced => Self::Fenced,
@@ -180,12 +180,12 @@ i18n::impl_display!(NodeState);
 
 #[cfg(test)]
 mod tests {
-    use storage::ServerState;
+    use storage::HeartbeatState;
 
     use super::*;
 
-    fn server(id: u64, node_status: NodeStatus, silent_millis: i64) -> Server {
-        Server {
+    fn server(id: u64, node_status: NodeStatus, silent_millis: i64) -> RegisteredNode {
+        RegisteredNode {
             id,
             server_key: String::new(),
             name: String::new(),
@@ -193,7 +193,7 @@ mod tests {
             protocol_min: 1,
             protocol_max: 1,
             link_key: [0; 32],
-            state: ServerState {
+            state: HeartbeatState {
                 node_status,
                 addresses: Vec::new(),
             },
@@ -203,16 +203,16 @@ mod tests {
         }
     }
 
-    fn check(server: &Server, expected: NodeState) {
+    fn check(server: &RegisteredNode, expected: NodeState) {
         let here = LocalClusterState {
             node_status: NodeStatus::Fenced,
-            ..LocalClusterState::alone(Some(1))
+            ..LocalClusterState::standalone(Some(1))
         };
         assert_eq!(state(server, &here), expected, "{server:?}");
     }
 
     #[test]
-    fn other_node_has_its_last_state_until_its_heartbeat_times_out() {
+    fn peer_keeps_last_state_until_heartbeat_times_out() {
         check(&server(2, NodeStatus::Member, 0), NodeState::Member);
         check(&server(2, NodeStatus::Member, SILENT_MILLIS - 1), NodeState::Member);
         check(&server(2, NodeStatus::Member, SILENT_MILLIS), NodeState::Silent);
@@ -220,13 +220,13 @@ mod tests {
     }
 
     #[test]
-    fn local_state_overrides_the_database_for_this_server() {
+    fn local_state_overrides_database_for_this_node() {
         check(&server(1, NodeStatus::Member, 0), NodeState::Fenced);
         check(&server(1, NodeStatus::Member, SILENT_MILLIS), NodeState::Fenced);
     }
 
     #[test]
-    fn another_server_is_slow_by_its_last_report_and_this_one_by_its_own_state() {
+    fn slowness_is_stored_for_peers_and_local_for_this_node() {
         let slow = Some(storage::Slowness {
             cause: storage::SlowCause::Database,
             since: time(7),
@@ -240,18 +240,18 @@ mod tests {
         ] {
             let here = LocalClusterState {
                 slowness: local,
-                ..LocalClusterState::alone(Some(1))
+                ..LocalClusterState::standalone(Some(1))
             };
-            let servers = [Server {
+            let servers = [RegisteredNode {
                 slowness: stored,
                 ..server(id, NodeStatus::Member, silent_millis)
             }];
             assert_eq!(
-                Node::of(&servers[0], &here, &servers).slow,
+                Node::new(&servers[0], &here, &servers).slow,
                 expected.map(Slow::from),
                 "{servers:?}"
             );
-            let summary = ClusterSummary::of(here, &servers, Timestamp::UNIX_EPOCH);
+            let summary = ClusterSummary::new(here, &servers, Timestamp::UNIX_EPOCH);
             assert_eq!(
                 summary.slow.first().map(|server| server.slowness),
                 expected.map(Slow::from),
@@ -261,11 +261,11 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_server_is_removable_after_ten_seconds() {
-        let here = LocalClusterState::alone(Some(1));
+    fn failed_node_is_removable_after_ten_seconds() {
+        let here = LocalClusterState::standalone(Some(1));
         for (id, silent_millis, expected) in [(2, 0, false), (2, 9_999, false), (2, 10_000, true), (1, 10_000, false)] {
-            let server = server(id, NodeStatus::Alone, silent_millis);
-            let info = Node::of(&server, &here, std::slice::from_ref(&server));
+            let server = server(id, NodeStatus::Standalone, silent_millis);
+            let info = Node::new(&server, &here, std::slice::from_ref(&server));
             assert_eq!(info.is_removable(), expected, "{server:?}");
         }
     }

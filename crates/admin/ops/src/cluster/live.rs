@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::{EntriesFilter, EntriesPage, NodeReport};
 use crate::{
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
@@ -20,7 +20,7 @@ use crate::{
 /// `Text` errors are sentence fragments, meant to be embedded in a message to the administrator.
 pub trait ClusterLive: Send + Sync {
     /// Returns this node's current cluster state.
-    fn here(&self) -> LocalClusterState;
+    fn local_state(&self) -> LocalClusterState;
 
     /// Returns this node's clustered caches, in arbitrary order.
     fn caches(&self) -> Vec<CacheInfo>;
@@ -39,7 +39,7 @@ pub trait ClusterLive: Send + Sync {
     fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>>;
 
     /// Clears an IP address's failed logins on all nodes, lifting its lockout.
-    fn forget_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()>;
+    fn clear_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()>;
 
     /// Sends an announcement to the sessions on `node`, or on every node if `None`. Returns each node's recipient
     /// count.
@@ -56,17 +56,17 @@ pub trait ClusterLive: Send + Sync {
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>>;
 
     /// Sends a certificate management request to a peer. The outer error means that the peer did not respond.
-    fn certify(
+    fn certificate_action(
         &self,
         node: u64,
         params: CertificateAction,
-    ) -> NodeReply<'_, Result<Result<CertificateAnswer, CertificateRefusal>, Text>>;
+    ) -> NodeReply<'_, Result<Result<CertificateResponse, CertificateRejection>, Text>>;
 
     /// Fetches a node's most recent log lines.
     fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>>;
 
     /// Temporarily changes a module's log level on a node.
-    fn switch_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>>;
+    fn set_log_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>>;
 
     /// Lists the scheduled jobs on every node. The default implementation returns no replies.
     fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
@@ -114,13 +114,13 @@ pub struct LocalClusterState {
     /// Cluster ID, which is never reused.
     pub group: Option<String>,
     /// ID of the leader, which runs cluster-wide tasks.
-    pub senior: Option<u64>,
+    pub leader: Option<u64>,
     /// Explains why this node has not joined even though clustering is enabled.
     pub problem: Option<Text>,
     /// Cluster members, including this node. Empty if this node is not a member.
     pub members: Vec<ClusterMember>,
     /// Nodes whose join attempts this node rejected in the last hour.
-    pub refused: Vec<RefusedServer>,
+    pub rejected: Vec<RejectedNode>,
     /// Set while this node is slow.
     pub slowness: Option<Slowness>,
 }
@@ -128,7 +128,7 @@ pub struct LocalClusterState {
 /// A node whose attempt to join was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Refused)]
-pub struct RefusedServer {
+pub struct RejectedNode {
     /// IP address that the node connected from.
     #[schema(value_type = String)]
     pub address: IpAddr,
@@ -187,8 +187,8 @@ const NO_SERVER: Text = text!("no server is running on this data directory");
 pub struct NoCluster;
 
 impl ClusterLive for NoCluster {
-    fn here(&self) -> LocalClusterState {
-        LocalClusterState::alone(None)
+    fn local_state(&self) -> LocalClusterState {
+        LocalClusterState::standalone(None)
     }
 
     fn caches(&self) -> Vec<CacheInfo> {
@@ -211,7 +211,7 @@ impl ClusterLive for NoCluster {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
-    fn forget_failed_logins(&self, _address: IpAddr) -> NodeReplies<'_, ()> {
+    fn clear_failed_logins(&self, _address: IpAddr) -> NodeReplies<'_, ()> {
         Box::pin(std::future::ready(Vec::new()))
     }
 
@@ -231,11 +231,11 @@ impl ClusterLive for NoCluster {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn certify(
+    fn certificate_action(
         &self,
         _node: u64,
         _params: CertificateAction,
-    ) -> NodeReply<'_, Result<Result<CertificateAnswer, CertificateRefusal>, Text>> {
+    ) -> NodeReply<'_, Result<Result<CertificateResponse, CertificateRejection>, Text>> {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
@@ -243,7 +243,7 @@ impl ClusterLive for NoCluster {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
-    fn switch_level(&self, _node: u64, _params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
+    fn set_log_level(&self, _node: u64, _params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
         Box::pin(std::future::ready(Err(NO_SERVER)))
     }
 
@@ -260,15 +260,15 @@ impl ClusterLive for NoCluster {
 impl LocalClusterState {
     /// Returns the state of a node with clustering disabled.
     #[must_use]
-    pub fn alone(node: Option<u64>) -> Self {
+    pub fn standalone(node: Option<u64>) -> Self {
         Self {
-            node_status: NodeStatus::Alone,
+            node_status: NodeStatus::Standalone,
             node,
             group: None,
-            senior: None,
+            leader: None,
             problem: None,
             members: Vec::new(),
-            refused: Vec::new(),
+            rejected: Vec::new(),
             slowness: None,
         }
     }

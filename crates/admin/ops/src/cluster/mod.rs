@@ -29,7 +29,7 @@ use std::{
 
 use i18n::Translatable;
 use jiff::Timestamp;
-use storage::{NodeStatus, Server, Storage, StorageError};
+use storage::{NodeStatus, RegisteredNode, Storage, StorageError};
 
 pub use self::{
     caches::*, failed::*, history::*, info::*, live::*, names::*, nodes::*, outages::*, report::*, slow::*,
@@ -39,7 +39,7 @@ use crate::{OpsError, Table, properties::Properties};
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<ShowCluster>();
-    table.add::<SwitchCluster>();
+    table.add::<SetClustering>();
     table.add::<ListNodes>();
     table.add::<ShowNode>();
     table.add::<ShowNodeHistory>();
@@ -63,13 +63,13 @@ pub struct Clustering {
     dead_after: Duration,
     snapshots: SharedSender,
     summaries: summary::SharedSender,
-    last_servers: Arc<Mutex<LastServers>>,
+    last_nodes: Arc<Mutex<CachedNodes>>,
 }
 
 /// Cached node list, which keeps failed and slow nodes in the summary while the database is unavailable.
 #[derive(Default)]
-struct LastServers {
-    servers: Vec<Server>,
+struct CachedNodes {
+    nodes: Vec<RegisteredNode>,
     read_at: Timestamp,
     /// This node's ID when the list was read.
     node: Option<u64>,
@@ -94,7 +94,7 @@ impl Clustering {
             dead_after: HEARTBEAT_TIMEOUT,
             snapshots: SharedSender::default(),
             summaries: summary::SharedSender::default(),
-            last_servers: Arc::default(),
+            last_nodes: Arc::default(),
         }
     }
 
@@ -113,22 +113,25 @@ impl Clustering {
     /// Returns this node's ID, or `None` if the server is not running.
     #[must_use]
     pub fn node(&self) -> Option<u64> {
-        self.live.here().node
+        self.live.local_state().node
     }
 
     /// Returns whether this node runs cluster-wide work, because it is either the leader or standalone.
     #[must_use]
-    pub fn is_senior(&self) -> bool {
-        let here = self.live.here();
-        here.node_status == NodeStatus::Alone || here.node_status == NodeStatus::Member && here.senior == here.node
+    pub fn is_leader(&self) -> bool {
+        let here = self.live.local_state();
+        here.node_status == NodeStatus::Standalone || here.node_status == NodeStatus::Member && here.leader == here.node
     }
 
     /// Returns `(ID, name, link name)` for every node that shares the database.
     ///
     /// If the database is unavailable, returns only this node and the current members.
-    pub(crate) async fn named_servers(&self) -> Vec<(u64, String, String)> {
-        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
-        let (servers, here) = (servers.ok().and_then(Result::ok).unwrap_or_default(), self.live.here());
+    pub(crate) async fn named_nodes(&self) -> Vec<(u64, String, String)> {
+        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
+        let (servers, here) = (
+            servers.ok().and_then(Result::ok).unwrap_or_default(),
+            self.live.local_state(),
+        );
         let named = servers
             .iter()
             .map(|server| (server.id, server.name.clone(), link_name(server, &servers)));
@@ -139,7 +142,7 @@ impl Clustering {
             .chain(here.members.iter().map(|member| member.node))
         {
             if named.iter().all(|(known, ..)| *known != node) {
-                named.push((node, storage::server_name(node), node.to_string()));
+                named.push((node, storage::node_name(node), node.to_string()));
             }
         }
         named.sort_by(|one, other| (&one.1, one.0).cmp(&(&other.1, other.0)));
@@ -148,10 +151,18 @@ impl Clustering {
 
     /// Fails unless the server is running in this process.
     pub(crate) fn require_running(&self) -> Result<(), OpsError> {
-        self.live.here().is_running().then_some(()).ok_or(OpsError::NoServer)
+        self.live
+            .local_state()
+            .is_running()
+            .then_some(())
+            .ok_or(OpsError::NotRunning)
     }
 
-    async fn status_of(&self, here: &LocalClusterState, servers: &Result<Vec<Server>, StorageError>) -> Cluster {
+    async fn status_of(
+        &self,
+        here: &LocalClusterState,
+        servers: &Result<Vec<RegisteredNode>, StorageError>,
+    ) -> Cluster {
         let name_of = |node| {
             let server = servers.iter().flatten().find(|server| Some(server.id) == node);
             server.map(|server| server.name.clone())
@@ -160,18 +171,21 @@ impl Clustering {
             Ok(servers) => self.is_enabled().await.map(|is_enabled| (is_enabled, servers.len())),
             Err(error) => Err(error.clone().into()),
         };
-        let reason = self.properties.refusal(CLUSTER_ENABLED, "true").map(|why| why.text());
+        let reason = self
+            .properties
+            .validation_error(CLUSTER_ENABLED, "true")
+            .map(|why| why.text());
         Cluster {
             // If the database is unavailable, the node keeps its last known setting.
             enabled: stored
                 .as_ref()
-                .map_or(here.node_status != NodeStatus::Alone, |(enabled, _)| *enabled),
+                .map_or(here.node_status != NodeStatus::Standalone, |(enabled, _)| *enabled),
             state: here.is_running().then(|| here.node_status.into()),
             node: here.node,
             group: here.group.clone(),
-            senior: here.senior,
+            senior: here.leader,
             name: name_of(here.node),
-            senior_name: name_of(here.senior),
+            senior_name: name_of(here.leader),
             members: here.members.len(),
             servers: stored.as_ref().ok().map(|(_, servers)| *servers),
             database: self.storage.kind().name().to_owned(),
@@ -179,60 +193,62 @@ impl Clustering {
             reason,
             problem: here.problem.clone().or_else(|| stored.err().map(|error| error.text())),
             pending: None,
-            refused: here.refused.clone(),
+            refused: here.rejected.clone(),
         }
     }
 
     async fn is_enabled(&self) -> Result<bool, OpsError> {
-        let held = self.properties.effective_values().await?;
-        let is_enabled = held.get(CLUSTER_ENABLED).and_then(|held| held.value.as_bool());
+        let property = self.properties.effective_values().await?;
+        let is_enabled = property
+            .get(CLUSTER_ENABLED)
+            .and_then(|property| property.value.as_bool());
         Ok(is_enabled.unwrap_or(false))
     }
 
     /// Returns a brief cluster status, using a short database timeout. Requires no permissions.
     #[crate::boxed]
     pub async fn summary(&self) -> ClusterSummary {
-        let here = self.live.here();
-        if !self.has_servers_to_report(&here) {
-            return ClusterSummary::of(here, &[], Timestamp::UNIX_EPOCH);
+        let here = self.live.local_state();
+        if !self.has_nodes_to_report(&here) {
+            return ClusterSummary::new(here, &[], Timestamp::UNIX_EPOCH);
         }
-        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
+        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
         self.summary_of(here, servers.ok().and_then(Result::ok))
     }
 
     /// Like [`Clustering::summary`], but uses the cached node list instead of querying the database.
     #[must_use]
     pub fn last_summary(&self) -> ClusterSummary {
-        let here = self.live.here();
-        if !self.has_servers_to_report(&here) {
-            return ClusterSummary::of(here, &[], Timestamp::UNIX_EPOCH);
+        let here = self.live.local_state();
+        if !self.has_nodes_to_report(&here) {
+            return ClusterSummary::new(here, &[], Timestamp::UNIX_EPOCH);
         }
         self.summary_of(here, None)
     }
 
     /// Returns whether the summary needs the node list. A node with a private database has no peers to report on.
-    fn has_servers_to_report(&self, here: &LocalClusterState) -> bool {
-        here.senior.is_some() || here.slowness.is_some() || self.storage.kind().is_shared()
+    fn has_nodes_to_report(&self, here: &LocalClusterState) -> bool {
+        here.leader.is_some() || here.slowness.is_some() || self.storage.kind().is_shared()
     }
 
     /// Builds a summary from the given node list and caches the list. Falls back to the cached list on `None`.
-    fn summary_of(&self, here: LocalClusterState, servers: Option<Vec<Server>>) -> ClusterSummary {
-        let mut last = self.last_servers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(servers) = servers {
+    fn summary_of(&self, here: LocalClusterState, nodes: Option<Vec<RegisteredNode>>) -> ClusterSummary {
+        let mut last = self.last_nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(nodes) = nodes {
             let read_at = self.storage.now();
-            *last = LastServers {
-                servers,
+            *last = CachedNodes {
+                nodes,
                 read_at,
                 node: here.node,
             };
         }
         // This node gets a new ID when it rejoins, and its old row must not be mistaken for a peer.
         if let (Some(old), Some(new)) = (mem::replace(&mut last.node, here.node), here.node)
-            && let Some(own) = last.servers.iter_mut().find(|server| server.id == old)
+            && let Some(own) = last.nodes.iter_mut().find(|server| server.id == old)
         {
             own.id = new;
         }
-        ClusterSummary::of(here, &last.servers, last.read_at)
+        ClusterSummary::new(here, &last.nodes, last.read_at)
     }
 
     /// Waits until this node's state or the cluster membership changes.

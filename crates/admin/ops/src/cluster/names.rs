@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use storage::Server;
+use storage::RegisteredNode;
 
 use super::{Node, SUMMARY_TIMEOUT};
 use crate::{cluster::ListNodes, operation::prelude::*};
@@ -21,16 +21,16 @@ impl Operation for FindNode {
     type Output = Node;
 
     async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
-        let servers = cx.storage.cluster().servers().await?;
-        let found = match (find_server(servers.clone(), &self.node), self.node.parse()) {
-            (Err(missing @ OpsError::NoNode(_)), Ok(number)) => {
-                let key = cx.storage.cluster().server_key_of(number).await?;
+        let servers = cx.storage.cluster().nodes().await?;
+        let found = match (find_node(servers.clone(), &self.node), self.node.parse()) {
+            (Err(missing @ OpsError::NoNode(_)), Ok(id)) => {
+                let key = cx.storage.cluster().server_key_of(id).await?;
                 let restarted = servers.iter().find(|server| Some(&server.server_key) == key.as_ref());
                 restarted.cloned().ok_or(missing)?
             }
             (found, _) => found?,
         };
-        Ok(Node::of(&found, &cx.clustering.live.here(), &servers))
+        Ok(Node::new(&found, &cx.clustering.live.local_state(), &servers))
     }
 }
 
@@ -50,7 +50,7 @@ impl NodeNames {
         if let Some(own) = services.clustering.node() {
             names.insert(own.to_string(), services.node_name().to_owned());
         }
-        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, services.storage.cluster().servers()).await;
+        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, services.storage.cluster().nodes()).await;
         if let Ok(Ok(servers)) = servers {
             names.extend(servers.into_iter().map(|server| (server.id.to_string(), server.name)));
         }
@@ -59,7 +59,7 @@ impl NodeNames {
 
     /// Returns the node's name, falling back to its ID.
     #[must_use]
-    pub fn of(&self, node: u64) -> String {
+    pub fn display_name(&self, node: u64) -> String {
         let id = node.to_string();
         self.0.get(&id).cloned().unwrap_or(id)
     }
@@ -70,23 +70,23 @@ impl NodeNames {
         if unreachable.is_empty() {
             return None;
         }
-        let names: BTreeSet<String> = unreachable.iter().map(|node| self.of(*node)).collect();
+        let names: BTreeSet<String> = unreachable.iter().map(|node| self.display_name(*node)).collect();
         let nodes = Vec::from_iter(names).join(", ");
         Some(text!("results are incomplete; unreachable nodes: {nodes}"))
     }
 }
 
 /// Finds a node by ID or, failing that, by name.
-pub(super) fn find_server(servers: Vec<Server>, node: &str) -> Result<Server, OpsError> {
-    let by_number = node.parse::<u64>().ok();
-    if let Some(position) = servers.iter().position(|server| Some(server.id) == by_number) {
+pub(super) fn find_node(servers: Vec<RegisteredNode>, node: &str) -> Result<RegisteredNode, OpsError> {
+    let id = node.parse::<u64>().ok();
+    if let Some(position) = servers.iter().position(|server| Some(server.id) == id) {
         return Ok(servers
             .into_iter()
             .nth(position)
             .expect("the position comes from the same list"));
     }
-    let mut called: Vec<Server> = servers.into_iter().filter(|server| server.name == node).collect();
-    match (called.pop(), called.as_slice()) {
+    let mut matches: Vec<RegisteredNode> = servers.into_iter().filter(|server| server.name == node).collect();
+    match (matches.pop(), matches.as_slice()) {
         (Some(server), []) => Ok(server),
         (None, _) => Err(OpsError::NoNode(node.to_owned())),
         (Some(last), others) => Err(OpsError::AmbiguousNode {
@@ -102,11 +102,11 @@ pub(super) fn find_server(servers: Vec<Server>, node: &str) -> Result<Server, Op
 }
 
 /// Returns an unambiguous identifier for a node: its name if possible, otherwise its ID.
-pub(super) fn link_name(server: &Server, all: &[Server]) -> String {
+pub(super) fn link_name(server: &RegisteredNode, all: &[RegisteredNode]) -> String {
     let namesakes = all.iter().filter(|other| other.name == server.name).count();
     // These names cannot be used as URL path segments.
-    let is_path = ["", ".", ".."].contains(&server.name.as_str());
-    if namesakes > 1 || is_path || server.name.parse::<u64>().is_ok() {
+    let is_reserved = ["", ".", ".."].contains(&server.name.as_str());
+    if namesakes > 1 || is_reserved || server.name.parse::<u64>().is_ok() {
         server.id.to_string()
     } else {
         server.name.clone()
@@ -115,12 +115,12 @@ pub(super) fn link_name(server: &Server, all: &[Server]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use storage::{NodeStatus, ServerState};
+    use storage::{HeartbeatState, NodeStatus};
 
     use super::*;
 
-    fn server(id: u64, name: &str) -> Server {
-        Server {
+    fn server(id: u64, name: &str) -> RegisteredNode {
+        RegisteredNode {
             id,
             server_key: String::new(),
             name: name.to_owned(),
@@ -128,7 +128,7 @@ mod tests {
             protocol_min: 1,
             protocol_max: 1,
             link_key: [0; 32],
-            state: ServerState {
+            state: HeartbeatState {
                 node_status: NodeStatus::Member,
                 addresses: Vec::new(),
             },
@@ -139,13 +139,13 @@ mod tests {
     }
 
     #[test]
-    fn every_server_is_found_by_its_link_name() {
+    fn every_node_is_found_by_its_link_name() {
         let names = ["chat1", "twin", "twin", "2", "", "..", "a/b c"];
-        let all: Vec<Server> = (1..).zip(names).map(|(id, name)| server(id, name)).collect();
+        let all: Vec<RegisteredNode> = (1..).zip(names).map(|(id, name)| server(id, name)).collect();
         let links: Vec<String> = all.iter().map(|server| link_name(server, &all)).collect();
         assert_eq!(links, ["chat1", "2", "3", "4", "5", "6", "a/b c"]);
         for (server, link) in all.iter().zip(links) {
-            let found = find_server(all.clone(), &link).map(|found| found.id);
+            let found = find_node(all.clone(), &link).map(|found| found.id);
             assert_eq!(found.ok(), Some(server.id), "{link}");
         }
     }

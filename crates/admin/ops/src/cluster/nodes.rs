@@ -1,6 +1,6 @@
 //! Listing, draining, restarting and removing nodes.
 
-use super::{AfterDrain, LinkInfo, Node, NodeMetrics, NodeReport, names::find_server};
+use super::{AfterDrain, LinkInfo, Node, NodeMetrics, NodeReport, names::find_node};
 use crate::{Success, operation::prelude::*};
 
 /// List the nodes that share the database, sorted by age.
@@ -22,8 +22,8 @@ impl Operation for ListNodes {
     type Output = NodeList;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeList, OpsError> {
-        let (servers, here) = (cx.storage.cluster().servers().await?, cx.clustering.live.here());
-        let nodes = servers.iter().map(|server| Node::of(server, &here, &servers));
+        let (servers, here) = (cx.storage.cluster().nodes().await?, cx.clustering.live.local_state());
+        let nodes = servers.iter().map(|server| Node::new(server, &here, &servers));
         Ok(NodeList { nodes: nodes.collect() })
     }
 }
@@ -69,11 +69,11 @@ impl Operation for ShowNode {
 }
 
 /// Looks up a node by its current ID.
-pub(super) async fn existing_node(cx: Call<'_>, number: u64) -> Result<Node, OpsError> {
+pub(super) async fn existing_node(cx: Call<'_>, id: u64) -> Result<Node, OpsError> {
     let mut nodes = cx.call(ListNodes {}).await?.nodes.into_iter();
     nodes
-        .find(|node| node.id == number)
-        .ok_or_else(|| OpsError::NoNode(number.to_string()))
+        .find(|node| node.id == id)
+        .ok_or_else(|| OpsError::NoNode(id.to_string()))
 }
 
 /// Query a node for its current state and recent metrics.
@@ -93,7 +93,7 @@ impl Operation for ReadNodeReport {
         let node = self.node;
         let report = cx.clustering.live.reports(Some(node), true).await.into_iter().next();
         let report = report.map_or_else(|| Err(text!("it is not a member of the cluster")), |(_, report)| report);
-        report.map_err(|why| OpsError::no_answer(node, why))
+        report.map_err(|why| OpsError::node_unreachable(node, why))
     }
 }
 
@@ -112,7 +112,7 @@ impl Operation for DrainNode {
     type Output = Node;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.node))
+        Some(Entry::new(&self.node))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
@@ -141,7 +141,7 @@ impl Operation for RestartNode {
     type Output = Node;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.node))
+        Some(Entry::new(&self.node))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
@@ -157,13 +157,13 @@ impl Command for RestartNode {
 
 async fn drain(cx: Call<'_>, node: &str, then: AfterDrain) -> Result<Node, OpsError> {
     cx.clustering.require_running()?;
-    let servers = cx.storage.cluster().servers().await?;
-    let server = find_server(servers.clone(), node)?;
+    let servers = cx.storage.cluster().nodes().await?;
+    let server = find_node(servers.clone(), node)?;
     let (id, name) = (server.id, server.name.clone());
     tracing::info!(actor = %cx.actor, server = name, node = id, ?then, "node drain requested");
     let drained = cx.clustering.live.drain(id, then).await;
     drained.map_err(|why| OpsError::NotDrained { name, why })?;
-    Ok(Node::of(&server, &cx.clustering.live.here(), &servers))
+    Ok(Node::new(&server, &cx.clustering.live.local_state(), &servers))
 }
 
 /// Remove a permanently failed node from the node list.
@@ -181,19 +181,19 @@ impl Operation for RemoveNode {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.node))
+        Some(Entry::new(&self.node))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let server = find_server(cx.storage.cluster().servers().await?, &self.node)?;
-        let (here, dead_after) = (cx.clustering.live.here(), cx.clustering.dead_after);
+        let server = find_node(cx.storage.cluster().nodes().await?, &self.node)?;
+        let (here, dead_after) = (cx.clustering.live.local_state(), cx.clustering.dead_after);
         let millis = u32::try_from(dead_after.as_millis()).unwrap_or(u32::MAX);
         let why = if here.node == Some(server.id) {
             text!("it is the node handling this request")
         } else if here.member(server.id).is_some() {
             text!("it is a member of the cluster")
         // The heartbeat age is checked against the database's clock, atomically with the removal.
-        } else if cx.storage.cluster().remove_server(server.id, millis).await? {
+        } else if cx.storage.cluster().remove_node(server.id, millis).await? {
             return Ok(());
         } else {
             text!(

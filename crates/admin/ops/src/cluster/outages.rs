@@ -10,9 +10,9 @@ use crate::operation::prelude::*;
 /// Number of outages listed by default.
 const DEFAULT_LIMIT: u32 = 50;
 /// Maximum age of a sample that still describes a given moment. Nodes take one sample per minute.
-const BEFORE: Duration = Duration::from_secs(90);
+const MAX_SAMPLE_AGE: Duration = Duration::from_secs(90);
 /// Clients are expected to have reconnected this long after an outage begins.
-const AFTER: Duration = Duration::from_mins(4);
+const RECONNECT_WINDOW: Duration = Duration::from_mins(4);
 
 /// List node outages in the last 30 days and their impact on users.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -84,9 +84,9 @@ impl Operation for ListOutages {
         let stored = history.outages(now - HISTORY_RETENTION).await?;
         let mut outages = Vec::new();
         for outage in stored.into_iter().take(self.limit.unwrap_or(DEFAULT_LIMIT) as usize) {
-            let (from, until) = (outage.began_at - BEFORE, outage.began_at + AFTER);
+            let (from, until) = (outage.began_at - MAX_SAMPLE_AGE, outage.began_at + RECONNECT_WINDOW);
             let samples = history.averages(from, until, Duration::from_secs(1)).await?;
-            outages.push(Outage::of(outage, &samples, now));
+            outages.push(Outage::from_samples(outage, &samples, now));
         }
         Ok(OutageList { outages })
     }
@@ -94,35 +94,36 @@ impl Operation for ListOutages {
 
 impl Command for ListOutages {
     fn print(&self, list: &OutageList) -> Printout {
-        Printout::table(
-            &list.outages,
-            ["BEGAN", "NODE", "CAUSE", "ENDED", "IMPACT"],
-            |outage| {
-                let effect: Vec<String> = outage.effect().iter().map(ToString::to_string).collect();
-                [
-                    time_text(outage.time.began_at),
-                    outage.time.server.clone(),
-                    outage.time.cause.text().to_string(),
-                    outage.time.ended_at.map_or_else(|| "-".to_owned(), time_text),
-                    effect.join("; "),
-                ]
-            },
-        )
+        Printout::table(&list.outages, ["BEGAN", "NODE", "CAUSE", "ENDED", "IMPACT"], |outage| {
+            let effect: Vec<String> = outage.effect().iter().map(ToString::to_string).collect();
+            [
+                time_text(outage.time.began_at),
+                outage.time.server.clone(),
+                outage.time.cause.text().to_string(),
+                outage.time.ended_at.map_or_else(|| "-".to_owned(), time_text),
+                effect.join("; "),
+            ]
+        })
     }
 }
 
 impl Outage {
     /// Estimates an outage's impact from `samples`, which cover all nodes around its start, oldest first.
-    fn of(outage: NodeOutage, samples: &[(String, NodeSample)], now: Timestamp) -> Self {
+    fn from_samples(outage: NodeOutage, samples: &[(String, NodeSample)], now: Timestamp) -> Self {
         let sessions_at = |time: Timestamp| -> BTreeMap<&str, u64> {
-            let recent = samples.iter().filter(|(_, it)| (time - BEFORE..=time).contains(&it.at));
+            let recent = samples
+                .iter()
+                .filter(|(_, it)| (time - MAX_SAMPLE_AGE..=time).contains(&it.at));
             recent
                 .map(|(key, it)| (key.as_str(), it.sessions.unsigned_abs()))
                 .collect()
         };
-        let (before, after) = (sessions_at(outage.began_at), sessions_at(outage.began_at + AFTER));
+        let (before, after) = (
+            sessions_at(outage.began_at),
+            sessions_at(outage.began_at + RECONNECT_WINDOW),
+        );
         let sessions = before.get(outage.server_key.as_str()).copied();
-        let is_past = outage.began_at + AFTER <= now;
+        let is_past = outage.began_at + RECONNECT_WINDOW <= now;
         Self {
             sessions,
             is_total: is_past && after.is_empty(),
@@ -139,15 +140,15 @@ impl Outage {
         let Some(count) = self.sessions else {
             return vec![text!("unknown: there is no sample from just before the outage")];
         };
-        let is_alone = self.other_servers == 0;
+        let had_no_peers = self.other_servers == 0;
         let lost = match (count, self.time.cause) {
             (0, _) => text!("its last sample had no sessions; later logins are not counted"),
-            (_, OutageCause::Stopped) if !is_alone && !self.is_total => {
+            (_, OutageCause::Stopped) if !had_no_peers && !self.is_total => {
                 text!("sessions to hand over, as last sampled: {count}")
             }
             _ => text!("disconnected sessions, as last sampled: {count}"),
         };
-        let down = match (is_alone, self.is_total) {
+        let down = match (had_no_peers, self.is_total) {
             (true, _) => Some(text!("no other node appears to have been running")),
             (false, true) => Some(text!("the other nodes appear to have gone down too")),
             (false, false) => None,
@@ -221,12 +222,12 @@ mod tests {
             ended_at: None,
         };
         let samples: Vec<_> = samples.iter().map(sample).collect();
-        let effect = Outage::of(outage, &samples, second(now)).effect();
+        let effect = Outage::from_samples(outage, &samples, second(now)).effect();
         effect.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
     }
 
     #[test]
-    fn the_effect_of_an_outage_comes_from_the_sessions_before_and_after() {
+    fn impact_is_estimated_from_sessions_before_and_after() {
         let pair = [
             ("a", 920, 5),
             ("b", 950, 20),

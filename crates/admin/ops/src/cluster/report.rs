@@ -92,7 +92,7 @@ pub struct LinkInfo {
 impl NodeMetrics {
     /// Converts the metrics to a history table row.
     #[must_use]
-    pub fn sample(&self) -> NodeSample {
+    pub fn to_sample(&self) -> NodeSample {
         let int = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         NodeSample {
             at: self.at,
@@ -112,7 +112,7 @@ impl NodeMetrics {
 
     /// Converts a history table row, whose counts cover one minute.
     #[must_use]
-    pub fn of(sample: &NodeSample) -> Self {
+    pub fn from_sample(sample: &NodeSample) -> Self {
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
         Self {
             at: sample.at,

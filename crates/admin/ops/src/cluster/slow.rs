@@ -1,7 +1,7 @@
 //! Nodes that are up but suffering from high latency. Each node measures its own latency and publishes the result in
 //! the database.
 
-use storage::{Server, Slowness};
+use storage::{RegisteredNode, Slowness};
 
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::operation::prelude::*;
@@ -28,7 +28,7 @@ pub enum SlowCause {
 impl From<Slowness> for Slow {
     fn from(slowness: Slowness) -> Self {
         let waits_for = match slowness.cause {
-            storage::SlowCause::Processor => SlowCause::Processor,
+            storage::SlowCause::Cpu => SlowCause::Processor,
             storage::SlowCause::Database => SlowCause::Database,
         };
         Self {
@@ -40,7 +40,7 @@ impl From<Slowness> for Slow {
 
 /// A node that is currently slow.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SlowServer {
+pub struct SlowNode {
     /// Display name.
     pub name: String,
     /// Unambiguous identifier for links; see [`super::Node::link_name`].
@@ -49,9 +49,9 @@ pub struct SlowServer {
     pub slowness: Slow,
 }
 
-impl SlowServer {
+impl SlowNode {
     /// Returns the slow nodes, sorted by name.
-    pub(super) fn among(servers: &[Server], here: &LocalClusterState) -> Vec<Self> {
+    pub(super) fn detect(servers: &[RegisteredNode], here: &LocalClusterState) -> Vec<Self> {
         let slow = servers.iter().filter_map(|server| {
             Some(Self {
                 slowness: slowness(server, here)?,
@@ -91,7 +91,7 @@ impl SlowServer {
 ///
 /// For this node, the local state is used because it is fresher than the database. A silent peer counts as failed
 /// rather than slow.
-pub(super) fn slowness(server: &Server, here: &LocalClusterState) -> Option<Slow> {
+pub(super) fn slowness(server: &RegisteredNode, here: &LocalClusterState) -> Option<Slow> {
     let slowness = if here.node == Some(server.id) {
         here.slowness
     } else if is_silent(server) {

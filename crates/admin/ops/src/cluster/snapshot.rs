@@ -101,8 +101,8 @@ impl Clustering {
             }
             tokio::select! {
                 () = sender.closed() => if self.remove_unused_snapshots() { return },
-                answers = &mut pending_reports, if is_pending => {
-                    reports = answers.into_iter().collect();
+                responses = &mut pending_reports, if is_pending => {
+                    reports = responses.into_iter().collect();
                     (is_pending, reported_at) = (false, Some(Instant::now()));
                 }
                 () = self.live.changed() => {}
@@ -123,12 +123,12 @@ impl Clustering {
     }
 
     async fn take_snapshot(&self, reports: BTreeMap<u64, Result<NodeReport, Text>>) -> ClusterSnapshot {
-        let here = self.live.here();
-        let servers = self.storage.cluster().servers().await;
+        let here = self.live.local_state();
+        let servers = self.storage.cluster().nodes().await;
         let status = self.status_of(&here, &servers).await;
         let summary = self.summary_of(here.clone(), servers.as_ref().ok().cloned());
         let nodes = servers.map(|servers| {
-            let nodes = servers.iter().map(|server| Node::of(server, &here, &servers));
+            let nodes = servers.iter().map(|server| Node::new(server, &here, &servers));
             nodes.collect::<Vec<_>>()
         });
         ClusterSnapshot {

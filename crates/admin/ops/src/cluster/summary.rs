@@ -39,10 +39,10 @@ impl Clustering {
         loop {
             // Subscribe before reading the summary so that a concurrent change is not missed.
             let changed = self.live.changed();
-            let now = Some(self.summary().await);
+            let current = Some(self.summary().await);
             sender.send_if_modified(|before| {
-                let is_new = *before != now;
-                before.clone_from(&now);
+                let is_new = *before != current;
+                before.clone_from(&current);
                 is_new
             });
             tokio::select! {

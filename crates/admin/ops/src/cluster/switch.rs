@@ -8,7 +8,7 @@ use i18n::StaticText;
 use storage::{DatabaseKind, NodeStatus};
 use tokio::time::Instant;
 
-use super::{NodeState, RefusedServer};
+use super::{NodeState, RejectedNode};
 use crate::{Success, operation::prelude::*, properties::SetProperty};
 use base::settings::Value;
 
@@ -57,7 +57,7 @@ pub struct Cluster {
     pub pending: Option<Text>,
     /// Nodes that tried to join in the last hour but are not registered in this database. They may be using a copy of
     /// it.
-    pub refused: Vec<RefusedServer>,
+    pub refused: Vec<RejectedNode>,
 }
 
 impl Operation for ShowCluster {
@@ -69,7 +69,7 @@ impl Operation for ShowCluster {
 
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
         // A database error is reported in the status instead of failing the request.
-        let (here, servers) = (cx.clustering.live.here(), cx.storage.cluster().servers().await);
+        let (here, servers) = (cx.clustering.live.local_state(), cx.storage.cluster().nodes().await);
         Ok(cx.clustering.status_of(&here, &servers).await)
     }
 }
@@ -85,12 +85,12 @@ impl Command for ShowCluster {
 /// Returns 200 once this node has joined or left the cluster, or 202 if the change is saved but the node has not done
 /// so yet.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct SwitchCluster {
+pub struct SetClustering {
     /// Whether to enable clustering.
     pub enabled: bool,
 }
 
-impl Operation for SwitchCluster {
+impl Operation for SetClustering {
     const NAME: &str = "cluster.switch";
     const ROUTE: Route = Route::put("/cluster")
         .body("Switch")
@@ -104,9 +104,9 @@ impl Operation for SwitchCluster {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
-        cx.call(SetProperty::of(CLUSTER_ENABLED, &self.enabled.to_string()))
+        cx.call(SetProperty::new(CLUSTER_ENABLED, &self.enabled.to_string()))
             .await?;
-        let pending = wait_until_switched(cx, self.enabled).await;
+        let pending = wait_for_transition(cx, self.enabled).await;
         Ok(Cluster {
             pending,
             ..cx.call(ShowCluster {}).await?
@@ -117,12 +117,16 @@ impl Operation for SwitchCluster {
 /// Waits for this node to join or leave the cluster, and returns an explanation on timeout.
 ///
 /// Returns immediately if the server is not running.
-async fn wait_until_switched(cx: Call<'_>, is_on: bool) -> Option<Text> {
-    let wanted = if is_on { NodeStatus::Member } else { NodeStatus::Alone };
+async fn wait_for_transition(cx: Call<'_>, is_on: bool) -> Option<Text> {
+    let target = if is_on {
+        NodeStatus::Member
+    } else {
+        NodeStatus::Standalone
+    };
     let (timeout, start) = (cx.clustering.timeout, Instant::now());
     loop {
-        let here = cx.clustering.live.here();
-        if !here.is_running() || here.node_status == wanted {
+        let here = cx.clustering.live.local_state();
+        if !here.is_running() || here.node_status == target {
             return None;
         }
         if start.elapsed() >= timeout {
@@ -143,16 +147,14 @@ impl Cluster {
             Some(servers) => format!("{servers} nodes sharing the database"),
             None => "an unknown number of nodes: the database is unavailable".to_owned(),
         };
-        let server = |name: Option<&str>, node: u64| match name {
+        let label = |name: Option<&str>, node: u64| match name {
             Some(name) => format!("{name} (node {node})"),
             None => format!("node {node}"),
         };
         let state = self.state.map_or_else(
             || "not running".to_owned(),
             |state| {
-                let node = self
-                    .node
-                    .map(|node| format!(", {}", server(self.name.as_deref(), node)));
+                let node = self.node.map(|node| format!(", {}", label(self.name.as_deref(), node)));
                 let group = self.group.as_ref().map(|group| format!(", group {group}"));
                 format!("{state}{}{}", node.unwrap_or_default(), group.unwrap_or_default())
             },
@@ -161,7 +163,7 @@ impl Cluster {
             Some(format!("clustering   {}", if self.enabled { "on" } else { "off" })),
             Some(format!("this node    {state}")),
             self.senior
-                .map(|senior| format!("leader       {}", server(self.senior_name.as_deref(), senior))),
+                .map(|leader| format!("leader       {}", label(self.senior_name.as_deref(), leader))),
             Some(format!("members      {} of {servers}", self.members)),
             Some(format!("database     {}", self.database)),
             self.reason.as_ref().map(|why| format!("cannot be enabled: {why}")),
@@ -170,18 +172,20 @@ impl Cluster {
         lines
             .into_iter()
             .flatten()
-            .chain(self.refused.iter().map(RefusedServer::line))
+            .chain(self.refused.iter().map(RejectedNode::summary))
             .collect()
     }
 }
 
-impl RefusedServer {
+impl RejectedNode {
     /// Formats the rejection as one line of CLI output.
     #[must_use]
-    pub fn line(&self) -> String {
+    pub fn summary(&self) -> String {
         let (address, at) = (self.address, time_text(self.at));
-        format!("rejected: a node at {address} that is not in this database (last attempt at {at}); it may be using a \
-             copy")
+        format!(
+            "rejected: a node at {address} that is not in this database (last attempt at {at}); it may be using a \
+             copy"
+        )
     }
 }
 
@@ -190,8 +194,8 @@ impl RefusedServer {
 /// Clustering requires a shared database, whereas a SQLite file belongs to a single process.
 #[must_use]
 pub fn unsupported_value(name: &str, value: &Value, database: DatabaseKind) -> Option<StaticText> {
-    let is_switched_on = name == CLUSTER_ENABLED && *value == Value::Bool(true);
-    (is_switched_on && !database.is_shared()).then_some(StaticText(
+    let enables_clustering = name == CLUSTER_ENABLED && *value == Value::Bool(true);
+    (enables_clustering && !database.is_shared()).then_some(StaticText(
         "clustering requires a shared database, and SQLite supports only one node. Set database.url to a \
          PostgreSQL or MariaDB database first. Use hearth backup and hearth restore to migrate the data",
     ))
@@ -209,17 +213,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_clustering_on_sqlite_is_refused() {
+    fn only_clustering_on_sqlite_is_rejected() {
         let (on, off) = (Value::Bool(true), Value::Bool(false));
-        for (name, value, database, is_refused) in [
+        for (name, value, database, is_rejected) in [
             (CLUSTER_ENABLED, &on, DatabaseKind::Sqlite, true),
             (CLUSTER_ENABLED, &on, DatabaseKind::Postgres, false),
             (CLUSTER_ENABLED, &on, DatabaseKind::Mysql, false),
             (CLUSTER_ENABLED, &off, DatabaseKind::Sqlite, false),
             ("registration.enabled", &on, DatabaseKind::Sqlite, false),
         ] {
-            let refused = unsupported_value(name, value, database);
-            assert_eq!(refused.is_some(), is_refused, "{name} = {value} on {database:?}");
+            let rejected = unsupported_value(name, value, database);
+            assert_eq!(rejected.is_some(), is_rejected, "{name} = {value} on {database:?}");
         }
     }
 }

@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub(crate) fn copy_job(services: &Arc<Services>) -> Job {
     let name = StaticText("Copy earlier messages to compliance archives");
     let changes = services.storage.cluster().changes().into_stream();
-    Job::new(name, 10 * MINUTE, Arc::clone(services), copy_earlier).woken_by(changes)
+    Job::new(name, 10 * MINUTE, Arc::clone(services), backfill).woken_by(changes)
 }
 
 pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
@@ -24,18 +24,18 @@ pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
         let mut deleted = 0;
         for host in cx.storage.hosts().list().await? {
             if host.compliance.keep_days > 0 {
-                deleted += delete_old(&cx, &host).await?;
+                deleted += delete_expired(&cx, &host).await?;
             }
         }
         Ok(Done::deleted(deleted))
     })
 }
 
-async fn copy_earlier(cx: Arc<Services>) -> Outcome {
+async fn backfill(cx: Arc<Services>) -> Outcome {
     let (hosts, mut copied) = (cx.storage.hosts(), 0);
     for host in hosts.list().await?.iter().filter(|host| host.compliance.is_copying) {
         while let Some((copies, position)) = hosts.messages_to_copy(host.id, &host.domain).await? {
-            let rows = copies.into_iter().filter_map(|copy| as_it_was_sent(&cx, host, copy));
+            let rows = copies.into_iter().filter_map(|copy| restore_recipient(&cx, host, copy));
             copied += cx.storage.log().add_backdated(rows.collect()).await?.len();
             hosts.mark_copied(host.id, position).await?;
             tokio::time::sleep(PAUSE).await;
@@ -43,12 +43,12 @@ async fn copy_earlier(cx: Arc<Services>) -> Outcome {
     }
     Ok(match copied {
         0 => Done::skipped(),
-        _ => Done::saying(text!("copied: {copied}")),
+        _ => Done::with_summary(text!("copied: {copied}")),
     })
 }
 
 /// Restores the `to` attribute of a room message, which room archives store as broadcast, without a recipient.
-fn as_it_was_sent(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<StoredMessage> {
+fn restore_recipient(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<StoredMessage> {
     let Some((subdomain, name)) = copy.room else {
         return Some(copy.row);
     };
@@ -67,7 +67,7 @@ fn as_it_was_sent(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<St
 }
 
 /// Deletes expired messages that are not under a legal hold. Returns the number deleted.
-async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
+async fn delete_expired(cx: &Services, host: &Host) -> Result<u64, StorageError> {
     let (log, hosts, mut deleted) = (cx.storage.log(), cx.storage.hosts(), 0);
     let cutoff = cx.storage.cutoff_days(host.compliance.keep_days);
     let mut rest = ArchiveFilter {
@@ -87,12 +87,12 @@ async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
         };
         rest.after = Some(last.id);
 
-        let is_free = |row: &&StoredMessage| {
-            let message = RecordedMessage::of(row, log.clock());
+        let is_deletable = |row: &&StoredMessage| {
+            let message = RecordedMessage::from_stored(row, log.clock());
             !holds.iter().any(|hold| message.involves(&hold.address))
         };
-        let old: Vec<LogId> = rows.iter().filter(is_free).map(|row| row.id).collect();
-        hosts.delete_recorded(host.id, &old).await?;
+        let old: Vec<LogId> = rows.iter().filter(is_deletable).map(|row| row.id).collect();
+        hosts.delete_compliance_messages(host.id, &old).await?;
         deleted += old.len() as u64;
         tokio::time::sleep(PAUSE).await;
     }

@@ -139,24 +139,28 @@ impl Operation for EnableCompliance {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).after(self.keep_days.map(|days| format!("days: {days}"))))
+        Some(Entry::new(&self.host).after(self.keep_days.map(|days| format!("days: {days}"))))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let host = cx.host_details(&self.host).await?;
         let notice = self.notice.unwrap_or(host.compliance.notice);
         let days = self.keep_days.unwrap_or(host.compliance.keep_days);
-        let started = cx
-            .storage
-            .hosts()
-            .start_compliance(host.id, days, checked("notice", &notice)?, !self.only_new);
+        let started =
+            cx.storage
+                .hosts()
+                .start_compliance(host.id, days, validate_text("notice", &notice)?, !self.only_new);
         Ok(started.await?)
     }
 }
 
 impl Command for EnableCompliance {
     fn print(&self, (): &()) -> Printout {
-        format!("all messages on {} are now recorded, and its users will be notified", self.host).into()
+        format!(
+            "all messages on {} are now recorded, and its users will be notified",
+            self.host
+        )
+        .into()
     }
 }
 
@@ -175,7 +179,7 @@ impl Operation for DisableCompliance {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host))
+        Some(Entry::new(&self.host))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -222,26 +226,26 @@ impl Operation for PlaceLegalHold {
     type Output = PlacedLegalHold;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.address).after(self.reason.clone()))
+        Some(Entry::new(&self.address).after(self.reason.clone()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<PlacedLegalHold, OpsError> {
         let (host, hosts) = (cx.host_details(&self.host).await?, cx.storage.hosts());
         if host.compliance.since.is_none() {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "a legal hold requires the compliance archive: enable it first"
             )));
         }
         if hosts.legal_holds(host.id).await?.len() >= HOLDS_MAX {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "a host can have at most {max} legal holds",
                 max = HOLDS_MAX
             )));
         }
 
         let hold = storage::LegalHold {
-            address: bare("address", &self.address, &host.domain)?,
-            reason: checked("reason", &self.reason)?.to_owned(),
+            address: parse_party("address", &self.address, &host.domain)?,
+            reason: validate_text("reason", &self.reason)?.to_owned(),
             created_by: cx.actor.to_string(),
             created_at: cx.now(),
         };
@@ -257,7 +261,10 @@ impl Operation for PlaceLegalHold {
 
 impl Command for PlaceLegalHold {
     fn print(&self, hold: &PlacedLegalHold) -> Printout {
-        let placed = format!("messages to and from {} are kept until the hold is released", hold.address);
+        let placed = format!(
+            "messages to and from {} are kept until the hold is released",
+            hold.address
+        );
         let warning = "no account has this JID: check for a typo, unless the account was deleted";
         Printout::from(placed).with_note(hold.is_unknown.then_some(warning))
     }
@@ -281,11 +288,14 @@ impl Operation for ReleaseLegalHold {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.address))
+        Some(Entry::new(&self.address))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (host, address) = (cx.host(&self.host).await?, bare("address", &self.address, &self.host)?);
+        let (host, address) = (
+            cx.host(&self.host).await?,
+            parse_party("address", &self.address, &self.host)?,
+        );
         match cx.storage.hosts().release_legal_hold(host, &address).await? {
             true => Ok(()),
             false => Err(OpsError::invalid(
@@ -306,12 +316,14 @@ impl Command for ReleaseLegalHold {
 pub(crate) async fn require_no_hold(cx: Call<'_>, host: HostId) -> Result<(), OpsError> {
     match cx.storage.hosts().legal_holds(host).await?.is_empty() {
         true => Ok(()),
-        false => Err(OpsError::Refused(text!("the host has legal holds: release them first"))),
+        false => Err(OpsError::Rejected(text!(
+            "the host has legal holds: release them first"
+        ))),
     }
 }
 
 /// Normalizes a JID, domain or plain username to a bare JID or domain.
-fn bare(field: &'static str, address: &str, host: &str) -> Result<String, OpsError> {
+fn parse_party(field: &'static str, address: &str, host: &str) -> Result<String, OpsError> {
     let address = address.trim();
     // Input with no `@` or dot is a username on this host.
     let is_name = !address.contains(['@', '.']) && !address.eq_ignore_ascii_case(host);
@@ -326,9 +338,10 @@ fn bare(field: &'static str, address: &str, host: &str) -> Result<String, OpsErr
     }
 }
 
-fn checked<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> {
-    let is_wrong = |character: char| character.is_control() && !character.is_ascii_whitespace() || character == '\x0c';
-    if text.len() > TEXT_BYTES_MAX || text.contains(is_wrong) || text.contains(['\u{fffe}', '\u{ffff}']) {
+fn validate_text<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> {
+    let is_forbidden =
+        |character: char| character.is_control() && !character.is_ascii_whitespace() || character == '\x0c';
+    if text.len() > TEXT_BYTES_MAX || text.contains(is_forbidden) || text.contains(['\u{fffe}', '\u{ffff}']) {
         let why = text!(
             "enter at most {max} bytes, with no control characters",
             max = TEXT_BYTES_MAX

@@ -7,13 +7,13 @@ use protocol::{Child, Element, Jid, Stanza, element::Node, ns};
 use router::StanzaView;
 use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, ServerClock, Storage, StoredMessage};
 
-use super::bare;
+use super::parse_party;
 use crate::{csv_line, operation::prelude::*};
 
 /// Maximum number of matches per page.
-const FOUND_MAX: usize = 50;
+const MATCHES_MAX: usize = 50;
 /// A search returns a partial page after this long.
-const SEARCH_TIME: Duration = Duration::from_secs(10);
+const TIME_BUDGET: Duration = Duration::from_secs(10);
 /// Rows fetched per database query.
 pub(super) const PAGE_ROWS: u32 = 1000;
 
@@ -82,7 +82,7 @@ impl Operation for SearchCompliance {
     type Output = RecordedMessages;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).after(self.filter.describe()))
+        Some(Entry::new(&self.host).after(self.filter.describe()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RecordedMessages, OpsError> {
@@ -94,12 +94,12 @@ impl Operation for SearchCompliance {
         while let Some(found) = scan.next(PageEnd::Newest).await? {
             for (row, message) in found.into_iter().rev() {
                 messages.push(message);
-                if messages.len() == FOUND_MAX {
+                if messages.len() == MATCHES_MAX {
                     let next = Some(row.id.raw().to_string());
                     return Ok(RecordedMessages { messages, next });
                 }
             }
-            if began.elapsed() > SEARCH_TIME {
+            if began.elapsed() > TIME_BUDGET {
                 let next = scan.range.before.map(|id| id.raw().to_string());
                 return Ok(RecordedMessages { messages, next });
             }
@@ -128,7 +128,7 @@ impl Operation for ExportCompliance {
     type Output = Download;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).after(self.filter.describe()))
+        Some(Entry::new(&self.host).after(self.filter.describe()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
@@ -187,7 +187,9 @@ impl Scan {
         let clock = cx.storage.clock();
         let parties = [("of", &filter.of), ("with", &filter.with)].into_iter();
         let parties = parties.filter(|(_, address)| !address.trim().is_empty());
-        let parties: Result<_, _> = parties.map(|(field, address)| bare(field, address, host)).collect();
+        let parties: Result<_, _> = parties
+            .map(|(field, address)| parse_party(field, address, host))
+            .collect();
         Ok(Self {
             parties: parties?,
             storage: cx.storage.clone(),
@@ -217,7 +219,7 @@ impl Scan {
             (PageEnd::Oldest, Some((_, last))) => self.range.after = Some(last.id),
         }
         let found = rows.into_iter().filter_map(|row| {
-            let message = RecordedMessage::of(&row, self.storage.clock());
+            let message = RecordedMessage::from_stored(&row, self.storage.clock());
             self.matches(&row, &message).then_some((row, message))
         });
         Ok(Some(found.collect()))
@@ -226,7 +228,10 @@ impl Scan {
     fn matches(&self, row: &StoredMessage, message: &RecordedMessage) -> bool {
         let (from, to) = (&message.from, &message.to);
         let has_parties = match &self.parties[..] {
-            [one, other] => is_at(from, one) && is_at(to, other) || is_at(from, other) && is_at(to, one),
+            [one, other] => {
+                matches_party(from, one) && matches_party(to, other)
+                    || matches_party(from, other) && matches_party(to, one)
+            }
             parties => parties.iter().all(|party| message.involves(party)),
         };
         let has_text = || {
@@ -244,17 +249,17 @@ impl Scan {
 }
 
 impl RecordedMessage {
-    pub(super) fn of(row: &StoredMessage, clock: &ServerClock) -> Self {
+    pub(super) fn from_stored(row: &StoredMessage, clock: &ServerClock) -> Self {
         let message = Stanza::parse(&row.stanza).ok();
         let body = message.as_ref().and_then(|message| {
-            let usual = text_of(message, |it| it.is("body", ns::CLIENT) || it.is("subject", ns::CLIENT));
-            let other = text_of(message, |it| !matches!(it.name(), "encrypted" | "openpgp" | "thread"));
-            [usual, other].into_iter().find(|text| !text.is_empty())
+            let primary = text_of(message, |it| it.is("body", ns::CLIENT) || it.is("subject", ns::CLIENT));
+            let fallback = text_of(message, |it| !matches!(it.name(), "encrypted" | "openpgp" | "thread"));
+            [primary, fallback].into_iter().find(|text| !text.is_empty())
         });
         let to = message.and_then(|message| message.to);
         Self {
             at: clock.time_of(row.id),
-            from: row.peer_address(),
+            from: row.peer_jid(),
             // RFC 6120 §10.3.1: a message with no `to` is addressed to the sender's own account.
             to: to.as_ref().map_or(row.peer.as_str(), Jid::as_str).to_owned(),
             body,
@@ -263,7 +268,7 @@ impl RecordedMessage {
 
     /// Returns whether the message is to or from `party`, a bare JID or domain.
     pub(super) fn involves(&self, party: &str) -> bool {
-        is_at(&self.from, party) || is_at(&self.to, party)
+        matches_party(&self.from, party) || matches_party(&self.to, party)
     }
 }
 
@@ -288,7 +293,7 @@ fn text_of(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
 }
 
 /// Returns whether `party` is the bare JID or the domain of `address`.
-fn is_at(address: &str, party: &str) -> bool {
+fn matches_party(address: &str, party: &str) -> bool {
     let bare = address.split('/').next().unwrap_or_default();
     bare == party || bare.split_once('@').is_some_and(|(_, domain)| domain == party)
 }

@@ -2,7 +2,7 @@
 
 use data_encoding::HEXLOWER;
 
-use crate::{lookup::prepared, operation::prelude::*, properties::change_list};
+use crate::{lookup::parse_domain, operation::prelude::*, properties::change_list};
 
 /// List property with one `domain=secret` entry per component.
 const SECRETS: &str = "components.secrets";
@@ -59,15 +59,15 @@ impl Operation for ListComponents {
         let secrets = cx.properties.effective_list(SECRETS).await?;
         let domains = secrets.iter().filter_map(|entry| Some(entry.split_once('=')?.0));
         let privileges = cx.properties.effective_list(PRIVILEGES).await?;
-        let words_of = |domain: &str| {
+        let privileges_of = |domain: &str| {
             privileges
                 .iter()
-                .find(|entry| is_of(entry, domain))?
+                .find(|entry| is_entry_for(entry, domain))?
                 .split_once('=')
                 .map(|(_, words)| words)
         };
         let components = domains.map(|domain| Component {
-            privileges: words_of(domain)
+            privileges: privileges_of(domain)
                 .unwrap_or_default()
                 .split_whitespace()
                 .map(str::to_owned)
@@ -117,21 +117,20 @@ impl Operation for AddComponent {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(&self.domain).logged(
-                |actor, _, domain| tracing::info!(%actor, domain, "component added or its secret rotated"),
-            ),
+            Entry::new(&self.domain)
+                .logged(|actor, _, domain| tracing::info!(%actor, domain, "component added or its secret rotated")),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ComponentSecret, OpsError> {
-        let domain = prepared(&self.domain)?;
+        let domain = parse_domain(&self.domain)?;
         if cx.storage.hosts().find(&domain).await?.is_some() {
             return Err(OpsError::HostExists(domain));
         }
         crate::rooms::require_no_service(cx, &domain).await?;
         let secret = HEXLOWER.encode(&base::random::bytes::<20>());
         let replace = |secrets: &mut Vec<String>| {
-            secrets.retain(|entry| !is_of(entry, &domain));
+            secrets.retain(|entry| !is_entry_for(entry, &domain));
             secrets.push(format!("{domain}={secret}"));
             Ok(())
         };
@@ -161,17 +160,14 @@ impl Operation for RemoveComponent {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(
-            Entry::of(&self.domain)
-                .logged(|actor, _, domain| tracing::info!(%actor, domain, "component removed")),
-        )
+        Some(Entry::new(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "component removed")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let domain = prepared(&self.domain)?;
+        let domain = parse_domain(&self.domain)?;
         let remove = |secrets: &mut Vec<String>| {
             let before = secrets.len();
-            secrets.retain(|entry| !is_of(entry, &domain));
+            secrets.retain(|entry| !is_entry_for(entry, &domain));
             if secrets.len() == before {
                 return Err(OpsError::Field(text!("component {domain} not found")));
             }
@@ -207,7 +203,7 @@ impl Operation for SetPrivileges {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.domain).after(self.privileges.join(" ")))
+        Some(Entry::new(&self.domain).after(self.privileges.join(" ")))
     }
 
     async fn has_effect(&self, _: Call<'_>, _: Effect) -> Result<bool, OpsError> {
@@ -215,13 +211,13 @@ impl Operation for SetPrivileges {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let domain = prepared(&self.domain)?;
+        let domain = parse_domain(&self.domain)?;
         if !cx
             .properties
             .effective_list(SECRETS)
             .await?
             .iter()
-            .any(|entry| is_of(entry, &domain))
+            .any(|entry| is_entry_for(entry, &domain))
         {
             return Err(OpsError::Field(text!("component {domain} not found")));
         }
@@ -233,8 +229,8 @@ impl Operation for SetPrivileges {
             .filter(|it| !it.is_empty())
             .collect();
         if !words.is_empty() {
-            let is_below = |host: &String| domain.ends_with(&format!(".{host}"));
-            if !words.iter().any(|word| word.starts_with("host:")) && !cx.domains().await?.iter().any(is_below) {
+            let is_parent = |host: &String| domain.ends_with(&format!(".{host}"));
+            if !words.iter().any(|word| word.starts_with("host:")) && !cx.domains().await?.iter().any(is_parent) {
                 return Err(OpsError::invalid(
                     "privileges",
                     text!("{domain} is not a subdomain of any host. Add host:DOMAIN or host:*."),
@@ -253,7 +249,7 @@ impl Command for SetPrivileges {
 
 async fn set_privileges(cx: Call<'_>, domain: &str, words: &[&str]) -> Result<(), OpsError> {
     let replace = |entries: &mut Vec<String>| {
-        entries.retain(|entry| !is_of(entry, domain));
+        entries.retain(|entry| !is_entry_for(entry, domain));
         entries.extend((!words.is_empty()).then(|| format!("{domain}={}", words.join(" "))));
         Ok(())
     };
@@ -261,6 +257,6 @@ async fn set_privileges(cx: Call<'_>, domain: &str, words: &[&str]) -> Result<()
 }
 
 /// Returns whether a `domain=value` property entry belongs to `domain`.
-fn is_of(entry: &str, domain: &str) -> bool {
+fn is_entry_for(entry: &str, domain: &str) -> bool {
     entry.split_once('=').is_some_and(|(known, _)| known == domain)
 }

@@ -5,40 +5,40 @@ use std::{future::ready, pin::Pin, time::Duration};
 use crate::{
     abuse::{Block, ListSenders, RemoveFromBlocklist},
     cluster::NodeNames,
-    lookup::prepared,
+    lookup::parse_domain,
     operation::prelude::*,
 };
 
 /// Access to the running server's s2s connections.
 pub trait RemoteServerControl: Send + Sync {
     /// Lists the connections on all nodes.
-    fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnectionList>;
+    fn connections(&self) -> RemoteServerFuture<'_, RemoteConnectionList>;
 
     /// Closes all connections to and from a domain and its subdomains, on all nodes. Returns the number closed.
-    fn close<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, usize>;
+    fn close<'a>(&'a self, domain: &'a str) -> RemoteServerFuture<'a, usize>;
 
     /// Connects to a domain's server and returns how long it took to respond.
-    fn test<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, Duration>;
+    fn test<'a>(&'a self, domain: &'a str) -> RemoteServerFuture<'a, Duration>;
 }
 
-/// The pending result of an s2s request. Resolves to [`OpsError::NoServer`] if the server is not running.
-pub type RemoteServerAnswer<'a, T> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
+/// The pending result of an s2s request. Resolves to [`OpsError::NotRunning`] if the server is not running.
+pub type RemoteServerFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
 /// Stub implementation for processes that are not running the server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoRemoteServers;
 
 impl RemoteServerControl for NoRemoteServers {
-    fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnectionList> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn connections(&self) -> RemoteServerFuture<'_, RemoteConnectionList> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 
-    fn close<'a>(&'a self, _domain: &'a str) -> RemoteServerAnswer<'a, usize> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn close<'a>(&'a self, _domain: &'a str) -> RemoteServerFuture<'a, usize> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 
-    fn test<'a>(&'a self, _domain: &'a str) -> RemoteServerAnswer<'a, Duration> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn test<'a>(&'a self, _domain: &'a str) -> RemoteServerFuture<'a, Duration> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 }
 
@@ -126,7 +126,7 @@ impl Operation for ListConnections {
         let mut list = cx.federation.connections().await?;
         let senders = cx.call(ListSenders {}).await?;
         for connection in &mut list.connections {
-            (connection.stanzas_to_strangers, connection.limits_hit) = senders.of_domain(&connection.remote);
+            (connection.stanzas_to_strangers, connection.limits_hit) = senders.domain_totals(&connection.remote);
         }
         list.node_names = NodeNames::read(&cx, cx.actor).await;
         Ok(list)
@@ -173,7 +173,7 @@ fn row(connection: &RemoteConnection, names: &NodeNames) -> [String; 8] {
         connection.since.map_or_else(String::new, time_text),
         or_dash(connection.is_incoming.then_some(connection.stanzas_to_strangers)),
         or_dash(connection.is_incoming.then_some(connection.limits_hit)),
-        names.of(connection.node),
+        names.display_name(connection.node),
     ]
 }
 
@@ -199,11 +199,11 @@ impl Operation for TestConnection {
     type Output = ConnectionTest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.domain))
+        Some(Entry::new(&self.domain))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ConnectionTest, OpsError> {
-        let time = cx.federation.test(&prepared(&self.domain)?).await?;
+        let time = cx.federation.test(&parse_domain(&self.domain)?).await?;
         Ok(ConnectionTest {
             milliseconds: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
         })
@@ -212,11 +212,7 @@ impl Operation for TestConnection {
 
 impl Command for TestConnection {
     fn print(&self, test: &ConnectionTest) -> Printout {
-        format!(
-            "{} responded in {} ms",
-            self.domain, test.milliseconds
-        )
-        .into()
+        format!("{} responded in {} ms", self.domain, test.milliseconds).into()
     }
 }
 
@@ -243,14 +239,13 @@ impl Operation for CloseConnections {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(&self.domain).logged(
-                |actor, _, domain| tracing::info!(%actor, domain, "s2s connections closed"),
-            ),
+            Entry::new(&self.domain)
+                .logged(|actor, _, domain| tracing::info!(%actor, domain, "s2s connections closed")),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ClosedConnections, OpsError> {
-        let closed_connections = cx.federation.close(&prepared(&self.domain)?).await?;
+        let closed_connections = cx.federation.close(&parse_domain(&self.domain)?).await?;
         Ok(ClosedConnections { closed_connections })
     }
 }

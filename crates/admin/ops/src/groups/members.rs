@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use protocol::Jid;
 use storage::{AccountId, Group, HostId, Subscription};
 
-use super::{find_group, target};
+use super::{find_group, qualified_name};
 use crate::{Role, Services, lookup::find_account, operation::prelude::*};
 
 /// Maximum number of JIDs per request.
@@ -59,7 +59,7 @@ impl Operation for ListMembers {
             .groups()
             .members(group.number, &prefix, &self.page.after, size + 1)
             .await?;
-        let next = cut_page(&mut stored, size).map(|member| member.localpart.clone());
+        let next = truncate_page(&mut stored, size).map(|member| member.localpart.clone());
         let members = stored.into_iter().map(|member| Member {
             jid: format!("{}@{}", member.localpart, self.host),
             is_admin: member.is_admin,
@@ -73,12 +73,12 @@ impl Operation for ListMembers {
 
 /// List the groups that an account belongs to, sorted by name.
 #[derive(Debug, Default)]
-pub struct ListGroupsOfAccount {
+pub struct ListAccountGroups {
     /// Bare JID of the account.
     pub jid: String,
 }
 
-impl Operation for ListGroupsOfAccount {
+impl Operation for ListAccountGroups {
     const NAME: &str = "account.groups";
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
@@ -88,7 +88,7 @@ impl Operation for ListGroupsOfAccount {
         let groups = cx
             .storage
             .groups()
-            .of_account(cx.account(&self.jid).await?.account.id)
+            .memberships(cx.account(&self.jid).await?.account.id)
             .await?;
         Ok(groups.into_iter().map(|membership| membership.group).collect())
     }
@@ -142,7 +142,7 @@ impl Operation for AddMembers {
         let after = self
             .only_member()
             .unwrap_or_else(|| format!("{} addresses", self.addresses().count()));
-        Some(Entry::of(target(&self.host, &self.group)).after(after))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).after(after))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<AddedMembers, OpsError> {
@@ -164,7 +164,7 @@ impl Operation for AddMembers {
         let (contacts, mut result) = (mutual_contacts(cx), AddedMembers::default());
         let (mut accounts, mut seen) = (Vec::new(), HashSet::new());
         for (line, address) in self.addresses() {
-            match self.find(cx, host, contacts.as_ref(), address).await? {
+            match self.resolve_member(cx, host, contacts.as_ref(), address).await? {
                 Ok(account) if seen.insert(account) => accounts.push(account),
                 Ok(_) => result.already += 1,
                 Err(reason) => result.refused.push(RefusedMember {
@@ -179,7 +179,7 @@ impl Operation for AddMembers {
         result.already += accounts.len() - result.added;
         if result.added > 0 {
             cx.sessions.sharing_changed().await;
-            let (group, member) = (target(&self.host, &self.group), self.only_member());
+            let (group, member) = (qualified_name(&self.host, &self.group), self.only_member());
             tracing::info!(actor = %cx.actor, group, member, "group members added");
         }
         Ok(result)
@@ -189,7 +189,7 @@ impl Operation for AddMembers {
 impl AddMembers {
     /// Builds a request from text with one JID per line.
     #[must_use]
-    pub fn of_lines(host: &str, group: &str, lines: &str) -> Self {
+    pub fn from_lines(host: &str, group: &str, lines: &str) -> Self {
         Self {
             host: host.to_owned(),
             group: group.to_owned(),
@@ -218,7 +218,7 @@ impl AddMembers {
     ///
     /// A shared group exposes its members' presence, so a group administrator, being an ordinary user, may only add
     /// mutual `contacts`.
-    async fn find(
+    async fn resolve_member(
         &self,
         cx: Call<'_>,
         host: HostId,
@@ -255,9 +255,9 @@ fn not_empty((_, address): &(usize, &str)) -> bool {
 /// A group administrator and the accounts they exchange presence with.
 struct MutualContacts {
     /// Bare JID of the group administrator.
-    of: Jid,
+    admin: Jid,
     /// Bare JIDs with which shared groups already exchange presence in both directions.
-    by_groups: HashSet<String>,
+    via_groups: HashSet<String>,
 }
 
 /// Returns the actor's JID if their only role is group administrator.
@@ -280,8 +280,8 @@ fn mutual_contacts(cx: Call<'_>) -> Option<MutualContacts> {
     let shared = cx.sessions.shared_contacts(jid).into_iter();
     let mutual = shared.filter(|(_, share)| share.to && share.from);
     Some(MutualContacts {
-        of: jid.clone(),
-        by_groups: mutual.map(|(jid, _)| jid.to_string()).collect(),
+        admin: jid.clone(),
+        via_groups: mutual.map(|(jid, _)| jid.to_string()).collect(),
     })
 }
 
@@ -294,11 +294,11 @@ async fn is_mutual_contact(
     account: Option<AccountId>,
     address: &str,
 ) -> Result<bool, OpsError> {
-    if contacts.by_groups.contains(address) || contacts.of.as_str() == address {
+    if contacts.via_groups.contains(address) || contacts.admin.as_str() == address {
         return Ok(true);
     }
     let Some(account) = account else { return Ok(false) };
-    let entry = cx.storage.roster().get(account, contacts.of.as_str()).await?;
+    let entry = cx.storage.roster().get(account, contacts.admin.as_str()).await?;
     Ok(entry.is_some_and(|entry| entry.subscription == Subscription::Both))
 }
 
@@ -321,7 +321,7 @@ impl Operation for RemoveMember {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(target(&self.host, &self.group)).before(logged_address(&self.jid, &self.host)))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).before(logged_address(&self.jid, &self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -332,7 +332,7 @@ impl Operation for RemoveMember {
             return Err(OpsError::NoMember(self.jid));
         }
         cx.sessions.sharing_changed().await;
-        let group = target(&self.host, &self.group);
+        let group = qualified_name(&self.host, &self.group);
         tracing::info!(actor = %cx.actor, group, member = self.jid, "group member removed");
         Ok(())
     }
@@ -357,7 +357,7 @@ impl Operation for GrantGroupAdmin {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(target(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -384,7 +384,7 @@ impl Operation for RevokeGroupAdmin {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(target(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
+        Some(Entry::new(qualified_name(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -411,7 +411,7 @@ impl Services {
         let Some(account) = find_account(&self.storage, jid).await? else {
             return Ok(Vec::new());
         };
-        let groups = self.storage.groups().of_account(account.id).await?.into_iter();
+        let groups = self.storage.groups().memberships(account.id).await?.into_iter();
         let own = groups.filter(|membership| membership.is_admin);
         Ok(own.map(|membership| membership.group).collect())
     }
@@ -425,13 +425,13 @@ async fn editable_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId,
     let Some(jid) = group_admin(cx.actor) else {
         return find_group(cx, host, name).await;
     };
-    let denied = || cx.actor.denied(Text::untranslated(target(host, name)));
+    let denied = || cx.actor.denied(Text::untranslated(qualified_name(host, name)));
     if jid.domain() != host || !cx.administered_groups(jid).await?.iter().any(|own| own == name) {
         return Err(denied());
     }
-    let number = cx.storage.hosts().find(host).await?.ok_or_else(denied)?;
-    let group = cx.storage.groups().get(number, name).await?;
-    Ok((number, group.ok_or_else(denied)?))
+    let host_id = cx.storage.hosts().find(host).await?.ok_or_else(denied)?;
+    let group = cx.storage.groups().get(host_id, name).await?;
+    Ok((host_id, group.ok_or_else(denied)?))
 }
 
 /// Prevents one group administrator from removing another.
@@ -440,7 +440,7 @@ async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(
         return Ok(());
     };
     let own = find_account(&cx.storage, jid).await?.map(|own| own.id);
-    let groups = cx.storage.groups().of_account(account).await?;
+    let groups = cx.storage.groups().memberships(account).await?;
     let is_admin = groups
         .iter()
         .any(|membership| membership.group == name && membership.is_admin);
@@ -453,14 +453,14 @@ async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(
 
 async fn member(
     cx: Call<'_>,
-    (number, group): (HostId, Group),
+    (host_id, group): (HostId, Group),
     host: &str,
     address: &str,
 ) -> Result<(storage::GroupNumber, AccountId), OpsError> {
-    let none = || OpsError::NoMember(address.to_owned());
-    let local = localpart(address, host).map_err(|_| none())?;
-    let account = cx.storage.accounts().find(number, &local).await?;
-    Ok((group.number, account.ok_or_else(none)?.id))
+    let not_member = || OpsError::NoMember(address.to_owned());
+    let local = localpart(address, host).map_err(|_| not_member())?;
+    let account = cx.storage.accounts().find(host_id, &local).await?;
+    Ok((group.number, account.ok_or_else(not_member)?.id))
 }
 
 /// Normalizes a JID for the audit log, falling back to the raw input if it is invalid.
@@ -489,7 +489,7 @@ mod tests {
     use super::localpart;
 
     #[test]
-    fn members_must_be_accounts_of_the_same_host() {
+    fn members_must_be_accounts_on_same_host() {
         for (text, expected) in [
             ("romeo", Some("romeo")),
             ("Romeo@Verona", Some("romeo")),

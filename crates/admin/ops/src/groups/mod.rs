@@ -111,9 +111,9 @@ impl Operation for ListGroups {
         let mut groups: Vec<Group> = stored
             .filter(|group| group.name > self.page.after && matches_text(group, &text))
             .take(size as usize + 1)
-            .map(|group| Group::of(&domain, group))
+            .map(|group| Group::from_stored(&domain, group))
             .collect();
-        let next = cut_page(&mut groups, size).map(|group| group.name.clone());
+        let next = truncate_page(&mut groups, size).map(|group| group.name.clone());
         Ok(GroupPage { groups, next })
     }
 }
@@ -169,7 +169,7 @@ impl Operation for CreateGroup {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let after = self.sharing.describe(&self.display_name);
         Some(
-            Entry::of(target(&self.host, &self.name))
+            Entry::new(qualified_name(&self.host, &self.name))
                 .after(after)
                 .logged(|actor, _, group| tracing::info!(%actor, group, "group created")),
         )
@@ -178,7 +178,7 @@ impl Operation for CreateGroup {
     async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
         let host = cx.host(&self.host).await?;
         check_name(&self.name)?;
-        let config = config(
+        let config = build_config(
             cx,
             [&self.host, &self.name],
             &self.display_name,
@@ -187,7 +187,7 @@ impl Operation for CreateGroup {
         )
         .await?;
         if !cx.storage.groups().create(host, &self.name, &config).await? {
-            return Err(OpsError::GroupExists(target(&self.host, &self.name)));
+            return Err(OpsError::GroupExists(qualified_name(&self.host, &self.name)));
         }
         cx.sessions.sharing_changed().await;
         show(cx, &self.host, &self.name).await
@@ -218,7 +218,7 @@ impl Operation for ChangeGroup {
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let before = show(cx, &self.host, &self.group).await.ok();
-        let entry = Entry::of(target(&self.host, &self.group)).before(before.map(|group| group.to_string()));
+        let entry = Entry::new(qualified_name(&self.host, &self.group)).before(before.map(|group| group.to_string()));
         Some(
             entry
                 .after(self.sharing.describe(&self.display_name))
@@ -228,7 +228,7 @@ impl Operation for ChangeGroup {
 
     async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
         let host = cx.host(&self.host).await?;
-        let config = config(
+        let config = build_config(
             cx,
             [&self.host, &self.group],
             &self.display_name,
@@ -237,7 +237,7 @@ impl Operation for ChangeGroup {
         )
         .await?;
         if !cx.storage.groups().change(host, &self.group, &config).await? {
-            return Err(OpsError::NoGroup(target(&self.host, &self.group)));
+            return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
         }
         cx.sessions.sharing_changed().await;
         show(cx, &self.host, &self.group).await
@@ -306,7 +306,7 @@ impl Operation for DeleteGroup {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(target(&self.host, &self.group))
+            Entry::new(qualified_name(&self.host, &self.group))
                 .logged(|actor, _, group| tracing::info!(%actor, group, "group deleted")),
         )
     }
@@ -318,7 +318,7 @@ impl Operation for DeleteGroup {
             .delete(cx.host(&self.host).await?, &self.group)
             .await?
         {
-            return Err(OpsError::NoGroup(target(&self.host, &self.group)));
+            return Err(OpsError::NoGroup(qualified_name(&self.host, &self.group)));
         }
         cx.sessions.sharing_changed().await;
         Ok(())
@@ -326,17 +326,17 @@ impl Operation for DeleteGroup {
 }
 
 async fn show(cx: Call<'_>, host: &str, name: &str) -> Result<Group, OpsError> {
-    Ok(Group::of(host, find_group(cx, host, name).await?.1))
+    Ok(Group::from_stored(host, find_group(cx, host, name).await?.1))
 }
 
 async fn find_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId, storage::Group), OpsError> {
     let id = cx.host(host).await?;
     let group = cx.storage.groups().get(id, name).await?;
-    Ok((id, group.ok_or_else(|| OpsError::NoGroup(target(host, name)))?))
+    Ok((id, group.ok_or_else(|| OpsError::NoGroup(qualified_name(host, name)))?))
 }
 
 /// Validates a group's settings and converts them for storage.
-async fn config(
+async fn build_config(
     cx: Call<'_>,
     [host, name]: [&str; 2],
     display_name: &str,
@@ -371,7 +371,7 @@ async fn config(
 }
 
 /// Formats a group's name and host for the audit log and error messages.
-fn target(host: &str, name: &str) -> String {
+fn qualified_name(host: &str, name: &str) -> String {
     format!("{name} at {host}")
 }
 
@@ -385,11 +385,11 @@ fn matches_text(group: &storage::Group, text: &str) -> bool {
 /// Names are sent in rosters, so they must be valid XML text. They also appear in console URLs, where browsers collapse
 /// `.` and `..` segments even when percent-encoded.
 pub fn check_name(name: &str) -> Result<(), OpsError> {
-    let has_wrong = name
+    let has_invalid_char = name
         .chars()
         .any(|character| character.is_control() || matches!(character, '\u{fffe}' | '\u{ffff}'));
     let is_only_dots = name.chars().all(|character| character == '.');
-    if is_only_dots || name.trim() != name || has_wrong {
+    if is_only_dots || name.trim() != name || has_invalid_char {
         return Err(OpsError::BadGroupName);
     }
     if name.len() > Stored::MAX_NAME_BYTES {
@@ -418,7 +418,7 @@ impl Shown {
         }
     }
 
-    fn of(stored: ShownTo) -> Self {
+    fn from_stored(stored: ShownTo) -> Self {
         match stored {
             ShownTo::Nobody => Self::Nobody,
             ShownTo::Members => Self::Members,
@@ -430,14 +430,14 @@ impl Shown {
 }
 
 impl Group {
-    fn of(host: &str, group: storage::Group) -> Self {
+    fn from_stored(host: &str, group: storage::Group) -> Self {
         Self {
             host: host.to_owned(),
             name: group.name,
             display_name: group.config.display_name,
             description: group.config.description,
             sharing: Sharing {
-                shown_to: Shown::of(group.config.shown_to),
+                shown_to: Shown::from_stored(group.config.shown_to),
                 viewers: group.config.viewers,
             },
             members: group.members,

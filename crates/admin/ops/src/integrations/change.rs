@@ -4,7 +4,7 @@ use integrations::{Author, Configuration, new_secret, sealing_context};
 use storage::{Integration, IntegrationKind, NewIntegration};
 
 use super::Scope;
-use crate::{Role, access::is_name, lookup::prepared, operation::prelude::*};
+use crate::{Role, access::is_valid_name, lookup::parse_domain, operation::prelude::*};
 
 /// Maximum size of an integration's JSON-encoded settings.
 const SETTINGS_BYTES_MAX: usize = 60_000;
@@ -69,7 +69,7 @@ pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<Listed<S>
         };
         let may_change = may_change(cx.actor.role(), &stored);
         if !may_change {
-            hide_path(&mut settings);
+            redact_url_path(&mut settings);
         }
         listed.push(Listed {
             state: state(cx, &stored).await?,
@@ -104,29 +104,29 @@ async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, O
 }
 
 /// Builds the audit entry for a change, with the URL path redacted.
-pub(super) fn entry<S: Configuration>(name: &str, host: Option<&str>, settings: &S) -> Entry {
-    let mut shown = settings.clone();
-    hide_path(&mut shown);
-    let texts = if settings.reveals_texts() {
+pub(super) fn audit_entry<S: Configuration>(name: &str, host: Option<&str>, settings: &S) -> Entry {
+    let mut redacted = settings.clone();
+    redact_url_path(&mut redacted);
+    let texts = if settings.reveals_bodies() {
         "with message bodies, "
     } else {
         ""
     };
     let (host, json) = (
         host.unwrap_or("all hosts"),
-        serde_json::to_string(&shown).unwrap_or_default(),
+        serde_json::to_string(&redacted).unwrap_or_default(),
     );
-    Entry::of(name).after(format!("{texts}for {host}: {json}"))
+    Entry::new(name).after(format!("{texts}for {host}: {json}"))
 }
 
 /// Returns whether saving these settings as `role` has `effect`.
 pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Effect) -> bool {
     let reveals_metadata = settings.reveals_metadata(*role == Role::Owner);
     match effect {
-        Effect::RevealsContent => settings.reveals_texts(),
+        Effect::RevealsContent => settings.reveals_bodies(),
         Effect::RevealsMetadata => reveals_metadata,
         // Only a feed is inert without a valid token.
-        Effect::LastingAccess => S::KIND != IntegrationKind::Feed || settings.reveals_texts() || reveals_metadata,
+        Effect::LastingAccess => S::KIND != IntegrationKind::Feed || settings.reveals_bodies() || reveals_metadata,
         Effect::FullControl | Effect::Outbound => true,
     }
 }
@@ -139,7 +139,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         mut settings,
         new_secret: wants_secret,
     } = change;
-    if !is_name(&name) {
+    if !is_valid_name(&name) {
         return Err(OpsError::invalid(
             "name",
             text!("Use up to 64 characters: letters, digits, hyphens, underscores and dots."),
@@ -152,10 +152,10 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     };
     let host = host
         .filter(|host| !host.is_empty())
-        .map(|host| prepared(&host))
+        .map(|host| parse_domain(&host))
         .transpose()?
         .or(own_host.clone());
-    let host_id = cx.only_host(host.as_deref()).await?;
+    let host_id = cx.host_filter(host.as_deref()).await?;
     let all = cx.storage.integrations().list().await?;
     let old = all.iter().find(|it| it.kind == S::KIND && it.name == name);
     if old.is_some_and(|old| !may_change(cx.actor.role(), old)) {
@@ -167,17 +167,17 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
 
     // An owner who edits a host administrator's webhook, say to pause it, must not unintentionally give it access to
     // private networks.
-    let stays_of_host = old.is_some_and(|old| !old.is_of_owner && old.host == host)
-        && !settings.reveals_texts()
+    let stays_host_managed = old.is_some_and(|old| !old.is_set_by_owner && old.host == host)
+        && !settings.reveals_bodies()
         && !settings.reveals_metadata(false)
         && host
             .as_deref()
-            .is_some_and(|host| settings.clone().normalise(Author::Host(host)).is_ok());
-    let is_of_owner = own_host.is_none() && !stays_of_host;
+            .is_some_and(|host| settings.clone().normalize(Author::Host(host)).is_ok());
+    let is_set_by_owner = own_host.is_none() && !stays_host_managed;
     let author = own_host.as_deref().map_or(Author::Owner, Author::Host);
     settings
-        .normalise(author)
-        .map_err(|it| OpsError::invalid(it.field, it.why))?;
+        .normalize(author)
+        .map_err(|it| OpsError::invalid(it.field, it.reason))?;
     check_groups(cx, &settings).await?;
 
     if S::KIND == IntegrationKind::Feed && old.is_none() {
@@ -194,12 +194,15 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         }
     }
 
-    let is_peer = |it: &&Integration| {
-        it.kind == S::KIND && it.name != name && it.is_of_owner == is_of_owner && (is_of_owner || it.host == host)
+    let shares_quota = |it: &&Integration| {
+        it.kind == S::KIND
+            && it.name != name
+            && it.is_set_by_owner == is_set_by_owner
+            && (is_set_by_owner || it.host == host)
     };
-    let max = if is_of_owner { S::MAX.0 } else { S::MAX.1 };
-    if all.iter().filter(is_peer).count() >= max {
-        return Err(OpsError::Refused(text!(
+    let max = if is_set_by_owner { S::MAX.0 } else { S::MAX.1 };
+    if all.iter().filter(shares_quota).count() >= max {
+        return Err(OpsError::Rejected(text!(
             "the limit of {max} has been reached; remove one first"
         )));
     }
@@ -227,7 +230,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         kind: S::KIND,
         name: &name,
         host: host_id,
-        is_of_owner,
+        is_set_by_owner,
         settings: &json,
         secret: sealed.as_deref(),
         parent: (!keeps_parent).then_some(&parent),
@@ -310,13 +313,13 @@ pub(super) fn is_visible(role: &Role, stored: &Integration) -> bool {
 
 pub(super) fn may_change(role: &Role, stored: &Integration) -> bool {
     match role {
-        Role::Host(_) => is_visible(role, stored) && !stored.is_of_owner,
+        Role::Host(_) => is_visible(role, stored) && !stored.is_set_by_owner,
         role => *role == Role::Owner,
     }
 }
 
 /// Redacts the URL's path and query, where many services embed a secret.
-fn hide_path<S: Configuration>(settings: &mut S) {
+fn redact_url_path<S: Configuration>(settings: &mut S) {
     if let Some(url) = settings.url() {
         let start = url.find("://").map_or(0, |at| at + 3);
         let path = url[start..]

@@ -18,7 +18,7 @@ use crate::{Role, operation::prelude::*};
 /// Maximum long-poll duration, which must stay below the 20-second request timeout.
 const WAIT_MAX_SECS: u32 = 15;
 /// An idle stream sends a keepalive at this interval.
-const QUIET_MAX: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Streamed events count as delivered if the stream is still open this long after they were sent.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
 
@@ -50,7 +50,7 @@ pub struct FeedPage {
 impl Operation for ReadFeed {
     const NAME: &str = "feed.read";
     const ROUTE: Route = Route::get("/feeds/{name}/events");
-    const NEEDS: Needs = Needs::Program;
+    const NEEDS: Needs = Needs::Scope;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = FeedPage;
 
@@ -100,7 +100,7 @@ pub struct StreamFeed {
 impl Operation for StreamFeed {
     const NAME: &str = "feed.stream";
     const ROUTE: Route = Route::get("/feeds/{name}/stream").header("Last-Event-ID", "after");
-    const NEEDS: Needs = Needs::Program;
+    const NEEDS: Needs = Needs::Scope;
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::RevealsMetadata];
     type Output = Download;
 
@@ -135,7 +135,7 @@ impl Operation for StreamFeed {
 /// Returns whether the feed is visible to the actor and was set up by an owner. Only such feeds carry message events.
 async fn is_owners_feed(cx: Call<'_>, name: &str) -> Result<bool, OpsError> {
     let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
-    Ok(feed.is_some_and(|feed| feed.is_of_owner && change::is_visible(cx.actor.role(), &feed)))
+    Ok(feed.is_some_and(|feed| feed.is_set_by_owner && change::is_visible(cx.actor.role(), &feed)))
 }
 
 /// An API client's read position in a feed.
@@ -153,8 +153,8 @@ impl Reader {
     async fn open(cx: Call<'_>, name: &str, after: Option<&str>) -> Result<Self, OpsError> {
         let no_scope = || OpsError::NoScope(Scope::Events(name.to_owned()).to_string());
         let (role, has_scope) = match cx.actor.role() {
-            Role::Program { within, scopes } if scopes.contains(&Scope::Events(name.to_owned())) => (&**within, true),
-            Role::Program { .. } => return Err(no_scope()),
+            Role::Scoped { within, scopes } if scopes.contains(&Scope::Events(name.to_owned())) => (&**within, true),
+            Role::Scoped { .. } => return Err(no_scope()),
             role => (role, matches!(cx.actor, Actor::Local { .. })),
         };
         let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
@@ -164,7 +164,7 @@ impl Reader {
         if !has_scope && (settings.texts || !change::may_change(role, &feed)) {
             return Err(no_scope());
         }
-        let _permit = cx.integrations.admit_reader(name).ok_or(OpsError::TooFast)?;
+        let _permit = cx.integrations.admit_reader(name).ok_or(OpsError::RateLimited)?;
 
         let mut position = feed.position;
         if let Some(after) = after.filter(|after| !after.is_empty()) {
@@ -208,8 +208,10 @@ impl EventStream {
     /// Returns the next chunk of the response, or `None` to end the stream.
     async fn next(&mut self) -> Result<Option<String>, OpsError> {
         let (integrations, reader) = (&self.services.integrations, &self.reader);
-        let page = integrations.read(&reader.filter, reader.position, QUIET_MAX).await?;
-        if page.expired.is_some() || integrations.is_stopping() || !self.check().await? {
+        let page = integrations
+            .read(&reader.filter, reader.position, KEEPALIVE_INTERVAL)
+            .await?;
+        if page.expired.is_some() || integrations.is_stopping() || !self.revalidate().await? {
             return Ok(None);
         }
         let mut text = String::new();
@@ -225,7 +227,7 @@ impl EventStream {
     }
 
     /// Acknowledges events sent at least `CONFIRM_AFTER` ago, and returns whether the feed and the token are unchanged.
-    async fn check(&mut self) -> Result<bool, OpsError> {
+    async fn revalidate(&mut self) -> Result<bool, OpsError> {
         let (stored, feed) = (self.services.storage.integrations(), &self.reader.feed);
         if self.unconfirmed.1.elapsed() >= CONFIRM_AFTER {
             let (position, _) = std::mem::replace(&mut self.unconfirmed, (self.reader.position, Instant::now()));
@@ -234,7 +236,7 @@ impl EventStream {
         let is_same = stored
             .get(feed.kind, &feed.name)
             .await?
-            .is_some_and(|now| now.version == feed.version);
+            .is_some_and(|current| current.version == feed.version);
         Ok(is_same
             && self
                 .services

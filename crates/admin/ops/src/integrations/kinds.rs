@@ -81,7 +81,7 @@ macro_rules! kind {
             type Output = SavedIntegration;
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-                Some(change::entry(&self.name, self.host.as_deref(), &self.settings))
+                Some(change::audit_entry(&self.name, self.host.as_deref(), &self.settings))
             }
 
             async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -117,7 +117,7 @@ macro_rules! kind {
             type Output = ();
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-                Some(Entry::of(&self.name))
+                Some(Entry::new(&self.name))
             }
 
             async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -154,7 +154,7 @@ macro_rules! resend {
             type Output = ();
 
             async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-                Some(Entry::of(&self.name).after(self.since.map(time_text)))
+                Some(Entry::new(&self.name).after(self.since.map(time_text)))
             }
 
             async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -237,12 +237,15 @@ impl Command for ListWebhooks {
             } else {
                 None
             };
-            let state = cause.map_or_else(|| delay(&it.state), |cause| format!("{}; {cause}", delay(&it.state)));
+            let state = cause.map_or_else(
+                || describe_backlog(&it.state),
+                |cause| format!("{}; {cause}", describe_backlog(&it.state)),
+            );
             [
                 it.name.clone(),
                 or_dash(it.host.as_ref()),
                 settings.url.clone(),
-                events(&settings.events),
+                describe_events(&settings.events),
                 state,
             ]
         })
@@ -255,8 +258,8 @@ impl Command for ListFeeds {
             [
                 it.name.clone(),
                 or_dash(it.host.as_ref()),
-                events(&it.settings),
-                delay(&it.state),
+                describe_events(&it.settings),
+                describe_backlog(&it.state),
             ]
         })
     }
@@ -290,7 +293,7 @@ impl Command for ListHooks {
                     name.clone(),
                     or_dash(host.as_ref()),
                     settings.url.clone(),
-                    cases(&settings.conditions),
+                    describe_conditions(&settings.conditions),
                     yes_or_no(settings.paused),
                     yes_or_no(state.is_disabled),
                     state.hits.to_string(),
@@ -306,48 +309,55 @@ impl Command for ListRules {
     fn print(&self, list: &RuleList) -> Printout {
         let mut rules = list.rules.clone();
         rules.sort_by_key(|rule| rule.settings.order);
-        Printout::table(&rules, ["ORDER", "NAME", "HOST", "CONDITIONS", "EFFECT", "HITS"], |it| {
-            let effect = format!("{:?}", it.settings.effect).to_lowercase();
-            [
-                it.settings.order.to_string(),
-                it.name.clone(),
-                or_dash(it.host.as_ref()),
-                cases(&it.settings.conditions),
-                if it.settings.only_count {
-                    format!("count (would {effect})")
-                } else {
-                    effect
-                },
-                it.state.hits.to_string(),
-            ]
-        })
+        Printout::table(
+            &rules,
+            ["ORDER", "NAME", "HOST", "CONDITIONS", "EFFECT", "HITS"],
+            |it| {
+                let effect = format!("{:?}", it.settings.effect).to_lowercase();
+                [
+                    it.settings.order.to_string(),
+                    it.name.clone(),
+                    or_dash(it.host.as_ref()),
+                    describe_conditions(&it.settings.conditions),
+                    if it.settings.only_count {
+                        format!("count (would {effect})")
+                    } else {
+                        effect
+                    },
+                    it.state.hits.to_string(),
+                ]
+            },
+        )
     }
 }
 
-fn events(subscription: &Subscription) -> String {
+fn describe_events(subscription: &Subscription) -> String {
     let texts = if subscription.texts { " with bodies" } else { "" };
     format!(
         "{}{}{texts}",
         subscription.types.join(","),
-        part("of", &subscription.addresses)
+        clause("of", &subscription.addresses)
     )
 }
 
-fn cases(it: &Conditions) -> String {
-    let actions: Vec<_> = it.actions.iter().map(|action| action.name()).collect();
-    let words = (!it.words.is_empty()).then(|| counted(it.words.len(), "word", "words"));
-    let texts: Vec<_> = words.into_iter().chain(it.links.then(|| "links".to_owned())).collect();
+fn describe_conditions(conditions: &Conditions) -> String {
+    let actions: Vec<_> = conditions.actions.iter().map(|action| action.name()).collect();
+    let words = (!conditions.words.is_empty()).then(|| counted(conditions.words.len(), "word", "words"));
+    let texts: Vec<_> = words
+        .into_iter()
+        .chain(conditions.links.then(|| "links".to_owned()))
+        .collect();
     [
         actions.join(","),
-        part("from", &it.from),
-        part("to", &it.to),
-        part("in", &it.networks),
-        part("with", &texts),
+        clause("from", &conditions.from),
+        clause("to", &conditions.to),
+        clause("in", &conditions.networks),
+        clause("with", &texts),
     ]
     .concat()
 }
 
-fn part(word: &str, list: &[String]) -> String {
+fn clause(word: &str, list: &[String]) -> String {
     if list.is_empty() {
         String::new()
     } else {
@@ -355,7 +365,7 @@ fn part(word: &str, list: &[String]) -> String {
     }
 }
 
-fn delay(state: &IntegrationState) -> String {
+fn describe_backlog(state: &IntegrationState) -> String {
     let delay = state
         .waiting_since
         .map(|since| format!("events pending since {}", time_text(since)));

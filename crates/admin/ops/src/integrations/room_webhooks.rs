@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use auth::admission::{EntryPoint, Grant, Subject};
-use protocol::{Element, Jid, MessageType, Stanza, ns, stream::is_character};
+use protocol::{Element, Jid, MessageType, Stanza, ns, stream::is_xml_char};
 use router::Account;
 use storage::{Host, WebhookRoom};
 
@@ -122,7 +122,7 @@ impl Operation for AddRoomWebhook {
             .into_iter()
             .filter(|other| other.name != name);
         if others.count() >= WEBHOOKS_MAX {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "the limit of {max} has been reached; remove one first",
                 max = WEBHOOKS_MAX
             )));
@@ -136,7 +136,7 @@ impl Operation for AddRoomWebhook {
         let host = room.jid.domain().split_once('.').map_or("", |(_, host)| host);
         let url = format!(
             "{}{ROOM_WEBHOOK_PATH}{}",
-            cx.invitations.public_url.of(host),
+            cx.invitations.public_url.for_domain(host),
             secret.reveal()
         );
         Ok(RoomWebhookAddress {
@@ -201,8 +201,8 @@ impl Services {
         let arrival = self
             .authenticator
             .arrive(EntryPoint::RoomWebhook, from)
-            .map_err(|_| OpsError::TooFast)?;
-        let hash = Token::read(secret).ok_or_else(unknown)?.webhook_hash();
+            .map_err(|_| OpsError::RateLimited)?;
+        let hash = Token::parse(secret).ok_or_else(unknown)?.webhook_hash();
         let webhook = self.storage.rooms().find_webhook(&hash).await?.ok_or_else(unknown)?;
         let hosts = self.storage.hosts().list().await?;
         let host = hosts
@@ -236,17 +236,17 @@ impl Operation for PostToRoom {
     type Output = ();
 
     async fn run(mut self, cx: Call<'_>) -> Result<(), OpsError> {
-        let router = cx.router.as_ref().ok_or(OpsError::NoServer)?;
+        let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         let (webhook, host) = &*self.grant;
         let (domain, _) = domains_of(cx, host)
             .find(|(_, service)| *service == webhook.service)
             .ok_or_else(unknown)?;
         let room = Jid::from_parts(Some(&webhook.localpart), &domain, None).map_err(|_| unknown())?;
         if !cx.integrations.admit_post(room.as_str(), &webhook.name) {
-            return Err(OpsError::TooFast);
+            return Err(OpsError::RateLimited);
         }
 
-        self.text.retain(is_character);
+        self.text.retain(is_xml_char);
         if self.text.len() > TEXT_BYTES_MAX {
             self.text
                 .replace_range(self.text.floor_char_boundary(TEXT_BYTES_MAX).., "…");

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use protocol::{
-    Children, Condition, Element, ErrorType, Jid, MessageType, Stanza, StanzaError, ns, stream::is_character,
+    Children, Condition, Element, ErrorType, Jid, MessageType, Stanza, StanzaError, ns, stream::is_xml_char,
 };
 use router::{Account, Router};
 use sha2::{Digest, Sha256};
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Scope;
 use crate::{
     Role,
-    lookup::{account_address, logged_address},
+    lookup::{audit_jid, parse_account_jid},
     operation::prelude::*,
 };
 
@@ -89,7 +89,7 @@ impl Operation for SendMessage {
     const ROUTE: Route = Route::post("/messages")
         .body("NewMessage")
         .header("Idempotency-Key", "idempotency_key");
-    const NEEDS: Needs = Needs::Program;
+    const NEEDS: Needs = Needs::Scope;
     const EFFECTS: &[Effect] = &[];
     type Output = SentMessage;
 
@@ -98,14 +98,14 @@ impl Operation for SendMessage {
         let is_own = self
             .sender(cx.actor)
             .is_ok_and(|from| scopes(cx.actor).contains(&Scope::Send(from)));
-        let from = logged_address(self.from.as_deref().unwrap_or_default());
-        (!is_own).then(|| Entry::of(from).after(logged_address(&self.to)))
+        let from = audit_jid(self.from.as_deref().unwrap_or_default());
+        (!is_own).then(|| Entry::new(from).after(audit_jid(&self.to)))
     }
 
     async fn run(mut self, cx: Call<'_>) -> Result<SentMessage, OpsError> {
-        let (from, router) = (self.sender(cx.actor)?, cx.router.as_ref().ok_or(OpsError::NoServer)?);
+        let (from, router) = (self.sender(cx.actor)?, cx.router.as_ref().ok_or(OpsError::NotRunning)?);
         if matches!(cx.actor, Actor::Token { name, .. } if !cx.integrations.admit_message(name)) {
-            return Err(OpsError::TooFast);
+            return Err(OpsError::RateLimited);
         }
         let (key, message) = (self.idempotency_key.take(), self.message(router)?);
         let account = router.access().account_to_act_for(&from).await.map_err(not_sent)?;
@@ -133,14 +133,14 @@ impl Operation for SendMessage {
             claimed_at: cx.now(),
             is_sent: false,
         };
-        let is_taken_here = router.hosts().contains(to.domain()) || router.trust_policy().is_relay(&to);
-        let row = if is_taken_here {
+        let is_local = router.hosts().contains(to.domain()) || router.trust_policy().is_relay(&to);
+        let direction = if is_local {
             LogDirection::Received
         } else {
             LogDirection::Sent
         };
 
-        let attempt = claim(router, first, row).await?;
+        let attempt = claim(router, first, direction).await?;
         if !attempt.is_sent {
             let (sent, keys) = (
                 send(router, &account, message.id(&attempt.message_id)).await,
@@ -181,7 +181,7 @@ impl SendMessage {
                 .as_slice(),
         ) {
             (Some(from), _) => {
-                account_address(from)
+                parse_account_jid(from)
                     .map_err(|error| OpsError::invalid("from", error.text()))?
                     .0
             }
@@ -193,10 +193,10 @@ impl SendMessage {
                 ));
             }
         };
-        let allows = |scope: &Scope| *scope == Scope::SendForAnybody || *scope == Scope::Send(from.clone());
+        let allows = |scope: &Scope| *scope == Scope::SendAsAny || *scope == Scope::Send(from.clone());
         match actor.role() {
             _ if matches!(actor, Actor::Local { .. }) => Ok(from),
-            Role::Program { within, scopes } if scopes.iter().any(allows) => match &**within {
+            Role::Scoped { within, scopes } if scopes.iter().any(allows) => match &**within {
                 Role::Host(own) if own != from.domain() => Err(actor.denied(Text::untranslated(from.domain()))),
                 _ => Ok(from),
             },
@@ -210,12 +210,12 @@ impl SendMessage {
         let to = to.filter(|to| to.local().is_some() || !router.hosts().contains(to.domain()));
         let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is not a valid user or room JID.")))?;
         let is_for_room = router.trust_policy().is_relay(&to);
-        let unfit = [
+        let inapplicable = [
             ("nickname", !is_for_room && self.nickname.is_some()),
             ("subject", is_for_room && self.subject.is_some()),
             ("kind", is_for_room && self.kind.is_some()),
         ];
-        if let Some((field, _)) = unfit.into_iter().find(|(_, is_unfit)| *is_unfit) {
+        if let Some((field, _)) = inapplicable.into_iter().find(|(_, is_inapplicable)| *is_inapplicable) {
             return Err(OpsError::invalid(
                 field,
                 text!("This field cannot be used with this kind of recipient."),
@@ -234,7 +234,7 @@ impl SendMessage {
             ("text", "body", Some(&*self.text)),
         ] {
             if let Some(text) = text.filter(|text| !text.is_empty()) {
-                message = message.child(&Element::new(name, ns::CLIENT).text(checked(field, text)?));
+                message = message.child(&Element::new(name, ns::CLIENT).text(validate_text(field, text)?));
             }
         }
         message
@@ -246,7 +246,11 @@ impl SendMessage {
                 text!("A message must contain text and can be at most 100 KiB."),
             ));
         }
-        let nickname = self.nickname.as_deref().map(|it| checked("nickname", it)).transpose()?;
+        let nickname = self
+            .nickname
+            .as_deref()
+            .map(|it| validate_text("nickname", it))
+            .transpose()?;
         Ok(if is_for_room {
             as_post(message, nickname)
         } else {
@@ -257,19 +261,19 @@ impl SendMessage {
 
 fn scopes(actor: &Actor) -> &[Scope] {
     match actor.role() {
-        Role::Program { scopes, .. } => scopes,
+        Role::Scoped { scopes, .. } => scopes,
         _ => &[],
     }
 }
 
-fn checked<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> {
-    let wrong = || {
+fn validate_text<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> {
+    let invalid = || {
         OpsError::invalid(
             field,
             text!("the text contains characters that are not allowed in a message"),
         )
     };
-    text.chars().all(is_character).then_some(text).ok_or_else(wrong)
+    text.chars().all(is_xml_char).then_some(text).ok_or_else(invalid)
 }
 
 fn parse_elements(xml: &str) -> Result<Children, OpsError> {
@@ -293,10 +297,10 @@ pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: 
     // Bound the total time, or several slow hooks could keep this attempt alive after a retry has reclaimed its key.
     let sent = timeout(SEND_TIMEOUT + WAIT_MAX, router.send_as(account, message)).await;
     let sent = sent.map_err(|_| OpsError::InDoubt)?.map_err(not_sent)?;
-    let answer = sent.answer(SEND_TIMEOUT).await.map_err(|_| OpsError::InDoubt)?;
-    answer
+    let response = sent.response(SEND_TIMEOUT).await.map_err(|_| OpsError::InDoubt)?;
+    response
         .as_ref()
-        .and_then(StanzaError::of)
+        .and_then(StanzaError::from_stanza)
         .map_or(Ok(()), |error| Err(not_sent(error)))
 }
 
@@ -314,8 +318,8 @@ fn not_sent(error: StanzaError) -> OpsError {
 
 /// Claims the idempotency key for this request. If the returned attempt is already sent, another request won the race.
 ///
-/// `row` identifies the message log entry whose presence proves that the message was committed.
-async fn claim(router: &Router, first: SendAttempt, row: LogDirection) -> Result<SendAttempt, OpsError> {
+/// `direction` identifies the message log entry whose presence proves that the message was committed.
+async fn claim(router: &Router, first: SendAttempt, direction: LogDirection) -> Result<SendAttempt, OpsError> {
     let (keys, deadline) = (router.storage().idempotency_keys(), Instant::now() + WAIT_MAX);
     loop {
         let now = router.storage().now();
@@ -330,13 +334,13 @@ async fn claim(router: &Router, first: SendAttempt, row: LogDirection) -> Result
             Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_MAX) < now => {
                 // The other attempt's node may have crashed either before or after committing the message.
                 router.forwarder().complete_log().await?;
-                if keys.is_logged(&other, row).await? {
+                if keys.is_logged(&other, direction).await? {
                     keys.mark_sent(&other).await?;
                     return Ok(SendAttempt { is_sent: true, ..other });
                 }
                 let is_dead = storage::later(other.claimed_at, ATTEMPT_MAX) < now;
-                let is_taken = is_dead && keys.take_over(&other, now).await?;
-                return is_taken
+                let is_reclaimed = is_dead && keys.reclaim(&other, now).await?;
+                return is_reclaimed
                     .then_some(SendAttempt {
                         claimed_at: now,
                         ..other

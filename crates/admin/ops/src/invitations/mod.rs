@@ -11,8 +11,8 @@ pub use redeem::{InvitationSettings, Invitations, OpenInvitation};
 
 use crate::{
     Success,
-    accounts::new_card,
-    lookup::{FoundAccount, account_address, find_account},
+    accounts::initial_vcard,
+    lookup::{FoundAccount, find_account, parse_account_jid},
     operation::prelude::*,
 };
 
@@ -113,11 +113,11 @@ impl Operation for ListInvitations {
     type Output = InvitationPage;
 
     async fn run(self, cx: Call<'_>) -> Result<InvitationPage, OpsError> {
-        let (before, size) = (self.page.number()?.unwrap_or(i64::MAX), self.page.size()?);
+        let (before, size) = (self.page.numeric_cursor()?.unwrap_or(i64::MAX), self.page.size()?);
         let host = cx.host(&cx.domain_or_first(self.host).await?).await?;
         let mut stored = cx.storage.invitations().list(host, before, size + 1).await?;
         Ok(InvitationPage {
-            next: cut_page(&mut stored, size).map(|invitation| invitation.id.to_string()),
+            next: truncate_page(&mut stored, size).map(|invitation| invitation.id.to_string()),
             invitations: stored.into_iter().map(Invitation::from).collect(),
         })
     }
@@ -180,7 +180,7 @@ impl Operation for CreateInvitation {
         };
         let uses = counted(self.uses.unwrap_or(1), "use", "uses");
         let days = counted(self.days.unwrap_or(INVITATION_DAYS), "day", "days");
-        Some(Entry::of(target).after(format!("{uses}, {days}")))
+        Some(Entry::new(target).after(format!("{uses}, {days}")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
@@ -189,9 +189,9 @@ impl Operation for CreateInvitation {
         let days = in_range(self.days.unwrap_or(INVITATION_DAYS), INVITATION_DAYS_MAX)?;
         let localpart = match self.name.trim() {
             "" => None,
-            name => Some(new_name(cx, host, &format!("{name}@{}", self.host)).await?),
+            name => Some(available_localpart(cx, host, &format!("{name}@{}", self.host)).await?),
         };
-        let card = new_card(&self.full_name, &self.email)?;
+        let card = initial_vcard(&self.full_name, &self.email)?;
         if (localpart.is_some() || card.is_some()) && uses != 1 {
             return Err(OpsError::Field(text!(
                 "an invitation that reserves a name can be used only once"
@@ -200,7 +200,7 @@ impl Operation for CreateInvitation {
 
         let account = match self.contact.trim() {
             "" => None,
-            address => Some(contact(cx, &self.host, host, address).await?),
+            address => Some(find_contact(cx, &self.host, host, address).await?),
         };
         let mut groups = Vec::new();
         for group in &self.groups {
@@ -220,7 +220,7 @@ impl Operation for CreateInvitation {
             groups,
             uses,
             card,
-            ..for_one(cx, host, InvitationPurpose::Account, days)
+            ..single_use(cx, host, InvitationPurpose::Account, days)
         };
         add(cx, new).await
     }
@@ -247,7 +247,7 @@ impl Operation for InviteContact {
             find_account(&cx.storage, jid).await?,
         );
         let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
-        let is_administrator = CreateInvitation::NEEDS.allows(cx.actor.role()) && cx.actor.reaches(jid.domain());
+        let is_administrator = CreateInvitation::NEEDS.allows(cx.actor.role()) && cx.actor.can_access(jid.domain());
         let can_register = settings.users_may_invite || is_administrator;
         let purpose = if can_register {
             InvitationPurpose::Account
@@ -257,7 +257,7 @@ impl Operation for InviteContact {
 
         let new = NewInvitation {
             account: Some(account.id),
-            ..for_one(cx, account.host, purpose, settings.user_days)
+            ..single_use(cx, account.host, purpose, settings.user_days)
         };
         let links = add(cx, new).await?;
         tracing::info!(user = %cx.actor, can_register, "invitation created by user");
@@ -280,7 +280,7 @@ impl Operation for RevokeInvitation {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.id))
+        Some(Entry::new(&self.id))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -317,20 +317,20 @@ impl Operation for CreatePasswordLink {
     type Output = CreatedInvitation;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid).after(counted(self.days.unwrap_or(PASSWORD_LINK_DAYS), "day", "days")))
+        Some(Entry::new(&self.jid).after(counted(self.days.unwrap_or(PASSWORD_LINK_DAYS), "day", "days")))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        cx.opening_has_effect(&self.jid, effect).await
+        cx.account_access_has_effect(&self.jid, effect).await
     }
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
         let days = in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), PASSWORD_LINK_DAYS_MAX)?;
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        if let Some(source) = cx.authenticator.source_of(jid.domain(), &account.link) {
-            return Err(PasswordError::InSource(source.to_owned()).into());
+        if let Some(backend) = cx.authenticator.backend_of(jid.domain(), &account.link) {
+            return Err(PasswordError::ManagedByBackend(backend.to_owned()).into());
         }
-        let new = for_one(cx, account.host, InvitationPurpose::Password, days);
+        let new = single_use(cx, account.host, InvitationPurpose::Password, days);
         add(
             cx,
             NewInvitation {
@@ -374,11 +374,11 @@ impl Operation for MailPasswordLink {
     async fn run(self, cx: Call<'_>) -> Result<SentPasswordLink, OpsError> {
         let Self { jid: account, days } = self;
         let found = cx.account_to_change(&account).await?;
-        if let Some(source) = cx.authenticator.source_of(found.jid.domain(), &found.account.link) {
-            return Err(PasswordError::InSource(source.to_owned()).into());
+        if let Some(backend) = cx.authenticator.backend_of(found.jid.domain(), &found.account.link) {
+            return Err(PasswordError::ManagedByBackend(backend.to_owned()).into());
         }
         let Some(address) = found.active_recovery_address(&cx).await? else {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "{account} has no active recovery email address: create a link and deliver it yourself"
             )));
         };
@@ -413,7 +413,7 @@ impl Operation for MailResetLink {
         let new = NewInvitation {
             account: Some(account.id),
             expires_at: storage::later(cx.now(), HOUR),
-            ..for_one(cx, account.host, InvitationPurpose::Password, 0)
+            ..single_use(cx, account.host, InvitationPurpose::Password, 0)
         };
         send_or_revoke(cx, &self.to, &self.found, add(cx, new).await?, "an hour").await
     }
@@ -442,7 +442,7 @@ async fn send_link(
     period: &str,
 ) -> Result<(), OpsError> {
     if links.is_local {
-        return Err(OpsError::Refused(text!(
+        return Err(OpsError::Rejected(text!(
             "the link would work only on the server's own machine: set the public URL (http.public_url) first"
         )));
     }
@@ -455,12 +455,12 @@ async fn send_link(
     {
         return Err(OpsError::NoInvitation);
     }
-    let text = password_text(found.jid.as_str(), &links.page, period);
+    let text = reset_email_body(found.jid.as_str(), &links.page, period);
     cx.mailer.send(&[to.to_owned()], "Reset your password", &text).await?;
     Ok(())
 }
 
-fn password_text(account: &str, link: &str, period: &str) -> String {
+fn reset_email_body(account: &str, link: &str, period: &str) -> String {
     format!(
         "Use this link to set a new password for your chat account {account}:\n\n{link}\n\n\
          The link works once and expires in {period}. Your old password stays valid until you use it.\n\
@@ -469,11 +469,11 @@ fn password_text(account: &str, link: &str, period: &str) -> String {
 }
 
 /// Returns a single-use invitation template. `add` fills in its token and parent.
-fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
+fn single_use(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
     NewInvitation {
         token_hash: [0; 32],
         host,
-        made_by: cx.actor.to_string(),
+        created_by: cx.actor.to_string(),
         parent: Parent::SERVER,
         purpose,
         localpart: None,
@@ -488,7 +488,7 @@ fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) ->
 /// Generates a token for an invitation, records its parent and stores it.
 async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
     let parent = cx.parent().await?;
-    let expires_at = new.expires_at.min(cx.actor.ends_at().unwrap_or(Timestamp::MAX));
+    let expires_at = new.expires_at.min(cx.actor.expires_at().unwrap_or(Timestamp::MAX));
     let token = InvitationToken::generate(&SystemRandom);
     let id = match cx
         .storage
@@ -514,28 +514,28 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
 }
 
 /// Returns the localpart for a new account, unless an authentication backend has it or a deleted account reserves it.
-async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
-    let (jid, local) = account_address(address)?;
+async fn available_localpart(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
+    let (jid, local) = parse_account_jid(address)?;
     let (accounts, settings) = (cx.storage.accounts(), cx.authenticator.settings());
     let since = settings.registration.reserved_since(cx.storage.now());
     if let Some(name) = accounts
         .find_deleted(host, &local, settings.lookalikes(), since)
         .await?
     {
-        return Err(OpsError::Refused(text!(
+        return Err(OpsError::Rejected(text!(
             "this name is reserved by the deleted account {name}@{host}: release it first",
             host = jid.domain()
         )));
     }
-    match cx.authenticator.is_in_source(&jid).await {
-        Some(true) => Err(OpsError::InSource(jid)),
+    match cx.authenticator.exists_in_backend(&jid).await {
+        Some(true) => Err(OpsError::InAuthBackend(jid)),
         _ => Ok(local),
     }
 }
 
 /// Looks up the account to add as the invitee's contact, which must be on the same host.
-async fn contact(cx: Call<'_>, domain: &str, host: HostId, address: &str) -> Result<AccountId, OpsError> {
-    let (jid, local) = account_address(address)?;
+async fn find_contact(cx: Call<'_>, domain: &str, host: HostId, address: &str) -> Result<AccountId, OpsError> {
+    let (jid, local) = parse_account_jid(address)?;
     let account = if jid.domain() == domain {
         cx.storage.accounts().find(host, &local).await?
     } else {
@@ -564,7 +564,7 @@ impl From<storage::Invitation> for Invitation {
             name: invitation.localpart,
             full_name: invitation.full_name,
             account: invitation.account.map(|(_, jid)| jid),
-            made_by: invitation.made_by,
+            made_by: invitation.created_by,
             uses: invitation.uses,
             created_at: invitation.created_at,
             expires_at: invitation.expires_at,

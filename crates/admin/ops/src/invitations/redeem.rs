@@ -17,7 +17,7 @@ use protocol::{
 use storage::{AccountId, Invitation, InvitationPurpose, Storage};
 use transport::PublicUrl;
 
-use crate::{OpsError, accounts::Password, lookup::account_address, sessions::SessionControl};
+use crate::{OpsError, accounts::Password, lookup::parse_account_jid, sessions::SessionControl};
 
 const FULL_NAME_CHARS_MAX: usize = 100;
 
@@ -75,7 +75,7 @@ impl Invitations {
     pub async fn open(&self, token: &str, from: IpAddr) -> Result<OpenInvitation, OpsError> {
         // The link's purpose is not known yet, and password reset links must work even from a locked-out IP address.
         let _arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
-        let (token, invitation) = self.found(token).await?;
+        let (token, invitation) = self.find_by_token(token).await?;
         Ok(self.with_links(invitation, &token))
     }
 
@@ -85,7 +85,7 @@ impl Invitations {
     /// Fails if the token is invalid, or on a database error.
     #[crate::boxed]
     pub async fn links(&self, token: &str) -> Result<super::CreatedInvitation, OpsError> {
-        let (token, invitation) = self.found(token).await?;
+        let (token, invitation) = self.find_by_token(token).await?;
         Ok(self.created(invitation, &token))
     }
 
@@ -103,7 +103,11 @@ impl Invitations {
 
     fn with_links(&self, invitation: Invitation, token: &InvitationToken) -> OpenInvitation {
         OpenInvitation {
-            page: format!("{}/invite/{}", self.public_url.of(&invitation.domain), token.reveal()),
+            page: format!(
+                "{}/invite/{}",
+                self.public_url.for_domain(&invitation.domain),
+                token.reveal()
+            ),
             uri: client_uri(&invitation, token),
             info: invitation.into(),
         }
@@ -126,12 +130,12 @@ impl Invitations {
         from: IpAddr,
     ) -> Result<(String, bool), OpsError> {
         let arrival = self.authenticator.arrive(EntryPoint::Invitation, from)?;
-        let (token, invitation) = self.found(token).await?;
+        let (token, invitation) = self.find_by_token(token).await?;
         if invitation.purpose != InvitationPurpose::Account {
             return Err(OpsError::NoInvitation);
         }
         let token_hash = token.hash();
-        let is_unprintable = |letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}');
+        let is_unprintable = |ch: char| ch.is_control() || matches!(ch, '\u{fffe}' | '\u{ffff}');
         if full_name.chars().count() > FULL_NAME_CHARS_MAX || full_name.contains(is_unprintable) {
             return Err(OpsError::Field(text!(
                 "enter your name as a single line of up to {max} characters",
@@ -140,7 +144,7 @@ impl Invitations {
         }
 
         let name = invitation.localpart.as_deref().unwrap_or_else(|| name.trim());
-        let (jid, _) = account_address(&format!("{name}@{}", invitation.domain))?;
+        let (jid, _) = parse_account_jid(&format!("{name}@{}", invitation.domain))?;
         let applicant = Applicant {
             host: invitation.host,
             jid: &jid,
@@ -150,7 +154,11 @@ impl Invitations {
         };
         let grant = arrival.admit(Subject::host(&invitation.domain), applicant).await?;
         let prepared = self.authenticator.prepare_registration(grant).await;
-        let registered = prepared.map_err(refusal)?.complete().await.map_err(refusal)?;
+        let registered = prepared
+            .map_err(registration_error)?
+            .complete()
+            .await
+            .map_err(registration_error)?;
         self.welcome(registered.account, &jid, full_name, &invitation).await;
         Ok((jid.to_string(), registered.is_waiting))
     }
@@ -164,11 +172,11 @@ impl Invitations {
     #[crate::boxed]
     pub async fn set_password(&self, token: &str, password: &Password, from: IpAddr) -> Result<String, OpsError> {
         let arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
-        let (token, invitation) = self.found(token).await?;
+        let (token, invitation) = self.find_by_token(token).await?;
         let (InvitationPurpose::Password, Some((account, address))) = (invitation.purpose, invitation.account) else {
             return Err(OpsError::NoInvitation);
         };
-        let (jid, _) = account_address(&address)?;
+        let (jid, _) = parse_account_jid(&address)?;
         let stored = self
             .storage
             .accounts()
@@ -214,7 +222,7 @@ impl Invitations {
         Ok(())
     }
 
-    async fn found(&self, token: &str) -> Result<(InvitationToken, Invitation), OpsError> {
+    async fn find_by_token(&self, token: &str) -> Result<(InvitationToken, Invitation), OpsError> {
         let token = InvitationToken::parse(token).ok_or(OpsError::NoInvitation)?;
         let found = self.storage.invitations().find(&token.hash()).await?;
         Ok((token, found.ok_or(OpsError::NoInvitation)?))
@@ -222,7 +230,7 @@ impl Invitations {
 
     /// Makes a new account visible to the router, then sets its full name and adds its first contact.
     async fn welcome(&self, id: AccountId, jid: &Jid, full_name: &str, invitation: &Invitation) {
-        self.sessions.forget(jid);
+        self.sessions.evict_account(jid);
         // Set the name first, because the inviter's client fetches it as soon as the contact appears.
         if !full_name.is_empty() {
             // Preserve any vCard fields that came with the invitation, such as an email address.
@@ -248,13 +256,13 @@ impl Invitations {
     }
 }
 
-fn refusal(error: RegistrationError) -> OpsError {
+fn registration_error(error: RegistrationError) -> OpsError {
     match error {
         // Do not reveal which existing name is similar.
-        RegistrationError::Taken | RegistrationError::LooksLike => OpsError::NameTaken,
+        RegistrationError::Taken | RegistrationError::Lookalike => OpsError::NameTaken,
         RegistrationError::NotInvited => OpsError::NoInvitation,
-        RegistrationError::TooMany(_) | RegistrationError::NoSource | RegistrationError::Refused(_) => {
-            OpsError::Refused(error.text())
+        RegistrationError::TooMany(_) | RegistrationError::BackendUnavailable | RegistrationError::Rejected(_) => {
+            OpsError::Rejected(error.text())
         }
         RegistrationError::Password(error) => error.into(),
         RegistrationError::Storage(error) => error.into(),

@@ -1,9 +1,9 @@
 //! Account operations used only by the Openfire-compatible API.
 
 use protocol::{Element, ns};
-use storage::{SourceLink, ValueOwner};
+use storage::{BackendLink, ValueOwner};
 
-use crate::{accounts::VcardFields, lookup::logged_address, operation::prelude::*, rooms::checked};
+use crate::{accounts::VcardFields, lookup::audit_jid, operation::prelude::*, rooms::validate_text};
 
 /// Set an account's full name and email address. A `None` field is left unchanged.
 #[derive(Debug)]
@@ -23,12 +23,12 @@ impl Operation for SetNames {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid))
+        Some(Entry::new(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
-        let [name, email] = [&self.name, &self.email].map(|text| text.as_deref().map(checked).transpose());
+        let [name, email] = [&self.name, &self.email].map(|text| text.as_deref().map(validate_text).transpose());
         let (name, email) = (name?, email?);
         let change = |old: VcardFields| VcardFields {
             full_name: name.unwrap_or(&old.full_name).to_owned(),
@@ -41,7 +41,7 @@ impl Operation for SetNames {
         if let Some(name) = name
             && link.source.is_none()
         {
-            let named = SourceLink {
+            let named = BackendLink {
                 display_name: name.to_owned(),
                 ..link.clone()
             };
@@ -97,22 +97,18 @@ impl Operation for PutContact {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let after = format!(
-            "{} {}",
-            logged_address(&self.contact),
-            self.subscription.unwrap_or_default()
-        );
-        Some(Entry::of(&self.jid).after(after))
+        let after = format!("{} {}", audit_jid(&self.contact), self.subscription.unwrap_or_default());
+        Some(Entry::new(&self.jid).after(after))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
         let mut item = Element::new("item", ns::ROSTER)
-            .attr("jid", checked(&self.contact)?)
-            .attr("name", checked(&self.name)?)
+            .attr("jid", validate_text(&self.contact)?)
+            .attr("name", validate_text(&self.name)?)
             .maybe_attr("subscription", self.subscription);
         for group in &self.groups {
-            item = item.child(Element::new("group", ns::ROSTER).text(checked(group)?));
+            item = item.child(Element::new("group", ns::ROSTER).text(validate_text(group)?));
         }
         let query = Element::new("query", ns::ROSTER).child(item);
         cx.sessions.change(&found.jid, found.account.id, query).await
@@ -143,23 +139,19 @@ impl Operation for ListValues {
 
 /// List the key-value pairs stored on all of a host's accounts, as `[localpart, key, value]`.
 #[derive(Debug)]
-pub struct ListValuesOfAccounts {
+pub struct ListAccountValues {
     /// Domain of the host.
     pub host: String,
 }
 
-impl Operation for ListValuesOfAccounts {
+impl Operation for ListAccountValues {
     const NAME: &str = "value.list.accounts";
     const NEEDS: Needs = Needs::Login;
     const EFFECTS: &[Effect] = &[];
     type Output = Vec<[String; 3]>;
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
-        Ok(cx
-            .storage
-            .hosts()
-            .values_of_accounts(cx.host(&self.host).await?)
-            .await?)
+        Ok(cx.storage.hosts().account_values(cx.host(&self.host).await?).await?)
     }
 }
 
@@ -180,7 +172,7 @@ impl Operation for SetValues {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let names: Vec<_> = self.changes.iter().map(|(name, _)| name.as_str()).collect();
-        Some(Entry::of(&self.owner).after(names.join(", ")))
+        Some(Entry::new(&self.owner).after(names.join(", ")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

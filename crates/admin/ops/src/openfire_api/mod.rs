@@ -71,9 +71,9 @@ impl Choice for Authentication {
 
 /// The reason an Openfire API request was rejected.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum Rejection {
     /// The API is disabled, or not available to the client's network.
-    Off,
+    Disabled,
     /// The secret or the password is wrong or missing.
     Unauthorized,
     /// A browser sent Basic credentials, possibly on behalf of another site.
@@ -86,7 +86,7 @@ pub enum Refusal {
     Failed(OpsError),
 }
 
-impl From<Denial> for Refusal {
+impl From<Denial> for Rejection {
     fn from(denial: Denial) -> Self {
         match denial {
             Denial::Busy | Denial::Blocked => Self::Blocked,
@@ -96,7 +96,7 @@ impl From<Denial> for Refusal {
 }
 
 /// The credential presented with a request.
-pub enum Proof<'a> {
+pub enum Credential<'a> {
     /// The value of the `Authorization` header.
     Header(&'a str),
     /// The secret key in the `/userservice` query string. As in Openfire, it is accepted regardless of the configured
@@ -110,15 +110,15 @@ impl Services {
     /// # Errors
     /// Fails if the API is disabled or not available to this IP address.
     #[crate::boxed]
-    pub async fn openfire_api(&self, from: IpAddr) -> Result<OpenfireApiSettings, Refusal> {
+    pub async fn openfire_api(&self, from: IpAddr) -> Result<OpenfireApiSettings, Rejection> {
         if !self.authenticator.is_network_allowed(EntryPoint::OpenfireToken, from) {
-            return Err(Refusal::Off);
+            return Err(Rejection::Disabled);
         }
         // Reading the settings queries the database, so count it against the IP address's request limit.
         let _arrival = self.authenticator.arrive(EntryPoint::OpenfireToken, from)?;
-        let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Refusal::Failed)?.read();
+        let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Rejection::Failed)?.read();
         if !settings.is_enabled {
-            return Err(Refusal::Off);
+            return Err(Rejection::Disabled);
         }
         if settings.host.is_empty() {
             let hosts = self
@@ -126,7 +126,7 @@ impl Services {
                 .hosts()
                 .list()
                 .await
-                .map_err(|error| Refusal::Failed(error.into()))?;
+                .map_err(|error| Rejection::Failed(error.into()))?;
             settings.host = hosts.into_iter().next().map(|host| host.domain).unwrap_or_default();
         }
         Ok(settings)

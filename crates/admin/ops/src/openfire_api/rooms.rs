@@ -4,9 +4,9 @@ use protocol::{Element, Jid, MessageType, Stanza, ns, stream::tree, xep::data_fo
 use storage::{ArchiveFilter, PageEnd};
 
 use crate::{
-    lookup::logged_address,
+    lookup::audit_jid,
     operation::prelude::*,
-    rooms::{checked, find_room, locate_room, room_change},
+    rooms::{find_room, locate_room, room_change, validate_text},
 };
 
 /// Number of history messages returned, matching Openfire's default.
@@ -88,7 +88,7 @@ impl Operation for SetSubject {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = find_room(cx, &self.room).await?;
-        cx.rooms.set_subject(&found.jid, checked(&self.subject)?).await
+        cx.rooms.set_subject(&found.jid, validate_text(&self.subject)?).await
     }
 }
 
@@ -119,7 +119,7 @@ impl Operation for ReadHistory {
     type Output = Vec<HistoryMessage>;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.room))
+        Some(Entry::new(&self.room))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
@@ -138,7 +138,7 @@ impl Operation for ReadHistory {
                 at: cx.storage.clock().time_of(row.id),
                 body: message.find("body", ns::CLIENT)?.text(),
                 occupant: message.from?.to_string(),
-                sender: row.peer_address(),
+                sender: row.peer_jid(),
             })
         });
         Ok(messages.collect())
@@ -165,7 +165,7 @@ impl Operation for InviteToRoom {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(room_change(&self.room).after(logged_address(&self.to)))
+        Some(room_change(&self.room).after(audit_jid(&self.to)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -173,15 +173,15 @@ impl Operation for InviteToRoom {
         let to: Jid = self
             .to
             .parse()
-            .map_err(|_| OpsError::NoAccountAddress(self.to.clone()))?;
+            .map_err(|_| OpsError::InvalidAccountJid(self.to.clone()))?;
         let part = |name, text: &str| (!text.is_empty()).then(|| Element::new(name, ns::MUC_USER).text(text));
         let invite = Element::new("invite", ns::MUC_USER)
             .attr("from", &room)
-            .children_from(part("reason", checked(&self.reason)?));
+            .children_from(part("reason", validate_text(&self.reason)?));
         let x = Element::new("x", ns::MUC_USER)
             .child(invite)
-            .children_from(part("password", checked(&self.password)?));
-        let router = cx.router.as_ref().ok_or(OpsError::NoServer)?;
+            .children_from(part("password", validate_text(&self.password)?));
+        let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         router
             .route(Stanza::message(MessageType::Normal).from(room).to(to).child(&x))
             .await;

@@ -19,7 +19,7 @@ pub trait Command: Operation + Args {
     const NEEDS_SERVER: bool = false;
 
     /// Returns a usage error that clap cannot detect, if any. The CLI then exits with status 2.
-    fn wrong_arguments(&self) -> Option<&str> {
+    fn usage_error(&self) -> Option<&str> {
         None
     }
 
@@ -140,8 +140,8 @@ pub fn or_dash(value: Option<impl ToString>) -> String {
 
 /// Formats a boolean for a table cell.
 #[must_use]
-pub fn yes_or_no(is_so: bool) -> String {
-    if is_so { "yes" } else { "no" }.to_owned()
+pub fn yes_or_no(value: bool) -> String {
+    if value { "yes" } else { "no" }.to_owned()
 }
 
 /// Formats a timestamp for display, in UTC with one-second precision.
@@ -180,7 +180,7 @@ mod tests {
     use super::{quoted, table};
 
     #[test]
-    fn a_long_cell_does_not_widen_the_other_rows() {
+    fn long_cell_does_not_widen_other_rows() {
         let rows = ["x".repeat(70_000), "y".to_owned()].map(|cell| vec![cell, "end".to_owned()]);
         assert_eq!(table(&["A", "B"], &rows).lines().last(), Some("y  end"));
     }

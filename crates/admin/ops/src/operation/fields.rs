@@ -27,14 +27,18 @@ pub fn timestamp(time: std::time::SystemTime) -> Timestamp {
 /// Deserializes an optional timestamp, with an error message that shows the expected format.
 pub(crate) fn read_time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
     let parse = |text: String| {
-        let wrong = |_| D::Error::custom(format!("{text:?} is not a valid time: use the format 2027-01-31T12:00:00Z"));
-        text.parse().map_err(wrong)
+        let invalid = |_| {
+            D::Error::custom(format!(
+                "{text:?} is not a valid time: use the format 2027-01-31T12:00:00Z"
+            ))
+        };
+        text.parse().map_err(invalid)
     };
     Option::deserialize(deserializer)?.map(parse).transpose()
 }
 
 /// Checks that an optional timestamp field is after `now`.
-pub(crate) fn in_future(time: Option<Timestamp>, now: Timestamp, field: &'static str) -> Result<(), OpsError> {
+pub(crate) fn require_future(time: Option<Timestamp>, now: Timestamp, field: &'static str) -> Result<(), OpsError> {
     if time.is_some_and(|time| time <= now) {
         return Err(OpsError::invalid(
             field,
@@ -87,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_rfc_3339_with_a_zone() {
+    fn times_require_rfc_3339_with_offset() {
         for (text, expected) in [
             ("1970-01-01T00:00:01Z", Some(1_000_000)),
             ("1970-01-01T01:00:00.5+01:00", Some(500_000)),

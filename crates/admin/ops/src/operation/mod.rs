@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 pub use command::{Command, Printout, csv_line, one_line, or_dash, parse_time, time_text, yes_or_no};
 pub(crate) use fields::micros;
 pub use fields::{time, timestamp};
-pub use page::{PAGE_MAX, Page, cut_page};
+pub use page::{PAGE_MAX, Page, truncate_page};
 pub use route::{Body, Method, Route, Success};
 
 use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry, cluster::NodeNames};
@@ -38,11 +38,11 @@ pub mod prelude {
     pub use serde::{Deserialize, Serialize};
     pub use utoipa::ToSchema;
 
-    pub(crate) use super::fields::{in_future, read_time};
+    pub(crate) use super::fields::{read_time, require_future};
     pub use super::{
-        Call, Command, Download, Operation, Page, Printout, Route, Table, cut_page,
+        Call, Command, Download, Operation, Page, Printout, Route, Table,
         fields::{parse_id, time},
-        or_dash, time_text, yes_or_no,
+        or_dash, time_text, truncate_page, yes_or_no,
     };
     pub use crate::{Actor, Effect, Needs, OpsError, Services, audit::Entry};
 }
@@ -171,10 +171,10 @@ impl<'a> Call<'a> {
             let mut allowed = actor.require(O::NEEDS);
             for &effect in O::EFFECTS {
                 if allowed.is_ok()
-                    && let Err(refusal) = actor.authorize(effect)
+                    && let Err(rejection) = actor.authorize(effect)
                 {
                     allowed = match request.has_effect(self, effect).await {
-                        Ok(true) => Err(refusal),
+                        Ok(true) => Err(rejection),
                         Ok(false) => Ok(()),
                         Err(error) => Err(error),
                     };
@@ -194,8 +194,8 @@ impl<'a> Call<'a> {
                 Some(entry) => services.audit.record(actor, O::NAME, entry, work, O::outcome).await,
                 None => work.await,
             };
-            if let Err(OpsError::NoAnswer { node, name, .. }) = &mut result {
-                *name = NodeNames::read(services, actor).await.of(*node);
+            if let Err(OpsError::NodeUnreachable { node, name, .. }) = &mut result {
+                *name = NodeNames::read(services, actor).await.display_name(*node);
             }
             result
         })

@@ -54,7 +54,7 @@ impl Page {
     }
 
     /// Parses a numeric cursor. Returns `None` for the first page.
-    pub(crate) fn number<T: std::str::FromStr>(&self) -> Result<Option<T>, OpsError> {
+    pub(crate) fn numeric_cursor<T: std::str::FromStr>(&self) -> Result<Option<T>, OpsError> {
         let after = Some(&self.after).filter(|after| !after.is_empty());
         after
             .map(|after| after.parse().map_err(|_| OpsError::BadCursor))
@@ -65,7 +65,7 @@ impl Page {
 /// Truncates `entries`, which should be fetched with one extra row, to the page size.
 ///
 /// If another page follows, returns this page's last entry, from which the caller builds the next cursor.
-pub fn cut_page<T>(entries: &mut Vec<T>, size: u32) -> Option<&T> {
+pub fn truncate_page<T>(entries: &mut Vec<T>, size: u32) -> Option<&T> {
     let has_more = entries.len() > size as usize;
     entries.truncate(size as usize);
     if has_more { entries.last() } else { None }
@@ -76,10 +76,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_page_follows_only_if_there_was_an_entry_more() {
+    fn extra_entry_signals_next_page() {
         for (count, expected) in [(0, None), (2, None), (3, Some(2))] {
             let mut entries: Vec<i32> = (1..=count).collect();
-            assert_eq!(cut_page(&mut entries, 2).copied(), expected);
+            assert_eq!(truncate_page(&mut entries, 2).copied(), expected);
             assert!(entries.len() <= 2);
         }
     }

@@ -50,7 +50,7 @@ impl Operation for SetProperty {
     type Output = Property;
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        Some(entry(cx, self.scope, &self.name, Some(self.value.to_string())).await)
+        Some(audit_entry(cx, self.scope, &self.name, Some(self.value.to_string())).await)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
@@ -65,12 +65,12 @@ impl Operation for SetProperty {
         if self.scope == ValueScope::Node && cluster::is_cluster_wide(name) {
             return Err(OpsError::ClusterWide(name));
         }
-        let kept = properties.kept(definition, &value.to_string()).await?;
+        let stored = properties.to_stored(definition, &value.to_string()).await?;
         write(
             cx,
             self.read_version,
             &properties.scope(self.scope),
-            &[kept.change(name)],
+            &[stored.change(name)],
         )
         .await?;
         properties.get(name).await
@@ -80,7 +80,7 @@ impl Operation for SetProperty {
 impl SetProperty {
     /// Builds a request that sets a property on all nodes, even if doing so deletes archived messages.
     #[must_use]
-    pub fn of(name: &str, text: &str) -> Self {
+    pub fn new(name: &str, text: &str) -> Self {
         Self {
             name: name.to_owned(),
             confirmed: true,
@@ -115,7 +115,7 @@ impl Operation for UnsetProperty {
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         Some(
-            entry(cx, self.scope, &self.name, None)
+            audit_entry(cx, self.scope, &self.name, None)
                 .await
                 .logged(|actor, _, name| tracing::info!(%actor, name, "property unset")),
         )
@@ -156,15 +156,15 @@ impl Operation for SetProperties {
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let (mut before, mut after) = (Vec::new(), Vec::new());
         let mut values: Vec<_> = self.values.iter().collect();
-        values.sort_by_key(|(name, _)| cx.properties.catalogue.find(name).map(|known| known.place));
+        values.sort_by_key(|(name, _)| cx.properties.catalogue.find(name).map(|known| known.position));
         for &(name, new) in &values {
-            let (old, new) = shown_values(cx, ValueScope::Cluster, name, Some(new.to_string())).await;
+            let (old, new) = redacted_values(cx, ValueScope::Cluster, name, Some(new.to_string())).await;
             before.push(format!("{name} = {}", old.unwrap_or_default()));
             after.push(format!("{name} = {new}"));
         }
         let names: Vec<&str> = values.iter().map(|(name, _)| name.as_str()).collect();
         (!names.is_empty()).then(|| {
-            Entry::of(names.join(", "))
+            Entry::new(names.join(", "))
                 .before(before.join("; "))
                 .after(after.join("; "))
         })
@@ -175,7 +175,7 @@ impl Operation for SetProperties {
             return Err(OpsError::TooManyProperties(SET_MAX));
         }
 
-        let (mut accepted, mut wrong) = (Vec::new(), BTreeMap::new());
+        let (mut accepted, mut errors) = (Vec::new(), BTreeMap::new());
         for (name, value) in self.values {
             match cx
                 .properties
@@ -184,23 +184,23 @@ impl Operation for SetProperties {
             {
                 Ok((definition, value)) => accepted.push((
                     definition.name,
-                    cx.properties.kept(definition, &value.to_string()).await?,
+                    cx.properties.to_stored(definition, &value.to_string()).await?,
                 )),
-                Err(error) => drop(wrong.insert(name, error)),
+                Err(error) => drop(errors.insert(name, error)),
             }
         }
-        if !wrong.is_empty() {
-            return Err(OpsError::Values(wrong));
+        if !errors.is_empty() {
+            return Err(OpsError::Values(errors));
         }
 
-        let changes: Vec<NewValue<'_>> = accepted.iter().map(|(name, kept)| kept.change(name)).collect();
+        let changes: Vec<NewValue<'_>> = accepted.iter().map(|(name, stored)| stored.change(name)).collect();
         write(cx, self.read_version, &Scope::Cluster, &changes).await
     }
 }
 
 impl SetProperties {
     /// Builds a request from `(name, value)` pairs.
-    pub fn of(values: impl IntoIterator<Item = (impl Into<String>, String)>) -> Self {
+    pub fn new(values: impl IntoIterator<Item = (impl Into<String>, String)>) -> Self {
         let values = values.into_iter().map(|(name, text)| (name.into(), Value::Text(text)));
         Self {
             values: values.collect(),
@@ -209,18 +209,18 @@ impl SetProperties {
     }
 }
 
-async fn entry(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> Entry {
-    let (before, after) = shown_values(cx, scope, name, new).await;
-    Entry::of(name).before(before).after(after)
+async fn audit_entry(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> Entry {
+    let (before, after) = redacted_values(cx, scope, name, new).await;
+    Entry::new(name).before(before).after(after)
 }
 
 /// Returns a property's stored value (if readable) and its new value, both redacted for the audit log.
-async fn shown_values(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> (Option<String>, String) {
+async fn redacted_values(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> (Option<String>, String) {
     let stored = cx.storage.properties().get(&cx.properties.scope(scope), name).await;
     let is_secret = cx.properties.is_secret(name).await;
-    let shown = |value: Option<String>| match value {
+    let redact = |value: Option<String>| match value {
         Some(_) if is_secret => Audit::MASK.to_owned(),
         value => redact_urls(value.as_deref().unwrap_or("not set")),
     };
-    (stored.ok().map(shown), shown(new))
+    (stored.ok().map(redact), redact(new))
 }

@@ -24,7 +24,7 @@ pub(crate) async fn change_list(
             let read_version = Some(version);
             cx.call(SetProperty {
                 read_version,
-                ..SetProperty::of(name, &list.join(","))
+                ..SetProperty::new(name, &list.join(","))
             })
             .await?;
         }

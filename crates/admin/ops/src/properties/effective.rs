@@ -43,7 +43,7 @@ impl Properties {
     #[crate::boxed]
     pub async fn effective_values(&self) -> Result<HashMap<&'static str, EffectiveValue>, OpsError> {
         // Boxed because the futures of nested operations would otherwise overflow the thread's stack.
-        let stored = Box::pin(self.decrypted()).await?;
+        let stored = Box::pin(self.load_decrypted()).await?;
         Ok(self
             .catalogue
             .iter()
@@ -68,12 +68,12 @@ impl Properties {
     /// # Errors
     /// Fails if the stored value is unreadable, because writing the list back would lose its entries.
     pub async fn effective_list(&self, name: &str) -> Result<Vec<String>, OpsError> {
-        let Some(held) = self.effective_values().await?.remove(name) else {
+        let Some(effective) = self.effective_values().await?.remove(name) else {
             return Ok(Vec::new());
         };
-        match held.problem {
-            Some(why) => Err(OpsError::Refused(why)),
-            None => Ok(held.value.as_list().unwrap_or_default().to_vec()),
+        match effective.problem {
+            Some(why) => Err(OpsError::Rejected(why)),
+            None => Ok(effective.value.as_list().unwrap_or_default().to_vec()),
         }
     }
 
@@ -91,16 +91,16 @@ impl Properties {
             };
         }
 
-        let places = [
+        let scopes = [
             (Scope::Node(self.node.clone()), Source::Node),
             (Scope::Cluster, Source::Cluster),
         ];
-        for (scope, source) in places {
+        for (scope, source) in scopes {
             let Some(decrypted) = own_values().find(|decrypted| decrypted.scope == scope) else {
                 continue;
             };
             let read = decrypted.text.clone().map_err(OpsError::Sealed);
-            match read.and_then(|text| self.read(definition, &text)) {
+            match read.and_then(|text| self.parse_value(definition, &text)) {
                 Ok(value) => {
                     return EffectiveValue {
                         value,

@@ -59,15 +59,15 @@ impl Operation for ListPropertyChanges {
     type Output = ChangePage;
 
     async fn run(self, cx: Call<'_>) -> Result<ChangePage, OpsError> {
-        let (before, size) = (self.page.number()?, self.page.size()?);
+        let (before, size) = (self.page.numeric_cursor()?, self.page.size()?);
         let definition = self.name.map(|name| cx.properties.definition(&name)).transpose()?;
         let name = definition.map(|definition| definition.name);
         let mut stored = cx.storage.properties().history(name, before, size + 1).await?;
         Ok(ChangePage {
-            next: cut_page(&mut stored, size).map(|change| change.id.to_string()),
+            next: truncate_page(&mut stored, size).map(|change| change.id.to_string()),
             changes: stored
                 .into_iter()
-                .map(|change| PropertyChange::of(cx, change))
+                .map(|change| PropertyChange::from_stored(cx, change))
                 .collect(),
         })
     }
@@ -94,10 +94,10 @@ impl Operation for UndoPropertyChange {
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         let text = |value: Option<String>| redact_urls(value.as_deref().unwrap_or("not set"));
         Some(match self.find(cx).await {
-            Ok(change) => Entry::of(change.name)
+            Ok(change) => Entry::new(change.name)
                 .before(text(change.after))
                 .after(text(change.before)),
-            Err(_) => Entry::of(format!("change {}", self.change)),
+            Err(_) => Entry::new(format!("change {}", self.change)),
         })
     }
 
@@ -136,15 +136,19 @@ impl Operation for UndoPropertyChange {
 impl UndoPropertyChange {
     async fn find(&self, cx: Call<'_>) -> Result<storage::PropertyChange, OpsError> {
         let id = parse_id(&self.change, "change")?;
-        cx.storage.properties().past(id).await?.ok_or(OpsError::NoChange(id))
+        cx.storage
+            .properties()
+            .history_entry(id)
+            .await?
+            .ok_or(OpsError::NoChange(id))
     }
 }
 
 impl PropertyChange {
-    fn of(cx: Call<'_>, change: storage::PropertyChange) -> Self {
+    fn from_stored(cx: Call<'_>, change: storage::PropertyChange) -> Self {
         let known = cx.properties.catalogue.find(&change.name);
         let is_outbound = known.is_some_and(|known| known.effects.contains(&Effect::Outbound));
-        let shown = |value: String| if is_outbound { redact_urls(&value) } else { value };
+        let redact = |value: String| if is_outbound { redact_urls(&value) } else { value };
         Self {
             label: known.map_or_else(|| Text::untranslated(&change.name), |known| known.label.into()),
             id: change.id.to_string(),
@@ -155,8 +159,8 @@ impl PropertyChange {
                 Scope::Node(name) => Some(name),
             },
             name: change.name,
-            before: change.before.map(shown),
-            after: change.after.map(shown),
+            before: change.before.map(redact),
+            after: change.after.map(redact),
         }
     }
 }

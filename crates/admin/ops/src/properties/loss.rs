@@ -32,10 +32,10 @@ impl Properties {
     /// # Errors
     /// Returns [`OpsError::DeletesMessages`] if it would. Also fails on a database error.
     pub async fn require_no_loss(&self, edit: PropertyEdit<'_>) -> Result<(), OpsError> {
-        let (scope, name, own) = match edit {
+        let (scope, name, new_value) = match edit {
             PropertyEdit::Set(scope, name, text) => (self.scope(scope), name.to_owned(), Some(text.to_owned())),
             PropertyEdit::Unset(scope, name) => (self.scope(scope), name.to_owned(), None),
-            PropertyEdit::Undo(id) => match self.storage.properties().past(id).await? {
+            PropertyEdit::Undo(id) => match self.storage.properties().history_entry(id).await? {
                 Some(change) => (change.scope, change.name, change.before),
                 None => return Ok(()),
             },
@@ -44,10 +44,10 @@ impl Properties {
             return Ok(());
         }
 
-        let now = self.storage.properties().get(&scope, &name).await?;
+        let current = self.storage.properties().get(&scope, &name).await?;
         let (before, after) = (
-            self.archive_days(&scope, now).await?,
-            self.archive_days(&scope, own).await?,
+            self.archive_days(&scope, current).await?,
+            self.archive_days(&scope, new_value).await?,
         );
         match deletes_messages(&name, before, after) {
             true => Err(OpsError::DeletesMessages(after)),
@@ -63,7 +63,7 @@ impl Properties {
             (own, _) => own,
         };
         let value = match text {
-            Some(text) => self.read(definition, &text).ok(),
+            Some(text) => self.parse_value(definition, &text).ok(),
             None => Some(definition.default.clone()),
         };
         Ok(value.and_then(|value| value.as_int()).unwrap_or(0))

@@ -30,7 +30,7 @@ use base::settings::{Applies, Catalogue, Definition, Kind, Value, nearest};
 use parking_lot::Mutex;
 use storage::{Audit, Scope, Storage};
 
-use crate::{access::address_blocked, cluster, operation::prelude::*};
+use crate::{access::locked_out_ip, cluster, operation::prelude::*};
 
 pub(crate) use self::dependent::{change_list, read_and_set};
 pub use self::{change::*, effective::*, history::*, loss::*, secrets::*};
@@ -148,7 +148,7 @@ impl Operation for ListProperties {
             .iter()
             .filter(|definition| definition.name.contains(&self.text));
         let properties =
-            definitions.filter_map(|definition| Some(Property::of(definition, values.remove(definition.name)?)));
+            definitions.filter_map(|definition| Some(Property::new(definition, values.remove(definition.name)?)));
         Ok(PropertyList {
             properties: properties.collect(),
         })
@@ -164,7 +164,7 @@ impl Command for ListProperties {
                 .map_or("", |_| "; the stored value cannot be read");
             [
                 property.name.clone(),
-                beginning(&property.value.to_string()),
+                truncate_value(&property.value.to_string()),
                 property.source_text() + problem,
             ]
         })
@@ -264,32 +264,32 @@ impl Properties {
     #[crate::boxed]
     pub async fn get(&self, name: &str) -> Result<Property, OpsError> {
         let definition = self.definition(name)?;
-        let held = self.effective_values().await?.remove(definition.name);
-        let held = held.ok_or_else(|| no_property(&self.catalogue, name))?;
-        Ok(Property::of(definition, held))
+        let effective = self.effective_values().await?.remove(definition.name);
+        let effective = effective.ok_or_else(|| no_property(&self.catalogue, name))?;
+        Ok(Property::new(definition, effective))
     }
 
     /// Returns the error that setting this value would currently cause, if any.
-    pub fn refusal(&self, name: &str, text: &str) -> Option<OpsError> {
+    pub fn validation_error(&self, name: &str, text: &str) -> Option<OpsError> {
         self.check_value(name, text).err()
     }
 
     fn check_value(&self, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
         let definition = self.changeable(name)?;
-        Ok((definition, self.read(definition, text)?))
+        Ok((definition, self.parse_value(definition, text)?))
     }
 
     /// Validates a value, and also checks that it would not lock the actor out.
     fn check_value_for(&self, actor: &Actor, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
         let (definition, value) = self.check_value(name, text)?;
-        match address_blocked(actor, definition.name, &value) {
+        match locked_out_ip(actor, definition.name, &value) {
             Some(address) => Err(OpsError::WouldLockOut(address)),
             None => Ok((definition, value)),
         }
     }
 
     /// Parses a value and checks that the database type supports it.
-    fn read(&self, definition: &Definition, text: &str) -> Result<Value, OpsError> {
+    fn parse_value(&self, definition: &Definition, text: &str) -> Result<Value, OpsError> {
         let name = definition.name;
         let value = definition.kind.parse(text).map_err(|bad| OpsError::BadValue {
             name,
@@ -297,7 +297,7 @@ impl Properties {
             allowed: bad.allowed,
         })?;
         match cluster::unsupported_value(name, &value, self.storage.kind()) {
-            Some(why) => Err(OpsError::Impossible(why.into())),
+            Some(why) => Err(OpsError::UnsupportedValue(why.into())),
             None => Ok(value),
         }
     }
@@ -340,7 +340,7 @@ impl Property {
     /// Presents an object's setting as a property so that it can be shown in a form. Uses the default if `value` is
     /// `None`.
     pub(crate) fn with_value(definition: &Definition, value: Option<Value>) -> Self {
-        let held = EffectiveValue {
+        let effective = EffectiveValue {
             source: if value.is_some() {
                 Source::Cluster
             } else {
@@ -350,12 +350,12 @@ impl Property {
             is_secret: definition.is_secret,
             problem: None,
         };
-        Self::of(definition, held)
+        Self::new(definition, effective)
     }
 
-    fn of(definition: &Definition, held: EffectiveValue) -> Self {
-        let is_shown = !held.is_secret || held.source == Source::Default;
-        let (source, pinned_by) = match held.source {
+    fn new(definition: &Definition, effective: EffectiveValue) -> Self {
+        let is_shown = !effective.is_secret || effective.source == Source::Default;
+        let (source, pinned_by) = match effective.source {
             Source::Default => (PropertySource::Default, None),
             Source::Cluster => (PropertySource::Cluster, None),
             Source::Node => (PropertySource::Node, None),
@@ -363,13 +363,13 @@ impl Property {
         };
         Self {
             name: definition.name.to_owned(),
-            value: match held.value {
+            value: match effective.value {
                 _ if !is_shown => Value::Text(Audit::MASK.to_owned()),
                 Value::Text(text) if definition.effects.contains(&Effect::Outbound) => Value::Text(redact_urls(&text)),
                 value => value,
             },
-            is_secret: held.is_secret,
-            problem: held.problem,
+            is_secret: effective.is_secret,
+            problem: effective.problem,
             effects: definition.effects.to_vec(),
             managed_by: definition.managed_by.map(str::to_owned),
             source,
@@ -390,7 +390,7 @@ impl Property {
                 _ => Vec::new(),
             },
             label: definition.label.into(),
-            place: definition.place,
+            place: definition.position,
             has_lines: definition.has_lines,
             needs_restart: definition.applies == Applies::Restart,
             description: definition.doc.into(),
@@ -432,9 +432,9 @@ impl Property {
 
 /// Truncates a value to fit in a table. `hearth property get` shows it in full.
 #[must_use]
-pub fn beginning(value: &str) -> String {
+pub fn truncate_value(value: &str) -> String {
     let mut characters = value.chars();
     let text: String = characters.by_ref().take(VALUE_CHARS_MAX).collect();
-    let end = if characters.next().is_some() { "…" } else { "" };
-    text + end
+    let ellipsis = if characters.next().is_some() { "…" } else { "" };
+    text + ellipsis
 }

@@ -22,7 +22,7 @@ impl Operation for EncryptProperty {
     type Output = Property;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "property encrypted")))
+        Some(Entry::new(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "property encrypted")))
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
@@ -33,7 +33,7 @@ impl Operation for EncryptProperty {
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
         let (name, stored) = (cx.properties.changeable(&self.name)?.name, cx.storage.properties());
         if cluster::is_cluster_wide(name) {
-            return Err(OpsError::Impossible(text!(
+            return Err(OpsError::UnsupportedValue(text!(
                 "this property cannot be encrypted: nodes read it before they have the encryption key"
             )));
         }
@@ -45,9 +45,9 @@ impl Operation for EncryptProperty {
             return Err(OpsError::NothingToSeal(name));
         }
         for property in values.iter().filter(|property| !property.is_sealed) {
-            let kept = cx.properties.sealed(name, &property.value).await?;
+            let encrypted = cx.properties.encrypt(name, &property.value).await?;
             stored
-                .set_all(&property.scope, &[kept.change(name)], &cx.actor.to_string())
+                .set_all(&property.scope, &[encrypted.change(name)], &cx.actor.to_string())
                 .await?;
         }
         stored.mask_history(name).await?;
@@ -90,8 +90,8 @@ impl Properties {
     /// Returns whether a property's value must be redacted.
     pub(super) async fn is_secret(&self, name: &str) -> bool {
         // Treat unknown names as secret, since they may be a misspelling of one.
-        let by_nature = self.catalogue.find(name).is_none_or(|definition| definition.is_secret);
-        by_nature || is_secret_name(name) || self.storage.properties().is_sealed(name).await.unwrap_or(true)
+        let is_declared_secret = self.catalogue.find(name).is_none_or(|definition| definition.is_secret);
+        is_declared_secret || is_secret_name(name) || self.storage.properties().is_sealed(name).await.unwrap_or(true)
     }
 
     /// Validates a value, redacting it from the error if it may be a secret.
@@ -112,13 +112,13 @@ impl Properties {
     }
 
     /// Converts a value to its stored form and encrypts it if necessary.
-    pub(super) async fn kept(&self, definition: &Definition, text: &str) -> Result<StoredValue, OpsError> {
+    pub(super) async fn to_stored(&self, definition: &Definition, text: &str) -> Result<StoredValue, OpsError> {
         if definition.is_secret || self.storage.properties().is_sealed(definition.name).await? {
             // A form was submitted with the redaction placeholder unchanged.
             if text == Audit::MASK {
                 return Err(OpsError::Placeholder(definition.name));
             }
-            return self.sealed(definition.name, text).await;
+            return self.encrypt(definition.name, text).await;
         }
         // Likewise, reject a URL that still contains the placeholder.
         if definition.effects.contains(&Effect::Outbound) && text.contains(Audit::MASK) {
@@ -130,7 +130,7 @@ impl Properties {
         })
     }
 
-    async fn sealed(&self, name: &str, text: &str) -> Result<StoredValue, OpsError> {
+    async fn encrypt(&self, name: &str, text: &str) -> Result<StoredValue, OpsError> {
         let sealed = Box::pin(self.sealing.seal(&context(name), text.as_bytes())).await?;
         Ok(StoredValue {
             text: STANDARD.encode(sealed),
@@ -139,11 +139,11 @@ impl Properties {
     }
 
     /// Reads and decrypts all stored values.
-    pub(super) async fn decrypted(&self) -> Result<Vec<DecryptedValue>, OpsError> {
+    pub(super) async fn load_decrypted(&self) -> Result<Vec<DecryptedValue>, OpsError> {
         let mut all = Vec::new();
         for property in self.storage.properties().list().await? {
             let text = if property.is_sealed {
-                match Box::pin(self.open(&property)).await {
+                match Box::pin(self.decrypt(&property)).await {
                     Err(error @ OpsError::Storage(_)) => return Err(error),
                     decrypted => decrypted.map_err(|error| error.text()),
                 }
@@ -160,11 +160,11 @@ impl Properties {
         Ok(all)
     }
 
-    async fn open(&self, property: &storage::Property) -> Result<String, OpsError> {
-        let damaged = || OpsError::Sealed(text!("the stored value is corrupt: set it again"));
-        let sealed = STANDARD.decode(&property.value).map_err(|_| damaged())?;
+    async fn decrypt(&self, property: &storage::Property) -> Result<String, OpsError> {
+        let corrupt = || OpsError::Sealed(text!("the stored value is corrupt: set it again"));
+        let sealed = STANDARD.decode(&property.value).map_err(|_| corrupt())?;
         let text = self.sealing.open(&context(&property.name), &sealed).await?;
-        String::from_utf8(text).map_err(|_| damaged())
+        String::from_utf8(text).map_err(|_| corrupt())
     }
 
     /// Logs a decryption failure once, unless this node is still waiting to receive the encryption key.

@@ -30,7 +30,7 @@ pub(super) async fn write(
     let actor = cx.actor.to_string();
     match read_version {
         None => stored.set_all(scope, changes, &actor).await?,
-        Some(version) if stored.set_all_since(version, scope, changes, &actor).await? => {}
+        Some(version) if stored.set_all_if_unchanged(version, scope, changes, &actor).await? => {}
         Some(_) => return Err(OpsError::ChangedSince(cx.properties.definition(first.name)?.name)),
     }
 
@@ -70,7 +70,7 @@ async fn authorize(
         let is_repair =
             change.value.is_none() && (*scope != Scope::Cluster || cx.properties.get(name).await?.problem.is_some());
         if !is_repair {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "{name} cannot be changed directly: use {command} or its page in the console"
             )));
         }
@@ -81,9 +81,9 @@ async fn authorize(
 
     // Unlike a token, the Openfire secret key is not revoked with its creator's role. Imports are allowed because they
     // only carry over an existing key.
-    let is_by_server = cx.is_nested || matches!(cx.actor, Actor::Local { .. });
-    if change.name == openfire_api::SECRET_PROPERTY && change.value.is_some() && !is_by_server {
-        return Err(OpsError::Refused(text!(
+    let is_trusted = cx.is_nested || matches!(cx.actor, Actor::Local { .. });
+    if change.name == openfire_api::SECRET_PROPERTY && change.value.is_some() && !is_trusted {
+        return Err(OpsError::Rejected(text!(
             "{name} would outlive your role: give the client an API token instead, or set it on the command line",
             name = change.name
         )));
@@ -106,7 +106,7 @@ async fn require_no_redirected_secret(
         return Ok(());
     }
 
-    let rows = properties.decrypted().await?;
+    let rows = properties.load_decrypted().await?;
     let before = rows.iter().find(|row| row.name == name && row.scope == *scope);
     if before.map(|row| row.text.as_deref().ok()) == change.value.map(Some) {
         return Ok(());
@@ -126,7 +126,7 @@ async fn require_no_redirected_secret(
         let is_replaced = changes.iter().any(|other| other.name == secret);
         // During initial setup there is no previous endpoint.
         if is_set(definition.sent_to[0], false) && is_set(secret, is_replaced) {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "{secret} would be sent to a different destination: unset it first, or enter it again along with \
                  {name}"
             )));

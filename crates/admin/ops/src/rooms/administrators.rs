@@ -52,7 +52,7 @@ impl Operation for AddRoomAdministrators {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).after(format!("{}: added", self.group)))
+        Some(Entry::new(&self.host).after(format!("{}: added", self.group)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -85,7 +85,7 @@ impl Operation for RemoveRoomAdministrators {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.host).after(format!("{}: removed", self.group)))
+        Some(Entry::new(&self.host).after(format!("{}: removed", self.group)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

@@ -4,8 +4,8 @@ use std::fmt;
 
 use protocol::{Jid, xep::muc};
 
-use super::{find_room, occupants::query, reason, room_change, user_address};
-use crate::{lookup::logged_address, operation::prelude::*};
+use super::{find_room, occupants::admin_query, parse_reason, resolve_user, room_change};
+use crate::{lookup::audit_jid, operation::prelude::*};
 
 /// A user's long-lived association with a room (XEP-0045 §5.2).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
@@ -87,7 +87,7 @@ impl Operation for ListAffiliations {
             .filter(|entry| entry.jid.contains(&text) && entry.jid > self.page.after)
             .take(size as usize + 1)
             .collect();
-        let next = cut_page(&mut affiliations, size).map(|entry| entry.jid.clone());
+        let next = truncate_page(&mut affiliations, size).map(|entry| entry.jid.clone());
         Ok(AffiliationPage { affiliations, next })
     }
 }
@@ -114,31 +114,26 @@ impl Operation for SetAffiliation {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let after = format!(
-            "{}: {} {}",
-            logged_address(&self.address),
-            self.affiliation,
-            self.reason
-        );
+        let after = format!("{}: {} {}", audit_jid(&self.address), self.affiliation, self.reason);
         Some(room_change(&self.room).after(after.trim().to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = find_room(cx, &self.room).await?;
         let jid = match self.affiliation {
-            Affiliation::Member | Affiliation::Admin | Affiliation::Owner => user_address(cx, &self.address).await?,
+            Affiliation::Member | Affiliation::Admin | Affiliation::Owner => resolve_user(cx, &self.address).await?,
             Affiliation::None | Affiliation::Outcast => {
                 let jid = self.address.trim().parse::<Jid>();
-                jid.map_err(|_| OpsError::NoAccountAddress(self.address))?.to_bare()
+                jid.map_err(|_| OpsError::InvalidAccountJid(self.address))?.to_bare()
             }
         };
         let item = muc::Item {
             affiliation: muc::Affiliation::parse(&self.affiliation.to_string()),
             jid: Some(jid),
-            reason: reason(&self.reason)?,
+            reason: parse_reason(&self.reason)?,
             ..muc::Item::default()
         };
-        found.change(cx, query(&item)).await
+        found.change(cx, admin_query(&item)).await
     }
 }
 
@@ -219,7 +214,7 @@ impl Operation for SetRoomGroup {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = find_room(cx, &self.room).await?;
-        let given = match self.affiliation {
+        let affiliation = match self.affiliation {
             Affiliation::Outcast => return Err(OpsError::Field(text!("a group cannot be banned from a room"))),
             Affiliation::None => None,
             other => Some(other.to_string()),
@@ -230,7 +225,7 @@ impl Operation for SetRoomGroup {
         Ok(cx
             .storage
             .rooms()
-            .set_group(found.number(), group.number, given.as_deref())
+            .set_group(found.number(), group.number, affiliation.as_deref())
             .await?)
     }
 }

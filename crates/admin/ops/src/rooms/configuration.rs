@@ -10,7 +10,7 @@ use protocol::{
     },
 };
 
-use super::{Room, ShowRoom, checked, find_room, locate_room, reason, room_change, user_address};
+use super::{Room, ShowRoom, find_room, locate_room, parse_reason, resolve_user, room_change, validate_text};
 use crate::{Success, operation::prelude::*};
 
 /// Name of the room password setting.
@@ -78,11 +78,11 @@ impl Operation for ShowRoomSettings {
     async fn run(self, cx: Call<'_>) -> Result<RoomSettings, OpsError> {
         let found = find_room(cx, &self.room).await?;
         let query = Element::new("query", ns::MUC_OWNER);
-        let answer = cx.rooms.request(&found.jid, IqType::Get, query).await?;
-        let form = answer.as_ref().and_then(Form::find_in);
+        let response = cx.rooms.request(&found.jid, IqType::Get, query).await?;
+        let form = response.as_ref().and_then(Form::find_in);
         let fields = form.map(|form| form.fields).unwrap_or_default();
         Ok(RoomSettings {
-            settings: fields.into_iter().filter_map(RoomSetting::of).collect(),
+            settings: fields.into_iter().filter_map(RoomSetting::from_field).collect(),
         })
     }
 }
@@ -147,7 +147,7 @@ impl Operation for CreateRoom {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let after = format!("owner {} {}", self.owner, describe(&self.settings));
-        Some(Entry::of(&self.jid).after(after.trim().to_owned()))
+        Some(Entry::new(&self.jid).after(after.trim().to_owned()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
@@ -162,7 +162,7 @@ impl Operation for CreateRoom {
             return Err(OpsError::RoomExists(jid));
         }
 
-        let owner = user_address(cx, &self.owner).await?;
+        let owner = resolve_user(cx, &self.owner).await?;
         cx.rooms.create(&jid, &owner, form(&self.settings)?).await?;
         tracing::info!(actor = %cx.actor, room = %jid, "room created");
         cx.call(ShowRoom { room: self.jid }).await
@@ -203,10 +203,10 @@ impl Operation for DestroyRoom {
             other => Some(
                 other
                     .parse::<Jid>()
-                    .map_err(|_| OpsError::NoRoomAddress(other.to_owned()))?,
+                    .map_err(|_| OpsError::InvalidRoomJid(other.to_owned()))?,
             ),
         };
-        let reason = reason(&self.reason)?.map(|text| Element::new("reason", ns::MUC_OWNER).text(text));
+        let reason = parse_reason(&self.reason)?.map(|text| Element::new("reason", ns::MUC_OWNER).text(text));
         let destroy = Element::new("destroy", ns::MUC_OWNER)
             .maybe_attr("jid", alternate)
             .children_from(reason);
@@ -224,13 +224,16 @@ fn form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
             max = CHANGES_MAX
         )));
     }
-    let mut form = Form::of_type(FormKind::Submit, CONFIG_FORM);
+    let mut form = Form::with_form_type(FormKind::Submit, CONFIG_FORM);
     for (name, values) in changes {
-        let name = checked(name)?;
+        let name = validate_text(name)?;
         if name == PASSWORD && values.iter().all(String::is_empty) {
             continue;
         }
-        let values: Vec<&str> = values.iter().map(|value| checked(value)).collect::<Result<_, _>>()?;
+        let values: Vec<&str> = values
+            .iter()
+            .map(|value| validate_text(value))
+            .collect::<Result<_, _>>()?;
         let field = Field {
             var: Some(name.to_owned()),
             ..Field::default()
@@ -254,7 +257,7 @@ fn describe(changes: &BTreeMap<String, Vec<String>>) -> String {
 
 impl RoomSetting {
     /// Converts a form field, or returns `None` if it is not a setting.
-    fn of(field: Field) -> Option<Self> {
+    fn from_field(field: Field) -> Option<Self> {
         let kind = match field.kind? {
             FieldKind::Boolean => RoomSettingKind::Flag,
             FieldKind::TextSingle | FieldKind::TextMulti => RoomSettingKind::Text,

@@ -15,22 +15,22 @@ pub trait RoomControl: Send + Sync {
     fn domain(&self, host: &str) -> Option<String>;
 
     /// Sends an IQ (XEP-0045) to a room with owner privileges, and returns the response payload.
-    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomAnswer<'a, Option<Element>>;
+    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomResponse<'a, Option<Element>>;
 
     /// Creates a room with an initial owner and configuration. The room is unlocked immediately and exists without
     /// occupants.
-    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomAnswer<'a, ()>;
+    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomResponse<'a, ()>;
 
     /// Evicts messages older than `before` from a room's in-memory history, after they were deleted from the database.
-    fn forget_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomAnswer<'a, ()>;
+    fn evict_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomResponse<'a, ()>;
 
     /// Changes the subject of a room.
-    fn set_subject<'a>(&'a self, _room: &'a Jid, _subject: &'a str) -> RoomAnswer<'a, ()> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn set_subject<'a>(&'a self, _room: &'a Jid, _subject: &'a str) -> RoomResponse<'a, ()> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 
     /// Reloads a room from the database after an import. Does nothing if the server is not running.
-    fn reload<'a>(&'a self, _room: &'a Jid) -> RoomAnswer<'a, ()> {
+    fn reload<'a>(&'a self, _room: &'a Jid) -> RoomResponse<'a, ()> {
         Box::pin(ready(Ok(())))
     }
 
@@ -38,14 +38,14 @@ pub trait RoomControl: Send + Sync {
     fn count_occupants(&self, rooms: Vec<String>) -> RoomFuture<'_, Occupancy>;
 
     /// Returns up to `max` rooms with the most occupants.
-    fn fullest(&self, max: usize) -> RoomFuture<'_, Occupancy>;
+    fn busiest(&self, max: usize) -> RoomFuture<'_, Occupancy>;
 }
 
 /// A boxed future returned by `RoomControl`.
 pub type RoomFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A room's pending response. Resolves to [`OpsError::NoServer`] if the server is not running.
-pub type RoomAnswer<'a, T> = RoomFuture<'a, Result<T, OpsError>>;
+/// A room's pending response. Resolves to [`OpsError::NotRunning`] if the server is not running.
+pub type RoomResponse<'a, T> = RoomFuture<'a, Result<T, OpsError>>;
 
 /// Occupant counts for a set of rooms.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -67,29 +67,29 @@ impl RoomControl for NoRooms {
         (!self.0.is_empty()).then(|| format!("{}.{host}", self.0))
     }
 
-    fn request<'a>(&'a self, _room: &'a Jid, _kind: IqType, _payload: Element) -> RoomAnswer<'a, Option<Element>> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn request<'a>(&'a self, _room: &'a Jid, _kind: IqType, _payload: Element) -> RoomResponse<'a, Option<Element>> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 
-    fn create<'a>(&'a self, _room: &'a Jid, _owner: &'a Jid, _form: Form) -> RoomAnswer<'a, ()> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn create<'a>(&'a self, _room: &'a Jid, _owner: &'a Jid, _form: Form) -> RoomResponse<'a, ()> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 
-    fn forget_messages<'a>(&'a self, _room: &'a Jid, _before: LogId) -> RoomAnswer<'a, ()> {
-        Box::pin(ready(Err(OpsError::NoServer)))
+    fn evict_messages<'a>(&'a self, _room: &'a Jid, _before: LogId) -> RoomResponse<'a, ()> {
+        Box::pin(ready(Err(OpsError::NotRunning)))
     }
 
     fn count_occupants(&self, _rooms: Vec<String>) -> RoomFuture<'_, Occupancy> {
-        Box::pin(ready(Occupancy::nobody()))
+        Box::pin(ready(Occupancy::empty()))
     }
 
-    fn fullest(&self, _max: usize) -> RoomFuture<'_, Occupancy> {
-        Box::pin(ready(Occupancy::nobody()))
+    fn busiest(&self, _max: usize) -> RoomFuture<'_, Occupancy> {
+        Box::pin(ready(Occupancy::empty()))
     }
 }
 
 impl Occupancy {
-    fn nobody() -> Self {
+    fn empty() -> Self {
         Self {
             rooms: Vec::new(),
             is_complete: true,
@@ -99,8 +99,8 @@ impl Occupancy {
 
 impl From<RequestError> for OpsError {
     fn from(error: RequestError) -> Self {
-        Self::Refused(match error {
-            RequestError::Refused(error) => Text::untranslated(error_text(&error)),
+        Self::Rejected(match error {
+            RequestError::Rejected(error) => Text::untranslated(error_text(&error)),
             RequestError::Timeout | RequestError::TooMany => text!("the room is not responding: try again later"),
         })
     }

@@ -47,7 +47,7 @@ impl Operation for ListDestroyedRooms {
         let (size, host) = (self.page.size()?, cx.host(&self.host).await?);
         let domains = room_domains(cx, Some(&self.host)).await?;
         let mut rooms = cx.storage.rooms().destroyed(host, &self.page.after, size + 1).await?;
-        let next = cut_page(&mut rooms, size).map(|(name, _)| name.clone());
+        let next = truncate_page(&mut rooms, size).map(|(name, _)| name.clone());
         let rooms = rooms.into_iter().filter_map(|(key, room)| {
             let (subdomain, name) = RoomService::split_key(&key);
             let (domain, _) = domains.iter().find(|(_, service)| service.subdomain == subdomain)?;
@@ -91,9 +91,9 @@ impl Operation for ReleaseRoom {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.room).logged(
-            |actor, _, room| tracing::info!(%actor, %room, "reserved room JID released"),
-        ))
+        Some(
+            Entry::new(&self.room).logged(|actor, _, room| tracing::info!(%actor, %room, "reserved room JID released")),
+        )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {

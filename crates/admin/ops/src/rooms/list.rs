@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use protocol::{Jid, ns, stream::tree, xep::data_forms::Form};
 use storage::{FoundRoom, RoomConfig, RoomFilter, RoomService};
 
-use super::{Found, find_room, room_domains};
+use super::{ResolvedRoom, find_room, room_domains};
 use crate::operation::prelude::*;
 
 /// Sorting by occupants considers only this many of the busiest rooms.
-const FULLEST_MAX: usize = 1000;
+const BUSIEST_MAX: usize = 1000;
 /// Rooms read per query when filtering by a setting, which the database cannot do.
 const SCAN_BATCH: u32 = 500;
 
@@ -95,16 +95,16 @@ impl Operation for ListRooms {
     type Output = RoomPage;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomPage, OpsError> {
-        let (skip, size) = (self.page.number()?.unwrap_or(0), self.page.size()?);
+        let (skip, size) = (self.page.numeric_cursor()?.unwrap_or(0), self.page.size()?);
         let domains: HashMap<String, RoomService> = room_domains(cx, self.host.as_deref()).await?.into_iter().collect();
         if domains.is_empty() {
             return Ok(RoomPage::default());
         }
         let mut found = match self.order.stored() {
             Some(order) => self.sorted(cx, &domains, order, skip, size + 1).await?,
-            None => self.fullest(cx, &domains, skip as usize, size as usize + 1).await?,
+            None => self.busiest(cx, &domains, skip as usize, size as usize + 1).await?,
         };
-        let next = cut_page(&mut found, size).map(|_| skip.saturating_add(size).to_string());
+        let next = truncate_page(&mut found, size).map(|_| skip.saturating_add(size).to_string());
         Ok(RoomPage {
             rooms: describe(cx, found).await,
             next,
@@ -121,7 +121,7 @@ impl ListRooms {
         order: storage::RoomOrder,
         skip: u32,
         count: u32,
-    ) -> Result<Vec<Found>, OpsError> {
+    ) -> Result<Vec<ResolvedRoom>, OpsError> {
         let mut hosts = domains.values().map(|service| service.host);
         let filter = RoomFilter {
             host: hosts.next().filter(|first| hosts.all(|other| other == *first)),
@@ -130,28 +130,28 @@ impl ListRooms {
             order,
             is_descending: self.descending,
         };
-        let with_address = |room: FoundRoom| {
+        let with_jid = |room: FoundRoom| {
             let is_at = |service: &RoomService| service.host == room.host && service.subdomain == room.room.subdomain;
             let (domain, _) = domains.iter().find(|(_, service)| is_at(service))?;
             let jid = Jid::from_parts(Some(&room.room.name), domain, None).ok()?;
-            Some(Found { jid, room })
+            Some(ResolvedRoom { jid, room })
         };
         let rooms = if self.without_archive {
             search_without_archive(cx, &filter, skip as usize, count as usize).await?
         } else {
             cx.storage.rooms().search(&filter, skip, count).await?
         };
-        Ok(rooms.into_iter().filter_map(with_address).collect())
+        Ok(rooms.into_iter().filter_map(with_jid).collect())
     }
 
     /// Returns matching non-empty rooms, busiest first.
-    async fn fullest(
+    async fn busiest(
         &self,
         cx: Call<'_>,
         domains: &HashMap<String, RoomService>,
         mut skip: usize,
         count: usize,
-    ) -> Result<Vec<Found>, OpsError> {
+    ) -> Result<Vec<ResolvedRoom>, OpsError> {
         let text = needle(&self.text);
         let is_wanted = |room: &FoundRoom| {
             let has_text = room.room.name.contains(&text) || room.room.title.to_lowercase().contains(&text);
@@ -174,7 +174,7 @@ impl ListRooms {
                 skip -= 1;
                 continue;
             }
-            found.push(Found { jid, room });
+            found.push(ResolvedRoom { jid, room });
             if found.len() == count {
                 break;
             }
@@ -259,7 +259,7 @@ impl Operation for ListRoomDomains {
 
 /// Returns the service and JID of each non-empty room, busiest first.
 async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(RoomService, Jid)> {
-    let rooms = cx.rooms.fullest(FULLEST_MAX).await.rooms.into_iter();
+    let rooms = cx.rooms.busiest(BUSIEST_MAX).await.rooms.into_iter();
     let with_service = |(address, _): (String, u32)| {
         let jid = address.parse::<Jid>().ok()?;
         Some((domains.get(jid.domain())?.clone(), jid))
@@ -268,11 +268,11 @@ async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(
 }
 
 /// Converts stored rooms to their API representation, adding live occupant counts.
-async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
+async fn describe(cx: Call<'_>, found: Vec<ResolvedRoom>) -> Vec<Room> {
     let addresses = found.iter().map(|found| found.jid.to_string()).collect();
-    let counted = cx.rooms.count_occupants(addresses).await;
-    let counts: HashMap<String, u32> = counted.rooms.into_iter().collect();
-    let info = |Found { jid, room }: Found| {
+    let occupancy = cx.rooms.count_occupants(addresses).await;
+    let counts: HashMap<String, u32> = occupancy.rooms.into_iter().collect();
+    let info = |ResolvedRoom { jid, room }: ResolvedRoom| {
         let count = counts.get(jid.as_str()).copied();
         Room {
             jid: jid.to_string(),
@@ -283,7 +283,7 @@ async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
             has_owner: room.owners > 0,
             created_at: room.room.created_at,
             last_message_at: room.last_message.map(|id| cx.storage.clock().time_of(id)),
-            occupants: count.or(counted.is_complete.then_some(0)),
+            occupants: count.or(occupancy.is_complete.then_some(0)),
         }
     };
     found.into_iter().map(info).collect()

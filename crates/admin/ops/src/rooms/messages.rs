@@ -3,7 +3,7 @@
 use protocol::{Element, ns};
 use storage::LogId;
 
-use super::{find_room, reason, room_change};
+use super::{find_room, parse_reason, room_change};
 use crate::{
     accounts::{ArchivePage, DeletedArchive, MessageSearch},
     operation::prelude::*,
@@ -59,7 +59,7 @@ impl Operation for SearchRoomArchive {
     type Output = ArchivePage;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.room).after(self.body.describe()))
+        Some(Entry::new(&self.room).after(self.body.describe()))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ArchivePage, OpsError> {
@@ -91,9 +91,9 @@ impl Operation for DeleteRoomArchive {
         // Keep messages that arrive after this point.
         let (log, before) = (cx.storage.log(), cx.storage.log().next_id());
         let deleted_messages = log.delete_archived(found.number().into(), Some(before)).await?;
-        match cx.rooms.forget_messages(&found.jid, before).await {
+        match cx.rooms.evict_messages(&found.jid, before).await {
             // If the server is not running, there is no in-memory history to evict.
-            Ok(()) | Err(OpsError::NoServer) => Ok(DeletedArchive { deleted_messages }),
+            Ok(()) | Err(OpsError::NotRunning) => Ok(DeletedArchive { deleted_messages }),
             Err(error) => Err(error),
         }
     }
@@ -132,7 +132,7 @@ impl Operation for RetractMessage {
         }
 
         // XEP-0425: moderated message retraction.
-        let reason = reason(&self.reason)?.map(|text| Element::new("reason", ns::MODERATE).text(text));
+        let reason = parse_reason(&self.reason)?.map(|text| Element::new("reason", ns::MODERATE).text(text));
         let moderate = Element::new("moderate", ns::MODERATE)
             .attr("id", id.to_string())
             .child(Element::new("retract", ns::RETRACT))

@@ -52,7 +52,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 }
 
 /// A stored room together with its JID.
-pub(crate) struct Found {
+pub(crate) struct ResolvedRoom {
     pub(crate) jid: Jid,
     room: FoundRoom,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Found {
 /// Maximum length of text sent to a room, such as a reason or a setting value.
 const TEXT_BYTES_MAX: usize = 1000;
 
-impl Found {
+impl ResolvedRoom {
     /// Returns the room's database ID.
     pub(crate) fn number(&self) -> RoomNumber {
         self.room.room.number
@@ -78,10 +78,10 @@ impl Found {
 }
 
 /// Looks up a room, checking that the actor can access its host.
-pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsError> {
+pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<ResolvedRoom, OpsError> {
     let (jid, service) = locate_room(cx, address).await?;
     match cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await? {
-        Some(room) => Ok(Found { jid, room }),
+        Some(room) => Ok(ResolvedRoom { jid, room }),
         None => Err(OpsError::NoRoom(jid)),
     }
 }
@@ -90,7 +90,7 @@ pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsE
 pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomService), OpsError> {
     let jid = address.trim().parse::<Jid>().ok();
     let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
-    let jid = jid.ok_or_else(|| OpsError::NoRoomAddress(address.to_owned()))?;
+    let jid = jid.ok_or_else(|| OpsError::InvalidRoomJid(address.to_owned()))?;
     for host in cx.storage.hosts().list().await? {
         if let Some((_, service)) = domains_of(cx, &host).find(|(domain, _)| domain == jid.domain()) {
             cx.actor.require_host(&host.domain)?;
@@ -101,10 +101,10 @@ pub async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomServic
 }
 
 /// Parses a user's bare JID, which must be either remote or an existing local account.
-async fn user_address(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
-    let no_address = || OpsError::NoAccountAddress(address.to_owned());
-    let jid = address.trim().parse::<Jid>().map_err(|_| no_address())?.to_bare();
-    let local = jid.local().ok_or_else(no_address)?;
+async fn resolve_user(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
+    let invalid_jid = || OpsError::InvalidAccountJid(address.to_owned());
+    let jid = address.trim().parse::<Jid>().map_err(|_| invalid_jid())?.to_bare();
+    let local = jid.local().ok_or_else(invalid_jid)?;
     // Otherwise anyone could register the name later and inherit the affiliation.
     if let Some(host) = cx.storage.hosts().find(jid.domain()).await?
         && cx.storage.accounts().find(host, local).await?.is_none()
@@ -116,21 +116,20 @@ async fn user_address(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
 
 /// Builds the audit entry for a room change.
 pub(crate) fn room_change(address: &str) -> Entry {
-    Entry::of(address)
-        .logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
+    Entry::new(address).logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "room changed"))
 }
 
 /// Validates and trims text that will be sent to occupants. Control characters are rejected because XML forbids them.
-pub(crate) fn checked(text: &str) -> Result<&str, OpsError> {
+pub(crate) fn validate_text(text: &str) -> Result<&str, OpsError> {
     let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
-    let is_wrong = |character: char| is_control(character) || matches!(character, '\u{fffe}' | '\u{ffff}');
+    let is_forbidden = |character: char| is_control(character) || matches!(character, '\u{fffe}' | '\u{ffff}');
     if text.len() > TEXT_BYTES_MAX {
         return Err(OpsError::Field(text!(
             "the text must be at most {max} bytes long",
             max = TEXT_BYTES_MAX
         )));
     }
-    if text.contains(is_wrong) {
+    if text.contains(is_forbidden) {
         return Err(OpsError::Field(text!(
             "the text contains characters that are not allowed in a message"
         )));
@@ -139,7 +138,7 @@ pub(crate) fn checked(text: &str) -> Result<&str, OpsError> {
 }
 
 /// Validates a reason shown to occupants. Returns `None` if it is empty.
-fn reason(text: &str) -> Result<Option<String>, OpsError> {
-    let text = checked(text)?;
+fn parse_reason(text: &str) -> Result<Option<String>, OpsError> {
+    let text = validate_text(text)?;
     Ok((!text.is_empty()).then(|| text.to_owned()))
 }

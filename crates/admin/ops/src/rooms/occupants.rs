@@ -5,7 +5,7 @@ use protocol::{
     xep::muc::{Item, Role},
 };
 
-use super::{Affiliation, checked, find_room, reason, room_change};
+use super::{Affiliation, find_room, parse_reason, room_change, validate_text};
 use crate::operation::prelude::*;
 
 /// List the occupants of a room.
@@ -50,12 +50,12 @@ impl Operation for ListOccupants {
                 role: Some(role),
                 ..Item::default()
             };
-            let answer = match cx.rooms.request(&found.jid, IqType::Get, query(&wanted)).await {
-                Err(OpsError::NoServer) => return Ok(OccupantList::default()),
-                answer => answer?,
+            let response = match cx.rooms.request(&found.jid, IqType::Get, admin_query(&wanted)).await {
+                Err(OpsError::NotRunning) => return Ok(OccupantList::default()),
+                response => response?,
             };
-            let items = answer.iter().flat_map(Element::elements);
-            occupants.extend(items.filter_map(|item| Occupant::of(Item::parse(item).ok()?, role)));
+            let items = response.iter().flat_map(Element::elements);
+            occupants.extend(items.filter_map(|item| Occupant::from_item(Item::parse(item).ok()?, role)));
         }
 
         // An occupant whose role changed between the queries may appear twice.
@@ -66,7 +66,7 @@ impl Operation for ListOccupants {
 }
 
 impl Occupant {
-    fn of(item: Item, role: Role) -> Option<Self> {
+    fn from_item(item: Item, role: Role) -> Option<Self> {
         Some(Self {
             nick: item.nick?,
             jid: item.jid?.to_string(),
@@ -103,14 +103,14 @@ impl Operation for KickOccupant {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = find_room(cx, &self.room).await?;
         // Discard the trimmed result, because a nickname may begin with a space.
-        checked(&self.nick)?;
+        validate_text(&self.nick)?;
         let item = Item {
             role: Some(Role::None),
             nick: Some(self.nick),
-            reason: reason(&self.reason)?,
+            reason: parse_reason(&self.reason)?,
             ..Item::default()
         };
-        found.change(cx, query(&item)).await
+        found.change(cx, admin_query(&item)).await
     }
 }
 
@@ -121,6 +121,6 @@ impl Command for KickOccupant {
 }
 
 /// Wraps one item in a `muc#admin` query (XEP-0045 §9).
-pub(super) fn query(item: &Item) -> Element {
+pub(super) fn admin_query(item: &Item) -> Element {
     Element::new("query", ns::MUC_ADMIN).child(item.to_element(ns::MUC_ADMIN))
 }

@@ -3,7 +3,7 @@
 use protocol::Jid;
 use storage::{Host, RoomList, RoomService, RoomServiceConfig};
 
-use super::checked;
+use super::validate_text;
 use crate::operation::prelude::*;
 
 /// Bounds the additional services per host, because the host's certificate lists all of them.
@@ -54,7 +54,7 @@ impl Operation for ListRoomServices {
     async fn run(self, cx: Call<'_>) -> Result<RoomServiceList, OpsError> {
         let host = cx.host_details(&self.host).await?;
         let creation = cx.properties.effective_values().await?.remove("muc.creation");
-        let creation = creation.map(|held| held.value.to_string()).unwrap_or_default();
+        let creation = creation.map(|property| property.value.to_string()).unwrap_or_default();
         let describe = |(domain, service): (String, RoomService)| {
             let config = host.room_services.iter().find(|it| it.subdomain == service.subdomain);
             let config = config.cloned().unwrap_or_default();
@@ -120,7 +120,7 @@ impl Operation for SetRoomService {
             "{:?}, hidden: {}, restricted: {}",
             self.title, self.hidden, self.restricted
         );
-        Some(Entry::of(format!("{}.{}", self.subdomain, self.host)).after(after))
+        Some(Entry::new(format!("{}.{}", self.subdomain, self.host)).after(after))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -129,7 +129,7 @@ impl Operation for SetRoomService {
             check_new(cx, &host, &self.subdomain).await?;
         }
         let config = RoomServiceConfig {
-            title: checked(&self.title)?.to_owned(),
+            title: validate_text(&self.title)?.to_owned(),
             subdomain: self.subdomain,
             is_hidden: self.hidden,
             is_restricted: self.restricted,
@@ -161,7 +161,7 @@ impl Operation for RemoveRoomService {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(format!("{}.{}", self.subdomain, self.host)))
+        Some(Entry::new(format!("{}.{}", self.subdomain, self.host)))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -176,7 +176,9 @@ impl Operation for RemoveRoomService {
             subdomain: self.subdomain.clone(),
         };
         if !rooms.list(service, RoomList::All, "", 1).await?.is_empty() {
-            return Err(OpsError::Refused(text!("{domain} still has rooms: destroy them first")));
+            return Err(OpsError::Rejected(text!(
+                "{domain} still has rooms: destroy them first"
+            )));
         }
         Ok(rooms.remove_service(host.id, &self.subdomain).await.map(drop)?)
     }
@@ -191,23 +193,23 @@ impl Command for RemoveRoomService {
 /// Checks that a new service can be added to `host` at this subdomain.
 async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), OpsError> {
     /// Subdomains of built-in services that are not configurable.
-    const FIXED: [&str; 3] = ["upload", "proxy", "search"];
+    const RESERVED: [&str; 3] = ["upload", "proxy", "search"];
     let invalid = |why| Err(OpsError::invalid("subdomain", why));
     let domain = format!("{subdomain}.{}", host.domain);
-    let is_normalised = Jid::from_parts(None, &domain, None).is_ok_and(|jid| jid.as_str() == domain);
-    if subdomain.is_empty() || subdomain.len() > 63 || subdomain.contains('.') || !is_normalised {
+    let is_normalized = Jid::from_parts(None, &domain, None).is_ok_and(|jid| jid.as_str() == domain);
+    if subdomain.is_empty() || subdomain.len() > 63 || subdomain.contains('.') || !is_normalized {
         return invalid(text!(
             "a subdomain can have up to 63 lowercase letters, digits and hyphens"
         ));
     }
 
     let hosts = cx.storage.hosts().list().await?;
-    let has_it = |other: &Host| other.domain == domain || domains_of(cx, other).any(|(known, _)| known == domain);
+    let uses_domain = |other: &Host| other.domain == domain || domains_of(cx, other).any(|(known, _)| known == domain);
     let pubsub = cx.properties.effective_values().await?.remove("pubsub.service");
     let served = cx.router.iter().flat_map(|router| router.services().list());
-    if FIXED.contains(&subdomain)
-        || hosts.iter().any(has_it)
-        || pubsub.is_some_and(|held| held.value.to_string() == subdomain)
+    if RESERVED.contains(&subdomain)
+        || hosts.iter().any(uses_domain)
+        || pubsub.is_some_and(|property| property.value.to_string() == subdomain)
         || served
             .into_iter()
             .any(|(known, service)| known == domain && !service.is_relay())
@@ -226,9 +228,10 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
 
 /// Fails if `domain` belongs to an additional MUC service.
 pub(crate) async fn require_no_service(cx: Call<'_>, domain: &str) -> Result<(), OpsError> {
-    let (subdomain, above) = domain.split_once('.').unwrap_or_default();
-    let has_it = |host: &Host| host.domain == above && host.room_services.iter().any(|it| it.subdomain == subdomain);
-    match cx.storage.hosts().list().await?.iter().any(has_it) {
+    let (subdomain, parent) = domain.split_once('.').unwrap_or_default();
+    let uses_domain =
+        |host: &Host| host.domain == parent && host.room_services.iter().any(|it| it.subdomain == subdomain);
+    match cx.storage.hosts().list().await?.iter().any(uses_domain) {
         true => Err(in_use(domain)),
         false => Ok(()),
     }
@@ -247,7 +250,7 @@ pub(crate) async fn require_no_service_at(cx: Call<'_>, property: &str, subdomai
 }
 
 fn in_use(domain: &str) -> OpsError {
-    OpsError::Refused(text!("{domain} is in use: choose another subdomain"))
+    OpsError::Rejected(text!("{domain} is in use: choose another subdomain"))
 }
 
 /// Returns a host's MUC services with their domains, starting with the main service.
@@ -267,7 +270,7 @@ pub(super) async fn room_domains(
     cx: Call<'_>,
     requested: Option<&str>,
 ) -> Result<Vec<(String, RoomService)>, OpsError> {
-    let only = cx.only_host(requested).await?;
+    let only = cx.host_filter(requested).await?;
     let hosts = cx.storage.hosts().list().await?;
     let hosts = hosts.iter().filter(|host| only.is_none_or(|only| host.id == only));
     Ok(hosts.flat_map(|host| domains_of(cx, host)).collect())

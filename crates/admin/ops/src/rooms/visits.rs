@@ -3,7 +3,7 @@
 use storage::{RoomService, VisitFilter};
 
 use super::{locate_room, services::domains_of};
-use crate::{accounts::searched_address, lookup::logged_address, operation::prelude::*};
+use crate::{accounts::parse_jid_filter, lookup::audit_jid, operation::prelude::*};
 
 /// Search a room's visit history, newest first, even if the room no longer exists. Requires the owner role and is
 /// recorded in the audit log.
@@ -61,16 +61,16 @@ impl Operation for SearchVisits {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let who = match self.with.trim() {
             "" => "all users".to_owned(),
-            with => logged_address(with),
+            with => audit_jid(with),
         };
-        Some(Entry::of(&self.room).after(format!("visits by {who}")))
+        Some(Entry::new(&self.room).after(format!("visits by {who}")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<VisitPage, OpsError> {
         let (size, (jid, service)) = (Page::size_of(self.limit)?, locate_room(cx, &self.room).await?);
         let (rooms, name) = (cx.storage.rooms(), jid.local().unwrap_or_default());
         let filter = VisitFilter {
-            jid: searched_address(&self.with)?
+            jid: parse_jid_filter(&self.with)?
                 .map(|jid| jid.bare_str().to_owned())
                 .unwrap_or_default(),
             since: self.since,
@@ -89,7 +89,7 @@ impl Operation for SearchVisits {
             return Err(OpsError::NoRoom(jid));
         }
 
-        let next = cut_page(&mut stored, size).map(|visit| visit.id.to_string());
+        let next = truncate_page(&mut stored, size).map(|visit| visit.id.to_string());
         let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
             nick: visit.visitor.nick,
@@ -133,7 +133,7 @@ impl Operation for FindPastRooms {
     async fn run(self, cx: Call<'_>) -> Result<Vec<PastRoom>, OpsError> {
         let (size, only) = (
             Page::size_of(Some(self.limit))?,
-            cx.only_host(self.host.as_deref()).await?,
+            cx.host_filter(self.host.as_deref()).await?,
         );
         let text = self.text.split('@').next().unwrap_or_default().trim().to_lowercase();
         let (mut hosts, mut found) = (cx.storage.hosts().list().await?, Vec::new());

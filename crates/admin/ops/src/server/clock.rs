@@ -81,7 +81,7 @@ impl Operation for ConfirmClock {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.date))
+        Some(Entry::new(&self.date))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -104,7 +104,7 @@ impl Operation for ConfirmClock {
         if matches!(status, ClockStatus::Jumped(_)) {
             status = checks.confirm(now).await?;
         }
-        clock_problem(status).map_or(Ok(()), |problem| Err(OpsError::Refused(problem)))
+        clock_problem(status).map_or(Ok(()), |problem| Err(OpsError::Rejected(problem)))
     }
 }
 

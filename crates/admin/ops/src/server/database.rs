@@ -29,7 +29,7 @@ impl Operation for ShowDatabase {
     async fn run(self, cx: Call<'_>) -> Result<DatabaseInfo, OpsError> {
         Ok(DatabaseInfo {
             kind: cx.storage.kind().name().to_owned(),
-            address: cx.database_address.clone(),
+            address: cx.database_url.clone(),
             health: cx.storage.diagnostics().run().await,
         })
     }

@@ -106,7 +106,7 @@ impl Command for ListJobs {
             [
                 job.name.to_string(),
                 or_dash(job.last.as_ref().map(|last| time_text(last.at))),
-                or_dash(job.last.as_ref().map(|last| list.node_names.of(last.node))),
+                or_dash(job.last.as_ref().map(|last| list.node_names.display_name(last.node))),
                 or_dash(result),
             ]
         })
@@ -132,7 +132,7 @@ impl From<Report> for JobInfo {
         Self {
             name: report.name.into(),
             period_secs: report.period.as_secs(),
-            is_on_every_server: report.is_on_every_server,
+            is_on_every_server: report.runs_on_every_node,
             last: report.last.map(|last| JobRun {
                 node: 0,
                 at: last.at,

@@ -1,8 +1,8 @@
 //! Reading a node's recent log lines and temporarily changing its log levels.
 
 pub use base::logging::{
-    LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, SWITCHED_LEVELS_MAX,
-    SwitchedLevel, is_log_target,
+    LEVEL_OVERRIDES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogLevelChange, LogLine,
+    LogPage, is_log_target,
 };
 
 use crate::operation::prelude::*;
@@ -28,7 +28,7 @@ impl Operation for ReadLog {
     async fn run(self, cx: Call<'_>) -> Result<LogPage, OpsError> {
         let Self { node, filter } = self;
         let page = cx.clustering.live.log(node, filter).await;
-        page.map_err(|why| OpsError::no_answer(node, why))
+        page.map_err(|why| OpsError::node_unreachable(node, why))
     }
 }
 
@@ -58,7 +58,7 @@ impl Operation for SetLogLevel {
             Some(level) => format!("{level} for {}", counted(self.minutes, "minute", "minutes")),
             None => "as configured".to_owned(),
         };
-        Some(Entry::of(format!("{} on node {}", self.target, self.name)).after(after))
+        Some(Entry::new(format!("{} on node {}", self.target, self.name)).after(after))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -86,7 +86,7 @@ impl Operation for SetLogLevel {
             level,
             secs: minutes.saturating_mul(60),
         };
-        let done = cx.clustering.live.switch_level(node, change).await;
-        done.map_err(|why| OpsError::no_answer(node, why))
+        let done = cx.clustering.live.set_log_level(node, change).await;
+        done.map_err(|why| OpsError::node_unreachable(node, why))
     }
 }

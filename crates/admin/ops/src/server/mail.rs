@@ -19,13 +19,13 @@ impl Operation for TestMail {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.address))
+        Some(Entry::new(&self.address))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let text = "This is a test email from your chat server. Its email settings are working.\n";
         let sent = cx.mailer.send(&[self.address], "Test email", text).await;
-        sent.map_err(|error| OpsError::Refused(error.text().on_node(cx.node_name())))
+        sent.map_err(|error| OpsError::Rejected(error.text().on_node(cx.node_name())))
     }
 }
 
@@ -37,6 +37,6 @@ impl Command for TestMail {
 
 impl From<MailError> for OpsError {
     fn from(error: MailError) -> Self {
-        Self::Refused(error.text())
+        Self::Rejected(error.text())
     }
 }

@@ -30,7 +30,7 @@ pub struct MergedLog {
     /// The lines, oldest first.
     pub lines: Vec<ServerLine>,
     /// All nodes, sorted by name, including those that were not queried.
-    pub servers: Vec<ServerLog>,
+    pub servers: Vec<NodeLog>,
     /// Position of each node's most recent line.
     pub last: LogPositions,
     /// Cursor for the next older page, or `None` if there are no older lines.
@@ -49,7 +49,7 @@ pub struct ServerLine {
 
 /// One node's response to a log query.
 #[derive(Debug, Clone)]
-pub struct ServerLog {
+pub struct NodeLog {
     /// Node ID.
     pub node: u64,
     /// Display name.
@@ -78,7 +78,7 @@ impl Operation for ReadLogs {
 
     async fn run(self, cx: Call<'_>) -> Result<MergedLog, OpsError> {
         cx.clustering.require_running()?;
-        let named = cx.clustering.named_servers().await;
+        let named = cx.clustering.named_nodes().await;
         let chosen = match named.iter().find(|(.., link_name)| *link_name == self.node) {
             _ if self.node.is_empty() => None,
             Some((node, ..)) => Some(*node),
@@ -91,18 +91,18 @@ impl Operation for ReadLogs {
             ),
         };
 
-        let ask = |(node, name, link_name): (u64, String, String)| {
+        let query = |(node, name, link_name): (u64, String, String)| {
             let has_older = self.before.0.is_empty() || self.before.0.contains_key(&node);
             let filter = LogFilter {
-                after: self.after.of(node),
-                before: self.before.of(node),
+                after: self.after.get(node),
+                before: self.before.get(node),
                 ..self.filter.clone()
             };
-            let answer =
+            let response =
                 (has_older && chosen.is_none_or(|chosen| chosen == node)).then(|| cx.clustering.live.log(node, filter));
             async move {
-                let page = OptionFuture::from(answer).await;
-                ServerLog {
+                let page = OptionFuture::from(response).await;
+                NodeLog {
                     node,
                     name,
                     link_name,
@@ -110,13 +110,13 @@ impl Operation for ReadLogs {
                 }
             }
         };
-        let answers: Vec<_> = named.into_iter().map(ask).collect();
-        Ok(self.merge(join_all(answers).await))
+        let responses: Vec<_> = named.into_iter().map(query).collect();
+        Ok(self.merge(join_all(responses).await))
     }
 }
 
 impl ReadLogs {
-    fn merge(&self, mut servers: Vec<ServerLog>) -> MergedLog {
+    fn merge(&self, mut servers: Vec<NodeLog>) -> MergedLog {
         let (mut lines, mut last) = (Vec::new(), self.after.clone());
         for (index, server) in servers.iter_mut().enumerate() {
             let Some(Ok(page)) = &mut server.page else { continue };
@@ -136,12 +136,12 @@ impl ReadLogs {
             true => lines.len().saturating_sub(self.filter.limit as usize),
             false => 0,
         };
-        let (left_out, shown) = lines.split_at(surplus);
+        let (omitted, shown) = lines.split_at(surplus);
 
         let older = servers.iter().enumerate().filter_map(|(index, server)| {
             let page = server.page.as_ref()?.as_ref().ok()?;
-            let is_own = |(_, of, _): &&(Timestamp, usize, LogLine)| *of == index;
-            let before = match (left_out.iter().find(is_own), shown.iter().find(is_own)) {
+            let is_own = |(_, origin, _): &&(Timestamp, usize, LogLine)| *origin == index;
+            let before = match (omitted.iter().find(is_own), shown.iter().find(is_own)) {
                 (None, _) => page.older?,
                 (Some(_), Some((.., first))) => first.number,
                 (Some(_), None) => self.end_of(server.node, page),
@@ -151,8 +151,8 @@ impl ReadLogs {
         let mut older: BTreeMap<u64, u64> = older.collect();
         // Keep unreachable nodes in the cursor, so that older pages retry them and still report them as missing.
         if !older.is_empty() {
-            let silent = servers.iter().filter(|server| matches!(server.page, Some(Err(_))));
-            older.extend(silent.map(|server| (server.node, self.before.of(server.node))));
+            let unreachable = servers.iter().filter(|server| matches!(server.page, Some(Err(_))));
+            older.extend(unreachable.map(|server| (server.node, self.before.get(server.node))));
         }
 
         let named = lines.into_iter().skip(surplus).map(|(_, index, line)| ServerLine {
@@ -169,7 +169,7 @@ impl ReadLogs {
 
     /// Returns the position just past the last line of `page`.
     fn end_of(&self, node: u64, page: &LogPage) -> u64 {
-        match self.before.of(node) {
+        match self.before.get(node) {
             0 if self.filter.is_file => page.file_bytes.unwrap_or(0) + 1,
             0 => page.last + 1,
             before => before,
@@ -179,7 +179,7 @@ impl ReadLogs {
 
 impl MergedLog {
     /// Returns the nodes that responded, with their pages.
-    pub fn answers(&self) -> impl Iterator<Item = (&ServerLog, &LogPage)> {
+    pub fn responses(&self) -> impl Iterator<Item = (&NodeLog, &LogPage)> {
         self.servers
             .iter()
             .filter_map(|server| Some((server, server.page.as_ref()?.as_ref().ok()?)))
@@ -202,7 +202,7 @@ impl MergedLog {
 impl MissingLog {
     /// Records that a node's log is unavailable because of `error`.
     #[must_use]
-    pub fn of(server: &str, error: &OpsError) -> Self {
+    pub fn new(server: &str, error: &OpsError) -> Self {
         Self {
             server: server.to_owned(),
             reason: error.text(),
@@ -227,7 +227,7 @@ impl LogPositions {
         self.0.is_empty()
     }
 
-    fn of(&self, node: u64) -> u64 {
+    fn get(&self, node: u64) -> u64 {
         self.0.get(&node).copied().unwrap_or(0)
     }
 }
@@ -338,7 +338,7 @@ mod tests {
                 target: String::new(),
                 text: String::new(),
             });
-            let (after, before) = (request.after.of(node), request.before.of(node));
+            let (after, before) = (request.after.get(node), request.before.get(node));
             let mut lines: Vec<_> = lines
                 .filter(|line| line.number > after && (before == 0 || line.number < before))
                 .collect();
@@ -352,7 +352,7 @@ mod tests {
                 ..LogPage::default()
             })
         };
-        let server = |(node, name): (u64, &str)| ServerLog {
+        let server = |(node, name): (u64, &str)| NodeLog {
             node,
             name: name.to_owned(),
             link_name: String::new(),
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn older_pages_have_every_line_once_and_name_the_silent_server() {
+    fn paging_back_yields_each_line_once_and_reports_unreachable_node() {
         let (mut request, mut pages) = (request(), Vec::new());
         loop {
             let log = read(&request, [&[10, 30, 60, 70, 0], &[20, 40, 50]]);
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn following_loses_no_line_to_another_server() {
+    fn following_applies_limit_per_node() {
         let after = read(&request(), [&[10], &[]]).last;
         let log = read(&ReadLogs { after, ..request() }, [&[10, 30, 50], &[20, 40]]);
         assert_eq!(

@@ -26,7 +26,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<ShowClock>();
     table.add_with_command::<ConfirmClock>();
     table.add_with_command::<ListWarnings>();
-    table.add_with_command::<CheckAgain>();
+    table.add_with_command::<RerunChecks>();
     table.add::<DismissWarning>();
     table.add::<RestoreWarning>();
     table.add_with_command::<RunSelfTest>();

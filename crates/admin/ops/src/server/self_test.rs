@@ -155,7 +155,7 @@ impl Operation for RunSelfTest {
     type Output = SelfTest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of("all hosts"))
+        Some(Entry::new("all hosts"))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<SelfTest, OpsError> {
@@ -181,12 +181,14 @@ impl Services {
     #[crate::boxed]
     pub async fn last_self_test(&self) -> Result<SelfTest, OpsError> {
         let stored = self.storage.self_tests().list().await?;
-        Ok(SelfTest::of(stored.into_iter().filter_map(HostTest::read).collect()))
+        Ok(SelfTest::from_hosts(
+            stored.into_iter().filter_map(HostTest::from_stored).collect(),
+        ))
     }
 }
 
 impl SelfTest {
-    fn of(hosts: Vec<HostTest>) -> Self {
+    fn from_hosts(hosts: Vec<HostTest>) -> Self {
         let steps = || hosts.iter().flat_map(|host| &host.steps);
         let failure = hosts.iter().find_map(HostTest::failure);
         let has_logged_in = steps().any(|it| it.step == StepKind::Login && it.outcome == TestOutcome::Passed);
@@ -261,7 +263,7 @@ impl HostTest {
         })
     }
 
-    fn read(stored: StoredSelfTest) -> Option<Self> {
+    fn from_stored(stored: StoredSelfTest) -> Option<Self> {
         // COMPAT(Hearth, 0.1.0): that version stores only the steps, and ignores the node name that follows them.
         let (steps, rest) = postcard::take_from_bytes(&stored.steps).ok()?;
         Some(Self {
@@ -326,7 +328,7 @@ impl StepKind {
 pub(super) fn job(services: &Arc<Services>) -> Job {
     let name = StaticText("Run the self-test");
     let job = Job::new(name, HOUR, Arc::clone(services), run_if_due);
-    job.first_after(TICK).retrying_after(TICK)
+    job.with_initial_delay(TICK).with_retry_delay(TICK)
 }
 
 async fn run_if_due(cx: Arc<Services>) -> Outcome {
@@ -361,7 +363,7 @@ async fn test_host(
     before: &[SelfTestStep],
     retry_delay: Option<Duration>,
 ) -> Result<(), OpsError> {
-    let test = || cx.server.live.test_host(&host.domain).ok_or(OpsError::NoServer);
+    let test = || cx.server.live.test_host(&host.domain).ok_or(OpsError::NotRunning);
     let mut steps = test()?.await;
 
     // An interception may affect only some connections, so report an unexpected certificate without retrying.

@@ -66,7 +66,7 @@ pub struct Certificate {
     pub is_self_signed: bool,
     /// Whether the certificate was obtained through ACME.
     #[serde(skip)]
-    pub is_ordered: bool,
+    pub is_acme: bool,
 }
 
 /// A failed readiness check.
@@ -102,7 +102,7 @@ impl Certificate {
     /// Returns the certificate's expiry warning thresholds.
     #[must_use]
     pub fn expiry(&self) -> Expiry {
-        Expiry::of(self.not_before, self.not_after, self.is_ordered)
+        Expiry::new(self.not_before, self.not_after, self.is_acme)
     }
 
     /// Returns whether the certificate is valid for `domain`, which must be in ASCII form.
@@ -114,7 +114,7 @@ impl Certificate {
 
 /// A handle to this node, including the hostnames and networks through which administrators may reach it.
 #[derive(Clone)]
-pub struct ThisServer {
+pub struct ThisNode {
     storage: Storage,
     /// The running process.
     pub live: Arc<dyn ServerLive>,
@@ -158,7 +158,7 @@ impl ServerLive for NoServer {
             certificates: Vec::new(),
             not_ready: vec![NotReady {
                 part: "server".to_owned(),
-                reason: OpsError::NoServer.to_string(),
+                reason: OpsError::NotRunning.to_string(),
             }],
             hosts: Vec::new(),
         }
@@ -179,7 +179,7 @@ impl ServerLive for NoServer {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HealthWarnings {
     /// When the checks last ran, or `None` if they have not run yet.
-    pub looked_at: Option<Timestamp>,
+    pub checked_at: Option<Timestamp>,
     /// Whether new checks are in progress.
     pub is_checking: bool,
     /// All results, both good and bad, each with the name of the node that reported it. Includes problems reported by
@@ -189,7 +189,7 @@ pub struct HealthWarnings {
     pub cluster_wide: Vec<Finding>,
 }
 
-impl ThisServer {
+impl ThisNode {
     /// Creates the handle. `settings` may be updated at runtime.
     #[must_use]
     pub fn new(storage: Storage, live: Arc<dyn ServerLive>, settings: Arc<ArcSwap<ConsoleSettings>>) -> Self {
@@ -209,13 +209,13 @@ impl ThisServer {
     /// # Errors
     /// Fails on a database error.
     #[crate::boxed]
-    pub async fn is_named(&self, host: &str) -> Result<bool, OpsError> {
+    pub async fn is_known_hostname(&self, host: &str) -> Result<bool, OpsError> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         if host.is_empty() {
             return Ok(false);
         }
-        let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        if is_address || host == "localhost" || host.ends_with(".localhost") {
+        let is_ip = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        if is_ip || host == "localhost" || host.ends_with(".localhost") {
             return Ok(true);
         }
 

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use transport::mail::Mailer;
 
 /// Maximum size of the queued warnings. Any overflow is dropped from the email but remains visible in the console.
-const WAITING_BYTES_MAX: usize = 64 * 1024;
+const PENDING_BYTES_MAX: usize = 64 * 1024;
 /// Initial retry delay. Retries back off exponentially, because a mail server that times out may still deliver every
 /// attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
@@ -14,18 +14,18 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// Queues warnings until the mail server accepts them.
 pub(crate) struct WarningMails {
-    mail: Mailer,
-    waiting: String,
+    mailer: Mailer,
+    pending: String,
     /// Earliest time for the next attempt.
     send_at: Instant,
     retry_delay: Duration,
 }
 
 impl WarningMails {
-    pub(crate) fn new(mail: Mailer) -> Self {
+    pub(crate) fn new(mailer: Mailer) -> Self {
         Self {
-            mail,
-            waiting: String::new(),
+            mailer,
+            pending: String::new(),
             send_at: Instant::now(),
             retry_delay: RETRY_DELAY,
         }
@@ -33,37 +33,37 @@ impl WarningMails {
 
     /// Returns whether a mail server and at least one recipient are configured.
     pub(crate) fn has_recipients(&self) -> bool {
-        let settings = self.mail.settings();
+        let settings = self.mailer.settings();
         !settings.server.is_empty() && !settings.warn.is_empty()
     }
 
     /// Queues warnings for the next email.
     pub(crate) fn add(&mut self, warnings: &str) {
-        if self.has_recipients() && self.waiting.len() + warnings.len() <= WAITING_BYTES_MAX {
-            self.waiting.push_str(warnings);
+        if self.has_recipients() && self.pending.len() + warnings.len() <= PENDING_BYTES_MAX {
+            self.pending.push_str(warnings);
         }
     }
 
     /// Sends the queued warnings. On failure, they stay queued for a retry.
     pub(crate) async fn send(&mut self) {
         if !self.has_recipients() {
-            self.waiting.clear();
+            self.pending.clear();
         }
-        if self.waiting.is_empty() || Instant::now() < self.send_at {
+        if self.pending.is_empty() || Instant::now() < self.send_at {
             return;
         }
 
         let text = format!(
             "{}See the console for all warnings. Recipients are set in the mail.warning_recipients property.\n",
-            self.waiting
+            self.pending
         );
         match self
-            .mail
-            .send(&self.mail.settings().warn, "Warning from your chat server", &text)
+            .mailer
+            .send(&self.mailer.settings().warn, "Warning from your chat server", &text)
             .await
         {
             Ok(()) => {
-                self.waiting.clear();
+                self.pending.clear();
                 self.retry_delay = RETRY_DELAY;
             }
             Err(error) => {

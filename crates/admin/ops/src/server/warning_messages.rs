@@ -7,7 +7,7 @@ use super::{ReadWarnings, warning_mails::WarningMails};
 use crate::{access::ListAdministrators, operation::prelude::*, server::Finding};
 
 /// Appended to every chat notification.
-const ABOUT: &str = "See the console for all warnings. To stop these messages, disable console.warning_messages.";
+const FOOTER: &str = "See the console for all warnings. To stop these messages, disable console.warning_messages.";
 
 pub(super) fn job(services: &Arc<Services>) -> Job {
     let mails = Arc::new(Mutex::new(WarningMails::new(services.mailer.clone())));
@@ -17,7 +17,7 @@ pub(super) fn job(services: &Arc<Services>) -> Job {
         (Arc::clone(services), mails),
         send_new,
     )
-    .not_at_start()
+    .skip_startup_run()
 }
 
 async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Outcome {
@@ -28,7 +28,7 @@ async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Out
         let text = warnings_text(new.iter().map(|warning| warning.describe(&time_text)));
         if !new.is_empty() {
             for recipient in &recipients {
-                cx.tell(recipient, &format!("{text}{ABOUT}")).await;
+                cx.notify_administrator(recipient, &format!("{text}{FOOTER}")).await;
             }
         }
         mails.add(&text);
@@ -47,7 +47,7 @@ async fn recipients(cx: &Services) -> Result<Vec<String>, OpsError> {
         .await?
         .administrators
         .into_iter();
-    let readers = all.filter(|it| ReadWarnings::NEEDS.allows(&it.role.on(it.host.as_deref())));
+    let readers = all.filter(|it| ReadWarnings::NEEDS.allows(&it.role.to_role(it.host.as_deref())));
     Ok(readers.map(|it| it.jid).collect())
 }
 
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_has_all_new_warnings_with_advice() {
+    fn message_lists_all_warnings_with_advice() {
         let warning = |advice| Finding {
             severity: "bad",
             subject: text!("backup"),

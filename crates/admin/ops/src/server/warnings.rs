@@ -9,7 +9,7 @@ use storage::AccountId;
 use crate::{
     Services,
     certificates::Severity,
-    cluster::{ClusterSummary, FailedServer, NodeState, SlowServer},
+    cluster::{ClusterSummary, FailedNode, NodeState, SlowNode},
     lookup::find_account,
     operation::prelude::*,
     server::{Finding, HealthWarnings},
@@ -37,7 +37,7 @@ pub struct Warning {
     /// Whether the actor has dismissed the warning.
     pub is_dismissed: bool,
     /// Sorted names of the affected nodes. Empty for a cluster-wide warning.
-    pub servers: Vec<String>,
+    pub nodes: Vec<String>,
     cause: Cause,
     /// Whether to name the affected nodes, which is unnecessary on a standalone node.
     is_in_cluster: bool,
@@ -45,8 +45,8 @@ pub struct Warning {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Cause {
-    Server(FailedServer),
-    Slow(SlowServer),
+    Failed(FailedNode),
+    Slow(SlowNode),
     Finding(Finding),
 }
 
@@ -61,12 +61,12 @@ impl Operation for ReadWarnings {
     type Output = WarningList;
 
     async fn run(self, cx: Call<'_>) -> Result<WarningList, OpsError> {
-        let dismissed = match account(cx).await? {
+        let dismissed = match actor_account(cx).await? {
             Some(account) => cx.storage.dismissed_warnings().list(account).await?,
             None => Vec::new(),
         };
         let health = cx.server.live.health_warnings();
-        Ok(WarningList::of(cx.clustering.summary().await, health, &dismissed))
+        Ok(WarningList::new(cx.clustering.summary().await, health, &dismissed))
     }
 }
 
@@ -163,9 +163,9 @@ impl Command for ListWarnings {
 
 /// Rerun the DNS and certificate checks on all nodes. Results appear in the warning list within seconds.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
-pub struct CheckAgain {}
+pub struct RerunChecks {}
 
-impl Operation for CheckAgain {
+impl Operation for RerunChecks {
     const NAME: &str = "warning.check";
     const ROUTE: Route = Route::post("/warnings/check");
     const NEEDS: Needs = Needs::Server;
@@ -182,7 +182,7 @@ impl Operation for CheckAgain {
     }
 }
 
-impl Command for CheckAgain {
+impl Command for RerunChecks {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, (): &()) -> Printout {
@@ -205,7 +205,7 @@ impl Operation for DismissWarning {
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        Some(entry(cx, &self.warning).await)
+        Some(audit_entry(cx, &self.warning).await)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -229,7 +229,7 @@ impl Operation for RestoreWarning {
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        Some(entry(cx, &self.warning).await)
+        Some(audit_entry(cx, &self.warning).await)
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -243,8 +243,8 @@ async fn find(cx: Call<'_>, id: &str) -> Option<Warning> {
     list.warnings.into_iter().find(|warning| warning.id == id)
 }
 
-async fn entry(cx: Call<'_>, id: &str) -> Entry {
-    Entry::of(find(cx, id).await.as_ref().map_or_else(|| id.to_owned(), Warning::text))
+async fn audit_entry(cx: Call<'_>, id: &str) -> Entry {
+    Entry::new(find(cx, id).await.as_ref().map_or_else(|| id.to_owned(), Warning::text))
 }
 
 /// Checks that the actor may dismiss or restore this warning, and returns the account to record it for.
@@ -253,18 +253,16 @@ async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError
     if matches!(cx.actor, Actor::Token { .. }) {
         cx.actor.require(Needs::Owner)?;
     }
-    let no_account = || OpsError::Refused(text!("only an administrator with an account can dismiss a warning"));
-    let account = account(cx).await?.ok_or_else(no_account)?;
+    let no_account = || OpsError::Rejected(text!("only an administrator with an account can dismiss a warning"));
+    let account = actor_account(cx).await?.ok_or_else(no_account)?;
     match find(cx, id).await {
         Some(_) => Ok(account),
-        None => Err(OpsError::Refused(text!(
-            "this warning has changed or been resolved"
-        ))),
+        None => Err(OpsError::Rejected(text!("this warning has changed or been resolved"))),
     }
 }
 
 /// Returns the actor's account, or `None` for a local user.
-async fn account(cx: Call<'_>) -> Result<Option<AccountId>, OpsError> {
+async fn actor_account(cx: Call<'_>) -> Result<Option<AccountId>, OpsError> {
     let (Actor::Account { jid, .. } | Actor::Token { jid, .. }) = cx.actor else {
         return Ok(None);
     };
@@ -293,42 +291,42 @@ impl WarningList {
     ///
     /// `dismissed` holds the IDs of dismissed warnings.
     #[must_use]
-    pub fn of(summary: ClusterSummary, health: HealthWarnings, dismissed: &[String]) -> Self {
+    pub fn new(summary: ClusterSummary, health: HealthWarnings, dismissed: &[String]) -> Self {
         let failed = summary
             .failed
             .into_iter()
-            .map(|it| (it.name.clone(), Cause::Server(it)));
+            .map(|it| (it.name.clone(), Cause::Failed(it)));
         let slow = summary.slow.into_iter().map(|it| (it.name.clone(), Cause::Slow(it)));
         let problems = health
             .findings
             .into_iter()
             .filter(|(_, found)| found.severity != "good");
-        let problems = problems.map(|(server, found)| (server, Cause::Finding(found)));
+        let problems = problems.map(|(node, found)| (node, Cause::Finding(found)));
 
         let mut warnings: Vec<Warning> = Vec::new();
-        for (server, cause) in failed.chain(slow).chain(problems) {
+        for (node, cause) in failed.chain(slow).chain(problems) {
             let index = warnings.iter().position(|warning| warning.cause == cause);
             let index = index.unwrap_or_else(|| {
                 warnings.push(Warning {
                     is_in_cluster: summary.state != NodeState::Alone,
-                    ..Warning::of(cause, dismissed)
+                    ..Warning::new(cause, dismissed)
                 });
                 warnings.len() - 1
             });
-            let servers = &mut warnings[index].servers;
-            if let Err(place) = servers.binary_search(&server) {
-                servers.insert(place, server);
+            let nodes = &mut warnings[index].nodes;
+            if let Err(position) = nodes.binary_search(&node) {
+                nodes.insert(position, node);
             }
         }
         for cause in health.cluster_wide.into_iter().map(Cause::Finding) {
             if warnings.iter().all(|warning| warning.cause != cause) {
-                warnings.push(Warning::of(cause, dismissed));
+                warnings.push(Warning::new(cause, dismissed));
             }
         }
 
         warnings.sort_by_key(|warning| !warning.is_serious());
         Self {
-            checked_at: health.looked_at,
+            checked_at: health.checked_at,
             is_checking: health.is_checking,
             warnings,
         }
@@ -336,11 +334,11 @@ impl WarningList {
 }
 
 impl Warning {
-    fn of(cause: Cause, dismissed: &[String]) -> Self {
+    fn new(cause: Cause, dismissed: &[String]) -> Self {
         let mut warning = Self {
             id: String::new(),
             is_dismissed: false,
-            servers: Vec::new(),
+            nodes: Vec::new(),
             cause,
             is_in_cluster: false,
         };
@@ -364,7 +362,7 @@ impl Warning {
     #[must_use]
     pub fn is_serious(&self) -> bool {
         match &self.cause {
-            Cause::Server(_) => true,
+            Cause::Failed(_) => true,
             Cause::Slow(_) => false,
             Cause::Finding(finding) => finding.severity == "bad",
         }
@@ -374,7 +372,7 @@ impl Warning {
     #[must_use]
     pub fn topic(&self) -> String {
         match &self.cause {
-            Cause::Server(_) | Cause::Slow(_) => "server".to_owned(),
+            Cause::Failed(_) | Cause::Slow(_) => "server".to_owned(),
             Cause::Finding(finding) => finding.subject.to_string().to_lowercase(),
         }
     }
@@ -383,8 +381,8 @@ impl Warning {
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
         let mut finding = self.describe_cause(time);
-        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.servers.is_empty() {
-            let (subject, servers) = (finding.subject, self.servers.join(", "));
+        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.nodes.is_empty() {
+            let (subject, servers) = (finding.subject, self.nodes.join(", "));
             finding.subject = text!("{subject} on {servers}");
         }
         finding
@@ -401,7 +399,7 @@ impl Warning {
                     advice: Some(server.advice()),
                 };
             }
-            Cause::Server(server) => server,
+            Cause::Failed(server) => server,
         };
         let name = &server.name;
         Finding {
@@ -425,9 +423,9 @@ impl Warning {
 
     /// Returns the [`crate::cluster::Node::link_name`] of the failed or slow node, if the warning is about one.
     #[must_use]
-    pub fn server(&self) -> Option<&str> {
+    pub fn node_link_name(&self) -> Option<&str> {
         match &self.cause {
-            Cause::Server(server) => Some(&server.link_name),
+            Cause::Failed(server) => Some(&server.link_name),
             Cause::Slow(server) => Some(&server.link_name),
             Cause::Finding(_) => None,
         }
@@ -438,8 +436,8 @@ impl Warning {
 mod tests {
     use super::*;
 
-    fn server(silent_since: Option<i64>) -> Cause {
-        Cause::Server(FailedServer {
+    fn failed(silent_since: Option<i64>) -> Cause {
+        Cause::Failed(FailedNode {
             node: 7,
             name: "chat2".to_owned(),
             link_name: "chat2".to_owned(),
@@ -448,7 +446,7 @@ mod tests {
     }
 
     fn slow(since: i64) -> Cause {
-        Cause::Slow(SlowServer {
+        Cause::Slow(SlowNode {
             name: "chat2".to_owned(),
             link_name: "chat2".to_owned(),
             slowness: crate::cluster::Slow {
@@ -468,23 +466,23 @@ mod tests {
     }
 
     #[test]
-    fn a_dismissed_warning_comes_back_when_it_changes() {
+    fn dismissed_warning_reappears_when_it_changes() {
         let dismissed = [
-            Warning::of(server(Some(1)), &[]).id,
-            Warning::of(slow(1), &[]).id,
-            Warning::of(finding("warn", None), &[]).id,
+            Warning::new(failed(Some(1)), &[]).id,
+            Warning::new(slow(1), &[]).id,
+            Warning::new(finding("warn", None), &[]).id,
         ];
         for (cause, expected) in [
-            (server(Some(1)), true),
-            (server(Some(2)), false),
-            (server(None), false),
+            (failed(Some(1)), true),
+            (failed(Some(2)), false),
+            (failed(None), false),
             (slow(1), true),
             (slow(2), false),
             (finding("warn", None), true),
             (finding("warn", Some(text!("other words"))), true),
             (finding("bad", None), false),
         ] {
-            let warning = Warning::of(cause, &dismissed);
+            let warning = Warning::new(cause, &dismissed);
             assert_eq!(warning.is_dismissed, expected, "{warning:?}");
             assert_eq!(warning.id.len(), 64);
         }

@@ -16,8 +16,8 @@ pub const SUBJECT_CHARS_MAX: usize = 200;
 /// Maximum number of recipient accounts that one announcement can list.
 pub const ANNOUNCED_ACCOUNTS_MAX: usize = 200;
 /// Delivery is paced in batches with a pause after each, so that 10,000 sessions take half a second.
-const SESSIONS_PER_STEP: usize = 200;
-const STEP_DELAY: Duration = Duration::from_millis(10);
+const BATCH_SIZE: usize = 200;
+const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// Broadcast a message to all online users, or to a subset. To reach offline users as well, set the
 /// greetings.message_of_the_day property.
@@ -66,14 +66,14 @@ impl Operation for Announce {
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let announcement = self.announcement().ok()?;
         let kind = if self.keep { "message" } else { "headline" };
-        Some(Entry::of(announcement.audience.to_string()).after(format!("{kind}: {}", announcement.text())))
+        Some(Entry::new(announcement.audience.to_string()).after(format!("{kind}: {}", announcement.text())))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Announced, OpsError> {
         let announcement = self.announcement()?;
         check_permission(cx.actor, &announcement.audience)?;
         let mut reached = Announced::default();
-        for (node, reply) in cx.clustering.live.announce(self.node, checked(announcement)?).await {
+        for (node, reply) in cx.clustering.live.announce(self.node, validate(announcement)?).await {
             match reply {
                 Ok(sessions) => reached.sessions += sessions,
                 Err(reason) => reached.silent.push(Silent { node, reason }),
@@ -95,15 +95,15 @@ impl Command for Announce {
     const NEEDS_SERVER: bool = true;
 
     fn print(&self, reached: &Announced) -> Printout {
-        let silent = reached.silent.iter().map(|server| {
+        let unreachable = reached.silent.iter().map(|peer| {
             format!(
                 "node {} is not responding: {}",
-                reached.node_names.of(server.node),
-                server.reason
+                reached.node_names.display_name(peer.node),
+                peer.reason
             )
         });
         std::iter::once(format!("sessions reached: {}", reached.sessions))
-            .chain(silent)
+            .chain(unreachable)
             .collect()
     }
 }
@@ -171,38 +171,38 @@ fn check_permission(actor: &Actor, audience: &Audience) -> Result<(), OpsError> 
 }
 
 /// Validates an announcement and normalizes its line endings.
-fn checked(announcement: Announcement) -> Result<Announcement, OpsError> {
-    let unusable = |why| Err(OpsError::Field(why));
-    let is_control = |text: &str| {
+fn validate(announcement: Announcement) -> Result<Announcement, OpsError> {
+    let invalid = |why| Err(OpsError::Field(why));
+    let has_control_chars = |text: &str| {
         text.chars()
             .any(|character| character.is_control() && !matches!(character, '\n' | '\t'))
     };
 
     let body = announcement.body.replace("\r\n", "\n");
     if body.trim().is_empty() {
-        return unusable(text!("the text must not be empty"));
+        return invalid(text!("the text must not be empty"));
     }
     if body.chars().count() > ANNOUNCEMENT_CHARS_MAX {
-        return unusable(text!(
+        return invalid(text!(
             "the text must be at most {max} characters long",
             max = ANNOUNCEMENT_CHARS_MAX
         ));
     }
     if announcement.subject.chars().count() > SUBJECT_CHARS_MAX {
-        return unusable(text!(
+        return invalid(text!(
             "the subject must be at most {max} characters long",
             max = SUBJECT_CHARS_MAX
         ));
     }
-    if is_control(&body) || is_control(&announcement.subject) {
-        return unusable(text!("the text contains characters that are not allowed in a message"));
+    if has_control_chars(&body) || has_control_chars(&announcement.subject) {
+        return invalid(text!("the text contains characters that are not allowed in a message"));
     }
     if let Audience::Accounts(accounts) = &announcement.audience {
         if accounts.is_empty() {
-            return unusable(text!("no accounts were given: enter at least one"));
+            return invalid(text!("no accounts were given: enter at least one"));
         }
         if accounts.len() > ANNOUNCED_ACCOUNTS_MAX {
-            return unusable(text!(
+            return invalid(text!(
                 "at most {max} accounts are allowed",
                 max = ANNOUNCED_ACCOUNTS_MAX
             ));
@@ -226,13 +226,13 @@ fn bare_jid(account: &str) -> Result<Jid, OpsError> {
 
 /// Delivers an announcement to this node's sessions in paced batches. Returns the number of sessions reached.
 #[crate::boxed]
-pub async fn announce_here(router: &Arc<Router>, announcement: &Announcement) -> u64 {
+pub async fn announce_locally(router: &Arc<Router>, announcement: &Announcement) -> u64 {
     let children = announcement.children();
     let mut reached = 0;
     let recipients = recipients(router, &announcement.audience);
     for (count, session) in recipients.iter().enumerate() {
-        if count > 0 && count.is_multiple_of(SESSIONS_PER_STEP) {
-            tokio::time::sleep(STEP_DELAY).await;
+        if count > 0 && count.is_multiple_of(BATCH_SIZE) {
+            tokio::time::sleep(BATCH_DELAY).await;
         }
         // A fenced node must not send anything.
         if !router.is_active() {
@@ -264,7 +264,7 @@ fn recipients(router: &Router, audience: &Audience) -> Vec<Arc<Session>> {
             .flat_map(|jid| router.directory().sessions(jid.as_str()))
             .collect(),
     };
-    sessions.retain(|session| session.takes_messages());
+    sessions.retain(|session| session.accepts_messages());
     if let Audience::Host(domain) = audience {
         sessions.retain(|session| session.jid.domain() == domain);
     }
@@ -302,14 +302,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_announcements_are_refused() {
+    fn invalid_announcements_are_rejected() {
         let check = |subject: &str, body: &str, is_good: bool| {
             let announcement = Announcement {
                 subject: subject.to_owned(),
                 body: body.to_owned(),
                 ..Announcement::default()
             };
-            assert_eq!(checked(announcement).is_ok(), is_good, "{subject:?} {body:?}");
+            assert_eq!(validate(announcement).is_ok(), is_good, "{subject:?} {body:?}");
         };
         check("", "back at ten", true);
         check("Maintenance", "back\r\nat\tten", true);

@@ -5,7 +5,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use antispam::{Antispam, Released, Removed, SenderList};
 use i18n::Text;
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
-use router::{FoundTraces, RequestError, Router, Share, TraceQuery};
+use router::{FoundTraces, RequestError, Router, SharedSubscription, TraceQuery};
 use storage::{AccountId, Clock, HostId, SystemClock};
 
 use crate::{OpsError, abuse::REMOVAL_TIMEOUT, sessions::SessionInfo};
@@ -56,7 +56,7 @@ pub trait SessionControl: Send + Sync {
     fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a>;
 
     /// Evicts an account from the cache after it is created or deleted.
-    fn forget(&self, account: &Jid);
+    fn evict_account(&self, account: &Jid);
 
     /// Makes a new account and its inviter mutual contacts, and notifies their clients.
     fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a>;
@@ -72,29 +72,29 @@ pub trait SessionControl: Send + Sync {
     fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a>;
 
     /// Returns the contacts that shared groups add to an account's roster.
-    fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)>;
+    fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, SharedSubscription)>;
 
     /// Makes every node reload an account's stranger policy and push registrations.
     fn profile_changed(&self, _account: &Jid) {}
 
     /// Delivers an account's held messages, either from one bare JID or from all senders.
     fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
-        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+        Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Removes an account's pending outgoing stanzas; see `ServerBlocklist::remove_sent_by`.
     fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
-        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+        Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Searches all nodes for the delivery traces of messages between two JIDs.
     fn find_traces<'a>(&'a self, _query: &'a TraceQuery) -> Change<'a, FoundTraces> {
-        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+        Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Collects statistics from all nodes on senders that message strangers or hit limits.
     fn senders(&self) -> Change<'_, SenderList> {
-        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+        Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     /// Returns whether the server-wide blocklist covers this JID or domain.
@@ -143,7 +143,7 @@ impl SessionControl for NoSessions {
         Box::pin(std::future::ready(()))
     }
 
-    fn forget(&self, _account: &Jid) {}
+    fn evict_account(&self, _account: &Jid) {}
 
     fn make_contacts<'a>(&'a self, _new: (AccountId, &'a Jid), _inviter: (AccountId, &'a Jid)) -> Notified<'a> {
         Box::pin(std::future::ready(()))
@@ -154,14 +154,14 @@ impl SessionControl for NoSessions {
     }
 
     fn change<'a>(&'a self, _account: &'a Jid, _id: AccountId, _payload: Element) -> Change<'a> {
-        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+        Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
     fn change_service<'a>(&'a self, _host: &'a str, _payload: Element) -> Change<'a> {
-        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+        Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
 
-    fn shared_contacts(&self, _account: &Jid) -> Vec<(Jid, Share)> {
+    fn shared_contacts(&self, _account: &Jid) -> Vec<(Jid, SharedSubscription)> {
         Vec::new()
     }
 }
@@ -182,7 +182,7 @@ impl SessionControl for LocalSessions {
             .directory()
             .all()
             .iter()
-            .map(|session| SessionInfo::of(session, now))
+            .map(|session| SessionInfo::from_session(session, now))
             .collect()
     }
 
@@ -202,11 +202,11 @@ impl SessionControl for LocalSessions {
     }
 
     fn online_at(&self, host: &str) -> Vec<String> {
-        let (here, remote) = (
+        let (local, remote) = (
             self.0.directory().all(),
             self.0.session_table().remote_sessions_at(host),
         );
-        let jids = here
+        let jids = local
             .iter()
             .map(|session| &session.account.jid)
             .chain(remote.iter().map(|entry| &entry.jid));
@@ -242,8 +242,8 @@ impl SessionControl for LocalSessions {
         })
     }
 
-    fn forget(&self, account: &Jid) {
-        self.0.accounts().forget_account(account);
+    fn evict_account(&self, account: &Jid) {
+        self.0.accounts().invalidate_account(account);
     }
 
     fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
@@ -263,16 +263,16 @@ impl SessionControl for LocalSessions {
     fn change<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> Change<'a> {
         let account = self.0.accounts().get_or_insert(id, account);
         Box::pin(async move {
-            let answer = self.0.request_as_owner(&account, payload).await;
-            answer
+            let response = self.0.request_as_owner(&account, payload).await;
+            response
                 .map(|_| ())
-                .map_err(|error| OpsError::Refused(Text::untranslated(error_text(&error))))
+                .map_err(|error| OpsError::Rejected(Text::untranslated(error_text(&error))))
         })
     }
 
     fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a> {
         Box::pin(async move {
-            let refused = |error: &StanzaError| OpsError::Refused(Text::untranslated(error_text(error)));
+            let rejected = |error: &StanzaError| OpsError::Rejected(Text::untranslated(error_text(error)));
             let services = self.0.services().list().into_iter();
             for (domain, _) in services.filter(|(domain, service)| service.disco_item(domain, host).is_some()) {
                 let (Ok(from), Ok(to)) = (host.parse::<Jid>(), domain.parse::<Jid>()) else {
@@ -281,18 +281,18 @@ impl SessionControl for LocalSessions {
                 let request = Stanza::iq(IqType::Set).from(from).to(to).child(&payload);
                 match self.0.request(request, SERVICE_TIMEOUT).await {
                     Ok(_) => return Ok(()),
-                    Err(RequestError::Refused(error)) if error.condition == Condition::ServiceUnavailable => {}
-                    Err(RequestError::Refused(error)) => return Err(refused(&error)),
+                    Err(RequestError::Rejected(error)) if error.condition == Condition::ServiceUnavailable => {}
+                    Err(RequestError::Rejected(error)) => return Err(rejected(&error)),
                     Err(RequestError::Timeout | RequestError::TooMany) => {
-                        return Err(refused(&Condition::RemoteServerTimeout.into()));
+                        return Err(rejected(&Condition::RemoteServerTimeout.into()));
                     }
                 }
             }
-            Err(refused(&Condition::ServiceUnavailable.into()))
+            Err(rejected(&Condition::ServiceUnavailable.into()))
         })
     }
 
-    fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)> {
+    fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, SharedSubscription)> {
         self.0.sharing().index().view(account).contacts.into_iter().collect()
     }
 

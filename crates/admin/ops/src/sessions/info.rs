@@ -80,9 +80,9 @@ const TEXT_CHARS_MAX: usize = 200;
 
 impl SessionInfo {
     /// Takes a snapshot of a session, without its presence details.
-    pub(crate) fn of(session: &Session, now: Timestamp) -> Self {
+    pub(crate) fn from_session(session: &Session, now: Timestamp) -> Self {
         let (client, stats) = (&session.client, &session.stats);
-        let (traffic, silent) = (stats.traffic(), stats.silent());
+        let (traffic, idle) = (stats.traffic(), stats.idle_time());
         Self {
             jid: session.jid.to_string(),
             address: session.address().to_string(),
@@ -101,7 +101,7 @@ impl SessionInfo {
             },
             is_connected: stats.is_connected(),
             is_inactive: stats.is_inactive(),
-            heard_at: time(storage::earlier(now, silent).as_microsecond()),
+            heard_at: time(storage::earlier(now, idle).as_microsecond()),
             stanzas_in: traffic.stanzas_in,
             stanzas_out: traffic.stanzas_out,
             bytes_in: traffic.bytes_in,
@@ -117,8 +117,8 @@ impl SessionInfo {
     /// Fills in the details from the session's current presence.
     pub(crate) fn read_presence(&mut self, session: &Session) {
         let Some(presence) = session.presence() else { return };
-        self.show = text(&presence, "show");
-        self.status = text(&presence, "status");
+        self.show = child_text(&presence, "show");
+        self.status = child_text(&presence, "status");
         if self.software.is_none() {
             // XEP-0115 §4: the caps `node` is a URL that identifies the software.
             let caps = presence.find("c", ns::CAPS).map(protocol::Child::to_element);
@@ -127,7 +127,7 @@ impl SessionInfo {
     }
 }
 
-fn text(presence: &Stanza, name: &str) -> Option<String> {
+fn child_text(presence: &Stanza, name: &str) -> Option<String> {
     let text = presence.find(name, ns::CLIENT)?.to_element().own_text();
     let text = text.trim();
     (!text.is_empty()).then(|| truncated(text))

@@ -93,7 +93,7 @@ impl Operation for InspectSession {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         let text = if self.shows_text { "with text" } else { "text hidden" };
-        Some(Entry::of(&self.jid).after(format!("for {}, {text}", counted(self.minutes, "minute", "minutes"))))
+        Some(Entry::new(&self.jid).after(format!("for {}, {text}", counted(self.minutes, "minute", "minutes"))))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -129,7 +129,7 @@ impl Operation for EndInspection {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid))
+        Some(Entry::new(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
@@ -163,29 +163,29 @@ async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Re
         jid: full.to_string(),
         command,
     };
-    let mut no_answer = None;
+    let mut node_error = None;
     for (node, reply) in cx.clustering.live.inspect(inspection).await {
         match reply {
             Ok(Some(inspected)) => return Ok(inspected),
             Ok(None) => {}
-            Err(why) => no_answer = Some(OpsError::no_answer(node, why)),
+            Err(why) => node_error = Some(OpsError::node_unreachable(node, why)),
         }
     }
     // The session may be on a node that did not respond.
-    Err(no_answer.unwrap_or(OpsError::NoSession(full)))
+    Err(node_error.unwrap_or(OpsError::NoSession(full)))
 }
 
 /// Handles an inspection request. Returns `None` if the session is not on this node.
 #[must_use]
-pub fn inspect_here(router: &Router, inspection: &Inspection) -> Option<Inspected> {
+pub fn inspect_locally(router: &Router, inspection: &Inspection) -> Option<Inspected> {
     let full = inspection.jid.parse::<Jid>().ok()?;
     let session = router.directory().find(&full)?;
     match inspection.command {
         InspectionCommand::Open { secs, shows_text } => {
-            let time =
+            let duration =
                 Duration::from_secs(secs.into()).min(Duration::from_secs(60 * u64::from(INSPECTION_MINUTES_MAX)));
-            session.capture.open(time, shows_text);
-            tokio::spawn(close_after(Arc::downgrade(&session), time));
+            session.capture.open(duration, shows_text);
+            tokio::spawn(close_after(Arc::downgrade(&session), duration));
             Some(read(&session, 0))
         }
         InspectionCommand::Read { after } => Some(read(&session, after)),
@@ -197,8 +197,8 @@ pub fn inspect_here(router: &Router, inspection: &Inspection) -> Option<Inspecte
 }
 
 /// Frees the captured stanzas when the inspection expires, even if the session is idle.
-async fn close_after(session: std::sync::Weak<Session>, time: Duration) {
-    tokio::time::sleep(time + Duration::from_secs(1)).await;
+async fn close_after(session: std::sync::Weak<Session>, duration: Duration) {
+    tokio::time::sleep(duration + Duration::from_secs(1)).await;
     if let Some(session) = session.upgrade() {
         session.capture.close_if_expired();
     }
@@ -285,16 +285,16 @@ mod tests {
     fn check(xml: &str, shows_text: bool, has: &[&str], has_not: &[&str]) {
         let stanza = Stanza::parse(xml.as_bytes()).unwrap();
         let masked_xml = masked_xml(&stanza, shows_text);
-        for words in has {
-            assert!(masked_xml.contains(words), "{words} is not in {masked_xml}");
+        for fragment in has {
+            assert!(masked_xml.contains(fragment), "{fragment} is not in {masked_xml}");
         }
-        for words in has_not {
-            assert!(!masked_xml.contains(words), "{words} is in {masked_xml}");
+        for fragment in has_not {
+            assert!(!masked_xml.contains(fragment), "{fragment} is in {masked_xml}");
         }
     }
 
     #[test]
-    fn message_texts_are_hidden_unless_requested() {
+    fn message_text_is_hidden_unless_requested() {
         let message = "<message xmlns='jabber:client' type='chat' id='1'><body>my heart</body>\
                        <html xmlns='http://jabber.org/protocol/xhtml-im'><p xmlns='http://www.w3.org/1999/xhtml'>my heart\
                        </p></html><active xmlns='http://jabber.org/protocol/chatstates'/></message>";
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn long_stanza_is_shortened() {
+    fn long_stanza_is_truncated() {
         let message = format!(
             "<message xmlns='jabber:client'><body>{}</body></message>",
             "ü".repeat(SHOWN_BYTES_MAX)

@@ -85,12 +85,12 @@ impl Operation for ListSessions {
         };
         let mut page = if self.here {
             // Read local sessions directly, so that this works without the cluster.
-            let sessions = answer(&*cx.sessions, &filter.request(cx.actor));
-            let local = cx.clustering.live.here();
+            let sessions = list_local(&*cx.sessions, &filter.request(cx.actor));
+            let local = cx.clustering.live.local_state();
             let node = local.node.unwrap_or_default();
             SessionPage {
                 only_node: (local.members.len() > 1).then_some(node),
-                ..SessionPage::of(&filter, vec![(node, Ok(sessions))])
+                ..SessionPage::merge(&filter, vec![(node, Ok(sessions))])
             }
         } else {
             cx.call(FilterSessions { node: None, filter }).await?
@@ -116,7 +116,7 @@ impl Command for ListSessions {
         let note = match page.only_node {
             Some(node) => Some(format!(
                 "showing only sessions on node {}; use --all for the whole cluster",
-                page.node_names.of(node)
+                page.node_names.display_name(node)
             )),
             None => page.incomplete_note().map(|note| note.to_string()),
         };
@@ -128,7 +128,7 @@ impl Command for ListSessions {
                 info.mechanism.clone(),
                 or_dash(info.priority),
                 time_text(info.bound_at),
-                page.node_names.of(*node),
+                page.node_names.display_name(*node),
             ]
         })
         .with_note(note)
@@ -156,7 +156,7 @@ impl Operation for FilterSessions {
             .live
             .sessions(self.node, self.filter.request(cx.actor))
             .await;
-        let mut page = SessionPage::of(&self.filter, replies);
+        let mut page = SessionPage::merge(&self.filter, replies);
         if !page.silent.is_empty() {
             page.node_names = NodeNames::read(&cx, cx.actor).await;
         }
@@ -187,7 +187,7 @@ impl Operation for ShowSession {
         };
         let mut page = cx.call(FilterSessions { node: None, filter }).await?;
         page.sessions.pop().ok_or_else(|| match page.silent.into_iter().next() {
-            Some(Silent { node, reason: why }) => OpsError::no_answer(node, why),
+            Some(Silent { node, reason: why }) => OpsError::node_unreachable(node, why),
             None => OpsError::NoSession(full),
         })
     }
@@ -225,14 +225,14 @@ impl Operation for CloseSessions {
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(
-            Entry::of(&self.jid)
+            Entry::new(&self.jid)
                 .after(self.reason.clone())
                 .logged(|actor, _, account| tracing::info!(%actor, %account, "sessions were closed")),
         )
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
-        let jid: Jid = self.jid.parse().map_err(|_| OpsError::NoAccountAddress(self.jid))?;
+        let jid: Jid = self.jid.parse().map_err(|_| OpsError::InvalidAccountJid(self.jid))?;
         cx.require_account_change(&jid).await?;
         match cx.sessions.close(&jid, &self.reason) {
             0 => Err(OpsError::NoSession(jid)),
@@ -252,7 +252,7 @@ impl Command for CloseSessions {
 impl Closed {
     /// Formats a CLI confirmation, appending the number of closed sessions to `done` if there were any.
     #[must_use]
-    pub fn line(done: &str, sessions: usize) -> String {
+    pub fn summary(done: &str, sessions: usize) -> String {
         match sessions {
             0 => done.to_owned(),
             sessions => format!("{done}; sessions closed: {sessions}"),
@@ -328,7 +328,7 @@ pub struct SessionList {
 
 /// Runs a session query, which may have come from a peer, against this node's sessions.
 #[must_use]
-pub fn answer(live: &dyn SessionControl, filter: &SessionFilter) -> SessionList {
+pub fn list_local(live: &dyn SessionControl, filter: &SessionFilter) -> SessionList {
     let mut sessions = live.list();
     sessions.retain(|session| filter.matches(session));
     let total = sessions.len() as u64;
@@ -348,13 +348,13 @@ impl SessionPage {
     }
 
     /// Merges the nodes' replies to [`SessionFilter::request`] into one page.
-    fn of(filter: &SessionFilter, replies: Vec<(u64, Result<SessionList, Text>)>) -> Self {
+    fn merge(filter: &SessionFilter, replies: Vec<(u64, Result<SessionList, Text>)>) -> Self {
         let mut page = Self::default();
         for (node, reply) in replies {
             match reply {
-                Ok(answer) => {
-                    page.total += answer.total;
-                    let sessions = answer.sessions.into_iter();
+                Ok(response) => {
+                    page.total += response.total;
+                    let sessions = response.sessions.into_iter();
                     page.sessions
                         .extend(sessions.map(|session| Session { node, info: session }));
                 }
@@ -362,7 +362,8 @@ impl SessionPage {
             }
         }
         page.sessions.sort_by(|a, b| filter.compare(&a.info, &b.info));
-        page.next = cut_page(&mut page.sessions, filter.limit.clamp(1, PAGE_MAX)).map(|last| last.info.jid.clone());
+        page.next =
+            truncate_page(&mut page.sessions, filter.limit.clamp(1, PAGE_MAX)).map(|last| last.info.jid.clone());
         page
     }
 }
@@ -386,16 +387,16 @@ impl SessionFilter {
         if !self.exact.is_empty() && self.exact != session.jid {
             return false;
         }
-        let is_there = self.text.is_empty()
+        let matches_text = self.text.is_empty()
             || session.jid.to_lowercase().contains(&self.text)
             || session.address.contains(&self.text);
-        let is_at = |host: &String| domain_of(&session.jid).is_some_and(|domain| domain == *host);
-        is_there && self.only.matches(session) && self.host.as_ref().is_none_or(is_at)
+        let matches_host = |host: &String| domain_of(&session.jid).is_some_and(|domain| domain == *host);
+        matches_text && self.only.matches(session) && self.host.as_ref().is_none_or(matches_host)
     }
 
     /// Returns a session's sort key under the selected order.
     #[must_use]
-    pub fn place(&self, session: &SessionInfo) -> i64 {
+    pub fn sort_key(&self, session: &SessionInfo) -> i64 {
         match self.order {
             SessionOrder::Jid => 0,
             SessionOrder::Since => session.bound_at.as_microsecond(),
@@ -408,7 +409,7 @@ impl SessionFilter {
     }
 
     fn compare(&self, one: &SessionInfo, other: &SessionInfo) -> Ordering {
-        let order = (self.place(one), &one.jid).cmp(&(self.place(other), &other.jid));
+        let order = (self.sort_key(one), &one.jid).cmp(&(self.sort_key(other), &other.jid));
         if self.is_down { order.reverse() } else { order }
     }
 
@@ -416,7 +417,7 @@ impl SessionFilter {
         if self.after.is_empty() {
             return true;
         }
-        let order = (self.place(session), &session.jid).cmp(&(self.after_place, &self.after));
+        let order = (self.sort_key(session), &session.jid).cmp(&(self.after_place, &self.after));
         order
             == if self.is_down {
                 Ordering::Less
@@ -445,7 +446,7 @@ fn domain_of(jid: &str) -> Option<String> {
 
 pub(super) fn full_jid(jid: &str) -> Result<Jid, OpsError> {
     let full = jid.parse::<Jid>().ok().filter(|jid| jid.resource().is_some());
-    full.ok_or_else(|| OpsError::NoSessionAddress(jid.to_owned()))
+    full.ok_or_else(|| OpsError::InvalidSessionJid(jid.to_owned()))
 }
 
 #[cfg(test)]
@@ -453,7 +454,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_of_one_node_says_that_it_is_partial() {
+    fn single_node_listing_is_marked_partial() {
         let page = SessionPage {
             only_node: Some(2),
             ..SessionPage::default()

@@ -5,7 +5,7 @@ use router::{FoundMessage, FoundStep, GapCause, Step, TraceQuery};
 
 use crate::{
     certificates::Severity,
-    lookup::{find_account, logged_address},
+    lookup::{audit_jid, find_account},
     operation::prelude::*,
 };
 
@@ -21,7 +21,7 @@ pub struct TraceMessages {
     /// Show messages sent within an hour of this time, such as 2027-01-31T12:00Z or 2027-01-31T13:00+01:00. Default:
     /// the last 24 hours.
     #[serde(default, deserialize_with = "read_time")]
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    #[arg(long, value_name = "TIME", value_parser = parse_datetime)]
     pub at: Option<Timestamp>,
 }
 
@@ -122,7 +122,7 @@ impl Operation for TraceMessages {
     type Output = MessageTraces;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(logged_address(&self.from)).after(format!("messages with {}", logged_address(&self.to))))
+        Some(Entry::new(audit_jid(&self.from)).after(format!("messages with {}", audit_jid(&self.to))))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<MessageTraces, OpsError> {
@@ -139,24 +139,24 @@ impl Operation for TraceMessages {
         }
 
         let query = TraceQuery {
-            parties: [party(cx, &self.from).await?, party(cx, &self.to).await?],
+            parties: [resolve_party(cx, &self.from).await?, resolve_party(cx, &self.to).await?],
             since,
             until,
             near: self.at.unwrap_or(now),
         };
         let found = cx.sessions.find_traces(&query).await?;
         if found.keep_days == 0 {
-            return Err(OpsError::Refused(text!(
+            return Err(OpsError::Rejected(text!(
                 "message tracing is disabled; set trace.retention_days to start recording"
             )));
         }
 
-        let message = |message| MessageTrace::of(message, &query.parties);
+        let message = |message| MessageTrace::new(message, &query.parties);
         Ok(MessageTraces {
             since,
             until: until.min(now),
             messages: found.messages.into_iter().map(message).collect(),
-            gaps: found.gaps.iter().map(TraceGap::of).collect(),
+            gaps: found.gaps.iter().map(TraceGap::new).collect(),
             has_more: found.has_more,
         })
     }
@@ -171,17 +171,17 @@ impl Command for TraceMessages {
 }
 
 /// Parses a date and time, assuming UTC if there is no offset.
-fn parse_moment(text: &str) -> Result<Timestamp, &'static str> {
+fn parse_datetime(text: &str) -> Result<Timestamp, &'static str> {
     let time: Result<Timestamp, _> = text.parse().or_else(|_| format!("{text}Z").parse());
     time.map_err(|_| "expected a time such as 2027-01-31T12:00Z")
 }
 
 fn describe_all(found: &MessageTraces) -> String {
-    let (count, since, until) = (found.messages.len(), moment(found.since), moment(found.until));
+    let (count, since, until) = (found.messages.len(), format_time(found.since), format_time(found.until));
     let mut parts = vec![format!("Messages from {since} to {until} UTC: {count}")];
     parts.extend(found.messages.iter().map(describe_message));
     for gap in &found.gaps {
-        let (since, until) = (moment(gap.since), moment(gap.until));
+        let (since, until) = (format_time(gap.since), format_time(gap.until));
         parts.push(format!("Steps may be missing from {since} to {until}: {}.", gap.text));
     }
     if found.has_more {
@@ -204,15 +204,15 @@ fn describe_step(step: &TraceStep) -> String {
     let device = [&step.resource, &step.software].into_iter().flatten();
     let device: String = device.map(|name| format!(" {name:?}")).collect();
     let separator = if device.is_empty() { "" } else { ":" };
-    format!("  {}  {}{separator}{device}", moment(step.at), step.text)
+    format!("  {}  {}{separator}{device}", format_time(step.at), step.text)
 }
 
-fn moment(time: Timestamp) -> String {
+fn format_time(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
 }
 
 /// Resolves user input to a bare JID. A plain username resolves to an account if exactly one host has it.
-async fn party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
+async fn resolve_party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
     let (text, mut accounts) = (text.trim(), Vec::new());
     if !text.contains(['@', '/']) {
         for domain in cx.domains().await? {
@@ -228,17 +228,17 @@ async fn party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
         return Err(OpsError::Field(why));
     }
     let jid = accounts.pop().map_or_else(|| text.parse::<Jid>(), Ok);
-    let wrong = |_| {
+    let invalid = |_| {
         OpsError::Field(text!(
             "\"{text}\" is not a valid JID; enter one such as alice@example.org"
         ))
     };
-    Ok(jid.map_err(wrong)?.to_bare())
+    Ok(jid.map_err(invalid)?.to_bare())
 }
 
 impl MessageTrace {
-    fn of(message: FoundMessage, parties: &[Jid; 2]) -> Self {
-        let outcome = TraceOutcome::of(&message.steps);
+    fn new(message: FoundMessage, parties: &[Jid; 2]) -> Self {
+        let outcome = TraceOutcome::from_steps(&message.steps);
         Self {
             from: parties[message.sender].to_string(),
             to: parties[1 - message.sender].to_string(),
@@ -247,17 +247,17 @@ impl MessageTrace {
             is_ambiguous: message.is_ambiguous,
             outcome,
             text: outcome.text(),
-            steps: message.steps.into_iter().map(TraceStep::of).collect(),
+            steps: message.steps.into_iter().map(TraceStep::new).collect(),
         }
     }
 }
 
 impl TraceOutcome {
     /// Derives the status from the last conclusive step, except that `Delivered` is final.
-    fn of(steps: &[FoundStep]) -> Self {
+    fn from_steps(steps: &[FoundStep]) -> Self {
         let mut outcome = Self::Unknown;
         let mut is_stored = false;
-        for step in steps.iter().filter(|step| !step.is_of_sender) {
+        for step in steps.iter().filter(|step| !step.is_for_sender) {
             is_stored |= matches!(step.step, Step::Archived | Step::Stored | Step::StoredOffline);
             outcome = match step.step {
                 Step::ErrorReturned if outcome != Self::Delivered => Self::NotDelivered,
@@ -268,7 +268,7 @@ impl TraceOutcome {
                 | Step::SentToServer
                 | Step::WrittenToServer
                 | Step::SentToComponent
-                | Step::PassedOnByRoom => Self::PassedOn,
+                | Step::RelayedByRoom => Self::PassedOn,
                 Step::Distributed if outcome == Self::Unknown => Self::PassedOn,
                 // A bounce can arrive before the ack.
                 Step::AcknowledgedByServer if outcome != Self::NotDelivered => Self::PassedOn,
@@ -278,7 +278,7 @@ impl TraceOutcome {
                 Step::NotAcknowledged if is_stored => Self::Waiting,
                 Step::NotAcknowledged | Step::Released => Self::Unknown,
                 Step::Held => Self::Held,
-                step if step.is_refusal() => Self::NotDelivered,
+                step if step.is_rejection() => Self::NotDelivered,
                 _ => outcome,
             };
         }
@@ -311,14 +311,14 @@ impl TraceOutcome {
 }
 
 impl TraceStep {
-    fn of(found: FoundStep) -> Self {
-        let some = |text: String| Some(text).filter(|text| !text.is_empty());
+    fn new(found: FoundStep) -> Self {
+        let non_empty = |text: String| Some(text).filter(|text| !text.is_empty());
         Self {
             at: found.at,
             step: found.step.as_str().to_owned(),
             text: describe(&found),
-            resource: some(found.resource),
-            software: some(found.software),
+            resource: non_empty(found.resource),
+            software: non_empty(found.software),
         }
     }
 }
@@ -338,12 +338,12 @@ fn describe(found: &FoundStep) -> Text {
         Step::Released => text!("released from hold"),
         Step::Waiting => text!("waiting for a device that is disconnected or hibernating"),
         Step::Sent => text!("sent to a device"),
-        Step::SentAsCarbon if found.is_of_sender => text!("sent as a carbon to another of the sender's devices"),
+        Step::SentAsCarbon if found.is_for_sender => text!("sent as a carbon to another of the sender's devices"),
         Step::SentAsCarbon => text!("sent as a carbon to a device"),
         Step::Acknowledged => text!("acknowledged by the device"),
         Step::Written => text!("written to the connection; this device does not send acknowledgments"),
         Step::NotAcknowledged => text!("the session ended or stopped waiting before an acknowledgment arrived"),
-        Step::Fetched if found.is_of_sender => text!("fetched from the archive by one of the sender's devices"),
+        Step::Fetched if found.is_for_sender => text!("fetched from the archive by one of the sender's devices"),
         Step::Fetched => text!("fetched from the archive by a device"),
         Step::LeftForLogin => text!("kept until the next login of a hibernating device that cannot resume its session"),
         Step::QueuedForServer => text!("waiting for a connection to the recipient's server"),
@@ -352,7 +352,7 @@ fn describe(found: &FoundStep) -> Text {
         Step::AcknowledgedByServer => text!("acknowledged by the recipient's server"),
         Step::SentToComponent => text!("handed to the component"),
         Step::QueuedForComponent => text!("waiting for the component to connect"),
-        Step::PassedOnByRoom => {
+        Step::RelayedByRoom => {
             text!("forwarded by the room; search for the room and the recipient to trace it further")
         }
         Step::Distributed => text!("sent by the room to everyone present (occupants: {detail})"),
@@ -363,7 +363,7 @@ fn describe(found: &FoundStep) -> Text {
         Step::NoPushService => text!("no push notification: the app has not registered for push"),
         Step::NoPushForKind => text!("no push notification: this kind of message does not wake devices"),
         Step::NoPushAtLimit => text!("no push notification: a notification limit was reached"),
-        Step::Refused => text!("rejected with the error {detail}"),
+        Step::Rejected => text!("rejected with the error {detail}"),
         Step::ErrorReturned => text!("the recipient's side returned the error {detail}"),
         Step::BlockedByServer => text!("blocked by this server's blocklist"),
         Step::BlockedByRecipient => text!("not delivered: the recipient has blocked the sender"),
@@ -383,40 +383,34 @@ fn describe(found: &FoundStep) -> Text {
 }
 
 impl TraceGap {
-    fn of(gap: &router::TraceGap) -> Self {
+    fn new(gap: &router::TraceGap) -> Self {
         let (cause, text) = match gap.cause {
             GapCause::TooOld => ("too-old", text!("traces are not kept that long (trace.retention_days)")),
-            GapCause::NotRecorded => (
-                "not-recorded",
-                text!("no node was running, or tracing was disabled"),
-            ),
+            GapCause::NotRecorded => ("not-recorded", text!("no node was running, or tracing was disabled")),
             GapCause::Crash => ("crash", text!("a node failed before it could store its last steps")),
-            GapCause::SilentNode => (
+            GapCause::UnresponsiveNode => (
                 "silent-server",
                 text!("a node is not responding, or its version is too old to record steps"),
             ),
             GapCause::Overflow => ("overflow", text!("the database was too slow to record all steps")),
-            GapCause::OverflowOfStrangers => (
+            GapCause::StrangersOverflow => (
                 "overflow-of-strangers",
                 text!("strangers sent too many messages to record; messages from contacts are not affected"),
             ),
-            GapCause::OverflowOfRooms => (
+            GapCause::RoomsOverflow => (
                 "overflow-of-rooms",
                 text!("chat rooms sent too many messages to record; other messages are not affected"),
             ),
-            GapCause::EvictedOfRooms => (
+            GapCause::RoomsEvicted => (
                 "evicted-of-rooms",
                 text!("traces of chat room messages were evicted to free space; other messages are not affected"),
             ),
-            GapCause::ShareUsed => (
+            GapCause::QuotaExhausted => (
                 "share-used",
                 text!("one of these JIDs, or its domain, exceeded its hourly quota of recorded steps"),
             ),
-            GapCause::Evicted => (
-                "evicted",
-                text!("traces were evicted to free space (trace.max_bytes)"),
-            ),
-            GapCause::EvictedOfStrangers => (
+            GapCause::Evicted => ("evicted", text!("traces were evicted to free space (trace.max_bytes)")),
+            GapCause::StrangersEvicted => (
                 "evicted-of-strangers",
                 text!(
                     "traces of messages from strangers were evicted to free space; messages from contacts are not \
@@ -438,11 +432,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_outcome_follows_from_the_steps() {
+    fn outcome_is_derived_from_steps() {
         let found = |step: &Step| FoundStep {
             at: Timestamp::UNIX_EPOCH,
             step: *step,
-            is_of_sender: false,
+            is_for_sender: false,
             resource: String::new(),
             software: String::new(),
             detail: String::new(),
@@ -451,10 +445,10 @@ mod tests {
             (&[Step::Waiting, Step::LeftForLogin][..], TraceOutcome::LeftForLogin),
             (&[Step::QuotaFull, Step::LeftForLogin], TraceOutcome::NotDelivered),
             (&[Step::LeftForLogin, Step::Fetched], TraceOutcome::Delivered),
-            (&[Step::FromClient, Step::PassedOnByRoom], TraceOutcome::PassedOn),
+            (&[Step::FromClient, Step::RelayedByRoom], TraceOutcome::PassedOn),
             (&[Step::FromService, Step::QueuedForComponent], TraceOutcome::Waiting),
         ] {
-            let outcome = TraceOutcome::of(&steps.iter().map(found).collect::<Vec<_>>());
+            let outcome = TraceOutcome::from_steps(&steps.iter().map(found).collect::<Vec<_>>());
             assert_eq!(outcome, expected, "{steps:?}");
         }
     }

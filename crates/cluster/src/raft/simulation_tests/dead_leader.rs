@@ -20,14 +20,14 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 const LEADER: NodeId = NodeId(1);
 
 #[tokio::test(start_paused = true)]
-async fn the_last_candidate_replaces_a_dead_leader_at_once() {
+async fn last_candidate_replaces_dead_leader_immediately() {
     simulated::begin();
     let network = Network::new(0);
     let leader = start(&network, LEADER).await;
     let followers = [start(&network, NodeId(2)).await, start(&network, NodeId(3)).await];
     timeout(START_TIMEOUT, make_voters(&leader)).await.unwrap();
     network.remove(LEADER);
-    leader.end().await;
+    leader.shutdown().await;
     for follower in &followers {
         assert_eq!(follower.leader(), Some(LEADER));
         follower.elect().await;
@@ -40,7 +40,7 @@ async fn start(network: &Arc<Network>, me: NodeId) -> Arc<Consensus> {
     let (endpoint, watcher) = (network.endpoint(me), Arc::new(|_: &_, _: &[_]| {}));
     let group = Group { epoch: 1, id: 1 };
     let node = match me {
-        LEADER => Consensus::found(endpoint, group, watcher).await.unwrap(),
+        LEADER => Consensus::bootstrap(endpoint, group, watcher).await.unwrap(),
         _ => Consensus::join(endpoint, group, watcher).await.unwrap(),
     };
     network.add(Arc::clone(&node));

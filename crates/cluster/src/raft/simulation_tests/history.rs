@@ -63,7 +63,11 @@ impl History {
         }
         let mut records = self.records.lock();
         let known = records.states.entry(index).or_insert_with(|| machine.clone());
-        assert!(*known == *machine, "world {}: node {node} diverged at index {index}", self.seed);
+        assert!(
+            *known == *machine,
+            "world {}: node {node} diverged at index {index}",
+            self.seed
+        );
     }
 
     pub(super) fn record_acknowledged(&self, node: NodeId, key: Bytes) {
@@ -91,7 +95,7 @@ impl History {
 
     /// Checks that the final state contains every live node's acknowledged writes and no dead members. Returns the
     /// total number of acknowledged writes.
-    pub(super) fn check_end(&self, end: &Machine) -> usize {
+    pub(super) fn check_final_state(&self, end: &Machine) -> usize {
         let records = self.records.lock();
         for (node, key) in records
             .acknowledged

@@ -30,11 +30,11 @@ mod world;
 const WORLDS: u64 = 4;
 
 #[test]
-fn the_log_keeps_its_guarantees_over_a_bad_network() {
-    let number = |name, otherwise| std::env::var(name).map_or(otherwise, |text: String| text.parse().unwrap());
-    let first: u64 = number("HEARTH_SIM_SEED", 0);
+fn log_guarantees_hold_under_network_faults() {
+    let env_or = |name, fallback| std::env::var(name).map_or(fallback, |text: String| text.parse().unwrap());
+    let first: u64 = env_or("HEARTH_SIM_SEED", 0);
     let mut acknowledged = 0;
-    for seed in first..first + number("HEARTH_SIM_WORLDS", WORLDS) {
+    for seed in first..first + env_or("HEARTH_SIM_WORLDS", WORLDS) {
         acknowledged += world::run(seed);
     }
     assert!(acknowledged > 0, "nothing was acknowledged in any world");

@@ -25,7 +25,7 @@ struct State {
     nodes: BTreeMap<NodeId, Arc<Consensus>>,
     /// Blocked (sender, recipient) pairs.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    lost_percent: u64,
+    loss_percent: u64,
     /// Minimum and maximum one-way latency.
     delay_millis: (u64, u64),
 }
@@ -42,7 +42,7 @@ impl Network {
             random: Random::new(seed),
             nodes: BTreeMap::new(),
             cuts: BTreeSet::new(),
-            lost_percent: 0,
+            loss_percent: 0,
             delay_millis: (0, 3),
         })))
     }
@@ -70,7 +70,7 @@ impl Network {
     }
 
     /// Partitions the nodes into two random sides, blocking traffic in one or both directions.
-    pub(super) fn split(&self, is_one_way: bool) {
+    pub(super) fn partition(&self, is_one_way: bool) {
         let mut state = self.0.lock();
         let all: Vec<_> = state.nodes.keys().copied().collect();
         if all.len() < 2 {
@@ -80,7 +80,7 @@ impl Network {
             .random
             .side(all.len())
             .into_iter()
-            .map(|place| all[place])
+            .map(|index| all[index])
             .collect();
         for one in &side {
             for other in all.iter().filter(|other| !side.contains(other)) {
@@ -92,24 +92,24 @@ impl Network {
         }
     }
 
-    pub(super) fn worsen(&self) {
+    pub(super) fn degrade(&self) {
         let mut state = self.0.lock();
-        state.lost_percent = state.random.between(5, 30);
+        state.loss_percent = state.random.between(5, 30);
         state.delay_millis = (0, state.random.between(10, 400));
     }
 
     pub(super) fn heal(&self) {
         let mut state = self.0.lock();
         state.cuts.clear();
-        (state.lost_percent, state.delay_millis) = (0, (0, 3));
+        (state.loss_percent, state.delay_millis) = (0, (0, 3));
     }
 
     /// Picks a delay for a message, or returns `None` to drop it.
     fn delay(&self, from: NodeId, to: NodeId) -> Option<Duration> {
         let mut state = self.0.lock();
-        let is_lost = state.cuts.contains(&(from, to)) || state.random.below(100) < state.lost_percent;
-        let (least, most) = state.delay_millis;
-        let delay = Duration::from_millis(state.random.between(least, most));
+        let is_lost = state.cuts.contains(&(from, to)) || state.random.below(100) < state.loss_percent;
+        let (min, max) = state.delay_millis;
+        let delay = Duration::from_millis(state.random.between(min, max));
         (!is_lost).then_some(delay)
     }
 
@@ -132,7 +132,7 @@ impl Network {
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        let asked = async {
+        let round_trip = async {
             if from != to {
                 self.transfer(from, to).await;
             }
@@ -143,7 +143,9 @@ impl Network {
             }
             Ok(done)
         };
-        time::timeout(timeout, asked).await.unwrap_or(Err(CallError::Deadline))
+        time::timeout(timeout, round_trip)
+            .await
+            .unwrap_or(Err(CallError::Deadline))
     }
 }
 
@@ -153,10 +155,10 @@ impl RaftTransport for Endpoint {
     }
 
     fn call(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, CallError>> {
-        let answer = |node: Arc<Consensus>| async move { node.answer(&body).await };
+        let handle = |node: Arc<Consensus>| async move { node.handle_request(&body).await };
         async move {
-            let answered = self.network.run_at(self.me, to, timeout, answer).await?;
-            answered.ok_or(CallError::Failed(Bytes::new()))
+            let reply = self.network.run_at(self.me, to, timeout, handle).await?;
+            reply.ok_or(CallError::Failed(Bytes::new()))
         }
         .boxed()
     }

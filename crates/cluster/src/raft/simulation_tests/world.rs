@@ -37,7 +37,7 @@ struct World {
     group: Group,
     /// Nodes that should be admitted. In production, the lease decides on admissions and deaths.
     wanted: Mutex<BTreeSet<NodeId>>,
-    declared: Mutex<BTreeSet<NodeId>>,
+    declared_dead: Mutex<BTreeSet<NodeId>>,
 }
 
 /// Runs one world and returns the number of acknowledged writes.
@@ -57,7 +57,7 @@ pub(super) fn run(seed: u64) -> usize {
                 id: seed.into(),
             },
             wanted: Mutex::default(),
-            declared: Mutex::default(),
+            declared_dead: Mutex::default(),
         });
         world.run_faults(&mut Random::new(seed ^ 1)).await
     })
@@ -74,9 +74,9 @@ impl World {
         for _ in 0..FAULTS {
             sleep(Duration::from_millis(random.between(200, 3_000))).await;
             match random.below(8) {
-                0 => self.network.split(false),
-                1 => self.network.split(true),
-                2 => self.network.worsen(),
+                0 => self.network.partition(false),
+                1 => self.network.partition(true),
+                2 => self.network.degrade(),
                 3 => self.kill(random).await,
                 4 => {
                     newest += 1;
@@ -87,13 +87,13 @@ impl World {
             check_tasks(&mut tasks);
         }
         self.network.heal();
-        self.agree(&mut tasks).await
+        self.converge(&mut tasks).await
     }
 
     async fn add_node(self: &Arc<Self>, me: NodeId, tasks: &mut JoinSet<()>) {
         let (endpoint, watcher) = (self.network.endpoint(me), Arc::new(|_: &_, _: &[_]| {}));
         let node = match me.0 {
-            1 => Consensus::found(endpoint, self.group, watcher).await.unwrap(),
+            1 => Consensus::bootstrap(endpoint, self.group, watcher).await.unwrap(),
             _ => Consensus::join(endpoint, self.group, watcher).await.unwrap(),
         };
         self.network.add(Arc::clone(&node));
@@ -118,19 +118,19 @@ impl World {
             return;
         }
         let voters = leader.voters();
-        let left = voters
+        let survivors = voters
             .iter()
             .filter(|node| **node != victim && self.is_alive(**node))
             .count();
-        let is_enough = left * 2 > voters.len();
-        if is_enough && let Some(node) = self.network.remove(victim) {
+        let keeps_quorum = survivors * 2 > voters.len();
+        if keeps_quorum && let Some(node) = self.network.remove(victim) {
             self.history.record_death(victim);
-            node.end().await;
+            node.shutdown().await;
         }
         leader.is_changing.store(false, Ordering::Release);
-        if is_enough {
+        if keeps_quorum {
             sleep(DEATH_DELAY).await;
-            self.declared.lock().insert(victim);
+            self.declared_dead.lock().insert(victim);
         }
     }
 
@@ -146,7 +146,7 @@ impl World {
                 continue;
             }
             node.reconcile();
-            for command in self.due(&node) {
+            for command in self.membership_commands(&node) {
                 let batch = Batch {
                     commands: vec![command],
                 };
@@ -155,9 +155,9 @@ impl World {
         }
     }
 
-    fn due(&self, node: &Consensus) -> Vec<Command> {
+    fn membership_commands(&self, node: &Consensus) -> Vec<Command> {
         let machine = node.machine();
-        let (wanted, declared) = (self.wanted.lock(), self.declared.lock());
+        let (wanted, declared) = (self.wanted.lock(), self.declared_dead.lock());
         let dead = declared.iter().filter(|node| machine.members().contains_key(node));
         let new = wanted.iter().filter(|node| {
             !machine.members().contains_key(node) && !machine.departed().contains(**node) && !declared.contains(node)
@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Proposes a command and waits until it is applied on node `me`. Returns `None` if the outcome is unknown.
-    async fn decide(&self, me: NodeId, command: Command) -> Option<Outcome> {
+    async fn submit(&self, me: NodeId, command: Command) -> Option<Outcome> {
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         while Instant::now() < deadline {
             let node = self.network.node(me)?;
@@ -204,7 +204,7 @@ impl World {
                 return;
             }
             let key = Bytes::from(format!("{me}/{number}"));
-            if self.decide(me, enter(OWN, &key, me, number)).await == Some(Outcome::Done) {
+            if self.submit(me, insert(OWN, &key, me, number)).await == Some(Outcome::Done) {
                 self.history.record_acknowledged(me, key);
             }
         }
@@ -218,7 +218,7 @@ impl World {
                 return;
             }
             let key = Bytes::from(format!("wanted {}", stamp % CONTESTED_KEYS));
-            let outcome = self.decide(me, enter(CONTESTED, &key, me, stamp)).await;
+            let outcome = self.submit(me, insert(CONTESTED, &key, me, stamp)).await;
             if outcome == Some(Outcome::Done) && self.is_alive(me) {
                 self.history.record_owner(me, &key);
                 sleep(POLL_INTERVAL).await;
@@ -228,13 +228,13 @@ impl World {
             }
             // A write with an unknown outcome may have succeeded, so it needs cleaning up as well.
             if matches!(outcome, Some(Outcome::Done) | None) {
-                self.decide(me, remove(&key, me, stamp)).await;
+                self.submit(me, remove(&key, me, stamp)).await;
             }
         }
     }
 
     /// Waits until all live nodes have the same state, then checks that state.
-    async fn agree(&self, tasks: &mut JoinSet<()>) -> usize {
+    async fn converge(&self, tasks: &mut JoinSet<()>) -> usize {
         let deadline = Instant::now() + AGREEMENT_TIMEOUT;
         let agreed = loop {
             check_tasks(tasks);
@@ -242,7 +242,7 @@ impl World {
             let copies: Vec<_> = self.network.nodes().iter().map(|node| node.snapshot()).collect();
             let (_, first) = &copies[0];
             let is_done = self
-                .declared
+                .declared_dead
                 .lock()
                 .iter()
                 .all(|dead| !first.members().contains_key(dead))
@@ -251,12 +251,12 @@ impl World {
             if is_done {
                 break first.clone();
             }
-            assert!(Instant::now() < deadline, "{}", self.disagreement());
+            assert!(Instant::now() < deadline, "{}", self.divergence_report());
         };
-        self.history.check_end(&agreed)
+        self.history.check_final_state(&agreed)
     }
 
-    fn disagreement(&self) -> String {
+    fn divergence_report(&self) -> String {
         let all = self.network.nodes().into_iter().map(|node| {
             let members: Vec<_> = node.machine().members().keys().copied().collect();
             let (index, voters) = (*node.applied().borrow(), node.voters());
@@ -266,7 +266,11 @@ impl World {
                 node.leader()
             )
         });
-        format!("world {}: nodes did not converge:{}", self.group.id, all.collect::<String>())
+        format!(
+            "world {}: nodes did not converge:{}",
+            self.group.id,
+            all.collect::<String>()
+        )
     }
 }
 
@@ -277,7 +281,7 @@ fn check_tasks(tasks: &mut JoinSet<()>) {
     }
 }
 
-fn enter(cache: CacheId, key: &Bytes, owner: NodeId, stamp: u64) -> Command {
+fn insert(cache: CacheId, key: &Bytes, owner: NodeId, stamp: u64) -> Command {
     Command::Put(Put {
         cache,
         key: key.clone(),

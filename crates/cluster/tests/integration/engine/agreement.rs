@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 use crate::engine::nodes::World;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn states_are_equal_at_the_same_log_index() {
-    let mut world = World::together(3).await;
+async fn states_match_at_same_log_index() {
+    let mut world = World::clustered(3).await;
     let (stop, is_stopped) = tokio::sync::watch::channel(false);
     let sample = |membership: Arc<Membership>| {
         let is_stopped = is_stopped.clone();
@@ -31,7 +31,7 @@ async fn states_are_equal_at_the_same_log_index() {
     write(&world, 0).await;
     // A late joiner catches up from a snapshot or from the log.
     world.add().await;
-    world.switch(true).await;
+    world.set_clustering(true).await;
     samplers.push(sample(world.nodes[3].cluster().membership().unwrap()));
     write(&world, 1).await;
     tokio::time::sleep(Duration::from_millis(1_500)).await;

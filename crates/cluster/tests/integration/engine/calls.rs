@@ -20,8 +20,8 @@ impl Request for GetName {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_node_has_its_own_result() {
-    let mut world = World::together(4).await;
+async fn call_returns_one_result_per_node() {
+    let mut world = World::clustered(4).await;
     for number in 0..3 {
         world.nodes[number]
             .rpc
@@ -33,15 +33,15 @@ async fn each_node_has_its_own_result() {
                 }
             });
     }
-    let asking = &world.nodes[0];
+    let caller = &world.nodes[0];
     let timeout = Some(Duration::from_millis(500));
     let get_name = GetName("node".to_owned());
-    let mut results = asking.cluster().call(Targets::All, &get_name, timeout).await;
+    let mut results = caller.cluster().call(Targets::All, &get_name, timeout).await;
     results.push((NodeId(u64::MAX), Err(RpcError::Gone)));
     results.sort_by_key(|(node, _)| *node);
-    let failed = RpcError::Failed(Text::untranslated(format!("node refuses to answer {}", asking.id())));
+    let failed = RpcError::Failed(Text::untranslated(format!("node refuses to answer {}", caller.id())));
     let mut expected = vec![
-        (asking.id(), Ok("node 0".to_owned())),
+        (caller.id(), Ok("node 0".to_owned())),
         (world.nodes[1].id(), Err(failed)),
         (world.nodes[2].id(), Err(RpcError::Timeout)),
         (world.nodes[3].id(), Err(RpcError::Unknown)),
@@ -50,28 +50,32 @@ async fn each_node_has_its_own_result() {
     expected.sort_by_key(|(node, _)| *node);
     assert_eq!(results, expected);
 
-    let nobody = Targets::These(vec![NodeId(u64::MAX)]);
-    let results = asking.cluster().call(nobody, &get_name, None).await;
+    let non_member = Targets::Nodes(vec![NodeId(u64::MAX)]);
+    let results = caller.cluster().call(non_member, &get_name, None).await;
     assert_eq!(results, [(NodeId(u64::MAX), Err(RpcError::Gone))]);
     assert_eq!(
-        asking.cluster().call(Targets::Others, &get_name, timeout).await.len(),
+        caller.cluster().call(Targets::Others, &get_name, timeout).await.len(),
         3
     );
     let gone = world.nodes[3].id();
     world.kill(3);
     let results = world.nodes[0]
         .cluster()
-        .call(Targets::These(vec![gone]), &get_name, None)
+        .call(Targets::Nodes(vec![gone]), &get_name, None)
         .await;
-    assert_eq!(results, [(gone, Err(RpcError::Gone))], "death should be reported before the timeout");
+    assert_eq!(
+        results,
+        [(gone, Err(RpcError::Gone))],
+        "death should be reported before the timeout"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_former_member_does_not_report_the_others_as_dead() {
-    let world = World::together(2).await;
+async fn former_member_does_not_report_peers_as_gone() {
+    let world = World::clustered(2).await;
     let membership = world.nodes[0].cluster().membership().unwrap();
     let other = world.nodes[1].id();
-    world.switch(false).await;
-    let answers = membership.ask(vec![other], Bytes::new(), Duration::from_secs(1)).await;
-    assert_eq!(answers, [(other, Err(RpcError::Timeout))]);
+    world.set_clustering(false).await;
+    let responses = membership.call(vec![other], Bytes::new(), Duration::from_secs(1)).await;
+    assert_eq!(responses, [(other, Err(RpcError::Timeout))]);
 }

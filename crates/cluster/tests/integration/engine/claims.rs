@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cluster::{Claim, Claims, MemberStatus, Placed, tables};
+use cluster::{Claim, ClaimOutcome, Claims, MemberStatus, tables};
 use futures_util::future::join_all;
 
-use crate::engine::nodes::{World, comes_to, until};
+use crate::engine::nodes::{World, until, until_eq};
 
 fn open_rooms(world: &World) -> Vec<Claims<String>> {
     let nodes = world.nodes.iter();
@@ -19,9 +19,9 @@ fn hall() -> String {
 /// Claims the test key, which must be unowned.
 async fn claim(rooms: &Claims<String>) -> Claim {
     match rooms.claim(&hall()).await.unwrap() {
-        Placed::Here(claim) => claim,
-        Placed::AlreadyHere => panic!("key is already held by this node"),
-        Placed::There(owner) => panic!("key is owned by node {owner}"),
+        ClaimOutcome::Acquired(claim) => claim,
+        ClaimOutcome::AlreadyHeld => panic!("key is already held by this node"),
+        ClaimOutcome::OwnedBy(owner) => panic!("key is owned by node {owner}"),
     }
 }
 
@@ -29,7 +29,7 @@ async fn claim(rooms: &Claims<String>) -> Claim {
 async fn claim_when_free(rooms: &Claims<String>) -> Claim {
     let claiming = async {
         loop {
-            if let Ok(Placed::Here(claim)) = rooms.claim(&hall()).await {
+            if let Ok(ClaimOutcome::Acquired(claim)) = rooms.claim(&hall()).await {
                 return claim;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -44,25 +44,25 @@ async fn is_lost(claim: &Claim) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
-    let world = World::together(3).await;
+async fn concurrent_claims_have_one_winner_known_to_all() {
+    let world = World::clustered(3).await;
     let rooms = open_rooms(&world);
     let mut last_token = 0;
     for _ in 0..20 {
-        let placed = join_all(rooms.iter().map(|rooms| async { rooms.claim(&hall()).await.unwrap() })).await;
-        let (mut claims, mut told) = (Vec::new(), Vec::new());
-        for (number, placed) in placed.into_iter().enumerate() {
-            match placed {
-                Placed::Here(claim) => claims.push((world.nodes[number].id(), claim)),
-                Placed::There(owner) => told.push(owner),
-                Placed::AlreadyHere => panic!("each node claims once"),
+        let outcome = join_all(rooms.iter().map(|rooms| async { rooms.claim(&hall()).await.unwrap() })).await;
+        let (mut claims, mut reported_owners) = (Vec::new(), Vec::new());
+        for (number, outcome) in outcome.into_iter().enumerate() {
+            match outcome {
+                ClaimOutcome::Acquired(claim) => claims.push((world.nodes[number].id(), claim)),
+                ClaimOutcome::OwnedBy(owner) => reported_owners.push(owner),
+                ClaimOutcome::AlreadyHeld => panic!("each node claims once"),
             }
         }
         assert_eq!(claims.len(), 1);
         let (owner, claim) = claims.remove(0);
-        assert_eq!(told, [owner; 2]);
+        assert_eq!(reported_owners, [owner; 2]);
         for rooms in &rooms {
-            comes_to(|| rooms.owner(&hall()), Some(owner)).await;
+            until_eq(|| rooms.owner(&hall()), Some(owner)).await;
         }
         assert!(claim.is_valid() && claim.token() > last_token);
         last_token = claim.token();
@@ -71,25 +71,25 @@ async fn simultaneous_claims_have_one_winner_and_the_others_learn_who_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_is_free_again_when_its_node_dies() {
-    let mut world = World::together(3).await;
+async fn key_is_released_when_owner_dies() {
+    let mut world = World::clustered(3).await;
     let rooms = open_rooms(&world);
-    let dies = (world.senior() + 1) % 3;
-    let first = claim(&rooms[dies]).await;
-    world.kill(dies);
-    let next = claim_when_free(&rooms[(dies + 1) % 3]).await;
+    let victim = (world.leader() + 1) % 3;
+    let first = claim(&rooms[victim]).await;
+    world.kill(victim);
+    let next = claim_when_free(&rooms[(victim + 1) % 3]).await;
     assert!(next.is_valid() && next.token() > first.token());
-    let other = rooms[(dies + 2) % 3].claim(&hall()).await.unwrap();
-    assert!(matches!(other, Placed::There(owner) if owner == world.nodes[(dies + 1) % 3].id()));
+    let other = rooms[(victim + 2) % 3].claim(&hall()).await.unwrap();
+    assert!(matches!(other, ClaimOutcome::OwnedBy(owner) if owner == world.nodes[(victim + 1) % 3].id()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
-    let world = World::together(3).await;
+async fn fenced_node_loses_claim_before_another_acquires_it() {
+    let world = World::clustered(3).await;
     let rooms = open_rooms(&world);
-    let cut_off = (world.senior() + 1) % 3;
+    let cut_off = (world.leader() + 1) % 3;
     let (node, other) = (&world.nodes[cut_off], (cut_off + 1) % 3);
-    let number = node.id();
+    let old_id = node.id();
     let first = claim(&rooms[cut_off]).await;
 
     world.freeze(cut_off, Duration::from_secs(9));
@@ -98,25 +98,25 @@ async fn a_node_that_is_cut_off_loses_its_claim_before_another_gets_it() {
     assert!(is_lost(&first).await);
     assert!(next.is_valid() && next.token() > first.token());
 
-    until(|| node.id() != number && node.cluster().status().member_status == MemberStatus::Member).await;
+    until(|| node.id() != old_id && node.cluster().status().member_status == MemberStatus::Member).await;
     until(|| node.cluster().fence().is_open()).await;
     assert!(!first.is_valid(), "lost claim should stay invalid");
     drop(first);
     match rooms[cut_off].claim(&hall()).await.unwrap() {
-        Placed::There(owner) => {
+        ClaimOutcome::OwnedBy(owner) => {
             assert_eq!(owner, world.nodes[other].id());
             next.release().await.unwrap();
             assert!(claim_when_free(&rooms[cut_off]).await.is_valid());
         }
         // A busy machine can delay the other node so much that it is cut off as well.
-        Placed::Here(claim) => assert!(!next.is_valid() && claim.token() > next.token()),
-        Placed::AlreadyHere => panic!("lost claim should have been dropped"),
+        ClaimOutcome::Acquired(claim) => assert!(!next.is_valid() && claim.token() > next.token()),
+        ClaimOutcome::AlreadyHeld => panic!("lost claim should have been dropped"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_join_with_the_same_key_keep_one_claim_and_leaving_ends_it() {
-    let world = World::apart(2).await;
+async fn joining_resolves_duplicate_claims_and_leaving_ends_them() {
+    let world = World::standalone(2).await;
     let rooms = open_rooms(&world);
     let claims = [claim(&rooms[0]).await, claim(&rooms[1]).await];
     assert!(
@@ -124,20 +124,20 @@ async fn nodes_that_join_with_the_same_key_keep_one_claim_and_leaving_ends_it() 
         "standalone nodes should claim independently"
     );
 
-    world.switch(true).await;
+    world.set_clustering(true).await;
     // Each node considers itself the owner until it has published its claim.
     until(|| rooms[0].owner(&hall()) == rooms[1].owner(&hall())).await;
     let owner = rooms[0].owner(&hall()).unwrap();
-    let keeps = usize::from(owner == world.nodes[1].id());
-    let loses = 1 - keeps;
-    assert_eq!(owner, world.nodes[keeps].id());
-    assert!(claims[keeps].is_valid());
-    assert!(is_lost(&claims[loses]).await);
-    let again = rooms[loses].claim(&hall()).await.unwrap();
-    assert!(matches!(again, Placed::There(node) if node == owner));
+    let winner = usize::from(owner == world.nodes[1].id());
+    let loser = 1 - winner;
+    assert_eq!(owner, world.nodes[winner].id());
+    assert!(claims[winner].is_valid());
+    assert!(is_lost(&claims[loser]).await);
+    let again = rooms[loser].claim(&hall()).await.unwrap();
+    assert!(matches!(again, ClaimOutcome::OwnedBy(node) if node == owner));
 
-    world.switch(false).await;
-    assert!(is_lost(&claims[keeps]).await);
+    world.set_clustering(false).await;
+    assert!(is_lost(&claims[winner]).await);
     drop(claims);
     for rooms in &rooms {
         assert!(claim(rooms).await.is_valid());

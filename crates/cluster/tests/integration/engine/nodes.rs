@@ -15,7 +15,7 @@ use cluster::{
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use storage::{Server, Storage};
+use storage::{RegisteredNode, Storage};
 use testkit::databases::{Kind, TestDatabase, fresh};
 use tokio::sync::watch;
 
@@ -44,11 +44,11 @@ pub(crate) struct Node {
     cluster: Option<Cluster>,
 }
 
-pub(crate) const MOST_SHARED: u64 = 10;
+pub(crate) const MAX_SHARED: u64 = 10;
 
 impl World {
     /// Starts standalone nodes.
-    pub(crate) async fn apart(count: usize) -> Self {
+    pub(crate) async fn standalone(count: usize) -> Self {
         let database = fresh(Kind::Sqlite).await.unwrap();
         let storage = Storage::open(&storage::Options::new(database.url())).await.unwrap();
         let mut world = Self {
@@ -69,8 +69,8 @@ impl World {
         let [from, to] = [&self.database, &database].map(|database| database.url().trim_start_matches("sqlite:"));
         std::fs::create_dir_all(Path::new(to).parent().unwrap()).unwrap();
         // Recent changes are in the write-ahead log, which is too short to be checkpointed between the two copies.
-        for end in ["", "-wal"] {
-            std::fs::copy(format!("{from}{end}"), format!("{to}{end}")).unwrap();
+        for suffix in ["", "-wal"] {
+            std::fs::copy(format!("{from}{suffix}"), format!("{to}{suffix}")).unwrap();
         }
         let storage = Storage::open(&storage::Options::new(database.url())).await.unwrap();
         let mut copy = Self {
@@ -84,9 +84,9 @@ impl World {
     }
 
     /// Starts nodes that form a cluster.
-    pub(crate) async fn together(count: usize) -> Self {
-        let world = Self::apart(count).await;
-        world.switch(true).await;
+    pub(crate) async fn clustered(count: usize) -> Self {
+        let world = Self::standalone(count).await;
+        world.set_clustering(true).await;
         world
     }
 
@@ -96,7 +96,7 @@ impl World {
         let caches = ClusteredCache::new();
         let node = Node {
             own: caches.entries(definition(1, "own", TableKind::Directory, None)),
-            shared: caches.entries(definition(2, "shared", TableKind::Shared, Some(MOST_SHARED))),
+            shared: caches.entries(definition(2, "shared", TableKind::Shared, Some(MAX_SHARED))),
             tickets: caches.claims(Table::new(4, "tickets", TableKind::Claims)),
             rpc: base::rpc::Handlers::default(),
             caches,
@@ -138,18 +138,18 @@ impl World {
     }
 
     /// Enables or disables clustering and waits for it to take effect on all live nodes.
-    pub(crate) async fn switch(&self, is_on: bool) {
-        self.settings.send_modify(|settings| settings.is_enabled = is_on);
-        let living: Vec<&Cluster> = self.nodes.iter().filter_map(|node| node.cluster.as_ref()).collect();
+    pub(crate) async fn set_clustering(&self, is_enabled: bool) {
+        self.settings.send_modify(|settings| settings.is_enabled = is_enabled);
+        let live: Vec<&Cluster> = self.nodes.iter().filter_map(|node| node.cluster.as_ref()).collect();
         until(|| {
-            living.iter().all(|cluster| {
+            live.iter().all(|cluster| {
                 let status = cluster.status();
-                if is_on {
+                if is_enabled {
                     status.member_status == MemberStatus::Member
-                        && status.members.len() == living.len()
+                        && status.members.len() == live.len()
                         && cluster.fence().is_open()
                 } else {
-                    status.member_status == MemberStatus::Alone
+                    status.member_status == MemberStatus::Standalone
                 }
             })
         })
@@ -157,14 +157,14 @@ impl World {
     }
 
     /// Waits until every live node sees `count` members.
-    pub(crate) async fn members(&self, count: usize) {
-        let living = || self.nodes.iter().filter_map(|node| node.cluster.as_ref());
-        until(|| living().all(|cluster| cluster.status().members.len() == count)).await;
+    pub(crate) async fn wait_for_members(&self, count: usize) {
+        let live = || self.nodes.iter().filter_map(|node| node.cluster.as_ref());
+        until(|| live().all(|cluster| cluster.status().members.len() == count)).await;
     }
 
     /// Returns the servers in the registry.
-    pub(crate) async fn registered(&self) -> Vec<Server> {
-        self.storage.cluster().servers().await.unwrap()
+    pub(crate) async fn registered(&self) -> Vec<RegisteredNode> {
+        self.storage.cluster().nodes().await.unwrap()
     }
 
     /// Stops a node as if its process had died.
@@ -183,12 +183,12 @@ impl World {
     }
 
     /// Returns the index of the leader.
-    pub(crate) fn senior(&self) -> usize {
-        let is_senior = |node: &Node| {
+    pub(crate) fn leader(&self) -> usize {
+        let is_leader = |node: &Node| {
             let status = node.cluster.as_ref()?.status();
-            (status.senior == Some(status.node)).then_some(())
+            (status.leader == Some(status.node)).then_some(())
         };
-        self.nodes.iter().position(|node| is_senior(node).is_some()).unwrap()
+        self.nodes.iter().position(|node| is_leader(node).is_some()).unwrap()
     }
 }
 
@@ -203,16 +203,16 @@ impl Node {
 
     /// Subscribes to all events. The first ones describe the current state.
     pub(crate) fn events(&self) -> tokio::sync::mpsc::UnboundedReceiver<Event> {
-        let (heard, hears) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
         self.cluster().subscribe("test", move |event| {
-            let is_heard = heard.send(event).map_err(|_| "receiver dropped".to_owned());
-            std::future::ready(is_heard)
+            let result = sender.send(event).map_err(|_| "receiver dropped".to_owned());
+            std::future::ready(result)
         });
-        hears
+        receiver
     }
 
     /// Returns the entries of both caches, sorted.
-    pub(crate) fn sees(&self) -> Vec<(String, u32)> {
+    pub(crate) fn entries(&self) -> Vec<(String, u32)> {
         let mut all: Vec<(String, CachedValue<u32>)> = self.own.entries();
         all.extend(self.shared.entries());
         let mut all: Vec<_> = all.into_iter().map(|(key, cached)| (key, cached.value)).collect();
@@ -221,11 +221,11 @@ impl Node {
     }
 
     pub(crate) async fn put_own(&self, key: &str, value: u32) {
-        self.own.put(&key.to_owned(), &value, Ttl::ForEver).await.unwrap();
+        self.own.put(&key.to_owned(), &value, Ttl::Forever).await.unwrap();
     }
 
     pub(crate) async fn put_shared(&self, key: &str, value: u32) {
-        self.shared.put(&key.to_owned(), &value, Ttl::ForEver).await.unwrap();
+        self.shared.put(&key.to_owned(), &value, Ttl::Forever).await.unwrap();
     }
 }
 
@@ -257,15 +257,15 @@ pub(crate) fn until(condition: impl Fn() -> bool) -> impl Future<Output = ()> {
 
 /// Waits until a value equals the expected one.
 #[track_caller]
-pub(crate) fn comes_to<T: PartialEq + Debug>(see: impl Fn() -> T, expected: T) -> impl Future<Output = ()> {
+pub(crate) fn until_eq<T: PartialEq + Debug>(actual: impl Fn() -> T, expected: T) -> impl Future<Output = ()> {
     let caller = std::panic::Location::caller();
     async move {
         let began = Instant::now();
-        while see() != expected {
+        while actual() != expected {
             assert!(
                 began.elapsed() < TIMEOUT,
                 "timeout at {caller} while waiting for {expected:?}; the value is {:?}",
-                see()
+                actual()
             );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

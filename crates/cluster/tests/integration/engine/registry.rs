@@ -7,7 +7,7 @@ use crate::engine::nodes::World;
 /// A heartbeat may still be in flight when a node deregisters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_servers_are_not_registered_again() {
-    let world = World::together(3).await;
+    let world = World::clustered(3).await;
     for node in &world.nodes[1..] {
         node.cluster().stop(Duration::from_secs(30)).await;
     }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use cluster::discovery::Method;
 use cluster::{MemberStatus, Ttl};
 
-use crate::engine::nodes::{World, comes_to, pairs, until};
+use crate::engine::nodes::{World, pairs, until, until_eq};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
-    let world = World::apart(3).await;
+async fn nodes_keep_own_entries_when_clustering_is_toggled() {
+    let world = World::standalone(3).await;
     for (number, node) in world.nodes.iter().enumerate() {
         node.put_own(&format!("own {number}"), 1).await;
         node.put_own("same", u32::try_from(number).unwrap()).await;
@@ -20,7 +20,7 @@ async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
         node.put_shared("of all", u32::try_from(number).unwrap()).await;
     }
 
-    world.switch(true).await;
+    world.set_clustering(true).await;
     // If several nodes had the same key, the first one to publish keeps it.
     let same = world.nodes[0].own.get(&"same".to_owned()).unwrap();
     let of_all = world.nodes[0].shared.get(&"of all".to_owned()).unwrap();
@@ -33,13 +33,13 @@ async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
         ("same", same),
     ];
     for node in &world.nodes {
-        comes_to(|| node.sees(), pairs(&all)).await;
+        until_eq(|| node.entries(), pairs(&all)).await;
     }
     world.nodes[2].put_shared("later", 5).await;
     world.nodes[1].own.remove(&"own 1".to_owned()).await.unwrap();
-    comes_to(|| world.nodes[0].shared.get(&"later".to_owned()), Some(5)).await;
+    until_eq(|| world.nodes[0].shared.get(&"later".to_owned()), Some(5)).await;
 
-    world.switch(false).await;
+    world.set_clustering(false).await;
     for (number, node) in world.nodes.iter().enumerate() {
         let mut expected = vec![
             ("of all".to_owned(), of_all),
@@ -53,55 +53,51 @@ async fn every_node_keeps_its_own_entries_through_on_and_off_and_on() {
             expected.push(("same".to_owned(), same));
         }
         expected.sort();
-        assert_eq!(node.sees(), expected, "node {number}");
+        assert_eq!(node.entries(), expected, "node {number}");
         // The entries belong to the node again, so it can change them.
         node.put_own(&format!("own {number}"), 2).await;
         assert_eq!(node.own.get(&format!("own {number}")), Some(2));
     }
 
-    world.switch(true).await;
+    world.set_clustering(true).await;
     for node in &world.nodes {
-        comes_to(|| node.own.get(&"own 1".to_owned()), Some(2)).await;
+        until_eq(|| node.own.get(&"own 1".to_owned()), Some(2)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn existing_entries_can_be_read_all_the_time() {
-    let world = World::apart(2).await;
+async fn entries_stay_readable_while_clustering_is_toggled() {
+    let world = World::standalone(2).await;
     for number in 0..200 {
         world.nodes[0].put_own(&format!("own {number}"), number).await;
     }
-    let watching = world.nodes[0].own.clone();
+    let cache = world.nodes[0].own.clone();
     let (stop, is_stopped) = tokio::sync::watch::channel(false);
     let watcher = tokio::task::spawn_blocking(move || {
-        let mut looks = 0_u64;
+        let mut reads = 0_u64;
         while !*is_stopped.borrow() {
-            let number = u32::try_from(looks % 200).unwrap();
-            assert_eq!(
-                watching.get(&format!("own {number}")),
-                Some(number),
-                "after {looks} reads"
-            );
-            looks += 1;
+            let number = u32::try_from(reads % 200).unwrap();
+            assert_eq!(cache.get(&format!("own {number}")), Some(number), "after {reads} reads");
+            reads += 1;
         }
-        looks
+        reads
     });
     for is_on in [true, false, true, false] {
-        world.switch(is_on).await;
+        world.set_clustering(is_on).await;
     }
     stop.send_replace(true);
     println!("{} reads", watcher.await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_wait_for_the_switch_and_no_completed_write_is_lost() {
-    let world = World::apart(2).await;
+async fn completed_writes_survive_toggling_clustering() {
+    let world = World::standalone(2).await;
     let own = world.nodes[0].own.clone();
     let (stop, is_stopped) = tokio::sync::watch::channel(false);
     let writer = tokio::spawn(async move {
         let (mut done, mut undecided) = (0, 0);
         while !*is_stopped.borrow() {
-            match own.put(&"count".to_owned(), &(done + 1), Ttl::ForEver).await {
+            match own.put(&"count".to_owned(), &(done + 1), Ttl::Forever).await {
                 Ok(_) => {
                     done += 1;
                     assert_eq!(own.get(&"count".to_owned()), Some(done));
@@ -112,43 +108,46 @@ async fn writes_wait_for_the_switch_and_no_completed_write_is_lost() {
         (done, undecided)
     });
     for is_on in [true, false, true, false, true] {
-        world.switch(is_on).await;
+        world.set_clustering(is_on).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     stop.send_replace(true);
     let (done, undecided) = writer.await.unwrap();
     println!("{done} writes done, {undecided} undecided");
-    comes_to(|| world.nodes[1].own.get(&"count".to_owned()), Some(done)).await;
+    until_eq(|| world.nodes[1].own.get(&"count".to_owned()), Some(done)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_cut_off_gets_its_own_entries_back_but_restores_no_removed_ones() {
-    let world = World::together(3).await;
-    let cut_off = (world.senior() + 1) % 3;
+async fn rejoining_node_restores_own_entries_but_not_removed_ones() {
+    let world = World::clustered(3).await;
+    let cut_off = (world.leader() + 1) % 3;
     let (node, other) = (&world.nodes[cut_off], &world.nodes[(cut_off + 1) % 3]);
     node.put_own("own", 1).await;
     node.put_shared("goes", 2).await;
     node.put_shared("stays", 3).await;
-    let number = node.id();
+    let old_id = node.id();
 
     world.freeze(cut_off, Duration::from_secs(9));
     until(|| other.cluster().status().members.len() == 2).await;
-    assert_eq!(other.sees(), pairs(&[("goes", 2), ("stays", 3)]));
+    assert_eq!(other.entries(), pairs(&[("goes", 2), ("stays", 3)]));
     other.shared.remove(&"goes".to_owned()).await.unwrap();
     // The paused node still reads its old entries.
-    assert_eq!(node.sees(), pairs(&[("goes", 2), ("own", 1), ("stays", 3)]));
-    assert!(!node.cluster().fence().is_open(), "fence should close while the node is paused");
+    assert_eq!(node.entries(), pairs(&[("goes", 2), ("own", 1), ("stays", 3)]));
+    assert!(
+        !node.cluster().fence().is_open(),
+        "fence should close while the node is paused"
+    );
 
-    until(|| node.id() != number && node.cluster().status().member_status == MemberStatus::Member).await;
+    until(|| node.id() != old_id && node.cluster().status().member_status == MemberStatus::Member).await;
     for node in &world.nodes {
-        comes_to(|| node.sees(), pairs(&[("own", 1), ("stays", 3)])).await;
+        until_eq(|| node.entries(), pairs(&[("own", 1), ("stays", 3)])).await;
     }
     assert!(node.own.entries()[0].1.is_mine);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_cannot_join_acts_standalone_for_a_while_and_is_then_fenced() {
-    let world = World::apart(1).await;
+async fn node_that_cannot_join_is_fenced_after_grace_period() {
+    let world = World::standalone(1).await;
     let node = &world.nodes[0];
     world.set(|settings| {
         settings.is_enabled = true;

@@ -9,10 +9,10 @@ use testkit::virtual_network::LocalNetwork;
 use tokio::time::Instant;
 use transport::VirtualNetwork;
 
-use crate::links::support::{ANSWER_TOO_LONG, ECHO, FAIL, NEVER, TestGroup, deadline, number, pair};
+use crate::links::support::{ECHO, FAIL, NEVER, OVERSIZED_RESPONSE, TestGroup, deadline, number, pair};
 
 #[tokio::test]
-async fn a_request_is_answered_or_fails_or_times_out() {
+async fn request_succeeds_fails_or_times_out() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     let call = |kind, deadline| one.links.call(NodeId(2), kind, number(1), deadline);
@@ -37,7 +37,7 @@ async fn a_request_is_answered_or_fails_or_times_out() {
 }
 
 #[tokio::test]
-async fn a_broken_link_ends_waiting_and_later_requests_at_once() {
+async fn broken_link_fails_pending_and_new_requests_immediately() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     let links = one.links.clone();
@@ -55,7 +55,7 @@ async fn a_broken_link_ends_waiting_and_later_requests_at_once() {
 }
 
 #[tokio::test]
-async fn a_body_over_the_limit_is_refused_and_the_longest_allowed_one_arrives() {
+async fn body_size_limit_is_exact() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     let longest = Bytes::from(vec![1; MAX_BODY_BYTES]);
@@ -63,11 +63,11 @@ async fn a_body_over_the_limit_is_refused_and_the_longest_allowed_one_arrives() 
     let call = |body| one.links.call(NodeId(2), ECHO, body, deadline());
     assert_eq!(call(too_long.clone()).await, Err(CallError::TooLong));
     assert_eq!(call(longest.clone()).await, Ok(longest.clone()));
-    let too_long_answer = one
+    let oversized_response = one
         .links
-        .call(NodeId(2), ANSWER_TOO_LONG, Bytes::new(), deadline())
+        .call(NodeId(2), OVERSIZED_RESPONSE, Bytes::new(), deadline())
         .await;
-    assert_eq!(too_long_answer, Err(CallError::TooLong));
+    assert_eq!(oversized_response, Err(CallError::TooLong));
     assert_eq!(
         one.received.count_ups_and_downs(Purpose::Control),
         (1, 0),
@@ -83,13 +83,13 @@ async fn a_body_over_the_limit_is_refused_and_the_longest_allowed_one_arrives() 
 }
 
 #[tokio::test]
-async fn a_node_handles_a_limited_number_of_requests_of_a_peer_at_a_time() {
+async fn concurrent_requests_per_peer_are_limited() {
     let group = TestGroup::new();
     let (one, _two) = pair(&group).await;
     let calls = (0..200).map(|_| one.links.call(NodeId(2), NEVER, Bytes::new(), deadline()));
     let calls = futures_util::future::join_all(calls);
     let others = async {
-        let mut busy = 0;
+        let mut attempts = 0;
         // Add enough hanging requests to exceed the limit.
         for _ in 0..100 {
             let links = one.links.clone();
@@ -97,22 +97,22 @@ async fn a_node_handles_a_limited_number_of_requests_of_a_peer_at_a_time() {
             tokio::task::yield_now().await;
         }
         while one.links.call(NodeId(2), ECHO, Bytes::new(), deadline()).await != Err(CallError::Busy) {
-            busy += 1;
-            assert!(busy < 10_000, "peer never reported busy");
+            attempts += 1;
+            assert!(attempts < 10_000, "peer never reported busy");
         }
     };
     futures_util::future::select(std::pin::pin!(calls), std::pin::pin!(others)).await;
 }
 
 #[tokio::test]
-async fn links_use_the_installed_network() {
+async fn links_use_installed_network() {
     let network: Arc<dyn VirtualNetwork> = Arc::new(LocalNetwork::default());
     transport::substitute_network(Some(Arc::clone(&network)));
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
 
-    let answer = one.links.call(NodeId(2), ECHO, number(1), deadline()).await;
-    assert_eq!(answer, Ok(number(1)));
+    let response = one.links.call(NodeId(2), ECHO, number(1), deadline()).await;
+    assert_eq!(response, Ok(number(1)));
     assert!(network.connect(two.address()).await.is_ok());
     transport::substitute_network(None);
 }

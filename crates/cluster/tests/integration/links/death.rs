@@ -7,11 +7,11 @@ use tokio::net::TcpListener;
 use crate::links::support::{TestGroup, pair, settings};
 
 #[tokio::test]
-async fn a_closed_port_proves_death_and_a_living_process_does_not() {
+async fn closed_port_proves_death_but_live_process_does_not() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     let address = two.address();
-    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Nothing);
+    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Inconclusive);
     drop(two);
     one.received
         .until(|_| !one.links.is_up(NodeId(2), Purpose::Control))
@@ -23,7 +23,7 @@ async fn a_closed_port_proves_death_and_a_living_process_does_not() {
 }
 
 #[tokio::test]
-async fn another_process_at_the_address_proves_death() {
+async fn different_node_on_port_proves_death() {
     let group = TestGroup::new();
     let (one, three) = (group.node(1), group.node(3));
     let proof = one.links.prove_dead(three.address(), NodeId(2)).await;
@@ -31,18 +31,18 @@ async fn another_process_at_the_address_proves_death() {
 }
 
 #[tokio::test]
-async fn strangers_silence_and_distrusted_refusals_prove_nothing() {
+async fn foreign_node_silence_and_untrusted_reset_are_inconclusive() {
     let group = TestGroup::new();
     let one = group.node(1);
-    let stranger = TestGroup::new().node(3);
+    let foreign = TestGroup::new().node(3);
     assert_eq!(
-        one.links.prove_dead(stranger.address(), NodeId(2)).await,
-        Proof::Nothing
+        one.links.prove_dead(foreign.address(), NodeId(2)).await,
+        Proof::Inconclusive
     );
 
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
-    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Nothing);
+    assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Inconclusive);
     drop(silent);
     assert_eq!(one.links.prove_dead(address, NodeId(2)).await, Proof::Refused);
 
@@ -54,5 +54,5 @@ async fn strangers_silence_and_distrusted_refusals_prove_nothing() {
             ..settings()
         },
     );
-    assert_eq!(wary.links.prove_dead(address, NodeId(2)).await, Proof::Nothing);
+    assert_eq!(wary.links.prove_dead(address, NodeId(2)).await, Proof::Inconclusive);
 }

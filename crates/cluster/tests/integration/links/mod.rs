@@ -3,8 +3,8 @@
 
 mod calls;
 mod death;
-mod meeting;
+mod handshake;
 mod proxy;
-mod strangers;
 mod stream;
 mod support;
+mod unauthenticated;

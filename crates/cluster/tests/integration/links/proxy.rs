@@ -11,52 +11,58 @@ use tokio::net::{TcpListener, TcpStream};
 pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
     /// Number of connections accepted so far.
-    pub(crate) made: Arc<AtomicUsize>,
-    whole: Arc<AtomicBool>,
+    pub(crate) accepted: Arc<AtomicUsize>,
+    is_healed: Arc<AtomicBool>,
 }
 
 impl Proxy {
     /// Starts a proxy that drops each connection after a varying number of bytes in either direction, until
-    /// [`Proxy::mend`] is called.
-    pub(crate) async fn cutting(to: SocketAddr) -> Self {
+    /// [`Proxy::heal`] is called.
+    pub(crate) async fn start(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (made, whole) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
-        let (count, mended) = (Arc::clone(&made), Arc::clone(&whole));
+        let (accepted, is_healed) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let (count, healed) = (Arc::clone(&accepted), Arc::clone(&is_healed));
         tokio::spawn(async move {
-            while let Ok((near, _)) = listener.accept().await {
+            while let Ok((client, _)) = listener.accept().await {
                 let nth = count.fetch_add(1, Ordering::Relaxed);
                 // Some connections are cut during the handshake, most during the stream.
                 let limit = 3_500 + (nth * 7_919) % 30_000;
-                tokio::spawn(forward(near, to, limit, Arc::clone(&mended)));
+                tokio::spawn(forward(client, to, limit, Arc::clone(&healed)));
             }
         });
-        Self { address, made, whole }
+        Self {
+            address,
+            accepted,
+            is_healed,
+        }
     }
 
     /// Stops dropping connections.
-    pub(crate) fn mend(&self) {
-        self.whole.store(true, Ordering::Relaxed);
+    pub(crate) fn heal(&self) {
+        self.is_healed.store(true, Ordering::Relaxed);
     }
 }
 
-async fn forward(near: TcpStream, to: SocketAddr, limit: usize, whole: Arc<AtomicBool>) {
-    let Ok(far) = TcpStream::connect(to).await else { return };
-    for socket in [&near, &far] {
+async fn forward(client: TcpStream, to: SocketAddr, limit: usize, is_healed: Arc<AtomicBool>) {
+    let Ok(server) = TcpStream::connect(to).await else {
+        return;
+    };
+    for socket in [&client, &server] {
         socket.set_nodelay(true).unwrap();
     }
-    let (near_reader, near_writer) = split(near);
-    let (far_reader, far_writer) = split(far);
+    let (client_reader, client_writer) = split(client);
+    let (server_reader, server_writer) = split(server);
     tokio::select! {
-        () = one_way(near_reader, far_writer, limit, &whole) => {}
-        () = one_way(far_reader, near_writer, limit, &whole) => {}
+        () = pipe(client_reader, server_writer, limit, &is_healed) => {}
+        () = pipe(server_reader, client_writer, limit, &is_healed) => {}
     }
 }
 
-async fn one_way(mut from: ReadHalf<TcpStream>, mut to: WriteHalf<TcpStream>, mut limit: usize, whole: &AtomicBool) {
+async fn pipe(mut from: ReadHalf<TcpStream>, mut to: WriteHalf<TcpStream>, mut limit: usize, is_healed: &AtomicBool) {
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
-        let passed = if whole.load(Ordering::Relaxed) {
+        let passed = if is_healed.load(Ordering::Relaxed) {
             count
         } else {
             count.min(limit)

@@ -26,13 +26,13 @@ const OTHER_THREAD: &str = "other runtime";
 async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections() {
     let group = TestGroup::new();
     let other_runtime = other_runtime();
-    let (one, two) = (group.node(1), group.node_handling_at(2, other_runtime.handle()));
-    let to_two = Proxy::cutting(two.address()).await;
+    let (one, two) = (group.node(1), group.node_with_data_runtime(2, other_runtime.handle()));
+    let to_two = Proxy::start(two.address()).await;
     one.set_peers(&[(2, to_two.address)]);
     two.set_peers(&[]);
     one.wait_for_link(2, Purpose::Data).await;
     let mut sent = 0;
-    while to_two.made.load(Ordering::Relaxed) < CUTS {
+    while to_two.accepted.load(Ordering::Relaxed) < CUTS {
         // Send more than the proxy forwards per connection, so that every round includes a disconnect.
         for _ in 0..200 {
             let text = format!("{sent:0>200}");
@@ -46,7 +46,7 @@ async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections()
                 .await;
         }
     }
-    to_two.mend();
+    to_two.heal();
     for node in [&one, &two] {
         node.received.until(|received| received.data_count() >= sent).await;
         let data = node.received.data.lock();
@@ -63,23 +63,23 @@ async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections()
 }
 
 #[tokio::test]
-async fn a_hanging_peer_fills_its_own_window_and_delays_nothing_else() {
+async fn stalled_peer_fills_window_without_blocking_other_traffic() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
     let large = Bytes::from(vec![b'x'; 1024 * 1024]);
-    let mut taken = 0;
+    let mut queued = 0;
     while one.links.send(NodeId(2), large.clone()).is_ok() {
-        taken += 1;
+        queued += 1;
     }
-    assert_eq!(taken, 32, "window should hold 32 MiB");
+    assert_eq!(queued, 32, "window should hold 32 MiB");
     assert_eq!(
         one.links.send(NodeId(2), large.clone()),
         Err(SendError::Full(large.clone()))
     );
     for count in 0..100 {
-        let answer = one.links.call(NodeId(2), ECHO, number(count), deadline()).await;
-        assert_eq!(answer.unwrap(), number(count));
+        let response = one.links.call(NodeId(2), ECHO, number(count), deadline()).await;
+        assert_eq!(response.unwrap(), number(count));
     }
     assert_eq!(two.received.data_count(), 0);
     two.links.send(NodeId(1), number(1)).unwrap();
@@ -89,29 +89,29 @@ async fn a_hanging_peer_fills_its_own_window_and_delays_nothing_else() {
 }
 
 #[tokio::test]
-async fn messages_that_a_dead_peer_did_not_handle_are_returned_in_order() {
+async fn removing_peer_returns_unhandled_messages_in_order() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     two.received.data_permits.forget_permits(Semaphore::MAX_PERMITS);
     for count in 0..10 {
         one.links.send(NodeId(2), number(count)).unwrap();
     }
-    let back = one.links.forget(NodeId(2));
-    assert_eq!(back, (0..10).map(number).collect::<Vec<_>>());
+    let returned = one.links.remove_peer(NodeId(2));
+    assert_eq!(returned, (0..10).map(number).collect::<Vec<_>>());
     assert_eq!(one.links.send(NodeId(2), number(0)), Err(SendError::Unknown(number(0))));
     // The removed node is still running, but its attempts to reconnect are rejected.
     two.received
         .until(|_| !two.links.is_up(NodeId(1), Purpose::Control))
         .await;
     assert!(one.links.stats().is_empty());
-    let turned_away = LinkEvent::TurnedAway { node: NodeId(1) };
+    let rejected = LinkEvent::RejectedAsDead { node: NodeId(1) };
     two.received
-        .until(|received| received.events.lock().contains(&turned_away))
+        .until(|received| received.events.lock().contains(&rejected))
         .await;
 }
 
 #[tokio::test]
-async fn unhandled_messages_are_returned_when_the_links_end() {
+async fn shutdown_returns_unhandled_messages() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     one.links.send(NodeId(2), number(0)).unwrap();
@@ -120,10 +120,10 @@ async fn unhandled_messages_are_returned_when_the_links_end() {
     for count in 1..10 {
         one.links.send(NodeId(2), number(count)).unwrap();
     }
-    one.links.end();
-    let back = one.links.take_unhandled();
-    let [(NodeId(2), messages)] = &back[..] else {
-        panic!("{back:?}")
+    one.links.shutdown();
+    let returned = one.links.take_unhandled();
+    let [(NodeId(2), messages)] = &returned[..] else {
+        panic!("{returned:?}")
     };
     let unhandled = (1..10).map(number).collect::<Vec<_>>();
     assert!(messages.ends_with(&unhandled), "{messages:?}");
@@ -131,7 +131,7 @@ async fn unhandled_messages_are_returned_when_the_links_end() {
 }
 
 #[tokio::test]
-async fn a_stream_waits_for_a_common_group_and_then_continues() {
+async fn stream_pauses_until_nodes_share_group() {
     let group = TestGroup::new();
     let (one, two) = pair(&group).await;
     one.links.send(NodeId(2), number(0)).unwrap();

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::link::{
-    Authority, Clock, Failure, From, Identity, LinkEvent, LinkSettings, Links, MAX_BODY_BYTES, Port, Protocol, Purpose,
-    Receiver,
+    Clock, ClusterCa, Failure, Identity, LinkEvent, LinkSettings, Links, MAX_BODY_BYTES, Origin, Port, Protocol,
+    Purpose, Receiver,
 };
 use cluster::{Group, NodeId};
 use futures_util::FutureExt;
@@ -28,7 +28,7 @@ pub(crate) const NEVER: u8 = 2;
 /// Message kind: the request fails.
 pub(crate) const FAIL: u8 = 3;
 /// Message kind: the response exceeds the size limit.
-pub(crate) const ANSWER_TOO_LONG: u8 = 4;
+pub(crate) const OVERSIZED_RESPONSE: u8 = 4;
 
 /// Everything that a node has received.
 pub(crate) struct Received {
@@ -39,40 +39,40 @@ pub(crate) struct Received {
     pub(crate) data_permits: Arc<Semaphore>,
     /// Names of the threads that ran data connections and handled data.
     pub(crate) threads: Mutex<BTreeSet<String>>,
-    handling: Option<Handle>,
+    data_runtime: Option<Handle>,
     changed: watch::Sender<u64>,
 }
 
 struct RecordingReceiver(Arc<Received>);
 
 impl Receiver for RecordingReceiver {
-    fn on_call(&self, _from: From, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> {
+    fn on_call(&self, _from: Origin, kind: u8, body: Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> {
         match kind {
             ECHO => async move { Ok(body) }.boxed(),
             FAIL => async move { Err(Failure(body)) }.boxed(),
-            ANSWER_TOO_LONG => async move { Ok(vec![0; MAX_BODY_BYTES + 1].into()) }.boxed(),
+            OVERSIZED_RESPONSE => async move { Ok(vec![0; MAX_BODY_BYTES + 1].into()) }.boxed(),
             _ => std::future::pending().boxed(),
         }
     }
 
-    fn on_notification(&self, _from: From, _kind: u8, body: Bytes) {
+    fn on_notification(&self, _from: Origin, _kind: u8, body: Bytes) {
         self.0.notifications.lock().push(body);
-        self.0.change();
+        self.0.notify();
     }
 
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
         let received = Arc::clone(&self.0);
         async move {
             received.data_permits.acquire().await.unwrap().forget();
-            received.note_thread();
+            received.record_thread();
             received.data.lock().push((from, body));
-            received.change();
+            received.notify();
         }
         .boxed()
     }
 
     fn runtime(&self) -> Option<Handle> {
-        self.0.handling.clone()
+        self.0.data_runtime.clone()
     }
 
     fn on_event(&self, event: LinkEvent) {
@@ -83,19 +83,19 @@ impl Receiver for RecordingReceiver {
                 ..
             }
         ) {
-            self.0.note_thread();
+            self.0.record_thread();
         }
         self.0.events.lock().push(event);
-        self.0.change();
+        self.0.notify();
     }
 }
 
 impl Received {
-    fn change(&self) {
+    fn notify(&self) {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    fn note_thread(&self) {
+    fn record_thread(&self) {
         let name = std::thread::current().name().unwrap_or_default().to_owned();
         self.threads.lock().insert(name);
     }
@@ -103,7 +103,7 @@ impl Received {
     /// Waits until the received data meets a condition.
     pub(crate) async fn until(&self, mut satisfied: impl FnMut(&Self) -> bool) {
         let mut changed = self.changed.subscribe();
-        in_time(changed.wait_for(|_| satisfied(self))).await.unwrap();
+        with_timeout(changed.wait_for(|_| satisfied(self))).await.unwrap();
     }
 
     pub(crate) fn data_count(&self) -> usize {
@@ -149,55 +149,50 @@ impl Node {
 
 /// Factory for test nodes that share a CA.
 pub(crate) struct TestGroup {
-    authority: Vec<u8>,
+    ca: Vec<u8>,
 }
 
 impl TestGroup {
     pub(crate) fn new() -> Self {
         testkit::descriptors::raise_limit();
-        let authority = Authority::make().unwrap().to_bytes(None).unwrap();
-        Self { authority }
+        let ca = ClusterCa::generate().unwrap().to_bytes(None).unwrap();
+        Self { ca }
     }
 
     pub(crate) fn identity(&self, node: u64) -> Identity {
-        Identity::new(Authority::from_bytes(&self.authority, None).unwrap(), NodeId(node)).unwrap()
+        Identity::new(ClusterCa::from_bytes(&self.ca, None).unwrap(), NodeId(node)).unwrap()
     }
 
-    pub(crate) fn identity_at(&self, node: u64, clock: Clock) -> Identity {
-        Identity::with_clock(
-            Authority::from_bytes(&self.authority, None).unwrap(),
-            NodeId(node),
-            clock,
-        )
-        .unwrap()
+    pub(crate) fn identity_with_clock(&self, node: u64, clock: Clock) -> Identity {
+        Identity::with_clock(ClusterCa::from_bytes(&self.ca, None).unwrap(), NodeId(node), clock).unwrap()
     }
 
     pub(crate) fn node(&self, node: u64) -> Node {
         self.node_with(self.identity(node), settings())
     }
 
-    pub(crate) fn node_speaking(&self, node: u64, lowest: u16, highest: u16) -> Node {
+    pub(crate) fn node_with_protocol(&self, node: u64, lowest: u16, highest: u16) -> Node {
         let protocol = Protocol { lowest, highest };
         self.node_with(self.identity(node), LinkSettings { protocol, ..settings() })
     }
 
     /// Starts a node that handles data on a separate runtime.
-    pub(crate) fn node_handling_at(&self, node: u64, handling: &Handle) -> Node {
-        Self::open(self.identity(node), settings(), Some(handling.clone()))
+    pub(crate) fn node_with_data_runtime(&self, node: u64, data_runtime: &Handle) -> Node {
+        Self::open(self.identity(node), settings(), Some(data_runtime.clone()))
     }
 
     pub(crate) fn node_with(&self, identity: Identity, settings: LinkSettings) -> Node {
         Self::open(identity, settings, None)
     }
 
-    fn open(identity: Identity, settings: LinkSettings, handling: Option<Handle>) -> Node {
+    fn open(identity: Identity, settings: LinkSettings, data_runtime: Option<Handle>) -> Node {
         let received = Arc::new(Received {
             data: Mutex::default(),
             notifications: Mutex::default(),
             events: Mutex::default(),
             data_permits: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
             threads: Mutex::default(),
-            handling,
+            data_runtime,
             changed: watch::Sender::new(0),
         });
         let receiver = Arc::new(RecordingReceiver(Arc::clone(&received)));
@@ -246,7 +241,7 @@ pub(crate) fn introduce(one: &Node, two: &Node) {
 }
 
 /// Awaits `future`, panicking after a timeout that is generous enough for slow machines.
-pub(crate) async fn in_time<T>(future: impl Future<Output = T>) -> T {
+pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), future)
         .await
         .expect("timed out")

@@ -14,9 +14,9 @@ struct Stored {
 }
 
 pub(crate) struct Database {
-    now: Stored,
+    current: Stored,
     /// The row before the last commit.
-    before: Stored,
+    previous: Stored,
     pub(crate) skew: Micros,
     pub(crate) is_down: bool,
     /// Earliest end of an outage, even if all other faults end sooner.
@@ -31,7 +31,7 @@ pub(crate) enum StatementResult {
     Row(Row),
     Renewed(Group, bool),
     Listed(Group, NodeId, ServerId, bool),
-    Taken(NodeId, Group),
+    TookOver(NodeId, Group),
     Nothing,
 }
 
@@ -44,8 +44,8 @@ impl Database {
             members: BTreeMap::new(),
         };
         Self {
-            now: empty.clone(),
-            before: empty,
+            current: empty.clone(),
+            previous: empty,
             skew: 0,
             is_down: false,
             down_until: 0,
@@ -64,8 +64,8 @@ impl Database {
         self.groups
     }
 
-    pub(crate) fn forget_last_commit(&mut self) {
-        self.now = self.before.clone();
+    pub(crate) fn lose_last_commit(&mut self) {
+        self.current = self.previous.clone();
     }
 
     /// Simulates an effect's SQL statement at time `now`.
@@ -95,7 +95,7 @@ impl Database {
     }
 
     fn read(&self, now: Micros) -> Row {
-        let row = &self.now;
+        let row = &self.current;
         Row {
             group: row.group,
             lease_seq: row.seq,
@@ -106,11 +106,11 @@ impl Database {
     }
 
     fn change(&mut self, group: Group, change: impl FnOnce(&mut Stored)) -> bool {
-        if self.now.group != Some(group) {
+        if self.current.group != Some(group) {
             return false;
         }
-        self.before = self.now.clone();
-        change(&mut self.now);
+        self.previous = self.current.clone();
+        change(&mut self.current);
         true
     }
 
@@ -122,31 +122,31 @@ impl Database {
         now: Micros,
     ) -> StatementResult {
         let key = RowKey {
-            group: self.now.group,
-            lease_seq: self.now.seq,
+            group: self.current.group,
+            lease_seq: self.current.seq,
         };
         let holds = match reason {
-            TakeoverReason::Expired => now > self.now.until,
+            TakeoverReason::Expired => now > self.current.until,
             TakeoverReason::AllDead => true,
-            TakeoverReason::Released => self.now.group.is_none(),
+            TakeoverReason::Released => self.current.group.is_none(),
         };
         if key != expected || !holds {
             return StatementResult::Nothing;
         }
-        self.before = self.now.clone();
+        self.previous = self.current.clone();
         self.groups += 1;
         let group = Group {
-            epoch: self.now.group.map_or(0, |group| group.epoch) + 1,
+            epoch: self.current.group.map_or(0, |group| group.epoch) + 1,
             id: self.groups,
         };
         let me = self.next_node();
         let members = [(me, server)].into();
-        self.now = Stored {
+        self.current = Stored {
             group: Some(group),
-            seq: self.now.seq + 1,
+            seq: self.current.seq + 1,
             until: now + Settings::default().group_lease,
             members,
         };
-        StatementResult::Taken(me, group)
+        StatementResult::TookOver(me, group)
     }
 }

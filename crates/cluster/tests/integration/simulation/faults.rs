@@ -14,31 +14,31 @@ const KINDS: [&str; 18] = [
 ];
 
 impl World {
-    pub(crate) fn fault(&mut self) {
+    pub(crate) fn inject_fault(&mut self) {
         let kind = self.random.pick(&KINDS);
         let count = self.processes.len();
-        let one = self.random.below(count as u64) as usize;
+        let target = self.random.below(count as u64) as usize;
         match kind {
-            "part" => self.part(false),
-            "dbpart" => self.part(true),
+            "part" => self.partition(false),
+            "dbpart" => self.partition(true),
             "oneway" => {
-                let other = (one + self.random.between(1, count as u64 - 1) as usize) % count;
-                self.network.cut.insert((one, other));
+                let other = (target + self.random.between(1, count as u64 - 1) as usize) % count;
+                self.network.cut.insert((target, other));
             }
-            "pause" => self.pause(one),
-            "kill" => self.kill(one),
+            "pause" => self.pause(target),
+            "kill" => self.kill(target),
             "heal" => {
                 self.network.heal();
-                self.bring_database_back();
+                self.restore_database();
             }
             "dbcut" => {
                 let side = self.random.side(count);
                 self.network.database_cut.extend(side);
             }
-            "dbone" => self.one_alone_keeps_the_database(one),
+            "dbone" => self.restrict_database_to(target),
             "dbdown" => self.outage(2_000_000),
             "failover" => {
-                self.database.forget_last_commit();
+                self.database.lose_last_commit();
                 self.outage(SHORTEST_FAILOVER);
             }
             "slow" => self.network.is_slow = true,
@@ -50,7 +50,7 @@ impl World {
             let processes: Vec<_> = world
                 .processes
                 .iter()
-                .map(|p| (p.me().0, p.is_alive, p.is_paused, p.leads()))
+                .map(|p| (p.me().0, p.is_alive, p.is_paused, p.is_leader()))
                 .collect();
             format!(
                 "fault {kind}: cut {:?}, no database {:?}, down {}, processes (id, alive, paused, leads) {processes:?}",
@@ -59,10 +59,10 @@ impl World {
         });
     }
 
-    fn part(&mut self, takes_database: bool) {
+    fn partition(&mut self, cuts_database: bool) {
         let side = self.random.side(self.processes.len());
-        self.network.part(&side, self.processes.len());
-        if takes_database {
+        self.network.partition(&side, self.processes.len());
+        if cuts_database {
             self.network.database_cut.extend(side);
         }
     }
@@ -87,11 +87,13 @@ impl World {
     }
 
     /// Cuts all servers but one off from the database, and sometimes also blocks their messages to that server.
-    fn one_alone_keeps_the_database(&mut self, one: usize) {
-        let others: Vec<usize> = (0..self.processes.len()).filter(|server| *server != one).collect();
+    fn restrict_database_to(&mut self, target: usize) {
+        let others: Vec<usize> = (0..self.processes.len()).filter(|server| *server != target).collect();
         self.network.database_cut.extend(&others);
         if self.random.chance(0.5) {
-            self.network.cut.extend(others.into_iter().map(|server| (server, one)));
+            self.network
+                .cut
+                .extend(others.into_iter().map(|server| (server, target)));
         }
     }
 
@@ -102,9 +104,9 @@ impl World {
         self.schedule(delay, Event::DatabaseUp);
     }
 
-    pub(crate) fn bring_database_back(&mut self) {
+    pub(crate) fn restore_database(&mut self) {
         match self.database.down_until - self.now {
-            left if left > 0 => self.schedule(left, Event::DatabaseUp),
+            remaining if remaining > 0 => self.schedule(remaining, Event::DatabaseUp),
             _ => self.database.is_down = false,
         }
     }

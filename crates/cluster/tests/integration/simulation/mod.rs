@@ -6,7 +6,9 @@
 #![allow(clippy::cast_possible_truncation, clippy::unwrap_used)]
 
 mod database;
+mod dead_nodes;
 mod faults;
+mod liveness;
 mod network;
 mod one_group;
 #[cfg(feature = "planted-bugs")]
@@ -14,17 +16,15 @@ mod planted;
 mod process;
 mod raft;
 mod random;
-mod service_returns;
-mod the_dead;
 mod world;
 mod worlds;
 
 /// Checks all invariants in one test. Separate tests would run in separate processes and each repeat the simulation.
 #[test]
 #[ignore = "slow"]
-fn the_invariants_hold_in_every_world() {
+fn invariants_hold_in_every_world() {
     one_group::at_most_one_group_may_act();
-    the_dead::a_node_that_was_declared_dead_never_acts();
-    service_returns::all_servers_may_act_after_all_faults_have_ended();
-    service_returns::no_server_stays_fenced_for_long_without_faults();
+    dead_nodes::dead_node_never_acts();
+    liveness::all_nodes_recover_after_faults_heal();
+    liveness::recovery_time_is_bounded();
 }

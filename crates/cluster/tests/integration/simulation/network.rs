@@ -21,15 +21,15 @@ impl Network {
         *self = Self::default();
     }
 
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.cut.is_empty() && self.database_cut.is_empty() && !self.is_slow && !self.is_lossy
     }
 
-    pub(crate) fn passes(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn can_reach(&self, from: usize, to: usize) -> bool {
         !self.cut.contains(&(from, to))
     }
 
-    pub(crate) fn part(&mut self, side: &[usize], count: usize) {
+    pub(crate) fn partition(&mut self, side: &[usize], count: usize) {
         for a in 0..count {
             for b in 0..count {
                 if side.contains(&a) != side.contains(&b) {
@@ -39,7 +39,7 @@ impl Network {
         }
     }
 
-    pub(crate) fn loses(&self, random: &mut Random) -> bool {
+    pub(crate) fn drops_message(&self, random: &mut Random) -> bool {
         self.is_lossy && random.chance(0.2)
     }
 

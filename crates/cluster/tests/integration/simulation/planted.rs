@@ -13,8 +13,8 @@ use crate::simulation::worlds::run_worlds;
 const BATCH: u64 = 20;
 
 #[track_caller]
-fn check(bug: Bug, within: u64) {
-    for first in (0..within).step_by(BATCH as usize) {
+fn check(bug: Bug, max_worlds: u64) {
+    for first in (0..max_worlds).step_by(BATCH as usize) {
         let outcomes = run_worlds(first, BATCH, &[bug]);
         let is_unsafe = |violation: &Violation| !matches!(violation, Violation::NoService { .. });
         let mut found = outcomes
@@ -25,50 +25,50 @@ fn check(bug: Bug, within: u64) {
             return;
         }
     }
-    panic!("{bug:?} was not detected in {within} worlds");
+    panic!("{bug:?} was not detected in {max_worlds} worlds");
 }
 
 #[test]
-fn a_lease_counted_from_the_arrival_of_the_grant_is_noticed() {
-    check(Bug::Sending, 100);
+fn detects_lease_measured_from_grant_receipt() {
+    check(Bug::LeaseFromReceipt, 100);
 }
 
 #[test]
-fn a_death_counted_from_the_last_confirmed_grant_is_noticed() {
-    check(Bug::Given, 100);
+fn detects_death_timed_from_last_confirmed_grant() {
+    check(Bug::DeadAfterConfirmation, 100);
 }
 
 #[test]
-fn ignoring_registered_servers_outside_the_group_is_noticed() {
-    check(Bug::Registered, 300);
+fn detects_ignoring_registered_non_members() {
+    check(Bug::IgnoreNonMembers, 300);
 }
 
 #[test]
-fn a_grant_longer_than_the_leaders_lease_is_noticed() {
-    check(Bug::Cut, 100);
+fn detects_grant_outlasting_leader_lease() {
+    check(Bug::UncappedGrant, 100);
 }
 
 #[test]
-fn a_takeover_without_watching_the_row_is_noticed() {
-    check(Bug::Still, 200);
+fn detects_takeover_without_watching_row() {
+    check(Bug::SkipRowWatch, 200);
 }
 
 #[test]
-fn a_proof_that_began_too_early_is_noticed() {
-    check(Bug::Early, 2_000);
+fn detects_proof_from_early_probe() {
+    check(Bug::TrustEarlyProbe, 2_000);
 }
 
 #[test]
-fn a_dead_node_that_joins_again_is_noticed() {
+fn detects_dead_node_rejoining() {
     check(Bug::Rejoin, 200);
 }
 
 #[test]
-fn a_proof_that_lasts_for_ever_is_noticed() {
-    check(Bug::Fresh, 200);
+fn detects_proof_that_never_expires() {
+    check(Bug::TrustStaleProof, 200);
 }
 
 #[test]
-fn counting_unconfirmed_grants_without_the_database_is_noticed() {
-    check(Bug::Confirmed, 600);
+fn detects_unconfirmed_grants_counted_during_outage() {
+    check(Bug::CountUnconfirmed, 600);
 }

@@ -14,7 +14,7 @@ pub(crate) enum Input {
     Lease(NodeId, Message),
     Raft(NodeId, Call),
     Database(StatementResult, Micros),
-    Attempt(ServerId, ProbeResult, Micros),
+    Probed(ServerId, ProbeResult, Micros),
 }
 
 /// An action that the world performs on behalf of a process.
@@ -34,8 +34,8 @@ pub(crate) struct Process {
     pub(crate) is_paused: bool,
     pub(crate) inbox: Vec<Input>,
     marked_dead: BTreeSet<NodeId>,
-    rate: f64,
-    offset: Micros,
+    clock_rate: f64,
+    clock_offset: Micros,
     servers: u64,
 }
 
@@ -44,9 +44,9 @@ const LONG_REGISTERED: Micros = 1 << 50;
 
 impl Process {
     pub(crate) fn start(me: NodeId, server: u64, servers: u64, at: Micros, random: &mut Random, bugs: &[Bug]) -> Self {
-        let rate = random.uniform(0.99, 1.01);
-        let offset = random.below(1_000_000_000) as Micros;
-        let now = local(at, rate, offset);
+        let clock_rate = random.uniform(0.99, 1.01);
+        let clock_offset = random.below(1_000_000_000) as Micros;
+        let now = local(at, clock_rate, clock_offset);
         let mut lease = Lease::new(me, ServerId(server), LONG_REGISTERED, Settings::default(), now);
         plant(&mut lease, bugs);
         lease.on_servers((0..servers).map(ServerId));
@@ -57,8 +57,8 @@ impl Process {
             is_paused: false,
             inbox: Vec::new(),
             marked_dead: BTreeSet::new(),
-            rate,
-            offset,
+            clock_rate,
+            clock_offset,
             servers,
         }
     }
@@ -68,7 +68,7 @@ impl Process {
     }
 
     pub(crate) fn now(&self, at: Micros) -> Micros {
-        local(at, self.rate, self.offset)
+        local(at, self.clock_rate, self.clock_offset)
     }
 
     pub(crate) fn is_active(&self, at: Micros) -> bool {
@@ -77,10 +77,10 @@ impl Process {
 
     pub(crate) fn next_incarnation(&mut self, me: NodeId, at: Micros) {
         self.lease = self.lease.next_incarnation(me, self.now(at));
-        self.forget();
+        self.reset();
     }
 
-    fn forget(&mut self) {
+    fn reset(&mut self) {
         self.raft = None;
         self.inbox.clear();
         self.marked_dead.clear();
@@ -130,19 +130,19 @@ impl Process {
             Input::Lease(from, message) => self.lease.on_message(from, message, now),
             Input::Raft(from, call) => self.on_call(from, call, now, actions),
             Input::Database(result, sent) => self.on_database(result, sent, now),
-            Input::Attempt(server, answer, began) => self.lease.on_probe_result(server, answer, began, now),
+            Input::Probed(server, answer, began) => self.lease.on_probe_result(server, answer, began, now),
         }
         self.take_actions(actions);
     }
 
     fn on_call(&mut self, from: NodeId, call: Call, now: Micros, actions: &mut Vec<Action>) {
         self.lease.on_heard(from, now);
-        if let Call::Heartbeat { group, list, .. } = &call {
-            if !list.members.contains_key(&self.lease.me()) {
+        if let Call::Heartbeat { group, config, .. } = &call {
+            if !config.members.contains_key(&self.lease.me()) {
                 return;
             }
             if self.raft.is_none() {
-                self.raft = Some(Raft::learner(self.lease.me(), *group, list.clone(), now));
+                self.raft = Some(Raft::learner(self.lease.me(), *group, config.clone(), now));
             }
             if self.raft.as_ref().is_some_and(|raft| raft.group != *group) {
                 return self.lease.on_group_seen(*group, now);
@@ -162,11 +162,11 @@ impl Process {
             StatementResult::Listed(group, node, server, is_listed) => {
                 self.lease.on_listed(group, node, server, is_listed, now);
             }
-            StatementResult::Taken(me, group) => {
+            StatementResult::TookOver(me, group) => {
                 if let Some(next) = self.lease.after_takeover(me, group, sent, now) {
                     self.lease = next;
-                    self.forget();
-                    self.raft = Some(Raft::found(me, self.lease.server(), group));
+                    self.reset();
+                    self.raft = Some(Raft::bootstrap(me, self.lease.server(), group));
                     self.update_raft_view(now);
                 }
             }
@@ -194,8 +194,8 @@ impl Process {
         }
     }
 
-    pub(crate) fn leads(&self) -> bool {
-        self.raft.as_ref().is_some_and(Raft::leads)
+    pub(crate) fn is_leader(&self) -> bool {
+        self.raft.as_ref().is_some_and(Raft::is_leader)
     }
 }
 
@@ -219,8 +219,5 @@ fn plant(lease: &mut Lease, bugs: &[Bug]) {
 
 #[cfg(not(feature = "planted-bugs"))]
 fn plant(_: &mut Lease, bugs: &[Bug]) {
-    assert!(
-        bugs.is_empty(),
-        "injecting bugs requires the planted-bugs feature"
-    );
+    assert!(bugs.is_empty(), "injecting bugs requires the planted-bugs feature");
 }

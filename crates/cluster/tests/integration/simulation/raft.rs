@@ -12,11 +12,11 @@ use crate::simulation::random::Random;
 pub(crate) type Version = (u64, u64);
 
 #[derive(Clone)]
-pub(crate) struct List {
+pub(crate) struct Config {
     version: Version,
     voters: BTreeSet<NodeId>,
     /// The outgoing voters during joint consensus. Empty otherwise.
-    before: BTreeSet<NodeId>,
+    old_voters: BTreeSet<NodeId>,
     pub(crate) members: BTreeMap<NodeId, ServerId>,
     departed: Departed,
 }
@@ -28,9 +28,9 @@ pub(crate) enum Call {
         term: u64,
         leader: NodeId,
         round: u64,
-        list: List,
+        config: Config,
     },
-    HeartbeatBack {
+    HeartbeatAck {
         from: NodeId,
         term: u64,
         round: u64,
@@ -42,7 +42,7 @@ pub(crate) enum Call {
         candidate: NodeId,
         version: Version,
     },
-    Voted {
+    VoteGranted {
         from: NodeId,
         term: u64,
     },
@@ -52,11 +52,11 @@ pub(crate) struct Raft {
     me: NodeId,
     pub(crate) group: Group,
     term: u64,
-    voted: u64,
+    voted_term: u64,
     leader: Option<NodeId>,
-    heard: Micros,
-    timeout: Micros,
-    list: List,
+    last_heard: Micros,
+    election_timeout: Micros,
+    config: Config,
     is_leading: bool,
     votes: BTreeSet<NodeId>,
     /// Send time of the latest round that each node has acknowledged.
@@ -68,35 +68,35 @@ pub(crate) struct Raft {
     committed: BTreeSet<NodeId>,
     dead: Vec<NodeId>,
     departed: Departed,
-    heartbeat: Micros,
+    last_heartbeat: Micros,
 }
 
 impl Raft {
-    pub(crate) fn found(me: NodeId, server: ServerId, group: Group) -> Self {
+    pub(crate) fn bootstrap(me: NodeId, server: ServerId, group: Group) -> Self {
         let members: BTreeMap<_, _> = [(me, server)].into();
-        let list = List {
+        let config = Config {
             version: (0, 0),
             voters: [me].into(),
-            before: BTreeSet::new(),
+            old_voters: BTreeSet::new(),
             members,
             departed: Departed::default(),
         };
-        let mut raft = Self::learner(me, group, list, NEVER);
+        let mut raft = Self::learner(me, group, config, NEVER);
         raft.term = 1;
-        raft.lead();
+        raft.become_leader();
         raft
     }
 
-    pub(crate) fn learner(me: NodeId, group: Group, list: List, now: Micros) -> Self {
+    pub(crate) fn learner(me: NodeId, group: Group, config: Config, now: Micros) -> Self {
         Self {
             me,
             group,
             term: 0,
-            voted: 0,
+            voted_term: 0,
             leader: None,
-            heard: now,
-            timeout: 3 * SECOND / 2,
-            list,
+            last_heard: now,
+            election_timeout: 3 * SECOND / 2,
+            config,
             is_leading: false,
             votes: BTreeSet::new(),
             acked: BTreeMap::new(),
@@ -105,7 +105,7 @@ impl Raft {
             committed: BTreeSet::new(),
             dead: Vec::new(),
             departed: Departed::default(),
-            heartbeat: NEVER,
+            last_heartbeat: NEVER,
         }
     }
 
@@ -114,8 +114,8 @@ impl Raft {
             group: self.group,
             term: self.term,
             leader: self.leader,
-            members: self.list.members.clone(),
-            voters: self.list.voters.union(&self.list.before).copied().collect(),
+            members: self.config.members.clone(),
+            voters: self.config.voters.union(&self.config.old_voters).copied().collect(),
             quorum_round: if self.is_leading { self.quorum_round(now) } else { NEVER },
             departed: self.departed.clone(),
         }
@@ -127,16 +127,16 @@ impl Raft {
                 term,
                 leader,
                 round,
-                list,
+                config,
                 ..
-            } => self.on_heartbeat(term, leader, round, list, now),
-            Call::HeartbeatBack {
+            } => self.on_heartbeat(term, leader, round, config, now),
+            Call::HeartbeatAck {
                 from,
                 term,
                 round,
                 version,
             } => {
-                self.on_back(from, term, round, version);
+                self.on_heartbeat_ack(from, term, round, version);
                 Vec::new()
             }
             Call::Vote {
@@ -145,8 +145,8 @@ impl Raft {
                 candidate,
                 version,
             } => self.on_vote(group, term, candidate, version, now),
-            Call::Voted { from, term } => {
-                if term == self.term && !self.is_leading && self.voted == term && self.leader.is_none() {
+            Call::VoteGranted { from, term } => {
+                if term == self.term && !self.is_leading && self.voted_term == term && self.leader.is_none() {
                     self.votes.insert(from);
                     self.tally();
                 }
@@ -157,17 +157,17 @@ impl Raft {
 
     pub(crate) fn tick(&mut self, random: &mut Random, now: Micros) -> Vec<(NodeId, Call)> {
         if self.is_leading {
-            return self.beat(now);
+            return self.send_heartbeats(now);
         }
-        let electorate: BTreeSet<NodeId> = self.list.voters.union(&self.list.before).copied().collect();
-        if !electorate.contains(&self.me) || now - self.heard <= self.timeout {
+        let electorate: BTreeSet<NodeId> = self.config.voters.union(&self.config.old_voters).copied().collect();
+        if !electorate.contains(&self.me) || now - self.last_heard <= self.election_timeout {
             return Vec::new();
         }
-        self.timeout = SECOND + random.below(SECOND as u64) as Micros;
-        self.heard = now;
+        self.election_timeout = SECOND + random.below(SECOND as u64) as Micros;
+        self.last_heard = now;
         self.term += 1;
-        (self.voted, self.votes, self.leader) = (self.term, [self.me].into(), None);
-        let (group, term, candidate, version) = (self.group, self.term, self.me, self.list.version);
+        (self.voted_term, self.votes, self.leader) = (self.term, [self.me].into(), None);
+        let (group, term, candidate, version) = (self.group, self.term, self.me, self.config.version);
         self.tally();
         let others = electorate.into_iter().filter(|node| *node != candidate);
         others
@@ -186,10 +186,10 @@ impl Raft {
     }
 
     pub(crate) fn add(&mut self, node: NodeId, server: ServerId) {
-        if self.is_leading && self.pending.is_none() && !self.list.members.contains_key(&node) {
-            let mut members = self.list.members.clone();
+        if self.is_leading && self.pending.is_none() && !self.config.members.contains_key(&node) {
+            let mut members = self.config.members.clone();
             members.insert(node, server);
-            self.change(self.list.voters.clone(), members, self.list.departed.clone());
+            self.change(self.config.voters.clone(), members, self.config.departed.clone());
         }
     }
 
@@ -198,21 +198,21 @@ impl Raft {
         if !self.is_leading || self.pending.is_some() || now >= self.quorum_round(now) + 7 * SECOND / 2 {
             return;
         }
-        let mut members = self.list.members.clone();
-        let mut departed = self.list.departed.clone();
+        let mut members = self.config.members.clone();
+        let mut departed = self.config.departed.clone();
         for node in marked_dead.iter().filter(|node| **node != self.me) {
             if members.remove(node).is_some() {
                 departed.insert(*node);
             }
         }
-        let is_changed = members.len() != self.list.members.len();
-        let left: BTreeSet<NodeId> = members.keys().copied().collect();
+        let is_changed = members.len() != self.config.members.len();
+        let remaining: BTreeSet<NodeId> = members.keys().copied().collect();
         let is_ready = |node: &&NodeId| self.acked.get(*node).is_some_and(|at| now - at < SECOND);
-        let mut ready: BTreeSet<NodeId> = left.iter().filter(is_ready).copied().collect();
+        let mut ready: BTreeSet<NodeId> = remaining.iter().filter(is_ready).copied().collect();
         ready.insert(self.me);
-        match next_voters(self.me, &left, &ready, &self.list.voters) {
+        match next_voters(self.me, &remaining, &ready, &self.config.voters) {
             Some(voters) => self.change(voters, members, departed),
-            None if is_changed => self.change(self.list.voters.clone(), members, departed),
+            None if is_changed => self.change(self.config.voters.clone(), members, departed),
             None => {}
         }
     }
@@ -222,7 +222,7 @@ impl Raft {
         std::mem::take(&mut self.dead)
     }
 
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.is_leading
     }
 
@@ -239,7 +239,7 @@ impl Raft {
             acked.sort_by(|a, b| b.cmp(a));
             acked[acked.len() / 2]
         };
-        [&self.list.voters, &self.list.before]
+        [&self.config.voters, &self.config.old_voters]
             .into_iter()
             .filter(|set| !set.is_empty())
             .map(round)
@@ -249,41 +249,41 @@ impl Raft {
 
     fn is_majority(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let holds = |voters: &BTreeSet<NodeId>| voters.intersection(nodes).count() * 2 > voters.len();
-        [&self.list.voters, &self.list.before]
+        [&self.config.voters, &self.config.old_voters]
             .into_iter()
             .filter(|set| !set.is_empty())
             .all(holds)
     }
 
-    fn lead(&mut self) {
+    fn become_leader(&mut self) {
         self.is_leading = true;
         self.leader = Some(self.me);
         self.acked.clear();
         self.sent.clear();
-        self.heartbeat = NEVER;
-        self.committed = self.list.members.keys().copied().collect();
-        self.put(self.list.clone());
+        self.last_heartbeat = NEVER;
+        self.committed = self.config.members.keys().copied().collect();
+        self.propose(self.config.clone());
     }
 
     fn change(&mut self, voters: BTreeSet<NodeId>, members: BTreeMap<NodeId, ServerId>, departed: Departed) {
-        let is_joint = voters != self.list.voters;
-        let before = if is_joint {
-            self.list.voters.clone()
+        let is_joint = voters != self.config.voters;
+        let old_voters = if is_joint {
+            self.config.voters.clone()
         } else {
             BTreeSet::new()
         };
-        self.put(List {
-            version: self.list.version,
+        self.propose(Config {
+            version: self.config.version,
             voters,
-            before,
+            old_voters,
             members,
             departed,
         });
     }
 
-    fn put(&mut self, list: List) {
-        let version = (self.term, self.list.version.1 + 1);
-        self.list = List { version, ..list };
+    fn propose(&mut self, config: Config) {
+        let version = (self.term, self.config.version.1 + 1);
+        self.config = Config { version, ..config };
         self.pending = Some([self.me].into());
         self.commit();
     }
@@ -294,27 +294,27 @@ impl Raft {
             return;
         }
         self.pending = None;
-        self.departed = self.list.departed.clone();
-        let members: BTreeSet<NodeId> = self.list.members.keys().copied().collect();
+        self.departed = self.config.departed.clone();
+        let members: BTreeSet<NodeId> = self.config.members.keys().copied().collect();
         self.dead.extend(self.committed.difference(&members));
         self.committed = members;
-        if !self.list.before.is_empty() {
-            let list = List {
-                before: BTreeSet::new(),
-                ..self.list.clone()
+        if !self.config.old_voters.is_empty() {
+            let config = Config {
+                old_voters: BTreeSet::new(),
+                ..self.config.clone()
             };
-            self.put(list);
+            self.propose(config);
         }
     }
 
-    fn beat(&mut self, now: Micros) -> Vec<(NodeId, Call)> {
-        if now - self.heartbeat < SECOND / 4 {
+    fn send_heartbeats(&mut self, now: Micros) -> Vec<(NodeId, Call)> {
+        if now - self.last_heartbeat < SECOND / 4 {
             return Vec::new();
         }
-        self.heartbeat = now;
+        self.last_heartbeat = now;
         self.sent.push(now);
         let (group, term, leader, round) = (self.group, self.term, self.me, self.sent.len() as u64 - 1);
-        let others = self.list.members.keys().filter(|node| **node != leader);
+        let others = self.config.members.keys().filter(|node| **node != leader);
         others
             .map(|node| {
                 (
@@ -324,25 +324,32 @@ impl Raft {
                         term,
                         leader,
                         round,
-                        list: self.list.clone(),
+                        config: self.config.clone(),
                     },
                 )
             })
             .collect()
     }
 
-    fn on_heartbeat(&mut self, term: u64, leader: NodeId, round: u64, list: List, now: Micros) -> Vec<(NodeId, Call)> {
+    fn on_heartbeat(
+        &mut self,
+        term: u64,
+        leader: NodeId,
+        round: u64,
+        config: Config,
+        now: Micros,
+    ) -> Vec<(NodeId, Call)> {
         if term < self.term {
             return Vec::new();
         }
-        (self.term, self.leader, self.is_leading, self.heard) = (term, Some(leader), false, now);
-        if list.version >= self.list.version {
-            self.list = list;
+        (self.term, self.leader, self.is_leading, self.last_heard) = (term, Some(leader), false, now);
+        if config.version >= self.config.version {
+            self.config = config;
         }
-        let version = self.list.version;
+        let version = self.config.version;
         vec![(
             leader,
-            Call::HeartbeatBack {
+            Call::HeartbeatAck {
                 from: self.me,
                 term,
                 round,
@@ -351,14 +358,14 @@ impl Raft {
         )]
     }
 
-    fn on_back(&mut self, from: NodeId, term: u64, round: u64, version: Version) {
+    fn on_heartbeat_ack(&mut self, from: NodeId, term: u64, round: u64, version: Version) {
         if !self.is_leading || term != self.term {
             return;
         }
         let at = self.sent[round as usize];
         let acked = self.acked.entry(from).or_insert(NEVER);
         *acked = (*acked).max(at);
-        if version == self.list.version
+        if version == self.config.version
             && let Some(pending) = &mut self.pending
         {
             pending.insert(from);
@@ -378,25 +385,25 @@ impl Raft {
             return Vec::new();
         }
         // Leader stickiness: ignore candidates while the current leader is healthy.
-        let sticks = if self.is_leading {
+        let has_healthy_leader = if self.is_leading {
             now < self.quorum_round(now) + SECOND
         } else {
-            self.leader.is_some() && now - self.heard < SECOND
+            self.leader.is_some() && now - self.last_heard < SECOND
         };
-        if sticks {
+        if has_healthy_leader {
             return Vec::new();
         }
-        (self.term, self.is_leading, self.leader, self.heard) = (term, false, None, now);
-        if version < self.list.version || self.voted >= term {
+        (self.term, self.is_leading, self.leader, self.last_heard) = (term, false, None, now);
+        if version < self.config.version || self.voted_term >= term {
             return Vec::new();
         }
-        self.voted = term;
-        vec![(candidate, Call::Voted { from: self.me, term })]
+        self.voted_term = term;
+        vec![(candidate, Call::VoteGranted { from: self.me, term })]
     }
 
     fn tally(&mut self) {
         if self.is_majority(&self.votes.clone()) {
-            self.lead();
+            self.become_leader();
         }
     }
 }

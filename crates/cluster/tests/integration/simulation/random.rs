@@ -36,15 +36,15 @@ impl Random {
         self.fraction() < chance
     }
 
-    pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len() as u64) as usize]
+    pub(crate) fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize]
     }
 
     /// Returns a random nonempty proper subset of `0..count`, for use as one side of a partition.
     pub(crate) fn side(&mut self, count: usize) -> Vec<usize> {
         let mut all: Vec<usize> = (0..count).collect();
-        for place in (1..count).rev() {
-            all.swap(place, self.below(place as u64 + 1) as usize);
+        for index in (1..count).rev() {
+            all.swap(index, self.below(index as u64 + 1) as usize);
         }
         all.truncate(self.between(1, count as u64 - 1) as usize);
         all

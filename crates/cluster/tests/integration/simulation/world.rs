@@ -10,7 +10,7 @@ use crate::simulation::database::Database;
 use crate::simulation::network::Network;
 use crate::simulation::process::{Action, Input, Process};
 use crate::simulation::random::Random;
-use crate::simulation::worlds::number;
+use crate::simulation::worlds::env_or;
 
 const STEP: Micros = SECOND / 20;
 const FAULTS_FROM: Micros = 20 * SECOND;
@@ -20,9 +20,9 @@ const CALM: Micros = 40 * SECOND;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Violation {
-    TwoGroupsAct(Vec<(NodeId, Group)>),
+    SplitBrain(Vec<(NodeId, Group)>),
     DeadNodeActs(NodeId),
-    NoService { acting: usize, of: usize },
+    NoService { acting: usize, total: usize },
 }
 
 pub(crate) struct Outcome {
@@ -32,7 +32,7 @@ pub(crate) struct Outcome {
     /// Longest fault-free period during which some node was inactive.
     pub(crate) longest_recovery: Micros,
     /// Longest period in which no node was active even though a running one could reach the database.
-    pub(crate) longest_unserved: Micros,
+    pub(crate) longest_downtime: Micros,
 }
 
 pub(crate) enum Event {
@@ -45,21 +45,21 @@ pub(crate) enum Event {
     },
     /// A statement reaches the database.
     Statement {
-        of: NodeId,
+        node: NodeId,
         server: usize,
         effect: Effect,
         sent: Micros,
     },
     /// A statement or probe result returns to the node that requested it.
-    Answer {
-        of: NodeId,
+    Response {
+        node: NodeId,
         server: usize,
         input: Input,
         is_database: bool,
     },
     /// A probe reaches server `to`.
     Connect {
-        of: NodeId,
+        node: NodeId,
         from: usize,
         to: usize,
         sent: Micros,
@@ -89,7 +89,7 @@ impl World {
     fn new(seed: u64, bugs: &[Bug]) -> Self {
         let mut random = Random::new(seed);
         let mut database = Database::new();
-        let count = number("HEARTH_SIM_SERVERS", random.pick(&[2, 2, 3, 3, 3, 4, 5]));
+        let count = env_or("HEARTH_SIM_SERVERS", random.pick(&[2, 2, 3, 3, 3, 4, 5]));
         let start = |server| Process::start(database.next_node(), server, count, 0, &mut random, bugs);
         let processes = (0..count).map(start).collect();
         Self {
@@ -111,16 +111,16 @@ impl World {
             violation: None,
             takeovers: 0,
             longest_recovery: 0,
-            longest_unserved: 0,
+            longest_downtime: 0,
         };
-        let (mut next_fault, mut recovering, mut unserved) = (FAULTS_FROM, 0, 0);
+        let (mut next_fault, mut recovering, mut downtime) = (FAULTS_FROM, 0, 0);
         while self.now < LENGTH && outcome.violation.is_none() {
             self.now += STEP;
             if self.now >= LENGTH - CALM {
                 self.network.heal();
-                self.bring_database_back();
+                self.restore_database();
             } else if self.now >= next_fault {
-                self.fault();
+                self.inject_fault();
                 next_fault = self.now
                     + self
                         .random
@@ -131,25 +131,25 @@ impl World {
             self.step();
             outcome.violation = self.violation().map(|violation| (self.now, violation));
 
-            let acting = self.acting();
-            let is_quiet = self.network.is_well() && !self.database.is_down && self.all_run();
+            let acting = self.active_count();
+            let is_quiet = self.network.is_healthy() && !self.database.is_down && self.all_running();
             recovering = if is_quiet && acting < self.processes.len() {
                 recovering + STEP
             } else {
                 0
             };
-            unserved = if acting == 0 && self.somebody_has_database() {
-                unserved + STEP
+            downtime = if acting == 0 && self.any_node_has_database() {
+                downtime + STEP
             } else {
                 0
             };
             outcome.longest_recovery = outcome.longest_recovery.max(recovering);
-            outcome.longest_unserved = outcome.longest_unserved.max(unserved);
+            outcome.longest_downtime = outcome.longest_downtime.max(downtime);
         }
 
-        let (acting, of) = (self.acting(), self.processes.len());
-        if outcome.violation.is_none() && acting < of {
-            outcome.violation = Some((self.now, Violation::NoService { acting, of }));
+        let (acting, total) = (self.active_count(), self.processes.len());
+        if outcome.violation.is_none() && acting < total {
+            outcome.violation = Some((self.now, Violation::NoService { acting, total }));
         }
         outcome.takeovers = self.database.takeovers();
         outcome
@@ -171,20 +171,20 @@ impl World {
         self.processes[server] = Process::start(me, server as u64, count, self.now, &mut self.random, &self.bugs);
     }
 
-    fn acting(&self) -> usize {
+    fn active_count(&self) -> usize {
         self.processes
             .iter()
             .filter(|process| process.is_active(self.now))
             .count()
     }
 
-    fn all_run(&self) -> bool {
+    fn all_running(&self) -> bool {
         self.processes
             .iter()
             .all(|process| process.is_alive && !process.is_paused)
     }
 
-    fn somebody_has_database(&self) -> bool {
+    fn any_node_has_database(&self) -> bool {
         let has =
             |(server, process): (usize, &Process)| process.is_alive && !process.is_paused && self.has_database(server);
         self.processes.iter().enumerate().any(has)
@@ -200,7 +200,7 @@ impl World {
             .filter_map(|process| Some((process.me(), process.lease.group()?)))
             .collect();
         if acting.iter().any(|(_, group)| *group != acting[0].1) {
-            return Some(Violation::TwoGroupsAct(acting));
+            return Some(Violation::SplitBrain(acting));
         }
         let dead = acting
             .into_iter()
@@ -225,27 +225,27 @@ impl World {
             Event::Arrive { from, to, only, input } => {
                 let process = &mut self.processes[to];
                 let is_there = process.is_alive && only.is_none_or(|node| node == process.me());
-                if is_there && self.network.passes(from, to) {
+                if is_there && self.network.can_reach(from, to) {
                     process.inbox.push(input);
                 }
             }
             Event::Statement {
-                of,
+                node: of,
                 server,
                 effect,
                 sent,
             } => {
                 if self.has_database(server) {
                     let result = self.database.run(&effect, ServerId(server as u64), self.now);
-                    if let crate::simulation::database::StatementResult::Taken(node, group) = result {
+                    if let crate::simulation::database::StatementResult::TookOver(node, group) = result {
                         self.trace(|_| format!("server {server} takes over as {node}, {group}: {effect:?}"));
                     }
                     let input = Input::Database(result, sent);
                     let delay = self.network.delay(&mut self.random);
                     self.schedule(
                         delay,
-                        Event::Answer {
-                            of,
+                        Event::Response {
+                            node: of,
                             server,
                             input,
                             is_database: true,
@@ -253,8 +253,8 @@ impl World {
                     );
                 }
             }
-            Event::Answer {
-                of,
+            Event::Response {
+                node: of,
                 server,
                 input,
                 is_database,
@@ -265,7 +265,12 @@ impl World {
                     process.inbox.push(input);
                 }
             }
-            Event::Connect { of, from, to, sent } => self.connect(of, from, to, sent),
+            Event::Connect {
+                node: of,
+                from,
+                to,
+                sent,
+            } => self.connect(of, from, to, sent),
             Event::Wake(node, server) => {
                 if self.processes[server].me() == node {
                     self.processes[server].is_paused = false;
@@ -276,28 +281,28 @@ impl World {
                     self.restart(server);
                 }
             }
-            Event::DatabaseUp => self.bring_database_back(),
+            Event::DatabaseUp => self.restore_database(),
         }
     }
 
     /// Handles an arriving probe, which is refused, reaches a live process or times out.
-    fn connect(&mut self, of: NodeId, from: usize, to: usize, sent: Micros) {
-        let there = &self.processes[to];
-        let passes = self.network.passes(from, to) && self.network.passes(to, from);
-        if !passes || (there.is_alive && there.is_paused) {
+    fn connect(&mut self, node: NodeId, from: usize, to: usize, sent: Micros) {
+        let target = &self.processes[to];
+        let passes = self.network.can_reach(from, to) && self.network.can_reach(to, from);
+        if !passes || (target.is_alive && target.is_paused) {
             return;
         }
-        let answer = if there.is_alive {
-            ProbeResult::Alive(there.me())
+        let result = if target.is_alive {
+            ProbeResult::Alive(target.me())
         } else {
             ProbeResult::Refused
         };
-        let input = Input::Attempt(ServerId(to as u64), answer, sent);
+        let input = Input::Probed(ServerId(to as u64), result, sent);
         let delay = self.network.delay(&mut self.random);
         self.schedule(
             delay,
-            Event::Answer {
-                of,
+            Event::Response {
+                node,
                 server: from,
                 input,
                 is_database: false,
@@ -311,14 +316,14 @@ impl World {
             if !process.is_alive || process.is_paused {
                 continue;
             }
-            let (of, sent) = (process.me(), process.now(self.now));
+            let (node, sent) = (process.me(), process.now(self.now));
             for action in process.step(self.now, &mut self.random) {
-                self.carry_out(action, of, server, sent);
+                self.perform(action, node, server, sent);
             }
         }
     }
 
-    fn carry_out(&mut self, action: Action, of: NodeId, server: usize, sent: Micros) {
+    fn perform(&mut self, action: Action, origin: NodeId, server: usize, sent: Micros) {
         match action {
             Action::Send(to, input) => self.send(server, to, input),
             Action::Database(effect) => {
@@ -327,7 +332,7 @@ impl World {
                     self.schedule(
                         delay,
                         Event::Statement {
-                            of,
+                            node: origin,
                             server,
                             effect,
                             sent,
@@ -337,12 +342,12 @@ impl World {
             }
             Action::Probe(to) => {
                 let to = to.0 as usize;
-                if self.network.passes(server, to) {
+                if self.network.can_reach(server, to) {
                     let delay = self.network.delay(&mut self.random);
                     self.schedule(
                         delay,
                         Event::Connect {
-                            of,
+                            node: origin,
                             from: server,
                             to,
                             sent,
@@ -352,7 +357,7 @@ impl World {
             }
             Action::NewNodeId => {
                 let me = self.database.next_node();
-                self.trace(|_| format!("server {server} ends incarnation {of} and continues as {me}"));
+                self.trace(|_| format!("server {server} ends incarnation {origin} and continues as {me}"));
                 self.processes[server].next_incarnation(me, self.now);
             }
             Action::Dead(group, node) => {
@@ -366,13 +371,13 @@ impl World {
         let (to, only) = match to {
             Peer::Server(server) => (server.0 as usize, None),
             Peer::Node(node) => {
-                let Some(place) = self.processes.iter().position(|process| process.me() == node) else {
+                let Some(index) = self.processes.iter().position(|process| process.me() == node) else {
                     return;
                 };
-                (place, Some(node))
+                (index, Some(node))
             }
         };
-        if self.network.passes(from, to) && !self.network.loses(&mut self.random) {
+        if self.network.can_reach(from, to) && !self.network.drops_message(&mut self.random) {
             let delay = self.network.delay(&mut self.random);
             self.schedule(delay, Event::Arrive { from, to, only, input });
         }

@@ -10,15 +10,17 @@ use crate::simulation::world::{Outcome, Violation, run};
 /// thousands.
 const WORLDS: u64 = 100;
 
-pub(crate) fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("environment variable must be a number"))
+pub(crate) fn env_or(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| {
+        text.parse().expect("environment variable must be a number")
+    })
 }
 
 /// Returns the outcomes of `HEARTH_SIM_WORLDS` worlds, starting at seed `HEARTH_SIM_SEED` (default 0).
 pub(crate) fn outcomes() -> &'static [Outcome] {
     static OUTCOMES: OnceLock<Vec<Outcome>> = OnceLock::new();
     OUTCOMES.get_or_init(|| {
-        let outcomes = run_worlds(number("HEARTH_SIM_SEED", 0), number("HEARTH_SIM_WORLDS", WORLDS), &[]);
+        let outcomes = run_worlds(env_or("HEARTH_SIM_SEED", 0), env_or("HEARTH_SIM_WORLDS", WORLDS), &[]);
         print_summary(&outcomes);
         outcomes
     })
@@ -43,7 +45,7 @@ pub(crate) fn run_worlds(first: u64, count: u64, bugs: &[Bug]) -> Vec<Outcome> {
 
 /// Asserts that no world had a matching violation, and prints the failing seeds otherwise.
 #[track_caller]
-pub(crate) fn never(is_wrong: impl Fn(&Violation) -> bool) {
+pub(crate) fn assert_no_violation(is_wrong: impl Fn(&Violation) -> bool) {
     let wrong = |outcome: &&Outcome| {
         outcome
             .violation
@@ -64,8 +66,8 @@ pub(crate) fn never(is_wrong: impl Fn(&Violation) -> bool) {
 }
 
 fn print_summary(outcomes: &[Outcome]) {
-    let spread = |of: fn(&Outcome) -> Micros| {
-        let mut all: Vec<(Micros, u64)> = outcomes.iter().map(|outcome| (of(outcome), outcome.seed)).collect();
+    let spread = |metric: fn(&Outcome) -> Micros| {
+        let mut all: Vec<(Micros, u64)> = outcomes.iter().map(|outcome| (metric(outcome), outcome.seed)).collect();
         all.sort_unstable();
         let (worst, seed) = all[all.len() - 1];
         format!(
@@ -79,6 +81,6 @@ fn print_summary(outcomes: &[Outcome]) {
         outcomes.len(),
         outcomes.iter().map(|outcome| outcome.takeovers).sum::<u128>(),
         spread(|outcome| outcome.longest_recovery),
-        spread(|outcome| outcome.longest_unserved),
+        spread(|outcome| outcome.longest_downtime),
     );
 }

@@ -14,9 +14,9 @@ const PERIOD: Duration = Duration::from_secs(183 * 24 * 60 * 60);
 /// Number of senders, assigned round-robin.
 const CONTACTS: u32 = 100;
 /// One in this many messages comes from the low-volume contact.
-const RARE: u32 = 50_000;
+const RARE_CONTACT_INTERVAL: u32 = 50_000;
 /// Messages per write batch. Must stay below the write queue's capacity of 50,000.
-const QUEUED: u32 = 10_000;
+const BATCH_SIZE: u32 = 10_000;
 /// Number of concurrent full-text indexers. Each one pauses between transactions to avoid starving a live server.
 const INDEXERS: usize = 4;
 
@@ -25,14 +25,14 @@ const INDEXERS: usize = 4;
 pub(super) struct Messages {
     count: u32,
     /// Timestamp of the first message.
-    begin: Timestamp,
+    start: Timestamp,
 }
 
 impl Messages {
     pub(super) fn new(count: u32) -> Self {
         Self {
             count,
-            begin: SystemClock.now() - PERIOD,
+            start: SystemClock.now() - PERIOD,
         }
     }
 
@@ -41,25 +41,25 @@ impl Messages {
         self.count / 2
     }
 
-    pub(super) fn time(&self, number: u32) -> Timestamp {
-        self.begin + PERIOD / self.count * number
+    pub(super) fn timestamp(&self, number: u32) -> Timestamp {
+        self.start + PERIOD / self.count * number
     }
 
     pub(super) fn id(&self, number: u32) -> LogId {
-        LogId::first_at(self.time(number))
+        LogId::first_at(self.timestamp(number))
     }
 
-    /// Writes all messages to the first account's archive and, if `has_words` is set, builds the full-text index.
+    /// Writes all messages to the first account's archive and, if `build_index` is set, builds the full-text index.
     ///
     /// Returns the write throughput in rows per second.
-    pub(super) fn write(&self, url: &str, has_words: bool) -> anyhow::Result<f64> {
+    pub(super) fn write(&self, url: &str, build_index: bool) -> anyhow::Result<f64> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
             let storage = Storage::open(&Options::new(url)).await?;
-            let began = Instant::now();
+            let started = Instant::now();
             self.append(storage.log(), first_account(&storage).await?).await?;
-            let rate = f64::from(self.count) / began.elapsed().as_secs_f64();
-            if has_words {
+            let rate = f64::from(self.count) / started.elapsed().as_secs_f64();
+            if build_index {
                 eprintln!("building the full-text index");
                 let indexers = (0..INDEXERS).map(|_| storage.log().index_words(searchable_text, u64::MAX));
                 try_join_all(indexers).await?;
@@ -72,7 +72,7 @@ impl Messages {
     async fn append(&self, log: &Log, account: AccountId) -> anyhow::Result<()> {
         let mut next = 0;
         while next < self.count {
-            let end = self.count.min(next.saturating_add(QUEUED));
+            let end = self.count.min(next.saturating_add(BATCH_SIZE));
             let appended = (next..end).map(|number| log.append(self.row(account, number)));
             try_join_all(appended.collect::<Result<Vec<_>, _>>()?).await?;
             next = end;
@@ -101,13 +101,13 @@ pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         let storage = Storage::open(&Options::new(url)).await?;
-        let began = Instant::now();
+        let started = Instant::now();
         let limits = ArchiveLimits {
             max_days: 1,
             max_messages: 0,
         };
         let deleted = u32::try_from(storage.log().apply_archive_limits(limits).await?)?;
-        let rate = f64::from(deleted) / began.elapsed().as_secs_f64();
+        let rate = f64::from(deleted) / started.elapsed().as_secs_f64();
         storage.close().await?;
         Ok(rate)
     })
@@ -115,7 +115,7 @@ pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
 
 /// Returns the sender's bare JID for message `number`.
 pub(super) fn peer(number: u32) -> String {
-    if number.is_multiple_of(RARE) {
+    if number.is_multiple_of(RARE_CONTACT_INTERVAL) {
         return format!("rare@{DOMAIN}");
     }
     format!("contact{}@{DOMAIN}", number % CONTACTS)

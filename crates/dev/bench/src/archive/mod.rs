@@ -5,8 +5,8 @@ mod queries;
 mod reader;
 
 use crate::compare::results::Results;
-use crate::compare::table::{self, Line};
-use crate::hearth::{ServerSetup, program};
+use crate::compare::table::{self, Section};
+use crate::hearth::{ServerSetup, binary_path};
 use crate::machine;
 use crate::postgres::Postgres;
 use anyhow::ensure;
@@ -72,15 +72,15 @@ impl Archive {
         queries: &[Query],
     ) -> anyhow::Result<()> {
         let url = postgres.map(Postgres::url);
-        let setup = ServerSetup::build(&program(self.server_bin.as_deref())?, "hearth", url.as_deref())?;
+        let setup = ServerSetup::build(&binary_path(self.server_bin.as_deref())?, "hearth", url.as_deref())?;
         setup.import(1)?;
         for (property, value) in PROPERTIES {
             setup.run_command(&["property", "set", property, value])?;
         }
         eprintln!("{name}: writing {} messages", self.rows);
-        let has_words = queries.iter().any(|query| query.has_words);
+        let has_words = queries.iter().any(|query| query.is_full_text);
         let url = url.unwrap_or_else(|| setup.sqlite_url());
-        let written = messages.write(&url, has_words)?;
+        let write_rate = messages.write(&url, has_words)?;
         if let Some(postgres) = postgres {
             postgres.analyze()?;
         }
@@ -88,11 +88,11 @@ impl Archive {
         reader::read_pages(&setup, queries, self.pages, |number, report| {
             results.add(number, 0, 0, report.map(Some));
         })?;
-        let lines: Vec<Line<'_>> = queries.iter().map(Query::line).collect();
+        let lines: Vec<Section<'_>> = queries.iter().map(Query::section).collect();
         print!("{}", table::render(&lines, &[name], name, &results));
-        let deleted = messages::delete_old(&url)?;
+        let delete_rate = messages::delete_old(&url)?;
         println!(
-            "retention: {deleted:.0} rows/s deleted; log writer in isolation: {written:.0} rows/s written\n"
+            "retention: {delete_rate:.0} rows/s deleted; log writer in isolation: {write_rate:.0} rows/s written\n"
         );
         Ok(())
     }

@@ -1,19 +1,19 @@
 //! The MAM queries to benchmark, and their performance targets.
 
 use super::messages::{Messages, peer, word};
-use crate::compare::measure::{Measure, Row, Target};
-use crate::compare::table::Line;
+use crate::compare::measure::{Metric, Row, Target};
+use crate::compare::table::Section;
 use protocol::xep::datetime;
 use protocol::xep::full_text;
 use std::fmt::Write as _;
 
-const PAGE_MESSAGES: usize = 50;
+const PAGE_SIZE: usize = 50;
 /// CPU time target for fetching the last page, in microseconds.
 const CPU_MICROS_MAX: f64 = 600.0;
 /// Worst-case latency target for every query, in milliseconds.
 const MILLIS_MAX: f64 = 100.0;
 /// RSM element that selects the newest messages (XEP-0059).
-const LAST: &str = "<before/>";
+const LAST_PAGE: &str = "<before/>";
 
 /// A MAM query for one fixed page.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Query {
     /// The query as an IQ stanza with the ID `page`.
     pub(super) stanza: String,
     /// Whether the query needs the full-text index.
-    pub(super) has_words: bool,
+    pub(super) is_full_text: bool,
     /// Whether the query is expected to match nothing.
     pub(super) is_empty: bool,
     rows: [Row; 2],
@@ -30,25 +30,29 @@ pub(super) struct Query {
 
 pub(super) fn all(messages: &Messages) -> Vec<Query> {
     let middle = messages.middle();
-    let date = datetime::format(messages.time(middle));
+    let date = datetime::format(messages.timestamp(middle));
     let with = |number| ("with", peer(number));
     let words = |name, text| Query {
-        has_words: true,
-        ..query(name, &[(full_text::FIELD, text)], LAST)
+        is_full_text: true,
+        ..query(name, &[(full_text::FIELD, text)], LAST_PAGE)
     };
     vec![
-        query("last page", &[], LAST).cpu_at_most(CPU_MICROS_MAX),
+        query("last page", &[], LAST_PAGE).cpu_at_most(CPU_MICROS_MAX),
         query("first page", &[], ""),
         query(
             "page before a message",
             &[],
             &format!("<before>{}</before>", messages.id(middle)),
         ),
-        query("last page, filtered by contact", &[with(1)], LAST),
-        query("last page, filtered by a low-volume contact", &[with(0)], LAST),
+        query("last page, filtered by contact", &[with(1)], LAST_PAGE),
+        query("last page, filtered by a low-volume contact", &[with(0)], LAST_PAGE),
         query("first page after a date", &[("start", date.clone())], ""),
-        query("last page before a date", &[("end", date.clone())], LAST),
-        query("last page before a date, filtered by contact", &[with(1), ("end", date)], LAST),
+        query("last page before a date", &[("end", date.clone())], LAST_PAGE),
+        query(
+            "last page before a date, filtered by contact",
+            &[with(1), ("end", date)],
+            LAST_PAGE,
+        ),
         words("search matching every message", "gentleman".to_owned()),
         words("search matching 1 in 10 messages", word(10, 1)),
         words("search matching 1 in 100,000 messages", word(100_000, 1)),
@@ -73,17 +77,17 @@ fn query(name: &'static str, fields: &[(&str, String)], position: &str) -> Query
     }
     let _ = write!(
         stanza,
-        "</x><set xmlns='http://jabber.org/protocol/rsm'><max>{PAGE_MESSAGES}</max>{position}</set></query></iq>"
+        "</x><set xmlns='http://jabber.org/protocol/rsm'><max>{PAGE_SIZE}</max>{position}</set></query></iq>"
     );
-    let row = |measure, target| Row { measure, target };
+    let row = |metric, target| Row { metric, target };
     Query {
         name,
         stanza,
-        has_words: false,
+        is_full_text: false,
         is_empty: false,
         rows: [
-            row(Measure::Cpu, Target::None),
-            row(Measure::Last, Target::AtMost(MILLIS_MAX)),
+            row(Metric::Cpu, Target::None),
+            row(Metric::MaxLatency, Target::AtMost(MILLIS_MAX)),
         ],
     }
 }
@@ -94,8 +98,8 @@ impl Query {
         self
     }
 
-    pub(super) fn line(&self) -> Line<'_> {
-        Line {
+    pub(super) fn section(&self) -> Section<'_> {
+        Section {
             name: self.name,
             rows: &self.rows,
         }

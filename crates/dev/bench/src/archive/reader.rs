@@ -14,15 +14,15 @@ use anyhow::ensure;
 use std::time::{Duration, Instant};
 
 /// Number of untimed requests per query.
-const WARM_UP: usize = 10;
-const TIMEOUT: Duration = Duration::from_secs(60);
+const WARM_UP_PAGES: usize = 10;
+const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Starts the server and runs each query `pages` times, passing the query's index and result to `add`.
+/// Starts the server and runs each query `pages` times, passing the query's index and result to `on_result`.
 pub(super) fn read_pages(
     setup: &ServerSetup,
     queries: &[Query],
     pages: usize,
-    mut add: impl FnMut(usize, anyhow::Result<Report>),
+    mut on_result: impl FnMut(usize, anyhow::Result<Report>),
 ) -> anyhow::Result<()> {
     let child = setup.start()?;
     let server = Server {
@@ -39,7 +39,7 @@ pub(super) fn read_pages(
             stream_management: false,
         };
         log_in_all(&mut hub, &mut fleet, 1, goal)?;
-        add(number, measure(&mut hub, &mut fleet, &server, query, pages));
+        on_result(number, measure(&mut hub, &mut fleet, &server, query, pages));
         close_all(&mut hub, &mut fleet, 1)?;
     }
     Ok(())
@@ -52,15 +52,15 @@ fn measure(
     query: &Query,
     pages: usize,
 ) -> anyhow::Result<Report> {
-    for _ in 0..WARM_UP {
+    for _ in 0..WARM_UP_PAGES {
         read(hub, fleet, query)?;
     }
     let mut latency = Histogram::default();
-    let (cpu, own, began) = (server.cpu()?, own_cpu()?, Instant::now());
+    let (cpu, own, started) = (server.cpu()?, own_cpu()?, Instant::now());
     for _ in 0..pages {
         latency.record_time(read(hub, fleet, query)?);
     }
-    let (elapsed, cpu_after) = (began.elapsed(), server.cpu()?);
+    let (elapsed, cpu_after) = (started.elapsed(), server.cpu()?);
     Ok(Report {
         scenario: query.name.to_owned(),
         unit: Some("page"),
@@ -75,24 +75,27 @@ fn measure(
 
 /// Fetches one page and returns the latency.
 fn read(hub: &mut Hub, fleet: &mut Fleet<'_, Reader>, query: &Query) -> anyhow::Result<Duration> {
-    let began = Instant::now();
+    let started = Instant::now();
     fleet.run_action(hub, |reader, sessions, out| {
         *reader = Reader::default();
         sessions.send(0, out, |outbox| outbox.extend_from_slice(query.stanza.as_bytes()));
     });
-    while fleet.traffic.answer.is_none() {
-        hub.round(fleet, Some(Duration::from_millis(100)))?;
+    while fleet.traffic.response.is_none() {
+        hub.run_once(fleet, Some(Duration::from_millis(100)))?;
         ensure_no_failure(&fleet.failures)?;
-        ensure!(began.elapsed() < TIMEOUT, "timed out waiting for a page");
+        ensure!(started.elapsed() < PAGE_TIMEOUT, "timed out waiting for a page");
     }
-    let took = began.elapsed();
-    let (answer, messages) = (fleet.traffic.answer.take().unwrap_or_default(), fleet.traffic.messages);
-    ensure!(
-        scan::attribute(&answer, b"type") == Some(b"result") && (messages == 0) == query.is_empty,
-        "unexpected page with {messages} messages: {}",
-        String::from_utf8_lossy(&answer)
+    let latency = started.elapsed();
+    let (response, messages) = (
+        fleet.traffic.response.take().unwrap_or_default(),
+        fleet.traffic.messages,
     );
-    Ok(took)
+    ensure!(
+        scan::attribute(&response, b"type") == Some(b"result") && (messages == 0) == query.is_empty,
+        "unexpected page with {messages} messages: {}",
+        String::from_utf8_lossy(&response)
+    );
+    Ok(latency)
 }
 
 /// Collects the results of the query in flight.
@@ -100,21 +103,21 @@ fn read(hub: &mut Hub, fleet: &mut Fleet<'_, Reader>, query: &Query) -> anyhow::
 struct Reader {
     messages: usize,
     /// The IQ response, which follows the messages and completes the page.
-    answer: Option<Vec<u8>>,
+    response: Option<Vec<u8>>,
 }
 
 impl Traffic for Reader {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 
-    fn message(&mut self, _account: usize, _stanza: &[u8], _sessions: &mut Sessions, _out: &mut Writers) {
+    fn on_message(&mut self, _account: usize, _stanza: &[u8], _sessions: &mut Sessions, _out: &mut Writers) {
         self.messages += 1;
     }
 
-    fn iq(&mut self, _account: usize, stanza: &[u8]) {
+    fn on_iq(&mut self, _account: usize, stanza: &[u8]) {
         if scan::attribute(stanza, b"id") == Some(b"page") {
-            self.answer = Some(stanza.to_vec());
+            self.response = Some(stanza.to_vec());
         }
     }
 }

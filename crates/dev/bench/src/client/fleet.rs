@@ -8,7 +8,7 @@ use super::tls;
 use crate::histogram::Histogram;
 use crate::scram::client::KeyCache;
 use crate::wire::tls::Tls;
-use crate::wire::{Handler, Hub, Next, Sender, Writers};
+use crate::wire::{Handler, Hub, Next, Side, Writers};
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use std::io;
@@ -17,25 +17,25 @@ use std::sync::Arc;
 /// Callbacks through which a scenario receives session events.
 pub trait Traffic {
     /// Called when a session reaches its goal.
-    fn ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers);
+    fn on_ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers);
 
     /// Called for each message that `account` receives.
-    fn message(&mut self, _account: usize, _stanza: &[u8], _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_message(&mut self, _account: usize, _stanza: &[u8], _sessions: &mut Sessions, _out: &mut Writers) {}
 
     /// Called when the server acks stanzas sent by `account`.
-    fn acknowledged(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_ack(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
     /// Called when a session closes. `reached` is true if the session had reached its goal.
-    fn ended(&mut self, account: usize, reached: bool);
+    fn on_closed(&mut self, account: usize, reached: bool);
 
     /// Called for each presence stanza that `account` receives.
-    fn presence(&mut self, _account: usize, _stanza: &[u8]) {}
+    fn on_presence(&mut self, _account: usize, _stanza: &[u8]) {}
 
     /// Called for each IQ request or response that `account` receives.
-    fn iq(&mut self, _account: usize, _stanza: &[u8]) {}
+    fn on_iq(&mut self, _account: usize, _stanza: &[u8]) {}
 
     /// Called when the scenario's timer fires.
-    fn tick(&mut self, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_tick(&mut self, _sessions: &mut Sessions, _out: &mut Writers) {}
 }
 
 /// Summary of session failures.
@@ -48,9 +48,9 @@ pub struct Failures {
 }
 
 impl Failures {
-    fn add(&mut self, why: String) {
+    fn add(&mut self, reason: String) {
         self.count += 1;
-        self.first.get_or_insert(why);
+        self.first.get_or_insert(reason);
     }
 }
 
@@ -80,14 +80,14 @@ impl<'a, T: Traffic> Fleet<'a, T> {
         target: &'a Target,
         keys: &'a mut KeyCache,
         accounts: usize,
-        ask_every: u32,
+        ack_interval: u32,
         traffic: T,
     ) -> anyhow::Result<Self> {
         Ok(Self {
             tls: tls::config(target.security)?,
             name: ServerName::try_from(target.domain.clone())?,
             connector: Connector::default(),
-            sessions: Sessions::new(accounts, ask_every),
+            sessions: Sessions::new(accounts, ack_interval),
             target,
             keys,
             traffic,
@@ -99,7 +99,7 @@ impl<'a, T: Traffic> Fleet<'a, T> {
     }
 
     /// Opens a connection for `account` and starts negotiating toward `goal`.
-    pub fn begin(&mut self, hub: &mut Hub, account: usize, goal: Goal) -> io::Result<()> {
+    pub fn connect(&mut self, hub: &mut Hub, account: usize, goal: Goal) -> io::Result<()> {
         let slot = hub.connect(self.connector.connect(self.target, account)?)?;
         self.sessions.insert(slot, Session::new(account, goal));
         Ok(())
@@ -114,12 +114,12 @@ impl<'a, T: Traffic> Fleet<'a, T> {
         let Some(session) = self.sessions.get(slot) else {
             return Next::Close;
         };
-        let step = session.item(item, self.target, self.keys, out.to(slot));
-        if let Some(took) = session.bind_took.take() {
-            self.binds.record_time(took);
+        let step = session.handle_item(item, self.target, self.keys, out.to(slot));
+        if let Some(latency) = session.bind_latency.take() {
+            self.binds.record_time(latency);
         }
         if item.starts_with(b"<enabled") {
-            self.sessions.enable(slot);
+            self.sessions.enable_acks(slot);
         }
         self.handle_step(slot, step, out)
     }
@@ -127,21 +127,21 @@ impl<'a, T: Traffic> Fleet<'a, T> {
     fn handle_step(&mut self, slot: usize, step: Step, out: &mut Writers) -> Next {
         match step {
             Step::Wait => Next::Continue,
-            Step::Secure => Next::Secure,
-            Step::Frame => Next::Frames(Sender::Client),
-            Step::Failed(why) => {
-                self.failures.add(why);
+            Step::StartTls => Next::StartTls,
+            Step::StartWebSocket => Next::StartWebSocket(Side::Client),
+            Step::Failed(reason) => {
+                self.failures.add(reason);
                 if let Some(session) = self.sessions.remove(slot) {
                     self.ended += 1;
-                    self.traffic.ended(session.account, false);
+                    self.traffic.on_closed(session.account, false);
                 }
                 Next::Close
             }
-            Step::Reached => {
+            Step::Ready => {
                 self.reached += 1;
                 if let Some(session) = self.sessions.get(slot) {
                     let account = session.account;
-                    self.traffic.ready(account, &mut self.sessions, out);
+                    self.traffic.on_ready(account, &mut self.sessions, out);
                 }
                 Next::Continue
             }
@@ -150,11 +150,11 @@ impl<'a, T: Traffic> Fleet<'a, T> {
 }
 
 impl<T: Traffic> Handler for Fleet<'_, T> {
-    fn connected(&mut self, slot: usize, _listener: Option<usize>, out: &mut Writers) -> Next {
+    fn on_connected(&mut self, slot: usize, _listener: Option<usize>, out: &mut Writers) -> Next {
         let Some(session) = self.sessions.get(slot) else {
             return Next::Close;
         };
-        let step = session.connected(self.target, out.to(slot));
+        let step = session.on_connected(self.target, out.to(slot));
         self.handle_step(slot, step, out)
     }
 
@@ -162,23 +162,23 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
         Tls::client(&self.tls, self.name.clone())
     }
 
-    fn secured(&mut self, slot: usize, out: &mut Writers) {
+    fn on_tls_established(&mut self, slot: usize, out: &mut Writers) {
         if let Some(session) = self.sessions.get(slot) {
-            session.secured(self.target, out.to(slot));
+            session.on_tls_established(self.target, out.to(slot));
         }
     }
 
-    fn framed(&mut self, slot: usize, out: &mut Writers) {
+    fn on_websocket_started(&mut self, slot: usize, out: &mut Writers) {
         if let Some(session) = self.sessions.get(slot) {
             session.open(self.target, out.to(slot));
         }
     }
 
-    fn item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         if item.starts_with(b"</") || item.starts_with(b"<close") {
             return Next::Close;
         }
-        let acknowledged = self.sessions.count(slot, item, out);
+        let acknowledged = self.sessions.track_incoming(slot, item, out);
         let Some(session) = self.sessions.get(slot) else {
             return Next::Close;
         };
@@ -186,17 +186,17 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
         if !session.is_ready() {
             // Contacts' presence arrives before the response that completes the login.
             if item.starts_with(b"<presence") {
-                self.traffic.presence(account, item);
+                self.traffic.on_presence(account, item);
             }
             return self.log_in(slot, item, out);
         }
         match item.get(1) {
-            _ if acknowledged => self.traffic.acknowledged(account, &mut self.sessions, out),
-            Some(b'm') => self.traffic.message(account, item, &mut self.sessions, out),
-            Some(b'p') => self.traffic.presence(account, item),
+            _ if acknowledged => self.traffic.on_ack(account, &mut self.sessions, out),
+            Some(b'm') => self.traffic.on_message(account, item, &mut self.sessions, out),
+            Some(b'p') => self.traffic.on_presence(account, item),
             Some(b'i') => {
-                self.sessions.answer(account, item, out);
-                self.traffic.iq(account, item);
+                self.sessions.respond(account, item, out);
+                self.traffic.on_iq(account, item);
             }
             Some(b's') => self.failures.add(format!(
                 "account {account} got an error from the server: {}",
@@ -207,19 +207,19 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
         Next::Continue
     }
 
-    fn closed(&mut self, slot: usize, _out: &mut Writers) {
+    fn on_closed(&mut self, slot: usize, _out: &mut Writers) {
         let Some(session) = self.sessions.remove(slot) else {
             return;
         };
-        if !session.is_leaving {
+        if !session.is_closing {
             let stage = session.stage_name();
             self.failures.add(format!("closed by the server in stage {stage}"));
         }
         self.ended += 1;
-        self.traffic.ended(session.account, session.is_ready());
+        self.traffic.on_closed(session.account, session.is_ready());
     }
 
-    fn woken(&mut self, _number: usize, out: &mut Writers) {
-        self.traffic.tick(&mut self.sessions, out);
+    fn on_wake(&mut self, _number: usize, out: &mut Writers) {
+        self.traffic.on_tick(&mut self.sessions, out);
     }
 }

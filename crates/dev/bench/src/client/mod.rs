@@ -13,5 +13,5 @@ mod tls;
 pub use fleet::{Failures, Fleet, Traffic};
 pub use session::Goal;
 pub use sessions::Sessions;
-pub(crate) use target::SOURCES;
+pub(crate) use target::SOURCE_ADDRESSES;
 pub use target::{Accounts, Security, Target};

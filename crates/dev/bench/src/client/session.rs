@@ -46,11 +46,11 @@ enum Stage {
 pub(super) enum Step {
     /// Wait for the next stanza.
     Wait,
-    Secure,
+    StartTls,
     /// Switch to WebSocket framing.
-    Frame,
+    StartWebSocket,
     /// The session has reached its goal.
-    Reached,
+    Ready,
     Failed(String),
 }
 
@@ -62,11 +62,11 @@ pub(super) struct Session {
     stage: Stage,
     is_secure: bool,
     is_authenticated: bool,
-    bind_began: Option<Instant>,
+    bind_started: Option<Instant>,
     /// Resource binding latency, held until the fleet records it.
-    pub(super) bind_took: Option<Duration>,
+    pub(super) bind_latency: Option<Duration>,
     /// Whether we have sent the closing stream tag, so a disconnect is expected.
-    pub(super) is_leaving: bool,
+    pub(super) is_closing: bool,
 }
 
 impl Session {
@@ -77,9 +77,9 @@ impl Session {
             stage: Stage::Connection,
             is_secure: false,
             is_authenticated: false,
-            bind_began: None,
-            bind_took: None,
-            is_leaving: false,
+            bind_started: None,
+            bind_latency: None,
+            is_closing: false,
         }
     }
 
@@ -94,17 +94,17 @@ impl Session {
     }
 
     /// Starts negotiation once the TCP connection is established.
-    pub(super) fn connected(&mut self, target: &Target, outbox: &mut Vec<u8>) -> Step {
+    pub(super) fn on_connected(&mut self, target: &Target, outbox: &mut Vec<u8>) -> Step {
         if matches!(target.security, Security::Direct | Security::WebSocket) {
             self.stage = Stage::Handshake;
-            return Step::Secure;
+            return Step::StartTls;
         }
         self.open(target, outbox);
         Step::Wait
     }
 
     /// Continues negotiation once the TLS handshake completes.
-    pub(super) fn secured(&mut self, target: &Target, outbox: &mut Vec<u8>) {
+    pub(super) fn on_tls_established(&mut self, target: &Target, outbox: &mut Vec<u8>) {
         self.is_secure = true;
         if target.security == Security::WebSocket {
             self.stage = Stage::Upgrade;
@@ -127,27 +127,33 @@ impl Session {
     }
 
     /// Advances the negotiation with one top-level stream element.
-    pub(super) fn item(&mut self, item: &[u8], target: &Target, keys: &mut KeyCache, outbox: &mut Vec<u8>) -> Step {
+    pub(super) fn handle_item(
+        &mut self,
+        item: &[u8],
+        target: &Target,
+        keys: &mut KeyCache,
+        outbox: &mut Vec<u8>,
+    ) -> Step {
         if item.starts_with(b"<stream:error") {
             return self.fail(item);
         }
         match std::mem::replace(&mut self.stage, Stage::Ready) {
-            Stage::Features if item.starts_with(b"<stream:features") => self.features(item, target, outbox),
-            Stage::Upgrade if item.starts_with(b"HTTP/1.1 101 ") => Step::Frame,
+            Stage::Features if item.starts_with(b"<stream:features") => self.handle_features(item, target, outbox),
+            Stage::Upgrade if item.starts_with(b"HTTP/1.1 101 ") => Step::StartWebSocket,
             Stage::Proceed if item.starts_with(b"<proceed") => {
                 self.stage = Stage::Handshake;
-                Step::Secure
+                Step::StartTls
             }
-            Stage::Registered if item.starts_with(b"<iq") => self.registered(item),
+            Stage::Registered if item.starts_with(b"<iq") => self.handle_register_response(item),
             Stage::Challenge(exchange) if item.starts_with(b"<challenge") => {
-                self.challenged(&exchange, item, target, keys, outbox)
+                self.handle_challenge(&exchange, item, target, keys, outbox)
             }
             Stage::Success(expected) if item.starts_with(b"<success") => {
-                self.succeeded(&expected, item, target, outbox)
+                self.handle_success(&expected, item, target, outbox)
             }
-            Stage::Bound if is_answer(item, b"bind") => self.bound(item, target, outbox),
+            Stage::Bound if is_response(item, b"bind") => self.handle_bind_response(item, target, outbox),
             Stage::Enabled if item.starts_with(b"<enabled") => self.send_presence(outbox),
-            Stage::Roster if is_answer(item, b"roster") => Step::Reached,
+            Stage::Roster if is_response(item, b"roster") => Step::Ready,
             stage => {
                 self.stage = stage;
                 if item.starts_with(b"<fail") || item.starts_with(b"HTTP") {
@@ -163,11 +169,11 @@ impl Session {
         Step::Failed(format!("account {} got an error from the server: {text}", self.account))
     }
 
-    fn features(&mut self, features: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
+    fn handle_features(&mut self, features: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
         self.stage = Stage::Features;
         if self.is_authenticated {
             self.stage = Stage::Bound;
-            self.bind_began = Some(Instant::now());
+            self.bind_started = Some(Instant::now());
             write_formatted(
                 outbox,
                 format_args!(
@@ -206,10 +212,10 @@ impl Session {
         );
     }
 
-    fn registered(&mut self, iq: &[u8]) -> Step {
+    fn handle_register_response(&mut self, iq: &[u8]) -> Step {
         let exists = scan::contains(iq, b"<conflict");
         if exists || scan::attribute(iq, b"type") == Some(b"result") {
-            return Step::Reached;
+            return Step::Ready;
         }
         self.stage = Stage::Registered;
         self.fail(iq)
@@ -237,7 +243,7 @@ impl Session {
         Step::Wait
     }
 
-    fn challenged(
+    fn handle_challenge(
         &mut self,
         exchange: &Exchange,
         challenge: &[u8],
@@ -246,23 +252,23 @@ impl Session {
         outbox: &mut Vec<u8>,
     ) -> Step {
         let password = target.accounts.password(self.account);
-        let answer =
-            sasl_text(challenge, b"challenge").and_then(|challenge| exchange.answer(&challenge, &password, keys));
-        let Some(answer) = answer else {
+        let response =
+            sasl_text(challenge, b"challenge").and_then(|challenge| exchange.respond(&challenge, &password, keys));
+        let Some(response) = response else {
             return self.fail(challenge);
         };
         write_formatted(
             outbox,
             format_args!(
                 "<response xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>{}</response>",
-                STANDARD.encode(answer.message)
+                STANDARD.encode(response.message)
             ),
         );
-        self.stage = Stage::Success(answer.expected);
+        self.stage = Stage::Success(response.expected);
         Step::Wait
     }
 
-    fn succeeded(&mut self, expected: &str, success: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
+    fn handle_success(&mut self, expected: &str, success: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
         if sasl_text(success, b"success").as_deref() != Some(expected) {
             return self.fail(success);
         }
@@ -271,12 +277,12 @@ impl Session {
         Step::Wait
     }
 
-    fn bound(&mut self, iq: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
+    fn handle_bind_response(&mut self, iq: &[u8], target: &Target, outbox: &mut Vec<u8>) -> Step {
         if scan::attribute(iq, b"type") != Some(b"result") {
             self.stage = Stage::Bound;
             return self.fail(iq);
         }
-        self.bind_took = self.bind_began.map(|began| began.elapsed());
+        self.bind_latency = self.bind_started.map(|started| started.elapsed());
         if target.accounts.count.is_some() {
             // Enable carbons before stream management so that this IQ is not counted.
             outbox.extend_from_slice(b"<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>");
@@ -290,7 +296,7 @@ impl Session {
                 Step::Wait
             }
             Goal::Available { .. } => self.send_presence(outbox),
-            Goal::Bind | Goal::Register => Step::Reached,
+            Goal::Bind | Goal::Register => Step::Ready,
         }
     }
 
@@ -315,7 +321,7 @@ fn request_websocket(domain: &str, outbox: &mut Vec<u8>) {
     );
 }
 
-fn is_answer(item: &[u8], id: &[u8]) -> bool {
+fn is_response(item: &[u8], id: &[u8]) -> bool {
     item.starts_with(b"<iq") && scan::attribute(item, b"id") == Some(id)
 }
 

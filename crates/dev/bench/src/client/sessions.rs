@@ -10,7 +10,7 @@ const NOT_CONNECTED: usize = usize::MAX;
 /// Stream management counters (XEP-0198).
 #[derive(Clone, Copy, Debug, Default)]
 struct Acks {
-    is_on: bool,
+    is_enabled: bool,
     /// Stanzas received since stream management was enabled.
     handled: u32,
     /// Stanzas sent since stream management was enabled.
@@ -24,7 +24,7 @@ struct Acks {
 /// All open sessions, addressable by connection slot or by account.
 #[derive(Debug)]
 pub struct Sessions {
-    list: Vec<Option<Session>>,
+    by_slot: Vec<Option<Session>>,
     /// Indexed by slot.
     acks: Vec<Acks>,
     /// Connection slot for each account.
@@ -36,7 +36,7 @@ pub struct Sessions {
 impl Sessions {
     pub(super) fn new(accounts: usize, ack_interval: u32) -> Self {
         Self {
-            list: Vec::new(),
+            by_slot: Vec::new(),
             acks: Vec::new(),
             slots: vec![NOT_CONNECTED; accounts],
             ack_interval,
@@ -54,7 +54,7 @@ impl Sessions {
         let outbox = out.to(slot);
         write(outbox);
         let acks = &mut self.acks[slot];
-        if acks.is_on {
+        if acks.is_enabled {
             acks.sent = acks.sent.wrapping_add(1);
             acks.since_last_request += 1;
             if acks.since_last_request >= self.ack_interval {
@@ -80,14 +80,14 @@ impl Sessions {
     /// Sends an ack request if `account` is connected and uses stream management.
     pub fn request_ack(&mut self, account: usize, out: &mut Writers) {
         let slot = self.slots[account];
-        if slot != NOT_CONNECTED && self.acks[slot].is_on {
+        if slot != NOT_CONNECTED && self.acks[slot].is_enabled {
             self.acks[slot].since_last_request = 0;
             out.to(slot).extend_from_slice(b"<r xmlns='urn:xmpp:sm:3'/>");
         }
     }
 
     /// Responds to any IQ request (usually a ping) with an empty result.
-    pub(super) fn answer(&mut self, account: usize, iq: &[u8], out: &mut Writers) {
+    pub(super) fn respond(&mut self, account: usize, iq: &[u8], out: &mut Writers) {
         if !matches!(scan::attribute(iq, b"type"), Some(b"get" | b"set")) {
             return;
         }
@@ -103,35 +103,35 @@ impl Sessions {
     pub fn close(&mut self, account: usize, out: &mut Writers) {
         let slot = self.slots[account];
         if let Some(session) = self.get(slot) {
-            session.is_leaving = true;
+            session.is_closing = true;
             out.to(slot).extend_from_slice(b"</stream:stream>");
         }
     }
 
     pub(super) fn insert(&mut self, slot: usize, session: Session) {
-        if self.list.len() <= slot {
-            self.list.resize_with(slot + 1, || None);
+        if self.by_slot.len() <= slot {
+            self.by_slot.resize_with(slot + 1, || None);
             self.acks.resize_with(slot + 1, Acks::default);
         }
         self.slots[session.account] = slot;
         self.acks[slot] = Acks::default();
-        self.list[slot] = Some(session);
+        self.by_slot[slot] = Some(session);
     }
 
     pub(super) fn get(&mut self, slot: usize) -> Option<&mut Session> {
-        self.list.get_mut(slot)?.as_mut()
+        self.by_slot.get_mut(slot)?.as_mut()
     }
 
     pub(super) fn remove(&mut self, slot: usize) -> Option<Session> {
-        let session = self.list.get_mut(slot)?.take()?;
+        let session = self.by_slot.get_mut(slot)?.take()?;
         self.slots[session.account] = NOT_CONNECTED;
         Some(session)
     }
 
     /// Starts the stream management counters, accounting for the presence and roster request that were just sent.
-    pub(super) fn enable(&mut self, slot: usize) {
+    pub(super) fn enable_acks(&mut self, slot: usize) {
         self.acks[slot] = Acks {
-            is_on: true,
+            is_enabled: true,
             sent: 2,
             ..Acks::default()
         };
@@ -140,9 +140,9 @@ impl Sessions {
     /// Updates the stream management state for a received element and responds to `<r/>`.
     ///
     /// Returns whether the element was an ack from the server.
-    pub(super) fn count(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> bool {
+    pub(super) fn track_incoming(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> bool {
         let acks = &mut self.acks[slot];
-        if !acks.is_on {
+        if !acks.is_enabled {
             return false;
         }
         match item.get(1) {
@@ -154,7 +154,7 @@ impl Sessions {
                 outbox.extend_from_slice(b"'/>");
             }
             Some(b'a') => {
-                let h = scan::attribute(item, b"h").and_then(number);
+                let h = scan::attribute(item, b"h").and_then(parse_number);
                 if let Some(h) = h {
                     acks.acknowledged = h;
                     return true;
@@ -166,6 +166,6 @@ impl Sessions {
     }
 }
 
-fn number(digits: &[u8]) -> Option<u32> {
+fn parse_number(digits: &[u8]) -> Option<u32> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 /// Default number of loopback source addresses.
-pub(crate) const SOURCES: u16 = 64;
+pub(crate) const SOURCE_ADDRESSES: u16 = 64;
 
 /// Transport and TLS mode for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

@@ -2,7 +2,7 @@
 //!
 //! Consecutively numbered accounts form groups whose members are all subscribed to each other.
 
-use super::servers::Servers;
+use super::nodes::Deployment;
 use crate::client::{Accounts, Fleet, Goal, Sessions, Traffic};
 use crate::hearth::DOMAIN;
 use crate::histogram::Histogram;
@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 use storage::{HostId, ListQuota, NewAccount, NewAccountData, Options, RosterItem, Storage, Subscription};
 
 /// Username prefix, followed by the account number.
-const USER: &str = "contact";
+const USER_PREFIX: &str = "contact";
 /// Accounts created per transaction.
-const AT_ONCE: usize = 20;
+const BATCH_SIZE: usize = 20;
 /// Outstanding presence counts as lost after this long without progress.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
@@ -32,26 +32,26 @@ pub(super) struct Contacts {
 
 impl Contacts {
     /// Logs in all accounts, a few at a time, and waits for their contacts' presence.
-    pub(super) fn run(self, servers: &mut Servers, keys: &mut KeyCache) -> anyhow::Result<Report> {
+    pub(super) fn run(self, servers: &mut Deployment, keys: &mut KeyCache) -> anyhow::Result<Report> {
         let names = Accounts {
-            user: format!("{USER}{{n}}"),
+            user: format!("{USER_PREFIX}{{n}}"),
             ..Accounts::default()
         };
         self.prepare(servers, &names)?;
         let numbers: Vec<usize> = (0..servers.count()).collect();
-        let running = servers.restarted()?;
+        let running = servers.restart()?;
         let (mut target, server) = (running.target_at(&numbers), running.processes());
         target.accounts = names;
 
         let mut hub = Hub::new()?;
-        let mut fleet = Fleet::new(&target, keys, self.logins, 1, Presences::new(self))?;
+        let mut fleet = Fleet::new(&target, keys, self.logins, 1, PresenceTracker::new(self))?;
         let goal = Goal::Available {
             stream_management: false,
         };
-        let (cpu, own, began) = (server.cpu()?, own_cpu()?, Instant::now());
+        let (cpu, own, started) = (server.cpu()?, own_cpu()?, Instant::now());
         log_in_all(&mut hub, &mut fleet, self.logins, goal)?;
         wait_for_presences(&mut hub, &mut fleet)?;
-        let (elapsed, cpu_after, own_after) = (began.elapsed(), server.cpu()?, own_cpu()?);
+        let (elapsed, cpu_after, own_after) = (started.elapsed(), server.cpu()?, own_cpu()?);
         close_all(&mut hub, &mut fleet, self.logins)?;
         Ok(Report {
             scenario: "contacts".to_owned(),
@@ -69,16 +69,16 @@ impl Contacts {
         })
     }
 
-    fn group(self) -> usize {
+    fn group_size(self) -> usize {
         self.contacts + 1
     }
 
     /// Creates the accounts and their rosters, unless an earlier round already did.
-    fn prepare(self, servers: &mut Servers, names: &Accounts) -> anyhow::Result<()> {
+    fn prepare(self, servers: &mut Deployment, names: &Accounts) -> anyhow::Result<()> {
         servers.running()?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
-            let storage = Storage::open(&Options::new(servers.database())).await?;
+            let storage = Storage::open(&Options::new(servers.database_url())).await?;
             let host = storage.hosts().find(DOMAIN).await?.context("host not found")?;
             if storage.accounts().find(host, &names.user(0)).await?.is_none() {
                 self.create(&storage, host, names).await?;
@@ -89,14 +89,14 @@ impl Contacts {
 
     async fn create(self, storage: &Storage, host: HostId, names: &Accounts) -> anyhow::Result<()> {
         // All accounts share one password, so reuse the SCRAM credentials of an existing account.
-        let known = storage.accounts().find(host, &Accounts::default().user(0)).await?;
-        let known = known.context("template account not found")?;
-        let credentials = storage.accounts().credentials(known.id).await?;
+        let template = storage.accounts().find(host, &Accounts::default().user(0)).await?;
+        let template = template.context("template account not found")?;
+        let credentials = storage.accounts().credentials(template.id).await?;
         let credentials = credentials.context("template account has no credentials")?;
-        let numbers: Vec<usize> = (0..self.logins.next_multiple_of(self.group())).collect();
-        for some in numbers.chunks(AT_ONCE) {
-            let users: Vec<String> = some.iter().map(|number| names.user(*number)).collect();
-            let rosters: Vec<Vec<RosterItem>> = some.iter().map(|number| self.roster(names, *number)).collect();
+        let numbers: Vec<usize> = (0..self.logins.next_multiple_of(self.group_size())).collect();
+        for batch in numbers.chunks(BATCH_SIZE) {
+            let users: Vec<String> = batch.iter().map(|number| names.user(*number)).collect();
+            let rosters: Vec<Vec<RosterItem>> = batch.iter().map(|number| self.roster(names, *number)).collect();
             let data: Vec<NewAccountData<'_>> = rosters.iter().map(|roster| self.data(roster)).collect();
             let account = |(user, data)| NewAccount {
                 data: Some(data),
@@ -123,8 +123,8 @@ impl Contacts {
 
     /// Builds a roster containing every other account in the same group.
     fn roster(self, names: &Accounts, number: usize) -> Vec<RosterItem> {
-        let first = number - number % self.group();
-        let others = (first..first + self.group()).filter(|other| *other != number);
+        let first = number - number % self.group_size();
+        let others = (first..first + self.group_size()).filter(|other| *other != number);
         let contact = |other| RosterItem {
             jid: format!("{}@{DOMAIN}", names.user(other)),
             subscription: Subscription::Both,
@@ -136,11 +136,11 @@ impl Contacts {
 }
 
 /// Waits until all expected presence has arrived or progress stalls.
-fn wait_for_presences(hub: &mut Hub, fleet: &mut Fleet<'_, Presences>) -> anyhow::Result<()> {
+fn wait_for_presences(hub: &mut Hub, fleet: &mut Fleet<'_, PresenceTracker>) -> anyhow::Result<()> {
     let mut last_progress = Instant::now();
     let mut missing = fleet.traffic.missing();
     while missing > 0 && last_progress.elapsed() < LOST_AFTER {
-        hub.round(fleet, Some(Duration::from_millis(50)))?;
+        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
         ensure_no_failure(&fleet.failures)?;
         if fleet.traffic.missing() < missing {
             missing = fleet.traffic.missing();
@@ -152,19 +152,19 @@ fn wait_for_presences(hub: &mut Hub, fleet: &mut Fleet<'_, Presences>) -> anyhow
 
 /// Tracks which presence stanzas each client has received.
 #[derive(Debug)]
-struct Presences {
+struct PresenceTracker {
     /// Per client, which members of its group have been seen online.
     online: Vec<Vec<bool>>,
     /// Per client, the number of contacts whose presence is still outstanding.
     missing: Vec<usize>,
-    began: Instant,
+    started: Instant,
     /// Time from the first login until each client has presence from all of its contacts.
     latency: Histogram,
 }
 
-impl Presences {
+impl PresenceTracker {
     fn new(sizes: Contacts) -> Self {
-        let group = sizes.group();
+        let group = sizes.group_size();
         let missing = |account: usize| {
             let first = account - account % group;
             group.min(sizes.logins - first) - 1
@@ -172,7 +172,7 @@ impl Presences {
         Self {
             online: vec![vec![false; group]; sizes.logins],
             missing: (0..sizes.logins).map(missing).collect(),
-            began: Instant::now(),
+            started: Instant::now(),
             latency: Histogram::default(),
         }
     }
@@ -182,34 +182,34 @@ impl Presences {
     }
 }
 
-impl Traffic for Presences {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+impl Traffic for PresenceTracker {
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 
-    fn presence(&mut self, account: usize, stanza: &[u8]) {
+    fn on_presence(&mut self, account: usize, stanza: &[u8]) {
         let is_available = scan::attribute(stanza, b"type").is_none();
-        let contact = scan::attribute(stanza, b"from").and_then(number);
+        let contact = scan::attribute(stanza, b"from").and_then(account_number);
         let Some(contact) = contact.filter(|contact| is_available && *contact != account) else {
             return;
         };
         let online = &mut self.online[account];
-        let place = contact % online.len();
+        let index = contact % online.len();
         // Presence is delivered twice if both clients log in concurrently.
-        if std::mem::replace(&mut online[place], true) {
+        if std::mem::replace(&mut online[index], true) {
             return;
         }
         self.missing[account] -= 1;
         if self.missing[account] == 0 {
-            self.latency.record_time(self.began.elapsed());
+            self.latency.record_time(self.started.elapsed());
         }
     }
 }
 
 /// Extracts the account number from a JID's localpart.
-fn number(jid: &[u8]) -> Option<usize> {
+fn account_number(jid: &[u8]) -> Option<usize> {
     let (user, _) = std::str::from_utf8(jid).ok()?.split_once('@')?;
-    user.strip_prefix(USER)?.parse().ok()
+    user.strip_prefix(USER_PREFIX)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -217,8 +217,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_client_waits_for_its_contacts_who_log_in() {
-        let mut presences = Presences::new(Contacts { logins: 5, contacts: 2 });
+    fn client_waits_only_for_online_contacts() {
+        let mut presences = PresenceTracker::new(Contacts { logins: 5, contacts: 2 });
         assert_eq!(presences.missing, [2, 2, 2, 1, 1]);
         for (stanza, missing) in [
             ("<presence from='contact3@localhost/a'/>", 1),
@@ -226,7 +226,7 @@ mod tests {
             ("<presence from='contact4@localhost/a'/>", 0),
             ("<presence from='contact4@localhost/a'/>", 0),
         ] {
-            presences.presence(3, stanza.as_bytes());
+            presences.on_presence(3, stanza.as_bytes());
             assert_eq!(presences.missing[3], missing, "{stanza}");
         }
         assert_eq!(presences.latency.total(), 1);

@@ -1,6 +1,6 @@
 //! Measures how much memory a session's directory entry takes on a peer.
 
-use super::servers::Servers;
+use super::nodes::Deployment;
 use crate::client::{Fleet, Goal};
 use crate::report::Report;
 use crate::scenario::idle::NoTraffic;
@@ -20,9 +20,9 @@ const SETTLE: Duration = Duration::from_millis(500);
 /// Previously allocated memory would hide the growth, so the nodes are restarted and the first half of the sessions is
 /// not measured. Intervals in which memory shrinks are skipped, because Raft log compaction occasionally frees as much
 /// as thousands of entries use.
-pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
+pub(super) fn run(servers: &mut Deployment, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
     let last = servers.count() - 1;
-    let running = servers.restarted()?;
+    let running = servers.restart()?;
     let (target, server) = (running.target_at(&[0]), running.process(last));
     let mut hub = Hub::new()?;
     let mut fleet = Fleet::new(&target, keys, sessions, 1, NoTraffic)?;
@@ -37,7 +37,7 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
         samples.push(server.resident()?.context("failed to read the node's memory usage")?);
     }
     close_all(&mut hub, &mut fleet, sessions)?;
-    let (steps, bytes) = grown(&samples);
+    let (steps, bytes) = total_growth(&samples);
     Ok(Report {
         scenario: "directory".to_owned(),
         resident: Some((0, bytes)),
@@ -47,8 +47,8 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
 }
 
 /// Returns the number of sample intervals in which memory did not shrink, and their total growth.
-fn grown(samples: &[u64]) -> (usize, u64) {
-    let steps = samples.windows(2).filter_map(|two| two[1].checked_sub(two[0]));
+fn total_growth(samples: &[u64]) -> (usize, u64) {
+    let steps = samples.windows(2).filter_map(|pair| pair[1].checked_sub(pair[0]));
     steps.fold((0, 0), |(count, sum), step| (count + 1, sum + step))
 }
 
@@ -57,8 +57,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_with_freed_memory_do_not_count() {
-        assert_eq!(grown(&[100, 110, 121, 20, 30, 30]), (4, 31));
-        assert_eq!(grown(&[100]), (0, 0));
+    fn growth_ignores_intervals_that_free_memory() {
+        assert_eq!(total_growth(&[100, 110, 121, 20, 30, 30]), (4, 31));
+        assert_eq!(total_growth(&[100]), (0, 0));
     }
 }

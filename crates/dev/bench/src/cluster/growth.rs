@@ -1,6 +1,6 @@
 //! `bench growth`: measures how node and database costs scale with cluster size under a fixed workload.
 
-use super::servers::Servers;
+use super::nodes::Deployment;
 use crate::client::Security;
 use crate::postgres::Postgres;
 use crate::process::Server;
@@ -24,7 +24,7 @@ latency are omitted because the nodes, PostgreSQL and the load generator compete
 const LOGINS_IN_FLIGHT: usize = 64;
 /// Per-client send window in the saturated chat workload.
 const MESSAGES_IN_FLIGHT: u32 = 8;
-const OCCUPANTS: usize = 120;
+const ROOM_OCCUPANTS: usize = 120;
 
 /// Arguments for `bench growth`.
 #[derive(Clone, Debug, clap::Args)]
@@ -50,18 +50,20 @@ pub struct Growth {
 }
 
 /// A row label and the function that extracts its value from a report.
-type Figure = (&'static str, fn(&Report) -> Option<f64>);
+type Metric = (&'static str, fn(&Report) -> Option<f64>);
 
 /// A scenario and the table rows it produces.
-struct Work {
+struct Workload {
     scenario: Scenario,
     security: Security,
-    figures: Vec<Figure>,
+    metrics: Vec<Metric>,
 }
 
-const DATABASE: Figure = ("same workload: database", |report| report.micros_each(report.database_cpu));
-const BUSIEST: Figure = ("same workload: busiest node", |report| {
-    report.micros_each(report.busiest_cpu)
+const DATABASE: Metric = ("same workload: database", |report| {
+    report.micros_per_op(report.database_cpu)
+});
+const BUSIEST: Metric = ("same workload: busiest node", |report| {
+    report.micros_per_op(report.busiest_cpu)
 });
 
 impl Growth {
@@ -71,16 +73,18 @@ impl Growth {
             self.nodes.iter().all(|count| *count > 0),
             "cluster sizes must be at least 1"
         );
-        descriptors::require_room(self.idle.max(2 * self.accounts))?;
-        let mut works = self.works();
-        works.retain(|work| self.only.is_empty() || self.only.iter().any(|only| work.figures[0].0.contains(only)));
-        let columns = self.nodes.iter().map(|count| self.measure(*count, &works));
+        descriptors::ensure_limit(self.idle.max(2 * self.accounts))?;
+        let mut workloads = self.workloads();
+        workloads.retain(|workload| {
+            self.only.is_empty() || self.only.iter().any(|only| workload.metrics[0].0.contains(only))
+        });
+        let columns = self.nodes.iter().map(|count| self.measure(*count, &workloads));
         let columns = columns.collect::<anyhow::Result<Vec<_>>>()?;
         let counts: String = self.nodes.iter().map(|count| format!(" {count} |")).collect();
         println!("| workload |{counts}\n|---|{}", "--:|".repeat(self.nodes.len()));
-        for (number, work) in works.iter().enumerate() {
-            for (name, figure) in &work.figures {
-                let cells: String = columns.iter().map(|reports| cell(figure(&reports[number]))).collect();
+        for (number, workload) in workloads.iter().enumerate() {
+            for (name, metric) in &workload.metrics {
+                let cells: String = columns.iter().map(|reports| cell(metric(&reports[number]))).collect();
                 println!("| {name} |{cells}");
             }
         }
@@ -89,7 +93,7 @@ impl Growth {
     }
 
     /// Returns the workloads, idle ones first so that earlier allocations cannot skew the memory measurement.
-    fn works(&self) -> Vec<Work> {
+    fn workloads(&self) -> Vec<Workload> {
         let (seconds, warm_up) = (self.seconds, self.seconds.min(2.0));
         let idle = |sessions| {
             Scenario::Idle(Idle {
@@ -123,71 +127,67 @@ impl Growth {
             ..chat
         };
         let room = Room {
-            occupants: OCCUPANTS.min(self.accounts),
+            occupants: ROOM_OCCUPANTS.min(self.accounts),
             store: true,
             warm_up,
             seconds,
             ..Room::default()
         };
-        let work = |scenario, security, figures| Work {
+        let workload = |scenario, security, metrics| Workload {
             scenario,
             security,
-            figures,
+            metrics,
         };
         let percent = |report: &Report| Some(report.cpu_per_second()? / 10_000.0);
         vec![
-            work(
-                idle(1),
-                Security::Plain,
-                vec![("idle cluster, % of one core", percent)],
-            ),
-            work(
+            workload(idle(1), Security::Plain, vec![("idle cluster, % of one core", percent)]),
+            workload(
                 idle(self.idle),
                 Security::Plain,
                 vec![(
                     "memory per idle session across all nodes (no TLS), bytes",
-                    Report::bytes_each,
+                    Report::bytes_per_session,
                 )],
             ),
-            work(
+            workload(
                 Scenario::Login(login),
                 Security::Plain,
                 vec![
                     (
                         "login (SCRAM, roster, presence; no TLS; no contacts): nodes",
-                        Report::cpu_each,
+                        Report::cpu_per_op,
                     ),
                     DATABASE,
                     BUSIEST,
                 ],
             ),
-            work(
+            workload(
                 Scenario::Chat(paced),
                 Security::Direct,
-                vec![("chat at 1,000/s: nodes", Report::cpu_each), DATABASE],
+                vec![("chat at 1,000/s: nodes", Report::cpu_per_op), DATABASE],
             ),
-            work(
+            workload(
                 Scenario::Chat(chat),
                 Security::Direct,
                 vec![
                     (
                         "chat, saturated (TLS, acks, carbons, both archives): nodes",
-                        Report::cpu_each,
+                        Report::cpu_per_op,
                     ),
                     DATABASE,
                 ],
             ),
-            work(
+            workload(
                 Scenario::Room(room),
                 Security::Direct,
-                vec![("room with 120 occupants, per delivery: nodes", Report::cpu_each)],
+                vec![("room with 120 occupants, per delivery: nodes", Report::cpu_per_op)],
             ),
         ]
     }
 
-    fn measure(&self, count: usize, works: &[Work]) -> anyhow::Result<Vec<Report>> {
-        let (postgres, program) = (Postgres::start()?, hearth::program(self.server_bin.as_deref())?);
-        let mut servers = Servers::build(&program, count, &postgres.url(), self.idle.max(self.accounts))?;
+    fn measure(&self, count: usize, workloads: &[Workload]) -> anyhow::Result<Vec<Report>> {
+        let (postgres, program) = (Postgres::start()?, hearth::binary_path(self.server_bin.as_deref())?);
+        let mut servers = Deployment::build(&program, count, &postgres.url(), self.idle.max(self.accounts))?;
         servers
             .first()
             .run_command(&["property", "set", "c2s.tls_required", "false"])?;
@@ -197,13 +197,13 @@ impl Growth {
             ..running.processes()
         };
         let all: Vec<usize> = (0..count).collect();
-        let run = |work: &Work| {
-            let name = format!("{count} nodes: {}", work.figures[0].0);
+        let run = |workload: &Workload| {
+            let name = format!("{count} nodes: {}", workload.metrics[0].0);
             eprintln!("{name}");
             // Autovacuum takes a minute to update statistics, and until then PostgreSQL plans for empty tables.
             postgres.analyze()?;
-            let target = &running.target_with(&all, work.security);
-            let report = work.scenario.run(&mut RunContext {
+            let target = &running.target_with(&all, workload.security);
+            let report = workload.scenario.run(&mut RunContext {
                 target,
                 server: &server,
                 keys: &mut keys,
@@ -213,12 +213,12 @@ impl Growth {
             ensure!(lost == 0 && report.failed == 0, "{name}: {report}");
             Ok(report)
         };
-        works.iter().map(run).collect()
+        workloads.iter().map(run).collect()
     }
 }
 
-fn cell(figure: Option<f64>) -> String {
-    match figure {
+fn cell(value: Option<f64>) -> String {
+    match value {
         None => " - |".to_owned(),
         Some(small) if small < 10.0 => format!(" {small:.1} |"),
         Some(large) => format!(" {large:.0} |"),

@@ -1,6 +1,6 @@
 //! Thundering herd: kills a node so that all of its clients reconnect simultaneously while other users chat.
 
-use super::servers::Servers;
+use super::nodes::Deployment;
 use crate::client::{Accounts, Fleet, Goal, Sessions, Target, Traffic};
 use crate::report::Report;
 use crate::scenario::chat::Chat;
@@ -18,7 +18,7 @@ const TALKERS: usize = 100;
 /// Background chat messages per second.
 const RATE: u32 = 200;
 /// Head start that lets the background chat log in and get going.
-const LEAD: Duration = Duration::from_secs(5);
+const HEAD_START: Duration = Duration::from_secs(5);
 /// Delay before a disconnected client retries.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Slowest expected reconnect rate in logins per second, which determines how long the background chat runs.
@@ -34,22 +34,22 @@ const AVAILABLE: Goal = Goal::Available {
 struct Herd {
     online: usize,
     /// Disconnect time and account of each client that is waiting to retry.
-    refused: VecDeque<(Instant, usize)>,
+    retry_queue: VecDeque<(Instant, usize)>,
 }
 
 impl Traffic for Herd {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {
         self.online += 1;
     }
 
-    fn ended(&mut self, account: usize, reached: bool) {
+    fn on_closed(&mut self, account: usize, reached: bool) {
         self.online -= usize::from(reached);
-        self.refused.push_back((Instant::now(), account));
+        self.retry_queue.push_back((Instant::now(), account));
     }
 }
 
 /// Returns the background chat's report, with the total reconnect time added. Fails if any message is lost.
-pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
+pub(super) fn run(servers: &mut Deployment, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
     let talkers = Accounts {
         user: "talker{n}".to_owned(),
         ..Accounts::default()
@@ -57,7 +57,7 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
     servers.running()?;
     servers.first().add_accounts(&talkers, TALKERS)?;
     let (count, mut running) = (servers.count(), servers.take()?);
-    let victim = running.senior()?;
+    let victim = running.leader()?;
     let survivors: Vec<usize> = (0..count).filter(|number| *number != victim).collect();
     let (victim_target, target) = (running.target_at(&[victim]), running.target_at(&survivors));
     let mut victim_hub = Hub::new()?;
@@ -65,31 +65,31 @@ pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -
     log_in_all(&mut victim_hub, &mut victim_fleet, sessions, AVAILABLE)?;
     drop(victim_fleet);
 
-    let seconds = 2.0 * LEAD.as_secs_f64() + f64::from(u32::try_from(sessions)?) / SLOWEST_RATE;
+    let seconds = 2.0 * HEAD_START.as_secs_f64() + f64::from(u32::try_from(sessions)?) / SLOWEST_RATE;
     let talkers = Target {
         accounts: talkers,
         ..target.clone()
     };
     let chat = thread::spawn(move || chat(&talkers, seconds));
-    thread::sleep(LEAD);
+    thread::sleep(HEAD_START);
     running.kill(victim)?;
     let killed = Instant::now();
     drop(victim_hub);
 
     let mut hub = Hub::new()?;
     let mut fleet = Fleet::new(&target, keys, sessions, 1, Herd::default())?;
-    come_back(&mut hub, &mut fleet, sessions)?;
-    let back = killed.elapsed();
+    reconnect_all(&mut hub, &mut fleet, sessions)?;
+    let reconnect_time = killed.elapsed();
     eprintln!(
-        "all clients reconnected in {back:.1?}, with {} failed attempts",
+        "all clients reconnected in {reconnect_time:.1?}, with {} failed attempts",
         fleet.failures.count
     );
     let report = chat.join().map_err(|_| anyhow!("chat thread panicked"))??;
     let deliveries = report.deliveries.unwrap_or_default();
-    let is_whole = deliveries.lost == 0 && deliveries.unacknowledged == 0 && report.failed == 0;
-    ensure!(is_whole, "background chat was disrupted: {report}");
+    let is_unaffected = deliveries.lost == 0 && deliveries.unacknowledged == 0 && report.failed == 0;
+    ensure!(is_unaffected, "background chat was disrupted: {report}");
     Ok(Report {
-        back: Some(back),
+        reconnect_time: Some(reconnect_time),
         ..report
     })
 }
@@ -111,24 +111,24 @@ fn chat(target: &Target, seconds: f64) -> anyhow::Result<Report> {
     })
 }
 
-fn come_back(hub: &mut Hub, fleet: &mut Fleet<'_, Herd>, sessions: usize) -> anyhow::Result<()> {
-    let began = Instant::now();
+fn reconnect_all(hub: &mut Hub, fleet: &mut Fleet<'_, Herd>, sessions: usize) -> anyhow::Result<()> {
+    let started = Instant::now();
     for account in 0..sessions {
-        fleet.begin(hub, account, AVAILABLE)?;
+        fleet.connect(hub, account, AVAILABLE)?;
     }
     while fleet.traffic.online < sessions {
         let (online, first) = (fleet.traffic.online, &fleet.failures.first);
         ensure!(
-            began.elapsed() < TIMEOUT,
+            started.elapsed() < TIMEOUT,
             "only {online} clients reconnected; first failure: {first:?}"
         );
-        hub.round(fleet, Some(Duration::from_millis(10)))?;
+        hub.run_once(fleet, Some(Duration::from_millis(10)))?;
         while let Some((_, account)) = fleet
             .traffic
-            .refused
+            .retry_queue
             .pop_front_if(|(at, _)| at.elapsed() >= RETRY_DELAY)
         {
-            fleet.begin(hub, account, AVAILABLE)?;
+            fleet.connect(hub, account, AVAILABLE)?;
         }
     }
     Ok(())

@@ -1,26 +1,26 @@
 //! `bench cluster`: measures clustering overhead by running the same load against a standalone node and a cluster. Both
 //! use the same PostgreSQL server.
 
+mod cases;
 mod contacts;
 mod directory;
-mod group;
+mod failover;
 mod growth;
 mod herd;
-mod killed;
-mod parts;
-mod servers;
+mod nodes;
+mod raft_log;
 mod watch;
 
 pub use growth::Growth;
 
 use crate::compare::results::Results;
-use crate::compare::table::{self, Line};
+use crate::compare::table::{self, Section};
 use crate::postgres::Postgres;
 use crate::scram::client::KeyCache;
 use crate::{descriptors, hearth, machine};
 use anyhow::ensure;
-use parts::Part;
-use servers::Servers;
+use cases::Case;
+use nodes::Deployment;
 use std::path::PathBuf;
 
 /// Explanations printed below the table.
@@ -46,7 +46,7 @@ reconnect: the leader is killed and all of its clients immediately reconnect to 
 ";
 
 /// Node count of a standalone deployment.
-const ALONE: usize = 1;
+const STANDALONE: usize = 1;
 
 /// Arguments for `bench cluster`.
 #[derive(Clone, Debug, clap::Args)]
@@ -93,51 +93,54 @@ impl Cluster {
     /// Runs each case on the standalone node and then on the cluster, and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(self.nodes >= 2, "--nodes must be at least 2");
-        let most = self
+        let max_sessions = self
             .sessions
             .max(self.entries)
             .max(2 * self.ghosts)
             .max(self.logins)
             .max(self.herd + 200);
-        descriptors::require_room(most)?;
-        let parts = self.parts();
+        descriptors::ensure_limit(max_sessions)?;
+        let cases = self.selected_cases();
         let postgres = Postgres::start()?;
-        let mut alone = self.servers(ALONE, &postgres.create("alone")?)?;
-        let mut together = self.servers(self.nodes, &postgres.create("together")?)?;
+        let mut standalone = self.set_up_nodes(STANDALONE, &postgres.create("alone")?)?;
+        let mut clustered = self.set_up_nodes(self.nodes, &postgres.create("together")?)?;
         let mut keys = KeyCache::default();
         let mut results = Results::default();
         for round in 0..self.rounds {
-            for (number, part) in parts.iter().enumerate() {
-                for (place, servers) in [&mut alone, &mut together].into_iter().enumerate() {
+            for (number, case) in cases.iter().enumerate() {
+                for (column, servers) in [&mut standalone, &mut clustered].into_iter().enumerate() {
                     let name = servers.name();
-                    eprintln!("round {} of {}: {}: {name}", round + 1, self.rounds, part.name);
-                    results.add(number, place, round, part.measure(servers, &mut keys));
+                    eprintln!("round {} of {}: {}: {name}", round + 1, self.rounds, case.name);
+                    results.add(number, column, round, case.measure(servers, &mut keys));
                 }
             }
         }
-        let lines: Vec<Line<'_>> = parts.iter().map(Part::line).collect();
-        let (alone, together) = (alone.name(), together.name());
-        print!("{}", table::render(&lines, &[&alone, &together], &together, &results));
+        let lines: Vec<Section<'_>> = cases.iter().map(Case::section).collect();
+        let (standalone, clustered) = (standalone.name(), clustered.name());
+        print!(
+            "{}",
+            table::render(&lines, &[&standalone, &clustered], &clustered, &results)
+        );
         print!("{NOTES}");
         println!("{}", machine::description());
         Ok(())
     }
 
-    fn parts(&self) -> Vec<Part> {
-        let mut parts = parts::all(self);
-        let is_wanted = |part: &Part| self.only.is_empty() || self.only.iter().any(|only| part.name.contains(only));
-        parts.retain(is_wanted);
-        parts
+    fn selected_cases(&self) -> Vec<Case> {
+        let mut cases = cases::all(self);
+        let is_wanted = |case: &Case| self.only.is_empty() || self.only.iter().any(|only| case.name.contains(only));
+        cases.retain(is_wanted);
+        cases
     }
 
-    fn servers(&self, count: usize, database: &str) -> anyhow::Result<Servers> {
-        let program = hearth::program(self.server_bin.as_deref())?;
+    fn set_up_nodes(&self, count: usize, database: &str) -> anyhow::Result<Deployment> {
+        let program = hearth::binary_path(self.server_bin.as_deref())?;
         let accounts = self
             .sessions
             .max(self.entries)
             .max(self.ghosts)
             .max(self.herd)
-            .max(parts::LOGIN_ACCOUNTS);
-        Servers::build(&program, count, database, accounts)
+            .max(cases::LOGIN_ACCOUNTS);
+        Deployment::build(&program, count, database, accounts)
     }
 }

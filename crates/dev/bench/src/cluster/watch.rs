@@ -11,36 +11,36 @@ pub(super) struct Watchers {
     /// The `/resource` suffix of the watched full JIDs.
     jid_suffix: Vec<u8>,
     /// Per account, when the watched session was reported unavailable.
-    gone: Vec<Option<Instant>>,
+    unavailable_at: Vec<Option<Instant>>,
     /// Number of watched sessions not yet reported unavailable.
-    pub(super) left: usize,
+    pub(super) remaining: usize,
 }
 
 impl Watchers {
     pub(super) fn new(accounts: usize, resource: &str) -> Self {
         Self {
             jid_suffix: format!("/{resource}").into_bytes(),
-            gone: vec![None; accounts],
-            left: accounts,
+            unavailable_at: vec![None; accounts],
+            remaining: accounts,
         }
     }
 
-    pub(super) fn gone(&self) -> impl Iterator<Item = Instant> {
-        self.gone.iter().copied().flatten()
+    pub(super) fn unavailable_times(&self) -> impl Iterator<Item = Instant> {
+        self.unavailable_at.iter().copied().flatten()
     }
 }
 
 impl Traffic for Watchers {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 
-    fn presence(&mut self, account: usize, stanza: &[u8]) {
-        let is_end = scan::attribute(stanza, b"type") == Some(b"unavailable");
+    fn on_presence(&mut self, account: usize, stanza: &[u8]) {
+        let is_unavailable = scan::attribute(stanza, b"type") == Some(b"unavailable");
         let is_watched = scan::attribute(stanza, b"from").is_some_and(|from| from.ends_with(&self.jid_suffix));
-        if is_end && is_watched && self.gone[account].is_none() {
-            self.gone[account] = Some(Instant::now());
-            self.left -= 1;
+        if is_unavailable && is_watched && self.unavailable_at[account].is_none() {
+            self.unavailable_at[account] = Some(Instant::now());
+            self.remaining -= 1;
         }
     }
 }

@@ -11,10 +11,7 @@ use clap::{Parser, Subcommand};
 
 /// XMPP server benchmarks.
 #[derive(Debug, Parser)]
-#[command(
-    name = "bench",
-    about = "Benchmark XMPP servers against a minimal-cost baseline"
-)]
+#[command(name = "bench", about = "Benchmark XMPP servers against a minimal-cost baseline")]
 pub struct Command {
     #[command(subcommand)]
     command: Subcommands,

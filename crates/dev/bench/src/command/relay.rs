@@ -27,9 +27,9 @@ pub(super) struct Relay {
 impl Relay {
     /// Prints the two listen addresses, one per line, then serves until the process is terminated.
     pub(super) fn execute(self) -> anyhow::Result<()> {
-        descriptors::make_room(self.connections)?;
+        descriptors::raise_limit(self.connections)?;
         let relay = crate::relay::Relay::bind(self.listen, self.tls_listen, &self.password)?;
-        let relay = relay.with_files(self.files);
+        let relay = relay.with_upload_url(self.files);
         let mut out = std::io::stdout().lock();
         writeln!(out, "{}", relay.addresses.starttls)?;
         writeln!(out, "{}", relay.addresses.tls)?;

@@ -50,7 +50,7 @@ impl Run {
     /// Creates the accounts if requested, runs the scenario and prints the report.
     pub(super) fn execute(self) -> anyhow::Result<()> {
         let accounts = self.scenario.accounts();
-        descriptors::require_room(self.scenario.sessions())?;
+        descriptors::ensure_limit(self.scenario.sessions())?;
         let target = self.target()?;
         let server = Server {
             pids: self.pid.clone(),
@@ -65,7 +65,7 @@ impl Run {
             scenario::register(&mut context, accounts)?;
         }
         if let Some(command) = &self.create_with {
-            create(&target, accounts, command)?;
+            create_accounts(&target, accounts, command)?;
         }
         print!("{}", self.scenario.run(&mut context)?);
         Ok(())
@@ -91,7 +91,7 @@ impl Run {
     }
 }
 
-fn create(target: &Target, accounts: usize, command: &str) -> anyhow::Result<()> {
+fn create_accounts(target: &Target, accounts: usize, command: &str) -> anyhow::Result<()> {
     for number in 0..accounts {
         let command = command
             .replace("{user}", &target.accounts.user(number))

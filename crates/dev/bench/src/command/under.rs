@@ -15,6 +15,6 @@ pub(super) struct Under {
 
 impl Under {
     pub(super) fn execute(&self) -> anyhow::Result<()> {
-        crate::child::become_program(self.user.as_deref(), &self.program)
+        crate::child::exec_program(self.user.as_deref(), &self.program)
     }
 }

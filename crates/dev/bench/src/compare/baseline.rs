@@ -6,7 +6,7 @@ use super::candidate::{Candidate, Started};
 use super::nginx::{self, Nginx};
 use super::trials::Trial;
 use crate::child::{self, Child};
-use crate::client::{Accounts, SOURCES, Security, Target};
+use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
 use crate::process::Server;
 use crate::scenario::Scenario;
 use crate::scram::client::KeyCache;
@@ -41,7 +41,7 @@ impl Candidate for Baseline {
             command.arg("--files").arg(format!("http://{}", nginx.address));
         }
         let mut child = Child::start(&mut command)?;
-        let output = child.output().context("stdout should be piped")?;
+        let output = child.take_stdout().context("stdout should be piped")?;
         let mut lines = BufReader::new(output).lines();
         let mut address = || {
             lines
@@ -60,7 +60,7 @@ impl Candidate for Baseline {
                 addresses: vec![address.parse()?],
                 security: trial.security,
                 accounts,
-                sources: SOURCES,
+                sources: SOURCE_ADDRESSES,
             },
             server: Server {
                 pids: vec![self.nginx.as_ref().map_or(child.pid(), Nginx::pid)],

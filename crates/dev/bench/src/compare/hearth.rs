@@ -16,44 +16,47 @@ pub(super) const NAME: &str = "hearth";
 const IDLE_ROOMS: usize = 50_000;
 
 pub(super) struct Hearth {
-    program: PathBuf,
+    binary: PathBuf,
     accounts: usize,
     postgres_url: Option<String>,
     sqlite: Option<ServerSetup>,
     postgres: Option<ServerSetup>,
     sqlite_with_rooms: Option<ServerSetup>,
     /// Declared last so that PostgreSQL shuts down after Hearth.
-    private: Option<Postgres>,
+    temp_postgres: Option<Postgres>,
 }
 
 impl Hearth {
     /// Creates the candidate. Each data directory is set up lazily, by the first trial that needs it.
-    pub(super) fn new(program: PathBuf, accounts: usize, postgres_url: Option<String>) -> Self {
+    pub(super) fn new(binary: PathBuf, accounts: usize, postgres_url: Option<String>) -> Self {
         Self {
-            program,
+            binary,
             accounts,
             postgres_url,
             sqlite: None,
             postgres: None,
             sqlite_with_rooms: None,
-            private: None,
+            temp_postgres: None,
         }
     }
 
     fn setup(&mut self, database: Database) -> anyhow::Result<&mut ServerSetup> {
-        if self.built(database).is_none() {
+        if self.cached_setup(database).is_none() {
             let url = self.url(database)?;
-            let setup = ServerSetup::build(&self.program, NAME, url.as_deref())?;
+            let setup = ServerSetup::build(&self.binary, NAME, url.as_deref())?;
             setup.import(self.accounts)?;
             if database == Database::SqliteWithRooms {
                 setup.add_rooms(IDLE_ROOMS)?;
             }
-            *self.built(database) = Some(setup);
+            *self.cached_setup(database) = Some(setup);
         }
-        Ok(self.built(database).as_mut().expect("setup was initialized above"))
+        Ok(self
+            .cached_setup(database)
+            .as_mut()
+            .expect("setup was initialized above"))
     }
 
-    fn built(&mut self, database: Database) -> &mut Option<ServerSetup> {
+    fn cached_setup(&mut self, database: Database) -> &mut Option<ServerSetup> {
         match database {
             Database::Sqlite => &mut self.sqlite,
             Database::Postgres => &mut self.postgres,
@@ -67,7 +70,7 @@ impl Hearth {
             (Database::Postgres, Some(url)) => Ok(Some(url.clone())),
             (Database::Postgres, None) => {
                 let server = Postgres::start()?;
-                Ok(Some(self.private.insert(server).url()))
+                Ok(Some(self.temp_postgres.insert(server).url()))
             }
         }
     }
@@ -84,7 +87,7 @@ impl Candidate for Hearth {
         }
         let setup = self.setup(trial.database)?;
         if trial.security == Security::WebSocket || matches!(trial.scenario, Scenario::Files(_)) {
-            setup.open_http()?;
+            setup.enable_http()?;
         }
         let child = setup.start()?;
         Ok(Some(Started {

@@ -8,13 +8,13 @@ const GROWTH_NOISE: f64 = 1.10;
 /// A table row: a metric and the target it should meet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Row {
-    pub(crate) measure: Measure,
+    pub(crate) metric: Metric,
     pub(crate) target: Target,
 }
 
 /// A value derived from a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Measure {
+pub(crate) enum Metric {
     /// Server CPU per login or message, in microseconds.
     Cpu,
     /// Server CPU per message, minus the idle usage measured by the previous trial.
@@ -34,19 +34,19 @@ pub(crate) enum Measure {
     /// 99th percentile resource binding latency in microseconds.
     BindP99,
     /// Maximum latency in milliseconds.
-    Last,
+    MaxLatency,
     /// Milliseconds until every survivor has removed the killed node's sessions.
-    Gone,
+    SessionCleanup,
     /// Milliseconds until all of the killed node's clients are back online.
-    AllBack,
+    AllReconnected,
     /// Milliseconds until all occupants have joined the room.
     AllJoined,
     /// Median time for a room message to reach the last occupant, in milliseconds.
     LastRecipient,
     /// Median time to join a fully populated room, in milliseconds.
-    OneJoin,
+    JoinLatency,
     /// Median time to leave a fully populated room, in milliseconds.
-    OneLeave,
+    LeaveLatency,
     /// Memory per session in bytes.
     Bytes,
     /// CPU cost relative to the previous trial.
@@ -74,7 +74,7 @@ pub(crate) enum Target {
     NoGrowth,
 }
 
-impl Measure {
+impl Metric {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Cpu => "CPU µs/op",
@@ -86,13 +86,13 @@ impl Measure {
             Self::P99 => "p99 µs",
             Self::BindP50 => "bind p50 µs",
             Self::BindP99 => "bind p99 µs",
-            Self::Last => "max latency ms",
-            Self::Gone => "session cleanup ms",
-            Self::AllBack => "all reconnected ms",
+            Self::MaxLatency => "max latency ms",
+            Self::SessionCleanup => "session cleanup ms",
+            Self::AllReconnected => "all reconnected ms",
             Self::AllJoined => "all joined ms",
             Self::LastRecipient => "last recipient ms",
-            Self::OneJoin => "join ms",
-            Self::OneLeave => "leave ms",
+            Self::JoinLatency => "join ms",
+            Self::LeaveLatency => "leave ms",
             Self::Bytes => "bytes/session",
             Self::Growth => "cost vs. few sessions",
             Self::VersusTls => "cost vs. direct TLS",
@@ -102,32 +102,32 @@ impl Measure {
         }
     }
 
-    /// Extracts the metric from `report`. Relative metrics also need `before`, the preceding trial's report.
-    pub(crate) fn of(self, report: &Report, before: Option<&Report>) -> Option<f64> {
+    /// Extracts the metric from `report`. Relative metrics also need `previous`, the preceding trial's report.
+    pub(crate) fn extract(self, report: &Report, previous: Option<&Report>) -> Option<f64> {
         match self {
-            Self::Cpu => report.cpu_each(),
+            Self::Cpu => report.cpu_per_op(),
             Self::CpuWithoutIdle => {
-                let idle = before?.cpu_per_second()? / report.rate();
-                Some(report.cpu_each()? - idle)
+                let idle = previous?.cpu_per_second()? / report.rate();
+                Some(report.cpu_per_op()? - idle)
             }
             Self::CpuPerSecond => report.cpu_per_second(),
-            Self::WakeUps => report.wake_ups_each(),
+            Self::WakeUps => report.wake_ups_per_op(),
             Self::Rate => report.unit.map(|_| report.rate()),
             Self::P50 => report.latency.micros_at(500),
             Self::P99 => report.latency.micros_at(990),
             Self::BindP50 => report.binds.micros_at(500),
             Self::BindP99 => report.binds.micros_at(990),
-            Self::Last => report.latency.millis_at(1000),
-            Self::Gone => Some(report.gone?.as_secs_f64() * 1000.0),
-            Self::AllBack => Some(report.back?.as_secs_f64() * 1000.0),
-            Self::AllJoined => report.room.as_ref().map(RoomTimes::filled_millis),
+            Self::MaxLatency => report.latency.millis_at(1000),
+            Self::SessionCleanup => Some(report.cleanup_time?.as_secs_f64() * 1000.0),
+            Self::AllReconnected => Some(report.reconnect_time?.as_secs_f64() * 1000.0),
+            Self::AllJoined => report.room.as_ref().map(RoomTimes::fill_millis),
             Self::LastRecipient => report.room.as_ref()?.last_recipients.millis_at(500),
-            Self::OneJoin => report.room.as_ref()?.joins.millis_at(500),
-            Self::OneLeave => report.room.as_ref()?.leaves.millis_at(500),
-            Self::Bytes => report.bytes_each(),
-            Self::Growth | Self::VersusTls => Some(report.cpu_each()? / before?.cpu_each()?),
+            Self::JoinLatency => report.room.as_ref()?.joins.millis_at(500),
+            Self::LeaveLatency => report.room.as_ref()?.leaves.millis_at(500),
+            Self::Bytes => report.bytes_per_session(),
+            Self::Growth | Self::VersusTls => Some(report.cpu_per_op()? / previous?.cpu_per_op()?),
             Self::Memory => report.resident_mib(),
-            Self::MemoryGrowth => Some(report.resident_mib()? / before?.resident_mib()?),
+            Self::MemoryGrowth => Some(report.resident_mib()? / previous?.resident_mib()?),
             Self::Peak => report.peak_mib(),
         }
     }
@@ -140,16 +140,16 @@ impl Target {
         match self {
             Self::None => None,
             Self::Times(times) => Some(ratio <= times),
-            Self::AtMost(most) => Some(value <= most),
+            Self::AtMost(max) => Some(value <= max),
             Self::NoGrowth => Some(value <= GROWTH_NOISE * baseline.max(1.0)),
         }
     }
 
-    pub(crate) fn text(self) -> String {
+    pub(crate) fn label(self) -> String {
         match self {
             Self::None => String::new(),
             Self::Times(times) => format!("≤ {times} ×"),
-            Self::AtMost(most) => format!("≤ {most}"),
+            Self::AtMost(max) => format!("≤ {max}"),
             Self::NoGrowth => "≤ baseline".to_owned(),
         }
     }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_equal_to_the_target_meets_it() {
+    fn targets_are_inclusive() {
         check(Target::Times(2.5), 25.0, 10.0, Some(true));
         check(Target::Times(2.5), 25.1, 10.0, Some(false));
         check(Target::AtMost(40.0), 40.0, 1.0, Some(true));

@@ -3,10 +3,10 @@
 mod baseline;
 mod candidate;
 mod carbons;
+mod external;
 mod hearth;
 pub(crate) mod measure;
 mod nginx;
-mod other;
 pub(crate) mod results;
 pub(crate) mod table;
 mod trials;
@@ -17,7 +17,7 @@ use crate::{descriptors, machine};
 use candidate::Candidate;
 use results::Results;
 use std::path::PathBuf;
-use table::Line;
+use table::Section;
 use trials::{Database, Trial};
 
 /// Arguments for `bench compare`.
@@ -32,7 +32,7 @@ pub struct Compare {
     /// A running third-party server, as NAME=HOST:PORT,PID, where PORT accepts direct TLS. Append ",register" to create
     /// the accounts using in-band registration (XEP-0077).
     #[arg(long)]
-    other: Vec<other::Other>,
+    other: Vec<external::ExternalServer>,
     /// Database URL for the PostgreSQL trials. By default, a temporary server is started.
     #[arg(long)]
     postgres: Option<String>,
@@ -62,14 +62,14 @@ pub struct Compare {
 impl Compare {
     /// Runs every trial against every candidate and prints the results.
     pub fn execute(&self) -> anyhow::Result<()> {
-        let most = descriptors::make_room(self.most)?;
-        let trials = self.trials(most);
+        let max_sessions = descriptors::raise_limit(self.most)?;
+        let trials = self.trials(max_sessions);
         let mut candidates = self.candidates(&trials)?;
         let mut keys = KeyCache::default();
         let mut results = Results::default();
         for round in 0..self.rounds {
             for (number, trial) in trials.iter().enumerate() {
-                for (place, candidate) in candidates.iter_mut().enumerate() {
+                for (column, candidate) in candidates.iter_mut().enumerate() {
                     eprintln!(
                         "round {} of {}: {}: {}",
                         round + 1,
@@ -78,27 +78,34 @@ impl Compare {
                         candidate.name()
                     );
                     let report = run_trial(candidate.as_mut(), trial, &mut keys);
-                    results.add(number, place, round, report);
+                    results.add(number, column, round, report);
                 }
             }
         }
         let names: Vec<&str> = candidates.iter().map(|c| c.name()).collect();
-        let lines: Vec<Line<'_>> = trials.iter().map(Trial::line).collect();
+        let lines: Vec<Section<'_>> = trials.iter().map(Trial::section).collect();
         print!("{}", table::render(&lines, &names, hearth::NAME, &results));
-        if most < self.most {
-            println!("The open file limit allowed only {most} of the requested {} sessions.", self.most);
+        if max_sessions < self.most {
+            println!(
+                "The open file limit allowed only {max_sessions} of the requested {} sessions.",
+                self.most
+            );
         }
         println!("{}", machine::description());
         Ok(())
     }
 
-    fn trials(&self, most: usize) -> Vec<Trial> {
-        let mut trials = trials::with_targets(self.seconds, self.idle.min(most), most);
+    fn trials(&self, max_sessions: usize) -> Vec<Trial> {
+        let mut trials = trials::with_targets(self.seconds, self.idle.min(max_sessions), max_sessions);
         trials.extend(carbons::trials(self.seconds));
         if self.all {
             trials.extend(trials::without_targets(self.seconds));
         }
-        trials.extend(trials::with_services(self.seconds, self.idle.min(most), most));
+        trials.extend(trials::with_services(
+            self.seconds,
+            self.idle.min(max_sessions),
+            max_sessions,
+        ));
         trials.retain(|trial| {
             let family = trial.family();
             let is_wanted = self.only.is_empty() || self.only.iter().any(|o| family.contains(o));
@@ -113,7 +120,7 @@ impl Compare {
         let baseline = baseline::Baseline::default();
         let mut candidates: Vec<Box<dyn Candidate>> = vec![Box::new(baseline)];
         if !self.without_server {
-            let program = crate::hearth::program(self.server_bin.as_deref())?;
+            let program = crate::hearth::binary_path(self.server_bin.as_deref())?;
             let hearth = hearth::Hearth::new(program, accounts, self.postgres.clone());
             candidates.push(Box::new(hearth));
         }

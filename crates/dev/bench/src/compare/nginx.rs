@@ -1,7 +1,7 @@
 //! Runs nginx as the file transfer baseline, serving a directory and accepting uploads over WebDAV.
 
 use crate::child::{self, Child};
-use crate::ports::{answers, free_address};
+use crate::ports::{free_address, is_listening};
 use anyhow::Context as _;
 use std::net::SocketAddr;
 use tempfile::TempDir;
@@ -30,7 +30,9 @@ impl Nginx {
         let mut command = child::command(&testenv::programs::find(PROGRAM)?, None)?;
         command.arg("-p").arg(directory.path()).arg("-c").arg(&configuration);
         let mut child = Child::start(command.args(["-e", "stderr"]))?;
-        child.wait_until(|| answers(address)).context("nginx did not start")?;
+        child
+            .wait_until(|| is_listening(address))
+            .context("nginx did not start")?;
         Ok(Self {
             address,
             child,

@@ -1,6 +1,6 @@
 //! Collects benchmark reports and aggregates them across rounds.
 
-use super::measure::Measure;
+use super::measure::Metric;
 use crate::report::{DeliveryCounts, Report};
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ impl Results {
         match report {
             Ok(Some(report)) => {
                 if let Some(failure) = &report.failure {
-                    let words = format!("{} sessions: {failure}", report.failed);
-                    self.failures.push((trial, candidate, words));
+                    let message = format!("{} sessions: {failure}", report.failed);
+                    self.failures.push((trial, candidate, message));
                 }
                 self.reports.insert((trial, candidate, round), report);
             }
@@ -34,38 +34,40 @@ impl Results {
         self.reports
             .range((trial, candidate, 0)..=(trial, candidate, usize::MAX))
             .map(move |((_, _, round), report)| {
-                let before = trial.checked_sub(1);
-                let before = before.and_then(|b| self.reports.get(&(b, candidate, *round)));
-                (*round, report, before)
+                let previous = trial.checked_sub(1);
+                let previous = previous.and_then(|b| self.reports.get(&(b, candidate, *round)));
+                (*round, report, previous)
             })
     }
 
     /// Returns a metric's median across all rounds.
-    pub(crate) fn value(&self, trial: usize, candidate: usize, measure: Measure) -> Option<f64> {
+    pub(crate) fn value(&self, trial: usize, candidate: usize, metric: Metric) -> Option<f64> {
         let values = self.rounds(trial, candidate);
-        median(values.filter_map(|(_, report, before)| measure.of(report, before)))
+        median(values.filter_map(|(_, report, before)| metric.extract(report, before)))
     }
 
     /// Returns the median of the per-round ratios to the baseline (candidate 0).
-    pub(crate) fn ratio(&self, trial: usize, candidate: usize, measure: Measure) -> Option<f64> {
+    pub(crate) fn ratio(&self, trial: usize, candidate: usize, metric: Metric) -> Option<f64> {
         let baseline: BTreeMap<usize, f64> = self
             .rounds(trial, 0)
-            .filter_map(|(round, report, before)| Some((round, measure.of(report, before)?)))
+            .filter_map(|(round, report, before)| Some((round, metric.extract(report, before)?)))
             .collect();
         let rounds = self.rounds(trial, candidate);
-        median(rounds.filter_map(|(round, report, before)| Some(measure.of(report, before)? / baseline.get(&round)?)))
+        median(
+            rounds.filter_map(|(round, report, before)| Some(metric.extract(report, before)? / baseline.get(&round)?)),
+        )
     }
 
-    /// Returns the median across all rounds of a value computed by `figure`.
-    pub(crate) fn figure(
+    /// Returns the median across all rounds of a value computed by `extract`.
+    pub(crate) fn median_by(
         &self,
         trial: usize,
         candidate: usize,
-        figure: impl Fn(&Report) -> Option<f64>,
+        extract: impl Fn(&Report) -> Option<f64>,
     ) -> Option<f64> {
         median(
             self.rounds(trial, candidate)
-                .filter_map(|(_, report, _)| figure(report)),
+                .filter_map(|(_, report, _)| extract(report)),
         )
     }
 
@@ -104,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn the_median_is_in_the_middle() {
+    fn median_handles_empty_odd_and_even_input() {
         for (values, expected) in [
             (vec![], None),
             (vec![3.0], Some(3.0)),
@@ -116,23 +118,23 @@ mod tests {
     }
 
     #[test]
-    fn ratios_are_taken_within_a_round() {
+    fn ratios_are_computed_per_round() {
         let mut results = Results::default();
         // The machine runs at half speed for both candidates in the second round.
         for (round, slow) in [(0, 1), (1, 2), (2, 1)] {
             results.add(0, 0, round, report(10 * slow));
             results.add(0, 1, round, report(20 * slow));
         }
-        assert_eq!(results.value(0, 1, Measure::Cpu), Some(20.0));
-        assert_eq!(results.ratio(0, 1, Measure::Cpu), Some(2.0));
-        assert_eq!(results.ratio(0, 2, Measure::Cpu), None);
+        assert_eq!(results.value(0, 1, Metric::Cpu), Some(20.0));
+        assert_eq!(results.ratio(0, 1, Metric::Cpu), Some(2.0));
+        assert_eq!(results.ratio(0, 2, Metric::Cpu), None);
     }
 
     #[test]
-    fn growth_is_against_the_trial_before() {
+    fn growth_is_relative_to_previous_trial() {
         let mut results = Results::default();
         results.add(0, 0, 0, report(10));
         results.add(1, 0, 0, report(15));
-        assert_eq!(results.value(1, 0, Measure::Growth), Some(1.5));
+        assert_eq!(results.value(1, 0, Metric::Growth), Some(1.5));
     }
 }

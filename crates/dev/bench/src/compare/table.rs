@@ -5,40 +5,40 @@ use super::results::Results;
 use crate::report::Report;
 use std::fmt::Write as _;
 
-const NAME: usize = 26;
-const FIGURE: usize = 12;
+const LABEL_WIDTH: usize = 26;
+const VALUE_WIDTH: usize = 12;
 
 /// A trial's heading and the rows below it.
-pub(crate) struct Line<'a> {
+pub(crate) struct Section<'a> {
     pub(crate) name: &'a str,
     pub(crate) rows: &'a [Row],
 }
 
-/// Renders all trials with one column per candidate, checking targets against the candidate named `target_of`.
-pub(crate) fn render(trials: &[Line<'_>], candidates: &[&str], target_of: &str, results: &Results) -> String {
-    let mut text = format!("{:NAME$}", "");
+/// Renders all trials with one column per candidate, checking targets against the candidate named `subject`.
+pub(crate) fn render(trials: &[Section<'_>], candidates: &[&str], subject: &str, results: &Results) -> String {
+    let mut text = format!("{:LABEL_WIDTH$}", "");
     for name in candidates {
-        let _ = write!(text, "{name:>FIGURE$}");
+        let _ = write!(text, "{name:>VALUE_WIDTH$}");
         if *name != candidates[0] {
             let _ = write!(text, "{:>8}", "ratio");
         }
     }
     text.push_str("  target\n");
-    let target_of = candidates.iter().position(|name| *name == target_of);
+    let subject = candidates.iter().position(|name| *name == subject);
     for (number, trial) in trials.iter().enumerate() {
         let _ = writeln!(text, "{}", trial.name);
         for row in trial.rows {
-            row_with_target(&mut text, number, *row, candidates.len(), target_of, results);
+            row_with_target(&mut text, number, *row, candidates.len(), subject, results);
         }
-        let is_shown = |name: &str| trial.rows.iter().any(|row| row.measure.name() == name);
-        for (name, figure) in ADDITIONAL_FIGURES.iter().filter(|(name, _)| !is_shown(name)) {
-            additional_row(&mut text, number, name, *figure, candidates.len(), results);
+        let is_shown = |name: &str| trial.rows.iter().any(|row| row.metric.name() == name);
+        for (name, extract) in EXTRA_ROWS.iter().filter(|(name, _)| !is_shown(name)) {
+            additional_row(&mut text, number, name, *extract, candidates.len(), results);
         }
         deliveries(&mut text, number, candidates.len(), results);
     }
-    for (trial, candidate, why) in &results.failures {
+    for (trial, candidate, reason) in &results.failures {
         let (trial, candidate) = (trials[*trial].name, candidates[*candidate]);
-        let _ = writeln!(text, "{candidate} failed: {trial}: {why}");
+        let _ = writeln!(text, "{candidate} failed: {trial}: {reason}");
     }
     text
 }
@@ -49,26 +49,26 @@ fn row_with_target(
     trial: usize,
     row: Row,
     candidates: usize,
-    target_of: Option<usize>,
+    subject: Option<usize>,
     results: &Results,
 ) {
-    let _ = write!(text, "  {:1$}", row.measure.name(), NAME - 2);
-    let baseline = results.value(trial, 0, row.measure);
+    let _ = write!(text, "  {:1$}", row.metric.name(), LABEL_WIDTH - 2);
+    let baseline = results.value(trial, 0, row.metric);
     for candidate in 0..candidates {
-        cell(text, results.value(trial, candidate, row.measure));
+        cell(text, results.value(trial, candidate, row.metric));
         if candidate > 0 {
-            match results.ratio(trial, candidate, row.measure) {
+            match results.ratio(trial, candidate, row.metric) {
                 Some(ratio) => _ = write!(text, "{ratio:>8.2}"),
                 None => _ = write!(text, "{:>8}", ""),
             }
         }
     }
-    if let Some(target_of) = target_of
+    if let Some(subject) = subject
         && row.target != Target::None
     {
         let met = results
-            .value(trial, target_of, row.measure)
-            .zip(results.ratio(trial, target_of, row.measure))
+            .value(trial, subject, row.metric)
+            .zip(results.ratio(trial, subject, row.metric))
             .zip(baseline)
             .and_then(|((value, ratio), baseline)| row.target.is_met(value, baseline, ratio));
         let verdict = match met {
@@ -76,32 +76,39 @@ fn row_with_target(
             Some(false) => ": MISSED",
             None => "",
         };
-        let _ = write!(text, "  {}{verdict}", row.target.text());
+        let _ = write!(text, "  {}{verdict}", row.target.label());
     }
     text.push('\n');
 }
 
-type Figure = fn(&Report) -> Option<f64>;
+type Extractor = fn(&Report) -> Option<f64>;
 
 /// Informational rows appended to every trial that does not already show them.
-const ADDITIONAL_FIGURES: &[(&str, Figure)] = &[
+const EXTRA_ROWS: &[(&str, Extractor)] = &[
     ("ops/s", |report| report.unit.map(|_| report.rate())),
     ("p50 µs", |report| report.latency.micros_at(500)),
     ("p99.9 µs", |report| report.latency.micros_at(999)),
     ("generator CPU µs/op", |report| {
         let has_generator = !report.own_cpu.is_zero();
-        (has_generator && report.unit.is_some()).then(|| report.own_cpu_each())
+        (has_generator && report.unit.is_some()).then(|| report.own_cpu_per_op())
     }),
 ];
 
-fn additional_row(text: &mut String, trial: usize, name: &str, figure: Figure, candidates: usize, results: &Results) {
+fn additional_row(
+    text: &mut String,
+    trial: usize,
+    name: &str,
+    extract: Extractor,
+    candidates: usize,
+    results: &Results,
+) {
     let values: Vec<_> = (0..candidates)
-        .map(|candidate| results.figure(trial, candidate, figure))
+        .map(|candidate| results.median_by(trial, candidate, extract))
         .collect();
     if values.iter().all(Option::is_none) {
         return;
     }
-    let _ = write!(text, "  {name:0$}", NAME - 2);
+    let _ = write!(text, "  {name:0$}", LABEL_WIDTH - 2);
     for (candidate, value) in values.into_iter().enumerate() {
         cell(text, value);
         if candidate > 0 {
@@ -119,10 +126,10 @@ fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Resu
     if all.iter().all(Option::is_none) {
         return;
     }
-    let _ = write!(text, "  {:1$}", "lost/dup/reordered", NAME - 2);
+    let _ = write!(text, "  {:1$}", "lost/dup/reordered", LABEL_WIDTH - 2);
     for (candidate, deliveries) in all.into_iter().enumerate() {
-        let deliveries = deliveries.map(|f| format!("{}/{}/{}", f.lost, f.duplicated, f.disordered));
-        let _ = write!(text, "{:>FIGURE$}", deliveries.unwrap_or_default());
+        let deliveries = deliveries.map(|f| format!("{}/{}/{}", f.lost, f.duplicated, f.reordered));
+        let _ = write!(text, "{:>VALUE_WIDTH$}", deliveries.unwrap_or_default());
         if candidate > 0 {
             let _ = write!(text, "{:>8}", "");
         }
@@ -132,8 +139,8 @@ fn deliveries(text: &mut String, trial: usize, candidates: usize, results: &Resu
 
 fn cell(text: &mut String, value: Option<f64>) {
     let _ = match value {
-        None => write!(text, "{:>FIGURE$}", "-"),
-        Some(value) if value < 100.0 => write!(text, "{value:>FIGURE$.2}"),
-        Some(value) => write!(text, "{value:>FIGURE$.0}"),
+        None => write!(text, "{:>VALUE_WIDTH$}", "-"),
+        Some(value) if value < 100.0 => write!(text, "{value:>VALUE_WIDTH$.2}"),
+        Some(value) => write!(text, "{value:>VALUE_WIDTH$.0}"),
     };
 }

@@ -4,8 +4,8 @@ mod services;
 
 pub(super) use services::with_services;
 
-use super::measure::{Measure, Row, Target};
-use super::table::Line;
+use super::measure::{Metric, Row, Target};
+use super::table::Section;
 use crate::client::Security;
 use crate::scenario::Scenario;
 use crate::scenario::chat::Chat;
@@ -40,7 +40,7 @@ const GROWTH_BASE_SESSIONS: usize = 1_000;
 const GROWTH_RATE: u32 = 4_000;
 
 /// Builds the default trials, which have performance targets.
-pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial> {
+pub(super) fn with_targets(seconds: f64, idle: usize, max_sessions: usize) -> Vec<Trial> {
     let chat = Chat {
         sessions: SATURATED_SESSIONS,
         seconds,
@@ -51,11 +51,11 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
         sm: true,
         ..chat.clone()
     };
-    let steady_kept = Chat {
+    let steady_stored = Chat {
         store: true,
         ..steady.clone()
     };
-    let kept = Chat {
+    let stored = Chat {
         sessions: LOG_SESSIONS,
         sm: true,
         store: true,
@@ -76,28 +76,31 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
     };
     vec![
         // Runs first so that earlier allocations cannot skew the memory measurement.
-        trial("idle over TLS", Scenario::Idle(idle)).row(Measure::Bytes, Target::AtMost(14_336.0)),
+        trial("idle over TLS", Scenario::Idle(idle)).row(Metric::Bytes, Target::AtMost(14_336.0)),
         trial("chat over TLS, saturated, no-store", Scenario::Chat(chat.clone()))
-            .row(Measure::Cpu, Target::Times(2.5))
-            .row(Measure::P99, Target::None),
+            .row(Metric::Cpu, Target::Times(2.5))
+            .row(Metric::P99, Target::None),
         trial("chat over TLS, acknowledged, 1000/s, no-store", Scenario::Chat(steady))
-            .row(Measure::Cpu, Target::Times(2.0))
-            .row(Measure::P99, Target::Times(2.0))
-            .row(Measure::WakeUps, Target::None),
+            .row(Metric::Cpu, Target::Times(2.0))
+            .row(Metric::P99, Target::Times(2.0))
+            .row(Metric::WakeUps, Target::None),
         trial(
             "chat over TLS, acknowledged, 1000/s, stored, SQLite",
-            Scenario::Chat(steady_kept),
+            Scenario::Chat(steady_stored),
         )
-        .row(Measure::Cpu, Target::Times(3.0))
-        .row(Measure::P99, Target::None)
-        .row(Measure::WakeUps, Target::None),
-        trial("chat over TLS, saturated, stored, SQLite", Scenario::Chat(kept.clone()))
-            .row(Measure::Cpu, Target::AtMost(40.0))
-            .row(Measure::P99, Target::None),
-        trial("chat over TLS, saturated, stored, PostgreSQL", Scenario::Chat(kept))
+        .row(Metric::Cpu, Target::Times(3.0))
+        .row(Metric::P99, Target::None)
+        .row(Metric::WakeUps, Target::None),
+        trial(
+            "chat over TLS, saturated, stored, SQLite",
+            Scenario::Chat(stored.clone()),
+        )
+        .row(Metric::Cpu, Target::AtMost(40.0))
+        .row(Metric::P99, Target::None),
+        trial("chat over TLS, saturated, stored, PostgreSQL", Scenario::Chat(stored))
             .on(Database::Postgres)
-            .row(Measure::Cpu, Target::AtMost(40.0))
-            .row(Measure::P99, Target::None),
+            .row(Metric::Cpu, Target::AtMost(40.0))
+            .row(Metric::P99, Target::None),
         trial(
             "login with roster and presence, over TLS",
             Scenario::Login(Login {
@@ -105,21 +108,21 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
                 ..login.clone()
             }),
         )
-        .row(Measure::Cpu, Target::Times(3.0)),
+        .row(Metric::Cpu, Target::Times(3.0)),
         trial("login over TLS", Scenario::Login(login))
-            .row(Measure::Cpu, Target::Times(1.5))
-            .row(Measure::P99, Target::None),
+            .row(Metric::Cpu, Target::Times(1.5))
+            .row(Metric::P99, Target::None),
         trial(
             "growth: few sessions, 4000/s",
-            Scenario::Chat(growing(GROWTH_BASE_SESSIONS.min(most))),
+            Scenario::Chat(growing(GROWTH_BASE_SESSIONS.min(max_sessions))),
         )
-        .row(Measure::Cpu, Target::None),
+        .row(Metric::Cpu, Target::None),
         trial(
             "growth: max sessions, 4000/s",
-            Scenario::Chat(growing(most - most % 2)),
+            Scenario::Chat(growing(max_sessions - max_sessions % 2)),
         )
-        .row(Measure::Cpu, Target::None)
-        .row(Measure::Growth, Target::NoGrowth),
+        .row(Metric::Cpu, Target::None)
+        .row(Metric::Growth, Target::NoGrowth),
     ]
 }
 
@@ -167,9 +170,9 @@ pub(super) fn without_targets(seconds: f64) -> Vec<Trial> {
     ];
     let measured = |trial: Trial| {
         trial
-            .row(Measure::Cpu, Target::None)
-            .row(Measure::P99, Target::None)
-            .row(Measure::WakeUps, Target::None)
+            .row(Metric::Cpu, Target::None)
+            .row(Metric::P99, Target::None)
+            .row(Metric::WakeUps, Target::None)
     };
     trials.into_iter().map(measured).collect()
 }
@@ -185,8 +188,8 @@ pub(super) fn trial(name: &'static str, scenario: Scenario) -> Trial {
 }
 
 impl Trial {
-    pub(super) fn line(&self) -> Line<'_> {
-        Line {
+    pub(super) fn section(&self) -> Section<'_> {
+        Section {
             name: self.name,
             rows: &self.rows,
         }
@@ -198,8 +201,8 @@ impl Trial {
         self.name.split(':').next().unwrap_or(self.name)
     }
 
-    pub(super) fn row(mut self, measure: Measure, target: Target) -> Self {
-        self.rows.push(Row { measure, target });
+    pub(super) fn row(mut self, metric: Metric, target: Target) -> Self {
+        self.rows.push(Row { metric, target });
         self
     }
 

@@ -7,8 +7,8 @@ mod rooms;
 pub(crate) use control::Control;
 
 use crate::child::{self, Child};
-use crate::client::{Accounts, SOURCES, Security, Target};
-use crate::ports::{answers, free_address};
+use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
+use crate::ports::{free_address, is_listening};
 use crate::scram::server::Password;
 use anyhow::{Context as _, ensure};
 use rooms::ROOM_LIMITS;
@@ -24,7 +24,7 @@ pub(crate) const DOMAIN: &str = "localhost";
 
 /// A node's data directory and configuration file.
 pub(crate) struct ServerSetup {
-    program: PathBuf,
+    binary: PathBuf,
     directory: TempDir,
     configuration: PathBuf,
     starttls: SocketAddr,
@@ -40,7 +40,7 @@ impl ServerSetup {
     pub(crate) fn build(program: &Path, name: &str, database: Option<&str>) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
         let setup = Self {
-            program: program.to_owned(),
+            binary: program.to_owned(),
             configuration: directory.path().join("hearth.toml"),
             starttls: free_address()?,
             tls: free_address()?,
@@ -63,7 +63,7 @@ impl ServerSetup {
              [http]\nlisten = []\ntls_listen = []\n\
              [admin]\nlisten = []\ntls_listen = []\n[log]\nlevel = \"warn\"\n\
              [properties]\n{ROOM_LIMITS}",
-            self.data(),
+            self.data_dir(),
             self.starttls,
             self.tls,
             peers.port(),
@@ -76,22 +76,22 @@ impl ServerSetup {
     }
 
     /// Enables WebSocket and file uploads, effective at the next start.
-    pub(crate) fn open_http(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn enable_http(&mut self) -> anyhow::Result<()> {
         if !self.has_http {
             let closed = "[http]\nlisten = []\ntls_listen = []";
             let (files, websocket) = (self.files, self.websocket);
             let open = format!("[http]\nlisten = [\"{files}\"]\ntls_listen = [\"{websocket}\"]");
-            self.configure(closed, &open)?;
+            self.patch_config(closed, &open)?;
             // Upload over plain HTTP to match the baseline.
             let public_url = format!("[properties]\n\"http.public_url\" = \"http://{files}\"\n");
-            self.configure("[properties]\n", &public_url)?;
+            self.patch_config("[properties]\n", &public_url)?;
             self.has_http = true;
         }
         Ok(())
     }
 
     /// Replaces `before` with `after` in the configuration file. Fails if nothing changes.
-    fn configure(&self, before: &str, after: &str) -> anyhow::Result<()> {
+    fn patch_config(&self, before: &str, after: &str) -> anyhow::Result<()> {
         let text = std::fs::read_to_string(&self.configuration)?;
         let changed = text.replace(before, after);
         ensure!(changed != text, "the configuration does not contain {before:?}");
@@ -99,18 +99,18 @@ impl ServerSetup {
     }
 
     /// Runs a `hearth` subcommand to completion.
-    pub(crate) fn run_command(&self, words: &[&str]) -> anyhow::Result<()> {
-        let status = self.command(&words.join(" "))?.status()?;
-        ensure!(status.success(), "`hearth {}` failed: {status}", words.join(" "));
+    pub(crate) fn run_command(&self, args: &[&str]) -> anyhow::Result<()> {
+        let status = self.command(&args.join(" "))?.status()?;
+        ensure!(status.success(), "`hearth {}` failed: {status}", args.join(" "));
         Ok(())
     }
 
     /// Returns the URL of the node's default SQLite database.
     pub(crate) fn sqlite_url(&self) -> String {
-        format!("sqlite:{}", self.data().join("hearth.db").display())
+        format!("sqlite:{}", self.data_dir().join("hearth.db").display())
     }
 
-    fn data(&self) -> PathBuf {
+    fn data_dir(&self) -> PathBuf {
         self.directory.path().join("data")
     }
 
@@ -130,8 +130,8 @@ impl ServerSetup {
     pub(crate) fn wait_until_ready(&self, child: &mut Child) -> anyhow::Result<()> {
         child
             .wait_until(|| {
-                let has_http = !self.has_http || (answers(self.websocket) && answers(self.files));
-                has_http && answers(self.starttls) && answers(self.tls)
+                let has_http = !self.has_http || (is_listening(self.websocket) && is_listening(self.files));
+                has_http && is_listening(self.starttls) && is_listening(self.tls)
             })
             .context("hearth did not start")
     }
@@ -147,12 +147,12 @@ impl ServerSetup {
 
     /// Connects to the running node's control socket.
     pub(crate) fn control(&self) -> anyhow::Result<Control> {
-        Control::connect(&self.data().join("control.sock"))
+        Control::connect(&self.data_dir().join("control.sock"))
     }
 
     /// Builds a `hearth` command that uses this node's configuration and inherits no `HEARTH_*` variables.
     pub(crate) fn command(&self, arguments: &str) -> anyhow::Result<Command> {
-        let mut command = child::command(&self.program, None)?;
+        let mut command = child::command(&self.binary, None)?;
         let variables = std::env::vars_os().map(|(name, _)| name);
         for name in variables.filter(|name| name.to_string_lossy().starts_with("HEARTH_")) {
             command.env_remove(name);
@@ -194,14 +194,14 @@ pub(crate) fn target(addresses: Vec<SocketAddr>, security: Security) -> Target {
         addresses,
         security,
         accounts: Accounts::default(),
-        sources: SOURCES,
+        sources: SOURCE_ADDRESSES,
     }
 }
 
 /// Resolves the server binary, defaulting to `hearth` next to this executable.
-pub(crate) fn program(given: Option<&Path>) -> std::io::Result<PathBuf> {
-    match given {
-        Some(given) => Ok(given.to_owned()),
+pub(crate) fn binary_path(path: Option<&Path>) -> std::io::Result<PathBuf> {
+    match path {
+        Some(path) => Ok(path.to_owned()),
         None => Ok(std::env::current_exe()?.with_file_name("hearth")),
     }
 }

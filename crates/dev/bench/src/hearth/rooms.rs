@@ -15,7 +15,7 @@ muc.user_bytes_per_second = 10000000
 ";
 
 /// SQL that inserts `{rooms}` persistent rooms, all with the same owner.
-const ADD: &str = "\
+const INSERT_ROOMS: &str = "\
 BEGIN;
 WITH RECURSIVE numbers (number) AS (SELECT 1 UNION ALL SELECT number + 1 FROM numbers WHERE number < {rooms})
 INSERT INTO rooms
@@ -30,8 +30,8 @@ impl ServerSetup {
     /// Inserts idle rooms. The server must use SQLite and must be stopped.
     pub(crate) fn add_rooms(&self, rooms: usize) -> anyhow::Result<()> {
         let mut command = Command::new("sqlite3");
-        command.arg("-bail").arg(self.data().join("hearth.db"));
-        command.arg(ADD.replace("{rooms}", &rooms.to_string()));
+        command.arg("-bail").arg(self.data_dir().join("hearth.db"));
+        command.arg(INSERT_ROOMS.replace("{rooms}", &rooms.to_string()));
         let status = command.status().context("failed to run sqlite3 to insert rooms")?;
         ensure!(status.success(), "sqlite3 failed: {status}");
         Ok(())

@@ -10,19 +10,19 @@ pub(super) struct Carbons(HashMap<Vec<u8>, Vec<usize>, FixedState>);
 
 impl Carbons {
     /// Enables carbons for the connection in `slot`.
-    pub(super) fn enable(&mut self, slot: usize, full: &[u8]) {
-        self.0.entry(bare(full).to_vec()).or_default().push(slot);
+    pub(super) fn enable(&mut self, slot: usize, full_jid: &[u8]) {
+        self.0.entry(bare(full_jid).to_vec()).or_default().push(slot);
     }
 
-    pub(super) fn disable(&mut self, slot: usize, full: &[u8]) {
-        if let Some(slots) = self.0.get_mut(bare(full)) {
+    pub(super) fn disable(&mut self, slot: usize, full_jid: &[u8]) {
+        if let Some(slots) = self.0.get_mut(bare(full_jid)) {
             slots.retain(|enabled| *enabled != slot);
         }
     }
 
     /// Returns the account's carbon-enabled connections, excluding `slot`.
-    pub(super) fn others(&self, slot: usize, full: &[u8]) -> impl Iterator<Item = usize> {
-        let slots = self.0.get(bare(full)).into_iter().flatten();
+    pub(super) fn others(&self, slot: usize, full_jid: &[u8]) -> impl Iterator<Item = usize> {
+        let slots = self.0.get(bare(full_jid)).into_iter().flatten();
         slots.copied().filter(move |other| *other != slot)
     }
 }
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_go_to_the_other_devices_that_want_them() {
+    fn carbons_go_to_other_enabled_devices() {
         let mut carbons = Carbons::default();
         carbons.enable(1, b"a@b/phone");
         carbons.enable(2, b"a@b/laptop");

@@ -8,13 +8,13 @@ use std::sync::Arc;
 /// Builds a server configuration with a self-signed P-256 certificate, the fastest common key type. Resumption is
 /// disabled so that every login performs a full handshake.
 pub(super) fn config() -> anyhow::Result<Arc<ServerConfig>> {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])?;
-    let key = PrivateKeyDer::try_from(made.signing_key.serialize_der())
+    let generated = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])?;
+    let key = PrivateKeyDer::try_from(generated.signing_key.serialize_der())
         .map_err(|reason| anyhow::anyhow!("invalid generated private key: {reason}"))?;
     let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key)?;
+        .with_single_cert(vec![generated.cert.der().clone()], key)?;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.alpn_protocols = vec![b"xmpp-client".to_vec(), b"http/1.1".to_vec()];

@@ -8,27 +8,27 @@ use std::collections::HashMap;
 pub(super) struct Directory(HashMap<Vec<u8>, usize, FixedState>);
 
 impl Directory {
-    pub(super) fn find(&self, address: &[u8]) -> Option<usize> {
-        self.0.get(address).copied()
+    pub(super) fn find(&self, jid: &[u8]) -> Option<usize> {
+        self.0.get(jid).copied()
     }
 
-    pub(super) fn insert(&mut self, slot: usize, full: &[u8]) {
-        self.0.insert(bare(full).to_vec(), slot);
-        self.0.insert(full.to_vec(), slot);
+    pub(super) fn insert(&mut self, slot: usize, full_jid: &[u8]) {
+        self.0.insert(bare(full_jid).to_vec(), slot);
+        self.0.insert(full_jid.to_vec(), slot);
     }
 
     /// Removes the full and bare JID entries that still point to `slot`.
-    pub(super) fn remove(&mut self, slot: usize, full: &[u8]) {
-        for address in [full, bare(full)] {
-            if self.find(address) == Some(slot) {
-                self.0.remove(address);
+    pub(super) fn remove(&mut self, slot: usize, full_jid: &[u8]) {
+        for jid in [full_jid, bare(full_jid)] {
+            if self.find(jid) == Some(slot) {
+                self.0.remove(jid);
             }
         }
     }
 }
 
-pub(super) fn bare(full: &[u8]) -> &[u8] {
-    memchr::memchr(b'/', full).map_or(full, |slash| &full[..slash])
+pub(super) fn bare(full_jid: &[u8]) -> &[u8] {
+    memchr::memchr(b'/', full_jid).map_or(full_jid, |slash| &full_jid[..slash])
 }
 
 #[cfg(test)]
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_session_has_the_bare_address() {
+    fn bare_jid_maps_to_newest_session() {
         let mut directory = Directory::default();
         directory.insert(1, b"a@b/old");
         directory.insert(2, b"a@b/new");

@@ -5,7 +5,7 @@ use super::peer::{Stage, write_formatted};
 use crate::scan;
 use crate::scram::Hash;
 use crate::scram::server::Exchange;
-use crate::wire::{Next, Sender, Writers};
+use crate::wire::{Next, Side, Writers};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
@@ -17,7 +17,7 @@ const SESSION: &str = "<bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'/>\
 /// WebSocket upgrade response, precomputed for the fixed key that the load generator sends.
 const UPGRADE: &[u8] = b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
      Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\nSec-WebSocket-Protocol: xmpp\r\n\r\n";
-const REFUSAL: &[u8] = b"<failure xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>\
+const AUTH_FAILURE: &[u8] = b"<failure xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>\
      <not-authorized/></failure></stream:stream>";
 
 impl RelayHandler {
@@ -26,16 +26,16 @@ impl RelayHandler {
         match item {
             [b'G', ..] => {
                 out.to(slot).extend_from_slice(UPGRADE);
-                return Next::Frames(Sender::Server);
+                return Next::StartWebSocket(Side::Server);
             }
             [b'<', b's', b't', b'r', ..] | [b'<', b'o', ..] => self.open(slot, item, out.to(slot)),
             [b'<', b's', ..] => {
                 out.to(slot)
                     .extend_from_slice(b"<proceed xmlns='urn:ietf:params:xml:ns:xmpp-tls'/>");
-                return Next::Secure;
+                return Next::StartTls;
             }
-            [b'<', b'a', ..] => return self.challenge(slot, item, out.to(slot)),
-            [b'<', b'r', ..] => return self.success(slot, item, out.to(slot)),
+            [b'<', b'a', ..] => return self.handle_auth(slot, item, out.to(slot)),
+            [b'<', b'r', ..] => return self.handle_sasl_response(slot, item, out.to(slot)),
             [b'<', b'i', ..] => self.bind(slot, item, out.to(slot)),
             [b'<', b'/' | b'c', ..] => return Next::Close,
             _ => {}
@@ -48,7 +48,7 @@ impl RelayHandler {
         let peer = &mut self.peers[slot];
         let is_new = matches!(peer.stage, Stage::New);
         if is_new {
-            peer.address = scan::attribute(header, b"to").unwrap_or_default().to_vec();
+            peer.jid = scan::attribute(header, b"to").unwrap_or_default().to_vec();
         }
         let (starttls, rest) = match (is_new, peer.is_secure) {
             (true, false) => (STARTTLS, MECHANISMS),
@@ -65,14 +65,14 @@ impl RelayHandler {
         );
     }
 
-    fn challenge(&mut self, slot: usize, auth: &[u8], outbox: &mut Vec<u8>) -> Next {
+    fn handle_auth(&mut self, slot: usize, auth: &[u8], outbox: &mut Vec<u8>) -> Next {
         let hash = match scan::attribute(auth, b"mechanism") {
             Some(b"SCRAM-SHA-1") => Hash::Sha1,
             _ => Hash::Sha256,
         };
         let exchange = sasl_text(auth, b"auth").and_then(|first| Exchange::new(hash, &first, "relay", &self.password));
         let Some(exchange) = exchange else {
-            outbox.extend_from_slice(REFUSAL);
+            outbox.extend_from_slice(AUTH_FAILURE);
             return Next::Close;
         };
         write_formatted(
@@ -86,18 +86,18 @@ impl RelayHandler {
         Next::Continue
     }
 
-    fn success(&mut self, slot: usize, response: &[u8], outbox: &mut Vec<u8>) -> Next {
+    fn handle_sasl_response(&mut self, slot: usize, response: &[u8], outbox: &mut Vec<u8>) -> Next {
         let peer = &mut self.peers[slot];
         let verified = match (std::mem::take(&mut peer.stage), sasl_text(response, b"response")) {
             (Stage::Challenged(exchange), Some(last)) => exchange.finish(&last, &self.password),
             _ => None,
         };
         let Some((user, last)) = verified else {
-            outbox.extend_from_slice(REFUSAL);
+            outbox.extend_from_slice(AUTH_FAILURE);
             return Next::Close;
         };
         peer.stage = Stage::Authenticated;
-        peer.address = [user.as_bytes(), b"@", &peer.address].concat();
+        peer.jid = [user.as_bytes(), b"@", &peer.jid].concat();
         write_formatted(
             outbox,
             format_args!(
@@ -111,13 +111,13 @@ impl RelayHandler {
     fn bind(&mut self, slot: usize, iq: &[u8], outbox: &mut Vec<u8>) {
         let peer = &mut self.peers[slot];
         let resource = scan::text(iq, b"resource").unwrap_or(b"relay");
-        peer.address = [&peer.address, b"/".as_slice(), resource].concat();
+        peer.jid = [&peer.jid, b"/".as_slice(), resource].concat();
         peer.stage = Stage::Bound;
-        self.directory.insert(slot, &peer.address);
+        self.directory.insert(slot, &peer.jid);
         outbox.extend_from_slice(b"<iq type='result' id='");
         outbox.extend_from_slice(scan::attribute(iq, b"id").unwrap_or_default());
         outbox.extend_from_slice(b"'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'><jid>");
-        outbox.extend_from_slice(&peer.address);
+        outbox.extend_from_slice(&peer.jid);
         outbox.extend_from_slice(b"</jid></bind></iq>");
     }
 }

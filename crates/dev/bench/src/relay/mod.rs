@@ -65,32 +65,32 @@ impl Relay {
 
     /// Sets the base URL of the HTTP server that upload slots (XEP-0363) point to.
     #[must_use]
-    pub fn with_files(mut self, files: String) -> Self {
-        self.handler.files = files;
+    pub fn with_upload_url(mut self, upload_url: String) -> Self {
+        self.handler.upload_url = upload_url;
         self
     }
 
     /// Serves on the current thread, returning only on error.
     pub fn run(mut self) -> anyhow::Result<()> {
         loop {
-            self.hub.round(&mut self.handler, None)?;
+            self.hub.run_once(&mut self.handler, None)?;
         }
     }
 
     /// Serves on a new thread until the handle is dropped.
     pub fn spawn(mut self) -> anyhow::Result<Running> {
-        let ends = Arc::new(AtomicBool::new(false));
+        let shutdown = Arc::new(AtomicBool::new(false));
         let waker = self.hub.waker(0)?;
-        let seen = Arc::clone(&ends);
+        let should_stop = Arc::clone(&shutdown);
         let thread = std::thread::spawn(move || {
-            while !seen.load(Ordering::Acquire) {
-                if self.hub.round(&mut self.handler, None).is_err() {
+            while !should_stop.load(Ordering::Acquire) {
+                if self.hub.run_once(&mut self.handler, None).is_err() {
                     return;
                 }
             }
         });
         Ok(Running {
-            ends,
+            shutdown,
             waker,
             thread: Some(thread),
         })
@@ -100,14 +100,14 @@ impl Relay {
 /// Handle to a background relay, which stops when the handle is dropped.
 #[derive(Debug)]
 pub struct Running {
-    ends: Arc<AtomicBool>,
+    shutdown: Arc<AtomicBool>,
     waker: Waker,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::Release);
+        self.shutdown.store(true, Ordering::Release);
         if self.waker.wake().is_ok()
             && let Some(thread) = self.thread.take()
         {
@@ -136,7 +136,7 @@ struct RelayHandler {
     tls: Arc<ServerConfig>,
     password: Password,
     /// Base URL for upload slots.
-    files: String,
+    upload_url: String,
     rooms: Rooms,
     peers: Vec<Peer>,
     directory: Directory,
@@ -148,7 +148,7 @@ impl RelayHandler {
         Ok(Self {
             tls: certificate::config()?,
             password: Password::new(password),
-            files: String::new(),
+            upload_url: String::new(),
             rooms: Rooms::default(),
             peers: Vec::new(),
             directory: Directory::default(),
@@ -163,7 +163,7 @@ impl RelayHandler {
         {
             out.to(recipient).extend_from_slice(stanza);
             for slot in [sender, recipient] {
-                for other in self.carbons.others(slot, &self.peers[slot].address) {
+                for other in self.carbons.others(slot, &self.peers[slot].jid) {
                     out.to(other).extend_from_slice(stanza);
                 }
             }
@@ -171,10 +171,10 @@ impl RelayHandler {
     }
 
     /// Handles an element from a bound client, dispatching on the first character of its tag name.
-    fn bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn handle_bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         let peer = &mut self.peers[slot];
         match item.get(1) {
-            Some(b'm') if rooms::is_for_room(item) => {
+            Some(b'm') if rooms::is_groupchat(item) => {
                 peer.handled += 1;
                 self.rooms.forward(item, out);
             }
@@ -185,13 +185,13 @@ impl RelayHandler {
             Some(b'r') => peer.acknowledge(out.to(slot)),
             Some(b'i') if uploads::is_request(item) => {
                 peer.handled += 1;
-                uploads::answer(&self.files, item, out.to(slot));
+                uploads::respond(&self.upload_url, item, out.to(slot));
             }
             Some(b'i') => {
                 peer.handled += 1;
-                peer.answer(item, out.to(slot));
+                peer.respond(item, out.to(slot));
                 if scan::contains(item, b"<enable xmlns='urn:xmpp:carbons:2'") {
-                    self.carbons.enable(slot, &peer.address);
+                    self.carbons.enable(slot, &peer.jid);
                 }
             }
             Some(b'p') => {
@@ -210,13 +210,13 @@ impl RelayHandler {
 }
 
 impl Handler for RelayHandler {
-    fn connected(&mut self, slot: usize, listener: Option<usize>, _out: &mut Writers) -> Next {
+    fn on_connected(&mut self, slot: usize, listener: Option<usize>, _out: &mut Writers) -> Next {
         if self.peers.len() <= slot {
             self.peers.resize_with(slot + 1, Peer::default);
         }
         self.peers[slot] = Peer::default();
         if listener == Some(DIRECT_TLS) {
-            Next::Secure
+            Next::StartTls
         } else {
             Next::Continue
         }
@@ -227,19 +227,19 @@ impl Handler for RelayHandler {
         Tls::server(&self.tls)
     }
 
-    fn secured(&mut self, _slot: usize, _out: &mut Writers) {}
+    fn on_tls_established(&mut self, _slot: usize, _out: &mut Writers) {}
 
-    fn item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
+    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         if matches!(self.peers[slot].stage, Stage::Bound) {
-            return self.bound(slot, item, out);
+            return self.handle_bound(slot, item, out);
         }
         self.log_in(slot, item, out)
     }
 
-    fn closed(&mut self, slot: usize, _out: &mut Writers) {
+    fn on_closed(&mut self, slot: usize, _out: &mut Writers) {
         self.rooms.leave(slot);
         let peer = std::mem::take(&mut self.peers[slot]);
-        self.directory.remove(slot, &peer.address);
-        self.carbons.disable(slot, &peer.address);
+        self.directory.remove(slot, &peer.jid);
+        self.carbons.disable(slot, &peer.jid);
     }
 }

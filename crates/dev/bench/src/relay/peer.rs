@@ -24,7 +24,7 @@ pub(super) struct Peer {
     pub(super) stage: Stage,
     pub(super) is_secure: bool,
     /// Starts as the requested domain, becomes the bare JID after authentication and the full JID after binding.
-    pub(super) address: Vec<u8>,
+    pub(super) jid: Vec<u8>,
     /// Stanzas received since stream management was enabled.
     pub(super) handled: u32,
 }
@@ -42,7 +42,7 @@ impl Peer {
     }
 
     /// Responds to any IQ request (session, roster, disco) with an empty result.
-    pub(super) fn answer(&self, iq: &[u8], outbox: &mut Vec<u8>) {
+    pub(super) fn respond(&self, iq: &[u8], outbox: &mut Vec<u8>) {
         if !matches!(scan::attribute(iq, b"type"), Some(b"get" | b"set")) {
             return;
         }

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 #[derive(Debug, Default)]
 pub(super) struct Rooms(HashMap<Vec<u8>, Vec<usize>, FixedState>);
 
-pub(super) fn is_for_room(message: &[u8]) -> bool {
+pub(super) fn is_groupchat(message: &[u8]) -> bool {
     scan::attribute(message, b"type") == Some(b"groupchat")
 }
 
@@ -25,10 +25,10 @@ impl Rooms {
 
     /// Treats directed presence as a join or leave, and confirms it with self-presence (XEP-0045 §7.2.2, §7.14).
     pub(super) fn handle_presence(&mut self, slot: usize, presence: &[u8], outbox: &mut Vec<u8>) {
-        let Some(place) = scan::attribute(presence, b"to") else {
+        let Some(occupant_jid) = scan::attribute(presence, b"to") else {
             return;
         };
-        let room = memchr::memchr(b'/', place).map_or(place, |slash| &place[..slash]);
+        let room = memchr::memchr(b'/', occupant_jid).map_or(occupant_jid, |slash| &occupant_jid[..slash]);
         let occupants = self.0.entry(room.to_vec()).or_default();
         let is_leaving = scan::attribute(presence, b"type") == Some(b"unavailable");
         match is_leaving {
@@ -41,7 +41,7 @@ impl Rooms {
             format_args!(
                 "<presence from='{}'{kind}><x xmlns='http://jabber.org/protocol/muc#user'><status code='110'/></x>\
                  </presence>",
-                String::from_utf8_lossy(place)
+                String::from_utf8_lossy(occupant_jid)
             ),
         );
     }

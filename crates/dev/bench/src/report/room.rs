@@ -9,7 +9,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub struct RoomTimes {
     /// Time from the first join request until all occupants have joined.
-    pub filled: Duration,
+    pub fill_time: Duration,
     /// Time for each message to reach its last recipient.
     pub last_recipients: Histogram,
     /// Latencies for joining a fully populated room.
@@ -21,15 +21,15 @@ pub struct RoomTimes {
 impl RoomTimes {
     /// Returns the time it took all occupants to join, in milliseconds.
     #[must_use]
-    pub fn filled_millis(&self) -> f64 {
-        self.filled.as_secs_f64() * 1000.0
+    pub fn fill_millis(&self) -> f64 {
+        self.fill_time.as_secs_f64() * 1000.0
     }
 }
 
 impl fmt::Display for RoomTimes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, millis) in [
-            ("all joined ms", Some(self.filled_millis())),
+            ("all joined ms", Some(self.fill_millis())),
             ("last recipient ms", self.last_recipients.millis_at(500)),
             ("join ms", self.joins.millis_at(500)),
             ("leave ms", self.leaves.millis_at(500)),

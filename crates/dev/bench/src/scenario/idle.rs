@@ -52,12 +52,12 @@ impl Idle {
         run_for(&mut hub, &mut fleet, SETTLE)?;
 
         let (cpu, own) = (server.cpu()?, own_cpu()?);
-        let began = Instant::now();
+        let started = Instant::now();
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.seconds))?;
         let cpu_after = server.cpu()?;
         let report = Report {
             scenario: "idle".to_owned(),
-            elapsed: began.elapsed(),
+            elapsed: started.elapsed(),
             cpu: cpu_after.zip(cpu).map(|(after, before)| after - before),
             own_cpu: own_cpu()? - own,
             sessions: hub.connections() as u64,
@@ -75,7 +75,7 @@ impl Idle {
 pub(crate) struct NoTraffic;
 
 impl Traffic for NoTraffic {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 }

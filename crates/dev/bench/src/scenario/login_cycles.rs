@@ -11,21 +11,21 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(super) struct CloseWhenReady {
     /// Per account, the start time of its open session, if any.
-    began: Vec<Option<Instant>>,
+    started_at: Vec<Option<Instant>>,
     /// Time from connecting until the goal is reached.
     pub(super) latency: Histogram,
 }
 
 impl Traffic for CloseWhenReady {
-    fn ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
-        if let Some(began) = self.began[account] {
-            self.latency.record_time(began.elapsed());
+    fn on_ready(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
+        if let Some(started_at) = self.started_at[account] {
+            self.latency.record_time(started_at.elapsed());
         }
         sessions.close(account, out);
     }
 
-    fn ended(&mut self, account: usize, _reached: bool) {
-        self.began[account] = None;
+    fn on_closed(&mut self, account: usize, _reached: bool) {
+        self.started_at[account] = None;
     }
 }
 
@@ -41,9 +41,9 @@ pub(super) enum Continue {
 }
 
 impl Continue {
-    /// Allows logins without delay until `enough` have been started.
-    pub(super) fn until(started: usize, enough: usize) -> Self {
-        if started < enough { Self::Yes } else { Self::No }
+    /// Allows logins without delay until `total` have been started.
+    pub(super) fn until(started: usize, total: usize) -> Self {
+        if started < total { Self::Yes } else { Self::No }
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) struct LoginCycles<'a> {
 impl<'a> LoginCycles<'a> {
     pub(super) fn new(context: &'a mut RunContext<'_>, accounts: usize, goal: Goal) -> anyhow::Result<Self> {
         let traffic = CloseWhenReady {
-            began: vec![None; accounts],
+            started_at: vec![None; accounts],
             latency: Histogram::default(),
         };
         Ok(Self {
@@ -71,24 +71,28 @@ impl<'a> LoginCycles<'a> {
         })
     }
 
-    /// Starts logins until `more` returns [`Continue::No`], then waits for all sessions to close.
+    /// Starts logins until `should_continue` returns [`Continue::No`], then waits for all sessions to close.
     ///
     /// The callback receives the number of logins started so far. At most `in_flight` sessions run concurrently, and at
     /// most one per account.
-    pub(super) fn run(&mut self, in_flight: usize, mut more: impl FnMut(usize) -> Continue) -> anyhow::Result<()> {
+    pub(super) fn run(
+        &mut self,
+        in_flight: usize,
+        mut should_continue: impl FnMut(usize) -> Continue,
+    ) -> anyhow::Result<()> {
         let first = self.started;
         let mut last_progress = Instant::now();
-        let mut is_over = false;
-        while !is_over || self.fleet.ended < self.started {
-            while !is_over && self.started - self.fleet.ended < in_flight {
-                match more(self.started - first) {
-                    Continue::Yes if self.is_next_free() => self.begin()?,
+        let mut is_done = false;
+        while !is_done || self.fleet.ended < self.started {
+            while !is_done && self.started - self.fleet.ended < in_flight {
+                match should_continue(self.started - first) {
+                    Continue::Yes if self.is_next_free() => self.start_next()?,
                     Continue::Yes | Continue::NotYet => break,
-                    Continue::No => is_over = true,
+                    Continue::No => is_done = true,
                 }
             }
             let before = self.fleet.ended;
-            self.hub.round(&mut self.fleet, Some(Duration::from_millis(1)))?;
+            self.hub.run_once(&mut self.fleet, Some(Duration::from_millis(1)))?;
             ensure_no_failure(&self.fleet.failures)?;
             if self.fleet.ended != before {
                 last_progress = Instant::now();
@@ -102,13 +106,13 @@ impl<'a> LoginCycles<'a> {
 
     /// Returns whether the next account has no open session.
     fn is_next_free(&self) -> bool {
-        self.fleet.traffic.began[self.started % self.accounts].is_none()
+        self.fleet.traffic.started_at[self.started % self.accounts].is_none()
     }
 
-    fn begin(&mut self) -> anyhow::Result<()> {
+    fn start_next(&mut self) -> anyhow::Result<()> {
         let account = self.started % self.accounts;
-        self.fleet.traffic.began[account] = Some(Instant::now());
-        self.fleet.begin(&mut self.hub, account, self.goal)?;
+        self.fleet.traffic.started_at[account] = Some(Instant::now());
+        self.fleet.connect(&mut self.hub, account, self.goal)?;
         self.started += 1;
         Ok(())
     }

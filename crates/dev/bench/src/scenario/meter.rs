@@ -12,32 +12,32 @@ pub(super) struct Meter<'a> {
     database_cpu: Option<Duration>,
     wake_ups: Option<u64>,
     own_cpu: Duration,
-    began: Instant,
+    started: Instant,
 }
 
 impl<'a> Meter<'a> {
     pub(super) fn start(server: &'a Server) -> anyhow::Result<Self> {
         Ok(Self {
             server,
-            cpu: server.cpu_of_each()?,
+            cpu: server.cpu_per_process()?,
             database_cpu: server.database_cpu()?,
             wake_ups: server.wake_ups()?,
             own_cpu: own_cpu()?,
-            began: Instant::now(),
+            started: Instant::now(),
         })
     }
 
     /// Returns a report with only the elapsed time and resource usage filled in.
     pub(super) fn stop(&self) -> anyhow::Result<Report> {
-        let elapsed = self.began.elapsed();
-        let each = self.server.cpu_of_each()?.into_iter().zip(&self.cpu);
-        let each: Vec<Duration> = each.map(|(after, before)| after - *before).collect();
+        let elapsed = self.started.elapsed();
+        let per_process = self.server.cpu_per_process()?.into_iter().zip(&self.cpu);
+        let per_process: Vec<Duration> = per_process.map(|(after, before)| after - *before).collect();
         let database_cpu = self.server.database_cpu()?.zip(self.database_cpu);
         let wake_ups = self.server.wake_ups()?.zip(self.wake_ups);
         Ok(Report {
             elapsed,
-            cpu: (!each.is_empty()).then(|| each.iter().sum()),
-            busiest_cpu: each.iter().max().copied(),
+            cpu: (!per_process.is_empty()).then(|| per_process.iter().sum()),
+            busiest_cpu: per_process.iter().max().copied(),
             database_cpu: database_cpu.map(|(after, before)| after.saturating_sub(before)),
             wake_ups: wake_ups.map(|(after, before)| after.saturating_sub(before)),
             own_cpu: own_cpu()? - self.own_cpu,

@@ -100,11 +100,11 @@ pub(crate) fn log_in_all<T: Traffic>(
     let mut last_progress = Instant::now();
     while fleet.reached < accounts {
         while started < accounts && started - fleet.reached < IN_FLIGHT {
-            fleet.begin(hub, started, goal)?;
+            fleet.connect(hub, started, goal)?;
             started += 1;
         }
         let before = fleet.reached;
-        hub.round(fleet, Some(Duration::from_millis(100)))?;
+        hub.run_once(fleet, Some(Duration::from_millis(100)))?;
         ensure_no_failure(&fleet.failures)?;
         if fleet.reached != before {
             last_progress = Instant::now();
@@ -116,12 +116,12 @@ pub(crate) fn log_in_all<T: Traffic>(
     Ok(())
 }
 
-/// Drives the event loop for `how_long`.
-pub(crate) fn run_for<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, how_long: Duration) -> anyhow::Result<()> {
-    let end = Instant::now() + how_long;
-    while let Some(left) = end.checked_duration_since(Instant::now()) {
-        hub.round(fleet, Some(left))?;
-        if left.is_zero() {
+/// Drives the event loop for `duration`.
+pub(crate) fn run_for<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, duration: Duration) -> anyhow::Result<()> {
+    let deadline = Instant::now() + duration;
+    while let Some(remaining) = deadline.checked_duration_since(Instant::now()) {
+        hub.run_once(fleet, Some(remaining))?;
+        if remaining.is_zero() {
             break;
         }
     }
@@ -135,9 +135,9 @@ pub(crate) fn close_all<T: Traffic>(hub: &mut Hub, fleet: &mut Fleet<'_, T>, acc
             sessions.close(account, out);
         }
     });
-    let end = Instant::now() + CLOSE_TIMEOUT;
-    while hub.connections() > 0 && Instant::now() < end {
-        hub.round(fleet, Some(Duration::from_millis(50)))?;
+    let deadline = Instant::now() + CLOSE_TIMEOUT;
+    while hub.connections() > 0 && Instant::now() < deadline {
+        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ const INTERVAL_MIN: Duration = Duration::from_micros(100);
 #[derive(Debug)]
 pub(super) struct SendTimer {
     ticker: Ticker,
-    began: Instant,
+    started: Instant,
     per_second: u32,
     sent: u64,
 }
@@ -22,7 +22,7 @@ impl SendTimer {
         let interval = (Duration::from_secs(1) / per_second).max(INTERVAL_MIN);
         Ok(Self {
             ticker: Ticker::start(hub, interval)?,
-            began: Instant::now(),
+            started: Instant::now(),
             per_second,
             sent: 0,
         })
@@ -31,7 +31,7 @@ impl SendTimer {
     /// Returns the number of messages that have become due since the last call.
     pub(super) fn due(&mut self) -> u64 {
         self.ticker.rearm();
-        let nanos = self.began.elapsed().as_nanos() * u128::from(self.per_second);
+        let nanos = self.started.elapsed().as_nanos() * u128::from(self.per_second);
         let due = u64::try_from(nanos / 1_000_000_000).unwrap_or(u64::MAX);
         let newly_due = due.saturating_sub(self.sent);
         self.sent += newly_due;

@@ -30,7 +30,7 @@ pub struct Exchange {
 
 /// The client's response to a challenge.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ChallengeResponse {
     /// The `client-final-message` to send.
     pub message: String,
     /// The `server-final-message` that proves the server knows the password.
@@ -54,7 +54,7 @@ impl Exchange {
     }
 
     /// Computes the response to a `server-first-message`, or returns `None` if it is malformed.
-    pub fn answer(&self, challenge: &str, password: &str, cache: &mut KeyCache) -> Option<Answer> {
+    pub fn respond(&self, challenge: &str, password: &str, cache: &mut KeyCache) -> Option<ChallengeResponse> {
         let nonce = field(challenge, 'r')?;
         let salt = decode(field(challenge, 's')?)?;
         let iterations = field(challenge, 'i')?.parse().ok()?;
@@ -62,7 +62,7 @@ impl Exchange {
         let without_proof = format!("c=biws,r={nonce}");
         let auth_message = format!("{},{challenge},{without_proof}", self.first_bare);
         let proof = keys.mask(&keys.client, auth_message.as_bytes());
-        Some(Answer {
+        Some(ChallengeResponse {
             message: format!("{without_proof},p={}", encode(&proof)),
             expected: format!("v={}", encode(&keys.verifier(auth_message.as_bytes()))),
         })
@@ -76,15 +76,15 @@ mod tests {
     fn check(hash: Hash, nonce: &str, challenge: &str, last: &str, verifier: &str) {
         let exchange = Exchange::new(hash, "user", nonce);
         assert_eq!(exchange.first(), format!("n,,n=user,r={nonce}"));
-        let answer = exchange
-            .answer(challenge, "pencil", &mut KeyCache::default())
+        let response = exchange
+            .respond(challenge, "pencil", &mut KeyCache::default())
             .expect("challenge should be valid");
-        assert_eq!(answer.message, last);
-        assert_eq!(answer.expected, verifier);
+        assert_eq!(response.message, last);
+        assert_eq!(response.expected, verifier);
     }
 
     #[test]
-    fn the_example_of_rfc_5802_is_reproduced() {
+    fn matches_rfc_5802_test_vector() {
         check(
             Hash::Sha1,
             "fyko+d2lbbFgONRv9qkxdawL",
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_of_rfc_7677_is_reproduced() {
+    fn matches_rfc_7677_test_vector() {
         check(
             Hash::Sha256,
             "rOprNGfwEbeRWgbNEkqO",
@@ -109,11 +109,11 @@ mod tests {
     }
 
     #[test]
-    fn incomplete_challenges_are_refused() {
+    fn rejects_malformed_challenges() {
         let exchange = Exchange::new(Hash::Sha1, "user", "a");
         for challenge in ["", "r=ab", "r=ab,s=QQ==", "r=ab,s=?,i=1", "r=ab,s=QQ==,i=x"] {
-            let answer = exchange.answer(challenge, "pencil", &mut KeyCache::default());
-            assert!(answer.is_none(), "{challenge}");
+            let response = exchange.respond(challenge, "pencil", &mut KeyCache::default());
+            assert!(response.is_none(), "{challenge}");
         }
     }
 }

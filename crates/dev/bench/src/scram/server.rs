@@ -62,7 +62,7 @@ pub struct Exchange {
     /// `client-first-message-bare` "," `server-first-message`.
     transcript: String,
     /// Offset of `server-first-message` in `transcript`.
-    challenge: usize,
+    challenge_offset: usize,
 }
 
 impl Exchange {
@@ -77,7 +77,7 @@ impl Exchange {
         Some(Self {
             hash,
             user,
-            challenge: bare.len() + 1,
+            challenge_offset: bare.len() + 1,
             transcript,
         })
     }
@@ -85,7 +85,7 @@ impl Exchange {
     /// Returns the `server-first-message`.
     #[must_use]
     pub fn challenge(&self) -> &str {
-        &self.transcript[self.challenge..]
+        &self.transcript[self.challenge_offset..]
     }
 
     /// Verifies the `client-final-message`. Returns the username and the `server-final-message`, or `None` if the proof
@@ -115,9 +115,9 @@ mod tests {
         let client = client::Exchange::new(hash, "juliet", "abc");
         let server = Exchange::new(hash, &client.first(), "xyz", &password)?;
         let mut cache = client::KeyCache::default();
-        let answer = client.answer(server.challenge(), typed, &mut cache)?;
-        let (user, last) = server.finish(&answer.message, &password)?;
-        Some((user, last == answer.expected))
+        let response = client.respond(server.challenge(), typed, &mut cache)?;
+        let (user, last) = server.finish(&response.message, &password)?;
+        Some((user, last == response.expected))
     }
 
     #[test]

@@ -15,7 +15,7 @@ const HEADER_MAX: usize = 14;
 
 /// The side of the connection that sends a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sender {
+pub enum Side {
     /// Sends masked frames.
     Client,
     /// Sends unmasked frames.
@@ -28,33 +28,33 @@ pub enum Sender {
 pub(super) struct FrameReader {
     header: [u8; HEADER_MAX],
     /// Header bytes received so far.
-    known: usize,
+    header_len: usize,
     /// Payload bytes left in the current frame.
     remaining: usize,
     is_text: bool,
 }
 
 impl FrameReader {
-    /// Decodes `bytes` and passes each chunk of text payload to `text`.
-    pub(super) fn read(&mut self, mut bytes: &[u8], mut text: impl FnMut(&[u8])) {
+    /// Decodes `bytes` and passes each chunk of text payload to `on_text`.
+    pub(super) fn read(&mut self, mut bytes: &[u8], mut on_text: impl FnMut(&[u8])) {
         while let Some(first) = bytes.first() {
             if self.remaining > 0 {
                 let (payload, rest) = bytes.split_at(bytes.len().min(self.remaining));
                 if self.is_text {
-                    text(payload);
+                    on_text(payload);
                 }
                 self.remaining -= payload.len();
                 bytes = rest;
                 continue;
             }
-            self.header[self.known] = *first;
-            self.known += 1;
+            self.header[self.header_len] = *first;
+            self.header_len += 1;
             bytes = &bytes[1..];
-            if let Some(length) = payload_length(&self.header[..self.known]) {
+            if let Some(length) = payload_length(&self.header[..self.header_len]) {
                 // Keep opcodes 0 (continuation) and 1 (text), and skip close, ping and pong.
                 self.is_text = self.header[0] & 0x0f <= 1;
                 self.remaining = length;
-                self.known = 0;
+                self.header_len = 0;
             }
         }
     }
@@ -63,24 +63,24 @@ impl FrameReader {
 /// Returns the payload length, or `None` if the header is incomplete.
 fn payload_length(header: &[u8]) -> Option<usize> {
     let (second, rest) = header.get(1..)?.split_first()?;
-    let more = match second & !MASKED {
+    let extended_len = match second & !MASKED {
         126 => 2,
         127 => 8,
         _ => 0,
     };
     let mask = if second & MASKED == 0 { 0 } else { MASK.len() };
-    if rest.len() < more + mask {
+    if rest.len() < extended_len + mask {
         return None;
     }
-    if more == 0 {
+    if extended_len == 0 {
         return Some(usize::from(second & !MASKED));
     }
     let add = |length: usize, byte: &u8| (length << 8) | usize::from(*byte);
-    Some(rest[..more].iter().fold(0, add))
+    Some(rest[..extended_len].iter().fold(0, add))
 }
 
 /// Writes each stream item as a text frame, adding the namespace declarations that make it a standalone document.
-pub(super) fn write(stream: &[u8], sender: Sender, frames: &mut Vec<u8>) {
+pub(super) fn write(stream: &[u8], sender: Side, frames: &mut Vec<u8>) {
     let mut rest = stream;
     while let Some(length) = scan::item(rest) {
         let (item, after) = rest.split_at(length);
@@ -89,14 +89,14 @@ pub(super) fn write(stream: &[u8], sender: Sender, frames: &mut Vec<u8>) {
             _ if item.starts_with(b"<stream:stream") => frame(&[open(item).as_slice()], sender, frames),
             _ if item.starts_with(b"<stream:") => {
                 let declaration = b" xmlns:stream='http://etherx.jabber.org/streams'";
-                declare(item, declaration, sender, frames);
+                frame_with_namespace(item, declaration, sender, frames);
             }
             [b'<', b'/', ..] => {
                 let close = b"<close xmlns='urn:ietf:params:xml:ns:xmpp-framing'/>";
                 frame(&[close.as_slice()], sender, frames);
             }
             [b'<', b'm' | b'i' | b'p', ..] if scan::attribute(item, b"xmlns").is_none() => {
-                declare(item, b" xmlns='jabber:client'", sender, frames);
+                frame_with_namespace(item, b" xmlns='jabber:client'", sender, frames);
             }
             // Drop the XML declaration and whitespace.
             [b'<', b'?', ..] => {}
@@ -121,14 +121,14 @@ fn open(header: &[u8]) -> Vec<u8> {
 }
 
 /// Frames an element, inserting a namespace declaration after its tag name.
-fn declare(element: &[u8], declaration: &[u8], sender: Sender, frames: &mut Vec<u8>) {
+fn frame_with_namespace(element: &[u8], declaration: &[u8], sender: Side, frames: &mut Vec<u8>) {
     let end = memchr3(b' ', b'/', b'>', element).unwrap_or(element.len());
     frame(&[&element[..end], declaration, &element[end..]], sender, frames);
 }
 
-fn frame(parts: &[&[u8]], sender: Sender, frames: &mut Vec<u8>) {
+fn frame(parts: &[&[u8]], sender: Side, frames: &mut Vec<u8>) {
     let length: usize = parts.iter().map(|part| part.len()).sum();
-    let masked = if sender == Sender::Client { MASKED } else { 0 };
+    let masked = if sender == Side::Client { MASKED } else { 0 };
     frames.push(TEXT);
     if let Ok(length @ ..126) = u8::try_from(length) {
         frames.push(masked | length);
@@ -139,7 +139,7 @@ fn frame(parts: &[&[u8]], sender: Sender, frames: &mut Vec<u8>) {
         frames.push(masked | 127);
         frames.extend_from_slice(&(length as u64).to_be_bytes());
     }
-    if sender == Sender::Client {
+    if sender == Side::Client {
         frames.extend_from_slice(&MASK);
     }
     for part in parts {
@@ -152,16 +152,16 @@ mod tests {
     use super::*;
 
     /// Decodes `frames` in chunks of `size` bytes and returns the concatenated text.
-    fn texts(frames: &[u8], size: usize) -> String {
+    fn decode(frames: &[u8], size: usize) -> String {
         let (mut reader, mut texts) = (FrameReader::default(), Vec::new());
-        for piece in frames.chunks(size) {
-            reader.read(piece, |text| texts.extend_from_slice(text));
+        for chunk in frames.chunks(size) {
+            reader.read(chunk, |text| texts.extend_from_slice(text));
         }
         String::from_utf8(texts).expect("the test data is UTF-8")
     }
 
     #[test]
-    fn every_item_becomes_a_document_in_a_frame_of_its_own() {
+    fn each_item_is_framed_as_standalone_document() {
         for (stream, expected) in [
             (
                 "<?xml version='1.0'?><stream:stream to='a' version='1.0' xmlns='jabber:client'>",
@@ -184,7 +184,7 @@ mod tests {
             ),
         ] {
             let mut frames = Vec::new();
-            write(stream.as_bytes(), Sender::Server, &mut frames);
+            write(stream.as_bytes(), Side::Server, &mut frames);
             let mut rest = frames.as_slice();
             for text in expected {
                 assert_eq!(usize::from(rest[1]), text.len(), "{stream}");
@@ -196,15 +196,15 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_every_length_are_read_however_the_bytes_are_split() {
+    fn decodes_all_length_encodings_across_chunk_boundaries() {
         for length in [0, 118, 119, 65_528, 65_529, 70_000] {
             let stanza = format!("<a>{}</a>", "x".repeat(length));
-            for sender in [Sender::Client, Sender::Server] {
+            for sender in [Side::Client, Side::Server] {
                 let mut frames = vec![0x89, 2, b'h', b'i'];
                 write(stanza.as_bytes(), sender, &mut frames);
                 write(b"<b/>", sender, &mut frames);
                 for size in [1, 3, 1000, frames.len()] {
-                    assert_eq!(texts(&frames, size), format!("{stanza}<b/>"), "{length} {size}");
+                    assert_eq!(decode(&frames, size), format!("{stanza}<b/>"), "{length} {size}");
                 }
             }
         }

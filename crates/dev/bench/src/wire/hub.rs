@@ -1,6 +1,6 @@
 //! The mio event loop and its callback interface.
 
-use super::frames::Sender;
+use super::frames::Side;
 use super::reader::{ReadOutcome, Reader};
 use super::scratch::Scratch;
 use super::tls::Tls;
@@ -18,9 +18,9 @@ const INPUT_LENGTH: usize = 256 << 10;
 /// Maximum number of events per round.
 const EVENTS: usize = 1024;
 /// Lower tokens are connection slots.
-const LISTENERS: usize = usize::MAX / 2;
+const FIRST_LISTENER_TOKEN: usize = usize::MAX / 2;
 /// The highest tokens are reserved for timers and wakers.
-const OTHER_SOURCES: usize = usize::MAX - 16;
+const FIRST_SOURCE_TOKEN: usize = usize::MAX - 16;
 
 /// The action to take on a connection after a callback returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +28,9 @@ pub enum Next {
     /// Keep reading.
     Continue,
     /// Flush pending output, then start TLS.
-    Secure,
+    StartTls,
     /// Flush pending output, then switch to WebSocket framing, acting as the given side.
-    Frames(Sender),
+    StartWebSocket(Side),
     /// Flush pending output, then close the connection.
     Close,
 }
@@ -39,25 +39,25 @@ pub enum Next {
 pub trait Handler {
     /// Called when a connection is established. `listener` is the index of the accepting listener, or `None` for
     /// connections from [`Hub::connect`].
-    fn connected(&mut self, slot: usize, listener: Option<usize>, out: &mut Writers) -> Next;
+    fn on_connected(&mut self, slot: usize, listener: Option<usize>, out: &mut Writers) -> Next;
 
-    /// Creates the connection's TLS state in response to [`Next::Secure`].
+    /// Creates the connection's TLS state in response to [`Next::StartTls`].
     fn tls(&mut self, slot: usize) -> Result<Tls, rustls::Error>;
 
     /// Called when the TLS handshake completes.
-    fn secured(&mut self, slot: usize, out: &mut Writers);
+    fn on_tls_established(&mut self, slot: usize, out: &mut Writers);
 
-    /// Called once [`Next::Frames`] has taken effect.
-    fn framed(&mut self, _slot: usize, _out: &mut Writers) {}
+    /// Called once [`Next::StartWebSocket`] has taken effect.
+    fn on_websocket_started(&mut self, _slot: usize, _out: &mut Writers) {}
 
     /// Called for each stream header, top-level element or run of whitespace.
-    fn item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next;
+    fn on_item(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next;
 
     /// Called after a connection closes. Its slot may then be reused.
-    fn closed(&mut self, slot: usize, out: &mut Writers);
+    fn on_closed(&mut self, slot: usize, out: &mut Writers);
 
     /// Called when a source registered with [`Hub::watch`] becomes ready, with the number it was registered under.
-    fn woken(&mut self, _number: usize, _out: &mut Writers) {}
+    fn on_wake(&mut self, _number: usize, _out: &mut Writers) {}
 }
 
 /// An event loop that owns all of a thread's connections, each identified by a slot index.
@@ -88,7 +88,7 @@ impl Hub {
     /// Starts accepting connections on `listener` and returns its index.
     pub fn listen(&mut self, mut listener: TcpListener) -> io::Result<usize> {
         let number = self.listeners.len();
-        let token = Token(LISTENERS + number);
+        let token = Token(FIRST_LISTENER_TOKEN + number);
         self.poll
             .registry()
             .register(&mut listener, token, Interest::READABLE)?;
@@ -98,13 +98,13 @@ impl Hub {
 
     /// Registers an additional event source, such as a timer. `number` must be less than 16.
     pub fn watch(&mut self, source: &mut impl Source, number: usize) -> io::Result<()> {
-        let token = Token(OTHER_SOURCES + number);
+        let token = Token(FIRST_SOURCE_TOKEN + number);
         self.poll.registry().register(source, token, Interest::READABLE)
     }
 
     /// Creates a handle that wakes the hub from another thread.
     pub fn waker(&self, number: usize) -> io::Result<Waker> {
-        Waker::new(self.poll.registry(), Token(OTHER_SOURCES + number))
+        Waker::new(self.poll.registry(), Token(FIRST_SOURCE_TOKEN + number))
     }
 
     /// Registers a socket that is still connecting and returns its slot.
@@ -130,13 +130,13 @@ impl Hub {
     }
 
     /// Runs one iteration: waits up to `timeout` for events, dispatches them and flushes the output.
-    pub fn round(&mut self, handler: &mut impl Handler, timeout: Option<Duration>) -> io::Result<()> {
+    pub fn run_once(&mut self, handler: &mut impl Handler, timeout: Option<Duration>) -> io::Result<()> {
         self.flush(handler);
         let mut events = self.events.take().expect("event loop is not reentrant");
         let polled = self.poll.poll(&mut events, timeout);
         for event in &events {
             match event.token().0 {
-                slot if slot < LISTENERS => {
+                slot if slot < FIRST_LISTENER_TOKEN => {
                     if event.is_writable() {
                         self.writable(handler, slot);
                     }
@@ -144,8 +144,8 @@ impl Hub {
                         self.readable(handler, slot);
                     }
                 }
-                token if token < OTHER_SOURCES => self.accept(handler, token - LISTENERS),
-                token => handler.woken(token - OTHER_SOURCES, &mut self.writers),
+                token if token < FIRST_SOURCE_TOKEN => self.accept(handler, token - FIRST_LISTENER_TOKEN),
+                token => handler.on_wake(token - FIRST_SOURCE_TOKEN, &mut self.writers),
             }
         }
         self.events = Some(events);
@@ -171,7 +171,7 @@ impl Hub {
                 self.readers.remove(slot);
                 continue;
             }
-            let next = handler.connected(slot, Some(listener), &mut self.writers);
+            let next = handler.on_connected(slot, Some(listener), &mut self.writers);
             self.apply_next(handler, slot, next);
         }
     }
@@ -190,7 +190,7 @@ impl Hub {
         }
         if matches!(reader.socket.take_error(), Ok(None)) && reader.socket.peer_addr().is_ok() {
             reader.connected = true;
-            let next = handler.connected(slot, None, &mut self.writers);
+            let next = handler.on_connected(slot, None, &mut self.writers);
             self.apply_next(handler, slot, next);
         } else {
             self.remove(handler, slot);
@@ -206,23 +206,23 @@ impl Hub {
             let writers = &mut self.writers;
             self.output.clear();
             let read = reader.read(&mut self.input, &mut self.output, |item| {
-                handler.item(slot, item, writers)
+                handler.on_item(slot, item, writers)
             });
             let Ok((read, next)) = read else {
                 return self.remove(handler, slot);
             };
-            self.after_handshake(handler, slot);
+            self.advance_handshake(handler, slot);
             self.apply_next(handler, slot, next);
             match read {
-                ReadOutcome::Nothing | ReadOutcome::All => return,
-                ReadOutcome::Some => {}
-                ReadOutcome::End => return self.remove(handler, slot),
+                ReadOutcome::WouldBlock | ReadOutcome::Drained => return,
+                ReadOutcome::BufferFull => {}
+                ReadOutcome::Eof => return self.remove(handler, slot),
             }
         }
     }
 
     /// Queues outgoing TLS handshake messages and notifies the handler once the handshake completes.
-    fn after_handshake(&mut self, handler: &mut impl Handler, slot: usize) {
+    fn advance_handshake(&mut self, handler: &mut impl Handler, slot: usize) {
         if !self.output.as_slice().is_empty() {
             let writer = self.writers.get(slot);
             writer.unsent.extend_from_slice(self.output.as_slice());
@@ -233,23 +233,23 @@ impl Hub {
             return;
         }
         reader.secured = true;
-        handler.secured(slot, &mut self.writers);
+        handler.on_tls_established(slot, &mut self.writers);
     }
 
     fn apply_next(&mut self, handler: &mut impl Handler, slot: usize, next: Next) {
         match next {
             Next::Continue => {}
             Next::Close => self.writers.close(slot),
-            Next::Frames(sender) => {
+            Next::StartWebSocket(sender) => {
                 self.flush_one(handler, slot);
                 let Some(reader) = self.readers.get_mut(slot) else {
                     return;
                 };
                 reader.start_frames();
                 self.writers.get(slot).frames = Some(sender);
-                handler.framed(slot, &mut self.writers);
+                handler.on_websocket_started(slot, &mut self.writers);
             }
-            Next::Secure => {
+            Next::StartTls => {
                 self.flush_one(handler, slot);
                 let Some(reader) = self.readers.get_mut(slot) else {
                     return;
@@ -283,7 +283,7 @@ impl Hub {
             .writers
             .flush(slot, &mut reader.socket, reader.tls.as_mut(), &mut self.output);
         let writer = self.writers.get(slot);
-        if flushed.is_err() || (writer.closes && !writer.is_blocked) {
+        if flushed.is_err() || (writer.close_after_flush && !writer.is_blocked) {
             return self.remove(handler, slot);
         }
         if writer.is_blocked {
@@ -299,7 +299,7 @@ impl Hub {
         // Dropping the socket also deregisters it.
         self.readers.remove(slot);
         self.writers.reset(slot);
-        handler.closed(slot, &mut self.writers);
+        handler.on_closed(slot, &mut self.writers);
     }
 
     /// Returns a listener's local address.

@@ -10,6 +10,6 @@ mod scratch;
 pub mod tls;
 mod writer;
 
-pub use frames::Sender;
+pub use frames::Side;
 pub use hub::{Handler, Hub, Next};
 pub use writer::Writers;

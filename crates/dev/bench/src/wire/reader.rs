@@ -27,13 +27,13 @@ pub(super) struct Reader {
 /// Outcome of one read.
 pub(super) enum ReadOutcome {
     /// No data was available.
-    Nothing,
+    WouldBlock,
     /// All available data was read.
-    All,
+    Drained,
     /// The buffer is full; there may be more data.
-    Some,
+    BufferFull,
     /// The peer has closed the connection.
-    End,
+    Eof,
 }
 
 impl Reader {
@@ -49,29 +49,29 @@ impl Reader {
         }
     }
 
-    /// Performs one read into `input` and passes each complete item to `each`, stopping unless it returns
+    /// Performs one read into `input` and passes each complete item to `on_item`, stopping unless it returns
     /// `Next::Continue`. TLS handshake messages are written to `output`.
     pub(super) fn read(
         &mut self,
         input: &mut [u8],
         output: &mut Scratch,
-        mut each: impl FnMut(&[u8]) -> Next,
+        mut on_item: impl FnMut(&[u8]) -> Next,
     ) -> io::Result<(ReadOutcome, Next)> {
-        let kept = self.record.len();
-        input[..kept].copy_from_slice(&self.record);
-        let fresh = match self.socket.read(&mut input[kept..]) {
-            Ok(0) => return Ok((ReadOutcome::End, Next::Continue)),
-            Ok(fresh) => fresh,
+        let buffered = self.record.len();
+        input[..buffered].copy_from_slice(&self.record);
+        let bytes_read = match self.socket.read(&mut input[buffered..]) {
+            Ok(0) => return Ok((ReadOutcome::Eof, Next::Continue)),
+            Ok(bytes_read) => bytes_read,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Ok((ReadOutcome::Nothing, Next::Continue));
+                return Ok((ReadOutcome::WouldBlock, Next::Continue));
             }
             Err(error) => return Err(error),
         };
-        let filled = kept + fresh;
+        let filled = buffered + bytes_read;
         let mut read = if filled == input.len() {
-            ReadOutcome::Some
+            ReadOutcome::BufferFull
         } else {
-            ReadOutcome::All
+            ReadOutcome::Drained
         };
         let input = &mut input[..filled];
         let stanza = &mut self.stanza;
@@ -80,7 +80,7 @@ impl Reader {
         let mut plain = |bytes: &[u8]| {
             let mut text = |bytes: &[u8]| {
                 if next == Next::Continue {
-                    next = split(stanza, bytes, &mut each);
+                    next = split(stanza, bytes, &mut on_item);
                 }
             };
             match frames.as_mut() {
@@ -93,9 +93,9 @@ impl Reader {
             Some(tls) => {
                 let received = tls.receive(input, output, plain).map_err(io::Error::other)?;
                 if received.closed {
-                    read = ReadOutcome::End;
+                    read = ReadOutcome::Eof;
                 }
-                keep(&mut self.record, &input[received.used..]);
+                save_remainder(&mut self.record, &input[received.used..]);
             }
         }
         Ok((read, next))
@@ -114,24 +114,24 @@ impl Reader {
     }
 }
 
-/// Splits `kept` followed by `bytes` into items, leaving any incomplete tail in `kept`.
-fn split(kept: &mut Vec<u8>, bytes: &[u8], each: &mut impl FnMut(&[u8]) -> Next) -> Next {
-    if kept.is_empty() {
-        let (used, next) = items(bytes, each);
-        keep(kept, &bytes[used..]);
+/// Splits `pending` followed by `bytes` into items, leaving any incomplete tail in `pending`.
+fn split(pending: &mut Vec<u8>, bytes: &[u8], on_item: &mut impl FnMut(&[u8]) -> Next) -> Next {
+    if pending.is_empty() {
+        let (used, next) = dispatch_items(bytes, on_item);
+        save_remainder(pending, &bytes[used..]);
         return next;
     }
-    let mut whole = std::mem::take(kept);
+    let mut whole = std::mem::take(pending);
     whole.extend_from_slice(bytes);
-    let (used, next) = items(&whole, each);
-    keep(kept, &whole[used..]);
+    let (used, next) = dispatch_items(&whole, on_item);
+    save_remainder(pending, &whole[used..]);
     next
 }
 
-fn items(bytes: &[u8], each: &mut impl FnMut(&[u8]) -> Next) -> (usize, Next) {
+fn dispatch_items(bytes: &[u8], on_item: &mut impl FnMut(&[u8]) -> Next) -> (usize, Next) {
     let mut used = 0;
     while let Some(length) = scan::item(&bytes[used..]) {
-        let next = each(&bytes[used..used + length]);
+        let next = on_item(&bytes[used..used + length]);
         used += length;
         if next != Next::Continue {
             return (used, next);
@@ -141,15 +141,15 @@ fn items(bytes: &[u8], each: &mut impl FnMut(&[u8]) -> Next) -> (usize, Next) {
 }
 
 /// Stores `rest` for the next read. If it is empty, frees the buffer so that idle connections hold no memory.
-fn keep(kept: &mut Vec<u8>, rest: &[u8]) {
+fn save_remainder(pending: &mut Vec<u8>, rest: &[u8]) {
     if rest.is_empty() {
-        if kept.capacity() > 0 {
-            *kept = Vec::new();
+        if pending.capacity() > 0 {
+            *pending = Vec::new();
         }
         return;
     }
-    kept.clear();
-    kept.extend_from_slice(rest);
+    pending.clear();
+    pending.extend_from_slice(rest);
 }
 
 #[cfg(test)]
@@ -157,25 +157,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stanzas_are_complete_however_the_bytes_are_split() {
+    fn reassembles_stanzas_across_chunk_boundaries() {
         let stream = b"<stream:stream><iq id='1'/><message><body>x</body></message>\n<r/>";
         for size in 1..stream.len() {
-            let mut kept = Vec::new();
+            let mut pending = Vec::new();
             let mut found = Vec::new();
             for chunk in stream.chunks(size) {
-                split(&mut kept, chunk, &mut |item| {
+                split(&mut pending, chunk, &mut |item| {
                     found.push(item.to_vec());
                     Next::Continue
                 });
             }
             assert_eq!(found.len(), 5, "chunk size {size}");
             assert_eq!(found.concat(), stream);
-            assert_eq!(kept.capacity(), 0);
+            assert_eq!(pending.capacity(), 0);
         }
     }
 
     #[test]
-    fn items_after_a_close_are_ignored() {
+    fn items_after_close_are_ignored() {
         let mut found = 0;
         let next = split(&mut Vec::new(), b"<a/><b/><c/>", &mut |item| {
             found += 1;

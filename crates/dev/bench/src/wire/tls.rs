@@ -114,7 +114,7 @@ fn receive<R: Records>(
                 None
             }
             ConnectionState::EncodeTlsData(mut handshake) => {
-                encoded(output.fill(HANDSHAKE_SPACE, |space| handshake.encode(space)))?;
+                map_encode_error(output.fill(HANDSHAKE_SPACE, |space| handshake.encode(space)))?;
                 None
             }
             ConnectionState::TransmitTlsData(transmit) => {
@@ -135,7 +135,7 @@ fn send<R: Records>(records: &mut R, plain: &[u8], output: &mut Scratch) -> Resu
     loop {
         match records.process(&mut []).state? {
             ConnectionState::EncodeTlsData(mut handshake) => {
-                encoded(output.fill(HANDSHAKE_SPACE, |space| handshake.encode(space)))?;
+                map_encode_error(output.fill(HANDSHAKE_SPACE, |space| handshake.encode(space)))?;
             }
             ConnectionState::TransmitTlsData(transmit) => transmit.done(),
             ConnectionState::WriteTraffic(mut traffic) => {
@@ -150,6 +150,6 @@ fn send<R: Records>(records: &mut R, plain: &[u8], output: &mut Scratch) -> Resu
     }
 }
 
-fn encoded(result: Result<(), EncodeError>) -> Result<(), rustls::Error> {
+fn map_encode_error(result: Result<(), EncodeError>) -> Result<(), rustls::Error> {
     result.map_err(|error| rustls::Error::General(error.to_string()))
 }

@@ -1,6 +1,6 @@
 //! Output side of the connections. Everything queued for a socket during one round is coalesced into a single write.
 
-use super::frames::{self, Sender};
+use super::frames::{self, Side};
 use super::scratch::Scratch;
 use super::tls::Tls;
 use mio::net::TcpStream;
@@ -16,15 +16,15 @@ pub(super) struct Writer {
     /// Whether the socket's send buffer is full.
     pub(super) is_blocked: bool,
     /// Our side of the WebSocket, or `None` if the connection is unframed.
-    pub(super) frames: Option<Sender>,
-    pub(super) closes: bool,
+    pub(super) frames: Option<Side>,
+    pub(super) close_after_flush: bool,
     is_dirty: bool,
 }
 
 /// Pending output for all connections, indexed by slot.
 #[derive(Debug, Default)]
 pub struct Writers {
-    list: Vec<Writer>,
+    by_slot: Vec<Writer>,
     dirty: Vec<usize>,
     /// Buffer pool. Its size scales with the connections written to per round, not with the total number of
     /// connections.
@@ -37,7 +37,7 @@ impl Writers {
     /// Returns the output buffer for `slot`, which is flushed at the end of the round.
     pub fn to(&mut self, slot: usize) -> &mut Vec<u8> {
         self.mark_dirty(slot);
-        let outbox = &mut self.list[slot].outbox;
+        let outbox = &mut self.by_slot[slot].outbox;
         if outbox.capacity() == 0
             && let Some(buffer) = self.unused_buffers.pop()
         {
@@ -49,12 +49,12 @@ impl Writers {
     /// Closes the connection in `slot` once its output has been flushed.
     pub fn close(&mut self, slot: usize) {
         self.mark_dirty(slot);
-        self.list[slot].closes = true;
+        self.by_slot[slot].close_after_flush = true;
     }
 
     /// Schedules `slot` to be flushed at the end of the round.
     pub(super) fn mark_dirty(&mut self, slot: usize) {
-        let writer = &mut self.list[slot];
+        let writer = &mut self.by_slot[slot];
         if !writer.is_dirty {
             writer.is_dirty = true;
             self.dirty.push(slot);
@@ -62,28 +62,28 @@ impl Writers {
     }
 
     pub(super) fn open(&mut self, slot: usize) {
-        if self.list.len() <= slot {
-            self.list.resize_with(slot + 1, Writer::default);
+        if self.by_slot.len() <= slot {
+            self.by_slot.resize_with(slot + 1, Writer::default);
         }
         self.reset(slot);
     }
 
     pub(super) fn reset(&mut self, slot: usize) {
-        let is_dirty = self.list[slot].is_dirty;
-        self.list[slot] = Writer {
+        let is_dirty = self.by_slot[slot].is_dirty;
+        self.by_slot[slot] = Writer {
             is_dirty,
             ..Writer::default()
         };
     }
 
     pub(super) fn get(&mut self, slot: usize) -> &mut Writer {
-        &mut self.list[slot]
+        &mut self.by_slot[slot]
     }
 
     /// Pops the next slot that needs flushing.
     pub(super) fn next_dirty(&mut self) -> Option<usize> {
         let slot = self.dirty.pop()?;
-        self.list[slot].is_dirty = false;
+        self.by_slot[slot].is_dirty = false;
         Some(slot)
     }
 
@@ -95,7 +95,7 @@ impl Writers {
         tls: Option<&mut Tls>,
         output: &mut Scratch,
     ) -> io::Result<()> {
-        let writer = &mut self.list[slot];
+        let writer = &mut self.by_slot[slot];
         if let Some(sender) = writer.frames
             && !writer.outbox.is_empty()
         {

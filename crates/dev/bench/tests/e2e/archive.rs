@@ -15,8 +15,8 @@ fn every_query_finds_its_messages() {
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{table}{errors}");
     assert!(!table.contains("failed"), "{table}{errors}");
-    for figure in ["CPU µs/op", "max latency ms"] {
-        let lines = table.lines().filter(|line| line.trim_start().starts_with(figure));
-        assert_eq!(lines.count(), QUERIES, "{figure}\n{table}");
+    for metric in ["CPU µs/op", "max latency ms"] {
+        let lines = table.lines().filter(|line| line.trim_start().starts_with(metric));
+        assert_eq!(lines.count(), QUERIES, "{metric}\n{table}");
     }
 }

@@ -5,7 +5,7 @@ use crate::support::{BENCH, server};
 use std::process::Command;
 
 /// Expected table sections, each with its metrics and the number of columns that should have a value.
-const PARTS: &[(&str, &[(&str, usize)])] = &[
+const SECTIONS: &[(&str, &[(&str, usize)])] = &[
     ("idle", &[("CPU µs/s", 2)]),
     ("chat over TLS between nodes, acknowledged, 100/s, no-store", CHAT),
     ("chat over TLS between nodes, acknowledged, 100/s, stored", CHAT),
@@ -26,7 +26,10 @@ const PARTS: &[(&str, &[(&str, usize)])] = &[
     ),
     ("kill -9 of a follower", KILLED),
     ("kill -9 of the leader", KILLED),
-    ("10 clients of a killed node", &[("all reconnected ms", 1), ("p99 µs", 1)]),
+    (
+        "10 clients of a killed node",
+        &[("all reconnected ms", 1), ("p99 µs", 1)],
+    ),
 ];
 const CHAT: &[(&str, usize)] = &[
     ("CPU µs/op", 2),
@@ -43,21 +46,21 @@ const ROOM: &[(&str, usize)] = &[
 const LOG: &[(&str, usize)] = &[("ops/s", 2), ("CPU µs/op", 2), ("p50 µs", 2), ("p99 µs", 2)];
 const KILLED: &[(&str, usize)] = &[("session cleanup ms", 1), ("max latency ms", 1)];
 
-/// Returns the rows under the heading that starts with `part`.
-fn lines_of<'a>(table: &'a str, part: &str) -> Vec<&'a str> {
-    let lines = table.lines().skip_while(|line| !line.starts_with(part)).skip(1);
+/// Returns the rows under the heading that starts with `section`.
+fn lines_of<'a>(table: &'a str, section: &str) -> Vec<&'a str> {
+    let lines = table.lines().skip_while(|line| !line.starts_with(section)).skip(1);
     lines.take_while(|line| line.starts_with("  ")).collect()
 }
 
 /// Counts the populated value columns for a metric, ignoring the ratio and the target.
-fn values(lines: &[&str], figure: &str) -> usize {
-    let line = lines.iter().find_map(|line| line.trim_start().strip_prefix(figure));
+fn values(lines: &[&str], metric: &str) -> usize {
+    let line = lines.iter().find_map(|line| line.trim_start().strip_prefix(metric));
     let words = line.unwrap_or_default().split_whitespace();
     words.take(2).filter(|word| *word != "-").count()
 }
 
 #[test]
-fn every_figure_of_a_cluster_is_printed_and_no_message_is_lost() {
+fn cluster_reports_all_metrics_without_message_loss() {
     let sizes = ["--nodes", "2", "--seconds", "0.5", "--sessions", "8", "--rate", "100"];
     let more = [
         "--entries",
@@ -84,21 +87,21 @@ fn every_figure_of_a_cluster_is_printed_and_no_message_is_lost() {
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{table}{errors}");
     assert!(!table.contains("failed"), "{table}{errors}");
-    for (part, figures) in PARTS {
-        let lines = lines_of(&table, part);
-        for (figure, count) in *figures {
-            assert_eq!(values(&lines, figure), *count, "{part}: {figure}\n{table}");
+    for (section, metrics) in SECTIONS {
+        let lines = lines_of(&table, section);
+        for (metric, count) in *metrics {
+            assert_eq!(values(&lines, metric), *count, "{section}: {metric}\n{table}");
         }
-        for fates in lines.iter().filter_map(|line| line.trim().strip_prefix("lost")) {
-            let columns = figures.iter().map(|(_, count)| *count).max();
-            assert_eq!(Some(fates.matches("0/0/0").count()), columns, "{part}\n{table}");
+        for deliveries in lines.iter().filter_map(|line| line.trim().strip_prefix("lost")) {
+            let columns = metrics.iter().map(|(_, count)| *count).max();
+            assert_eq!(Some(deliveries.matches("0/0/0").count()), columns, "{section}\n{table}");
         }
     }
 }
 
 /// The benchmark itself fails if a client cannot reconnect or the background chat loses a message.
 #[test]
-fn all_clients_of_a_killed_node_come_back_at_once_while_others_chat() {
+fn reconnect_storm_does_not_disrupt_chat() {
     let herd = std::env::var("HEARTH_CLUSTER_HERD").unwrap_or_else(|_| "300".to_owned());
     let table = run(&["cluster", "--only", "reconnect", "--herd", &herd]);
     assert_eq!(
@@ -109,7 +112,7 @@ fn all_clients_of_a_killed_node_come_back_at_once_while_others_chat() {
 }
 
 #[test]
-fn growth_has_every_figure_for_every_size() {
+fn growth_reports_all_metrics_for_each_size() {
     let table = run(&[
         "growth",
         "--nodes",
@@ -124,8 +127,8 @@ fn growth_has_every_figure_for_every_size() {
     let rows: Vec<_> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
     assert_eq!(rows.len(), 10, "{table}");
     for row in rows {
-        let figures = row.split('|').filter(|cell| cell.trim().parse::<f64>().is_ok());
-        assert_eq!(figures.count(), 2, "{row}");
+        let numbers = row.split('|').filter(|cell| cell.trim().parse::<f64>().is_ok());
+        assert_eq!(numbers.count(), 2, "{row}");
     }
 }
 

@@ -28,7 +28,7 @@ esac
 }
 
 #[test]
-fn the_table_has_both_servers_and_all_processes_end() {
+fn reports_both_candidates_and_stops_server() {
     let directory = tempfile::tempdir().unwrap();
     let server = fake_hearth(directory.path());
     let arguments = ["compare", "--server-bin", &server, "--rounds", "2"];
@@ -52,7 +52,7 @@ fn the_table_has_both_servers_and_all_processes_end() {
 }
 
 #[test]
-fn the_table_reports_a_server_that_does_not_start() {
+fn reports_server_startup_failure() {
     let arguments = ["compare", "--server-bin", "/bin/false", "--rounds", "1"];
     let more = ["--seconds", "0.1", "--only", "login over TLS"];
     let output = Command::new(BENCH).args(arguments).args(more).output().unwrap();

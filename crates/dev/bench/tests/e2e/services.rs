@@ -28,7 +28,7 @@ fn run_with_relay(scenario: &Scenario) -> anyhow::Result<Report> {
 }
 
 #[test]
-fn everybody_in_a_room_gets_every_message_once() {
+fn occupants_receive_each_message_once() {
     let room = Room {
         rooms: 2,
         occupants: 5,
@@ -41,8 +41,8 @@ fn everybody_in_a_room_gets_every_message_once() {
     assert!(report.count > 0);
     assert_eq!(report.latency.total(), report.count);
     assert!(deliveries.sent >= report.count && deliveries.sent.is_multiple_of(5));
-    let wrong = (deliveries.lost, deliveries.duplicated, deliveries.disordered);
-    assert_eq!(wrong, (0, 0, 0));
+    let anomalies = (deliveries.lost, deliveries.duplicated, deliveries.reordered);
+    assert_eq!(anomalies, (0, 0, 0));
     assert_eq!((report.sessions, report.failed), (10, 0));
     let times = report.room.unwrap();
     assert!(times.last_recipients.total() > 0 && times.joins.total() > 0);
@@ -50,8 +50,11 @@ fn everybody_in_a_room_gets_every_message_once() {
 }
 
 #[test]
-fn the_relay_names_an_address_for_uploads() {
+fn relay_returns_upload_slot() {
     // No upload base URL is configured, so the slot contains only a path.
     let error = run_with_relay(&Scenario::Files(Files::default())).unwrap_err();
-    assert!(format!("{error:#}").contains("\"/bench\" is not a plain HTTP URL"), "{error:#}");
+    assert!(
+        format!("{error:#}").contains("\"/bench\" is not a plain HTTP URL"),
+        "{error:#}"
+    );
 }

@@ -11,7 +11,7 @@ use bench::scenario::login::Login;
 use bench::scenario::{RunContext, Scenario};
 use bench::scram::client::KeyCache;
 
-const WAYS: [Security; 4] = [
+const TRANSPORTS: [Security; 4] = [
     Security::Plain,
     Security::Starttls,
     Security::Direct,
@@ -56,13 +56,13 @@ fn check_chat(security: Security, chat: &Chat) {
     assert!(deliveries.sent >= report.count, "{case}");
     assert_eq!(report.latency.total(), report.count, "{case}");
     assert_eq!((deliveries.lost, deliveries.duplicated), (0, 0), "{case}");
-    assert_eq!((deliveries.disordered, deliveries.unacknowledged), (0, 0), "{case}");
+    assert_eq!((deliveries.reordered, deliveries.unacknowledged), (0, 0), "{case}");
     assert_eq!(report.sessions, if chat.carbons { 16 } else { 8 }, "{case}");
     assert_eq!(report.failed, 0, "{case}");
-    assert!(report.cpu_each().unwrap() > 0.0, "{case}");
+    assert!(report.cpu_per_op().unwrap() > 0.0, "{case}");
 }
 
-fn short() -> Chat {
+fn short_chat() -> Chat {
     Chat {
         sessions: 8,
         warm_up: 0.05,
@@ -73,22 +73,28 @@ fn short() -> Chat {
 
 #[test]
 fn messages_arrive_once_and_in_order_over_every_connection_type() {
-    for security in WAYS {
+    for security in TRANSPORTS {
         for sm in [false, true] {
-            check_chat(security, &Chat { sm, ..short() });
+            check_chat(security, &Chat { sm, ..short_chat() });
         }
     }
 }
 
 #[test]
-fn messages_arrive_once_and_in_order_in_every_mixture() {
-    check_chat(Security::Direct, &Chat { window: 7, ..short() });
+fn messages_arrive_once_and_in_order_for_every_traffic_pattern() {
+    check_chat(
+        Security::Direct,
+        &Chat {
+            window: 7,
+            ..short_chat()
+        },
+    );
     check_chat(
         Security::Direct,
         &Chat {
             store: true,
             full: true,
-            ..short()
+            ..short_chat()
         },
     );
     check_chat(
@@ -96,7 +102,7 @@ fn messages_arrive_once_and_in_order_in_every_mixture() {
         &Chat {
             text: 40_000,
             window: 5,
-            ..short()
+            ..short_chat()
         },
     );
     check_chat(
@@ -104,27 +110,27 @@ fn messages_arrive_once_and_in_order_in_every_mixture() {
         &Chat {
             rate: Some(500),
             sm: true,
-            ..short()
+            ..short_chat()
         },
     );
 }
 
 #[test]
-fn second_devices_get_a_copy_of_each_message() {
+fn second_devices_receive_carbons() {
     for full in [false, true] {
         let chat = Chat {
             sm: true,
             carbons: true,
             full,
-            ..short()
+            ..short_chat()
         };
         check_chat(Security::Direct, &chat);
     }
 }
 
 #[test]
-fn logins_are_counted_and_every_session_ends() {
-    for security in WAYS {
+fn logins_complete_and_are_counted() {
+    for security in TRANSPORTS {
         let (_relay, target) = relay(security);
         let login = Login {
             accounts: 5,
@@ -150,11 +156,11 @@ fn idle_sessions_stay_connected() {
     let report = run_scenario(&target, &Scenario::Idle(idle)).unwrap();
     assert_eq!(report.sessions, 20);
     assert_eq!(report.failed, 0);
-    assert!(report.bytes_each().is_some());
+    assert!(report.bytes_per_session().is_some());
 }
 
 #[test]
-fn a_wrong_password_is_reported_as_not_authorized() {
+fn wrong_password_is_reported_as_not_authorized() {
     let (_relay, mut target) = relay(Security::Direct);
     target.accounts.password = "guess".to_owned();
     let login = Login {

@@ -6,9 +6,9 @@ pub(crate) const BENCH: &str = env!("CARGO_BIN_EXE_bench");
 
 /// Returns the path to the server binary: `HEARTH_BIN` if set, otherwise `hearth` next to `bench`.
 pub(crate) fn server() -> PathBuf {
-    let beside = || PathBuf::from(BENCH).with_file_name("hearth");
-    let server = std::env::var_os("HEARTH_BIN").map_or_else(beside, PathBuf::from);
-    let what_to_do = "run `cargo build -p hearth` first, or use `cargo xtask test`";
-    assert!(server.exists(), "{} does not exist: {what_to_do}", server.display());
+    let sibling = || PathBuf::from(BENCH).with_file_name("hearth");
+    let server = std::env::var_os("HEARTH_BIN").map_or_else(sibling, PathBuf::from);
+    let hint = "run `cargo build -p hearth` first, or use `cargo xtask test`";
+    assert!(server.exists(), "{} does not exist: {hint}", server.display());
     server
 }

@@ -16,21 +16,21 @@ use flate2::{Compression, write::GzEncoder};
 use sha2::{Digest, Sha256};
 use storage::{Options, Storage};
 use transport::PublicUrl;
-use uploads::{Files, KeyReply, Parts, SigningKey};
+use uploads::{Files, KeyFuture, Parts, SigningKey};
 
 use crate::{runtime, script};
 
 /// Tar block size. Headers take one block, and contents are padded to a block boundary.
 const BLOCK: usize = 512;
 /// The only host in the database before the restore.
-const FORMER_HOST: &str = "former.example";
+const EXISTING_HOST: &str = "former.example";
 
 struct NoKey;
 
 /// Returns whether tables and files were restored.
 pub(crate) fn run(input: &[u8]) -> bool {
-    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
-    let (entries, path) = (script::files(input), folder.path().join("backup"));
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let (entries, path) = (script::files(input), directory.path().join("backup"));
     let file = if entries.is_empty() {
         input.to_vec()
     } else {
@@ -41,10 +41,10 @@ pub(crate) fn run(input: &[u8]) -> bool {
         return false;
     };
     let is_restored = runtime::run(async |time| {
-        time.stop();
-        restore(&backup, folder.path()).await
+        time.freeze();
+        restore(&backup, directory.path()).await
     });
-    for entry in fs::read_dir(folder.path()).expect("failed to list the directory") {
+    for entry in fs::read_dir(directory.path()).expect("failed to list the directory") {
         let name = entry.expect("failed to read a directory entry").file_name();
         let is_known = ["backup", "database", "files"].iter().any(|known| name == *known);
         assert!(is_known, "restore wrote unexpected file {name:?}");
@@ -52,10 +52,14 @@ pub(crate) fn run(input: &[u8]) -> bool {
     is_restored
 }
 
-async fn restore(backup: &BackupFile, folder: &Path) -> bool {
-    let options = Options::new(format!("sqlite:{}", folder.join("database/hearth.db").display()));
+async fn restore(backup: &BackupFile, directory: &Path) -> bool {
+    let options = Options::new(format!("sqlite:{}", directory.join("database/hearth.db").display()));
     let storage = Storage::open(&options).await.expect("failed to create the database");
-    storage.hosts().seed(&[FORMER_HOST]).await.expect("failed to seed the host");
+    storage
+        .hosts()
+        .seed(&[EXISTING_HOST])
+        .await
+        .expect("failed to seed the host");
     storage.close().await.expect("failed to close the database");
 
     let restored = backup.restore_tables(&options, true).await;
@@ -63,7 +67,11 @@ async fn restore(backup: &BackupFile, folder: &Path) -> bool {
         .await
         .expect("failed to open the database after the restore");
     let is_restored = if let Err(error) = restored {
-        let host = storage.hosts().find(FORMER_HOST).await.expect("failed to look up the host");
+        let host = storage
+            .hosts()
+            .find(EXISTING_HOST)
+            .await
+            .expect("failed to look up the host");
         assert!(host.is_some(), "failed restore modified the database: {error}");
         false
     } else {
@@ -72,7 +80,7 @@ async fn restore(backup: &BackupFile, folder: &Path) -> bool {
             settings: Arc::default(),
             signing_key: Arc::new(NoKey),
             public_url: Arc::new(PublicUrl::new(None)),
-            directory: folder.join("files"),
+            directory: directory.join("files"),
             tls: Arc::new(|| Err("networking is disabled".to_owned())),
         });
         backup.restore_files(&storage, &files).await.is_ok()
@@ -111,7 +119,7 @@ fn entry(name: &str, content: &[u8]) -> Vec<u8> {
 }
 
 impl SigningKey for NoKey {
-    fn get(&self) -> KeyReply<'_> {
+    fn get(&self) -> KeyFuture<'_> {
         Box::pin(async { None })
     }
 }

@@ -15,15 +15,15 @@
 
 use super::http::Web;
 use crate::{
-    runtime::{self, Patience},
-    script::{self, fill, find},
+    runtime::{self, Backoff},
+    script::{self, find, substitute},
     socket::Socket,
     xml::assert_well_formed,
 };
 
 #[derive(Default)]
-struct Requests {
-    open: Vec<Socket>,
+struct BoshClient {
+    pending: Vec<Socket>,
     sid: String,
     previd: String,
     rid: u64,
@@ -32,26 +32,26 @@ struct Requests {
 /// Returns whether a message was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let (mut web, mut requests) = (Web::start(time).await, Requests::default());
-        for (word, argument) in script::steps(input) {
-            match word {
-                "post" => requests.post(&web, &argument),
-                "abort" if !requests.open.is_empty() => drop(requests.open.remove(0)),
+        let (mut web, mut client) = (Web::start(time).await, BoshClient::default());
+        for (command, argument) in script::steps(input) {
+            match command {
+                "post" => client.post(&web, &argument),
+                "abort" if !client.pending.is_empty() => drop(client.pending.remove(0)),
                 "raw" => {
                     let mut socket = web.connect();
-                    socket.send(&fill(&argument, "$sid", &requests.sid));
+                    socket.send(&substitute(&argument, "$sid", &client.sid));
                     web.settle().await;
                     socket.close().await;
                 }
-                _ => web.step(word, &argument).await,
+                _ => web.step(command, &argument).await,
             }
             web.settle().await;
-            requests.receive();
+            client.receive();
         }
-        let mut patience = Patience::default();
-        while !requests.open.is_empty() {
-            patience.wait("request never received a response").await;
-            requests.receive();
+        let mut backoff = Backoff::default();
+        while !client.pending.is_empty() {
+            backoff.wait("request never received a response").await;
+            client.receive();
         }
         // Let the session time out.
         runtime::wait(b"200").await;
@@ -60,38 +60,41 @@ pub(crate) fn run(input: &[u8]) -> bool {
     })
 }
 
-impl Requests {
+impl BoshClient {
     fn post(&mut self, web: &Web, body: &[u8]) {
         self.rid += u64::from(find(body, "$rid").is_some());
-        let mut body = fill(&fill(body, "$sid", &self.sid), "$previd", &self.previd);
+        let mut body = substitute(&substitute(body, "$sid", &self.sid), "$previd", &self.previd);
         for (name, rid) in [("$rid", self.rid), ("$same", self.rid), ("$ahead", self.rid + 2)] {
-            body = fill(&body, name, &rid.to_string());
+            body = substitute(&body, name, &rid.to_string());
         }
         let length = body.len();
         let head = format!("POST /http-bind HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n");
-        self.open.push(web.request(&head, &body));
+        self.pending.push(web.request(&head, &body));
     }
 
     fn receive(&mut self) {
-        self.open.iter_mut().for_each(Socket::receive);
-        let closed: Vec<Socket> = self.open.extract_if(.., |socket| socket.is_closed).collect();
+        self.pending.iter_mut().for_each(Socket::receive);
+        let closed: Vec<Socket> = self.pending.extract_if(.., |socket| socket.is_closed).collect();
         closed.iter().for_each(|socket| self.check(&socket.received));
     }
 
     fn check(&mut self, response: &[u8]) {
-        let Some(head_bytes) = find(response, "\r\n\r\n") else {
+        let Some(head_len) = find(response, "\r\n\r\n") else {
             return;
         };
         let (head, body) = (
-            String::from_utf8_lossy(&response[..head_bytes]),
-            &response[head_bytes + 4..],
+            String::from_utf8_lossy(&response[..head_len]),
+            &response[head_len + 4..],
         );
         // A fuzzed header may have corrupted the request or split it in two.
         if !body.starts_with(b"<") || !head.contains(&format!("content-length: {}\r", body.len())) {
             return;
         }
         assert_well_formed(body);
-        assert!(head.contains("content-security-policy: sandbox"), "missing sandbox policy: {head}");
+        assert!(
+            head.contains("content-security-policy: sandbox"),
+            "missing sandbox policy: {head}"
+        );
         if let Some(sid) = script::last_attribute(body, "sid") {
             self.sid = sid;
         }

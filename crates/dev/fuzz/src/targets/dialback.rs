@@ -36,7 +36,7 @@ use transport::{InvalidCertificate, ListenerSettings, TlsClient, TlsSettings, Tr
 
 use crate::{
     runtime::{self, settle},
-    script::{self, fill, find},
+    script::{self, find, substitute},
     server::{self, Client, Server},
     socket::{self, Socket},
 };
@@ -50,15 +50,15 @@ const HONEST_HEADER: &str = "<stream:stream xmlns='jabber:server' xmlns:db='jabb
 struct Stream(Socket, Tokenizer);
 
 /// A fake remote server and the connections it has accepted.
-struct Authority {
+struct RemoteServer {
     listener: TcpListener,
     streams: Vec<Stream>,
 }
 
 /// The two remote servers, and the dialback state observed so far.
-struct Peers {
-    evil: Authority,
-    honest: Authority,
+struct Remotes {
+    evil: RemoteServer,
+    honest: RemoteServer,
     incoming: Option<Stream>,
     id: String,
     key: String,
@@ -72,9 +72,9 @@ struct Peers {
 /// Returns whether a stanza from a remote server was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let mut peers = Peers::new();
+        let mut remotes = Remotes::new();
         let parts = Parts {
-            federation: Some(federation(&peers)),
+            federation: Some(federation(&remotes)),
             ..Parts::default()
         };
         let server = Server::with_streams(time.open_database().await, parts).await;
@@ -83,31 +83,31 @@ pub(crate) fn run(input: &[u8]) -> bool {
         let streams = Arc::clone(server.assembled.remote_servers());
         tokio::spawn(async move { streams.serve(listener, false).await });
         let mut juliet = server.online("juliet@localhost/balcony").await;
-        for (word, argument) in script::steps(input) {
-            match word {
-                "connect" => peers.incoming = Some(Stream::new(Socket::connect(address))),
-                "in" | "out" => peers.send(word == "in", &argument),
-                "hang-up" => drop(peers.evil.streams.pop()),
-                "write" => write(&mut juliet, &argument).await,
+        for (command, argument) in script::steps(input) {
+            match command {
+                "connect" => remotes.incoming = Some(Stream::new(Socket::connect(address))),
+                "in" | "out" => remotes.send(command == "in", &argument),
+                "hang-up" => drop(remotes.evil.streams.pop()),
+                "write" => send_message(&mut juliet, &argument).await,
                 "wait" => runtime::wait(&argument).await,
                 _ => continue,
             }
             // The honest server needs one pass to send its header and another to respond.
             for _ in 0..3 {
                 settle().await;
-                peers.receive(&mut juliet);
+                remotes.receive(&mut juliet);
             }
         }
-        if let Some(Stream(socket, _)) = &mut peers.incoming {
+        if let Some(Stream(socket, _)) = &mut remotes.incoming {
             socket.close().await;
         }
-        peers.receive(&mut juliet);
-        peers.has_delivered
+        remotes.receive(&mut juliet);
+        remotes.has_delivered
     })
 }
 
-fn federation(peers: &Peers) -> Federation {
-    let routes = vec![peers.evil.route(EVIL), peers.honest.route(HONEST)];
+fn federation(remotes: &Remotes) -> Federation {
+    let routes = vec![remotes.evil.route(EVIL), remotes.honest.route(HONEST)];
     let settings = s2s::Settings {
         is_tls_required: false,
         needs_certificates: false,
@@ -131,7 +131,7 @@ fn federation(peers: &Peers) -> Federation {
     }
 }
 
-async fn write(juliet: &mut Client, to: &[u8]) {
+async fn send_message(juliet: &mut Client, to: &[u8]) {
     if let Ok(to) = String::from_utf8_lossy(to).parse::<Jid>() {
         let body = Element::new("body", ns::CLIENT).text("Who is there?");
         let message = Stanza::message(MessageType::Chat).to(to).child(&body);
@@ -139,11 +139,11 @@ async fn write(juliet: &mut Client, to: &[u8]) {
     }
 }
 
-impl Peers {
+impl Remotes {
     fn new() -> Self {
         Self {
-            evil: Authority::new(),
-            honest: Authority::new(),
+            evil: RemoteServer::new(),
+            honest: RemoteServer::new(),
             incoming: None,
             id: String::new(),
             key: String::new(),
@@ -162,12 +162,12 @@ impl Peers {
         // A confirmation must contain the ID, which only the authoritative server learns.
         self.has_confirmed |= !is_incoming && !self.id.is_empty() && find(bytes, "$id").is_some();
         self.has_used_key |= !self.key.is_empty() && find(bytes, "$key").is_some();
-        socket.send(&fill(&fill(bytes, "$id", &self.id), "$key", &self.key));
+        socket.send(&substitute(&substitute(bytes, "$id", &self.id), "$key", &self.key));
     }
 
     fn receive(&mut self, juliet: &mut Client) {
         self.honest.accept();
-        self.honest.streams.iter_mut().for_each(Stream::refuse_keys);
+        self.honest.streams.iter_mut().for_each(Stream::reject_keys);
         self.evil.accept();
         for frame in self.evil.streams.iter_mut().flat_map(Stream::frames) {
             match (dialback(&frame), frame) {
@@ -180,20 +180,29 @@ impl Peers {
             }
         }
         for frame in self.incoming.iter_mut().flat_map(Stream::frames) {
-            assert!(!matches!(frame, Frame::Stanza(_)), "server sent a stanza on an inbound stream");
+            assert!(
+                !matches!(frame, Frame::Stanza(_)),
+                "server sent a stanza on an inbound stream"
+            );
             match dialback(&frame) {
-                Some(Dialback::ClaimAnswer {
+                Some(Dialback::ClaimResponse {
                     domains,
                     outcome: Outcome::Valid,
                 }) => {
-                    assert!(domains.to == EVIL && self.has_confirmed, "accepted an unverified domain: {domains:?}");
+                    assert!(
+                        domains.to == EVIL && self.has_confirmed,
+                        "accepted an unverified domain: {domains:?}"
+                    );
                 }
-                Some(Dialback::VerifyAnswer {
+                Some(Dialback::VerifyResponse {
                     domains,
                     outcome: Outcome::Valid,
                     ..
                 }) => {
-                    assert!(domains.to == EVIL && self.has_used_key, "confirmed a key that was never issued: {domains:?}");
+                    assert!(
+                        domains.to == EVIL && self.has_used_key,
+                        "confirmed a key that was never issued: {domains:?}"
+                    );
                 }
                 _ => {}
             }
@@ -201,19 +210,23 @@ impl Peers {
         // Skip bounces, which our server generates on the recipient's behalf.
         for stanza in juliet.receive().iter().filter(|stanza| !stanza.kind.is_error()) {
             let from = stanza.from.as_ref().map_or("localhost", Jid::domain);
-            let is_proved = from == EVIL && self.has_confirmed;
+            let is_verified = from == EVIL && self.has_confirmed;
             let is_own = stanza
                 .from
                 .as_ref()
                 .is_none_or(|from| from.bare_str() == "juliet@localhost");
-            let is_of_service = from.ends_with(".localhost");
-            assert!(is_proved || is_own || is_of_service, "delivered a stanza from an unverified domain: {}", stanza.to_xml());
-            self.has_delivered |= is_proved;
+            let is_from_service = from.ends_with(".localhost");
+            assert!(
+                is_verified || is_own || is_from_service,
+                "delivered a stanza from an unverified domain: {}",
+                stanza.to_xml()
+            );
+            self.has_delivered |= is_verified;
         }
     }
 }
 
-impl Authority {
+impl RemoteServer {
     fn new() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("failed to bind a listener");
         listener.set_nonblocking(true).expect("failed to set non-blocking mode");
@@ -247,13 +260,13 @@ impl Stream {
     }
 
     /// Acts as an authoritative server that reports every key as invalid.
-    fn refuse_keys(&mut self) {
+    fn reject_keys(&mut self) {
         for frame in self.frames() {
             match (dialback(&frame), frame) {
                 (_, Frame::Open(_)) => self.0.send(HONEST_HEADER.as_bytes()),
                 (Some(Dialback::Verify { domains, id, .. }), _) => {
                     let (domains, outcome) = (domains.reversed(), Outcome::Invalid);
-                    self.0.send(&Dialback::VerifyAnswer { domains, id, outcome }.to_xml());
+                    self.0.send(&Dialback::VerifyResponse { domains, id, outcome }.to_xml());
                 }
                 _ => {}
             }

@@ -59,7 +59,7 @@ impl Web {
                 ..HttpSettings::default()
             })),
             direct_tls: DirectTlsPorts::default(),
-            others: Default::default(),
+            extra_routes: Default::default(),
             for_browsers: Default::default(),
         };
         Self {
@@ -74,8 +74,8 @@ impl Web {
     }
 
     /// Executes one of the shared steps, ignoring unknown commands.
-    pub(super) async fn step(&mut self, word: &str, argument: &[u8]) {
-        match word {
+    pub(super) async fn step(&mut self, command: &str, argument: &[u8]) {
+        match command {
             "header" => self.headers.extend([argument, b"\r\n"].concat()),
             "balancer" if self.proxy_header.is_empty() => {
                 let settings = ListenerSettings {
@@ -108,7 +108,11 @@ impl Web {
         for mut stanza in self.juliet.receive() {
             let from = stanza.from.take().expect("stanza has no sender");
             let is_known = from.bare_str() == "romeo@localhost" || from.domain() != "localhost";
-            assert!(is_known, "Juliet received a stanza from unexpected sender {from}: {}", stanza.to_xml());
+            assert!(
+                is_known,
+                "Juliet received a stanza from unexpected sender {from}: {}",
+                stanza.to_xml()
+            );
             if stanza.kind == Kind::Message(MessageType::Chat) {
                 self.has_delivered = true;
                 self.juliet.send(stanza.to(from)).await;

@@ -39,7 +39,7 @@ pub(crate) fn tokenizer(input: &[u8]) -> bool {
     let parts = read(bytes, usize::from(control >> 2) + 1, content_ns, limits);
     assert_eq!(whole, parts);
     let _ = document(bytes, content_ns, limits);
-    let _ = tree::parse_within(bytes, "", limits);
+    let _ = tree::parse_with_limits(bytes, "", limits);
     whole.len() > 1
 }
 

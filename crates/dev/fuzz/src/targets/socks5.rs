@@ -22,7 +22,7 @@ use transport::ListenerSettings;
 
 use crate::{
     runtime::{self, settle},
-    script::{self, fill},
+    script::{self, substitute},
     server::{self, Server},
     socket::{self, Socket},
 };
@@ -43,13 +43,13 @@ pub(crate) fn run(input: &[u8]) -> bool {
         // Start the rest of the server lazily, since only activation needs it.
         let mut started = None;
         let (mut connections, mut activated) = (BTreeMap::new(), Vec::new());
-        for (word, argument) in script::steps(input) {
+        for (command, argument) in script::steps(input) {
             let text = String::from_utf8_lossy(&argument);
-            match word {
+            match command {
                 "a" | "b" | "c" | "d" => {
                     let new = || (Socket::connect(address), Vec::new());
-                    let (socket, sent) = connections.entry(word).or_insert_with(new);
-                    let bytes = fill(&argument, "$hash", &destination("s", ROMEO, JULIET));
+                    let (socket, sent) = connections.entry(command).or_insert_with(new);
+                    let bytes = substitute(&argument, "$hash", &destination("s", ROMEO, JULIET));
                     socket.send(&bytes);
                     sent.extend(bytes);
                 }
@@ -91,14 +91,14 @@ fn check(connections: &BTreeMap<&str, (Socket, Vec<u8>)>, activated: &[Vec<u8>])
             assert!(received.len() <= 9, "{name} was rejected but received {received:?}");
             continue;
         }
-        let (hash, _) = request(sent).unwrap_or_else(|| panic!("proxy accepted an invalid request: {sent:?}"));
+        let (hash, _) = parse_request(sent).unwrap_or_else(|| panic!("proxy accepted an invalid request: {sent:?}"));
         let relayed = received.get(ACCEPTED_BYTES..).unwrap_or_default();
         if relayed.is_empty() {
             continue;
         }
         assert!(activated.contains(&hash), "{name} received data without activation");
         let others = connections.iter().filter(|(other, _)| *other != name);
-        let mut requests = others.filter_map(|(_, (_, sent))| request(sent));
+        let mut requests = others.filter_map(|(_, (_, sent))| parse_request(sent));
         let has_source = requests.any(|(other, file)| other == hash && file.starts_with(relayed));
         assert!(has_source, "{name} received data that was not sent to it: {relayed:?}");
         has_relayed = true;
@@ -108,7 +108,7 @@ fn check(connections: &BTreeMap<&str, (Socket, Vec<u8>)>, activated: &[Vec<u8>])
 
 /// Parses a client's handshake into the requested hash and the payload that follows. Returns `None` for anything but a
 /// valid CONNECT to a hash.
-fn request(sent: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+fn parse_request(sent: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let [5, count, rest @ ..] = sent else { return None };
     let (methods, rest) = rest.split_at_checked(usize::from(*count))?;
     let [_, 1, _, 3, 40, rest @ ..] = rest else { return None };

@@ -18,7 +18,7 @@
 use super::http::Web;
 use crate::{
     runtime,
-    script::{self, fill, find},
+    script::{self, find, substitute},
     socket::Socket,
     xml::assert_well_formed,
 };
@@ -36,18 +36,18 @@ pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
         let (mut web, mut connection) = (Web::start(time).await, None::<Socket>);
         let mut previd = String::new();
-        for (word, argument) in script::steps(input) {
-            match (word, &mut connection) {
+        for (command, argument) in script::steps(input) {
+            match (command, &mut connection) {
                 ("connect", _) => {
-                    if let Some(mut lost) = connection.replace(web.request(HANDSHAKE, b"")) {
-                        lost.receive();
-                        previd = check(&lost.received).unwrap_or(previd);
+                    if let Some(mut previous) = connection.replace(web.request(HANDSHAKE, b"")) {
+                        previous.receive();
+                        previd = check(&previous.received).unwrap_or(previd);
                     }
                 }
-                ("text", Some(socket)) => socket.send(&frame(TEXT, &fill(&argument, "$previd", &previd))),
+                ("text", Some(socket)) => socket.send(&frame(TEXT, &substitute(&argument, "$previd", &previd))),
                 ("frame", Some(socket)) if !argument.is_empty() => socket.send(&frame(argument[0], &argument[1..])),
                 ("raw", Some(socket)) => socket.send(&argument),
-                _ => web.step(word, &argument).await,
+                _ => web.step(command, &argument).await,
             }
             web.settle().await;
         }

@@ -137,7 +137,7 @@ fn acknowledged_message_must_be_in_every_archive_despite_faults() {
 }
 
 #[test]
-fn every_device_must_get_the_message_before_the_checkpoint() {
+fn every_device_must_receive_message_before_checkpoint() {
     for (to, device, archive, anomaly) in [
         (TO_BOB, phone(Bob), TO_BOB, MissedMessage),
         (TO_BOB, phone(Alice), Entity::User(Alice), MissedMessage),
@@ -159,7 +159,7 @@ fn every_device_must_get_the_message_before_the_checkpoint() {
 }
 
 #[test]
-fn new_messages_must_arrive_in_archive_order_within_a_session() {
+fn session_must_receive_new_messages_in_archive_order() {
     for (to, second_sender, anomaly) in [
         (TO_BOB, Alice, ReorderedMessages),
         (TO_BOB, Carol, ReorderedSenders),
@@ -179,7 +179,7 @@ fn new_messages_must_arrive_in_archive_order_within_a_session() {
 }
 
 #[test]
-fn second_archive_entry_or_event_is_a_duplicate() {
+fn second_archive_entry_or_event_is_duplicate() {
     for duplicate in [archived("a", TO_BOB, "other"), emitted("a", "other")] {
         Script::one_message(TO_BOB)
             .at(END, duplicate)
@@ -198,7 +198,7 @@ fn event_may_be_redelivered_but_not_omitted() {
 }
 
 #[test]
-fn only_an_uncommitted_live_copy_may_have_another_stanza_id() {
+fn only_uncommitted_live_copy_may_change_stanza_id() {
     for (path, stanza_id, after_resend) in [
         (Path::Live, Some("other"), &[][..]),
         (Path::Live, None, &[WrongStanzaId]),
@@ -242,7 +242,7 @@ fn revocation_stops_messages_in_both_directions_after_five_seconds() {
 }
 
 #[test]
-fn only_losing_the_database_early_postpones_a_revocation() {
+fn only_early_database_loss_postpones_revocation() {
     for access in [Event::LoggedIn(phone(Dave), 1), Event::Resumed(phone(Dave), 1)] {
         let script = Script::default()
             .revocation(Revocation::Lock(Dave), 10, 60)
@@ -294,7 +294,7 @@ fn recreated_account_inherits_nothing() {
 }
 
 #[test]
-fn views_must_agree_within_a_round() {
+fn views_must_agree_within_round() {
     for (subject, anomaly) in [
         (Subject::Presence(Bob), DivergedPresence),
         (Subject::Roster(Bob), DivergedRoster),
@@ -319,7 +319,7 @@ fn views_must_agree_within_a_round() {
 }
 
 #[test]
-fn stalling_or_bouncing_is_no_way_to_pass() {
+fn stalls_and_unexplained_bounces_are_violations() {
     let bounced = Script::default()
         .at(10, sent("a", Alice, TO_BOB))
         .expect(&[Stall])
@@ -337,7 +337,7 @@ fn stalling_or_bouncing_is_no_way_to_pass() {
 }
 
 #[test]
-fn disconnect_needs_a_revocation_or_an_earlier_fault_on_its_node() {
+fn disconnect_requires_revocation_or_earlier_fault_on_its_node() {
     let script = Script::default().at(20, Event::Disconnected(phone(Dave), 1, "reset".into()));
     script.clone().revocation(Revocation::Lock(Dave), 19, 30).expect(&[]);
     script

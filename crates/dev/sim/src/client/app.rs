@@ -88,7 +88,7 @@ impl App {
     }
 
     /// Returns whether the device is online and has finished its initial sync.
-    pub(crate) fn is_synchronised(&self) -> bool {
+    pub(crate) fn is_synced(&self) -> bool {
         self.is_connected
             && !self.needs_new_session
             && self.outbox.is_empty()

@@ -92,12 +92,12 @@ pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
 
 /// Creates a database on the test database server. `options` is appended to the `CREATE DATABASE` statement.
 pub(super) async fn create(kind: Kind, options: &str) -> Result<TestDatabase> {
-    let name = unused_name();
+    let name = unique_name();
     let server = server_url(kind)?;
     execute(kind, &server, format!("CREATE DATABASE {name} {options}")).await?;
     Ok(TestDatabase {
         kind,
-        url: in_database(&server, &name)?,
+        url: url_with_database(&server, &name)?,
         cleanup: Cleanup::Database { kind, server, name },
     })
 }
@@ -105,8 +105,8 @@ pub(super) async fn create(kind: Kind, options: &str) -> Result<TestDatabase> {
 /// Returns the URL of the server shared by the test run, falling back to one owned by this process.
 pub(super) fn server_url(kind: Kind) -> Result<String> {
     kind.prerequisite().context("SQLite has no server")?.require()?;
-    let shared = kind.variable().and_then(|variable| std::env::var(variable).ok());
-    shared.map_or_else(|| own_server(kind), Ok)
+    let shared = kind.env_var().and_then(|variable| std::env::var(variable).ok());
+    shared.map_or_else(|| process_server_url(kind), Ok)
 }
 
 impl Drop for TestDatabase {
@@ -129,7 +129,7 @@ impl Drop for TestDatabase {
 }
 
 /// Returns the URL of this process's database server, which starts on first use and runs until the process exits.
-fn own_server(kind: Kind) -> Result<String> {
+fn process_server_url(kind: Kind) -> Result<String> {
     static POSTGRES: OnceLock<Result<Server, String>> = OnceLock::new();
     static MYSQL: OnceLock<Result<Server, String>> = OnceLock::new();
     let server = if kind == Kind::Postgres { &POSTGRES } else { &MYSQL };
@@ -190,7 +190,7 @@ async fn close_mysql(connection: MySqlConnection) {
 }
 
 /// Generates a database name that is unique across tests, processes and runs.
-fn unused_name() -> String {
+fn unique_name() -> String {
     static COUNTER: AtomicU32 = AtomicU32::new(0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let count = COUNTER.fetch_add(1, Ordering::Relaxed);
@@ -198,7 +198,7 @@ fn unused_name() -> String {
 }
 
 /// Replaces the database name in a server URL.
-pub(super) fn in_database(server: &str, name: &str) -> Result<String> {
+pub(super) fn url_with_database(server: &str, name: &str) -> Result<String> {
     let (scheme, rest) = server.split_once("://").context("the server's URL has no scheme")?;
     let (address, parameters) = rest
         .split_once('?')
@@ -210,10 +210,10 @@ pub(super) fn in_database(server: &str, name: &str) -> Result<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::in_database;
+    use super::url_with_database;
 
     #[test]
-    fn the_database_in_a_url_is_replaced() {
+    fn replaces_database_in_url() {
         for (server, expected) in [
             (
                 "postgres://a:b@localhost/postgres?host=/tmp/x/y",
@@ -221,7 +221,7 @@ mod tests {
             ),
             ("mysql://root@localhost:33", "mysql://root@localhost:33/new"),
         ] {
-            assert_eq!(in_database(server, "new").unwrap(), expected);
+            assert_eq!(url_with_database(server, "new").unwrap(), expected);
         }
     }
 }

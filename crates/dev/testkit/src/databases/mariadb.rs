@@ -17,8 +17,8 @@ const NO_DDL_SYNC: &str = "--debug-no-sync";
 /// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
     let data = format!("--datadir={}", instance.data.display());
-    if !instance.has("mysql") {
-        let mut install = instance.command(&program("mariadb-install-db")?);
+    if !instance.has_data_file("mysql") {
+        let mut install = instance.command(&binary_path("mariadb-install-db")?);
         install.args([
             "--no-defaults",
             "--auth-root-authentication-method=normal",
@@ -36,14 +36,14 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
         Instance::run(install)?;
     }
 
-    let mut server = server_command(&program("mariadbd")?, instance, durability);
+    let mut server = server_command(&binary_path("mariadbd")?, instance, durability);
     if durability == Durability::Relaxed {
         server.arg(NO_DDL_SYNC);
     }
     Ok(server)
 }
 
-pub(super) fn program(name: &str) -> Result<PathBuf> {
+pub(super) fn binary_path(name: &str) -> Result<PathBuf> {
     Prerequisite::MariaDb.program(name)
 }
 
@@ -78,7 +78,7 @@ pub(super) fn private_tmpdir(instance: &Instance) -> String {
 
 /// Builds a command that succeeds if the server is accepting connections.
 pub(super) fn ping(instance: &Instance) -> Result<Command> {
-    let mut ping = Command::new(mysql::program("mysqladmin").map_or_else(|| program("mariadb-admin"), Ok)?);
+    let mut ping = Command::new(mysql::binary_path("mysqladmin").map_or_else(|| binary_path("mariadb-admin"), Ok)?);
     ping.args(["--no-defaults", "--user=root", "ping"])
         .arg(format!("--socket={}", socket(instance)));
     Ok(ping)
@@ -86,7 +86,7 @@ pub(super) fn ping(instance: &Instance) -> Result<Command> {
 
 /// Builds a command that runs `sql` with the command-line client.
 pub(super) fn client(instance: &Instance, sql: &str) -> Result<Command> {
-    let mut client = Command::new(mysql::program("mysql").map_or_else(|| program("mariadb"), Ok)?);
+    let mut client = Command::new(mysql::binary_path("mysql").map_or_else(|| binary_path("mariadb"), Ok)?);
     client.args([
         "--no-defaults",
         "--user=root",

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use storage::{Options, Storage};
 
-use super::fresh::{create, execute, in_database, server_url};
+use super::fresh::{create, execute, server_url, url_with_database};
 use super::{Kind, Session, TestDatabase, fresh, mysql_pool};
 
 /// Returns a database that contains exactly what the migrations create.
@@ -78,7 +78,7 @@ async fn postgres_template() -> Result<String> {
     if session.run(&complete).await? == 0 {
         session.run(&format!("DROP DATABASE IF EXISTS {template}")).await?;
         session.run(&format!("CREATE DATABASE {template}")).await?;
-        Storage::migrate(&Options::new(in_database(&server, &template)?)).await?;
+        Storage::migrate(&Options::new(url_with_database(&server, &template)?)).await?;
         session
             .run(&format!("ALTER DATABASE {template} ALLOW_CONNECTIONS false"))
             .await?;

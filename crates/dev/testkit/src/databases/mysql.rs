@@ -9,13 +9,13 @@ use super::server::Instance;
 use super::{Durability, mariadb};
 
 /// Returns the path of a MySQL binary, or `None` if this test run uses MariaDB.
-pub(super) fn program(name: &str) -> Option<PathBuf> {
+pub(super) fn binary_path(name: &str) -> Option<PathBuf> {
     std::env::var_os("HEARTH_TEST_MYSQL_BIN").map(|directory| Path::new(&directory).join(name))
 }
 
 /// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(mysqld: &Path, instance: &Instance, durability: Durability) -> Result<Command> {
-    if !instance.has("mysql") {
+    if !instance.has_data_file("mysql") {
         let mut initialize = instance.command(mysqld);
         initialize.args(["--no-defaults", "--initialize-insecure", mariadb::NO_SYNC]);
         initialize.arg(format!("--datadir={}", instance.data.display()));

@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, MySqlConnection, Row as _};
 use storage::{Options, Storage};
 
-use super::fresh::{in_database, kill_mysql_connections};
+use super::fresh::{kill_mysql_connections, url_with_database};
 
 const SLOTS: usize = 64;
 
@@ -27,7 +27,7 @@ pub(super) async fn lease(server: &str, template: &str) -> Result<Option<String>
         if lock(&mut connection, &slot, 0).await? {
             reset(&mut connection, server, template, &slot).await?;
             std::mem::forget(connection);
-            return in_database(server, &slot).map(Some);
+            return url_with_database(server, &slot).map(Some);
         }
     }
     Ok(None)
@@ -40,7 +40,7 @@ async fn ensure_template(connection: &mut MySqlConnection, server: &str, templat
     );
     // An empty marker database signals that the template is complete. A slot cannot serve as the marker, because it
     // disappears while being rebuilt.
-    if texts(connection, format!("SHOW DATABASES LIKE '{template}_ready'"))
+    if query_strings(connection, format!("SHOW DATABASES LIKE '{template}_ready'"))
         .await?
         .is_empty()
     {
@@ -58,7 +58,7 @@ async fn reset(connection: &mut MySqlConnection, server: &str, template: &str, s
     }
 
     let mut script = "SET foreign_key_checks = 0; BEGIN;".to_owned();
-    for table in texts(connection, format!("SHOW TABLES FROM {template}")).await? {
+    for table in query_strings(connection, format!("SHOW TABLES FROM {template}")).await? {
         write!(
             script,
             "DELETE FROM {slot}.{table}; INSERT INTO {slot}.{table} SELECT * FROM {template}.{table};"
@@ -82,7 +82,7 @@ async fn schema(connection: &mut MySqlConnection, database: &str) -> Result<Vec<
          SELECT CONCAT_WS(' ', event_object_table, trigger_name) \
          FROM information_schema.triggers WHERE event_object_schema = '{database}'"
     );
-    let mut lines = texts(connection, sql).await?;
+    let mut lines = query_strings(connection, sql).await?;
     lines.sort();
     Ok(lines)
 }
@@ -93,15 +93,15 @@ async fn rebuild(connection: &mut MySqlConnection, server: &str, database: &str)
         format!("DROP DATABASE IF EXISTS {database}; CREATE DATABASE {database}"),
     )
     .await?;
-    Ok(Storage::migrate(&Options::new(in_database(server, database)?)).await?)
+    Ok(Storage::migrate(&Options::new(url_with_database(server, database)?)).await?)
 }
 
 async fn lock(connection: &mut MySqlConnection, name: &str, timeout_secs: u32) -> Result<bool> {
-    Ok(texts(connection, format!("SELECT GET_LOCK('{name}', {timeout_secs})")).await? == ["1"])
+    Ok(query_strings(connection, format!("SELECT GET_LOCK('{name}', {timeout_secs})")).await? == ["1"])
 }
 
 /// Runs a query and returns the first column of every row.
-async fn texts(connection: &mut MySqlConnection, sql: String) -> Result<Vec<String>> {
+async fn query_strings(connection: &mut MySqlConnection, sql: String) -> Result<Vec<String>> {
     let rows = connection.fetch_all(AssertSqlSafe(sql)).await?;
     rows.iter().map(|row| Ok(row.try_get_unchecked(0)?)).collect()
 }
@@ -118,7 +118,7 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs a database server"]
-    async fn reset_undoes_whatever_the_last_holder_did() -> Result<()> {
+    async fn reset_undoes_previous_holders_changes() -> Result<()> {
         let server = Server::start(Kind::Mysql, Durability::Relaxed)?;
         let url = server.url();
         assert_ne!(lease(&url, "pool").await?, lease(&url, "pool").await?);

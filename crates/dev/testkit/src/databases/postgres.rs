@@ -13,8 +13,8 @@ use super::server::Instance;
 
 /// Initializes the data directory if necessary and returns the command that runs the server.
 pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Command> {
-    if !instance.has("PG_VERSION") {
-        let mut initdb = instance.command(&program("initdb")?);
+    if !instance.has_data_file("PG_VERSION") {
+        let mut initdb = instance.command(&binary_path("initdb")?);
         initdb
             .arg("-D")
             .arg(&instance.data)
@@ -27,7 +27,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
         }
     }
 
-    let mut server = instance.command(&program("postgres")?);
+    let mut server = instance.command(&binary_path("postgres")?);
     server.arg("-D").arg(&instance.data).arg("-k").arg(&instance.directory);
     let address = instance.network.as_ref().map(|network| network.address.to_string());
     let address = address.or(instance.port.map(|_| "127.0.0.1".to_owned()));
@@ -50,7 +50,7 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
 
 /// Builds a command that succeeds if the server is accepting connections.
 pub(super) fn ping(instance: &Instance) -> Result<Command> {
-    let mut ping = Command::new(program("pg_isready")?);
+    let mut ping = Command::new(binary_path("pg_isready")?);
     ping.arg("-h")
         .arg(&instance.directory)
         .args(["-p", &port(instance), "-U", "postgres", "-d", "postgres"]);
@@ -59,7 +59,7 @@ pub(super) fn ping(instance: &Instance) -> Result<Command> {
 
 /// Builds a command that runs `sql` with `psql`.
 pub(super) fn client(instance: &Instance, sql: &str) -> Result<Command> {
-    let mut psql = Command::new(program("psql")?);
+    let mut psql = Command::new(binary_path("psql")?);
     psql.arg("-h").arg(&instance.directory);
     psql.args([
         "-p",
@@ -94,13 +94,13 @@ pub(super) fn url(instance: &Instance) -> String {
 
 /// Copies the contents of a PostgreSQL database into an empty one. The source may remain in use during the copy.
 pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
-    let mut dump = Command::new(program("pg_dump")?)
+    let mut dump = Command::new(binary_path("pg_dump")?)
         .arg(format!("--dbname={from}"))
         .stdout(Stdio::piped())
         .spawn()
         .context("failed to start pg_dump")?;
     let contents = dump.stdout.take().context("failed to capture pg_dump's stdout")?;
-    let restored = Command::new(program("psql")?)
+    let restored = Command::new(binary_path("psql")?)
         .args(["--quiet", "--no-psqlrc", "--set=ON_ERROR_STOP=1"])
         .arg(format!("--dbname={to}"))
         .stdin(contents)
@@ -116,7 +116,7 @@ pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
 }
 
 /// Locates a binary in `HEARTH_TEST_POSTGRES_BIN` if that is set, otherwise on the search path.
-pub(super) fn program(name: &str) -> Result<PathBuf> {
+pub(super) fn binary_path(name: &str) -> Result<PathBuf> {
     if let Some(directory) = std::env::var_os("HEARTH_TEST_POSTGRES_BIN") {
         return Ok(Path::new(&directory).join(name));
     }

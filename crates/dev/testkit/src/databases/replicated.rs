@@ -68,15 +68,15 @@ impl PostgresPair {
 
     /// Disconnects the standby. The primary keeps accepting writes without replicating them.
     pub fn stop_replication(&mut self) -> Result<()> {
-        set(self.primary(), "synchronous_standby_names", "")?;
-        set(self.standby(), "primary_conninfo", "")?;
+        set_parameter(self.primary(), "synchronous_standby_names", "")?;
+        set_parameter(self.standby(), "primary_conninfo", "")?;
         self.primary().wait_for("SELECT COUNT(*) FROM pg_stat_replication", "0")
     }
 
     /// Promotes the standby to primary. The new primary runs without a standby.
     pub fn promote(&mut self) -> Result<()> {
         self.primary = 1 - self.primary;
-        set(self.primary(), "synchronous_standby_names", "")?;
+        set_parameter(self.primary(), "synchronous_standby_names", "")?;
         self.primary().query("SELECT pg_promote()").map(drop)
     }
 
@@ -87,7 +87,7 @@ impl PostgresPair {
         standby.kill()?;
         let instance = &standby.instance;
         fs::remove_dir_all(&instance.data)?;
-        let mut copy = instance.command(&postgres::program("pg_basebackup")?);
+        let mut copy = instance.command(&postgres::binary_path("pg_basebackup")?);
         copy.args([
             "-h",
             &instance.host().to_string(),
@@ -100,7 +100,7 @@ impl PostgresPair {
         copy.args(["--checkpoint=fast", "--no-sync", "-D"]).arg(&instance.data);
         Instance::run(copy)?;
         standby.resume()?;
-        set(self.primary(), "synchronous_standby_names", "*")?;
+        set_parameter(self.primary(), "synchronous_standby_names", "*")?;
         self.wait_for_standby()
     }
 
@@ -111,7 +111,7 @@ impl PostgresPair {
     }
 }
 
-fn set(server: &Server, name: &str, value: &str) -> Result<()> {
+fn set_parameter(server: &Server, name: &str, value: &str) -> Result<()> {
     server.query(&format!("ALTER SYSTEM SET {name} = '{value}'"))?;
     server.query("SELECT pg_reload_conf()").map(drop)
 }
@@ -153,7 +153,7 @@ impl Galera {
         for (member, [port, ..]) in ports.into_iter().enumerate() {
             let instance = Instance::on_port(Kind::Mysql, port)?;
             mariadb::prepare(&instance, Durability::Relaxed)?;
-            let mut command = instance.command(&mariadb::program("mariadbd")?);
+            let mut command = instance.command(&mariadb::binary_path("mariadbd")?);
             command.arg(format!(
                 "--defaults-file={}",
                 instance.directory.join("my.cnf").display()
@@ -182,13 +182,13 @@ impl Galera {
         self.start_member(member, false)
     }
 
-    fn start_member(&mut self, member: usize, is_founder: bool) -> Result<()> {
+    fn start_member(&mut self, member: usize, bootstrap: bool) -> Result<()> {
         const STATE: &str = "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'wsrep_local_state_comment'";
-        let [port, replication, missed, copy] = self.ports[member];
+        let [port, replication, ist_port, sst_port] = self.ports[member];
         let members = self
             .ports
             .map(|[_, replication, ..]| format!("127.0.0.1:{replication}"));
-        let members = if is_founder { String::new() } else { members.join(",") };
+        let members = if bootstrap { String::new() } else { members.join(",") };
         let provider = galera_provider()?;
         let server = &mut self.servers[member];
         let instance = &server.instance;
@@ -203,9 +203,9 @@ impl Galera {
              innodb_autoinc_lock_mode = 2\ninnodb_flush_log_at_trx_commit = 2\ninnodb_flush_method = nosync\n\
              innodb_log_file_size = 16M\nwsrep_on = ON\nwsrep_provider = {provider}\n\
              wsrep_cluster_address = gcomm://{members}\nwsrep_node_name = member{member}\n\
-             wsrep_node_address = 127.0.0.1:{replication}\nwsrep_sst_receive_address = 127.0.0.1:{copy}\n\
+             wsrep_node_address = 127.0.0.1:{replication}\nwsrep_sst_receive_address = 127.0.0.1:{sst_port}\n\
              wsrep_provider_options = \"gmcast.listen_addr=tcp://127.0.0.1:{replication};\
-             ist.recv_addr=127.0.0.1:{missed};gcache.size=16M;pc.recovery=false\"\n"
+             ist.recv_addr=127.0.0.1:{ist_port};gcache.size=16M;pc.recovery=false\"\n"
         );
         fs::write(instance.directory.join("my.cnf"), settings)?;
         server.resume()?;

@@ -31,7 +31,7 @@ pub struct Server {
     pub(super) instance: Instance,
     supervisor: Child,
     commands: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    replies: BufReader<ChildStdout>,
 }
 
 /// A private network in which the server also accepts TCP connections, without a password.
@@ -100,7 +100,7 @@ impl Server {
     }
 
     pub(super) fn launch(kind: Kind, instance: Instance, durability: Durability) -> Result<Self> {
-        let command = match (kind, mysql::program("mysqld")) {
+        let command = match (kind, mysql::binary_path("mysqld")) {
             (Kind::Postgres, _) => postgres::prepare(&instance, durability)?,
             (_, Some(mysqld)) => mysql::prepare(&mysqld, &instance, durability)?,
             (_, None) => mariadb::prepare(&instance, durability)?,
@@ -127,7 +127,11 @@ impl Server {
     /// Spawns the supervisor without starting the server.
     pub(super) fn supervise(kind: Kind, instance: Instance, server: &Command) -> Result<Self> {
         // PostgreSQL needs a chance to terminate its children and free its shared memory.
-        let stop_signal = if instance.has("PG_VERSION") { "QUIT" } else { "KILL" };
+        let stop_signal = if instance.has_data_file("PG_VERSION") {
+            "QUIT"
+        } else {
+            "KILL"
+        };
         let mut supervisor = Command::new("sh");
         supervisor
             .args(["-c", SUPERVISOR, "supervisor"])
@@ -147,13 +151,18 @@ impl Server {
             .context("failed to start sh")?;
 
         let commands = supervisor.stdin.take();
-        let answers = BufReader::new(supervisor.stdout.take().context("failed to capture the supervisor's stdout")?);
+        let replies = BufReader::new(
+            supervisor
+                .stdout
+                .take()
+                .context("failed to capture the supervisor's stdout")?,
+        );
         Ok(Self {
             kind,
             instance,
             supervisor,
             commands,
-            answers,
+            replies,
         })
     }
 
@@ -195,7 +204,11 @@ impl Server {
     pub fn wait_for(&self, sql: &str, expected: &str) -> Result<()> {
         let deadline = Instant::now() + START_TIMEOUT;
         while !self.query(sql).is_ok_and(|result| result == expected) {
-            ensure!(Instant::now() < deadline, "timed out waiting for {sql} to return {expected}; server log: {}", self.log());
+            ensure!(
+                Instant::now() < deadline,
+                "timed out waiting for {sql} to return {expected}; server log: {}",
+                self.log()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
         Ok(())
@@ -245,13 +258,13 @@ impl Server {
     fn command(&mut self, command: &str, expected: &str) -> Result<()> {
         let commands = self.commands.as_mut().context("the supervisor has exited")?;
         writeln!(commands, "{command}").context("the supervisor has exited")?;
-        let mut answer = String::new();
-        self.answers
-            .read_line(&mut answer)
+        let mut response = String::new();
+        self.replies
+            .read_line(&mut response)
             .context("the supervisor has exited")?;
         ensure!(
-            answer.trim() == expected,
-            "unexpected reply from the {} supervisor: {answer:?}",
+            response.trim() == expected,
+            "unexpected reply from the {} supervisor: {response:?}",
             self.kind
         );
         Ok(())
@@ -328,7 +341,7 @@ impl Instance {
     }
 
     /// Returns whether `file` already exists in the data directory.
-    pub(super) fn has(&self, file: &str) -> bool {
+    pub(super) fn has_data_file(&self, file: &str) -> bool {
         self.data.join(file).exists()
     }
 

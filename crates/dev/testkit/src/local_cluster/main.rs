@@ -46,7 +46,10 @@ async fn run() -> Result<()> {
     let mut next = || arguments.next().context("usage: local_cluster HEARTH DIRECTORY NODES");
     let (hearth, directory) = (PathBuf::from(next()?), PathBuf::from(next()?));
     let count: u16 = next()?.parse().context("invalid node count")?;
-    ensure!((1..=9).contains(&count), "node count must be between 1 and 9, because ports are spaced 100 apart");
+    ensure!(
+        (1..=9).contains(&count),
+        "node count must be between 1 and 9, because ports are spaced 100 apart"
+    );
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
 
     // Relaxed durability is enough, because the only failures exercised here are process crashes.
@@ -85,25 +88,25 @@ async fn run_cluster(nodes: &mut [Node]) -> Result<()> {
         .hearth(&["account", "import", "--skip-existing"], &accounts)
         .await?;
 
-    let began = Instant::now();
+    let started = Instant::now();
     first.hearth(&["cluster", "enable"], "").await?;
-    while members(first).await? < nodes.len() {
+    while member_count(first).await? < nodes.len() {
         ensure!(
-            began.elapsed() < JOIN_TIMEOUT,
+            started.elapsed() < JOIN_TIMEOUT,
             "the nodes failed to form a cluster; see the logs: {}",
-            first.log().with_file_name("*.log").display()
+            first.log_path().with_file_name("*.log").display()
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    println!("Formed a {}-node cluster in {:.1?}.", nodes.len(), began.elapsed());
+    println!("Formed a {}-node cluster in {:.1?}.", nodes.len(), started.elapsed());
     print_instructions(nodes);
     supervise(nodes).await
 }
 
 /// Returns the number of cluster members that `node` reports.
-async fn members(node: &Node) -> Result<usize> {
-    let printed = node.hearth(&["cluster", "nodes", "--json"], "").await?;
-    let rows: Value = serde_json::from_str(&printed)?;
+async fn member_count(node: &Node) -> Result<usize> {
+    let output = node.hearth(&["cluster", "nodes", "--json"], "").await?;
+    let rows: Value = serde_json::from_str(&output)?;
     let rows = rows.as_array().context("expected a JSON array of nodes")?;
     let is_member = |row: &&Value| row["state"] == "member" && !row["sessions"].is_null();
     Ok(rows.iter().filter(is_member).count())
@@ -115,8 +118,8 @@ fn print_instructions(nodes: &[Node]) {
         println!("  {node}");
     }
     let (first, last) = (&nodes[0], &nodes[nodes.len() - 1]);
-    let hearth = display(first.program());
-    let data = display(&first.data());
+    let hearth = display_path(first.binary());
+    let data = display_path(&first.data_dir());
     println!(
         "
 Accounts: romeo@localhost and juliet@localhost, password {PASSWORD}. The certificates are self-signed.
@@ -134,15 +137,15 @@ Try it:
         first_name = first.name(),
         last_name = last.name(),
         pid = last.pid().unwrap_or_default(),
-        logs = display(&first.log().with_file_name("*.log")),
+        logs = display_path(&first.log_path().with_file_name("*.log")),
     );
 }
 
 /// Reports nodes that exit, and restarts a node when the user enters its number.
 async fn supervise(nodes: &mut [Node]) -> Result<()> {
-    let mut lines = typed_lines();
+    let mut lines = stdin_lines();
     loop {
-        if let Some(line) = next(&mut lines).await {
+        if let Some(line) = next_line(&mut lines).await {
             let node = line
                 .trim()
                 .parse()
@@ -166,7 +169,7 @@ async fn supervise(nodes: &mut [Node]) -> Result<()> {
 }
 
 /// Forwards lines from standard input on a detached thread.
-fn typed_lines() -> mpsc::Receiver<String> {
+fn stdin_lines() -> mpsc::Receiver<String> {
     let (sender, lines) = mpsc::channel(1);
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
@@ -179,7 +182,7 @@ fn typed_lines() -> mpsc::Receiver<String> {
 }
 
 /// Returns the next input line, or `None` if none arrives within [`POLL_INTERVAL`].
-async fn next(lines: &mut mpsc::Receiver<String>) -> Option<String> {
+async fn next_line(lines: &mut mpsc::Receiver<String>) -> Option<String> {
     let line = tokio::time::timeout(POLL_INTERVAL, lines.recv()).await.ok()?;
     if line.is_none() {
         // Standard input is closed, so sleep to keep the caller from spinning.
@@ -189,7 +192,7 @@ async fn next(lines: &mut mpsc::Receiver<String>) -> Option<String> {
 }
 
 /// Formats a path relative to the current directory where possible.
-fn display(path: &Path) -> String {
-    let here = std::env::current_dir().unwrap_or_default();
-    path.strip_prefix(here).unwrap_or(path).display().to_string()
+fn display_path(path: &Path) -> String {
+    let cwd = std::env::current_dir().unwrap_or_default();
+    path.strip_prefix(cwd).unwrap_or(path).display().to_string()
 }

@@ -33,7 +33,7 @@ pub(crate) struct Node {
 struct Running {
     process: Child,
     /// A shell that terminates the node when this process exits, even if it is killed.
-    lifeline: Child,
+    watchdog: Child,
     pid: u32,
 }
 
@@ -52,15 +52,15 @@ impl Node {
         format!("n{}", self.number)
     }
 
-    pub(crate) fn program(&self) -> &Path {
+    pub(crate) fn binary(&self) -> &Path {
         &self.hearth
     }
 
-    pub(crate) fn data(&self) -> PathBuf {
+    pub(crate) fn data_dir(&self) -> PathBuf {
         self.directory.join(self.name())
     }
 
-    pub(crate) fn log(&self) -> PathBuf {
+    pub(crate) fn log_path(&self) -> PathBuf {
         self.directory.join(self.name()).with_extension("log")
     }
 
@@ -76,7 +76,7 @@ impl Node {
             fs::remove_file(&ready)?;
         }
 
-        let log = File::options().create(true).append(true).open(self.log())?;
+        let log = File::options().create(true).append(true).open(self.log_path())?;
         let mut command = self.command();
         command.arg("run").arg("--ready-file").arg(&ready);
         // Use a separate process group so that Ctrl-C reaches only this process, which then stops the nodes gracefully.
@@ -84,25 +84,25 @@ impl Node {
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let process = command.spawn().context("failed to start hearth")?;
         let pid = process.id().context("spawned process has no PID")?;
-        let lifeline = Command::new("sh")
+        let watchdog = Command::new("sh")
             .args(["-c", r#"read -r line; kill -TERM "$0""#, &pid.to_string()])
             .process_group(0)
             .stdin(Stdio::piped())
             .kill_on_drop(false)
             .spawn()
             .context("failed to start sh")?;
-        self.running = Some(Running { process, lifeline, pid });
+        self.running = Some(Running { process, watchdog, pid });
 
-        let began = Instant::now();
+        let started = Instant::now();
         while !ready.exists() {
             if let Some(status) = self.take_exit_status() {
-                bail!("{} exited ({status}); see {}", self.name(), self.log().display());
+                bail!("{} exited ({status}); see {}", self.name(), self.log_path().display());
             }
             ensure!(
-                began.elapsed() < START_TIMEOUT,
+                started.elapsed() < START_TIMEOUT,
                 "{} did not become ready; see {}",
                 self.name(),
-                self.log().display()
+                self.log_path().display()
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -114,7 +114,7 @@ impl Node {
         let running = self.running.as_mut()?;
         let status = running.process.try_wait().ok()??;
         // Kill the watchdog so that it cannot signal a reused PID.
-        let _ = running.lifeline.start_kill();
+        let _ = running.watchdog.start_kill();
         self.running = None;
         Some(status)
     }
@@ -122,7 +122,7 @@ impl Node {
     /// Requests a graceful shutdown by closing the watchdog's stdin.
     pub(crate) fn request_stop(&mut self) {
         if let Some(running) = &mut self.running {
-            drop(running.lifeline.stdin.take());
+            drop(running.watchdog.stdin.take());
         }
     }
 
@@ -164,14 +164,14 @@ impl Node {
     /// Builds a `hearth` command with this node's configuration, dropping inherited `HEARTH_*` variables.
     fn command(&self) -> Command {
         let mut command = Command::new(&self.hearth);
-        let is_ours = |key: &OsString| key.to_string_lossy().starts_with("HEARTH_");
-        for (key, _) in std::env::vars_os().filter(|(key, _)| is_ours(key)) {
+        let is_hearth_var = |key: &OsString| key.to_string_lossy().starts_with("HEARTH_");
+        for (key, _) in std::env::vars_os().filter(|(key, _)| is_hearth_var(key)) {
             command.env_remove(key);
         }
         let [starttls, direct_tls, s2s, http, http_tls, admin, admin_tls, cluster] = self.ports();
         command
             .current_dir(&self.directory)
-            .env("HEARTH_DATA_DIR", self.data())
+            .env("HEARTH_DATA_DIR", self.data_dir())
             .env("HEARTH_NODE_NAME", self.name())
             .env("HEARTH_DATABASE__URL", &self.database)
             .env("HEARTH_C2S__LISTEN", format!("127.0.0.1:{starttls}"))

@@ -20,7 +20,7 @@ use tokio::{sync::Mutex as AsyncMutex, task::JoinHandle, time::timeout};
 
 use super::{ClusterHarness, database_url};
 use crate::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_rooms::{RoomFeature, RoomSetup},
     test_router::Harness,
     wire::DEADLINE,
@@ -78,7 +78,7 @@ pub fn run(story: fn()) {
 
 /// Settles the cluster after a story has called its router directly. Does nothing unless the story runs across nodes.
 pub async fn settle(router: &Router) {
-    if let Some(cluster) = StoryCluster::of(router) {
+    if let Some(cluster) = StoryCluster::containing(router) {
         cluster.settle().await;
     }
 }
@@ -87,10 +87,10 @@ pub async fn settle(router: &Router) {
 pub(crate) struct StoryCluster {
     cluster: Arc<ClusterHarness>,
     settings: LiveSettings,
-    bounds: router::Settings,
+    router_settings: router::Settings,
     feature: Option<Arc<dyn Feature>>,
     rooms: OnceLock<RoomSetup>,
-    other_servers: Mutex<Option<OtherServers>>,
+    remote_servers: Mutex<Option<FakeRemoteServers>>,
     nodes: Mutex<Vec<Arc<Harness>>>,
     /// The client assigned to each node, indexed like `nodes`. The lock is held while a node starts.
     clients: AsyncMutex<Vec<Jid>>,
@@ -107,7 +107,7 @@ impl StoryCluster {
     }
 
     /// Returns the current story's cluster that contains `router`, if any.
-    pub(crate) fn of(router: &Router) -> Option<Arc<Self>> {
+    pub(crate) fn containing(router: &Router) -> Option<Arc<Self>> {
         let is_same = |other: &Arc<Router>| std::ptr::eq(Arc::as_ptr(other), router);
         let clusters = RUN.with_borrow(|run| run.as_ref().map(|run| run.clusters.clone()))?;
         clusters
@@ -119,7 +119,7 @@ impl StoryCluster {
     /// Starts a single-node cluster and returns the story's harness.
     pub(crate) async fn open(
         settings: LiveSettings,
-        bounds: router::Settings,
+        router_settings: router::Settings,
         feature: Option<Arc<dyn Feature>>,
     ) -> Harness {
         let cluster = Arc::new(ClusterHarness::standalone(0).await);
@@ -133,10 +133,10 @@ impl StoryCluster {
         let this = Arc::new(Self {
             cluster,
             settings,
-            bounds,
+            router_settings,
             feature,
             rooms: OnceLock::new(),
-            other_servers: Mutex::default(),
+            remote_servers: Mutex::default(),
             nodes: Mutex::default(),
             clients: AsyncMutex::default(),
             delivery,
@@ -182,12 +182,19 @@ impl StoryCluster {
             Some(_) => Some(Arc::clone(&room_feature) as Arc<dyn Feature>),
             None => self.feature.clone(),
         };
-        let node = Harness::over(options, self.settings.clone(), self.bounds.clone(), None, feature).await;
+        let node = Harness::assemble(
+            options,
+            self.settings.clone(),
+            self.router_settings.clone(),
+            None,
+            feature,
+        )
+        .await;
         let node = Arc::new(node);
 
-        let other_servers = self.other_servers.lock().clone();
-        if let Some(other_servers) = other_servers {
-            node.router.services().set_remote(Arc::new(other_servers));
+        let remote_servers = self.remote_servers.lock().clone();
+        if let Some(remote_servers) = remote_servers {
+            node.router.services().set_remote(Arc::new(remote_servers));
         }
         self.cluster.join_router(u64::from(number), &node.router).await;
         if let Some(rooms) = self.rooms.get() {
@@ -220,10 +227,10 @@ impl StoryCluster {
     }
 
     /// Connects all current and future nodes to the same fake remote servers.
-    pub(crate) fn set_other_servers(&self, other_servers: &OtherServers) {
-        *self.other_servers.lock() = Some(other_servers.clone());
+    pub(crate) fn set_remote_servers(&self, remote_servers: &FakeRemoteServers) {
+        *self.remote_servers.lock() = Some(remote_servers.clone());
         for router in self.routers() {
-            router.services().set_remote(Arc::new(other_servers.clone()));
+            router.services().set_remote(Arc::new(remote_servers.clone()));
         }
     }
 
@@ -261,13 +268,15 @@ fn settle_nodes<'a>(
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
         let rounds = async { while !settle_once(cluster, delivery, &routers).await {} };
-        timeout(DEADLINE, rounds).await.expect("timed out waiting for the cluster to settle");
+        timeout(DEADLINE, rounds)
+            .await
+            .expect("timed out waiting for the cluster to settle");
     })
 }
 
 /// Returns true if the round caused no further frames or work.
 async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, routers: &[Arc<Router>]) -> bool {
-    let sent = cluster.frames();
+    let sent = cluster.frames_sent();
     deliver_queued(cluster, delivery).await;
 
     for router in routers {
@@ -278,7 +287,7 @@ async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, router
     // Let untracked tasks run.
     tokio::task::yield_now().await;
 
-    cluster.frames() == sent && is_quiet(cluster, delivery) && routers.iter().all(|router| router.is_settled())
+    cluster.frames_sent() == sent && is_quiet(cluster, delivery) && routers.iter().all(|router| router.is_settled())
 }
 
 fn is_quiet(cluster: &ClusterHarness, delivery: &AsyncMutex<()>) -> bool {

@@ -26,20 +26,20 @@ pub(super) struct FakeNetwork {
 pub(super) struct State {
     pub(super) routers: BTreeMap<u64, Weak<Router>>,
     /// All published sessions. Changes are immediately visible to every node.
-    pub(super) table: HashMap<Jid, SessionEntry>,
+    pub(super) sessions: HashMap<Jid, SessionEntry>,
     /// Queued frames for each `(from, to)` link.
     pub(super) frames: BTreeMap<(u64, u64), VecDeque<Bytes>>,
     /// The `(from, to)` links that are currently cut.
     pub(super) cuts: HashSet<(u64, u64)>,
     pub(super) members: watch::Sender<HashSet<u64>>,
     /// Whether each node is active, i.e. not fenced.
-    pub(super) until_active: HashMap<u64, watch::Sender<bool>>,
+    pub(super) active: HashMap<u64, watch::Sender<bool>>,
     /// Frames that were still undelivered when their sender was expelled. They are handed back when it rejoins.
     pub(super) unsent: HashMap<u64, Vec<(u64, Vec<Bytes>)>>,
     /// Number of upcoming session publications to leave undecided, per node.
     pub(super) undecided: HashMap<u64, u32>,
     /// Number of upcoming requests to time out, per target node.
-    pub(super) unanswered: HashMap<u64, u32>,
+    pub(super) pending_timeouts: HashMap<u64, u32>,
     /// Total number of frames sent.
     pub(super) sent: u64,
     /// Maximum number of queued frames per link, or `None` for no limit.
@@ -52,7 +52,7 @@ pub(super) struct State {
 pub(super) struct Endpoint {
     pub(super) me: u64,
     pub(super) network: Arc<FakeNetwork>,
-    pub(super) until_active: watch::Receiver<bool>,
+    pub(super) active: watch::Receiver<bool>,
 }
 
 impl State {
@@ -72,13 +72,13 @@ impl State {
     fn take_timeout(&mut self, me: u64, node: u64) -> bool {
         me == node
             || !self.is_member(me)
-            || self.is_member(node) && (self.cuts.contains(&(me, node)) || decrement(&mut self.unanswered, node))
+            || self.is_member(node) && (self.cuts.contains(&(me, node)) || decrement(&mut self.pending_timeouts, node))
     }
 
     fn withdraw(&mut self, me: u64, full: &Jid, generation: u64) {
         let is_ours = |entry: &SessionEntry| (entry.node, entry.generation) == (me, generation);
-        if self.table.get(full).is_some_and(is_ours) {
-            self.table.remove(full);
+        if self.sessions.get(full).is_some_and(is_ours) {
+            self.sessions.remove(full);
             for (_, router) in self.others(me) {
                 router.on_remote_session_ended(full, me, generation);
             }
@@ -97,11 +97,11 @@ impl State {
 }
 
 /// Decrements a node's counter and returns whether it was positive.
-fn decrement(left: &mut HashMap<u64, u32>, node: u64) -> bool {
-    let left = left.entry(node).or_default();
-    let is_left = *left > 0;
-    *left = left.saturating_sub(1);
-    is_left
+fn decrement(remaining: &mut HashMap<u64, u32>, node: u64) -> bool {
+    let remaining = remaining.entry(node).or_default();
+    let was_positive = *remaining > 0;
+    *remaining = remaining.saturating_sub(1);
+    was_positive
 }
 
 impl FakeNetwork {
@@ -145,14 +145,14 @@ impl Peers for Endpoint {
     }
 
     fn is_active(&self) -> bool {
-        *self.until_active.borrow()
+        *self.active.borrow()
     }
 
     fn until_active(&self) -> BoxFuture<()> {
-        let mut until_active = self.until_active.clone();
+        let mut active = self.active.clone();
         Box::pin(async move {
             // The cluster has been dropped, so the node will never become active again.
-            if until_active.wait_for(|until_active| *until_active).await.is_err() {
+            if active.wait_for(|active| *active).await.is_err() {
                 std::future::pending::<()>().await;
             }
         })
@@ -178,10 +178,10 @@ impl Peers for Endpoint {
             if !state.is_member(entry.node) || state.take_undecided(entry.node) {
                 return Err(PublishError::Undecided);
             }
-            if let Some(other) = state.table.get(&entry.jid) {
+            if let Some(other) = state.sessions.get(&entry.jid) {
                 return Err(PublishError::Taken(Box::new(other.clone())));
             }
-            state.table.insert(entry.jid.clone(), entry.clone());
+            state.sessions.insert(entry.jid.clone(), entry.clone());
             for (_, router) in state.others(entry.node) {
                 router.on_remote_session(entry.clone());
             }
@@ -196,20 +196,20 @@ impl Peers for Endpoint {
             while network.state.lock().decisions_delayed {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            let everybody = {
+            let routers = {
                 let mut state = network.state.lock();
                 if !state.is_member(entry.node) {
                     return Err(PublishError::Undecided);
                 }
-                match state.table.get(&entry.jid) {
+                match state.sessions.get(&entry.jid) {
                     Some(known) if known.is_same(&before) => {}
                     Some(known) => return Err(PublishError::Taken(Box::new(known.clone()))),
                     None => return Err(PublishError::Ended),
                 }
-                state.table.insert(entry.jid.clone(), entry.clone());
+                state.sessions.insert(entry.jid.clone(), entry.clone());
                 state.others(0)
             };
-            for (_, router) in everybody {
+            for (_, router) in routers {
                 router.on_remote_session(entry.clone());
             }
             Ok(())
@@ -218,7 +218,7 @@ impl Peers for Endpoint {
 
     fn update(&self, entry: SessionEntry) {
         let mut state = self.network.state.lock();
-        match state.table.get_mut(&entry.jid) {
+        match state.sessions.get_mut(&entry.jid) {
             Some(known) if known.is_same(&entry) => *known = entry.clone(),
             _ => return,
         }
@@ -258,7 +258,7 @@ impl Peers for Endpoint {
         Ok(Duration::from_secs(1) * used.saturating_sub(window / 2) / window.div_ceil(2))
     }
 
-    fn ask(
+    fn call_raw(
         &self,
         nodes: Vec<u64>,
         request: Bytes,
@@ -266,7 +266,7 @@ impl Peers for Endpoint {
     ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
         let (me, network) = (self.me, self.network.clone());
         Box::pin(async move {
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             for node in nodes {
                 let router = {
                     let mut state = network.state.lock();
@@ -276,16 +276,16 @@ impl Peers for Endpoint {
                         (false, true) => state.routers.get(&node).and_then(Weak::upgrade).ok_or(RpcError::Gone),
                     }
                 };
-                let answer = match router {
+                let response = match router {
                     Ok(router) => {
                         let handling = router.services().rpc().handle(me, request.clone());
                         network.while_member(node, handling).await.ok_or(RpcError::Gone)
                     }
                     Err(error) => Err(error),
                 };
-                answers.push((node, answer));
+                responses.push((node, response));
             }
-            answers
+            responses
         })
     }
 }

@@ -10,9 +10,9 @@ use super::ClusterHarness;
 use crate::test_router::Client;
 
 /// A stream registry that holds a single stream, ready to be handed over to another node.
-struct OneStream(Mutex<Option<DetachedStream>>);
+struct SingleStream(Mutex<Option<DetachedStream>>);
 
-impl Streams for OneStream {
+impl Streams for SingleStream {
     fn detach(&self, _request: Bytes) -> BoxFuture<DetachResult> {
         let stream = self.0.lock().take();
         Box::pin(ready(stream.map_or(DetachResult::Unknown, DetachResult::Stream)))
@@ -41,20 +41,20 @@ impl ClusterHarness {
             undelivered: VecDeque::new(),
             state: Vec::new(),
         };
-        let streams: Arc<dyn Streams> = Arc::new(OneStream(Mutex::new(Some(stream))));
+        let streams: Arc<dyn Streams> = Arc::new(SingleStream(Mutex::new(Some(stream))));
         self.harness(from)
             .router
             .transfers()
             .set_streams(Arc::downgrade(&streams));
 
-        let there = self.harness(to);
-        let account = there.account(session.account.jid.as_str()).await;
+        let target = self.harness(to);
+        let account = target.account(session.account.jid.as_str()).await;
         let request =
-            there
+            target
                 .router
                 .transfers()
-                .take_over_session(&there.router, &account, session.client.clone(), Bytes::new());
+                .take_over_session(&target.router, &account, session.client.clone(), Bytes::new());
         let (session, _) = request.await.expect("session handover failed");
-        there.client_of(session)
+        target.client_for_session(session)
     }
 }

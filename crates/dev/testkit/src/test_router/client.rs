@@ -17,13 +17,13 @@ use crate::{test_cluster::across_nodes::StoryCluster, wire::DEADLINE};
 
 /// A bound session for which the test plays the role of the connection.
 pub struct Client {
-    harness: Arc<Router>,
+    router: Arc<Router>,
     /// The server-side session.
     pub session: Arc<Session>,
     /// Received stanzas that the test has not read yet.
-    arrived: VecDeque<Delivery>,
+    unread: VecDeque<Delivery>,
     /// Stanzas that the test has read but not acknowledged.
-    received: Vec<Delivery>,
+    unacked: Vec<Delivery>,
     /// Stanza ID of the most recently read stanza.
     stanza_id: Option<LogId>,
     close: Option<StreamError>,
@@ -36,12 +36,12 @@ pub struct Client {
 }
 
 impl Client {
-    pub(super) fn new(harness: Arc<Router>, session: Arc<Session>, cluster: Option<Arc<StoryCluster>>) -> Self {
+    pub(super) fn new(router: Arc<Router>, session: Arc<Session>, cluster: Option<Arc<StoryCluster>>) -> Self {
         Self {
-            harness,
+            router,
             session,
-            arrived: VecDeque::new(),
-            received: Vec::new(),
+            unread: VecDeque::new(),
+            unacked: Vec::new(),
             stanza_id: None,
             close: None,
             sent: None,
@@ -69,24 +69,24 @@ impl Client {
         if let Some(cluster) = &self.cluster {
             cluster.settle().await;
         } else if self.waits_for_tasks {
-            self.harness.settled().await;
+            self.router.settled().await;
         }
     }
 
     /// Sends a stanza and waits until it has been fully processed.
     pub async fn sends(&mut self, xml: &str) {
-        self.sends_at_once(xml).await;
+        self.sends_without_waiting(xml).await;
         self.session.stanzas_handled().await;
         self.wait_for_tasks().await;
     }
 
     /// Sends a stanza and returns as soon as the router can accept another, even if processing is still pending.
-    pub async fn sends_at_once(&mut self, xml: &str) {
+    pub async fn sends_without_waiting(&mut self, xml: &str) {
         let stanza = stanza(xml).from(self.session.jid.clone());
         if let Some(sent) = &mut self.sent {
             *sent += 1;
         }
-        self.harness.accept(&self.session, stanza, self.sent).await;
+        self.router.accept(&self.session, stanza, self.sent).await;
     }
 
     /// Asserts that the next stanza matches `xml`, in which `*` stands for any attribute value or element content.
@@ -106,14 +106,14 @@ impl Client {
         }
     }
 
-    /// Asserts that the next stanzas match `xmls`, in any order.
+    /// Asserts that the next stanzas match `patterns`, in any order.
     ///
     /// # Panics
     /// If an expected stanza is missing or an unexpected one arrives.
     #[track_caller]
-    pub fn receives_in_any_order(&mut self, xmls: &[&str]) {
-        let mut expected: Vec<&str> = xmls.to_vec();
-        for _ in xmls {
+    pub fn receives_in_any_order(&mut self, patterns: &[&str]) {
+        let mut expected: Vec<&str> = patterns.to_vec();
+        for _ in patterns {
             let Some(stanza) = self.next_stanza() else {
                 panic!(
                     "{} received nothing more but expected\n  {expected:#?}",
@@ -124,7 +124,7 @@ impl Client {
                 .iter()
                 .position(|xml| matches_element(&stanza.to_element(), &element(xml)));
             match found {
-                Some(at) => expected.remove(at),
+                Some(index) => expected.remove(index),
                 None => panic!(
                     "{} received\n  {}\nbut expected\n  {expected:#?}",
                     self.session.jid,
@@ -156,7 +156,7 @@ impl Client {
     ///
     /// # Panics
     /// If the response is missing or does not match.
-    pub async fn asks(&mut self, request: &str, response: &str) {
+    pub async fn requests(&mut self, request: &str, response: &str) {
         self.sends(request).await;
         self.receives(response);
     }
@@ -175,23 +175,23 @@ impl Client {
     #[track_caller]
     pub fn next_stanza(&mut self) -> Option<Stanza> {
         self.poll_inbox();
-        let delivery = self.arrived.pop_front()?;
+        let delivery = self.unread.pop_front()?;
         let mut stanza = delivery.stanza.as_ref().clone();
         let ids = take_ids(&mut stanza, &self.session.account.jid);
 
         // Skip the check for carbons that have no row of their own: a sent message's row belongs to the archive, and
         // the row of a message queued for another client belongs to that client.
-        let is_waiting_elsewhere = stanza.has("received", ns::CARBONS) && delivery.log_id.is_none();
-        let copied = protocol::xep::carbons::copied(&stanza);
-        let is_for_archives = router::should_archive(copied.as_ref().map_or(&stanza, |(_, message)| message));
-        if !stanza.has("sent", ns::CARBONS) && !is_waiting_elsewhere && (is_for_archives || !ids.is_empty()) {
+        let is_queued_elsewhere = stanza.has("received", ns::CARBONS) && delivery.log_id.is_none();
+        let copied = protocol::xep::carbons::unwrap_carbon(&stanza);
+        let is_archivable = router::should_archive(copied.as_ref().map_or(&stanza, |(_, message)| message));
+        if !stanza.has("sent", ns::CARBONS) && !is_queued_elsewhere && (is_archivable || !ids.is_empty()) {
             let row = delivery.log_id.or_else(|| requested_row(&stanza));
             let expected: Vec<LogId> = row.into_iter().collect();
             assert_eq!(ids, expected, "{}", delivery.stanza.to_xml());
         }
 
         self.stanza_id = ids.first().copied();
-        self.received.push(delivery);
+        self.unacked.push(delivery);
         Some(stanza)
     }
 
@@ -212,15 +212,17 @@ impl Client {
     ///
     /// # Panics
     /// If the wait times out.
-    pub async fn waits(&mut self) {
+    pub async fn waits_for_stanza(&mut self) {
         let arrival = poll_fn(|cx| {
             self.poll_inbox_with(cx);
-            match self.arrived.is_empty() {
+            match self.unread.is_empty() {
                 true => Poll::Pending,
                 false => Poll::Ready(()),
             }
         });
-        timeout(DEADLINE, arrival).await.expect("timed out waiting for a stanza");
+        timeout(DEADLINE, arrival)
+            .await
+            .expect("timed out waiting for a stanza");
     }
 
     fn poll_inbox(&mut self) {
@@ -230,10 +232,10 @@ impl Client {
     fn poll_inbox_with(&mut self, cx: &mut Context<'_>) {
         let mut found = VecDeque::new();
         while let Poll::Ready(event) = self.session.inbox.poll(cx, &mut found) {
-            self.arrived.append(&mut found);
+            self.unread.append(&mut found);
             match event {
                 InboxEvent::Stanzas => {}
-                InboxEvent::Rows => self.harness.read_overflow(&self.session),
+                InboxEvent::Rows => self.router.read_overflow(&self.session),
                 InboxEvent::Close(error) => self.close = Some(error),
             }
         }
@@ -248,10 +250,10 @@ impl Client {
     /// Acknowledges all stanzas that the test has read.
     pub fn acknowledges(&mut self) {
         let account = &self.session.account;
-        for delivery in self.received.drain(..) {
+        for delivery in self.unacked.drain(..) {
             self.session.confirm(&delivery);
             if let Some(row) = delivery.log_id {
-                self.harness.storage().log().acknowledge(account.id, [row]);
+                self.router.storage().log().acknowledge(account.id, [row]);
                 self.session.release_message(row);
             }
         }
@@ -261,17 +263,17 @@ impl Client {
     pub async fn leaves(mut self) {
         self.poll_inbox();
         self.acknowledges();
-        let arrived = std::mem::take(&mut self.arrived);
-        self.harness.end(&self.session, arrived).await;
+        let unread = std::mem::take(&mut self.unread);
+        self.router.end(&self.session, unread).await;
         self.wait_for_tasks().await;
     }
 
     /// Simulates a lost connection, which leaves the server to treat all unacknowledged stanzas as undelivered.
     pub async fn drop_connection(mut self) {
         self.poll_inbox();
-        let received = std::mem::take(&mut self.received).into_iter();
-        let undelivered = received.chain(std::mem::take(&mut self.arrived)).collect();
-        self.harness.end(&self.session, undelivered).await;
+        let received = std::mem::take(&mut self.unacked).into_iter();
+        let undelivered = received.chain(std::mem::take(&mut self.unread)).collect();
+        self.router.end(&self.session, undelivered).await;
         self.wait_for_tasks().await;
     }
 }

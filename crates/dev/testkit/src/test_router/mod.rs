@@ -47,23 +47,27 @@ impl Harness {
 
     /// Starts a router with custom feature settings.
     pub async fn with(settings: Settings) -> Self {
-        Self::bounded(settings, router::Settings::default()).await
+        Self::with_router_settings(settings, router::Settings::default()).await
     }
 
     /// Starts a router with custom feature and router settings.
-    pub async fn bounded(settings: Settings, bounds: router::Settings) -> Self {
-        Self::in_new_folder(settings, bounds, None).await
+    pub async fn with_router_settings(settings: Settings, router_settings: router::Settings) -> Self {
+        Self::in_temp_dir(settings, router_settings, None).await
     }
 
     /// Starts a router with an extra feature from outside the `im` crate.
-    pub async fn adding(feature: Arc<dyn Feature>) -> Self {
-        Self::in_new_folder(Settings::default(), router::Settings::default(), Some(feature)).await
+    pub async fn with_feature(feature: Arc<dyn Feature>) -> Self {
+        Self::in_temp_dir(Settings::default(), router::Settings::default(), Some(feature)).await
     }
 
-    async fn in_new_folder(settings: Settings, bounds: router::Settings, more: Option<Arc<dyn Feature>>) -> Self {
+    async fn in_temp_dir(
+        settings: Settings,
+        router_settings: router::Settings,
+        extra_feature: Option<Arc<dyn Feature>>,
+    ) -> Self {
         let settings = settings.live();
         if StoryCluster::is_requested() {
-            return Box::pin(StoryCluster::open(settings, bounds, more)).await;
+            return Box::pin(StoryCluster::open(settings, router_settings, extra_feature)).await;
         }
 
         let dir = tempfile::tempdir().expect("failed to create a temporary directory");
@@ -72,44 +76,54 @@ impl Harness {
             .await
             .expect("failed to copy the database template");
         let url = format!("sqlite:{}", file.display());
-        Self::over(Options::new(url), settings, bounds, Some(dir), more).await
+        Self::assemble(Options::new(url), settings, router_settings, Some(dir), extra_feature).await
     }
 
     /// Starts a router with an extra feature on a shared database. `node` keeps its message IDs distinct from those of
     /// its peers.
-    pub async fn at(url: &str, node: u16, feature: Arc<dyn Feature>) -> Self {
+    pub async fn with_shared_database(url: &str, node: u16, feature: Arc<dyn Feature>) -> Self {
         let options = Options {
             node,
             ..Options::new(url)
         };
-        let bounds = router::Settings::default();
-        Self::over(options, Settings::default().live(), bounds, None, Some(feature)).await
+        let router_settings = router::Settings::default();
+        Self::assemble(
+            options,
+            Settings::default().live(),
+            router_settings,
+            None,
+            Some(feature),
+        )
+        .await
     }
 
-    pub(crate) async fn over(
+    pub(crate) async fn assemble(
         options: Options,
         settings: LiveSettings,
-        bounds: router::Settings,
+        router_settings: router::Settings,
         dir: Option<TempDir>,
-        more: Option<Arc<dyn Feature>>,
+        extra_feature: Option<Arc<dyn Feature>>,
     ) -> Self {
         crate::descriptors::raise_limit();
         let platform = Platform::system();
-        let storage = platform.open_storage(&options).await.expect("failed to open the database");
+        let storage = platform
+            .open_storage(&options)
+            .await
+            .expect("failed to open the database");
         let hosts = storage.hosts().seed(&DOMAINS).await.expect("failed to seed hosts");
-        let cheap = auth::Settings {
+        let auth_settings = auth::Settings {
             iterations: *auth::Settings::ITERATIONS.start(),
             ..auth::Settings::default()
         };
         let authenticator = platform
-            .authenticator(&storage, cheap, None)
+            .authenticator(&storage, auth_settings, None)
             .await
             .expect("failed to create the authenticator");
 
         let parts = Parts {
-            router: bounds,
+            router: router_settings,
             features: settings,
-            extra_features: more.into_iter().collect(),
+            extra_features: extra_feature.into_iter().collect(),
             ..Parts::default()
         };
         let server = Server::assemble(storage, hosts, authenticator, parts).await;
@@ -187,8 +201,8 @@ impl Harness {
 
     /// Returns the account for a bare JID. A missing account is created as if by open registration, with a new-account
     /// period that never expires.
-    pub async fn young_account(&self, bare: &str) -> Arc<Account> {
-        let (jid, no_keys) = (jid(bare), Credentials::default());
+    pub async fn newly_registered_account(&self, bare: &str) -> Arc<Account> {
+        let (jid, credentials) = (jid(bare), Credentials::default());
         let host = self.router.hosts().id(jid.domain()).expect("unknown host");
         let registration = storage::NewRegistration {
             address: Ipv4Addr::LOCALHOST.into(),
@@ -200,7 +214,11 @@ impl Harness {
         let new = storage::NewAccount {
             source: storage::OriginKind::OpenRegistration,
             registration: Some(&registration),
-            ..storage::NewAccount::open(host, jid.local().expect("account JID should have a localpart"), &no_keys)
+            ..storage::NewAccount::open(
+                host,
+                jid.local().expect("account JID should have a localpart"),
+                &credentials,
+            )
         };
         let added = self.router.storage().accounts().add(&new).await;
         added.expect("database query failed");
@@ -233,7 +251,7 @@ impl Harness {
     /// Binds a client, on a node of its own if the story runs across nodes.
     async fn connect(&self, mut account: Arc<Account>, full: &str) -> Client {
         let Some(cluster) = &self.cluster else {
-            return self.client_of(self.bind(&account, full).await);
+            return self.client_for_session(self.bind(&account, full).await);
         };
 
         let node = cluster.node_for(&jid(full)).await;
@@ -264,14 +282,14 @@ impl Harness {
             is_bind2: false,
         };
         self.router
-            .bind(account, jid(full), client_info, ConflictPolicy::Refuse)
+            .bind(account, jid(full), client_info, ConflictPolicy::Reject)
             .await
             .expect("failed to bind the resource")
     }
 
     /// Returns a client for a session that already exists on this router.
     #[must_use]
-    pub fn client_of(&self, session: Arc<Session>) -> Client {
+    pub fn client_for_session(&self, session: Arc<Session>) -> Client {
         Client::new(self.router.clone(), session, self.cluster.clone())
     }
 
@@ -282,17 +300,17 @@ impl Harness {
         for bare in [one, other] {
             let account = self.account(bare).await;
             let session = self.bind(&account, &format!("{bare}/subscribing")).await;
-            clients.push(self.client_of(session));
+            clients.push(self.client_for_session(session));
         }
 
         let jids = [jid(one), jid(other)];
         for (from, to) in [(0, 1), (1, 0)] {
-            let (asked, asking) = (&jids[to], &jids[from]);
+            let (contact, subscriber) = (&jids[to], &jids[from]);
             clients[from]
-                .sends(&format!("<presence type='subscribe' to='{asked}'/>"))
+                .sends(&format!("<presence type='subscribe' to='{contact}'/>"))
                 .await;
             clients[to]
-                .sends(&format!("<presence type='subscribed' to='{asking}'/>"))
+                .sends(&format!("<presence type='subscribed' to='{subscriber}'/>"))
                 .await;
         }
         for client in clients {
@@ -301,7 +319,7 @@ impl Harness {
     }
 
     /// Routes a stanza that did not come from a local client, such as one from a remote server.
-    pub async fn arrives(&self, xml: &str) {
+    pub async fn inject(&self, xml: &str) {
         self.router.route(stanza(xml)).await;
         self.settle_cluster().await;
     }

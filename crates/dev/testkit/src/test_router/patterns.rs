@@ -8,12 +8,16 @@ pub(crate) fn element(xml: &str) -> Element {
 
 /// Returns whether `actual` matches `expected`, in which `*` stands for any attribute value or element content.
 pub(crate) fn matches_element(actual: &Element, expected: &Element) -> bool {
-    let has = |name: &str, value: &str| actual.get(name).is_some_and(|actual| value == "*" || actual == value);
-    let is_any = matches!(expected.nodes.as_slice(), [Node::Text(text)] if text == "*");
+    let has_attribute =
+        |name: &str, value: &str| actual.get(name).is_some_and(|actual| value == "*" || actual == value);
+    let is_wildcard = matches!(expected.nodes.as_slice(), [Node::Text(text)] if text == "*");
     actual.is(&expected.name, &expected.ns)
         && actual.attributes.len() == expected.attributes.len()
-        && expected.attributes.iter().all(|(name, value)| has(name, value))
-        && (is_any || match_nodes(&actual.nodes, &expected.nodes))
+        && expected
+            .attributes
+            .iter()
+            .all(|(name, value)| has_attribute(name, value))
+        && (is_wildcard || match_nodes(&actual.nodes, &expected.nodes))
 }
 
 fn match_nodes(actual: &[Node], expected: &[Node]) -> bool {

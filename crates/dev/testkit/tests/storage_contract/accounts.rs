@@ -1,8 +1,8 @@
 //! Virtual hosts and accounts: creation, credentials, locks, listing and deletion.
 
 use storage::{
-    Account, AccountFilter, AccountOrder, Credentials, GroupConfig, HostId, KeyShape, KeyShapeCount, Lock, LogUsage,
-    LoginFilter, NewToken, RosterItem, SourceLink, StorageError,
+    Account, AccountFilter, AccountOrder, BackendLink, Credentials, GroupConfig, HostId, KeyShape, KeyShapeCount, Lock,
+    LogUsage, LoginFilter, NewToken, RosterItem, StorageError,
 };
 
 use crate::Fixture;
@@ -10,30 +10,30 @@ use crate::fixture::{SECOND, START, credentials};
 
 on_every_database!(
     hosts_are_seeded_once,
-    an_account_is_found_at_its_host_and_only_there,
+    account_lookup_is_scoped_to_host,
     similar_names_are_different_accounts,
-    a_name_is_assigned_once,
-    an_account_at_no_host_is_refused,
-    credentials_come_back_as_they_were_stored,
-    accounts_are_counted_by_the_shapes_of_their_keys,
-    a_credential_upgrade_never_undoes_a_password_change,
-    a_client_changes_its_password_only_if_nobody_else_has,
-    a_login_ends_with_its_account_and_a_lock,
-    a_lock_holds_until_its_end,
-    locked_accounts_are_listed_until_their_lock_ends,
+    only_one_concurrent_creation_gets_name,
+    account_on_unknown_host_is_rejected,
+    credentials_round_trip,
+    accounts_are_counted_by_key_shape,
+    credential_upgrade_never_undoes_password_change,
+    password_change_with_stale_version_is_rejected,
+    locking_or_deleting_account_invalidates_login,
+    lock_applies_until_expiry,
+    locked_accounts_are_listed_until_lock_expires,
     each_user_is_greeted_once,
-    accounts_are_listed_page_by_page,
-    wildcards_in_a_prefix_are_taken_literally,
-    accounts_are_found_by_any_part_of_their_address,
-    accounts_are_found_by_the_name_and_the_email_address_in_their_vcard,
-    filters_select_the_same_accounts_in_every_order,
-    a_recreated_account_inherits_nothing,
+    account_list_is_paginated,
+    wildcards_in_prefix_match_literally,
+    search_matches_any_part_of_jid,
+    search_matches_vcard_name_and_email,
+    filters_match_same_accounts_in_every_sort_order,
+    recreated_account_inherits_nothing,
     logins_and_logouts_are_recorded,
-    changes_to_a_missing_account_report_it,
+    changes_to_missing_account_report_failure,
 );
 
-async fn hosts_are_seeded_once(g: Fixture) {
-    let hosts = g.storage.hosts();
+async fn hosts_are_seeded_once(fx: Fixture) {
+    let hosts = fx.storage.hosts();
     assert_eq!(hosts.seed(&["other.example"]).await.unwrap().len(), 1);
     let added = hosts.add("montague.example").await.unwrap();
     assert_eq!(hosts.add("montague.example").await.unwrap(), added);
@@ -48,38 +48,38 @@ async fn hosts_are_seeded_once(g: Fixture) {
     assert_eq!(hosts.find("other.example").await.unwrap(), None);
 }
 
-async fn an_account_is_found_at_its_host_and_only_there(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
-    let id = g.account("juliet").await;
-    let found = accounts.find(g.host, "juliet").await.unwrap().unwrap();
+async fn account_lookup_is_scoped_to_host(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
+    let id = fx.account("juliet").await;
+    let found = accounts.find(fx.host, "juliet").await.unwrap().unwrap();
     assert_eq!(
         (found.id, found.host, found.localpart.as_str(), found.created_at),
-        (id, g.host, "juliet", storage::time(START))
+        (id, fx.host, "juliet", storage::time(START))
     );
     assert_eq!(accounts.get(id).await.unwrap().unwrap(), found);
     assert_eq!(accounts.find(other, "juliet").await.unwrap(), None);
-    assert_eq!(accounts.count(g.host).await.unwrap(), 1);
+    assert_eq!(accounts.count(fx.host).await.unwrap(), 1);
 }
 
-async fn similar_names_are_different_accounts(g: Fixture) {
+async fn similar_names_are_different_accounts(fx: Fixture) {
     let mut ids = Vec::new();
     // Callers normalize names per RFC 7622, so the database only compares bytes.
     for name in ["anna", "Anna", "ánna", "anna ", "a\u{301}nna", "ａnna", "anna\u{1f339}"] {
-        ids.push(g.account(name).await);
+        ids.push(fx.account(name).await);
     }
     ids.sort();
     ids.dedup();
     assert_eq!(ids.len(), 7);
     assert!(matches!(
-        g.storage.accounts().find(g.host, "an\0na").await,
+        fx.storage.accounts().find(fx.host, "an\0na").await,
         Err(StorageError::Nul)
     ));
 }
 
-async fn a_name_is_assigned_once(g: Fixture) {
+async fn only_one_concurrent_creation_gets_name(fx: Fixture) {
     let attempts = (0..8).map(|seed| {
-        let (accounts, host) = (g.storage.accounts().clone(), g.host);
+        let (accounts, host) = (fx.storage.accounts().clone(), fx.host);
         tokio::spawn(async move { accounts.create(host, "juliet", &credentials(seed)).await.unwrap() })
     });
     let mut created = Vec::new();
@@ -88,13 +88,13 @@ async fn a_name_is_assigned_once(g: Fixture) {
     }
     assert_eq!(created.len(), 1);
     assert_eq!(
-        g.storage.accounts().find(g.host, "juliet").await.unwrap().unwrap().id,
+        fx.storage.accounts().find(fx.host, "juliet").await.unwrap().unwrap().id,
         created[0]
     );
 }
 
-async fn an_account_at_no_host_is_refused(g: Fixture) {
-    let created = g
+async fn account_on_unknown_host_is_rejected(fx: Fixture) {
+    let created = fx
         .storage
         .accounts()
         .create(HostId::new(77), "juliet", &Credentials::default())
@@ -102,14 +102,14 @@ async fn an_account_at_no_host_is_refused(g: Fixture) {
     assert!(matches!(created, Err(StorageError::Conflict(_))), "{created:?}");
 }
 
-async fn credentials_come_back_as_they_were_stored(g: Fixture) {
-    let accounts = g.storage.accounts();
+async fn credentials_round_trip(fx: Fixture) {
+    let accounts = fx.storage.accounts();
     let id = accounts
-        .create(g.host, "juliet", &credentials(1))
+        .create(fx.host, "juliet", &credentials(1))
         .await
         .unwrap()
         .unwrap();
-    let login = accounts.for_login(g.host, "juliet", false).await.unwrap().unwrap();
+    let login = accounts.for_login(fx.host, "juliet", false).await.unwrap().unwrap();
     assert_eq!((login.account, &login.credentials), (id, &credentials(1)));
     for new in [
         credentials(2),
@@ -124,17 +124,17 @@ async fn credentials_come_back_as_they_were_stored(g: Fixture) {
     }
 }
 
-async fn accounts_are_counted_by_the_shapes_of_their_keys(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
+async fn accounts_are_counted_by_key_shape(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
     let only_sha1 = Credentials {
         sha256: None,
         ..credentials(2)
     };
     for (host, name, keys) in [
-        (g.host, "juliet", credentials(1)),
-        (g.host, "nurse", credentials(1)),
-        (g.host, "tybalt", only_sha1),
+        (fx.host, "juliet", credentials(1)),
+        (fx.host, "nurse", credentials(1)),
+        (fx.host, "tybalt", only_sha1),
         (other, "romeo", Credentials::default()),
     ] {
         accounts.create(host, name, &keys).await.unwrap().unwrap();
@@ -161,10 +161,10 @@ async fn accounts_are_counted_by_the_shapes_of_their_keys(g: Fixture) {
     assert_eq!(counts, expected);
 }
 
-async fn a_credential_upgrade_never_undoes_a_password_change(g: Fixture) {
-    let accounts = g.storage.accounts();
+async fn credential_upgrade_never_undoes_password_change(fx: Fixture) {
+    let accounts = fx.storage.accounts();
     let id = accounts
-        .create(g.host, "juliet", &credentials(1))
+        .create(fx.host, "juliet", &credentials(1))
         .await
         .unwrap()
         .unwrap();
@@ -193,12 +193,12 @@ async fn a_credential_upgrade_never_undoes_a_password_change(g: Fixture) {
     assert_ne!(both.0.unwrap(), both.1.unwrap());
 }
 
-async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let id = g.account("juliet").await;
+async fn password_change_with_stale_version_is_rejected(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let id = fx.account("juliet").await;
     let is_valid = async |version| {
         accounts
-            .valid_login(g.host, "juliet", id, version)
+            .valid_login(fx.host, "juliet", id, version)
             .await
             .unwrap()
             .is_some()
@@ -213,11 +213,11 @@ async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
 
     assert!(accounts.change_credentials(id, &credentials(2)).await.unwrap());
     for version in [0, 1] {
-        let late = accounts
+        let stale = accounts
             .change_own_credentials(id, version, &storage::PushDevice::default(), &credentials(3))
             .await
             .unwrap();
-        assert_eq!(late, None, "{version}");
+        assert_eq!(stale, None, "{version}");
     }
     assert_eq!(accounts.credentials(id).await.unwrap(), Some(credentials(2)));
 
@@ -226,12 +226,12 @@ async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
     assert!(upgraded.unwrap() && is_valid(2).await);
 }
 
-async fn a_login_ends_with_its_account_and_a_lock(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let id = g.account("juliet").await;
+async fn locking_or_deleting_account_invalidates_login(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let id = fx.account("juliet").await;
     let is_valid = async |account| {
         accounts
-            .valid_login(g.host, "juliet", account, 0)
+            .valid_login(fx.host, "juliet", account, 0)
             .await
             .unwrap()
             .is_some()
@@ -242,13 +242,13 @@ async fn a_login_ends_with_its_account_and_a_lock(g: Fixture) {
     assert!(is_valid(id).await);
     accounts.delete(id).await.unwrap();
     assert!(!is_valid(id).await);
-    let recreated = g.account("juliet").await;
+    let recreated = fx.account("juliet").await;
     assert!(!is_valid(id).await && is_valid(recreated).await);
 }
 
-async fn a_lock_holds_until_its_end(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let id = g.account("tybalt").await;
+async fn lock_applies_until_expiry(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let id = fx.account("tybalt").await;
     let until = START + 10 * SECOND;
     let lock = Lock {
         reason: Some("duelling ⚔".to_owned()),
@@ -264,98 +264,98 @@ async fn a_lock_holds_until_its_end(g: Fixture) {
     assert_eq!(accounts.get(id).await.unwrap().unwrap().lock, None);
 }
 
-async fn locked_accounts_are_listed_until_their_lock_ends(g: Fixture) {
-    let accounts = g.storage.accounts();
-    g.account("free").await;
+async fn locked_accounts_are_listed_until_lock_expires(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    fx.account("free").await;
     for (name, until) in [("tybalt", None), ("romeo", Some(START + 10 * SECOND))] {
-        let id = g.account(name).await;
+        let id = fx.account(name).await;
         let lock = Lock {
             reason: None,
             until: until.map(storage::time),
         };
         assert!(accounts.set_lock(id, Some(&lock)).await.unwrap());
     }
-    assert_eq!(accounts.locked(g.host, 10).await.unwrap(), ["romeo", "tybalt"]);
-    assert_eq!(accounts.locked(g.host, 1).await.unwrap(), ["romeo"]);
-    assert_eq!(accounts.count_locked(g.host).await.unwrap(), 2);
-    g.time.advance(10 * SECOND);
-    assert_eq!(accounts.locked(g.host, 10).await.unwrap(), ["tybalt"]);
-    assert_eq!(accounts.count_locked(g.host).await.unwrap(), 1);
+    assert_eq!(accounts.locked(fx.host, 10).await.unwrap(), ["romeo", "tybalt"]);
+    assert_eq!(accounts.locked(fx.host, 1).await.unwrap(), ["romeo"]);
+    assert_eq!(accounts.count_locked(fx.host).await.unwrap(), 2);
+    fx.time.advance(10 * SECOND);
+    assert_eq!(accounts.locked(fx.host, 10).await.unwrap(), ["tybalt"]);
+    assert_eq!(accounts.count_locked(fx.host).await.unwrap(), 1);
 }
 
-async fn each_user_is_greeted_once(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let id = g.account("juliet").await;
+async fn each_user_is_greeted_once(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let id = fx.account("juliet").await;
     for (number, is_new) in [(5, true), (5, false), (-7, true), (5, true)] {
-        assert_eq!(accounts.greet(id, number).await.unwrap(), is_new, "{number}");
+        assert_eq!(accounts.mark_motd_sent(id, number).await.unwrap(), is_new, "{number}");
     }
-    assert!(accounts.welcome(id).await.unwrap());
-    assert!(!accounts.welcome(id).await.unwrap());
-    let old = g.account("romeo").await;
+    assert!(accounts.mark_welcome_sent(id).await.unwrap());
+    assert!(!accounts.mark_welcome_sent(id).await.unwrap());
+    let old = fx.account("romeo").await;
     accounts.record_logout(old, "");
-    g.storage.log().flush().await.unwrap();
-    assert!(!accounts.welcome(old).await.unwrap());
-    assert!(accounts.greet(old, 5).await.unwrap());
+    fx.storage.log().flush().await.unwrap();
+    assert!(!accounts.mark_welcome_sent(old).await.unwrap());
+    assert!(accounts.mark_motd_sent(old, 5).await.unwrap());
     accounts.delete(old).await.unwrap();
-    assert!(!accounts.greet(old, 6).await.unwrap() && !accounts.welcome(old).await.unwrap());
+    assert!(!accounts.mark_motd_sent(old, 6).await.unwrap() && !accounts.mark_welcome_sent(old).await.unwrap());
 }
 
-async fn accounts_are_listed_page_by_page(g: Fixture) {
+async fn account_list_is_paginated(fx: Fixture) {
     for name in ["romeo", "Rosaline", "rosaline", "benvolio", "ro", "örs", "zoë"] {
-        g.account(name).await;
+        fx.account(name).await;
     }
     // Names sort bytewise, with a prefix before any longer name.
     assert_eq!(
-        pages(&g, "", 3).await,
+        list_all_pages(&fx, "", 3).await,
         ["Rosaline", "benvolio", "ro", "romeo", "rosaline", "zoë", "örs"]
     );
-    assert_eq!(pages(&g, "ro", 2).await, ["ro", "romeo", "rosaline"]);
-    assert_eq!(pages(&g, "x", 2).await, [""; 0]);
+    assert_eq!(list_all_pages(&fx, "ro", 2).await, ["ro", "romeo", "rosaline"]);
+    assert_eq!(list_all_pages(&fx, "x", 2).await, [""; 0]);
 }
 
-async fn wildcards_in_a_prefix_are_taken_literally(g: Fixture) {
+async fn wildcards_in_prefix_match_literally(fx: Fixture) {
     for name in ["a%c", "abc", "a_c", "a\\c", "a'c"] {
-        g.account(name).await;
+        fx.account(name).await;
     }
     for prefix in ["a%", "a_", "a\\", "a'"] {
-        assert_eq!(pages(&g, prefix, 9).await, [format!("{prefix}c")]);
+        assert_eq!(list_all_pages(&fx, prefix, 9).await, [format!("{prefix}c")]);
     }
-    assert_eq!(pages(&g, "' OR '1'='1", 9).await, [""; 0]);
+    assert_eq!(list_all_pages(&fx, "' OR '1'='1", 9).await, [""; 0]);
 }
 
-async fn accounts_are_found_by_any_part_of_their_address(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
+async fn search_matches_any_part_of_jid(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
     for name in ["petra", "peter", "zoë", "a_b", "a%b"] {
-        g.account(name).await;
+        fx.account(name).await;
     }
     for name in ["romeo", "petra"] {
         accounts.create(other, name, &credentials(1)).await.unwrap().unwrap();
     }
     for (host, text, expected) in [
-        (g.host, "et", vec!["peter", "petra"]),
+        (fx.host, "et", vec!["peter", "petra"]),
         (other, "et", vec!["petra"]),
-        (g.host, "oë", vec!["zoë"]),
+        (fx.host, "oë", vec!["zoë"]),
         // The domain is searched only if the query contains `@`. Otherwise, any part of it would match every account.
         (other, "montague", vec![]),
         (other, "a@monta", vec!["petra"]),
         (other, "@montague", vec!["petra", "romeo"]),
-        (g.host, "@montague", vec![]),
+        (fx.host, "@montague", vec![]),
         // SQL wildcards match literally.
-        (g.host, "_", vec!["a_b"]),
-        (g.host, "%", vec!["a%b"]),
+        (fx.host, "_", vec!["a_b"]),
+        (fx.host, "%", vec!["a%b"]),
     ] {
-        assert_eq!(localparts(&search(&g, host, text, false).await), expected, "{text}");
+        assert_eq!(localparts(&search(&fx, host, text, false).await), expected, "{text}");
     }
 }
 
-async fn accounts_are_found_by_the_name_and_the_email_address_in_their_vcard(g: Fixture) {
-    let vcards = g.storage.vcards();
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
-    g.account("capulet").await;
+async fn search_matches_vcard_name_and_email(fx: Fixture) {
+    let vcards = fx.storage.vcards();
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
+    fx.account("capulet").await;
     let juliet = ["Juliet", "Capulet", "Jule", "J@home.example"].map(str::to_owned);
     for (localpart, names) in [("jc", juliet.clone()), ("zoë", ["Zoë", "", "", ""].map(str::to_owned))] {
-        let id = g.account(localpart).await;
+        let id = fx.account(localpart).await;
         vcards.set(id, b"<vCard/>", 100).await.unwrap();
         vcards.set_names(id, &names).await.unwrap();
     }
@@ -370,68 +370,68 @@ async fn accounts_are_found_by_the_name_and_the_email_address_in_their_vcard(g: 
         ("%", false, vec![]),
         ("montague", false, vec![]),
     ] {
-        assert_eq!(localparts(&search(&g, g.host, text, false).await), expected, "{text}");
+        assert_eq!(localparts(&search(&fx, fx.host, text, false).await), expected, "{text}");
         let expected = if is_at_start { expected } else { Vec::new() };
-        assert_eq!(localparts(&search(&g, g.host, text, true).await), expected, "{text}");
-        assert!(search(&g, other, text, is_at_start).await.is_empty(), "{text}");
+        assert_eq!(localparts(&search(&fx, fx.host, text, true).await), expected, "{text}");
+        assert!(search(&fx, other, text, is_at_start).await.is_empty(), "{text}");
     }
 
-    let [without, with] = search(&g, g.host, "capulet", false).await.try_into().unwrap();
-    let id = with.id;
+    let [without_vcard, with_vcard] = search(&fx, fx.host, "capulet", false).await.try_into().unwrap();
+    let id = with_vcard.id;
     // Use more accounts than fit in a single query.
-    let mut many = vec![without; 60];
-    many.push(with);
+    let mut many = vec![without_vcard; 60];
+    many.push(with_vcard);
     let names = vcards.names_of(&many).await.unwrap();
     assert_eq!(names.into_iter().collect::<Vec<_>>(), [(id, juliet)]);
     assert!(vcards.names_of(&[]).await.unwrap().is_empty());
-    assert!(vcards.with_pictures(&many).await.unwrap().is_empty());
+    assert!(vcards.with_avatars(&many).await.unwrap().is_empty());
     vcards.set(id, b"<BINVAL>AA==</BINVAL>", 100).await.unwrap();
-    assert_eq!(vcards.with_pictures(&many).await.unwrap(), [(id, 21)].into());
+    assert_eq!(vcards.with_avatars(&many).await.unwrap(), [(id, 21)].into());
 }
 
-async fn search(g: &Fixture, host: HostId, text: &str, is_text_at_start: bool) -> Vec<Account> {
+async fn search(fx: &Fixture, host: HostId, text: &str, is_text_at_start: bool) -> Vec<Account> {
     let filter = AccountFilter {
         text: text.to_owned(),
         is_text_at_start,
         ..AccountFilter::default()
     };
-    g.storage.accounts().list(host, &filter, 9).await.unwrap()
+    fx.storage.accounts().list(host, &filter, 9).await.unwrap()
 }
 
 fn localparts(accounts: &[Account]) -> Vec<&str> {
     accounts.iter().map(|account| account.localpart.as_str()).collect()
 }
 
-async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
-    let (accounts, groups) = (g.storage.accounts(), g.storage.groups());
+async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
+    let (accounts, groups) = (fx.storage.accounts(), fx.storage.groups());
     let mut ids = Vec::new();
     for name in ["zoë", "a\\b", "carl", "dora"] {
-        ids.push(g.account(name).await);
-        g.time.advance(SECOND);
+        ids.push(fx.account(name).await);
+        fx.time.advance(SECOND);
     }
     let [zoe, ab, carl, dora] = ids.try_into().unwrap();
     accounts.record_login(dora);
-    g.time.advance(SECOND);
-    let since = g.storage.now();
+    fx.time.advance(SECOND);
+    let since = fx.storage.now();
     accounts.record_login(carl);
-    g.storage.log().flush().await.unwrap();
+    fx.storage.log().flush().await.unwrap();
     accounts.set_lock(zoe, Some(&Lock::default())).await.unwrap();
-    let over = Lock {
+    let expired_lock = Lock {
         reason: None,
         until: Some(since),
     };
-    accounts.set_lock(ab, Some(&over)).await.unwrap();
-    groups.create(g.host, "staff", &GroupConfig::default()).await.unwrap();
-    let staff = groups.get(g.host, "staff").await.unwrap().unwrap().number;
+    accounts.set_lock(ab, Some(&expired_lock)).await.unwrap();
+    groups.create(fx.host, "staff", &GroupConfig::default()).await.unwrap();
+    let staff = groups.get(fx.host, "staff").await.unwrap().unwrap().number;
     groups.add_members(staff, &[zoe, carl]).await.unwrap();
-    assert_eq!(groups.names(g.host).await.unwrap(), ["staff"]);
-    let link = SourceLink {
+    assert_eq!(groups.names(fx.host).await.unwrap(), ["staff"]);
+    let link = BackendLink {
         source: Some("ldap".to_owned()),
-        ..SourceLink::default()
+        ..BackendLink::default()
     };
     assert!(
         accounts
-            .relink(dora, &SourceLink::default(), &link, None)
+            .relink(dora, &BackendLink::default(), &link, None)
             .await
             .unwrap()
     );
@@ -439,7 +439,7 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
     let (all, names) = (AccountFilter::default, || {
         vec!["zoë".to_owned(), "a\\b".to_owned(), "zoe".to_owned()]
     });
-    for (filter, passing) in [
+    for (filter, matching) in [
         (all(), vec![zoe, ab, carl, dora]),
         (
             AccountFilter {
@@ -471,14 +471,14 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
         ),
         (
             AccountFilter {
-                source: link.source.clone(),
+                backend: link.source.clone(),
                 ..all()
             },
             vec![dora],
         ),
         (
             AccountFilter {
-                source: Some(String::new()),
+                backend: Some(String::new()),
                 ..all()
             },
             vec![zoe, ab, carl],
@@ -506,18 +506,18 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
             vec![carl],
         ),
     ] {
-        let counted = accounts.count_matching(g.host, &filter).await.unwrap();
+        let counted = accounts.count_matching(fx.host, &filter).await.unwrap();
         assert_eq!(
-            (counted.count, counted.is_cut),
-            (passing.len() as u64, false),
+            (counted.count, counted.is_truncated),
+            (matching.len() as u64, false),
             "{filter:?}"
         );
         for (order, sorted) in [
             (AccountOrder::Name, [ab, carl, dora, zoe]),
-            (AccountOrder::Made, [zoe, ab, carl, dora]),
+            (AccountOrder::Created, [zoe, ab, carl, dora]),
             (AccountOrder::LastLogin, [zoe, ab, dora, carl]),
         ] {
-            let mut expected: Vec<_> = sorted.into_iter().filter(|id| passing.contains(id)).collect();
+            let mut expected: Vec<_> = sorted.into_iter().filter(|id| matching.contains(id)).collect();
             for is_descending in [false, true] {
                 let (mut filter, mut found) = (
                     AccountFilter {
@@ -527,7 +527,7 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
                     },
                     Vec::new(),
                 );
-                while let Some(next) = accounts.list(g.host, &filter, 1).await.unwrap().pop() {
+                while let Some(next) = accounts.list(fx.host, &filter, 1).await.unwrap().pop() {
                     filter.after = Some(filter.cursor(&next));
                     found.push(next.id);
                 }
@@ -536,34 +536,34 @@ async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
             }
         }
     }
-    assert_eq!(accounts.store_count(g.host).await.unwrap(), 4);
-    g.account("eve").await;
+    assert_eq!(accounts.store_count(fx.host).await.unwrap(), 4);
+    fx.account("eve").await;
     assert_eq!(
-        accounts.recent_count(g.host).await.unwrap(),
+        accounts.recent_count(fx.host).await.unwrap(),
         5,
         "small counts should never be stale"
     );
 }
 
-async fn pages(g: &Fixture, prefix: &str, size: u32) -> Vec<String> {
+async fn list_all_pages(fx: &Fixture, prefix: &str, size: u32) -> Vec<String> {
     let mut filter = AccountFilter {
         prefix: prefix.to_owned(),
         ..AccountFilter::default()
     };
     let mut names = Vec::new();
     loop {
-        let page = g.storage.accounts().list(g.host, &filter, size).await.unwrap();
+        let page = fx.storage.accounts().list(fx.host, &filter, size).await.unwrap();
         let Some(last) = page.last() else { return names };
         filter.after = Some(filter.cursor(last));
         names.extend(page.into_iter().map(|account| account.localpart));
     }
 }
 
-async fn a_recreated_account_inherits_nothing(g: Fixture) {
-    let s = &g.storage;
+async fn recreated_account_inherits_nothing(fx: Fixture) {
+    let s = &fx.storage;
     let old = s
         .accounts()
-        .create(g.host, "juliet", &credentials(1))
+        .create(fx.host, "juliet", &credentials(1))
         .await
         .unwrap()
         .unwrap();
@@ -588,16 +588,16 @@ async fn a_recreated_account_inherits_nothing(g: Fixture) {
         .unwrap();
     s.blocking().add(old, &["paris@verona.example"], 10).await.unwrap();
     s.accounts().set_lock(old, Some(&Lock::default())).await.unwrap();
-    s.log().append(g.message(old, "written")).unwrap().await.unwrap();
-    let waiting = s
+    s.log().append(fx.message(old, "written")).unwrap().await.unwrap();
+    let pending = s
         .log()
-        .append(g.message(old, "still waiting while the account is deleted"))
+        .append(fx.message(old, "still waiting while the account is deleted"))
         .unwrap();
 
     assert!(s.accounts().delete(old).await.unwrap());
-    waiting.await.unwrap();
+    pending.await.unwrap();
     s.log().flush().await.unwrap();
-    let new = g.account("juliet").await;
+    let new = fx.account("juliet").await;
 
     assert!(new > old);
     for account in [old, new] {
@@ -610,7 +610,7 @@ async fn a_recreated_account_inherits_nothing(g: Fixture) {
         );
         assert!(s.blocking().list(account).await.unwrap().is_empty());
         assert_eq!(s.log().usage(account.into()).await.unwrap(), LogUsage::default());
-        assert!(g.undelivered(account).await.is_empty());
+        assert!(fx.undelivered(account).await.is_empty());
     }
     assert_eq!(
         s.accounts().credentials(new).await.unwrap(),
@@ -620,22 +620,22 @@ async fn a_recreated_account_inherits_nothing(g: Fixture) {
     // A client that cached the old account's roster version must get the full roster.
     assert_eq!(
         s.roster().since(new, old_version).await.unwrap(),
-        storage::RosterSince::Whole
+        storage::RosterSince::Full
     );
 }
 
-async fn logins_and_logouts_are_recorded(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let id = g.account("juliet").await;
-    let gone = g.account("rosaline").await;
+async fn logins_and_logouts_are_recorded(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let id = fx.account("juliet").await;
+    let deleted = fx.account("rosaline").await;
     accounts.record_login(id);
-    accounts.record_login(gone);
-    accounts.delete(gone).await.unwrap();
-    g.time.advance(SECOND);
+    accounts.record_login(deleted);
+    accounts.delete(deleted).await.unwrap();
+    fx.time.advance(SECOND);
     accounts.record_logout(id, "gone to the balcony");
-    g.time.advance(SECOND);
+    fx.time.advance(SECOND);
     accounts.record_login(id);
-    g.storage.log().flush().await.unwrap();
+    fx.storage.log().flush().await.unwrap();
     let account = accounts.get(id).await.unwrap().unwrap();
     assert_eq!(
         (account.last_login, account.last_logout),
@@ -647,9 +647,9 @@ async fn logins_and_logouts_are_recorded(g: Fixture) {
     assert_eq!(account.last_status.as_deref(), Some("gone to the balcony"));
 }
 
-async fn changes_to_a_missing_account_report_it(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let id = g.account("rosaline").await;
+async fn changes_to_missing_account_report_failure(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let id = fx.account("rosaline").await;
     assert!(accounts.delete(id).await.unwrap());
     assert!(!accounts.delete(id).await.unwrap());
     assert!(!accounts.set_lock(id, Some(&Lock::default())).await.unwrap());
@@ -663,7 +663,7 @@ async fn changes_to_a_missing_account_report_it(g: Fixture) {
     );
     assert_eq!(accounts.credentials(id).await.unwrap(), None);
     for result in [
-        g.storage
+        fx.storage
             .roster()
             .upsert(
                 id,
@@ -675,9 +675,9 @@ async fn changes_to_a_missing_account_report_it(g: Fixture) {
             )
             .await
             .map(|_| ()),
-        g.storage.vcards().set(id, b"<vCard/>", 100).await,
-        g.storage.private().set(id, "a", "b", b"<a/>", 100).await,
-        g.storage.blocking().add(id, &["a@b"], 9).await,
+        fx.storage.vcards().set(id, b"<vCard/>", 100).await,
+        fx.storage.private().set(id, "a", "b", b"<a/>", 100).await,
+        fx.storage.blocking().add(id, &["a@b"], 9).await,
     ] {
         assert!(matches!(result, Err(StorageError::Conflict(_))), "{result:?}");
     }
@@ -686,11 +686,11 @@ async fn changes_to_a_missing_account_report_it(g: Fixture) {
 #[tokio::test]
 #[ignore = "needs a database server"]
 async fn deleted_name_is_not_reused_before_other_nodes_have_polled() {
-    let g = Fixture::new(testkit::databases::Kind::Postgres).await;
-    let old = g.account("juliet").await;
-    g.storage.accounts().delete(old).await.unwrap();
+    let fx = Fixture::new(testkit::databases::Kind::Postgres).await;
+    let old = fx.account("juliet").await;
+    fx.storage.accounts().delete(old).await.unwrap();
 
-    let mut creation = std::pin::pin!(g.account("juliet"));
+    let mut creation = std::pin::pin!(fx.account("juliet"));
     tokio::select! {
         biased;
         () = tokio::time::sleep(std::time::Duration::from_secs(1)) => {}

@@ -10,12 +10,12 @@ use crate::{
 };
 
 on_every_database!(
-    the_last_owner_cannot_be_removed,
-    one_of_two_concurrent_first_owners_is_accepted,
-    a_login_ends_with_the_role_the_password_or_the_account,
-    the_number_of_logins_per_account_is_limited,
+    last_owner_cannot_be_removed,
+    only_one_concurrent_first_owner_is_accepted,
+    console_session_ends_on_revocation_password_change_or_timeout,
+    console_sessions_per_account_are_limited,
     audit_filters_match_literally,
-    the_audit_log_can_be_filtered_and_pruned,
+    audit_log_can_be_filtered_and_pruned,
 );
 
 const LIMITS: SessionLimits = SessionLimits {
@@ -23,73 +23,79 @@ const LIMITS: SessionLimits = SessionLimits {
     absolute: Duration::from_hours(12),
 };
 
-async fn the_last_owner_cannot_be_removed(g: Fixture) {
-    let (a, b) = (g.account("a").await, g.account("b").await);
-    let it = g.storage.administrators();
-    assert!(!it.is_any().await.unwrap());
-    assert_eq!(it.grant(a, Role::Owner, "x").await.unwrap(), RoleChange::Done);
-    assert_eq!(it.grant(a, Role::ReadOnly, "x").await.unwrap(), RoleChange::LastOwner);
-    assert_eq!(it.revoke(a).await.unwrap(), RoleChange::LastOwner);
-    assert_eq!(it.revoke(b).await.unwrap(), RoleChange::NoAdministrator);
-    assert_eq!(it.grant(b, Role::Host(g.host), "x").await.unwrap(), RoleChange::Done);
-    assert_eq!(it.role(b).await.unwrap(), Some(Role::Host(g.host)));
-    assert_eq!(it.grant(b, Role::Owner, "y").await.unwrap(), RoleChange::Done);
-    assert_eq!(it.revoke(a).await.unwrap(), RoleChange::Done);
-    let list = it.list().await.unwrap();
+async fn last_owner_cannot_be_removed(fx: Fixture) {
+    let (a, b) = (fx.account("a").await, fx.account("b").await);
+    let admins = fx.storage.administrators();
+    assert!(!admins.any_exist().await.unwrap());
+    assert_eq!(admins.grant(a, Role::Owner, "x").await.unwrap(), RoleChange::Done);
+    assert_eq!(
+        admins.grant(a, Role::ReadOnly, "x").await.unwrap(),
+        RoleChange::LastOwner
+    );
+    assert_eq!(admins.revoke(a).await.unwrap(), RoleChange::LastOwner);
+    assert_eq!(admins.revoke(b).await.unwrap(), RoleChange::NotAdministrator);
+    assert_eq!(
+        admins.grant(b, Role::Host(fx.host), "x").await.unwrap(),
+        RoleChange::Done
+    );
+    assert_eq!(admins.role(b).await.unwrap(), Some(Role::Host(fx.host)));
+    assert_eq!(admins.grant(b, Role::Owner, "y").await.unwrap(), RoleChange::Done);
+    assert_eq!(admins.revoke(a).await.unwrap(), RoleChange::Done);
+    let list = admins.list().await.unwrap();
     assert_eq!(list.len(), 1);
     assert_eq!(
         (list[0].localpart.as_str(), list[0].role, list[0].granted_by.as_str()),
         ("b", Role::Owner, "y")
     );
     // Deleting an account revokes its role.
-    assert!(g.storage.accounts().delete(b).await.unwrap());
-    assert!(!it.is_any().await.unwrap());
+    assert!(fx.storage.accounts().delete(b).await.unwrap());
+    assert!(!admins.any_exist().await.unwrap());
 }
 
-async fn one_of_two_concurrent_first_owners_is_accepted(g: Fixture) {
-    let (a, b) = (g.account("a").await, g.account("b").await);
-    let it = g.storage.administrators();
-    let (first, second) = tokio::join!(it.grant_first(a, "x"), it.grant_first(b, "x"));
-    let done = [first.unwrap(), second.unwrap()];
+async fn only_one_concurrent_first_owner_is_accepted(fx: Fixture) {
+    let (a, b) = (fx.account("a").await, fx.account("b").await);
+    let admins = fx.storage.administrators();
+    let (first, second) = tokio::join!(admins.grant_first(a, "x"), admins.grant_first(b, "x"));
+    let outcomes = [first.unwrap(), second.unwrap()];
     assert!(
-        done.contains(&RoleChange::Done) && done.contains(&RoleChange::NotFirst),
-        "{done:?}"
+        outcomes.contains(&RoleChange::Done) && outcomes.contains(&RoleChange::NotFirst),
+        "{outcomes:?}"
     );
-    assert_eq!(it.list().await.unwrap().len(), 1);
+    assert_eq!(admins.list().await.unwrap().len(), 1);
 }
 
-async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
-    let (a, b) = (g.account("a").await, g.account("b").await);
-    let (it, sessions) = (g.storage.administrators(), g.storage.console_sessions());
-    it.grant(a, Role::Owner, "x").await.unwrap();
-    it.grant(b, Role::Host(g.host), "x").await.unwrap();
+async fn console_session_ends_on_revocation_password_change_or_timeout(fx: Fixture) {
+    let (a, b) = (fx.account("a").await, fx.account("b").await);
+    let (admins, sessions) = (fx.storage.administrators(), fx.storage.console_sessions());
+    admins.grant(a, Role::Owner, "x").await.unwrap();
+    admins.grant(b, Role::Host(fx.host), "x").await.unwrap();
     sessions
-        .add(&[1; 32], login(&g.storage, a).await, "127.0.0.1", LIMITS)
+        .add(&[1; 32], login(&fx.storage, a).await, "127.0.0.1", LIMITS)
         .await
         .unwrap();
     sessions
-        .add(&[2; 32], login(&g.storage, b).await, "::1", LIMITS)
+        .add(&[2; 32], login(&fx.storage, b).await, "::1", LIMITS)
         .await
         .unwrap();
     let found = sessions.find(&[2; 32], LIMITS).await.unwrap().unwrap();
     assert_eq!(
         (found.account, found.role, found.is_locked),
-        (b, Role::Host(g.host), false)
+        (b, Role::Host(fx.host), false)
     );
     assert!(found.host.is_some());
     assert!(sessions.find(&[3; 32], LIMITS).await.unwrap().is_none());
     sessions.touch(&[2; 32], &found).await.unwrap();
 
-    it.revoke(b).await.unwrap();
+    admins.revoke(b).await.unwrap();
     assert!(sessions.find(&[2; 32], LIMITS).await.unwrap().is_none());
-    it.grant(b, Role::ReadOnly, "x").await.unwrap();
+    admins.grant(b, Role::ReadOnly, "x").await.unwrap();
     assert!(
         sessions.find(&[2; 32], LIMITS).await.unwrap().is_none(),
         "granting a new role should not revive old sessions"
     );
 
     // A password change invalidates all sessions.
-    g.storage
+    fx.storage
         .accounts()
         .change_credentials(a, &Credentials::default())
         .await
@@ -97,35 +103,35 @@ async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
     assert!(sessions.find(&[1; 32], LIMITS).await.unwrap().is_none());
 
     sessions
-        .add(&[4; 32], login(&g.storage, a).await, "::1", LIMITS)
+        .add(&[4; 32], login(&fx.storage, a).await, "::1", LIMITS)
         .await
         .unwrap();
     sessions.remove(&[4; 32]).await.unwrap();
     assert!(sessions.find(&[4; 32], LIMITS).await.unwrap().is_none());
 
     sessions
-        .add(&[5; 32], login(&g.storage, a).await, "::1", LIMITS)
+        .add(&[5; 32], login(&fx.storage, a).await, "::1", LIMITS)
         .await
         .unwrap();
-    g.time.pass(LIMITS.idle);
+    fx.time.advance_by(LIMITS.idle);
     assert!(sessions.find(&[5; 32], LIMITS).await.unwrap().is_some());
-    g.time.advance(1);
+    fx.time.advance(1);
     assert!(
         sessions.find(&[5; 32], LIMITS).await.unwrap().is_none(),
         "idle session should have expired"
     );
 }
 
-async fn the_number_of_logins_per_account_is_limited(g: Fixture) {
-    let a = g.account("a").await;
-    g.storage.administrators().grant(a, Role::Owner, "x").await.unwrap();
-    let sessions = g.storage.console_sessions();
+async fn console_sessions_per_account_are_limited(fx: Fixture) {
+    let a = fx.account("a").await;
+    fx.storage.administrators().grant(a, Role::Owner, "x").await.unwrap();
+    let sessions = fx.storage.console_sessions();
     for number in 0..20 {
         sessions
-            .add(&[number; 32], login(&g.storage, a).await, "::1", LIMITS)
+            .add(&[number; 32], login(&fx.storage, a).await, "::1", LIMITS)
             .await
             .unwrap();
-        g.time.advance(SECOND);
+        fx.time.advance(SECOND);
     }
     let mut open = 0;
     for number in 0..20 {
@@ -138,8 +144,8 @@ async fn the_number_of_logins_per_account_is_limited(g: Fixture) {
     );
 }
 
-async fn audit_filters_match_literally(g: Fixture) {
-    let audit = g.storage.audit();
+async fn audit_filters_match_literally(fx: Fixture) {
+    let audit = fx.storage.audit();
     for (operation, target) in [
         ("account.add", "a%b@x"),
         ("account.add", "a_b@x"),
@@ -197,8 +203,8 @@ async fn audit_filters_match_literally(g: Fixture) {
     assert_eq!(audit.list(&filter, 1).await.unwrap(), all[1..2]);
 }
 
-async fn the_audit_log_can_be_filtered_and_pruned(g: Fixture) {
-    let audit = g.storage.audit();
+async fn audit_log_can_be_filtered_and_pruned(fx: Fixture) {
+    let audit = fx.storage.audit();
     let mut ids = Vec::new();
     for (target, after) in [
         ("a@x.test", "old"),
@@ -215,7 +221,7 @@ async fn the_audit_log_can_be_filtered_and_pruned(g: Fixture) {
             ..NewAuditEntry::default()
         };
         ids.push(audit.begin(&entry).await.unwrap());
-        g.time.advance(SECOND);
+        fx.time.advance(SECOND);
     }
     audit.end(ids[3], "refused, 2 times").await.unwrap();
     let all = audit.list(&AuditFilter::default(), 10).await.unwrap();
@@ -225,15 +231,15 @@ async fn the_audit_log_can_be_filtered_and_pruned(g: Fixture) {
         let expected: Vec<_> = expected.iter().map(|index| ids[*index]).collect();
         assert_eq!(found, expected, "{filter:?}");
     };
-    let none = AuditFilter::default;
+    let unfiltered = AuditFilter::default;
     let (host, text) = (
         |host: &str| AuditFilter {
             host: host.into(),
-            ..none()
+            ..unfiltered()
         },
         |text: &str| AuditFilter {
             text: text.into(),
-            ..none()
+            ..unfiltered()
         },
     );
     check(host("x.test"), &[2, 1, 0]).await;
@@ -244,7 +250,15 @@ async fn the_audit_log_can_be_filtered_and_pruned(g: Fixture) {
     check(text("%"), &[1]).await;
     check(text("2 times"), &[3]).await;
     let (since, until) = (Some(all[2].at), Some(all[0].at));
-    check(AuditFilter { since, until, ..none() }, &[2, 1]).await;
+    check(
+        AuditFilter {
+            since,
+            until,
+            ..unfiltered()
+        },
+        &[2, 1],
+    )
+    .await;
     assert_eq!(audit.delete_batch_before(Cutoff::for_test(all[1].at)).await.unwrap(), 2);
-    check(none(), &[3, 2]).await;
+    check(unfiltered(), &[3, 2]).await;
 }

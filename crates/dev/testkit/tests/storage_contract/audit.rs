@@ -15,12 +15,12 @@ use crate::{
 };
 
 on_every_database!(
-    a_change_that_cannot_be_audited_is_rolled_back,
-    an_entry_is_marked_as_changed_before_its_outcome_is_set,
-    an_action_without_changes_does_not_mark_its_entry,
+    unauditable_change_is_rolled_back,
+    entry_is_marked_changed_before_outcome_is_set,
+    no_op_action_does_not_mark_entry,
     nested_actions_have_separate_entries,
     old_entries_are_pruned_in_batches,
-    deleting_an_account_removes_its_address_from_the_details_of_entries,
+    deleting_account_redacts_jid_from_entry_details,
 );
 
 const LIMITS: SessionLimits = SessionLimits {
@@ -38,8 +38,8 @@ fn entry(operation: &str) -> NewAuditEntry {
     }
 }
 
-async fn outcome(g: &Fixture, id: i64) -> Option<String> {
-    let all = g.storage.audit().list(&AuditFilter::default(), 100).await.unwrap();
+async fn outcome(fx: &Fixture, id: i64) -> Option<String> {
+    let all = fx.storage.audit().list(&AuditFilter::default(), 100).await.unwrap();
     all.into_iter().find(|entry| entry.id == id).unwrap().outcome
 }
 
@@ -55,11 +55,11 @@ macro_rules! changes {
     };
 }
 
-fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::GroupNumber) -> Vec<Change<'a>> {
-    let s = &g.storage;
+fn changes<'a>(fx: &'a Fixture, juliet: storage::AccountId, group: storage::GroupNumber) -> Vec<Change<'a>> {
+    let s = &fx.storage;
     const SCOPE: Scope = Scope::Cluster;
     changes!(
-        s.accounts().create(g.host, "paris", &credentials(1)),
+        s.accounts().create(fx.host, "paris", &credentials(1)),
         s.accounts().set_lock(
             juliet,
             Some(&Lock {
@@ -73,9 +73,9 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
         s.hosts().add("verona.example"),
         s.hosts().set_disabled("verona.example", true),
         s.hosts().delete("verona.example"),
-        s.groups().create(g.host, "friends", &GroupConfig::default()),
+        s.groups().create(fx.host, "friends", &GroupConfig::default()),
         s.groups().change(
-            g.host,
+            fx.host,
             "staff",
             &GroupConfig {
                 description: "x".into(),
@@ -85,7 +85,7 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
         s.groups().add_members(group, &[juliet]),
         s.groups().set_admin(group, juliet, true),
         s.groups().remove_member(group, juliet),
-        s.groups().delete(g.host, "staff"),
+        s.groups().delete(fx.host, "staff"),
         s.administrators().grant(juliet, Role::ReadOnly, "root"),
         s.administrators().revoke(juliet),
         s.api_tokens().add(
@@ -131,16 +131,16 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
 }
 
 /// Dumps all data that the changes can affect, for comparison.
-async fn snapshot(g: &Fixture, juliet: storage::AccountId) -> String {
-    let s = &g.storage;
-    let groups = s.groups().list(g.host).await.unwrap();
+async fn snapshot(fx: &Fixture, juliet: storage::AccountId) -> String {
+    let s = &fx.storage;
+    let groups = s.groups().list(fx.host).await.unwrap();
     let mut members = Vec::new();
     for group in &groups {
         members.push(s.groups().members(group.number, "", "", 10).await.unwrap());
     }
     format!(
         "{:?} {:?} {:?} {groups:?} {members:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?} {:?}",
-        s.accounts().find(g.host, "paris").await.unwrap(),
+        s.accounts().find(fx.host, "paris").await.unwrap(),
         s.accounts().get(juliet).await.unwrap(),
         s.accounts()
             .credentials(juliet)
@@ -164,80 +164,80 @@ async fn snapshot(g: &Fixture, juliet: storage::AccountId) -> String {
     )
 }
 
-async fn a_change_that_cannot_be_audited_is_rolled_back(g: Fixture) {
-    let juliet = g.account("juliet").await;
+async fn unauditable_change_is_rolled_back(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
     assert!(
-        g.storage
+        fx.storage
             .groups()
-            .create(g.host, "staff", &GroupConfig::default())
+            .create(fx.host, "staff", &GroupConfig::default())
             .await
             .unwrap()
     );
-    let group = g.storage.groups().get(g.host, "staff").await.unwrap().unwrap().number;
-    let audit = g.storage.audit();
-    let nowhere = 4711;
-    let count = changes(&g, juliet, group).len();
+    let group = fx.storage.groups().get(fx.host, "staff").await.unwrap().unwrap().number;
+    let audit = fx.storage.audit();
+    let missing_entry = 4711;
+    let count = changes(&fx, juliet, group).len();
     for index in 0..count {
-        let before = snapshot(&g, juliet).await;
-        let (name, change) = changes(&g, juliet, group).swap_remove(index);
-        let refused = audit.during(nowhere, change).await;
-        assert!(refused.is_err(), "{name} succeeded without an audit entry");
-        assert_eq!(snapshot(&g, juliet).await, before, "{name} was not fully rolled back");
+        let before = snapshot(&fx, juliet).await;
+        let (name, change) = changes(&fx, juliet, group).swap_remove(index);
+        let rejected = audit.during(missing_entry, change).await;
+        assert!(rejected.is_err(), "{name} succeeded without an audit entry");
+        assert_eq!(snapshot(&fx, juliet).await, before, "{name} was not fully rolled back");
 
         // With a valid entry, the change succeeds and marks the entry even before an outcome is recorded.
-        let (name, change) = changes(&g, juliet, group).swap_remove(index);
+        let (name, change) = changes(&fx, juliet, group).swap_remove(index);
         let id = audit.begin(&entry("test")).await.unwrap();
         audit.during(id, change).await.unwrap();
-        assert_ne!(snapshot(&g, juliet).await, before, "{name} had no effect");
-        assert_eq!(outcome(&g, id).await.as_deref(), Some(AuditLog::CHANGED), "{name}");
+        assert_ne!(snapshot(&fx, juliet).await, before, "{name} had no effect");
+        assert_eq!(outcome(&fx, id).await.as_deref(), Some(AuditLog::CHANGED), "{name}");
     }
 }
 
-async fn an_entry_is_marked_as_changed_before_its_outcome_is_set(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let audit = g.storage.audit();
+async fn entry_is_marked_changed_before_outcome_is_set(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let audit = fx.storage.audit();
     let id = audit.begin(&entry("account.lock")).await.unwrap();
     let lock = Lock {
         reason: None,
         until: None,
     };
-    assert_eq!(outcome(&g, id).await, None);
+    assert_eq!(outcome(&fx, id).await, None);
     let operation = Box::pin(async {
         // An action that makes several changes marks its entry only once.
         for _ in 0..3 {
-            g.storage.accounts().set_lock(juliet, Some(&lock)).await.unwrap();
-            g.storage.accounts().set_lock(juliet, None).await.unwrap();
+            fx.storage.accounts().set_lock(juliet, Some(&lock)).await.unwrap();
+            fx.storage.accounts().set_lock(juliet, None).await.unwrap();
         }
     });
     audit.during(id, operation).await;
-    assert_eq!(outcome(&g, id).await.as_deref(), Some(AuditLog::CHANGED));
+    assert_eq!(outcome(&fx, id).await.as_deref(), Some(AuditLog::CHANGED));
     audit.end(id, "done").await.unwrap();
     audit.end(id, "something else").await.unwrap();
     assert_eq!(
-        outcome(&g, id).await.as_deref(),
+        outcome(&fx, id).await.as_deref(),
         Some("done"),
         "the first outcome is final"
     );
     // A change after the action does not affect the entry.
-    g.storage.accounts().set_lock(juliet, Some(&lock)).await.unwrap();
-    assert_eq!(outcome(&g, id).await.as_deref(), Some("done"));
+    fx.storage.accounts().set_lock(juliet, Some(&lock)).await.unwrap();
+    assert_eq!(outcome(&fx, id).await.as_deref(), Some("done"));
 }
 
-async fn an_action_without_changes_does_not_mark_its_entry(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    g.storage.accounts().delete(juliet).await.unwrap();
-    let audit = g.storage.audit();
+async fn no_op_action_does_not_mark_entry(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    fx.storage.accounts().delete(juliet).await.unwrap();
+    let audit = fx.storage.audit();
     let id = audit.begin(&entry("account.unlock")).await.unwrap();
-    let unlocked = audit.during(id, g.storage.accounts().set_lock(juliet, None)).await;
+    let unlocked = audit.during(id, fx.storage.accounts().set_lock(juliet, None)).await;
     assert!(!unlocked.unwrap());
-    let looked = audit.during(id, g.storage.accounts().find(g.host, "juliet")).await;
-    assert!(looked.unwrap().is_none());
-    assert_eq!(outcome(&g, id).await, None);
+    let lookup = audit.during(id, fx.storage.accounts().find(fx.host, "juliet")).await;
+    assert!(lookup.unwrap().is_none());
+    assert_eq!(outcome(&fx, id).await, None);
 }
 
-async fn nested_actions_have_separate_entries(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let audit = g.storage.audit();
+async fn nested_actions_have_separate_entries(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let audit = fx.storage.audit();
     let outer = audit.begin(&entry("outer")).await.unwrap();
     let inner = audit
         .during(
@@ -249,7 +249,7 @@ async fn nested_actions_have_separate_entries(g: Fixture) {
                     until: None,
                 };
                 let locked = audit
-                    .during(inner, g.storage.accounts().set_lock(juliet, Some(&lock)))
+                    .during(inner, fx.storage.accounts().set_lock(juliet, Some(&lock)))
                     .await;
                 assert!(locked.unwrap());
                 audit.end(inner, "done").await.unwrap();
@@ -257,38 +257,38 @@ async fn nested_actions_have_separate_entries(g: Fixture) {
             }),
         )
         .await;
-    assert_eq!(outcome(&g, inner).await.as_deref(), Some("done"));
+    assert_eq!(outcome(&fx, inner).await.as_deref(), Some("done"));
     assert_eq!(
-        outcome(&g, outer).await,
+        outcome(&fx, outer).await,
         None,
         "the outer action made no changes of its own"
     );
 }
 
-async fn old_entries_are_pruned_in_batches(g: Fixture) {
-    let audit = g.storage.audit();
-    let step = AuditLog::DELETE_BATCH_SIZE;
-    for _ in 0..step + 3 {
+async fn old_entries_are_pruned_in_batches(fx: Fixture) {
+    let audit = fx.storage.audit();
+    let batch_size = AuditLog::DELETE_BATCH_SIZE;
+    for _ in 0..batch_size + 3 {
         audit.begin(&entry("old")).await.unwrap();
     }
-    g.time.advance(SECOND);
-    let limit = g.storage.now();
-    let young = audit.begin(&entry("young")).await.unwrap();
+    fx.time.advance(SECOND);
+    let cutoff = fx.storage.now();
+    let recent = audit.begin(&entry("young")).await.unwrap();
     assert_eq!(
-        audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(),
-        step,
+        audit.delete_batch_before(Cutoff::for_test(cutoff)).await.unwrap(),
+        batch_size,
         "should delete exactly one batch"
     );
-    assert_eq!(audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(), 3);
-    assert_eq!(audit.delete_batch_before(Cutoff::for_test(limit)).await.unwrap(), 0);
-    let left = audit.list(&AuditFilter::default(), 10).await.unwrap();
-    assert_eq!(left.iter().map(|entry| entry.id).collect::<Vec<_>>(), [young]);
+    assert_eq!(audit.delete_batch_before(Cutoff::for_test(cutoff)).await.unwrap(), 3);
+    assert_eq!(audit.delete_batch_before(Cutoff::for_test(cutoff)).await.unwrap(), 0);
+    let remaining = audit.list(&AuditFilter::default(), 10).await.unwrap();
+    assert_eq!(remaining.iter().map(|entry| entry.id).collect::<Vec<_>>(), [recent]);
 }
 
-async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let address = "juliet@capulet.example";
-    let audit = g.storage.audit();
+async fn deleting_account_redacts_jid_from_entry_details(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let jid = "juliet@capulet.example";
+    let audit = fx.storage.audit();
     let write = async |actor: &str, target: &str, before: &str, after: &str, outcome: &str| {
         let operation = NewAuditEntry {
             actor: actor.to_owned(),
@@ -303,9 +303,9 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
         }
         id
     };
-    let of_others = "juliet@capulet.example.org and nurse.juliet@capulet.example";
+    let similar_jids = "juliet@capulet.example.org and nurse.juliet@capulet.example";
     let rows = [
-        write("a@x", "staff at capulet.example", "", address, "done").await,
+        write("a@x", "staff at capulet.example", "", jid, "done").await,
         write(
             "a@x",
             "romeo@x",
@@ -314,14 +314,14 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
             "refused: there is no account juliet@capulet.example",
         )
         .await,
-        write(address, address, of_others, of_others, "").await,
+        write(jid, jid, similar_jids, similar_jids, "").await,
     ];
     // Add more entries than fit in one batch.
     for _ in 0..520 {
-        write("a@x", "b@x", "", address, "").await;
+        write("a@x", "b@x", "", jid, "").await;
     }
 
-    assert!(g.storage.accounts().delete(juliet).await.unwrap());
+    assert!(fx.storage.accounts().delete(juliet).await.unwrap());
     let all = audit.list(&AuditFilter::default(), 1000).await.unwrap();
     assert_eq!(all.len(), 523, "no entry should be deleted");
     let row = |id: i64| {
@@ -336,19 +336,19 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
             text(&found.outcome),
         ]
     };
-    let gone = "(a deleted account)";
-    assert_eq!(row(rows[0]), ["a@x", "staff at capulet.example", "", gone, "done"]);
-    let refused = format!("refused: there is no account {gone}");
+    let redacted = "(a deleted account)";
+    assert_eq!(row(rows[0]), ["a@x", "staff at capulet.example", "", redacted, "done"]);
+    let rejected = format!("refused: there is no account {redacted}");
     assert_eq!(
         row(rows[1]),
-        ["a@x", "romeo@x", &format!("{gone} as \"J\" in A"), "", &refused]
+        ["a@x", "romeo@x", &format!("{redacted} as \"J\" in A"), "", &rejected]
     );
     // The actor and target are kept, since recording them is the point of the log. Other accounts' JIDs are also
     // untouched.
-    assert_eq!(row(rows[2]), [address, address, of_others, of_others, ""]);
+    assert_eq!(row(rows[2]), [jid, jid, similar_jids, similar_jids, ""]);
     assert_eq!(
         all.iter()
-            .filter(|entry| entry.details.after.as_deref() == Some(gone))
+            .filter(|entry| entry.details.after.as_deref() == Some(redacted))
             .count(),
         521
     );

@@ -3,31 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
-    ArchiveFilter, Audit, FileBegun, FilePlace, FileQuota, GroupConfig, LogId, NewFile, NodeOwner, NodeOwnerId,
-    Options, PIECE_BYTES, PageEnd, Restore, RestoreError, Role, RosterItem, Scope, SearchedWords, ShownTo, Snapshot,
-    SnapshotInfo, Storage, StoredMessage, Subscription,
+    ArchiveFilter, Audit, BeginUploadOutcome, FILE_CHUNK_BYTES, FileLocation, FileQuota, GroupConfig, LogId, NewFile,
+    NodeOwner, NodeOwnerId, Options, PageEnd, Restore, RestoreError, Role, RosterItem, Scope, SearchTerms, ShownTo,
+    Snapshot, SnapshotInfo, Storage, StoredMessage, Subscription,
 };
 use testkit::databases::{Kind, fresh};
 
 use crate::Fixture;
-use crate::cluster::server;
+use crate::cluster::node_registration;
 use crate::fixture::{START, credentials};
 
 on_every_database!(
-    imported_messages_are_found_by_their_words_after_a_restore,
-    a_copy_has_the_data_of_one_moment,
-    a_copy_can_leave_out_uploaded_files,
+    imported_messages_are_searchable_after_restore,
+    backup_is_point_in_time_consistent,
+    backup_can_omit_uploaded_files,
     accounts_are_replaced_only_on_request,
-    a_restore_that_does_not_end_changes_nothing,
-    a_database_in_use_is_not_replaced,
-    a_restore_does_not_wait_long_for_other_programs,
-    a_copy_with_other_tables_is_refused,
+    unfinished_restore_changes_nothing,
+    database_in_use_is_not_replaced,
+    restore_does_not_hang_on_other_connections,
+    backup_with_unsupported_schema_is_rejected,
 );
 
 /// Populates the database with varied data: NULLs, empty and long strings, non-UTF-8 bytes and foreign keys.
-async fn fill(g: &Fixture) {
-    let (storage, juliet) = (&g.storage, g.account("juliet").await);
-    let nurse = storage.accounts().create(g.host, "nurse", &credentials(200)).await;
+async fn populate(fx: &Fixture) {
+    let (storage, juliet) = (&fx.storage, fx.account("juliet").await);
+    let nurse = storage.accounts().create(fx.host, "nurse", &credentials(200)).await;
     let nurse = nurse.unwrap().unwrap();
     let contact = RosterItem {
         jid: "romeo@montague.example".to_owned(),
@@ -47,9 +47,9 @@ async fn fill(g: &Fixture) {
         .unwrap();
     storage.vcards().set(nurse, b"<vCard/>", 1000).await.unwrap();
 
-    let messages = (0..120).map(|number| g.message(juliet, &format!("{number} é")));
-    let waiting: Vec<_> = messages.map(|message| storage.log().append(message).unwrap()).collect();
-    for message in waiting {
+    let messages = (0..120).map(|number| fx.message(juliet, &format!("{number} é")));
+    let appends: Vec<_> = messages.map(|message| storage.log().append(message).unwrap()).collect();
+    for message in appends {
         message.await.unwrap();
     }
 
@@ -59,8 +59,8 @@ async fn fill(g: &Fixture) {
         shown_to: ShownTo::Host,
         viewers: Vec::new(),
     };
-    assert!(storage.groups().create(g.host, "staff", &config).await.unwrap());
-    let group = storage.groups().get(g.host, "staff").await.unwrap().unwrap().number;
+    assert!(storage.groups().create(fx.host, "staff", &config).await.unwrap());
+    let group = storage.groups().get(fx.host, "staff").await.unwrap().unwrap().number;
     storage.groups().add_members(group, &[juliet, nurse]).await.unwrap();
 
     let owner = NodeOwner {
@@ -84,8 +84,8 @@ async fn fill(g: &Fixture) {
         account: juliet,
         name: "cat.jpg".to_owned(),
         media_type: "image/jpeg".to_owned(),
-        bytes: 16 * PIECE_BYTES as u64,
-        place: FilePlace::Database,
+        bytes: 16 * FILE_CHUNK_BYTES as u64,
+        location: FileLocation::Database,
         expires_at: storage::time(START * 2),
     };
     let quota = FileQuota {
@@ -93,10 +93,13 @@ async fn fill(g: &Fixture) {
         day_bytes: u64::MAX,
         total_bytes: u64::MAX,
     };
-    assert_eq!(storage.files().begin(&file, &quota).await.unwrap(), FileBegun::Done);
+    assert_eq!(
+        storage.files().begin(&file, &quota).await.unwrap(),
+        BeginUploadOutcome::Done
+    );
     for number in 0..16 {
-        let piece = vec![0xe0 + number; PIECE_BYTES];
-        storage.files().put_piece("cat", number.into(), &piece).await.unwrap();
+        let piece = vec![0xe0 + number; FILE_CHUNK_BYTES];
+        storage.files().put_chunk("cat", number.into(), &piece).await.unwrap();
     }
     assert!(storage.files().complete("cat", storage::time(START * 2)).await.unwrap());
 }
@@ -108,9 +111,9 @@ async fn set_property(storage: &Storage, value: &str) {
 }
 
 /// Reads the remainder of a snapshot and returns its rows, grouped by table.
-async fn rows(mut copy: Snapshot) -> BTreeMap<&'static str, BTreeSet<String>> {
+async fn rows(mut snapshot: Snapshot) -> BTreeMap<&'static str, BTreeSet<String>> {
     let mut tables: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
-    while let Some(part) = copy.next_part().await.unwrap() {
+    while let Some(part) = snapshot.next_part().await.unwrap() {
         let lines = String::from_utf8(part.lines).unwrap();
         tables
             .entry(part.table)
@@ -120,20 +123,20 @@ async fn rows(mut copy: Snapshot) -> BTreeMap<&'static str, BTreeSet<String>> {
     tables
 }
 
-async fn copy(storage: &Storage) -> Snapshot {
+async fn take_snapshot(storage: &Storage) -> Snapshot {
     storage.backups().snapshot(true).await.unwrap()
 }
 
 /// Returns a snapshot's metadata and drops the snapshot, which on MySQL would otherwise block a restore of the same
 /// tables.
 async fn info(storage: &Storage) -> SnapshotInfo {
-    copy(storage).await.info().clone()
+    take_snapshot(storage).await.info().clone()
 }
 
 /// Restores a snapshot into the database at `url`.
-pub(crate) async fn restore(mut copy: Snapshot, url: &str, replace: bool) -> Result<(), RestoreError> {
-    let mut restore = Restore::begin(&Options::new(url), copy.info(), replace).await?;
-    while let Some(part) = copy.next_part().await? {
+pub(crate) async fn restore(mut snapshot: Snapshot, url: &str, replace: bool) -> Result<(), RestoreError> {
+    let mut restore = Restore::begin(&Options::new(url), snapshot.info(), replace).await?;
+    while let Some(part) = snapshot.next_part().await? {
         restore.add(part.table, &part.lines).await?;
     }
     restore.finish().await
@@ -141,44 +144,45 @@ pub(crate) async fn restore(mut copy: Snapshot, url: &str, replace: bool) -> Res
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn a_copy_can_be_restored_to_every_kind_of_database() {
+async fn backup_restores_to_every_kind_of_database() {
     for source in Kind::ALL {
         restore_to_every_kind(Fixture::new(source).await).await;
     }
 }
 
-async fn restore_to_every_kind(g: Fixture) {
-    fill(&g).await;
-    let last = g.account("romeo").await;
-    assert!(g.storage.accounts().delete(last).await.unwrap());
-    let expected = rows(copy(&g.storage).await).await;
+async fn restore_to_every_kind(fx: Fixture) {
+    populate(&fx).await;
+    let last = fx.account("romeo").await;
+    assert!(fx.storage.accounts().delete(last).await.unwrap());
+    let expected = rows(take_snapshot(&fx.storage).await).await;
     assert_eq!(expected["accounts"].len(), 2);
     assert_eq!(expected["message_log"].len(), 120);
     assert!(!expected.contains_key("cluster"));
     for kind in Kind::ALL {
         let database = fresh(kind).await.unwrap();
-        restore(copy(&g.storage).await, database.url(), false).await.unwrap();
-        let storage = g
+        restore(take_snapshot(&fx.storage).await, database.url(), false)
+            .await
+            .unwrap();
+        let storage = fx
             .open_again(|options| database.url().clone_into(&mut options.url))
             .await;
-        assert_eq!(rows(copy(&storage).await).await, expected, "{kind}");
+        assert_eq!(rows(take_snapshot(&storage).await).await, expected, "{kind}");
         let host = storage.hosts().find("capulet.example").await.unwrap().unwrap();
         let new = storage.accounts().create(host, "tybalt", &credentials(1)).await;
-        assert!(
-            new.unwrap().unwrap() > last,
-            "{kind} reused a deleted account's ID"
-        );
+        assert!(new.unwrap().unwrap() > last, "{kind} reused a deleted account's ID");
         storage.close().await.unwrap();
     }
 }
 
-async fn imported_messages_are_found_by_their_words_after_a_restore(g: Fixture) {
-    let (juliet, database) = (g.account("juliet").await, fresh(Kind::Sqlite).await.unwrap());
+async fn imported_messages_are_searchable_after_restore(fx: Fixture) {
+    let (juliet, database) = (fx.account("juliet").await, fresh(Kind::Sqlite).await.unwrap());
     let old = StoredMessage::archived(juliet, LogId::first_at(storage::time(1)), "far@far.example", "balcony");
-    g.storage.log().add_backdated(vec![old]).await.unwrap();
-    restore(copy(&g.storage).await, database.url(), false).await.unwrap();
+    fx.storage.log().add_backdated(vec![old]).await.unwrap();
+    restore(take_snapshot(&fx.storage).await, database.url(), false)
+        .await
+        .unwrap();
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();
-    let (log, words, all) = (storage.log(), SearchedWords::of("balcony"), ArchiveFilter::default());
+    let (log, words, all) = (storage.log(), SearchTerms::parse("balcony"), ArchiveFilter::default());
     log.index_words(|text| String::from_utf8(text.to_vec()).ok(), 9)
         .await
         .unwrap();
@@ -186,13 +190,13 @@ async fn imported_messages_are_found_by_their_words_after_a_restore(g: Fixture) 
     assert_eq!(found.unwrap().rows.len(), 1);
 }
 
-async fn a_copy_has_the_data_of_one_moment(g: Fixture) {
-    fill(&g).await;
+async fn backup_is_point_in_time_consistent(fx: Fixture) {
+    populate(&fx).await;
     // The large file makes the snapshot stall on backpressure before it reaches the properties table.
-    let copy = copy(&g.storage).await;
-    set_property(&g.storage, "Good morning").await;
-    g.account("late").await;
-    let rows = rows(copy).await;
+    let snapshot = take_snapshot(&fx.storage).await;
+    set_property(&fx.storage, "Good morning").await;
+    fx.account("late").await;
+    let rows = rows(snapshot).await;
     let properties: Vec<&String> = rows["properties"].iter().collect();
     assert!(
         properties.len() == 1 && properties[0].contains("Good night"),
@@ -201,35 +205,35 @@ async fn a_copy_has_the_data_of_one_moment(g: Fixture) {
     assert_eq!(rows["accounts"].len(), 2);
 }
 
-async fn a_copy_can_leave_out_uploaded_files(g: Fixture) {
-    fill(&g).await;
-    let mut expected = rows(copy(&g.storage).await).await;
+async fn backup_can_omit_uploaded_files(fx: Fixture) {
+    populate(&fx).await;
+    let mut expected = rows(take_snapshot(&fx.storage).await).await;
     assert!(expected.remove("files").is_some() && expected.remove("file_pieces").is_some());
-    let copy = g.storage.backups().snapshot(false).await.unwrap();
-    assert_eq!(rows(copy).await, expected);
+    let snapshot = fx.storage.backups().snapshot(false).await.unwrap();
+    assert_eq!(rows(snapshot).await, expected);
 }
 
-async fn accounts_are_replaced_only_on_request(g: Fixture) {
-    fill(&g).await;
-    let other = Fixture::new(g.kind).await;
+async fn accounts_are_replaced_only_on_request(fx: Fixture) {
+    populate(&fx).await;
+    let other = Fixture::new(fx.kind).await;
     other.account("tybalt").await;
-    let before = rows(copy(&other.storage).await).await;
-    let refused = restore(copy(&g.storage).await, other.database.url(), false).await;
-    assert!(matches!(refused, Err(RestoreError::NotEmpty(1))), "{refused:?}");
-    assert_eq!(rows(copy(&other.storage).await).await, before);
-    restore(copy(&g.storage).await, other.database.url(), true)
+    let before = rows(take_snapshot(&other.storage).await).await;
+    let rejected = restore(take_snapshot(&fx.storage).await, other.database.url(), false).await;
+    assert!(matches!(rejected, Err(RestoreError::NotEmpty(1))), "{rejected:?}");
+    assert_eq!(rows(take_snapshot(&other.storage).await).await, before);
+    restore(take_snapshot(&fx.storage).await, other.database.url(), true)
         .await
         .unwrap();
     assert_eq!(
-        rows(copy(&other.storage).await).await,
-        rows(copy(&g.storage).await).await
+        rows(take_snapshot(&other.storage).await).await,
+        rows(take_snapshot(&fx.storage).await).await
     );
 }
 
-async fn a_restore_that_does_not_end_changes_nothing(g: Fixture) {
-    g.account("juliet").await;
-    let before = rows(copy(&g.storage).await).await;
-    let (options, info) = (Options::new(g.database.url()), info(&g.storage).await);
+async fn unfinished_restore_changes_nothing(fx: Fixture) {
+    fx.account("juliet").await;
+    let before = rows(take_snapshot(&fx.storage).await).await;
+    let (options, info) = (Options::new(fx.database.url()), info(&fx.storage).await);
     for (table, lines) in [
         ("hosts", "[1,\"montague.example\",0,null]\n"),
         ("hosts", "[1]\n"),
@@ -239,47 +243,52 @@ async fn a_restore_that_does_not_end_changes_nothing(g: Fixture) {
     ] {
         let mut restore = Restore::begin(&options, &info, true).await.unwrap();
         let added = restore.add(table, lines.as_bytes()).await;
-        let is_good = lines.contains("montague");
+        let is_valid = lines.contains("montague");
         assert!(
-            is_good && added.is_ok() || matches!(added, Err(RestoreError::BadRow(_))),
+            is_valid && added.is_ok() || matches!(added, Err(RestoreError::BadRow(_))),
             "{table} {lines}: {added:?}"
         );
         drop(restore);
-        assert_eq!(rows(copy(&g.storage).await).await, before, "{table} {lines}");
+        assert_eq!(rows(take_snapshot(&fx.storage).await).await, before, "{table} {lines}");
     }
 }
 
-async fn a_database_in_use_is_not_replaced(g: Fixture) {
-    let id = g.storage.cluster().register(&server("chat1", &[])).await.unwrap();
-    let info = info(&g.storage).await;
-    let begun = Restore::begin(&Options::new(g.database.url()), &info, true).await;
-    match &begun {
+async fn database_in_use_is_not_replaced(fx: Fixture) {
+    let id = fx
+        .storage
+        .cluster()
+        .register(&node_registration("chat1", &[]))
+        .await
+        .unwrap();
+    let info = info(&fx.storage).await;
+    let result = Restore::begin(&Options::new(fx.database.url()), &info, true).await;
+    match &result {
         // With SQLite, a running node is protected by its data directory lock instead.
-        Ok(_) => assert_eq!(g.kind, Kind::Sqlite),
-        Err(RestoreError::ServerRuns(name)) => assert!(name.starts_with("chat1") && g.kind != Kind::Sqlite),
+        Ok(_) => assert_eq!(fx.kind, Kind::Sqlite),
+        Err(RestoreError::NodeRunning(name)) => assert!(name.starts_with("chat1") && fx.kind != Kind::Sqlite),
         Err(error) => panic!("{error}"),
     }
-    drop(begun);
-    g.storage.cluster().leave(id).await.unwrap();
-    let begun = Restore::begin(&Options::new(g.database.url()), &info, true).await;
-    assert!(begun.is_ok());
+    drop(result);
+    fx.storage.cluster().leave(id).await.unwrap();
+    let result = Restore::begin(&Options::new(fx.database.url()), &info, true).await;
+    assert!(result.is_ok());
 }
 
-async fn a_restore_does_not_wait_long_for_other_programs(g: Fixture) {
-    fill(&g).await;
+async fn restore_does_not_hang_on_other_connections(fx: Fixture) {
+    populate(&fx).await;
     // The large file makes the snapshot stall on backpressure with its transaction open.
-    let copy = copy(&g.storage).await;
-    let begun = Restore::begin(&Options::new(g.database.url()), copy.info(), true).await;
-    match &begun {
+    let snapshot = take_snapshot(&fx.storage).await;
+    let result = Restore::begin(&Options::new(fx.database.url()), snapshot.info(), true).await;
+    match &result {
         // SQLite and PostgreSQL can delete rows while another transaction is reading them.
-        Ok(_) => assert_ne!(g.kind, Kind::Mysql),
-        Err(RestoreError::InUse(who)) => assert!(g.kind == Kind::Mysql && who.contains(" at "), "{who}"),
+        Ok(_) => assert_ne!(fx.kind, Kind::Mysql),
+        Err(RestoreError::InUse(holder)) => assert!(fx.kind == Kind::Mysql && holder.contains(" at "), "{holder}"),
         Err(error) => panic!("{error}"),
     }
 }
 
-async fn a_copy_with_other_tables_is_refused(g: Fixture) {
-    let options = Options::new(g.database.url());
+async fn backup_with_unsupported_schema_is_rejected(fx: Fixture) {
+    let options = Options::new(fx.database.url());
     let info = |schema_version| SnapshotInfo {
         schema_version,
         last_ids: BTreeMap::new(),

@@ -5,51 +5,51 @@ use std::time::Duration;
 use i18n::Text;
 use jiff::Timestamp;
 use storage::{
-    BackupRecord, Backups, Extract, ExtractOf, FilePlace, Options, RestoreRecord, RestoreReport, RoomConfig, Storage,
-    StoredFile, ValueOwner,
+    BackupRecord, Backups, Extract, ExtractSubject, FileLocation, Options, RestoreRecord, RestoreReport, RoomConfig,
+    Storage, StoredFile, ValueOwner,
 };
 use testkit::databases::{Kind, fresh};
 
 use crate::Fixture;
 
 on_every_database!(
-    backups_are_listed_and_a_late_renewal_does_not_revive_one,
-    only_the_last_restores_are_kept,
-    an_extract_has_one_account_whose_data_can_be_put_back,
+    late_renewal_does_not_revive_finished_backup,
+    only_recent_restores_are_kept,
+    single_account_can_be_extracted_and_restored,
 );
 
-async fn backups_are_listed_and_a_late_renewal_does_not_revive_one(g: Fixture) {
-    let (it, now) = (g.storage.backups(), g.storage.now());
+async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
+    let (backups, now) = (fx.storage.backups(), fx.storage.now());
     let record = |name: &str, started_at| BackupRecord {
         name: name.to_owned(),
         started_at,
-        server: "chät".to_owned(),
+        node: "chät".to_owned(),
         busy_until: Some(now),
         ..BackupRecord::default()
     };
     let (older, mut newer) = (record("b", now), record("a", now + Duration::from_secs(1)));
     for (record, is_new) in [(&older, true), (&newer, true), (&older, false)] {
-        assert_eq!(it.add(record).await.unwrap(), is_new);
+        assert_eq!(backups.add(record).await.unwrap(), is_new);
     }
     (newer.bytes, newer.failure, newer.busy_until) = (Some(1 << 40), Some(Text::untranslated("full")), None);
-    it.update(&newer).await.unwrap();
+    backups.update(&newer).await.unwrap();
     for name in ["a", "b"] {
-        it.renew(name, newer.started_at).await.unwrap();
+        backups.renew(name, newer.started_at).await.unwrap();
     }
     let renewed = BackupRecord {
         busy_until: Some(newer.started_at),
         ..older
     };
-    assert_eq!(it.list().await.unwrap(), [newer.clone(), renewed]);
-    it.remove("b").await.unwrap();
+    assert_eq!(backups.list().await.unwrap(), [newer.clone(), renewed]);
+    backups.remove("b").await.unwrap();
     assert_eq!(
-        (it.get("a").await.unwrap(), it.get("b").await.unwrap()),
+        (backups.get("a").await.unwrap(), backups.get("b").await.unwrap()),
         (Some(newer), None)
     );
 }
 
-async fn only_the_last_restores_are_kept(g: Fixture) {
-    let (it, last) = (g.storage.backups(), storage::time(Backups::RESTORES_KEPT));
+async fn only_recent_restores_are_kept(fx: Fixture) {
+    let (backups, last) = (fx.storage.backups(), storage::time(Backups::RESTORES_KEPT));
     let record = |started_at| RestoreRecord {
         started_at,
         backup: "b".to_owned(),
@@ -58,12 +58,12 @@ async fn only_the_last_restores_are_kept(g: Fixture) {
         busy_until: started_at,
     };
     for number in 0..=Backups::RESTORES_KEPT {
-        it.add_restore(&record(storage::time(number))).await.unwrap();
+        backups.add_restore(&record(storage::time(number))).await.unwrap();
     }
-    let (outcome, busy_until) = (Ok(RestoreReport::default()), g.storage.now());
-    it.renew_restore(last, busy_until).await.unwrap();
-    it.end_restore(last, &outcome).await.unwrap();
-    let restores = it.restores().await.unwrap();
+    let (outcome, busy_until) = (Ok(RestoreReport::default()), fx.storage.now());
+    backups.renew_restore(last, busy_until).await.unwrap();
+    backups.finish_restore(last, &outcome).await.unwrap();
+    let restores = backups.restores().await.unwrap();
     assert_eq!(
         restores[0],
         RestoreRecord {
@@ -75,8 +75,8 @@ async fn only_the_last_restores_are_kept(g: Fixture) {
     assert_eq!(restores.last(), Some(&record(storage::time(1))));
 }
 
-async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
-    let (storage, a, b) = (&g.storage, g.account("a").await, g.account("b").await);
+async fn single_account_can_be_extracted_and_restored(fx: Fixture) {
+    let (storage, a, b) = (&fx.storage, fx.account("a").await, fx.account("b").await);
     let host = storage.hosts().list().await.unwrap().remove(0);
     storage
         .hosts()
@@ -85,7 +85,7 @@ async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
         .unwrap();
     storage
         .log()
-        .add_backdated(vec![g.message(a, "hers"), g.message(b, "his")])
+        .add_backdated(vec![fx.message(a, "hers"), fx.message(b, "his")])
         .await
         .unwrap();
     let room = storage
@@ -102,13 +102,13 @@ async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
         name: "cat.jpg".to_owned(),
         media_type: "image/jpeg".to_owned(),
         bytes: 1,
-        place: FilePlace::S3,
+        location: FileLocation::S3,
         created_at: storage::time(5),
         expires_at: Timestamp::MAX,
     };
     // The second attempt replaces the interrupted first one.
     for _ in 0..2 {
-        storage.backups().begin_file(a, &file, file.place).await.unwrap();
+        storage.backups().begin_file(a, &file, file.location).await.unwrap();
     }
     assert!(storage.files().complete("cat", file.expires_at).await.unwrap());
 
@@ -117,7 +117,7 @@ async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
         Options::new(database.url()),
         storage.backups().snapshot(true).await.unwrap(),
     );
-    let subject = ExtractOf::Account {
+    let subject = ExtractSubject::Account {
         host: host.domain.clone(),
         localpart: "a".to_owned(),
     };
@@ -140,11 +140,11 @@ async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
 
     assert!(!storage.backups().reclaim_file(b, "cat").await.unwrap());
     storage.accounts().delete(a).await.unwrap();
-    g.time.pass(Duration::from_secs(1));
-    let (old, new) = (extract.accounts().get(a).await.unwrap().unwrap(), g.account("a").await);
+    fx.time.advance_by(Duration::from_secs(1));
+    let (old, new) = (extract.accounts().get(a).await.unwrap().unwrap(), fx.account("a").await);
     storage
         .backups()
-        .put_back_preferences(new, extract.backups(), &old)
+        .restore_preferences(new, extract.backups(), &old)
         .await
         .unwrap();
     assert_eq!(
@@ -159,7 +159,7 @@ async fn an_extract_has_one_account_whose_data_can_be_put_back(g: Fixture) {
     );
     storage
         .backups()
-        .put_back_room_creation(room, file.created_at)
+        .restore_room_creation_time(room, file.created_at)
         .await
         .unwrap();
     assert_eq!(

@@ -10,18 +10,18 @@ use storage::{
 use crate::Fixture;
 
 on_every_database!(
-    an_entry_is_replaced_and_keeps_its_hits,
-    a_shared_list_has_a_bounded_set_of_entries,
-    a_removal_takes_what_waits_of_blocked_senders_only,
-    a_removal_reaches_all_accounts_and_all_their_messages,
+    replacing_entry_preserves_hit_count,
+    shared_list_size_is_limited,
+    purge_removes_only_pending_data_from_blocked_senders,
+    purge_covers_all_accounts_and_messages,
 );
 
 const SPAMMER: &str = "seller@spam.example";
 const NURSE: &str = "nurse@verona.example";
 
-async fn an_entry_is_replaced_and_keeps_its_hits(g: Fixture) {
-    let blocklist = g.storage.blocklist();
-    let mut changes = g.storage.cluster().changes();
+async fn replacing_entry_preserves_hit_count(fx: Fixture) {
+    let blocklist = fx.storage.blocklist();
+    let mut changes = fx.storage.cluster().changes();
     assert_eq!(changes.changed().await.unwrap().blocklist, 0);
     for (jid, expected) in [("spam.example", Some(1)), ("bücher.example", Some(2)), (SPAMMER, None)] {
         assert_eq!(blocklist.put(jid, false, "", "anna", 2).await.unwrap(), expected);
@@ -48,8 +48,8 @@ async fn an_entry_is_replaced_and_keeps_its_hits(g: Fixture) {
     while changes.changed().await.unwrap().blocklist < 4 {}
 }
 
-async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
-    let blocklist = g.storage.blocklist();
+async fn shared_list_size_is_limited(fx: Fixture) {
+    let blocklist = fx.storage.blocklist();
     for (node, expected) in [("bans", true), ("bans", true), ("domains", false)] {
         let followed = blocklist.follow("rtbl.example", node, "capulet.example", 1).await;
         assert_eq!(followed.unwrap(), expected);
@@ -59,7 +59,11 @@ async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
     assert!(blocklist.change_shared(id, &[], &[a, b, a], 3).await.unwrap());
     let version = blocklist.version().await.unwrap();
     assert!(blocklist.change_shared(id, &[c], &[a], 3).await.unwrap());
-    assert_eq!(blocklist.version().await.unwrap(), version, "a no-op should not bump the version");
+    assert_eq!(
+        blocklist.version().await.unwrap(),
+        version,
+        "a no-op should not bump the version"
+    );
     assert!(!blocklist.change_shared(id, &[a], &[d, c, a], 3).await.unwrap());
     assert_eq!(blocklist.shared_entries(id).await.unwrap(), HashSet::from([b, c, d]));
 
@@ -90,8 +94,8 @@ async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
     assert!(blocklist.shared_entries(id).await.unwrap().is_empty());
 }
 
-fn message(g: &Fixture, account: AccountId, from: &str, is_delivered: bool) {
-    let log = g.storage.log();
+fn append_message(fx: &Fixture, account: AccountId, from: &str, is_delivered: bool) {
+    let log = fx.storage.log();
     let row = StoredMessage {
         is_archived: true,
         is_delivered,
@@ -102,31 +106,31 @@ fn message(g: &Fixture, account: AccountId, from: &str, is_delivered: bool) {
 
 /// Gives an account one each of the following from `peer`: an undelivered message, a delivered message, a held message
 /// and a subscription request.
-async fn leave_everything(g: &Fixture, account: AccountId, peer: &str, is_listed: bool) {
-    message(g, account, &format!("{peer}/phone"), false);
-    message(g, account, peer, true);
+async fn populate_from_sender(fx: &Fixture, account: AccountId, peer: &str, is_listed: bool) {
+    append_message(fx, account, &format!("{peer}/phone"), false);
+    append_message(fx, account, peer, true);
     let from = HeldFrom {
         peer,
         origin: peer,
         is_remote: true,
     };
     let held = HeldMessage {
-        id: g.storage.log().next_id(),
+        id: fx.storage.log().next_id(),
         stanza: b"<message/>".to_vec(),
     };
-    g.storage.held().add(account, &from, &held, 1).await.unwrap();
+    fx.storage.held().add(account, &from, &held, 1).await.unwrap();
     let item = RosterItem {
         jid: peer.to_owned(),
         pending_in: Some(b"<presence/>".to_vec()),
         listed: is_listed,
         ..RosterItem::default()
     };
-    g.storage.roster().upsert(account, item, 10).await.unwrap();
+    fx.storage.roster().upsert(account, item, 10).await.unwrap();
 }
 
 /// Purges the spammer's pending data from one account, or from all if `None`. Returns the removal counts and the
 /// accounts whose rosters changed.
-async fn remove(g: &Fixture, account: Option<AccountId>) -> ([u64; 4], Vec<String>) {
+async fn purge_spammer(fx: &Fixture, account: Option<AccountId>) -> ([u64; 4], Vec<String>) {
     let changed = Mutex::new(Vec::new());
     let mut removal = Removal {
         is_blocked: &|sender| sender.starts_with(SPAMMER),
@@ -137,21 +141,31 @@ async fn remove(g: &Fixture, account: Option<AccountId>) -> ([u64; 4], Vec<Strin
         subscriptions: 0,
     };
     match account {
-        Some(account) => g.storage.waiting().remove_for(account, &mut removal).await.unwrap(),
-        None => g.storage.waiting().remove_for_all(&mut removal).await.unwrap(),
+        Some(account) => fx
+            .storage
+            .pending_deliveries()
+            .remove_for(account, &mut removal)
+            .await
+            .unwrap(),
+        None => fx
+            .storage
+            .pending_deliveries()
+            .remove_for_all(&mut removal)
+            .await
+            .unwrap(),
     }
-    let numbers = [removal.messages, removal.held, removal.requests, removal.subscriptions];
+    let counts = [removal.messages, removal.held, removal.requests, removal.subscriptions];
     let changed = changed.lock().unwrap().clone();
-    (numbers, changed)
+    (counts, changed)
 }
 
-async fn a_removal_takes_what_waits_of_blocked_senders_only(g: Fixture) {
-    let (juliet, tybalt) = (g.account("juliet").await, g.account("tybalt").await);
+async fn purge_removes_only_pending_data_from_blocked_senders(fx: Fixture) {
+    let (juliet, tybalt) = (fx.account("juliet").await, fx.account("tybalt").await);
     let owner = NodeOwner {
         jid: "pubsub.capulet.example".to_owned(),
-        id: NodeOwnerId::Service(g.host),
+        id: NodeOwnerId::Service(fx.host),
     };
-    let mut change = g.storage.pubsub().change(&owner).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&owner).await.unwrap();
     let node = change.create("news", NURSE, "<x/>", None).await.unwrap().unwrap();
     for peer in [SPAMMER, NURSE] {
         let subscription = PubsubSubscription {
@@ -164,30 +178,30 @@ async fn a_removal_takes_what_waits_of_blocked_senders_only(g: Fixture) {
     }
     change.commit().await.unwrap();
     for peer in [SPAMMER, NURSE] {
-        leave_everything(&g, juliet, peer, false).await;
-        leave_everything(&g, tybalt, peer, true).await;
+        populate_from_sender(&fx, juliet, peer, false).await;
+        populate_from_sender(&fx, tybalt, peer, true).await;
     }
-    let (_, version) = g.storage.roster().load(juliet).await.unwrap();
+    let (_, version) = fx.storage.roster().load(juliet).await.unwrap();
 
-    let of_juliet = ([1, 1, 1, 0], vec!["juliet@capulet.example".to_owned()]);
-    assert_eq!(remove(&g, Some(juliet)).await, of_juliet);
+    let expected = ([1, 1, 1, 0], vec!["juliet@capulet.example".to_owned()]);
+    assert_eq!(purge_spammer(&fx, Some(juliet)).await, expected);
     assert_eq!(
-        remove(&g, None).await,
+        purge_spammer(&fx, None).await,
         ([1, 1, 1, 1], vec!["tybalt@capulet.example".to_owned()])
     );
-    assert_eq!(remove(&g, None).await, ([0; 4], Vec::new()));
+    assert_eq!(purge_spammer(&fx, None).await, ([0; 4], Vec::new()));
 
     for (account, has_entry) in [(juliet, false), (tybalt, true)] {
-        let waiting: Vec<String> = g.undelivered(account).await.into_iter().map(|row| row.peer).collect();
-        assert_eq!(waiting, [NURSE]);
+        let pending_senders: Vec<String> = fx.undelivered(account).await.into_iter().map(|row| row.peer).collect();
+        assert_eq!(pending_senders, [NURSE]);
         let filter = storage::ArchiveFilter::default();
-        let archived = g.storage.log().count_archived(account.into(), &filter, 10).await;
+        let archived = fx.storage.log().count_archived(account.into(), &filter, 10).await;
         assert_eq!(archived.unwrap(), 3, "the spammer's delivered message should be kept");
-        assert_eq!(g.storage.held().senders(account).await.unwrap().len(), 1);
-        let item = g.storage.roster().get(account, SPAMMER).await.unwrap();
+        assert_eq!(fx.storage.held().senders(account).await.unwrap().len(), 1);
+        let item = fx.storage.roster().get(account, SPAMMER).await.unwrap();
         assert_eq!(item.map(|item| item.pending_in), has_entry.then_some(None));
         assert!(
-            g.storage
+            fx.storage
                 .roster()
                 .get(account, NURSE)
                 .await
@@ -197,22 +211,22 @@ async fn a_removal_takes_what_waits_of_blocked_senders_only(g: Fixture) {
                 .is_some()
         );
     }
-    let since = g.storage.roster().since(juliet, version).await.unwrap();
+    let since = fx.storage.roster().since(juliet, version).await.unwrap();
     assert_eq!(since, RosterSince::Changes(Vec::new()));
-    assert_eq!(g.storage.pubsub().count_subscriptions(&node).await.unwrap(), 1);
+    assert_eq!(fx.storage.pubsub().count_subscriptions(&node).await.unwrap(), 1);
 }
 
-async fn a_removal_reaches_all_accounts_and_all_their_messages(g: Fixture) {
-    let first = g.account("first").await;
+async fn purge_covers_all_accounts_and_messages(fx: Fixture) {
+    let first = fx.account("first").await;
     for number in 0..1_100 {
-        message(&g, first, if number % 2 == 0 { SPAMMER } else { NURSE }, false);
+        append_message(&fx, first, if number % 2 == 0 { SPAMMER } else { NURSE }, false);
     }
     for number in 0..110 {
-        message(&g, g.account(&format!("user{number}")).await, SPAMMER, false);
+        append_message(&fx, fx.account(&format!("user{number}")).await, SPAMMER, false);
     }
     // An imported message dated 1970 has a negative ID.
     let imported = StoredMessage::received(first, storage::LogId::first_at(storage::time(1)), SPAMMER, "<message/>");
-    g.storage.log().add_backdated(vec![imported]).await.unwrap();
-    assert_eq!(remove(&g, None).await.0, [661, 0, 0, 0]);
-    assert_eq!(g.storage.log().usage(first.into()).await.unwrap().rows, 550);
+    fx.storage.log().add_backdated(vec![imported]).await.unwrap();
+    assert_eq!(purge_spammer(&fx, None).await.0, [661, 0, 0, 0]);
+    assert_eq!(fx.storage.log().usage(first.into()).await.unwrap().rows, 550);
 }

@@ -158,13 +158,13 @@ impl Node {
         }
     }
 
-    fn is_dated_now(&self, id: LogId) -> bool {
+    fn has_current_timestamp(&self, id: LogId) -> bool {
         (self.storage.clock().time_of(id).as_microsecond() - SystemClock.now().as_microsecond()).abs() < HOUR
     }
 }
 
 #[tokio::test]
-async fn jump_ahead_deletes_nothing_until_it_is_confirmed() {
+async fn forward_jump_deletes_nothing_until_confirmed() {
     for change in CHANGES {
         let mut node = Node::new(Kind::Sqlite).await;
         let old = node.write().await;
@@ -182,13 +182,13 @@ async fn jump_ahead_deletes_nothing_until_it_is_confirmed() {
 }
 
 #[tokio::test]
-async fn jump_has_no_effect_before_the_next_check() {
+async fn jump_has_no_effect_before_next_check() {
     let node = Node::new(Kind::Sqlite).await;
     let old = node.write().await;
     for clock in [&node.machine.wall, &node.machine.uptime] {
         clock.store(400 * DAY, Ordering::SeqCst);
         assert_eq!(node.retained().await, [old]);
-        assert!(node.is_dated_now(node.storage.log().next_id()));
+        assert!(node.has_current_timestamp(node.storage.log().next_id()));
     }
 }
 
@@ -225,8 +225,8 @@ async fn timestamps_recover_and_order_is_kept() {
             let clock = node.storage.clock();
             assert_eq!(node.retained().await, [before, during, after], "{case}");
             assert_eq!(clock.time_of(before), original_time, "{case}");
-            assert!(node.is_dated_now(after), "{case}");
-            assert_eq!(node.is_dated_now(during), error.abs() > DAY, "{case}");
+            assert!(node.has_current_timestamp(after), "{case}");
+            assert_eq!(node.has_current_timestamp(during), error.abs() > DAY, "{case}");
             for id in [before, during, after] {
                 let at = clock.time_of(id).as_microsecond();
                 let range = clock.first_id_at(storage::time(at))..clock.end_id_at(storage::time(at + 1));
@@ -240,18 +240,18 @@ async fn timestamps_recover_and_order_is_kept() {
 }
 
 #[tokio::test]
-async fn timestamps_recover_after_a_mistaken_confirmation() {
+async fn timestamps_recover_after_mistaken_confirmation() {
     let mut node = Node::new(Kind::Sqlite).await;
     node.set_clock(400 * DAY, Change::Restart).await;
     node.confirm().await;
     node.write().await;
     assert_eq!(node.set_clock(0, Change::Restart).await, ClockStatus::Trusted);
-    assert!(node.is_dated_now(node.write().await));
+    assert!(node.has_current_timestamp(node.write().await));
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn skewed_node_uses_the_time_of_the_database() {
+async fn skewed_node_uses_database_time() {
     for kind in [Kind::Postgres, Kind::Mysql] {
         let mut node = Node::new(kind).await;
         let mut written = vec![node.write().await];
@@ -259,7 +259,7 @@ async fn skewed_node_uses_the_time_of_the_database() {
             for change in CHANGES {
                 assert!(matches!(node.set_clock(error, change).await, ClockStatus::Skewed(_)));
                 let id = node.write().await;
-                assert!(node.is_dated_now(id), "{kind:?} {error} {change:?}");
+                assert!(node.has_current_timestamp(id), "{kind:?} {error} {change:?}");
                 written.push(id);
                 assert_eq!(node.retained().await, written);
                 assert_eq!(node.set_clock(0, Change::WhileRunning).await, ClockStatus::Trusted);
@@ -297,7 +297,7 @@ async fn wrong_database_clock_is_outvoted_and_one_confirmation_reaches_all_nodes
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
+async fn correction_reaches_all_nodes_and_losing_it_never_reuses_ids() {
     for kind in [Kind::Sqlite, Kind::Postgres, Kind::Mysql] {
         let mut node = Node::new(kind).await;
         let peer = node.peer().await;
@@ -308,7 +308,7 @@ async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
         node.check().await;
         peer.check().await;
         let id = peer.storage.log().next_id();
-        assert!(id > poisoned && node.is_dated_now(id) && peer.is_dated_now(poisoned));
+        assert!(id > poisoned && node.has_current_timestamp(id) && peer.has_current_timestamp(poisoned));
 
         node.sql("DELETE FROM clock_corrections").await;
         peer.check().await;
@@ -327,7 +327,7 @@ async fn correction_reaches_all_nodes_and_its_loss_reuses_no_id() {
 
 /// Scans the storage crate's source for methods that delete by age without going through the checked clock.
 #[test]
-fn every_deletion_by_age_uses_a_cutoff() {
+fn every_age_based_deletion_uses_cutoff() {
     // These tables are trimmed by row count, or hold only transient state or an index.
     const EXEMPT: [&str; 8] = [
         "acme_challenges",

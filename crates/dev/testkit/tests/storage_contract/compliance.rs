@@ -4,10 +4,10 @@ use storage::{ArchiveFilter, LegalHold, LogId, LogOwner, PageEnd, StoredMessage}
 
 use crate::Fixture;
 
-on_every_database!(earlier_messages_are_added_once_and_copied_once);
+on_every_database!(backdated_messages_are_added_and_copied_once);
 
-async fn earlier_messages_are_added_once_and_copied_once(g: Fixture) {
-    let (juliet, log, hosts) = (g.account("juliet").await, g.storage.log(), g.storage.hosts());
+async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
+    let (juliet, log, hosts) = (fx.account("juliet").await, fx.storage.log(), fx.storage.hosts());
     let row = |text: &'static str| {
         StoredMessage::archived(
             juliet,
@@ -22,40 +22,40 @@ async fn earlier_messages_are_added_once_and_copied_once(g: Fixture) {
         [false, true, false]
     );
 
-    hosts.start_compliance(g.host, 7, "", true).await.unwrap();
+    hosts.start_compliance(fx.host, 7, "", true).await.unwrap();
     let state = async || {
         hosts
             .list()
             .await
             .unwrap()
             .into_iter()
-            .find(|it| it.id == g.host)
+            .find(|it| it.id == fx.host)
             .unwrap()
             .compliance
     };
-    while let Some((copies, position)) = hosts.messages_to_copy(g.host, "capulet.example").await.unwrap() {
+    while let Some((copies, position)) = hosts.messages_to_copy(fx.host, "capulet.example").await.unwrap() {
         assert!(state().await.is_copying);
         log.add_backdated(copies.into_iter().map(|copy| copy.row).collect())
             .await
             .unwrap();
-        hosts.mark_copied(g.host, position).await.unwrap();
+        hosts.mark_copied(fx.host, position).await.unwrap();
     }
     let since = state().await.since.unwrap();
-    assert!(hosts.tell_of_compliance(juliet, since).await.unwrap());
-    assert!(!hosts.tell_of_compliance(juliet, since).await.unwrap());
-    hosts.stop_compliance(g.host).await.unwrap();
-    hosts.start_compliance(g.host, 7, "", true).await.unwrap();
-    let again = hosts.messages_to_copy(g.host, "capulet.example").await.unwrap();
+    assert!(hosts.record_compliance_notice(juliet, since).await.unwrap());
+    assert!(!hosts.record_compliance_notice(juliet, since).await.unwrap());
+    hosts.stop_compliance(fx.host).await.unwrap();
+    hosts.start_compliance(fx.host, 7, "", true).await.unwrap();
+    let again = hosts.messages_to_copy(fx.host, "capulet.example").await.unwrap();
     assert!(again.is_none_or(|(copies, _)| copies.is_empty()));
 
     let all = async || {
-        log.archived(LogOwner::Host(g.host), &ArchiveFilter::default(), PageEnd::Oldest, 9)
+        log.archived(LogOwner::Host(fx.host), &ArchiveFilter::default(), PageEnd::Oldest, 9)
             .await
             .unwrap()
     };
     let ids: Vec<_> = all().await.iter().map(|row| row.id).collect();
     hosts
-        .delete_recorded(g.host, &[ids[0], ids[2], LogId::first_at(storage::time(1_000_000))])
+        .delete_compliance_messages(fx.host, &[ids[0], ids[2], LogId::first_at(storage::time(1_000_000))])
         .await
         .unwrap();
     assert_eq!(all().await.iter().map(|row| row.id).collect::<Vec<_>>(), [ids[1]]);
@@ -73,7 +73,7 @@ async fn earlier_messages_are_added_once_and_copied_once(g: Fixture) {
         created_by: String::new(),
         created_at: since,
     };
-    hosts.place_legal_hold(g.host, &hold).await.unwrap();
-    assert_eq!(hosts.legal_holds(g.host).await.unwrap(), [hold]);
-    assert!(hosts.release_legal_hold(g.host, "far.example").await.unwrap());
+    hosts.place_legal_hold(fx.host, &hold).await.unwrap();
+    assert_eq!(hosts.legal_holds(fx.host).await.unwrap(), [hold]);
+    assert!(hosts.release_legal_hold(fx.host, "far.example").await.unwrap());
 }

@@ -5,8 +5,8 @@ use storage::{AccountId, Credentials, RosterItem, Subscription};
 use crate::Fixture;
 
 on_every_database!(
-    a_deleted_account_leaves_no_subscriptions_in_other_rosters,
-    a_deleted_host_leaves_no_subscriptions_in_other_rosters,
+    deleted_account_leaves_no_subscriptions_in_other_rosters,
+    deleted_host_leaves_no_subscriptions_in_other_rosters,
 );
 
 const ROMEO: &str = "romeo@montague.example";
@@ -39,33 +39,33 @@ fn stranger(jid: &str) -> RosterItem {
 }
 
 /// Creates two accounts whose rosters refer to Romeo, who is on another host.
-async fn contacts(g: &Fixture) -> [AccountId; 2] {
-    let host = g.storage.hosts().add("montague.example").await.unwrap();
-    let accounts = g.storage.accounts();
+async fn create_contacts(fx: &Fixture) -> [AccountId; 2] {
+    let host = fx.storage.hosts().add("montague.example").await.unwrap();
+    let accounts = fx.storage.accounts();
     accounts.create(host, "romeo", &Credentials::default()).await.unwrap();
-    let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
-    let roster = g.storage.roster();
-    let own = [
+    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let roster = fx.storage.roster();
+    let items = [
         friend(ROMEO),
         friend("romeo@montague.example.org"),
         friend("nurse@capulet.example"),
     ];
-    for item in own {
+    for item in items {
         roster.upsert(juliet, item, 10).await.unwrap();
     }
     roster.upsert(nurse, stranger(ROMEO), 10).await.unwrap();
     [juliet, nurse]
 }
 
-async fn expect_ended(g: &Fixture, [juliet, nurse]: [AccountId; 2]) {
-    let roster = g.storage.roster();
-    let (own, version) = roster.load(juliet).await.unwrap();
+async fn assert_subscriptions_removed(fx: &Fixture, [juliet, nurse]: [AccountId; 2]) {
+    let roster = fx.storage.roster();
+    let (items, version) = roster.load(juliet).await.unwrap();
     let expected = [
         friend("nurse@capulet.example"),
         item(ROMEO),
         friend("romeo@montague.example.org"),
     ];
-    assert_eq!(own, expected);
+    assert_eq!(items, expected);
     assert!(roster.load(nurse).await.unwrap().0.is_empty());
     let owners = roster.owners_of_contact(ROMEO, None, AccountId::new(0)).await.unwrap();
     assert!(owners.is_empty(), "{owners:?}");
@@ -74,24 +74,31 @@ async fn expect_ended(g: &Fixture, [juliet, nurse]: [AccountId; 2]) {
     assert!(matches!(since, storage::RosterSince::Changes(changes) if changes.len() == 1));
 }
 
-async fn a_deleted_account_leaves_no_subscriptions_in_other_rosters(g: Fixture) {
-    let owners = contacts(&g).await;
+async fn deleted_account_leaves_no_subscriptions_in_other_rosters(fx: Fixture) {
+    let owners = create_contacts(&fx).await;
     let [juliet, nurse] = owners;
-    let named = ["juliet", "nurse"].map(|name| format!("{name}@capulet.example"));
-    let found = g
+    let jids = ["juliet", "nurse"].map(|name| format!("{name}@capulet.example"));
+    let found = fx
         .storage
         .roster()
         .owners_of_contact(ROMEO, None, AccountId::new(0))
         .await;
-    assert_eq!(found.unwrap(), [(juliet, named[0].clone()), (nurse, named[1].clone())]);
-    let found = g.storage.roster().owners_of_contact(ROMEO, Some(g.host), juliet).await;
-    assert!(found.unwrap().is_empty(), "accounts on the excluded host should be skipped");
-    g.storage.roster().end_contact(ROMEO, None).await.unwrap();
-    expect_ended(&g, owners).await;
+    assert_eq!(found.unwrap(), [(juliet, jids[0].clone()), (nurse, jids[1].clone())]);
+    let found = fx
+        .storage
+        .roster()
+        .owners_of_contact(ROMEO, Some(fx.host), juliet)
+        .await;
+    assert!(
+        found.unwrap().is_empty(),
+        "accounts on the excluded host should be skipped"
+    );
+    fx.storage.roster().cancel_subscriptions(ROMEO, None).await.unwrap();
+    assert_subscriptions_removed(&fx, owners).await;
 }
 
-async fn a_deleted_host_leaves_no_subscriptions_in_other_rosters(g: Fixture) {
-    let owners = contacts(&g).await;
-    g.storage.hosts().delete("montague.example").await.unwrap();
-    expect_ended(&g, owners).await;
+async fn deleted_host_leaves_no_subscriptions_in_other_rosters(fx: Fixture) {
+    let owners = create_contacts(&fx).await;
+    fx.storage.hosts().delete("montague.example").await.unwrap();
+    assert_subscriptions_removed(&fx, owners).await;
 }

@@ -1,21 +1,21 @@
 //! Device tracking and revocation (XEP-0494).
 
-use storage::{AccountId, Credentials, Cutoff, Device, DeviceUse, Devices, NewToken};
+use storage::{AccountId, Credentials, Cutoff, Device, DeviceActivity, Devices, NewToken};
 
 use crate::Fixture;
 use crate::fixture::{SECOND, START};
 
 on_every_database!(
-    a_device_keeps_its_place_and_what_is_known,
-    a_device_has_access_by_the_present_password_or_a_token,
-    a_revoked_device_loses_its_tokens,
-    the_number_of_devices_is_limited,
+    update_preserves_device_identity_and_metadata,
+    device_access_requires_current_password_or_token,
+    revoked_device_loses_tokens,
+    devices_per_account_are_limited,
     old_devices_are_deleted,
-    devices_of_deleted_accounts_are_left_out,
+    devices_of_deleted_accounts_are_skipped,
 );
 
-fn used(client: &str, at: i64) -> DeviceUse {
-    DeviceUse {
+fn device_use(client: &str, at: i64) -> DeviceActivity {
+    DeviceActivity {
         client: client.to_owned(),
         resource: format!("{client}-1"),
         software: None,
@@ -25,16 +25,16 @@ fn used(client: &str, at: i64) -> DeviceUse {
     }
 }
 
-async fn list(g: &Fixture, account: AccountId) -> Vec<Device> {
-    g.storage.devices().list(account).await.unwrap()
+async fn list(fx: &Fixture, account: AccountId) -> Vec<Device> {
+    fx.storage.devices().list(account).await.unwrap()
 }
 
-async fn clients(g: &Fixture, account: AccountId) -> Vec<String> {
-    let devices = list(g, account).await;
+async fn clients(fx: &Fixture, account: AccountId) -> Vec<String> {
+    let devices = list(fx, account).await;
     devices.into_iter().map(|device| device.client).collect()
 }
 
-async fn issue(g: &Fixture, account: AccountId, client: &str) {
+async fn issue_token(fx: &Fixture, account: AccountId, client: &str) {
     let token = NewToken {
         mechanism: "HT-SHA-256-EXPR".to_owned(),
         secret: vec![1; 32],
@@ -42,28 +42,28 @@ async fn issue(g: &Fixture, account: AccountId, client: &str) {
         credentials_version: 0,
         revocations_version: 0,
     };
-    let tokens = g.storage.tokens();
+    let tokens = fx.storage.tokens();
     assert!(tokens.issue(account, client, &token, None).await.unwrap());
 }
 
-async fn a_device_keeps_its_place_and_what_is_known(g: Fixture) {
-    let devices = g.storage.devices();
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
-    let first = DeviceUse {
+async fn update_preserves_device_identity_and_metadata(fx: Fixture) {
+    let devices = fx.storage.devices();
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let first = DeviceActivity {
         software: Some("Gajim".to_owned()),
         name: Some("Juliet's laptop".to_owned()),
         credentials_version: Some(0),
-        ..used("a", START)
+        ..device_use("a", START)
     };
     devices.record(&[(juliet, first.clone())]).await.unwrap();
-    devices.record(&[(romeo, used("a", START))]).await.unwrap();
-    devices.record(&[(juliet, used("A", START + 1))]).await.unwrap();
-    let again = DeviceUse {
+    devices.record(&[(romeo, device_use("a", START))]).await.unwrap();
+    devices.record(&[(juliet, device_use("A", START + 1))]).await.unwrap();
+    let again = DeviceActivity {
         resource: "other".to_owned(),
-        ..used("a", START + 2)
+        ..device_use("a", START + 2)
     };
     devices.record(&[(juliet, again)]).await.unwrap();
-    let found = list(&g, juliet).await;
+    let found = list(&fx, juliet).await;
     assert_eq!(found.len(), 2);
     let expected = Device {
         id: found[0].id,
@@ -82,16 +82,16 @@ async fn a_device_keeps_its_place_and_what_is_known(g: Fixture) {
     assert_eq!(devices.get(romeo, expected.id).await.unwrap(), None);
 }
 
-async fn a_device_has_access_by_the_present_password_or_a_token(g: Fixture) {
-    let devices = g.storage.devices();
-    let juliet = g.account("juliet").await;
-    let with_password = DeviceUse {
+async fn device_access_requires_current_password_or_token(fx: Fixture) {
+    let devices = fx.storage.devices();
+    let juliet = fx.account("juliet").await;
+    let with_password = DeviceActivity {
         credentials_version: Some(0),
-        ..used("password", START)
+        ..device_use("password", START)
     };
     devices.record(&[(juliet, with_password)]).await.unwrap();
-    devices.record(&[(juliet, used("token", START))]).await.unwrap();
-    issue(&g, juliet, "token").await;
+    devices.record(&[(juliet, device_use("token", START))]).await.unwrap();
+    issue_token(&fx, juliet, "token").await;
     let access = |devices: Vec<Device>| -> Vec<(String, bool)> {
         let access = devices
             .into_iter()
@@ -99,41 +99,44 @@ async fn a_device_has_access_by_the_present_password_or_a_token(g: Fixture) {
         access.collect()
     };
     let both = [("token".to_owned(), true), ("password".to_owned(), true)];
-    assert_eq!(access(list(&g, juliet).await), both);
-    g.time.advance(SECOND);
+    assert_eq!(access(list(&fx, juliet).await), both);
+    fx.time.advance(SECOND);
     let expired = [("token".to_owned(), false), ("password".to_owned(), true)];
-    assert_eq!(access(list(&g, juliet).await), expired);
-    let accounts = g.storage.accounts();
+    assert_eq!(access(list(&fx, juliet).await), expired);
+    let accounts = fx.storage.accounts();
     assert!(
         accounts
             .change_credentials(juliet, &Credentials::default())
             .await
             .unwrap()
     );
-    assert!(list(&g, juliet).await.iter().all(|device| !device.has_access()));
+    assert!(list(&fx, juliet).await.iter().all(|device| !device.has_access()));
 }
 
-async fn a_revoked_device_loses_its_tokens(g: Fixture) {
-    let devices = g.storage.devices();
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
-    let with_password = DeviceUse {
+async fn revoked_device_loses_tokens(fx: Fixture) {
+    let devices = fx.storage.devices();
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let with_password = DeviceActivity {
         credentials_version: Some(0),
-        ..used("both", START)
+        ..device_use("both", START)
     };
     devices.record(&[(juliet, with_password)]).await.unwrap();
-    devices.record(&[(juliet, used("token", START + 1))]).await.unwrap();
+    devices
+        .record(&[(juliet, device_use("token", START + 1))])
+        .await
+        .unwrap();
     for client in ["both", "token", "other"] {
-        issue(&g, juliet, client).await;
+        issue_token(&fx, juliet, client).await;
     }
-    for device in list(&g, juliet).await.into_iter().filter(|it| it.client != "other") {
+    for device in list(&fx, juliet).await.into_iter().filter(|it| it.client != "other") {
         assert_eq!(devices.revoke(romeo, device.id).await.unwrap(), None);
         assert_eq!(devices.revoke(juliet, device.id).await.unwrap(), Some(device));
     }
-    let mut left = list(&g, juliet).await;
-    left.retain(|it| it.client != "other");
-    assert_eq!(left.len(), 1, "the device that knows the password should remain");
-    assert_eq!((left[0].client.as_str(), left[0].has_token), ("both", false));
-    let tokens = g.storage.tokens();
+    let mut remaining = list(&fx, juliet).await;
+    remaining.retain(|it| it.client != "other");
+    assert_eq!(remaining.len(), 1, "the device that knows the password should remain");
+    assert_eq!((remaining[0].client.as_str(), remaining[0].has_token), ("both", false));
+    let tokens = fx.storage.tokens();
     let renewed = NewToken {
         mechanism: "HT-SHA-256-NONE".to_owned(),
         secret: vec![2; 32],
@@ -149,22 +152,22 @@ async fn a_revoked_device_loses_its_tokens(g: Fixture) {
     assert_eq!(tokens.find(juliet, "other").await.unwrap().len(), 1);
 }
 
-async fn the_number_of_devices_is_limited(g: Fixture) {
-    let juliet = g.account("juliet").await;
+async fn devices_per_account_are_limited(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
     for number in 0..=Devices::MAX_PER_ACCOUNT {
-        let used = used(&number.to_string(), START - number);
-        g.storage.devices().record(&[(juliet, used)]).await.unwrap();
+        let usage = device_use(&number.to_string(), START - number);
+        fx.storage.devices().record(&[(juliet, usage)]).await.unwrap();
     }
-    let found = clients(&g, juliet).await;
+    let found = clients(&fx, juliet).await;
     assert_eq!(found.len(), 64);
     assert_eq!((found[0].as_str(), found[63].as_str()), ("0", "63"));
 }
 
-async fn old_devices_are_deleted(g: Fixture) {
-    let devices = g.storage.devices();
-    let juliet = g.account("juliet").await;
+async fn old_devices_are_deleted(fx: Fixture) {
+    let devices = fx.storage.devices();
+    let juliet = fx.account("juliet").await;
     for (client, at) in [("old", START), ("new", START + 1)] {
-        devices.record(&[(juliet, used(client, at))]).await.unwrap();
+        devices.record(&[(juliet, device_use(client, at))]).await.unwrap();
     }
     assert_eq!(
         devices
@@ -180,14 +183,14 @@ async fn old_devices_are_deleted(g: Fixture) {
             .unwrap(),
         1
     );
-    assert_eq!(clients(&g, juliet).await, ["new"]);
+    assert_eq!(clients(&fx, juliet).await, ["new"]);
 }
 
-async fn devices_of_deleted_accounts_are_left_out(g: Fixture) {
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
-    g.storage.accounts().delete(juliet).await.unwrap();
-    let uses = [(juliet, used("late", START)), (romeo, used("kept", START))];
-    g.storage.devices().record(&uses).await.unwrap();
-    assert_eq!(clients(&g, romeo).await, ["kept"]);
-    assert!(clients(&g, juliet).await.is_empty());
+async fn devices_of_deleted_accounts_are_skipped(fx: Fixture) {
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    fx.storage.accounts().delete(juliet).await.unwrap();
+    let uses = [(juliet, device_use("late", START)), (romeo, device_use("kept", START))];
+    fx.storage.devices().record(&uses).await.unwrap();
+    assert_eq!(clients(&fx, romeo).await, ["kept"]);
+    assert!(clients(&fx, juliet).await.is_empty());
 }

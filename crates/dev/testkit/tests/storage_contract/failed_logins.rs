@@ -8,9 +8,9 @@ use crate::{
 };
 
 on_every_database!(
-    the_last_failure_and_those_of_the_last_hour_are_kept,
-    failures_of_two_nodes_are_added_up,
-    failures_of_the_last_hour_are_counted_for_all_accounts_or_one_host,
+    latest_failure_and_hourly_count_are_kept,
+    failures_are_summed_across_nodes,
+    hourly_failures_are_counted_globally_and_per_host,
     failures_are_deleted_with_their_account,
 );
 
@@ -25,9 +25,9 @@ fn failure(minute: i64, reason: LoginFailure) -> FailedLogin {
     }
 }
 
-async fn the_last_failure_and_those_of_the_last_hour_are_kept(g: Fixture) {
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
-    let logins = g.storage.failed_logins();
+async fn latest_failure_and_hourly_count_are_kept(fx: Fixture) {
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let logins = fx.storage.failed_logins();
     let last = async |account: AccountId, minute: i64| {
         logins
             .last(account, storage::time(START + minute * MINUTE))
@@ -59,20 +59,20 @@ async fn the_last_failure_and_those_of_the_last_hour_are_kept(g: Fixture) {
     assert_eq!(last(romeo, 200).await, None);
 }
 
-async fn failures_of_two_nodes_are_added_up(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let other = g.open_again(|_| {}).await;
+async fn failures_are_summed_across_nodes(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let other = fx.open_again(|_| {}).await;
     let failed = failure(1, LoginFailure::WrongPassword);
-    g.storage.failed_logins().add(juliet, &failed, 3).await.unwrap();
+    fx.storage.failed_logins().add(juliet, &failed, 3).await.unwrap();
     other.failed_logins().add(juliet, &failed, 4).await.unwrap();
-    let last = g.storage.failed_logins().last(juliet, failed.at).await.unwrap();
+    let last = fx.storage.failed_logins().last(juliet, failed.at).await.unwrap();
     assert_eq!(last, Some((failed, 7)));
 }
 
-async fn failures_of_the_last_hour_are_counted_for_all_accounts_or_one_host(g: Fixture) {
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
-    let logins = g.storage.failed_logins();
+async fn hourly_failures_are_counted_globally_and_per_host(fx: Fixture) {
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
+    let logins = fx.storage.failed_logins();
     let count = async |host, minute: i64| {
         logins
             .count_last_hour(host, storage::time(START + minute * MINUTE))
@@ -87,17 +87,17 @@ async fn failures_of_the_last_hour_are_counted_for_all_accounts_or_one_host(g: F
         .unwrap();
     for (minute, expected) in [(30, 5), (59, 5), (60, 3), (89, 3), (90, 0)] {
         assert_eq!(count(None, minute).await, expected, "{minute}");
-        assert_eq!(count(Some(g.host), minute).await, expected, "{minute}");
+        assert_eq!(count(Some(fx.host), minute).await, expected, "{minute}");
         assert_eq!(count(Some(other), minute).await, 0, "{minute}");
     }
 }
 
-async fn failures_are_deleted_with_their_account(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let logins = g.storage.failed_logins();
+async fn failures_are_deleted_with_their_account(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let logins = fx.storage.failed_logins();
     let failed = failure(1, LoginFailure::WrongPassword);
     logins.add(juliet, &failed, 1).await.unwrap();
-    assert!(g.storage.accounts().delete(juliet).await.unwrap());
+    assert!(fx.storage.accounts().delete(juliet).await.unwrap());
     assert_eq!(logins.last(juliet, failed.at).await.unwrap(), None);
     assert!(
         logins.add(juliet, &failed, 1).await.is_err(),

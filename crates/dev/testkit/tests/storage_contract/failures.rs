@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use sqlx::{Connection, Executor, SqliteConnection};
 use storage::{
-    AccountId, Credentials, Listed, Lock, Options, RosterEdit, RosterItem, Storage, StorageError, StoredMessage,
+    AccountId, Credentials, ListedMember, Lock, Options, RosterEdit, RosterItem, Storage, StorageError, StoredMessage,
 };
 use testkit::databases::{Durability, Kind, Server};
 use tokio::net::{UnixListener, UnixStream};
@@ -12,36 +12,36 @@ use tokio::sync::watch;
 
 use crate::Fixture;
 
-on_every_database!(opening_twice_is_fine);
+on_every_database!(database_can_be_opened_twice);
 
-async fn opening_twice_is_fine(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let again = g.open_again(|_| {}).await;
+async fn database_can_be_opened_twice(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let again = fx.open_again(|_| {}).await;
     assert_eq!(again.accounts().get(juliet).await.unwrap().unwrap().localpart, "juliet");
     again.check().await.unwrap();
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn storage_recovers_after_an_outage_of_postgres() {
+async fn storage_recovers_after_outage_of_postgres() {
     expect_recovery(Kind::Postgres).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn storage_recovers_after_an_outage_of_mysql() {
+async fn storage_recovers_after_outage_of_mysql() {
     expect_recovery(Kind::Mysql).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn postgres_releases_the_locks_of_a_hanging_node() {
+async fn postgres_releases_locks_of_hung_node() {
     expect_lock_released(Kind::Postgres).await;
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn mysql_releases_the_locks_of_a_hanging_node() {
+async fn mysql_releases_locks_of_hung_node() {
     expect_lock_released(Kind::Mysql).await;
 }
 
@@ -49,10 +49,10 @@ async fn mysql_releases_the_locks_of_a_hanging_node() {
 async fn expect_lock_released(kind: Kind) {
     let fixture = Fixture::new(kind).await;
     let juliet = fixture.account("juliet").await;
-    let (stands_still, has_lock) = tokio::sync::oneshot::channel();
-    let (go_on, goes_on) = std::sync::mpsc::channel::<()>();
+    let (locked_tx, locked_rx) = tokio::sync::oneshot::channel();
+    let (resume_tx, resume_rx) = std::sync::mpsc::channel::<()>();
     let url = fixture.database.url().to_owned();
-    let silent = std::thread::spawn(move || {
+    let hung_node = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -60,15 +60,15 @@ async fn expect_lock_released(kind: Kind) {
         runtime.block_on(async {
             let storage = Storage::open(&Options::new(&url)).await.unwrap();
             let edited = storage.roster().edit(juliet, "romeo@montague.example", 9, move |_| {
-                stands_still.send(()).unwrap();
+                locked_tx.send(()).unwrap();
                 // Block until the test drops the sender, which also happens if it fails.
-                let _ = goes_on.recv();
+                let _ = resume_rx.recv();
                 RosterEdit::Put(item_named("silent"))
             });
             edited.await.map(|_| ())
         })
     });
-    has_lock.await.unwrap();
+    locked_rx.await.unwrap();
 
     let edit = fixture
         .storage
@@ -78,8 +78,11 @@ async fn expect_lock_released(kind: Kind) {
         });
     edit.await.unwrap();
 
-    drop(go_on);
-    assert!(silent.join().unwrap().is_err(), "the hung transaction should have been aborted");
+    drop(resume_tx);
+    assert!(
+        hung_node.join().unwrap().is_err(),
+        "the hung transaction should have been aborted"
+    );
     let (items, _) = fixture.storage.roster().load(juliet).await.unwrap();
     assert_eq!(items[0].name, "lively");
 }
@@ -122,7 +125,7 @@ async fn expect_recovery(kind: Kind) {
     let group = storage.cluster().read().await.unwrap().group;
 
     server.pause().unwrap();
-    let meanwhile = storage.log().append(message("meanwhile")).unwrap();
+    let during_outage = storage.log().append(message("meanwhile")).unwrap();
     // Each call waits for a connection until it times out.
     tokio::time::pause();
     let results = [
@@ -134,7 +137,7 @@ async fn expect_recovery(kind: Kind) {
         storage.log().undelivered(juliet.into(), None, 9).await.map(|_| ()),
         storage.cluster().read().await.map(|_| ()),
         storage.cluster().renew(group, 1_000).await.map(|_| ()),
-        storage.cluster().servers().await.map(|_| ()),
+        storage.cluster().nodes().await.map(|_| ()),
     ];
     tokio::time::resume();
     for result in results {
@@ -143,7 +146,7 @@ async fn expect_recovery(kind: Kind) {
 
     server.resume().unwrap();
     // Await the queued write first, because other calls fail fast until the database has responded once.
-    meanwhile.await.unwrap();
+    during_outage.await.unwrap();
     storage.check().await.unwrap();
     storage
         .blocking()
@@ -155,7 +158,7 @@ async fn expect_recovery(kind: Kind) {
     assert!(
         storage
             .cluster()
-            .list(group, Listed { id: 7, server: 7 })
+            .add_member(group, ListedMember { id: 7, server: 7 })
             .await
             .unwrap()
     );
@@ -184,22 +187,22 @@ struct Proxy {
 #[derive(Clone, Copy, Default)]
 struct Cut {
     /// Number of cuts so far.
-    times: u64,
+    count: u64,
     /// Whether the cut also applies to new connections.
-    lasts: bool,
+    persistent: bool,
 }
 
 impl Proxy {
     async fn start(server: &Server) -> Self {
         const SOCKET: &str = ".s.PGSQL.5432";
-        let (place, directory) = server
+        let (base_url, directory) = server
             .url()
             .split_once("?host=")
             .map(|(a, b)| (a.to_owned(), b.to_owned()))
             .unwrap();
         let proxy = tempfile::tempdir_in("/tmp").unwrap();
         let listener = UnixListener::bind(proxy.path().join(SOCKET)).unwrap();
-        let url = format!("{place}?host={}", proxy.path().display());
+        let url = format!("{base_url}?host={}", proxy.path().display());
         let (cut, cuts) = watch::channel(Cut::default());
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -215,12 +218,12 @@ impl Proxy {
         }
     }
 
-    /// Drops all traffic on existing connections without closing them, like a network failure. If `lasts` is set, new
+    /// Drops all traffic on existing connections without closing them, like a network failure. If `persistent` is set, new
     /// connections are affected as well until [`Self::heal`].
-    async fn cut(&self, lasts: bool) {
+    async fn cut(&self, persistent: bool) {
         self.cut.send_modify(|cut| {
-            cut.times += 1;
-            cut.lasts = lasts;
+            cut.count += 1;
+            cut.persistent = persistent;
         });
         // Wait until every forwarding task has seen the change.
         while self.cut.receiver_count() > 1 {
@@ -229,16 +232,16 @@ impl Proxy {
     }
 
     fn heal(&self) {
-        self.cut.send_modify(|cut| cut.lasts = false);
+        self.cut.send_modify(|cut| cut.persistent = false);
     }
 }
 
 async fn forward(mut client: UnixStream, mut server: UnixStream, mut cuts: watch::Receiver<Cut>) {
-    let begun = *cuts.borrow_and_update();
-    if !begun.lasts {
+    let initial = *cuts.borrow_and_update();
+    if !initial.persistent {
         tokio::select! {
             _ = tokio::io::copy_bidirectional(&mut client, &mut server) => return,
-            _ = cuts.wait_for(|cut| cut.times > begun.times) => {}
+            _ = cuts.wait_for(|cut| cut.count > initial.count) => {}
         }
     }
     // Keep the connection open, without forwarding anything.
@@ -248,27 +251,27 @@ async fn forward(mut client: UnixStream, mut server: UnixStream, mut cuts: watch
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn silently_broken_connections_do_not_block_the_cluster() {
+async fn silently_broken_connections_do_not_block_cluster() {
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
     let proxy = Proxy::start(&server).await;
     let storage = Storage::open(&Options::new(&proxy.url)).await.unwrap();
-    let read_by_all = || async {
+    let read_concurrently = || async {
         let reads: Vec<_> = (0..4)
             .map(|_| storage.cluster().clone())
             .map(|cluster| tokio::spawn(async move { cluster.read().await }))
             .collect();
-        let mut well = 0;
+        let mut succeeded = 0;
         for read in reads {
-            well += usize::from(read.await.unwrap().is_ok());
+            succeeded += usize::from(read.await.unwrap().is_ok());
         }
-        well
+        succeeded
     };
-    assert_eq!(read_by_all().await, 4);
+    assert_eq!(read_concurrently().await, 4);
     // Cut more times than the pool has connections, to catch a leak of one connection per cut.
     for cuts in 1..=4 {
         proxy.cut(false).await;
         let mut tries = 0;
-        while read_by_all().await < 4 {
+        while read_concurrently().await < 4 {
             tries += 1;
             assert!(tries < 3, "cut {cuts}: the pool is blocked");
         }
@@ -277,7 +280,7 @@ async fn silently_broken_connections_do_not_block_the_cluster() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn queries_lost_in_an_outage_are_repeated() {
+async fn queries_lost_in_outage_are_retried() {
     // Matches the default pool size for ordinary statements.
     const STATEMENTS: usize = 4;
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
@@ -292,26 +295,26 @@ async fn queries_lost_in_an_outage_are_repeated() {
         .unwrap();
     let message = |text| message(&storage, juliet, text);
     // Open a connection for each statement, and one for the log.
-    let ask_all = || {
+    let spawn_queries = || {
         (0..STATEMENTS)
             .map(|_| storage.clone())
             .map(|storage| tokio::spawn(async move { storage.accounts().get(juliet).await }))
             .collect::<Vec<_>>()
     };
-    for query in ask_all() {
-    query.await.unwrap().unwrap();
+    for query in spawn_queries() {
+        query.await.unwrap().unwrap();
     }
     storage.log().append(message("before")).unwrap().await.unwrap();
     storage.cluster().read().await.unwrap();
 
     proxy.cut(true).await;
-    let queries = ask_all();
+    let queries = spawn_queries();
     let appended = storage.log().append(message("meanwhile")).unwrap();
     assert!(storage.cluster().read().await.is_err(), "the database is unavailable");
     proxy.heal();
     while storage.cluster().read().await.is_err() {}
     for query in queries {
-    assert!(query.await.unwrap().unwrap().is_some());
+        assert!(query.await.unwrap().unwrap().is_some());
     }
     appended.await.unwrap();
     let rows = storage.log().undelivered(juliet.into(), None, 9).await.unwrap();
@@ -322,38 +325,38 @@ async fn queries_lost_in_an_outage_are_repeated() {
 }
 
 #[tokio::test]
-async fn a_change_waits_for_another_process_that_writes() {
-    let g = Fixture::new(Kind::Sqlite).await;
-    let juliet = g.account("juliet").await;
-    let mut other = SqliteConnection::connect(g.database.url()).await.unwrap();
+async fn write_waits_for_other_writing_process() {
+    let fx = Fixture::new(Kind::Sqlite).await;
+    let juliet = fx.account("juliet").await;
+    let mut other = SqliteConnection::connect(fx.database.url()).await.unwrap();
     other.execute("BEGIN IMMEDIATE").await.unwrap();
-    let appended = g.storage.log().append(g.message(juliet, "waits")).unwrap();
+    let appended = fx.storage.log().append(fx.message(juliet, "waits")).unwrap();
     let locking = {
-        let accounts = g.storage.accounts().clone();
+        let accounts = fx.storage.accounts().clone();
         tokio::spawn(async move { accounts.set_lock(juliet, Some(&Lock::default())).await })
     };
     // Reads are not blocked.
-    assert_eq!(g.storage.accounts().get(juliet).await.unwrap().unwrap().lock, None);
+    assert_eq!(fx.storage.accounts().get(juliet).await.unwrap().unwrap().lock, None);
     other.execute("COMMIT").await.unwrap();
     appended.await.unwrap();
     assert!(locking.await.unwrap().unwrap());
 }
 
 #[tokio::test]
-async fn a_sqlite_file_is_accessible_to_its_owner_only() {
-    let g = Fixture::over(Kind::Sqlite, testkit::databases::fresh(Kind::Sqlite).await.unwrap()).await;
-    g.account("juliet").await;
-    let file = std::path::PathBuf::from(g.database.url().strip_prefix("sqlite:").unwrap());
-    let others = |path: &std::path::Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o077;
+async fn sqlite_file_is_accessible_only_to_owner() {
+    let fx = Fixture::with_database(Kind::Sqlite, testkit::databases::fresh(Kind::Sqlite).await.unwrap()).await;
+    fx.account("juliet").await;
+    let file = std::path::PathBuf::from(fx.database.url().strip_prefix("sqlite:").unwrap());
+    let non_owner_bits = |path: &std::path::Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o077;
     for suffix in ["", "-wal", "-shm"] {
         let file = file.with_file_name(format!("hearth.db{suffix}"));
-        assert_eq!(others(&file), 0, "{}", file.display());
+        assert_eq!(non_owner_bits(&file), 0, "{}", file.display());
     }
-    assert_eq!(others(file.parent().unwrap()), 0);
+    assert_eq!(non_owner_bits(file.parent().unwrap()), 0);
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_database_is_reported_as_corrupt() {
+async fn non_database_file_is_reported_as_corrupt() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("hearth.db");
     std::fs::write(
@@ -361,25 +364,25 @@ async fn a_file_that_is_no_database_is_reported_as_corrupt() {
         "Two households, both alike in dignity, in fair Verona".repeat(100),
     )
     .unwrap();
-    let refused = Storage::open(&Options::new(format!("sqlite:{}", file.display())))
+    let error = Storage::open(&Options::new(format!("sqlite:{}", file.display())))
         .await
         .err()
         .unwrap();
-    assert!(matches!(refused, StorageError::Corrupt(_)), "{refused:?}");
+    assert!(matches!(error, StorageError::Corrupt(_)), "{error:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unreachable_database_is_unavailable_and_a_bad_url_is_explained() {
+async fn unreachable_database_and_invalid_url_have_distinct_errors() {
     for url in ["postgres://a@127.0.0.1:1/x", "mysql://a@127.0.0.1:1/x"] {
-        let refused = Storage::open(&Options::new(url)).await.err().unwrap();
-        assert!(matches!(refused, StorageError::Unavailable(_)), "{url}: {refused:?}");
+        let error = Storage::open(&Options::new(url)).await.err().unwrap();
+        assert!(matches!(error, StorageError::Unavailable(_)), "{url}: {error:?}");
     }
-    let refused = Storage::open(&Options::new("mongodb://x/y")).await.err().unwrap();
-    assert!(matches!(refused, StorageError::Url(_)), "{refused:?}");
+    let error = Storage::open(&Options::new("mongodb://x/y")).await.err().unwrap();
+    assert!(matches!(error, StorageError::Url(_)), "{error:?}");
 }
 
 #[tokio::test]
-async fn a_database_in_memory_works_like_any_other() {
+async fn in_memory_database_is_supported() {
     let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
     let host = storage.hosts().seed(&["capulet.example"]).await.unwrap()[0].id;
     let id = storage

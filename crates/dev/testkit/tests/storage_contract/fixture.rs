@@ -24,25 +24,25 @@ pub(crate) fn run(kind: Kind, test: fn(Fixture) -> LocalBoxFuture<'static, ()>) 
 pub(crate) struct Fixture {
     pub(crate) kind: Kind,
     pub(crate) database: TestDatabase,
-    pub(crate) time: Arc<Time>,
+    pub(crate) time: Arc<ManualClock>,
     pub(crate) storage: Storage,
     pub(crate) host: HostId,
 }
 
 /// A clock that only moves when a test advances it.
-pub(crate) struct Time(AtomicI64);
+pub(crate) struct ManualClock(AtomicI64);
 
-impl Time {
+impl ManualClock {
     pub(crate) fn advance(&self, micros: i64) {
         self.0.fetch_add(micros, Ordering::SeqCst);
     }
 
-    pub(crate) fn pass(&self, time: Duration) {
-        self.advance(time.as_micros().try_into().unwrap());
+    pub(crate) fn advance_by(&self, duration: Duration) {
+        self.advance(duration.as_micros().try_into().unwrap());
     }
 }
 
-impl Clock for Time {
+impl Clock for ManualClock {
     fn now(&self) -> jiff::Timestamp {
         storage::time(self.0.load(Ordering::SeqCst))
     }
@@ -50,11 +50,11 @@ impl Clock for Time {
 
 impl Fixture {
     pub(crate) async fn new(kind: Kind) -> Self {
-        Self::over(kind, migrated(kind).await.unwrap()).await
+        Self::with_database(kind, migrated(kind).await.unwrap()).await
     }
 
-    pub(crate) async fn over(kind: Kind, database: TestDatabase) -> Self {
-        let time = Arc::new(Time(AtomicI64::new(START)));
+    pub(crate) async fn with_database(kind: Kind, database: TestDatabase) -> Self {
+        let time = Arc::new(ManualClock(AtomicI64::new(START)));
         let options = Options {
             clock: time.clone(),
             ..Options::new(database.url())
@@ -71,12 +71,12 @@ impl Fixture {
     }
 
     /// Opens the same database again, as another node would.
-    pub(crate) async fn open_again(&self, change: impl FnOnce(&mut Options)) -> Storage {
+    pub(crate) async fn open_again(&self, configure: impl FnOnce(&mut Options)) -> Storage {
         let mut options = Options {
             clock: self.time.clone(),
             ..Options::new(self.database.url())
         };
-        change(&mut options);
+        configure(&mut options);
         Storage::open(&options).await.unwrap()
     }
 
@@ -102,11 +102,11 @@ impl Fixture {
 
     /// Returns an account's undelivered messages, in order.
     pub(crate) async fn undelivered(&self, account: AccountId) -> Vec<StoredMessage> {
-        self.undelivered_of(account.into()).await
+        self.undelivered_for(account.into()).await
     }
 
     /// Returns any log owner's undelivered messages, in order.
-    pub(crate) async fn undelivered_of(&self, owner: LogOwner) -> Vec<StoredMessage> {
+    pub(crate) async fn undelivered_for(&self, owner: LogOwner) -> Vec<StoredMessage> {
         self.storage.log().undelivered(owner, None, 100_000).await.unwrap()
     }
 }

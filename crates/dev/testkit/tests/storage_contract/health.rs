@@ -7,14 +7,14 @@ use crate::Fixture;
 on_every_database!(
     every_database_reports_its_state,
     slow_statements_are_listed_without_their_values,
-    an_unavailable_database_is_reported_with_the_reason,
+    unavailable_database_is_reported_with_reason,
 );
 
-async fn every_database_reports_its_state(g: Fixture) {
-    g.storage.hosts().add("one.example").await.unwrap();
-    let health = g.storage.diagnostics().run().await;
+async fn every_database_reports_its_state(fx: Fixture) {
+    fx.storage.hosts().add("one.example").await.unwrap();
+    let health = fx.storage.diagnostics().run().await;
     let version = health.version.unwrap();
-    assert!(version.contains(|letter: char| letter.is_ascii_digit()), "{version}");
+    assert!(version.contains(|ch: char| ch.is_ascii_digit()), "{version}");
     assert!(health.bytes.unwrap() > 0);
     let tables = health.tables.unwrap();
     let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
@@ -35,13 +35,10 @@ async fn every_database_reports_its_state(g: Fixture) {
     );
     assert_eq!((health.queue.rows, health.queue.write_error), (0, None));
     assert!(health.queue.rows_max > 0 && health.queue.bytes_max > 0);
-    let everything = &health.pools[0];
-    assert!(
-        everything.open >= 1 && everything.open <= everything.max,
-        "{everything:?}"
-    );
-    assert!(everything.idle <= everything.open, "{everything:?}");
-    let is_shared = g.storage.kind() != DatabaseKind::Sqlite;
+    let main_pool = &health.pools[0];
+    assert!(main_pool.open >= 1 && main_pool.open <= main_pool.max, "{main_pool:?}");
+    assert!(main_pool.idle <= main_pool.open, "{main_pool:?}");
+    let is_shared = fx.storage.kind() != DatabaseKind::Sqlite;
     assert_eq!(health.pools.len(), if is_shared { 2 } else { 1 });
     assert_eq!(health.shared.is_some(), is_shared);
     if let Some(shared) = health.shared {
@@ -55,16 +52,16 @@ async fn every_database_reports_its_state(g: Fixture) {
     }
 }
 
-async fn slow_statements_are_listed_without_their_values(g: Fixture) {
-    let diagnostics = g.storage.diagnostics();
+async fn slow_statements_are_listed_without_their_values(fx: Fixture) {
+    let diagnostics = fx.storage.diagnostics();
     diagnostics.set_slow_millis(60_000);
-    g.storage.hosts().find("quick.example").await.unwrap();
+    fx.storage.hosts().find("quick.example").await.unwrap();
     assert_eq!(diagnostics.run().await.slow, []);
     diagnostics.set_slow_millis(0);
     for _ in 0..3 {
-        g.storage.hosts().find("sesame.example").await.unwrap();
+        fx.storage.hosts().find("sesame.example").await.unwrap();
     }
-    g.storage.hosts().reseed("sesame.example").await.unwrap();
+    fx.storage.hosts().reseed("sesame.example").await.unwrap();
     let health = diagnostics.run().await;
     assert_eq!(health.slow_millis, 0);
     let found = health
@@ -76,18 +73,18 @@ async fn slow_statements_are_listed_without_their_values(g: Fixture) {
         found.count >= 3 && found.worst_micros > 0 && found.last_at > storage::time(0),
         "{found:?}"
     );
-    let in_a_transaction = health
+    let includes_transactions = health
         .slow
         .iter()
         .any(|it| it.statement.starts_with("DELETE FROM hosts"));
-    assert!(in_a_transaction, "{:?}", health.slow);
+    assert!(includes_transactions, "{:?}", health.slow);
     assert!(health.slow.is_sorted_by(|a, b| a.worst_micros >= b.worst_micros));
     assert!(!format!("{:?}", health.slow).contains("sesame"), "{:?}", health.slow);
 }
 
-async fn an_unavailable_database_is_reported_with_the_reason(g: Fixture) {
-    g.storage.close().await.unwrap();
-    let health = g.storage.diagnostics().run().await;
+async fn unavailable_database_is_reported_with_reason(fx: Fixture) {
+    fx.storage.close().await.unwrap();
+    let health = fx.storage.diagnostics().run().await;
     for reason in [
         health.version.unwrap_err(),
         health.tables.unwrap_err(),

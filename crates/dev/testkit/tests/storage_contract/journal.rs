@@ -7,46 +7,46 @@ use storage::{Changed, JournalCursor, Lock};
 use crate::Fixture;
 
 on_every_database!(
-    each_reader_gets_a_committed_change_once,
+    each_reader_sees_committed_change_once,
     compaction_deletes_only_expired_rows,
 );
 
-async fn each_reader_gets_a_committed_change_once(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let other = g.open_again(|_| {}).await;
+async fn each_reader_sees_committed_change_once(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let other = fx.open_again(|_| {}).await;
     let journal = other.journal();
-    let mut prompt = JournalCursor::default();
-    let mut late = JournalCursor::default();
+    let mut eager = JournalCursor::default();
+    let mut lagging = JournalCursor::default();
     let expected = HashSet::from([Changed::Access(juliet), Changed::Profile(juliet)]);
     for _ in 0..2 {
-        g.storage
+        fx.storage
             .accounts()
             .set_lock(juliet, Some(&Lock::default()))
             .await
             .unwrap();
-        g.storage
+        fx.storage
             .blocking()
             .add(juliet, &["tybalt.example"], 10_usize)
             .await
             .unwrap();
-        assert_eq!(journal.read(&mut prompt).await.unwrap(), expected);
+        assert_eq!(journal.read(&mut eager).await.unwrap(), expected);
 
         journal.compact().await.unwrap();
-        assert!(journal.read(&mut prompt).await.unwrap().is_empty());
-        assert_eq!(journal.read(&mut late).await.unwrap(), expected);
+        assert!(journal.read(&mut eager).await.unwrap().is_empty());
+        assert_eq!(journal.read(&mut lagging).await.unwrap(), expected);
     }
 }
 
-async fn compaction_deletes_only_expired_rows(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let journal = g.storage.journal();
+async fn compaction_deletes_only_expired_rows(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let journal = fx.storage.journal();
     let mut cursor = JournalCursor::default();
-    g.storage.accounts().set_lock(juliet, None).await.unwrap();
-    g.database
+    fx.storage.accounts().set_lock(juliet, None).await.unwrap();
+    fx.database
         .execute("UPDATE change_journal SET seen_at = 1")
         .await
         .unwrap();
-    g.storage
+    fx.storage
         .blocking()
         .add(juliet, &["tybalt.example"], 10_usize)
         .await
@@ -55,7 +55,7 @@ async fn compaction_deletes_only_expired_rows(g: Fixture) {
     journal.compact().await.unwrap();
     // Make all remaining rows visible to the reader.
     let unstamp = format!("UPDATE change_journal SET seen_at = {}", i64::MAX);
-    g.database.execute(&unstamp).await.unwrap();
+    fx.database.execute(&unstamp).await.unwrap();
     assert_eq!(
         journal.read(&mut cursor).await.unwrap(),
         HashSet::from([Changed::Profile(juliet)])

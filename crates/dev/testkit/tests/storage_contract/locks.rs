@@ -14,7 +14,10 @@ use crate::Fixture;
 async fn hang_when(mut work: Pin<&mut impl Future>, url: &str, probe: &str, rows: usize) {
     let mut observer = Session::connect(url).await.unwrap();
     while observer.run(probe).await.unwrap() != rows {
-        assert!(work.as_mut().now_or_never().is_none(), "operation finished before the probe matched: {probe}");
+        assert!(
+            work.as_mut().now_or_never().is_none(),
+            "operation finished before the probe matched: {probe}"
+        );
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -59,14 +62,14 @@ async fn hang_account_restore(kind: Kind) {
     let backup = Fixture::new(Kind::Sqlite).await;
     let old = backup.account("juliet").await;
     let old = backup.storage.accounts().get(old).await.unwrap().unwrap();
-    let g = Fixture::new(kind).await;
-    let juliet = g.account("juliet").await;
-    let backups = g.storage.backups();
-    let mut hung = pin!(backups.put_back_preferences(juliet, backup.storage.backups(), &old));
+    let fx = Fixture::new(kind).await;
+    let juliet = fx.account("juliet").await;
+    let backups = fx.storage.backups();
+    let mut hung = pin!(backups.restore_preferences(juliet, backup.storage.backups(), &old));
     let unlocked = "SELECT * FROM accounts FOR UPDATE SKIP LOCKED";
-    hang_when(hung.as_mut(), g.database.url(), unlocked, 0).await;
+    hang_when(hung.as_mut(), fx.database.url(), unlocked, 0).await;
 
-    g.storage
+    fx.storage
         .accounts()
         .set_lock(juliet, Some(&Lock::default()))
         .await
@@ -79,29 +82,29 @@ async fn hang_account_restore(kind: Kind) {
 /// Covers the case where the driver reports the canceled statement's error instead of sending the `ROLLBACK`.
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn late_error_of_a_cancelled_statement_leaves_no_transaction_open_on_mysql() {
+async fn late_error_from_canceled_statement_leaves_no_open_transaction_on_mysql() {
     const BLOCKED: &str = "SELECT id FROM information_schema.processlist \
                            WHERE db = DATABASE() AND state LIKE '%metadata lock'";
-    let g = Fixture::new(Kind::Mysql).await;
-    let juliet = g.account("juliet").await;
-    g.storage.vcards().set(juliet, b"<vCard/>", 99).await.unwrap();
+    let fx = Fixture::new(Kind::Mysql).await;
+    let juliet = fx.account("juliet").await;
+    fx.storage.vcards().set(juliet, b"<vCard/>", 99).await.unwrap();
     let lock = Lock::default();
-    let mut blocker = Session::connect(g.database.url()).await.unwrap();
+    let mut blocker = Session::connect(fx.database.url()).await.unwrap();
     blocker.run("LOCK TABLES accounts READ").await.unwrap();
-    let mut cancelled = Box::pin(g.storage.accounts().set_lock(juliet, Some(&lock)));
-    hang_when(cancelled.as_mut(), g.database.url(), BLOCKED, 1).await;
-    drop(cancelled);
-    g.database
+    let mut canceled = Box::pin(fx.storage.accounts().set_lock(juliet, Some(&lock)));
+    hang_when(canceled.as_mut(), fx.database.url(), BLOCKED, 1).await;
+    drop(canceled);
+    fx.database
         .execute(&format!("SET @id = ({BLOCKED}); KILL QUERY @id"))
         .await
         .unwrap();
     drop(blocker);
 
     // Give the pool time to reclaim the connection.
-    g.open_again(|_| {}).await;
+    fx.open_again(|_| {}).await;
 
     // This write relies on autocommit.
-    g.storage.vcards().mark_unedited(juliet).await.unwrap();
-    let mut observer = Session::connect(g.database.url()).await.unwrap();
+    fx.storage.vcards().mark_unedited(juliet).await.unwrap();
+    let mut observer = Session::connect(fx.database.url()).await.unwrap();
     assert_eq!(observer.run("SELECT 1 FROM vcards WHERE edited = 0").await.unwrap(), 1);
 }

@@ -13,41 +13,41 @@ use crate::fixture::{SECOND, START, credentials};
 use crate::log::append;
 
 on_every_database!(
-    every_change_of_an_account_applies_to_the_next_login,
+    every_account_change_applies_to_next_login,
     unlock_does_not_revive_earlier_sessions,
-    enabling_a_host_does_not_revive_earlier_sessions,
-    nothing_is_cached_that_other_processes_may_change,
-    a_session_starts_only_while_its_login_is_valid,
-    a_session_learns_of_messages_that_are_not_committed_yet,
-    a_session_learns_the_ends_of_its_archive,
-    a_profile_has_what_the_single_tables_have,
+    enabling_host_does_not_revive_earlier_sessions,
+    cache_is_bypassed_on_shared_databases,
+    session_starts_only_while_login_is_valid,
+    session_start_sees_uncommitted_messages,
+    session_start_returns_archive_bounds,
+    profile_matches_individual_tables,
 );
 
-async fn with_cache(g: &Fixture) -> Storage {
-    g.open_again(|options| options.cache_logins = true).await
+async fn with_cache(fx: &Fixture) -> Storage {
+    fx.open_again(|options| options.cache_logins = true).await
 }
 
-async fn login(storage: &Storage, g: &Fixture, name: &str) -> Option<Arc<Login>> {
+async fn login(storage: &Storage, fx: &Fixture, name: &str) -> Option<Arc<Login>> {
     let accounts = storage.accounts();
     // Look the account up twice so that the second result can come from the cache.
-    let first = accounts.for_login(g.host, name, true).await.unwrap();
-    let second = accounts.for_login(g.host, name, true).await.unwrap();
+    let first = accounts.for_login(fx.host, name, true).await.unwrap();
+    let second = accounts.for_login(fx.host, name, true).await.unwrap();
     assert_eq!(first, second, "{name}");
-    assert_eq!(first, accounts.for_login(g.host, name, false).await.unwrap(), "{name}");
+    assert_eq!(first, accounts.for_login(fx.host, name, false).await.unwrap(), "{name}");
     second
 }
 
-async fn every_change_of_an_account_applies_to_the_next_login(g: Fixture) {
-    let storage = with_cache(&g).await;
+async fn every_account_change_applies_to_next_login(fx: Fixture) {
+    let storage = with_cache(&fx).await;
     let accounts = storage.accounts();
     let id = accounts
-        .create(g.host, "juliet", &credentials(1))
+        .create(fx.host, "juliet", &credentials(1))
         .await
         .unwrap()
         .unwrap();
-    let now = async || login(&storage, &g, "juliet").await;
-    assert_eq!(login(&storage, &g, "nobody").await, None);
-    let first = now().await.unwrap();
+    let current_login = async || login(&storage, &fx, "juliet").await;
+    assert_eq!(login(&storage, &fx, "nobody").await, None);
+    let first = current_login().await.unwrap();
     assert_eq!(
         (first.account, &first.credentials, &first.lock),
         (id, &credentials(1), &None)
@@ -58,26 +58,26 @@ async fn every_change_of_an_account_applies_to_the_next_login(g: Fixture) {
         until: Some(storage::time(9)),
     };
     assert!(accounts.set_lock(id, Some(&lock)).await.unwrap());
-    let locked = now().await.unwrap();
+    let locked = current_login().await.unwrap();
     assert_eq!(locked.lock, Some(lock));
     assert!(locked.is_locked(storage::time(8)) && !locked.is_locked(storage::time(9)));
     assert!(accounts.set_lock(id, None).await.unwrap());
-    assert_eq!(now().await.unwrap().lock, None);
+    assert_eq!(current_login().await.unwrap().lock, None);
 
     assert!(accounts.change_credentials(id, &credentials(2)).await.unwrap());
-    assert_eq!(now().await.unwrap().credentials, credentials(2));
-    let raised = accounts.upgrade_credentials(id, &credentials(2), &credentials(3)).await;
-    assert!(raised.unwrap());
-    assert_eq!(now().await.unwrap().credentials, credentials(3));
+    assert_eq!(current_login().await.unwrap().credentials, credentials(2));
+    let upgraded = accounts.upgrade_credentials(id, &credentials(2), &credentials(3)).await;
+    assert!(upgraded.unwrap());
+    assert_eq!(current_login().await.unwrap().credentials, credentials(3));
 
     assert!(accounts.delete(id).await.unwrap());
-    assert_eq!(now().await, None);
-    let again = accounts
-        .create(g.host, "juliet", &credentials(4))
+    assert_eq!(current_login().await, None);
+    let recreated = accounts
+        .create(fx.host, "juliet", &credentials(4))
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(now().await.unwrap().account, again);
+    assert_eq!(current_login().await.unwrap().account, recreated);
 
     storage.hosts().add("montague.example").await.unwrap();
     let deleted = storage.hosts().delete("capulet.example").await.unwrap();
@@ -85,16 +85,16 @@ async fn every_change_of_an_account_applies_to_the_next_login(g: Fixture) {
         matches!(deleted, HostChange::Done(deleted) if deleted.accounts == 1),
         "{deleted:?}"
     );
-    assert_eq!(now().await, None);
+    assert_eq!(current_login().await, None);
 }
 
-async fn unlock_does_not_revive_earlier_sessions(g: Fixture) {
-    let id = g.account("juliet").await;
-    let accounts = g.storage.accounts();
-    let before = login(&g.storage, &g, "juliet").await.unwrap();
+async fn unlock_does_not_revive_earlier_sessions(fx: Fixture) {
+    let id = fx.account("juliet").await;
+    let accounts = fx.storage.accounts();
+    let before = login(&fx.storage, &fx, "juliet").await.unwrap();
     accounts.set_lock(id, Some(&Lock::default())).await.unwrap();
     accounts.set_lock(id, None).await.unwrap();
-    let after = login(&g.storage, &g, "juliet").await.unwrap();
+    let after = login(&fx.storage, &fx, "juliet").await.unwrap();
 
     let access = accounts.access(&[id]).await.unwrap().remove(&id).unwrap();
     for client in ["", "phone"] {
@@ -104,19 +104,19 @@ async fn unlock_does_not_revive_earlier_sessions(g: Fixture) {
     assert_eq!(after.credentials_version, before.credentials_version);
 }
 
-async fn enabling_a_host_does_not_revive_earlier_sessions(g: Fixture) {
-    let id = g.account("juliet").await;
-    let storage = with_cache(&g).await;
+async fn enabling_host_does_not_revive_earlier_sessions(fx: Fixture) {
+    let id = fx.account("juliet").await;
+    let storage = with_cache(&fx).await;
     let hosts = storage.hosts();
     hosts.add("montague.example").await.unwrap();
 
     for was_disabled in [false, true, true] {
-        let before = login(&storage, &g, "juliet").await.unwrap();
+        let before = login(&storage, &fx, "juliet").await.unwrap();
         for is_disabled in [was_disabled, false] {
             let change = hosts.set_disabled("capulet.example", is_disabled).await.unwrap();
             assert_eq!(change, HostChange::Done(()));
         }
-        let after = login(&storage, &g, "juliet").await.unwrap();
+        let after = login(&storage, &fx, "juliet").await.unwrap();
 
         let access = storage.accounts().access(&[id]).await.unwrap().remove(&id).unwrap();
         assert_eq!(
@@ -127,40 +127,40 @@ async fn enabling_a_host_does_not_revive_earlier_sessions(g: Fixture) {
     }
 }
 
-async fn nothing_is_cached_that_other_processes_may_change(g: Fixture) {
-    let (here, there) = (with_cache(&g).await, with_cache(&g).await);
-    let id = here
+async fn cache_is_bypassed_on_shared_databases(fx: Fixture) {
+    let (writer, reader) = (with_cache(&fx).await, with_cache(&fx).await);
+    let id = writer
         .accounts()
-        .create(g.host, "juliet", &credentials(1))
+        .create(fx.host, "juliet", &credentials(1))
         .await
         .unwrap()
         .unwrap();
-    login(&there, &g, "juliet").await.unwrap();
+    login(&reader, &fx, "juliet").await.unwrap();
     let lock = Lock::default();
-    assert!(here.accounts().set_lock(id, Some(&lock)).await.unwrap());
-    let known = there
+    assert!(writer.accounts().set_lock(id, Some(&lock)).await.unwrap());
+    let known = reader
         .accounts()
-        .for_login(g.host, "juliet", true)
+        .for_login(fx.host, "juliet", true)
         .await
         .unwrap()
         .unwrap();
     // With SQLite, the cache assumes that no other process writes to the database.
-    let is_seen = g.kind != Kind::Sqlite;
-    assert_eq!(known.lock.is_some(), is_seen);
-    assert_eq!(login(&here, &g, "juliet").await.unwrap().lock, Some(lock.clone()));
+    let sees_change = fx.kind != Kind::Sqlite;
+    assert_eq!(known.lock.is_some(), sees_change);
+    assert_eq!(login(&writer, &fx, "juliet").await.unwrap().lock, Some(lock.clone()));
     // Storage without the cache option always reads the database.
-    login(&g.storage, &g, "juliet").await.unwrap();
-    assert!(here.accounts().set_lock(id, None).await.unwrap());
-    assert_eq!(login(&g.storage, &g, "juliet").await.unwrap().lock, None);
+    login(&fx.storage, &fx, "juliet").await.unwrap();
+    assert!(writer.accounts().set_lock(id, None).await.unwrap());
+    assert_eq!(login(&fx.storage, &fx, "juliet").await.unwrap().lock, None);
 }
 
 const JULIET: &str = "juliet@capulet.example";
 
-async fn a_session_starts_only_while_its_login_is_valid(g: Fixture) {
-    let (id, accounts) = (g.account("juliet").await, g.storage.accounts());
+async fn session_starts_only_while_login_is_valid(fx: Fixture) {
+    let (id, accounts) = (fx.account("juliet").await, fx.storage.accounts());
     let starts = async |version| {
         let start = accounts
-            .start_session(g.host, JULIET, id, version, false)
+            .start_session(fx.host, JULIET, id, version, false)
             .await
             .unwrap();
         matches!(start, SessionStart::Valid(_))
@@ -175,56 +175,56 @@ async fn a_session_starts_only_while_its_login_is_valid(g: Fixture) {
     };
     accounts.set_lock(id, Some(&lock)).await.unwrap();
     assert!(!starts(1).await);
-    g.time.advance(SECOND);
+    fx.time.advance(SECOND);
     assert!(starts(1).await);
     accounts.delete(id).await.unwrap();
     assert!(!starts(1).await);
 }
 
-async fn a_session_learns_of_messages_that_are_not_committed_yet(g: Fixture) {
-    let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
-    let may_have_messages = async || match g
+async fn session_start_sees_uncommitted_messages(fx: Fixture) {
+    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let may_have_messages = async || match fx
         .storage
         .accounts()
-        .start_session(g.host, JULIET, juliet, 0, false)
+        .start_session(fx.host, JULIET, juliet, 0, false)
         .await
     {
         Ok(SessionStart::Valid(data)) => data.may_have_messages,
         other => panic!("{other:?}"),
     };
-    append(&g, &[g.message(nurse, "for another")]).await;
-    g.storage.log().flush().await.unwrap();
+    append(&fx, &[fx.message(nurse, "for another")]).await;
+    fx.storage.log().flush().await.unwrap();
     assert!(!may_have_messages().await);
-    drop(g.storage.log().append(g.message(juliet, "hi")).unwrap());
+    drop(fx.storage.log().append(fx.message(juliet, "hi")).unwrap());
     assert!(may_have_messages().await);
 }
 
-async fn a_session_learns_the_ends_of_its_archive(g: Fixture) {
-    let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
-    let ends = async || match g
+async fn session_start_returns_archive_bounds(fx: Fixture) {
+    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let bounds = async || match fx
         .storage
         .accounts()
-        .start_session(g.host, JULIET, juliet, 0, true)
+        .start_session(fx.host, JULIET, juliet, 0, true)
         .await
     {
         Ok(SessionStart::Valid(data)) => data.archive.unwrap().map(|it| (it.first, it.last_delivered, it.last)),
         other => panic!("{other:?}"),
     };
-    assert_eq!(ends().await, None);
+    assert_eq!(bounds().await, None);
     let rows = [(juliet, true), (juliet, true), (juliet, false), (nurse, true)].map(|(owner, is_delivered)| {
         storage::StoredMessage {
             is_archived: true,
             is_delivered,
-            ..g.message(owner, "hi")
+            ..fx.message(owner, "hi")
         }
     });
-    append(&g, &rows).await;
-    g.storage.log().flush().await.unwrap();
-    assert_eq!(ends().await, Some((rows[0].id, Some(rows[1].id), rows[2].id)));
+    append(&fx, &rows).await;
+    fx.storage.log().flush().await.unwrap();
+    assert_eq!(bounds().await, Some((rows[0].id, Some(rows[1].id), rows[2].id)));
 }
 
-async fn a_profile_has_what_the_single_tables_have(g: Fixture) {
-    let (juliet, nurse, storage) = (g.account("juliet").await, g.account("nurse").await, &g.storage);
+async fn profile_matches_individual_tables(fx: Fixture) {
+    let (juliet, nurse, storage) = (fx.account("juliet").await, fx.account("nurse").await, &fx.storage);
     let romeo = RosterItem {
         jid: "romeo@montague.example".to_owned(),
         name: "Röm 🌹".to_owned(),

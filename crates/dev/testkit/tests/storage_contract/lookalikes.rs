@@ -6,17 +6,17 @@ use crate::Fixture;
 use crate::cluster::execute_directly;
 
 on_every_database!(
-    a_look_alike_name_is_refused_if_requested,
-    one_of_several_concurrent_look_alike_names_is_accepted,
-    a_name_is_available_after_its_look_alike_is_deleted,
-    the_look_alike_index_covers_existing_accounts,
-    an_account_can_be_created_locked,
+    lookalike_name_is_rejected_on_request,
+    only_one_concurrent_lookalike_is_accepted,
+    name_becomes_available_after_lookalike_is_deleted,
+    lookalike_index_covers_existing_accounts,
+    account_can_be_created_locked,
 );
 
 async fn create_without_lookalikes(storage: &Storage, host: HostId, localpart: &str) -> Creation {
     let no_keys = Credentials::default();
     let new = NewAccount {
-        lookalikes: Lookalikes::Refused,
+        lookalikes: Lookalikes::Rejected,
         ..NewAccount::open(host, localpart, &no_keys)
     };
     storage.accounts().add(&new).await.unwrap()
@@ -24,14 +24,14 @@ async fn create_without_lookalikes(storage: &Storage, host: HostId, localpart: &
 
 fn created_id(creation: &Creation) -> AccountId {
     match creation {
-        Creation::Made(id) => *id,
+        Creation::Created(id) => *id,
         other => panic!("{other:?}"),
     }
 }
 
-async fn a_look_alike_name_is_refused_if_requested(g: Fixture) {
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
-    created_id(&create_without_lookalikes(&g.storage, g.host, "juliet").await);
+async fn lookalike_name_is_rejected_on_request(fx: Fixture) {
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
+    created_id(&create_without_lookalikes(&fx.storage, fx.host, "juliet").await);
     let looks_like = |name: &str| Creation::LooksLike(name.to_owned());
     for (name, expected) in [
         // Cyrillic і, Cyrillic е and Greek ι.
@@ -41,93 +41,97 @@ async fn a_look_alike_name_is_refused_if_requested(g: Fixture) {
         ("juliet", Creation::Taken),
     ] {
         assert_eq!(
-            create_without_lookalikes(&g.storage, g.host, name).await,
+            create_without_lookalikes(&fx.storage, fx.host, name).await,
             expected,
             "{name}"
         );
     }
-    let accounts = g.storage.accounts();
-    let found = accounts.find_lookalike(g.host, "jul\u{456}et").await.unwrap();
+    let accounts = fx.storage.accounts();
+    let found = accounts.find_lookalike(fx.host, "jul\u{456}et").await.unwrap();
     assert_eq!(found.as_deref(), Some("juliet"));
     assert_eq!(accounts.find_lookalike(other, "jul\u{456}et").await.unwrap(), None);
     // Names on different hosts never conflict.
-    created_id(&create_without_lookalikes(&g.storage, other, "jul\u{456}et").await);
+    created_id(&create_without_lookalikes(&fx.storage, other, "jul\u{456}et").await);
     // When look-alikes are allowed, both accounts can exist. An exact match is then still reported as `Taken`.
-    g.account("jul\u{456}et").await;
+    fx.account("jul\u{456}et").await;
     for name in ["juliet", "jul\u{456}et"] {
         assert_eq!(
-            create_without_lookalikes(&g.storage, g.host, name).await,
+            create_without_lookalikes(&fx.storage, fx.host, name).await,
             Creation::Taken,
             "{name}"
         );
     }
-    assert_eq!(g.storage.accounts().count(g.host).await.unwrap(), 2);
+    assert_eq!(fx.storage.accounts().count(fx.host).await.unwrap(), 2);
 }
 
-async fn one_of_several_concurrent_look_alike_names_is_accepted(g: Fixture) {
-    let other = g.open_again(|_| ()).await;
+async fn only_one_concurrent_lookalike_is_accepted(fx: Fixture) {
+    let other = fx.open_again(|_| ()).await;
     // Combine Latin, Cyrillic, Greek and Armenian forms of "o" into twelve identical-looking names.
     let names =
         ["o", "\u{43e}", "\u{3bf}"].map(|a| ["o", "\u{43e}", "\u{3bf}", "\u{585}"].map(|b| format!("b{a}{b}k")));
     let attempts = names.into_iter().flatten().enumerate().map(|(number, name)| {
-        let storage = if number % 2 == 0 { &g.storage } else { &other };
-        let (storage, host) = (storage.clone(), g.host);
+        let storage = if number % 2 == 0 { &fx.storage } else { &other };
+        let (storage, host) = (storage.clone(), fx.host);
         tokio::spawn(async move { create_without_lookalikes(&storage, host, &name).await })
     });
     let mut count = 0;
     for attempt in attempts.collect::<Vec<_>>() {
-        count += u32::from(matches!(attempt.await.unwrap(), Creation::Made(_)));
+        count += u32::from(matches!(attempt.await.unwrap(), Creation::Created(_)));
     }
     assert_eq!(count, 1);
-    assert_eq!(g.storage.accounts().count(g.host).await.unwrap(), 1);
+    assert_eq!(fx.storage.accounts().count(fx.host).await.unwrap(), 1);
 }
 
-async fn a_name_is_available_after_its_look_alike_is_deleted(g: Fixture) {
-    let modern = created_id(&create_without_lookalikes(&g.storage, g.host, "modern").await);
+async fn name_becomes_available_after_lookalike_is_deleted(fx: Fixture) {
+    let modern = created_id(&create_without_lookalikes(&fx.storage, fx.host, "modern").await);
     assert_eq!(
-        create_without_lookalikes(&g.storage, g.host, "modem").await,
+        create_without_lookalikes(&fx.storage, fx.host, "modem").await,
         Creation::LooksLike("modern".to_owned())
     );
-    g.storage.accounts().delete(modern).await.unwrap();
-    created_id(&create_without_lookalikes(&g.storage, g.host, "modem").await);
+    fx.storage.accounts().delete(modern).await.unwrap();
+    created_id(&create_without_lookalikes(&fx.storage, fx.host, "modem").await);
 }
 
-async fn the_look_alike_index_covers_existing_accounts(g: Fixture) {
+async fn lookalike_index_covers_existing_accounts(fx: Fixture) {
     // Create more accounts than a single transaction processes.
     for number in 0..450 {
-        g.account(&format!("m{number}")).await;
+        fx.account(&format!("m{number}")).await;
     }
-    let accounts = g.storage.accounts();
+    let accounts = fx.storage.accounts();
     assert_eq!(accounts.update_skeletons().await.unwrap(), 0);
-    let before = "UPDATE accounts SET skeleton = NULL";
-    let older = "UPDATE counters SET value = 170000 WHERE name = 'lookalikes'";
-    let otherwise = "UPDATE accounts SET skeleton = 'x' WHERE localpart < 'm2'";
+    let clear_skeletons = "UPDATE accounts SET skeleton = NULL";
+    let downgrade_unicode = "UPDATE counters SET value = 170000 WHERE name = 'lookalikes'";
+    let alter_skeletons = "UPDATE accounts SET skeleton = 'x' WHERE localpart < 'm2'";
     // Missing skeletons are always filled in. Outdated ones are recomputed only after a Unicode data update.
-    for (statement, also, expected) in [(before, None, 450), (otherwise, None, 0), (otherwise, Some(older), 112)] {
-        execute_directly(&g, statement).await;
-        if let Some(also) = also {
-            execute_directly(&g, also).await;
+    for (statement, extra, expected) in [
+        (clear_skeletons, None, 450),
+        (alter_skeletons, None, 0),
+        (alter_skeletons, Some(downgrade_unicode), 112),
+    ] {
+        execute_directly(&fx, statement).await;
+        if let Some(extra) = extra {
+            execute_directly(&fx, extra).await;
         }
         assert_eq!(
             accounts.update_skeletons().await.unwrap(),
             expected,
-            "{statement}, {also:?}"
+            "{statement}, {extra:?}"
         );
         assert_eq!(accounts.update_skeletons().await.unwrap(), 0);
     }
     assert_eq!(
-        create_without_lookalikes(&g.storage, g.host, "rn449").await,
+        create_without_lookalikes(&fx.storage, fx.host, "rn449").await,
         Creation::LooksLike("m449".to_owned())
     );
     // Simulate an account created by an older node that does not store skeletons.
-    execute_directly(&g, "UPDATE accounts SET skeleton = NULL WHERE localpart = 'm17'").await;
+    execute_directly(&fx, "UPDATE accounts SET skeleton = NULL WHERE localpart = 'm17'").await;
     assert_eq!(
-        create_without_lookalikes(&g.storage, g.host, "rn17").await,
+        create_without_lookalikes(&fx.storage, fx.host, "rn17").await,
         Creation::LooksLike("m17".to_owned())
     );
 }
 
-async fn an_account_can_be_created_locked(g: Fixture) {
+async fn account_can_be_created_locked(fx: Fixture) {
     let lock = Lock {
         reason: Some("spam".to_owned()),
         until: Some(storage::time(7)),
@@ -135,11 +139,11 @@ async fn an_account_can_be_created_locked(g: Fixture) {
     let no_keys = Credentials::default();
     let new = NewAccount {
         lock: Some(&lock),
-        ..NewAccount::open(g.host, "juliet", &no_keys)
+        ..NewAccount::open(fx.host, "juliet", &no_keys)
     };
-    let id = created_id(&g.storage.accounts().add(&new).await.unwrap());
-    let juliet = g.storage.accounts().get(id).await.unwrap().unwrap();
+    let id = created_id(&fx.storage.accounts().add(&new).await.unwrap());
+    let juliet = fx.storage.accounts().get(id).await.unwrap().unwrap();
     assert_eq!(juliet.lock, Some(lock));
-    let romeo = g.account("romeo").await;
-    assert_eq!(g.storage.accounts().get(romeo).await.unwrap().unwrap().lock, None);
+    let romeo = fx.account("romeo").await;
+    assert_eq!(fx.storage.accounts().get(romeo).await.unwrap().unwrap().lock, None);
 }

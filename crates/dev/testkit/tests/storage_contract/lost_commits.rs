@@ -66,7 +66,7 @@ async fn never_reuses_lost_ids(kind: Kind) {
             .since(juliet, previous["roster version"])
             .await
             .unwrap();
-        assert!(matches!(since_lost, RosterSince::Whole), "{nodes:?}: {since_lost:?}");
+        assert!(matches!(since_lost, RosterSince::Full), "{nodes:?}: {since_lost:?}");
         assert_eq!(storage.hosts().list().await.unwrap().len(), 1);
         previous = issued;
     }
@@ -87,29 +87,33 @@ impl Clock for StoppedClock {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn lost_stanza_ids_are_not_reused_when_the_clock_steps_back() {
+async fn lost_stanza_ids_are_not_reused_when_clock_steps_back() {
     for kind in [Kind::Postgres, Kind::Mysql] {
         let mut server = Server::start(kind, Durability::Full).unwrap();
         let options = Options {
             clock: Arc::new(StoppedClock(SystemClock.now().as_microsecond())),
             ..Options::new(server.url())
         };
-        stanza_ids_of_new_node(&options).await;
+        stanza_ids_from_new_node(&options).await;
         server.save_snapshot().unwrap();
-        let lost = stanza_ids_of_new_node(&options).await;
+        let lost = stanza_ids_from_new_node(&options).await;
 
         server.revert_to_snapshot().unwrap();
-        let issued = stanza_ids_of_new_node(&options).await;
+        let issued = stanza_ids_from_new_node(&options).await;
 
         let first_time = |ids: &BTreeSet<LogId>| ids.first().unwrap().timestamp();
-        assert_eq!(first_time(&issued), first_time(&lost), "{kind}: both runs should start at the same time");
+        assert_eq!(
+            first_time(&issued),
+            first_time(&lost),
+            "{kind}: both runs should start at the same time"
+        );
         assert!(issued.is_disjoint(&lost), "{kind}");
     }
 }
 
-async fn stanza_ids_of_new_node(options: &Options) -> BTreeSet<LogId> {
+async fn stanza_ids_from_new_node(options: &Options) -> BTreeSet<LogId> {
     let storage = Storage::open(options).await.unwrap();
-    storage.log().set_node(storage.cluster().take_number().await.unwrap());
+    storage.log().set_node(storage.cluster().reserve_id().await.unwrap());
     let ids = (0..LOST_IDS).map(|_| storage.log().next_id()).collect();
     storage.close().await.unwrap();
     ids
@@ -140,7 +144,7 @@ async fn restore_in_place_does_not_reuse_later_ids() {
 /// schema.
 async fn issue_ids(storage: &Storage, host: HostId, juliet: AccountId) -> BTreeMap<String, i64> {
     let account = create_account(storage, host, "romeo").await;
-    let node = storage.cluster().take_number().await.unwrap();
+    let node = storage.cluster().reserve_id().await.unwrap();
     let contact = RosterItem {
         jid: "romeo@capulet.example".to_owned(),
         listed: true,

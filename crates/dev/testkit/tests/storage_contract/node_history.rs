@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use storage::{Cutoff, NewServer, NodeSample, NodeStatus, OutageCause, ServerState};
+use storage::{Cutoff, HeartbeatState, NodeRegistration, NodeSample, NodeStatus, OutageCause};
 
 use crate::Fixture;
 
 on_every_database!(
-    samples_are_read_in_order_and_of_one_server,
-    a_sample_added_twice_is_stored_once,
-    old_samples_of_all_servers_are_pruned,
-    samples_of_each_server_are_averaged_for_each_step,
-    outages_begin_when_a_server_stops_or_fails_and_end_when_it_is_back,
+    samples_are_read_in_order_per_node,
+    duplicate_sample_is_ignored,
+    old_samples_are_pruned_for_all_nodes,
+    samples_are_averaged_per_node_and_interval,
+    outage_lasts_from_stop_or_failure_until_node_returns,
 );
 
 fn sample(at_micros: i64) -> NodeSample {
@@ -31,8 +31,8 @@ fn sample(at_micros: i64) -> NodeSample {
     }
 }
 
-async fn samples_are_read_in_order_and_of_one_server(g: Fixture) {
-    let history = g.storage.node_history();
+async fn samples_are_read_in_order_per_node(fx: Fixture) {
+    let history = fx.storage.node_history();
     for (key, at) in [("a", 3), ("a", 1), ("A", 2), ("b", 4), ("a", 2)] {
         history.add(key, &sample(at)).await.unwrap();
     }
@@ -44,16 +44,16 @@ async fn samples_are_read_in_order_and_of_one_server(g: Fixture) {
     assert_eq!(history.since("' OR ''='", storage::time(0)).await.unwrap(), []);
 }
 
-async fn a_sample_added_twice_is_stored_once(g: Fixture) {
-    let history = g.storage.node_history();
+async fn duplicate_sample_is_ignored(fx: Fixture) {
+    let history = fx.storage.node_history();
     history.add("a", &sample(1)).await.unwrap();
     let other = NodeSample { tasks: 99, ..sample(1) };
     history.add("a", &other).await.unwrap();
     assert_eq!(history.since("a", storage::time(0)).await.unwrap(), [sample(1)]);
 }
 
-async fn old_samples_of_all_servers_are_pruned(g: Fixture) {
-    let history = g.storage.node_history();
+async fn old_samples_are_pruned_for_all_nodes(fx: Fixture) {
+    let history = fx.storage.node_history();
     for (key, at) in [("a", 1), ("a", 10), ("b", 2), ("b", 11)] {
         history.add(key, &sample(at)).await.unwrap();
     }
@@ -62,9 +62,9 @@ async fn old_samples_of_all_servers_are_pruned(g: Fixture) {
     assert_eq!(history.since("b", storage::time(0)).await.unwrap(), [sample(11)]);
 }
 
-async fn samples_of_each_server_are_averaged_for_each_step(g: Fixture) {
+async fn samples_are_averaged_per_node_and_interval(fx: Fixture) {
     const MINUTE: i64 = 60_000_000;
-    let history = g.storage.node_history();
+    let history = fx.storage.node_history();
     let at = |minute: i64, sessions: i64| NodeSample {
         sessions,
         ..sample(minute * MINUTE)
@@ -87,15 +87,15 @@ async fn samples_of_each_server_are_averaged_for_each_step(g: Fixture) {
     assert_eq!(first, Some(storage::time(6 * MINUTE)));
 }
 
-async fn outages_begin_when_a_server_stops_or_fails_and_end_when_it_is_back(g: Fixture) {
+async fn outage_lasts_from_stop_or_failure_until_node_returns(fx: Fixture) {
     const RECENT_MILLIS: i64 = 3_600_000;
-    let (registry, history) = (g.storage.cluster(), g.storage.node_history());
-    let state = |node_status| ServerState {
+    let (registry, history) = (fx.storage.cluster(), fx.storage.node_history());
+    let state = |node_status| HeartbeatState {
         node_status,
         addresses: Vec::new(),
     };
     let start = async |name: &str, process: u8| {
-        let server = NewServer {
+        let server = NodeRegistration {
             server_key: format!("key of {name}"),
             name: name.to_owned(),
             version: "1".to_owned(),
@@ -106,41 +106,48 @@ async fn outages_begin_when_a_server_stops_or_fails_and_end_when_it_is_back(g: F
         };
         registry.register(&server).await.unwrap()
     };
-    let of = async |name: &str| {
+    let outages_for = async |name: &str| {
         let outages = history.outages(storage::time(0)).await.unwrap().into_iter();
-        let own = outages.filter(|outage| outage.name == name);
-        own.map(|outage| (outage.cause, outage.ended_at.is_some()))
+        let matching = outages.filter(|outage| outage.name == name);
+        matching
+            .map(|outage| (outage.cause, outage.ended_at.is_some()))
             .collect::<Vec<_>>()
     };
 
     registry.leave(start("restarted", 1).await).await.unwrap();
-    assert_eq!(of("restarted").await, [(OutageCause::Stopped, false)]);
+    assert_eq!(outages_for("restarted").await, [(OutageCause::Stopped, false)]);
     start("restarted", 2).await;
-    assert_eq!(of("restarted").await, [(OutageCause::Stopped, true)]);
+    assert_eq!(outages_for("restarted").await, [(OutageCause::Stopped, true)]);
 
     start("killed", 1).await;
     let killed = start("killed", 1).await;
-    assert!(!registry.remove_server(killed, 3_600_000).await.unwrap());
+    assert!(!registry.remove_node(killed, 3_600_000).await.unwrap());
     assert_eq!(
-        of("killed").await,
+        outages_for("killed").await,
         [],
         "rejoining from the same process without being removed is not an outage"
     );
     start("killed", 2).await;
-    assert_eq!(of("killed").await, [(OutageCause::Failed, true)]);
+    assert_eq!(outages_for("killed").await, [(OutageCause::Failed, true)]);
 
-    let cut = start("cut", 1).await;
+    let partitioned = start("cut", 1).await;
     for _observer in 0..2 {
-        registry.heartbeat(cut, &state(NodeStatus::Fenced)).await.unwrap();
+        registry
+            .heartbeat(partitioned, &state(NodeStatus::Fenced))
+            .await
+            .unwrap();
         history
-            .record_outages(&[(cut, OutageCause::CutOff)], RECENT_MILLIS)
+            .record_outages(&[(partitioned, OutageCause::CutOff)], RECENT_MILLIS)
             .await
             .unwrap();
     }
-    assert_eq!(of("cut").await, [(OutageCause::CutOff, false)]);
-    registry.heartbeat(cut, &state(NodeStatus::Member)).await.unwrap();
+    assert_eq!(outages_for("cut").await, [(OutageCause::CutOff, false)]);
+    registry
+        .heartbeat(partitioned, &state(NodeStatus::Member))
+        .await
+        .unwrap();
     history.record_outages(&[], RECENT_MILLIS).await.unwrap();
-    assert_eq!(of("cut").await, [(OutageCause::CutOff, true)]);
+    assert_eq!(outages_for("cut").await, [(OutageCause::CutOff, true)]);
 
     history.prune(Cutoff::for_test(jiff::Timestamp::MAX)).await.unwrap();
     assert_eq!(history.outages(storage::time(0)).await.unwrap(), []);

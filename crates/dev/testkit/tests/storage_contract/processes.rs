@@ -11,9 +11,9 @@ use storage::{LogId, Options, Storage};
 use crate::Fixture;
 
 on_every_database!(
-    inspecting_a_database_changes_nothing,
-    processes_started_at_once_migrate_once,
-    a_killed_writer_loses_no_message_that_it_confirmed,
+    inspecting_database_changes_nothing,
+    concurrently_started_processes_migrate_once,
+    killed_writer_loses_no_confirmed_message,
 );
 
 /// Kills the child process on drop, so that a failed test does not leak it.
@@ -26,7 +26,7 @@ impl Drop for Guard {
     }
 }
 
-fn process(action: &str, url: &str) -> Guard {
+fn spawn_helper(action: &str, url: &str) -> Guard {
     let mut command = Command::new(env!("CARGO_BIN_EXE_storage_process"));
     Guard(
         command
@@ -38,30 +38,30 @@ fn process(action: &str, url: &str) -> Guard {
     )
 }
 
-async fn inspecting_a_database_changes_nothing(g: Fixture) {
-    let empty = testkit::databases::fresh(g.kind).await.unwrap();
+async fn inspecting_database_changes_nothing(fx: Fixture) {
+    let empty = testkit::databases::fresh(fx.kind).await.unwrap();
     let options = Options::new(empty.url());
     for _ in 0..2 {
-        let looked = Storage::inspect(&options).await.unwrap();
-        assert!(looked.found == 0 && looked.known > 0, "{looked:?}");
+        let versions = Storage::inspect(&options).await.unwrap();
+        assert!(versions.found == 0 && versions.known > 0, "{versions:?}");
     }
     Storage::open(&options).await.unwrap().close().await.unwrap();
-    let looked = Storage::inspect(&options).await.unwrap();
-    assert_eq!(looked.found, looked.known);
+    let versions = Storage::inspect(&options).await.unwrap();
+    assert_eq!(versions.found, versions.known);
 }
 
-async fn processes_started_at_once_migrate_once(g: Fixture) {
+async fn concurrently_started_processes_migrate_once(fx: Fixture) {
     // The fixture's database is already migrated, so use an empty one.
-    let empty = testkit::databases::fresh(g.kind).await.unwrap();
-    let processes: Vec<_> = (0..5).map(|_| process("open", empty.url())).collect();
+    let empty = testkit::databases::fresh(fx.kind).await.unwrap();
+    let processes: Vec<_> = (0..5).map(|_| spawn_helper("open", empty.url())).collect();
     for mut process in processes {
         assert!(process.0.wait().unwrap().success());
     }
-    assert!(process("open", empty.url()).0.wait().unwrap().success());
+    assert!(spawn_helper("open", empty.url()).0.wait().unwrap().success());
 }
 
 #[tokio::test]
-async fn opening_a_new_sqlite_file_waits_for_its_write_lock() {
+async fn opening_new_sqlite_file_waits_for_write_lock() {
     let directory = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", directory.path().join("hearth.db").display());
     let mut other = SqliteConnection::connect(&format!("{url}?mode=rwc")).await.unwrap();
@@ -76,43 +76,43 @@ async fn opening_a_new_sqlite_file_waits_for_its_write_lock() {
     opened.unwrap().close().await.unwrap();
 }
 
-async fn a_killed_writer_loses_no_message_that_it_confirmed(g: Fixture) {
-    let mut answered = HashSet::new();
+async fn killed_writer_loses_no_confirmed_message(fx: Fixture) {
+    let mut durable = HashSet::new();
     let mut acknowledged = HashSet::new();
     for round in 1..=5_usize {
-        let mut writer = process("write", g.database.url());
+        let mut writer = spawn_helper("write", fx.database.url());
         let mut lines = BufReader::new(writer.0.stdout.take().unwrap()).lines();
         let mut confirmed = 0;
         while confirmed < round * 150 {
             confirmed += usize::from(record_line(
                 &lines.next().unwrap().unwrap(),
-                &mut answered,
+                &mut durable,
                 &mut acknowledged,
             ));
         }
         writer.0.kill().unwrap();
         for line in lines {
-            record_line(&line.unwrap(), &mut answered, &mut acknowledged);
+            record_line(&line.unwrap(), &mut durable, &mut acknowledged);
         }
         writer.0.wait().unwrap();
 
-        let juliet = g.storage.accounts().find(g.host, "juliet").await.unwrap().unwrap().id;
-        let kept: HashSet<LogId> = g.undelivered(juliet).await.iter().map(|row| row.id).collect();
-        let missing: Vec<_> = answered
+        let juliet = fx.storage.accounts().find(fx.host, "juliet").await.unwrap().unwrap().id;
+        let kept: HashSet<LogId> = fx.undelivered(juliet).await.iter().map(|row| row.id).collect();
+        let missing: Vec<_> = durable
             .difference(&acknowledged)
             .filter(|id| !kept.contains(id))
             .collect();
         assert!(missing.is_empty(), "round {round}: {missing:?}");
     }
-    assert!(answered.len() > 2_000, "{}", answered.len());
+    assert!(durable.len() > 2_000, "{}", durable.len());
 }
 
 /// Records one line of the writer's output. Returns `true` if it reports a newly durable message.
-fn record_line(line: &str, answered: &mut HashSet<LogId>, acknowledged: &mut HashSet<LogId>) -> bool {
+fn record_line(line: &str, durable: &mut HashSet<LogId>, acknowledged: &mut HashSet<LogId>) -> bool {
     let (event, id) = line.split_once(' ').unwrap();
     let id = id.parse().unwrap();
     match event {
-        "answered" => answered.insert(id),
+        "answered" => durable.insert(id),
         _ => {
             acknowledged.insert(id);
             false

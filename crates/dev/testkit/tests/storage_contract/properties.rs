@@ -6,24 +6,24 @@ use crate::Fixture;
 use crate::fixture::START;
 
 on_every_database!(
-    a_property_has_a_value_for_the_cluster_and_for_each_node,
+    property_has_cluster_and_per_node_values,
     every_change_is_recorded_with_its_actor,
-    the_version_grows_only_with_changes,
+    version_increases_only_on_change,
     concurrent_changes_are_all_counted,
-    the_size_of_a_value_is_limited,
-    a_secret_is_created_once,
-    an_encrypted_value_is_marked_and_hidden_in_the_history,
-    several_changes_are_atomic,
-    a_change_can_depend_on_the_version_that_was_read,
-    the_history_can_be_filtered_by_property_and_pruned,
+    value_size_is_limited,
+    secret_is_created_once,
+    sealed_value_is_flagged_and_redacted_in_history,
+    batched_changes_are_atomic,
+    conditional_update_fails_on_stale_version,
+    history_can_be_filtered_by_property_and_pruned,
 );
 
 fn node(name: &str) -> Scope {
     Scope::Node(name.to_owned())
 }
 
-async fn a_property_has_a_value_for_the_cluster_and_for_each_node(g: Fixture) {
-    let properties = g.storage.properties();
+async fn property_has_cluster_and_per_node_values(fx: Fixture) {
+    let properties = fx.storage.properties();
     properties
         .set(&Scope::Cluster, "greeting", "Good night", "admin", Audit::Plain)
         .await
@@ -56,8 +56,8 @@ async fn a_property_has_a_value_for_the_cluster_and_for_each_node(g: Fixture) {
     );
 }
 
-async fn every_change_is_recorded_with_its_actor(g: Fixture) {
-    let properties = g.storage.properties();
+async fn every_change_is_recorded_with_its_actor(fx: Fixture) {
+    let properties = fx.storage.properties();
     properties
         .set(&Scope::Cluster, "a", "1", "nurse", Audit::Plain)
         .await
@@ -101,8 +101,8 @@ async fn every_change_is_recorded_with_its_actor(g: Fixture) {
     assert_eq!(earlier, history[2..3]);
 }
 
-async fn the_version_grows_only_with_changes(g: Fixture) {
-    let properties = g.storage.properties();
+async fn version_increases_only_on_change(fx: Fixture) {
+    let properties = fx.storage.properties();
     let start = properties.version().await.unwrap();
     properties
         .set(&Scope::Cluster, "a", "1", "x", Audit::Plain)
@@ -119,10 +119,10 @@ async fn the_version_grows_only_with_changes(g: Fixture) {
     assert_eq!(properties.history(None, None, 10).await.unwrap().len(), 2);
 }
 
-async fn concurrent_changes_are_all_counted(g: Fixture) {
+async fn concurrent_changes_are_all_counted(fx: Fixture) {
     let tasks: Vec<_> = (0..8)
         .map(|index| {
-            let properties = g.storage.properties().clone();
+            let properties = fx.storage.properties().clone();
             tokio::spawn(async move {
                 for round in 0..5 {
                     let value = format!("{index}.{round}");
@@ -137,14 +137,14 @@ async fn concurrent_changes_are_all_counted(g: Fixture) {
     for task in tasks {
         task.await.unwrap();
     }
-    assert_eq!(g.storage.properties().version().await.unwrap(), 40);
+    assert_eq!(fx.storage.properties().version().await.unwrap(), 40);
     // Each change starts from the result of the previous one.
-    let history = g.storage.properties().history(None, None, 100).await.unwrap();
+    let history = fx.storage.properties().history(None, None, 100).await.unwrap();
     assert!(history.windows(2).all(|pair| pair[0].before == pair[1].after));
 }
 
-async fn the_size_of_a_value_is_limited(g: Fixture) {
-    let properties = g.storage.properties();
+async fn value_size_is_limited(fx: Fixture) {
+    let properties = fx.storage.properties();
     let longest = "ß".repeat(Properties::MAX_VALUE_BYTES / 2);
     properties
         .set(&Scope::Cluster, "a", &longest, "x", Audit::Plain)
@@ -154,19 +154,19 @@ async fn the_size_of_a_value_is_limited(g: Fixture) {
         properties.get(&Scope::Cluster, "a").await.unwrap(),
         Some(longest.clone())
     );
-    let refused = properties
+    let rejected = properties
         .set(&Scope::Cluster, "a", &(longest + "x"), "x", Audit::Plain)
         .await;
-    assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(StorageError::TooLarge { .. })), "{rejected:?}");
     let nul = properties.set(&Scope::Cluster, "a", "\0", "x", Audit::Plain).await;
     assert!(matches!(nul, Err(StorageError::Nul)), "{nul:?}");
     assert_eq!(properties.version().await.unwrap(), 1);
 }
 
-async fn a_secret_is_created_once(g: Fixture) {
+async fn secret_is_created_once(fx: Fixture) {
     let attempts: Vec<_> = (0..8_u8)
         .map(|index| {
-            let secrets = g.storage.secrets().clone();
+            let secrets = fx.storage.secrets().clone();
             tokio::spawn(async move { secrets.get_or_create("fake-salt", || vec![index; 32]).await.unwrap() })
         })
         .collect();
@@ -176,7 +176,7 @@ async fn a_secret_is_created_once(g: Fixture) {
     }
     secrets.dedup();
     assert_eq!(secrets.len(), 1);
-    let other = g.open_again(|_| {}).await;
+    let other = fx.open_again(|_| {}).await;
     assert_eq!(
         other
             .secrets()
@@ -197,8 +197,8 @@ fn plain<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
     }
 }
 
-async fn an_encrypted_value_is_marked_and_hidden_in_the_history(g: Fixture) {
-    let properties = g.storage.properties();
+async fn sealed_value_is_flagged_and_redacted_in_history(fx: Fixture) {
+    let properties = fx.storage.properties();
     let sealed = |value| NewValue {
         is_sealed: true,
         ..plain("ldap.password", Some(value))
@@ -235,19 +235,19 @@ async fn an_encrypted_value_is_marked_and_hidden_in_the_history(g: Fixture) {
     assert_eq!(values, expected, "only the unsealed per-node value should be visible");
     assert!(!properties.is_sealed("ldap.password").await.unwrap());
 
-    let secrets = g.storage.secrets();
-    let made = secrets.get_or_create("key", || vec![1, 2]).await.unwrap();
-    assert!(!secrets.forget("key", &[1]).await.unwrap());
-    assert!(secrets.forget("key", &made).await.unwrap());
+    let secrets = fx.storage.secrets();
+    let created = secrets.get_or_create("key", || vec![1, 2]).await.unwrap();
+    assert!(!secrets.compare_and_delete("key", &[1]).await.unwrap());
+    assert!(secrets.compare_and_delete("key", &created).await.unwrap());
     assert_eq!(secrets.get("key").await.unwrap(), None);
 }
 
-async fn several_changes_are_atomic(g: Fixture) {
-    let properties = g.storage.properties();
+async fn batched_changes_are_atomic(fx: Fixture) {
+    let properties = fx.storage.properties();
     let value = async |name: &str| properties.get(&Scope::Cluster, name).await.unwrap();
     let bad = [plain("a", Some("1")), plain("b", Some("\0"))];
-    let refused = properties.set_all(&Scope::Cluster, &bad, "x").await;
-    assert!(matches!(refused, Err(StorageError::Nul)), "{refused:?}");
+    let rejected = properties.set_all(&Scope::Cluster, &bad, "x").await;
+    assert!(matches!(rejected, Err(StorageError::Nul)), "{rejected:?}");
     assert_eq!((value("a").await, properties.version().await.unwrap()), (None, 0));
 
     let good = [plain("a", Some("1")), plain("b", Some("2")), plain("c", None)];
@@ -256,15 +256,19 @@ async fn several_changes_are_atomic(g: Fixture) {
         (value("a").await, value("b").await),
         (Some("1".into()), Some("2".into()))
     );
-    assert_eq!(properties.version().await.unwrap(), 1, "a batch should bump the version once");
+    assert_eq!(
+        properties.version().await.unwrap(),
+        1,
+        "a batch should bump the version once"
+    );
     assert_eq!(properties.history(None, None, 10).await.unwrap().len(), 2);
 }
 
-async fn a_change_can_depend_on_the_version_that_was_read(g: Fixture) {
-    let properties = g.storage.properties();
+async fn conditional_update_fails_on_stale_version(fx: Fixture) {
+    let properties = fx.storage.properties();
     let set = async |version, value| {
         let changes = [plain("a", Some(value))];
-        let set = properties.set_all_since(version, &Scope::Cluster, &changes, "x");
+        let set = properties.set_all_if_unchanged(version, &Scope::Cluster, &changes, "x");
         set.await.unwrap()
     };
     let version = properties.version().await.unwrap();
@@ -282,22 +286,28 @@ async fn a_change_can_depend_on_the_version_that_was_read(g: Fixture) {
     );
 }
 
-async fn the_history_can_be_filtered_by_property_and_pruned(g: Fixture) {
-    let properties = g.storage.properties();
+async fn history_can_be_filtered_by_property_and_pruned(fx: Fixture) {
+    let properties = fx.storage.properties();
     for (name, value) in [("a", "1"), ("b", "2"), ("a", "3")] {
         properties
             .set(&Scope::Cluster, name, value, "x", Audit::Plain)
             .await
             .unwrap();
-        g.time.advance(1_000_000);
+        fx.time.advance(1_000_000);
     }
-    let of_a = properties.history(Some("a"), None, 10).await.unwrap();
-    let after: Vec<_> = of_a.iter().map(|change| change.after.as_deref()).collect();
+    let changes = properties.history(Some("a"), None, 10).await.unwrap();
+    let after: Vec<_> = changes.iter().map(|change| change.after.as_deref()).collect();
     assert_eq!(after, [Some("3"), Some("1")]);
-    assert_eq!(properties.past(of_a[1].id).await.unwrap().as_ref(), Some(&of_a[1]));
-    assert_eq!(properties.past(i64::MAX).await.unwrap(), None);
-    assert_eq!(properties.forget_before(Cutoff::for_test(of_a[0].at)).await.unwrap(), 2);
-    assert_eq!(properties.history(None, None, 10).await.unwrap(), of_a[..1]);
+    assert_eq!(
+        properties.history_entry(changes[1].id).await.unwrap().as_ref(),
+        Some(&changes[1])
+    );
+    assert_eq!(properties.history_entry(i64::MAX).await.unwrap(), None);
+    assert_eq!(
+        properties.prune_history(Cutoff::for_test(changes[0].at)).await.unwrap(),
+        2
+    );
+    assert_eq!(properties.history(None, None, 10).await.unwrap(), changes[..1]);
     assert_eq!(
         properties.get(&Scope::Cluster, "b").await.unwrap().as_deref(),
         Some("2")

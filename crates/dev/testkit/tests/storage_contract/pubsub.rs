@@ -3,57 +3,58 @@
 use std::time::Duration;
 
 use storage::{
-    AccountId, GroupConfig, ItemStart, LastItemOwners, LastItemsFor, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubItem,
-    PubsubNode, PubsubSubscription, PubsubUsage, RosterEdit, RosterItem, ShownTo, StorageError, Subscription,
+    AccountId, GroupConfig, ItemStart, LastItemOwners, LastItemsQuery, NewPubsubItem, NodeOwner, NodeOwnerId,
+    PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage, RosterEdit, RosterItem, ShownTo, StorageError,
+    Subscription,
 };
 
 use crate::Fixture;
 use crate::fixture::{SECOND, START};
 
 on_every_database!(
-    a_node_is_created_once_and_keeps_its_configuration,
-    items_stay_in_the_order_of_their_publication,
-    a_full_node_loses_its_oldest_items,
-    items_are_not_read_with_an_old_configuration,
-    expired_items_are_gone,
-    the_space_of_each_creator_is_counted,
-    a_change_that_is_not_committed_leaves_nothing,
-    affiliations_and_subscriptions_belong_to_a_node,
-    a_collection_lists_its_nodes_and_can_be_deleted_without_them,
-    last_items_come_from_the_account_and_those_it_sees,
-    more_names_and_groups_than_one_query_takes_are_found_too,
-    last_items_of_blocked_readers_are_left_out,
-    large_last_items_have_no_payload,
-    a_deleted_account_leaves_no_nodes_and_no_rights,
-    a_deleted_host_leaves_no_nodes,
-    an_origin_has_the_subscriptions_and_items_of_its_subdomains,
+    node_is_created_once_and_keeps_configuration,
+    items_are_ordered_by_publication,
+    full_node_evicts_oldest_items,
+    stale_node_version_returns_no_items,
+    expired_items_are_hidden_and_deleted,
+    usage_is_tracked_per_creator,
+    uncommitted_change_is_rolled_back,
+    affiliations_and_subscriptions_are_per_node,
+    collection_lists_children_and_deleting_it_keeps_them,
+    last_items_come_from_own_account_and_subscriptions,
+    last_items_lookup_spans_multiple_query_batches,
+    last_items_are_hidden_from_blocked_readers,
+    large_last_items_omit_payload,
+    deleting_account_removes_nodes_and_permissions,
+    deleting_host_removes_its_nodes,
+    origin_usage_includes_subdomains,
 );
 
 const JULIET: &str = "juliet@capulet.example";
 
-fn of_account(account: AccountId, jid: &str) -> NodeOwner {
+fn account_owner(account: AccountId, jid: &str) -> NodeOwner {
     NodeOwner {
         jid: jid.to_owned(),
         id: NodeOwnerId::Account(account),
     }
 }
 
-fn service(g: &Fixture) -> NodeOwner {
+fn service(fx: &Fixture) -> NodeOwner {
     NodeOwner {
         jid: "pubsub.capulet.example".to_owned(),
-        id: NodeOwnerId::Service(g.host),
+        id: NodeOwnerId::Service(fx.host),
     }
 }
 
-async fn create(g: &Fixture, owner: &NodeOwner, name: &str) -> PubsubNode {
-    let mut change = g.storage.pubsub().change(owner).await.unwrap();
+async fn create(fx: &Fixture, owner: &NodeOwner, name: &str) -> PubsubNode {
+    let mut change = fx.storage.pubsub().change(owner).await.unwrap();
     let node = change.create(name, JULIET, "<x/>", None).await.unwrap().unwrap();
     change.commit().await.unwrap();
     node
 }
 
-async fn publish(g: &Fixture, owner: &NodeOwner, node: &PubsubNode, id: &str, lifetime: Option<Duration>) {
-    let mut change = g.storage.pubsub().change(owner).await.unwrap();
+async fn publish(fx: &Fixture, owner: &NodeOwner, node: &PubsubNode, id: &str, lifetime: Option<Duration>) {
+    let mut change = fx.storage.pubsub().change(owner).await.unwrap();
     let item = NewPubsubItem {
         id,
         publisher: "juliet@capulet.example/balcony",
@@ -64,10 +65,10 @@ async fn publish(g: &Fixture, owner: &NodeOwner, node: &PubsubNode, id: &str, li
     change.commit().await.unwrap();
 }
 
-async fn find(g: &Fixture, owner: &NodeOwner, name: &str) -> Option<PubsubNode> {
-    let found = g.storage.pubsub().node(&owner.jid, name, "").await.unwrap();
+async fn find(fx: &Fixture, owner: &NodeOwner, name: &str) -> Option<PubsubNode> {
+    let found = fx.storage.pubsub().node(&owner.jid, name, "").await.unwrap();
     if let Some((node, _)) = &found {
-        let by_number = g.storage.pubsub().node_by_number(node.number(), "").await.unwrap();
+        let by_number = fx.storage.pubsub().node_by_number(node.number(), "").await.unwrap();
         assert_eq!(by_number, found);
     }
     found.map(|(node, _)| node)
@@ -77,38 +78,38 @@ fn ids(items: &[PubsubItem]) -> Vec<&str> {
     items.iter().map(|item| item.id.as_str()).collect()
 }
 
-async fn all(g: &Fixture, node: &PubsubNode) -> Vec<String> {
-    let items = g.storage.pubsub().items(node, ItemStart::After(0), 100).await.unwrap();
+async fn all_item_ids(fx: &Fixture, node: &PubsubNode) -> Vec<String> {
+    let items = fx.storage.pubsub().items(node, ItemStart::After(0), 100).await.unwrap();
     items.into_iter().map(|item| item.id).collect()
 }
 
-async fn a_node_is_created_once_and_keeps_its_configuration(g: Fixture) {
-    let juliet = of_account(g.account("juliet").await, JULIET);
-    let node = create(&g, &juliet, "urn:example:mood").await;
+async fn node_is_created_once_and_keeps_configuration(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let node = create(&fx, &juliet, "urn:example:mood").await;
     assert_eq!((node.name.as_str(), node.config.as_str()), ("urn:example:mood", "<x/>"));
     assert_eq!((node.created_at, node.items, node.bytes), (storage::time(START), 0, 0));
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     let again = change.create("urn:example:mood", JULIET, "", None).await.unwrap();
     assert_eq!(again, None);
     change.configure(&node, "<y>Ж</y>", None).await.unwrap();
     change.commit().await.unwrap();
-    let found = find(&g, &juliet, "urn:example:mood").await.unwrap();
+    let found = find(&fx, &juliet, "urn:example:mood").await.unwrap();
     assert_eq!((found.config.as_str(), found.number()), ("<y>Ж</y>", node.number()));
     assert!(found.version > node.version);
-    assert_eq!(find(&g, &juliet, "urn:example:MOOD").await, None);
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+    assert_eq!(find(&fx, &juliet, "urn:example:MOOD").await, None);
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     let long = change.create(&"n".repeat(1_024), JULIET, "", None).await;
     assert!(matches!(long, Err(StorageError::TooLarge { .. })), "{long:?}");
 }
 
-async fn items_stay_in_the_order_of_their_publication(g: Fixture) {
-    let juliet = of_account(g.account("juliet").await, JULIET);
-    let node = create(&g, &juliet, "n").await;
+async fn items_are_ordered_by_publication(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let node = create(&fx, &juliet, "n").await;
     for id in ["a", "b", "c", "a", "d"] {
-        g.time.advance(SECOND);
-        publish(&g, &juliet, &node, id, None).await;
+        fx.time.advance(SECOND);
+        publish(&fx, &juliet, &node, id, None).await;
     }
-    let pubsub = g.storage.pubsub();
+    let pubsub = fx.storage.pubsub();
     let items = pubsub.items(&node, ItemStart::After(0), 10).await.unwrap();
     assert_eq!(ids(&items), ["b", "c", "a", "d"]);
     assert_eq!(items[2].published_at, storage::time(START + 4 * SECOND));
@@ -127,22 +128,22 @@ async fn items_stay_in_the_order_of_their_publication(g: Fixture) {
     assert_eq!(pubsub.item_ids(&node, 2).await.unwrap(), ["d", "a"]);
     assert_eq!(pubsub.position(&node, "a").await.unwrap(), Some(third));
     assert_eq!(pubsub.position(&node, "z").await.unwrap(), None);
-    let some: Vec<String> = ["d", "z", "b", "1", "2", "3", "4", "5", "6", "c"]
+    let requested: Vec<String> = ["d", "z", "b", "1", "2", "3", "4", "5", "6", "c"]
         .map(str::to_owned)
         .into();
-    let found = pubsub.items_by_id(&node, &some).await.unwrap();
+    let found = pubsub.items_by_id(&node, &requested).await.unwrap();
     assert_eq!(ids(&found), ["b", "c", "d"]);
-    let found = find(&g, &juliet, "n").await.unwrap();
+    let found = find(&fx, &juliet, "n").await.unwrap();
     assert_eq!((found.items, found.bytes), (4, 16));
 }
 
-async fn a_full_node_loses_its_oldest_items(g: Fixture) {
-    let juliet = of_account(g.account("juliet").await, JULIET);
-    let node = create(&g, &juliet, "n").await;
+async fn full_node_evicts_oldest_items(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let node = create(&fx, &juliet, "n").await;
     for id in ["a", "b", "c", "d"] {
-        publish(&g, &juliet, &node, id, None).await;
+        publish(&fx, &juliet, &node, id, None).await;
     }
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     assert_eq!(change.trim(&node, 4).await.unwrap(), Vec::<String>::new());
     assert_eq!(change.trim(&node, 2).await.unwrap(), ["b", "a"]);
     let publisher = change.publisher(&node, "c").await.unwrap();
@@ -150,64 +151,64 @@ async fn a_full_node_loses_its_oldest_items(g: Fixture) {
     assert!(change.remove(&node, "c").await.unwrap());
     assert!(!change.remove(&node, "c").await.unwrap());
     change.commit().await.unwrap();
-    assert_eq!(all(&g, &node).await, ["d"]);
-    assert_eq!(find(&g, &juliet, "n").await.unwrap().items, 1);
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+    assert_eq!(all_item_ids(&fx, &node).await, ["d"]);
+    assert_eq!(find(&fx, &juliet, "n").await.unwrap().items, 1);
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     change.purge(&node).await.unwrap();
     change.commit().await.unwrap();
-    let found = find(&g, &juliet, "n").await.unwrap();
+    let found = find(&fx, &juliet, "n").await.unwrap();
     assert_eq!((found.items, found.bytes), (0, 0));
-    assert!(all(&g, &node).await.is_empty());
+    assert!(all_item_ids(&fx, &node).await.is_empty());
 }
 
 /// A reader whose access was checked before a PubSub node changed must not see items published after the change.
-async fn items_are_not_read_with_an_old_configuration(g: Fixture) {
-    let juliet = of_account(g.account("juliet").await, JULIET);
-    let node = create(&g, &juliet, "n").await;
-    publish(&g, &juliet, &node, "a", None).await;
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+async fn stale_node_version_returns_no_items(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let node = create(&fx, &juliet, "n").await;
+    publish(&fx, &juliet, &node, "a", None).await;
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     change
         .affiliate(&node, "romeo@montague.example", Some("outcast"))
         .await
         .unwrap();
     change.commit().await.unwrap();
-    let pubsub = g.storage.pubsub();
-    assert!(all(&g, &node).await.is_empty());
+    let pubsub = fx.storage.pubsub();
+    assert!(all_item_ids(&fx, &node).await.is_empty());
     assert!(pubsub.items_by_id(&node, &["a".to_owned()]).await.unwrap().is_empty());
-    let found = find(&g, &juliet, "n").await.unwrap();
-    assert_eq!(all(&g, &found).await, ["a"]);
+    let found = find(&fx, &juliet, "n").await.unwrap();
+    assert_eq!(all_item_ids(&fx, &found).await, ["a"]);
 }
 
-async fn expired_items_are_gone(g: Fixture) {
-    let juliet = of_account(g.account("juliet").await, JULIET);
-    let node = create(&g, &juliet, "n").await;
-    publish(&g, &juliet, &node, "short", Some(Duration::from_secs(1))).await;
-    publish(&g, &juliet, &node, "long", Some(Duration::from_secs(10))).await;
-    publish(&g, &juliet, &node, "for ever", None).await;
-    assert_eq!(all(&g, &node).await.len(), 3);
-    g.time.advance(SECOND);
-    assert_eq!(all(&g, &node).await, ["long", "for ever"]);
-    assert_eq!(g.storage.pubsub().delete_expired().await.unwrap(), 1);
-    assert_eq!(g.storage.pubsub().delete_expired().await.unwrap(), 0);
-    let found = find(&g, &juliet, "n").await.unwrap();
+async fn expired_items_are_hidden_and_deleted(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let node = create(&fx, &juliet, "n").await;
+    publish(&fx, &juliet, &node, "short", Some(Duration::from_secs(1))).await;
+    publish(&fx, &juliet, &node, "long", Some(Duration::from_secs(10))).await;
+    publish(&fx, &juliet, &node, "for ever", None).await;
+    assert_eq!(all_item_ids(&fx, &node).await.len(), 3);
+    fx.time.advance(SECOND);
+    assert_eq!(all_item_ids(&fx, &node).await, ["long", "for ever"]);
+    assert_eq!(fx.storage.pubsub().delete_expired().await.unwrap(), 1);
+    assert_eq!(fx.storage.pubsub().delete_expired().await.unwrap(), 0);
+    let found = find(&fx, &juliet, "n").await.unwrap();
     assert_eq!((found.items, found.bytes), (2, 8));
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     change.set_lifetime(&node, Some(Duration::from_secs(1))).await.unwrap();
     change.commit().await.unwrap();
-    assert!(all(&g, &node).await.is_empty());
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+    assert!(all_item_ids(&fx, &node).await.is_empty());
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     change.set_lifetime(&node, None).await.unwrap();
     change.commit().await.unwrap();
-    assert_eq!(all(&g, &node).await, ["long", "for ever"]);
+    assert_eq!(all_item_ids(&fx, &node).await, ["long", "for ever"]);
 }
 
-async fn the_space_of_each_creator_is_counted(g: Fixture) {
-    let service = service(&g);
+async fn usage_is_tracked_per_creator(fx: Fixture) {
+    let service = service(&fx);
     for name in ["one", "two"] {
-        let node = create(&g, &service, name).await;
-        publish(&g, &service, &node, "a", None).await;
+        let node = create(&fx, &service, name).await;
+        publish(&fx, &service, &node, "a", None).await;
     }
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.create("three", "romeo@capulet.example", "", None).await.unwrap();
     let usage = change.usage(JULIET).await.unwrap();
     let expected = PubsubUsage {
@@ -220,12 +221,12 @@ async fn the_space_of_each_creator_is_counted(g: Fixture) {
     assert_eq!(usage, PubsubUsage::default());
 }
 
-async fn a_change_that_is_not_committed_leaves_nothing(g: Fixture) {
-    let juliet = of_account(g.account("juliet").await, JULIET);
-    let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+async fn uncommitted_change_is_rolled_back(fx: Fixture) {
+    let juliet = account_owner(fx.account("juliet").await, JULIET);
+    let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
     change.create("n", JULIET, "", None).await.unwrap();
     drop(change);
-    assert_eq!(find(&g, &juliet, "n").await, None);
+    assert_eq!(find(&fx, &juliet, "n").await, None);
 }
 
 fn subscription(jid: &str, state: &str) -> PubsubSubscription {
@@ -237,12 +238,12 @@ fn subscription(jid: &str, state: &str) -> PubsubSubscription {
     }
 }
 
-async fn affiliations_and_subscriptions_belong_to_a_node(g: Fixture) {
-    let service = service(&g);
-    let (one, two) = (create(&g, &service, "one").await, create(&g, &service, "two").await);
+async fn affiliations_and_subscriptions_are_per_node(fx: Fixture) {
+    let service = service(&fx);
+    let (one, two) = (create(&fx, &service, "one").await, create(&fx, &service, "two").await);
     let (romeo, nurse) = ("romeo@montague.example", "nurse@capulet.example");
     let full = "romeo@montague.example/orchard";
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.affiliate(&one, JULIET, Some("owner")).await.unwrap();
     change.affiliate(&one, romeo, Some("member")).await.unwrap();
     change.affiliate(&one, romeo, Some("publisher")).await.unwrap();
@@ -272,7 +273,7 @@ async fn affiliations_and_subscriptions_belong_to_a_node(g: Fixture) {
     assert_eq!(change.count_subscriptions_of(&one, nurse).await.unwrap(), 0);
     change.commit().await.unwrap();
 
-    let pubsub = g.storage.pubsub();
+    let pubsub = fx.storage.pubsub();
     assert_eq!(pubsub.count_subscriptions(&one).await.unwrap(), 2);
     let members = pubsub.affiliations(&one).await.unwrap();
     let members: Vec<_> = members
@@ -308,37 +309,37 @@ async fn affiliations_and_subscriptions_belong_to_a_node(g: Fixture) {
         .collect();
     assert_eq!(states, [("one", None), ("two", Some("pending"))]);
     assert_eq!(pubsub.nodes(&service.jid, nurse, "one", 1).await.unwrap().len(), 1);
-    let waiting = pubsub
+    let with_pending = pubsub
         .nodes_with_subscriptions(&service.jid, JULIET, "owner", "pending")
         .await
         .unwrap();
-    assert_eq!(waiting, ["one"]);
+    assert_eq!(with_pending, ["one"]);
 }
 
-async fn a_collection_lists_its_nodes_and_can_be_deleted_without_them(g: Fixture) {
-    let service = service(&g);
+async fn collection_lists_children_and_deleting_it_keeps_them(fx: Fixture) {
+    let service = service(&fx);
     let (leaf, collection) = (
-        create(&g, &service, "leaf").await,
-        create(&g, &service, "collection").await,
+        create(&fx, &service, "leaf").await,
+        create(&fx, &service, "collection").await,
     );
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.configure(&leaf, "", Some(&collection)).await.unwrap();
     assert_eq!(change.count_children(&collection).await.unwrap(), 1);
     change.commit().await.unwrap();
-    let found = find(&g, &service, "leaf").await.unwrap();
+    let found = find(&fx, &service, "leaf").await.unwrap();
     assert_eq!(found.collection.as_deref(), Some("collection"));
-    let children = g.storage.pubsub().children(&collection, 10).await.unwrap();
+    let children = fx.storage.pubsub().children(&collection, 10).await.unwrap();
     assert_eq!(children, std::slice::from_ref(&found));
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     let parent = change.parent(&found).await.unwrap().unwrap();
     assert_eq!(parent.name, "collection");
     change.delete(&parent).await.unwrap();
     change.commit().await.unwrap();
-    assert_eq!(find(&g, &service, "collection").await, None);
-    assert_eq!(find(&g, &service, "leaf").await.unwrap().collection, None);
+    assert_eq!(find(&fx, &service, "collection").await, None);
+    assert_eq!(find(&fx, &service, "leaf").await.unwrap().collection, None);
 }
 
-async fn contact(g: &Fixture, account: AccountId, jid: &str, subscription: Subscription) {
+async fn add_contact(fx: &Fixture, account: AccountId, jid: &str, subscription: Subscription) {
     let item = RosterItem {
         jid: jid.to_owned(),
         subscription,
@@ -346,12 +347,12 @@ async fn contact(g: &Fixture, account: AccountId, jid: &str, subscription: Subsc
         listed: true,
         ..RosterItem::default()
     };
-    let edit = g.storage.roster().edit(account, jid, 100, |_| RosterEdit::Put(item));
+    let edit = fx.storage.roster().edit(account, jid, 100, |_| RosterEdit::Put(item));
     edit.await.unwrap();
 }
 
-fn wanted<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> LastItemsFor<'a> {
-    LastItemsFor {
+fn last_items_query<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> LastItemsQuery<'a> {
+    LastItemsQuery {
         jid: JULIET,
         domain: "capulet.example",
         full: "juliet@capulet.example/balcony",
@@ -362,8 +363,13 @@ fn wanted<'a>(owners: LastItemOwners<'a>, names: &'a [String]) -> LastItemsFor<'
 }
 
 /// Returns the owner JID and item ID of each last published item that Juliet would receive.
-async fn last(g: &Fixture, owners: LastItemOwners<'_>, names: &[String]) -> Vec<(String, String)> {
-    let found = g.storage.pubsub().last_items(&wanted(owners, names)).await.unwrap();
+async fn last_item_ids(fx: &Fixture, owners: LastItemOwners<'_>, names: &[String]) -> Vec<(String, String)> {
+    let found = fx
+        .storage
+        .pubsub()
+        .last_items(&last_items_query(owners, names))
+        .await
+        .unwrap();
     found.into_iter().map(|last| (last.node.owner, last.item.id)).collect()
 }
 
@@ -374,69 +380,77 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-async fn last_items_come_from_the_account_and_those_it_sees(g: Fixture) {
-    let juliet = g.account("juliet").await;
+async fn last_items_come_from_own_account_and_subscriptions(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
     let mut owners = Vec::new();
     // Juliet's own PubSub nodes are created last but must still be returned first.
     for name in ["romeo", "nurse", "tybalt", "peter"] {
-        let account = g.account(name).await;
-        owners.push(of_account(account, &format!("{name}@capulet.example")));
-        contact(&g, account, JULIET, Subscription::From).await;
+        let account = fx.account(name).await;
+        owners.push(account_owner(account, &format!("{name}@capulet.example")));
+        add_contact(&fx, account, JULIET, Subscription::From).await;
     }
-    owners.push(of_account(juliet, JULIET));
+    owners.push(account_owner(juliet, JULIET));
     for owner in &owners {
         for name in ["mood", "tune", "other"] {
-            let node = create(&g, owner, name).await;
-            publish(&g, owner, &node, "old", None).await;
-            publish(&g, owner, &node, name, None).await;
+            let node = create(&fx, owner, name).await;
+            publish(&fx, owner, &node, "old", None).await;
+            publish(&fx, owner, &node, name, None).await;
         }
     }
-    contact(&g, juliet, "romeo@capulet.example", Subscription::Both).await;
-    contact(&g, juliet, "nurse@capulet.example", Subscription::To).await;
-    contact(&g, juliet, "tybalt@capulet.example", Subscription::From).await;
+    add_contact(&fx, juliet, "romeo@capulet.example", Subscription::Both).await;
+    add_contact(&fx, juliet, "nurse@capulet.example", Subscription::To).await;
+    add_contact(&fx, juliet, "tybalt@capulet.example", Subscription::From).await;
     let names = ["mood".to_owned()];
-    let seen = LastItemOwners::Seen(juliet, &[]);
+    let seen = LastItemOwners::VisibleTo(juliet, &[]);
     let expected = pairs(&[
         (JULIET, "mood"),
         ("romeo@capulet.example", "mood"),
         ("nurse@capulet.example", "mood"),
     ]);
-    assert_eq!(last(&g, seen, &names).await, expected);
+    assert_eq!(last_item_ids(&fx, seen, &names).await, expected);
     let one = LastItemOwners::One("peter@capulet.example");
-    assert_eq!(last(&g, one, &names).await, pairs(&[("peter@capulet.example", "mood")]));
+    assert_eq!(
+        last_item_ids(&fx, one, &names).await,
+        pairs(&[("peter@capulet.example", "mood")])
+    );
 
     // An explicit subscription applies regardless of the requested names, but a service's PubSub node is included only
     // if its configuration contains the `service_config` marker.
-    let service = service(&g);
-    let node = create(&g, &service, "news").await;
-    publish(&g, &service, &node, "news", None).await;
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+    let service = service(&fx);
+    let node = create(&fx, &service, "news").await;
+    publish(&fx, &service, &node, "news", None).await;
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change
         .subscribe(&node, JULIET, &subscription(JULIET, "subscribed"))
         .await
         .unwrap();
     change.commit().await.unwrap();
-    assert!(last(&g, seen, &[]).await.is_empty());
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+    assert!(last_item_ids(&fx, seen, &[]).await.is_empty());
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.configure(&node, "<often/>", None).await.unwrap();
     change.commit().await.unwrap();
-    let found = g.storage.pubsub().last_items(&wanted(seen, &[])).await.unwrap();
+    let found = fx
+        .storage
+        .pubsub()
+        .last_items(&last_items_query(seen, &[]))
+        .await
+        .unwrap();
     assert_eq!((found.len(), found[0].item.id.as_str()), (1, "news"));
     assert_eq!(found[0].relation.subscription.as_deref(), Some("subscribed"));
     assert_eq!(found[0].options.as_deref(), Some("deliver"));
     assert_eq!(found[0].contact, None);
 }
 
-async fn more_names_and_groups_than_one_query_takes_are_found_too(g: Fixture) {
-    let juliet = g.account("juliet").await;
-    let tybalt = g.account("tybalt").await;
-    let owner = of_account(tybalt, "tybalt@capulet.example");
+async fn last_items_lookup_spans_multiple_query_batches(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let tybalt = fx.account("tybalt").await;
+    let owner = account_owner(tybalt, "tybalt@capulet.example");
     let names: Vec<String> = (0..70).map(|index| format!("n{index}")).collect();
     for name in ["n0", "n69"] {
-        let node = create(&g, &owner, name).await;
-        publish(&g, &owner, &node, name, None).await;
+        let node = create(&fx, &owner, name).await;
+        publish(&fx, &owner, &node, name, None).await;
     }
-    let groups = g.storage.groups();
+    let groups = fx.storage.groups();
     let config = GroupConfig {
         shown_to: ShownTo::Host,
         ..GroupConfig::default()
@@ -444,19 +458,19 @@ async fn more_names_and_groups_than_one_query_takes_are_found_too(g: Fixture) {
     let mut numbers = Vec::new();
     for index in 0..20 {
         let name = format!("g{index}");
-        assert!(groups.create(g.host, &name, &config).await.unwrap());
-        numbers.push(groups.get(g.host, &name).await.unwrap().unwrap().number);
+        assert!(groups.create(fx.host, &name, &config).await.unwrap());
+        numbers.push(groups.get(fx.host, &name).await.unwrap().unwrap().number);
     }
     groups.add_members(numbers[19], &[tybalt]).await.unwrap();
-    let found = last(&g, LastItemOwners::Seen(juliet, &numbers), &names).await;
+    let found = last_item_ids(&fx, LastItemOwners::VisibleTo(juliet, &numbers), &names).await;
     let expected = [("tybalt@capulet.example", "n0"), ("tybalt@capulet.example", "n69")];
     assert_eq!(found, pairs(&expected));
-    let others = LastItemOwners::Seen(juliet, &numbers[..5]);
-    assert!(last(&g, others, &names).await.is_empty());
+    let others = LastItemOwners::VisibleTo(juliet, &numbers[..5]);
+    assert!(last_item_ids(&fx, others, &names).await.is_empty());
 }
 
-async fn last_items_of_blocked_readers_are_left_out(g: Fixture) {
-    let juliet = g.account("juliet").await;
+async fn last_items_are_hidden_from_blocked_readers(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
     let names = ["mood".to_owned()];
     for (name, blocked) in [
         ("a", "juliet@capulet.example"),
@@ -464,25 +478,25 @@ async fn last_items_of_blocked_readers_are_left_out(g: Fixture) {
         ("c", "juliet@capulet.example/balcony"),
         ("d", "nurse@capulet.example"),
     ] {
-        let account = g.account(name).await;
-        let owner = of_account(account, &format!("{name}@capulet.example"));
-        let node = create(&g, &owner, "mood").await;
-        publish(&g, &owner, &node, "i", None).await;
-        contact(&g, juliet, &owner.jid, Subscription::To).await;
-        g.storage.blocking().add(account, &[blocked], 10).await.unwrap();
+        let account = fx.account(name).await;
+        let owner = account_owner(account, &format!("{name}@capulet.example"));
+        let node = create(&fx, &owner, "mood").await;
+        publish(&fx, &owner, &node, "i", None).await;
+        add_contact(&fx, juliet, &owner.jid, Subscription::To).await;
+        fx.storage.blocking().add(account, &[blocked], 10).await.unwrap();
     }
-    let found = last(&g, LastItemOwners::Seen(juliet, &[]), &names).await;
+    let found = last_item_ids(&fx, LastItemOwners::VisibleTo(juliet, &[]), &names).await;
     assert_eq!(found, pairs(&[("d@capulet.example", "i")]));
 }
 
 /// Loading large payloads eagerly would let a single login use excessive memory.
-async fn large_last_items_have_no_payload(g: Fixture) {
-    let account = g.account("juliet").await;
-    let juliet = of_account(account, JULIET);
+async fn large_last_items_omit_payload(fx: Fixture) {
+    let account = fx.account("juliet").await;
+    let juliet = account_owner(account, JULIET);
     let names = ["large".to_owned(), "small".to_owned()];
     for (name, bytes) in [("large", 4_097), ("small", 4_096)] {
-        let node = create(&g, &juliet, name).await;
-        let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
+        let node = create(&fx, &juliet, name).await;
+        let mut change = fx.storage.pubsub().change(&juliet).await.unwrap();
         let item = NewPubsubItem {
             id: "i",
             publisher: JULIET,
@@ -492,8 +506,13 @@ async fn large_last_items_have_no_payload(g: Fixture) {
         change.put(&node, &item).await.unwrap();
         change.commit().await.unwrap();
     }
-    let owners = LastItemOwners::Seen(account, &[]);
-    let found = g.storage.pubsub().last_items(&wanted(owners, &names)).await.unwrap();
+    let owners = LastItemOwners::VisibleTo(account, &[]);
+    let found = fx
+        .storage
+        .pubsub()
+        .last_items(&last_items_query(owners, &names))
+        .await
+        .unwrap();
     let found: Vec<_> = found
         .iter()
         .map(|last| (last.node.name.as_str(), last.item.payload.len(), last.has_large_payload))
@@ -502,46 +521,46 @@ async fn large_last_items_have_no_payload(g: Fixture) {
 }
 
 /// A new account that reuses the name must not inherit the deleted account's data.
-async fn a_deleted_account_leaves_no_nodes_and_no_rights(g: Fixture) {
-    let account = g.account("juliet").await;
-    let (juliet, service) = (of_account(account, JULIET), service(&g));
-    let own = create(&g, &juliet, "own").await;
-    publish(&g, &juliet, &own, "a", None).await;
-    let node = create(&g, &service, "shared").await;
-    let mut change = g.storage.pubsub().change(&service).await.unwrap();
+async fn deleting_account_removes_nodes_and_permissions(fx: Fixture) {
+    let account = fx.account("juliet").await;
+    let (juliet, service) = (account_owner(account, JULIET), service(&fx));
+    let own = create(&fx, &juliet, "own").await;
+    publish(&fx, &juliet, &own, "a", None).await;
+    let node = create(&fx, &service, "shared").await;
+    let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.affiliate(&node, JULIET, Some("owner")).await.unwrap();
     change
         .subscribe(&node, JULIET, &subscription(JULIET, "subscribed"))
         .await
         .unwrap();
     change.commit().await.unwrap();
-    g.storage.accounts().delete(account).await.unwrap();
-    assert_eq!(find(&g, &juliet, "own").await, None);
-    assert!(all(&g, &own).await.is_empty());
-    let found = find(&g, &service, "shared").await.unwrap();
+    fx.storage.accounts().delete(account).await.unwrap();
+    assert_eq!(find(&fx, &juliet, "own").await, None);
+    assert!(all_item_ids(&fx, &own).await.is_empty());
+    let found = find(&fx, &service, "shared").await.unwrap();
     assert_eq!(found.creator, format!("(deleted account {})", account.get()));
-    assert!(g.storage.pubsub().affiliations(&found).await.unwrap().is_empty());
-    assert!(g.storage.pubsub().subscriptions(&found).await.unwrap().is_empty());
+    assert!(fx.storage.pubsub().affiliations(&found).await.unwrap().is_empty());
+    assert!(fx.storage.pubsub().subscriptions(&found).await.unwrap().is_empty());
 }
 
-async fn a_deleted_host_leaves_no_nodes(g: Fixture) {
+async fn deleting_host_removes_its_nodes(fx: Fixture) {
     let domain = "montague.example";
-    let host = g.storage.hosts().add(domain).await.unwrap();
+    let host = fx.storage.hosts().add(domain).await.unwrap();
     let service = NodeOwner {
         jid: "pubsub.montague.example".to_owned(),
         id: NodeOwnerId::Service(host),
     };
-    create(&g, &service, "n").await;
-    g.storage.hosts().delete(domain).await.unwrap();
-    assert_eq!(find(&g, &service, "n").await, None);
+    create(&fx, &service, "n").await;
+    fx.storage.hosts().delete(domain).await.unwrap();
+    assert_eq!(find(&fx, &service, "n").await, None);
 }
 
-async fn an_origin_has_the_subscriptions_and_items_of_its_subdomains(g: Fixture) {
-    let owner = service(&g);
-    let node = create(&g, &owner, "n").await;
-    let mut change = g.storage.pubsub().change(&owner).await.unwrap();
-    let ours = ["a@spam.example", "spam.example", "b@c.spam.example"];
-    for jid in ours.into_iter().chain(["a@nospam.example", "x.a@spam.example.org"]) {
+async fn origin_usage_includes_subdomains(fx: Fixture) {
+    let owner = service(&fx);
+    let node = create(&fx, &owner, "n").await;
+    let mut change = fx.storage.pubsub().change(&owner).await.unwrap();
+    let matching = ["a@spam.example", "spam.example", "b@c.spam.example"];
+    for jid in matching.into_iter().chain(["a@nospam.example", "x.a@spam.example.org"]) {
         let subscription = PubsubSubscription {
             node: "n".to_owned(),
             jid: jid.to_owned(),
@@ -570,5 +589,8 @@ async fn an_origin_has_the_subscriptions_and_items_of_its_subdomains(g: Fixture)
         );
         assert_eq!(change.bytes_from(JULIET, origin).await.unwrap(), 4 * count, "{origin}");
     }
-    assert_eq!(change.items_from(&node, "spam.example", 2).await.unwrap(), ours[..2]);
+    assert_eq!(
+        change.items_from(&node, "spam.example", 2).await.unwrap(),
+        matching[..2]
+    );
 }

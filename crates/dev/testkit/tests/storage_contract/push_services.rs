@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use storage::{AccountId, Credentials, DeviceUse, PushDevice, PushService, PushServices, StorageError};
+use storage::{AccountId, Credentials, DeviceActivity, PushDevice, PushService, PushServices, StorageError};
 
 use crate::Fixture;
 
 on_every_database!(
-    a_registration_replaces_the_one_with_the_same_node,
+    registration_replaces_previous_for_same_node,
     registrations_are_deleted_by_node_or_by_service,
-    a_registration_ends_after_many_refusals_or_a_week_of_failures,
-    the_number_and_size_of_registrations_are_limited,
-    registrations_end_with_the_access_of_their_device,
+    registration_is_removed_after_repeated_rejections_or_week_of_failures,
+    registration_count_and_size_are_limited,
+    registrations_are_removed_when_device_loses_access,
 );
 
 const SERVICE: &str = "push.example";
@@ -20,26 +20,26 @@ fn device(resource: &str) -> PushDevice<'_> {
     PushDevice { resource, client: "id" }
 }
 
-async fn list(g: &Fixture, account: AccountId) -> Vec<PushService> {
-    g.storage.push_services().list(account).await.unwrap()
+async fn list(fx: &Fixture, account: AccountId) -> Vec<PushService> {
+    fx.storage.push_services().list(account).await.unwrap()
 }
 
-async fn nodes(g: &Fixture, account: AccountId) -> Vec<String> {
-    let services = list(g, account).await;
+async fn nodes(fx: &Fixture, account: AccountId) -> Vec<String> {
+    let services = list(fx, account).await;
     services
         .into_iter()
         .map(|found| format!("{}/{}", found.service, found.node))
         .collect()
 }
 
-async fn a_registration_replaces_the_one_with_the_same_node(g: Fixture) {
-    let services = g.storage.push_services();
-    let juliet = g.account("juliet").await;
+async fn registration_replaces_previous_for_same_node(fx: Fixture) {
+    let services = fx.storage.push_services();
+    let juliet = fx.account("juliet").await;
     services
         .enable(juliet, SERVICE, "a", &device("old"), Some(b"<x/>"))
         .await
         .unwrap();
-    let old = list(&g, juliet).await.remove(0);
+    let old = list(&fx, juliet).await.remove(0);
     assert_eq!(old.options.as_deref(), Some(&b"<x/>"[..]));
     services
         .enable(juliet, SERVICE, "A", &device("tablet"), None)
@@ -49,24 +49,24 @@ async fn a_registration_replaces_the_one_with_the_same_node(g: Fixture) {
         .enable(juliet, SERVICE, "a", &device("new"), None)
         .await
         .unwrap();
-    let found = list(&g, juliet).await;
+    let found = list(&fx, juliet).await;
     let resources: Vec<&str> = found.iter().map(|found| found.resource.as_str()).collect();
     assert_eq!(resources, ["tablet", "new"]);
     assert_eq!(found[1].options, None);
     // A late error for the old registration must not affect the new one.
-    services.failed(old.id, true, "forbidden").await.unwrap();
-    assert_eq!(list(&g, juliet).await, found);
+    services.record_failure(old.id, true, "forbidden").await.unwrap();
+    assert_eq!(list(&fx, juliet).await, found);
     services.set_resource(found[1].id, "newer").await.unwrap();
-    let found = list(&g, juliet).await;
+    let found = list(&fx, juliet).await;
     assert_eq!(
         [&found[0].resource, &found[1].resource, &found[1].client],
         ["tablet", "newer", "id"]
     );
 }
 
-async fn registrations_are_deleted_by_node_or_by_service(g: Fixture) {
-    let services = g.storage.push_services();
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
+async fn registrations_are_deleted_by_node_or_by_service(fx: Fixture) {
+    let services = fx.storage.push_services();
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
     for account in [juliet, romeo] {
         for (service, node) in [(SERVICE, "a"), (SERVICE, "b"), ("other.example", "a"), (SERVICE, "c")] {
             services
@@ -77,27 +77,27 @@ async fn registrations_are_deleted_by_node_or_by_service(g: Fixture) {
     }
     services.disable(juliet, SERVICE, Some("a")).await.unwrap();
     assert_eq!(
-        nodes(&g, juliet).await,
+        nodes(&fx, juliet).await,
         ["push.example/b", "other.example/a", "push.example/c"]
     );
     services.disable(juliet, SERVICE, None).await.unwrap();
-    assert_eq!(nodes(&g, juliet).await, ["other.example/a"]);
-    assert_eq!(nodes(&g, romeo).await.len(), 4);
+    assert_eq!(nodes(&fx, juliet).await, ["other.example/a"]);
+    assert_eq!(nodes(&fx, romeo).await.len(), 4);
 }
 
-async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixture) {
-    let services = g.storage.push_services();
-    let juliet = g.account("juliet").await;
+async fn registration_is_removed_after_repeated_rejections_or_week_of_failures(fx: Fixture) {
+    let services = fx.storage.push_services();
+    let juliet = fx.account("juliet").await;
     services
         .enable(juliet, SERVICE, "a", &device("phone"), None)
         .await
         .unwrap();
-    let fail = async |times, is_refusal| {
-        let id = list(&g, juliet).await[0].id;
+    let fail = async |times, is_rejection| {
+        let id = list(&fx, juliet).await[0].id;
         for _ in 0..times {
-            services.failed(id, is_refusal, "forbidden").await.unwrap();
+            services.record_failure(id, is_rejection, "forbidden").await.unwrap();
         }
-        list(&g, juliet).await.pop()
+        list(&fx, juliet).await.pop()
     };
     let max = PushServices::FAILURES_MAX;
     let state = async || {
@@ -108,18 +108,21 @@ async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixtur
     assert!(fail(max, false).await.unwrap().is_failing);
     assert_eq!(
         state().await,
-        (Some(g.storage.now()), Some("forbidden".to_owned()), max)
+        (Some(fx.storage.now()), Some("forbidden".to_owned()), max)
     );
-    g.time
-        .pass(PushServices::FAILING_MAX.saturating_sub(Duration::from_micros(1)));
-    services.succeeded(fail(max - 1, true).await.unwrap().id).await.unwrap();
-    assert!(!list(&g, juliet).await[0].is_failing);
-    assert_eq!(state().await, (Some(g.storage.now()), None, 0));
+    fx.time
+        .advance_by(PushServices::FAILING_MAX.saturating_sub(Duration::from_micros(1)));
+    services
+        .record_success(fail(max - 1, true).await.unwrap().id)
+        .await
+        .unwrap();
+    assert!(!list(&fx, juliet).await[0].is_failing);
+    assert_eq!(state().await, (Some(fx.storage.now()), None, 0));
 
     // The success has reset both the failure counters and the one-week timer.
-    g.time.advance(1);
+    fx.time.advance(1);
     assert!(fail(1, true).await.is_some());
-    g.time.pass(PushServices::FAILING_MAX);
+    fx.time.advance_by(PushServices::FAILING_MAX);
     assert!(fail(max - 2, false).await.is_some());
     assert_eq!(fail(1, false).await, None);
     services
@@ -129,9 +132,9 @@ async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixtur
     assert_eq!(fail(max, true).await, None);
 }
 
-async fn the_number_and_size_of_registrations_are_limited(g: Fixture) {
-    let services = g.storage.push_services();
-    let juliet = g.account("juliet").await;
+async fn registration_count_and_size_are_limited(fx: Fixture) {
+    let services = fx.storage.push_services();
+    let juliet = fx.account("juliet").await;
     for number in 0..=PushServices::MAX_PER_ACCOUNT {
         let node = number.to_string();
         services
@@ -139,19 +142,19 @@ async fn the_number_and_size_of_registrations_are_limited(g: Fixture) {
             .await
             .unwrap();
     }
-    let found = nodes(&g, juliet).await;
+    let found = nodes(&fx, juliet).await;
     assert_eq!(found.len(), 16);
     assert_eq!(found[0], "push.example/1");
     let long = "x".repeat(PushServices::OPTIONS_MAX_BYTES + 1);
     for (node, options) in [(&long[..1024], None), ("a", Some(long.as_bytes()))] {
-        let refused = services.enable(juliet, SERVICE, node, &device("phone"), options).await;
-        assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
+        let rejected = services.enable(juliet, SERVICE, node, &device("phone"), options).await;
+        assert!(matches!(rejected, Err(StorageError::TooLarge { .. })), "{rejected:?}");
     }
 }
 
-async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
-    let (services, accounts, devices) = (g.storage.push_services(), g.storage.accounts(), g.storage.devices());
-    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
+async fn registrations_are_removed_when_device_loses_access(fx: Fixture) {
+    let (services, accounts, devices) = (fx.storage.push_services(), fx.storage.accounts(), fx.storage.devices());
+    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
     let all = [
         ("phone", "p"),
         ("former", "p"),
@@ -167,9 +170,15 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
         }
     }
 
-    let left = async || list(&g, juliet).await.into_iter().map(|it| it.node).collect::<String>();
+    let remaining = async || {
+        list(&fx, juliet)
+            .await
+            .into_iter()
+            .map(|it| it.node)
+            .collect::<String>()
+    };
     for ((resource, client), expected) in [(all[0], "2345"), (all[2], "345")] {
-        let used = DeviceUse {
+        let usage = DeviceActivity {
             client: client.to_owned(),
             resource: resource.to_owned(),
             software: None,
@@ -177,15 +186,15 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
             credentials_version: None,
             at: storage::time(1),
         };
-        devices.record(&[(juliet, used)]).await.unwrap();
+        devices.record(&[(juliet, usage)]).await.unwrap();
         let id = devices.list(juliet).await.unwrap()[0].id;
         devices.revoke(juliet, id).await.unwrap();
-        assert_eq!(left().await, expected);
+        assert_eq!(remaining().await, expected);
     }
 
     let keys = accounts.credentials(juliet).await.unwrap().unwrap();
     assert!(accounts.upgrade_credentials(juliet, &keys, &keys).await.unwrap());
-    assert_eq!(left().await, "345");
+    assert_eq!(remaining().await, "345");
     let (keys, desk) = (
         Credentials::default(),
         PushDevice {
@@ -194,9 +203,9 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
         },
     );
     accounts.change_own_credentials(juliet, 0, &desk, &keys).await.unwrap();
-    assert_eq!(left().await, "4");
+    assert_eq!(remaining().await, "4");
     accounts.change_credentials(juliet, &keys).await.unwrap();
-    assert_eq!(left().await, "");
+    assert_eq!(remaining().await, "");
 
     let outdated = storage::LoginVersions {
         credentials: 0,
@@ -209,7 +218,7 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
             .is_err()
     );
 
-    assert_eq!(list(&g, romeo).await.len(), all.len());
+    assert_eq!(list(&fx, romeo).await.len(), all.len());
     accounts.set_lock(romeo, Some(&storage::Lock::default())).await.unwrap();
-    assert_eq!(list(&g, romeo).await, []);
+    assert_eq!(list(&fx, romeo).await, []);
 }

@@ -6,21 +6,21 @@ use std::time::Duration;
 use std::net::IpAddr;
 
 use storage::{
-    AccountId, Creation, Credentials, Cutoff, HostId, Lock, Lookalikes, NewAccount, NewRegistration, Options,
-    OriginKind, RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage, YoungUse,
+    AccountId, Creation, Credentials, Cutoff, HostId, Lock, Lookalikes, NewAccount, NewAccountCharge, NewRegistration,
+    Options, OriginKind, RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage,
 };
 
 use crate::Fixture;
 use crate::fixture::{SECOND, START};
 
 on_every_database!(
-    registrations_are_limited_by_address_network_and_server,
-    registrations_at_the_same_time_do_not_exceed_the_quota,
-    the_address_of_a_registration_is_found_until_it_is_forgotten,
-    accounts_wait_for_approval_and_one_network_cannot_fill_the_list,
-    the_name_of_a_deleted_account_cannot_be_registered,
-    a_young_account_pays_once_for_each_target,
-    the_address_of_a_deleted_inviter_is_erased,
+    registrations_are_limited_per_ip_network_and_server,
+    concurrent_registrations_do_not_exceed_quota,
+    registration_ip_is_searchable_until_pruned,
+    approval_queue_holds_accounts_and_is_limited_per_network,
+    deleted_account_name_is_reserved,
+    new_account_quota_charges_each_target_once,
+    deleted_inviters_jid_is_redacted,
 );
 
 const HOUR: i64 = 3600 * SECOND;
@@ -31,7 +31,7 @@ const QUOTA: RegistrationQuota = RegistrationQuota {
     per_server: 10,
 };
 
-fn from(address: &str) -> NewRegistration<'static> {
+fn registration_from(address: &str) -> NewRegistration<'static> {
     NewRegistration {
         address: address.parse().unwrap(),
         invited_by: None,
@@ -45,7 +45,7 @@ async fn add(storage: &Storage, host: HostId, name: &str, how: &NewRegistration<
     let no_keys = Credentials::default();
     let new = NewAccount {
         lock,
-        lookalikes: Lookalikes::Refused,
+        lookalikes: Lookalikes::Rejected,
         source: OriginKind::OpenRegistration,
         registration: Some(how),
         ..NewAccount::open(host, name, &no_keys)
@@ -53,19 +53,19 @@ async fn add(storage: &Storage, host: HostId, name: &str, how: &NewRegistration<
     storage.accounts().add(&new).await.unwrap()
 }
 
-async fn register(g: &Fixture, name: &str, address: &str) -> Creation {
-    add(&g.storage, g.host, name, &from(address), None).await
+async fn register(fx: &Fixture, name: &str, address: &str) -> Creation {
+    add(&fx.storage, fx.host, name, &registration_from(address), None).await
 }
 
 #[track_caller]
-fn made(creation: &Creation) -> AccountId {
+fn expect_created(creation: &Creation) -> AccountId {
     match creation {
-        Creation::Made(id) => *id,
+        Creation::Created(id) => *id,
         other => panic!("{other:?}"),
     }
 }
 
-async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
+async fn registrations_are_limited_per_ip_network_and_server(fx: Fixture) {
     use RegistrationLimit::{Address, Network, Server};
     let steps = [
         ("192.0.2.1", None),
@@ -84,32 +84,32 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
         ("2001:db8:3::1", Some(Server)),
     ];
     for (number, (address, limit)) in steps.into_iter().enumerate() {
-        let creation = register(&g, &format!("user{number}"), address).await;
+        let creation = register(&fx, &format!("user{number}"), address).await;
         match limit {
             Some(limit) => assert_eq!(creation, Creation::TooMany(limit), "{address}"),
             // Deleting the account does not free up quota.
-            None => assert!(g.storage.accounts().delete(made(&creation)).await.unwrap()),
+            None => assert!(fx.storage.accounts().delete(expect_created(&creation)).await.unwrap()),
         }
-        g.storage
+        fx.storage
             .accounts()
-            .forget_registrations(Cutoff::for_test(storage::time(0)))
+            .prune_registrations(Cutoff::for_test(storage::time(0)))
             .await
             .unwrap();
     }
     let invited = NewRegistration {
         quota: None,
-        ..from("192.0.2.1")
+        ..registration_from("192.0.2.1")
     };
-    g.time.advance(HOUR - SECOND);
+    fx.time.advance(HOUR - SECOND);
     for name in ["ann", "ben"] {
-        made(&add(&g.storage, g.host, name, &invited, None).await);
+        expect_created(&add(&fx.storage, fx.host, name, &invited, None).await);
     }
-    g.time.advance(2 * SECOND);
-    made(&register(&g, "later", "192.0.2.1").await);
+    fx.time.advance(2 * SECOND);
+    expect_created(&register(&fx, "later", "192.0.2.1").await);
     assert_eq!(
-        g.storage
+        fx.storage
             .accounts()
-            .forget_registrations(Cutoff::for_test(storage::time(0)))
+            .prune_registrations(Cutoff::for_test(storage::time(0)))
             .await
             .unwrap(),
         8
@@ -117,19 +117,19 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
 }
 
 #[tokio::test]
-async fn bots_leave_a_quarter_of_both_totals_to_invited_people_and_trusted_networks() {
+async fn quarter_of_each_limit_is_reserved_for_invitees_and_trusted_networks() {
     use OriginKind::{OpenRegistration, UserInvitation};
-    let (lock, no_keys) = (Lock::until_approval(), Credentials::default());
+    let (lock, no_keys) = (Lock::pending_approval(), Credentials::default());
     for (limit, per_server, total) in [
         (RegistrationLimit::Server, 100, 100),
-        (RegistrationLimit::Waiting, u32::MAX, storage::Accounts::WAITING_MAX),
+        (RegistrationLimit::Waiting, u32::MAX, storage::Accounts::PENDING_MAX),
     ] {
         let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
         let host = storage.hosts().add("one.example").await.unwrap();
         let register = async |number: u32, source, has_quota: bool| {
             let how = NewRegistration {
                 quota: has_quota.then_some(RegistrationQuota { per_server, ..QUOTA }),
-                ..from(&format!("2001:db8:{number:x}::1"))
+                ..registration_from(&format!("2001:db8:{number:x}::1"))
             };
             let name = format!("user{number}");
             let new = NewAccount {
@@ -142,17 +142,17 @@ async fn bots_leave_a_quarter_of_both_totals_to_invited_people_and_trusted_netwo
         };
         let open = total / 4 * 3;
         for number in 0..open {
-            made(&register(number, OpenRegistration, true).await);
+            expect_created(&register(number, OpenRegistration, true).await);
         }
         assert_eq!(register(open, OpenRegistration, true).await, Creation::TooMany(limit));
-        made(&register(open, UserInvitation, true).await);
-        made(&register(open + 1, OpenRegistration, false).await);
+        expect_created(&register(open, UserInvitation, true).await);
+        expect_created(&register(open + 1, OpenRegistration, false).await);
     }
 }
 
-async fn the_address_of_a_deleted_inviter_is_erased(g: Fixture) {
-    let (accounts, eve) = (g.storage.accounts(), g.account("eve").await);
-    g.storage.hosts().add("other.example").await.unwrap();
+async fn deleted_inviters_jid_is_redacted(fx: Fixture) {
+    let (accounts, eve) = (fx.storage.accounts(), fx.account("eve").await);
+    fx.storage.hosts().add("other.example").await.unwrap();
     let inviters = [
         ("eve@capulet.example", "(a deleted account)"),
         ("token ci of eve@capulet.example", "token ci of (a deleted account)"),
@@ -161,44 +161,53 @@ async fn the_address_of_a_deleted_inviter_is_erased(g: Fixture) {
     ];
     let mut invited = Vec::new();
     for (number, (inviter, _)) in inviters.into_iter().enumerate() {
-        let how = NewRegistration {
+        let registration = NewRegistration {
             invited_by: Some(inviter),
             quota: None,
-            ..from("192.0.2.1")
+            ..registration_from("192.0.2.1")
         };
-        invited.push(made(
-            &add(&g.storage, g.host, &format!("new{number}"), &how, None).await,
+        invited.push(expect_created(
+            &add(&fx.storage, fx.host, &format!("new{number}"), &registration, None).await,
         ));
     }
     accounts.delete(eve).await.unwrap();
-    g.storage.hosts().delete("other.example").await.unwrap();
+    fx.storage.hosts().delete("other.example").await.unwrap();
     for (account, (_, expected)) in invited.into_iter().zip(inviters) {
         let origin = accounts.origin(account).await.unwrap().unwrap();
         assert_eq!(origin.invited_by.as_deref(), Some(expected));
     }
 }
 
-async fn registrations_at_the_same_time_do_not_exceed_the_quota(g: Fixture) {
-    let hosts = [g.host, g.storage.hosts().add("other.example").await.unwrap()];
+async fn concurrent_registrations_do_not_exceed_quota(fx: Fixture) {
+    let hosts = [fx.host, fx.storage.hosts().add("other.example").await.unwrap()];
     let mut attempts = tokio::task::JoinSet::new();
     for number in 0..8 {
-        let (storage, host) = (g.storage.clone(), hosts[number % 2]);
-        attempts.spawn(async move { add(&storage, host, &format!("bot{number}"), &from("192.0.2.1"), None).await });
+        let (storage, host) = (fx.storage.clone(), hosts[number % 2]);
+        attempts.spawn(async move {
+            add(
+                &storage,
+                host,
+                &format!("bot{number}"),
+                &registration_from("192.0.2.1"),
+                None,
+            )
+            .await
+        });
     }
     let creations = attempts.join_all().await;
-    let count = creations.iter().filter(|it| matches!(it, Creation::Made(_))).count();
+    let count = creations.iter().filter(|it| matches!(it, Creation::Created(_))).count();
     assert_eq!(count, 2, "{creations:?}");
 }
 
-async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture) {
-    let accounts = g.storage.accounts();
-    let juliet = made(&register(&g, "juliet", "192.0.2.1").await);
-    made(&register(&g, "nurse", "2001:db8::1").await);
-    g.time.advance(HOUR);
-    let romeo = made(&register(&g, "romeo", "192.0.2.200").await);
+async fn registration_ip_is_searchable_until_pruned(fx: Fixture) {
+    let accounts = fx.storage.accounts();
+    let juliet = expect_created(&register(&fx, "juliet", "192.0.2.1").await);
+    expect_created(&register(&fx, "nurse", "2001:db8::1").await);
+    fx.time.advance(HOUR);
+    let romeo = expect_created(&register(&fx, "romeo", "192.0.2.200").await);
     let list = async |first: &str, last: &str, before| {
         let filter = RegistrationFilter {
-            host: Some(g.host),
+            host: Some(fx.host),
             addresses: Some(first.parse().unwrap()..=last.parse().unwrap()),
             is_waiting: false,
             before,
@@ -214,40 +223,47 @@ async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture
 
     assert_eq!(
         accounts
-            .forget_registrations(Cutoff::for_test(storage::time(START + SECOND)))
+            .prune_registrations(Cutoff::for_test(storage::time(START + SECOND)))
             .await
             .unwrap(),
         2
     );
     assert_eq!(accounts.registration(juliet).await.unwrap(), None);
     let origin = accounts.origin(juliet).await.unwrap().unwrap();
-    assert_eq!(origin.source, OriginKind::OpenRegistration, "the account's origin should survive pruning");
-    let young_until = async || {
+    assert_eq!(
+        origin.source,
+        OriginKind::OpenRegistration,
+        "the account's origin should survive pruning"
+    );
+    let restricted_until = async || {
         accounts
-            .for_login(g.host, "juliet", true)
+            .for_login(fx.host, "juliet", true)
             .await
             .unwrap()
             .unwrap()
             .young_until
     };
-    assert_eq!(young_until().await, Some(storage::time(START + HOUR)));
-    accounts.end_young_limits(juliet).await.unwrap();
-    assert_eq!(young_until().await, None);
+    assert_eq!(restricted_until().await, Some(storage::time(START + HOUR)));
+    accounts.lift_new_account_limits(juliet).await.unwrap();
+    assert_eq!(restricted_until().await, None);
 }
 
-async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixture) {
-    let (accounts, lock) = (g.storage.accounts(), Lock::until_approval());
-    let wait = async |name: &str, address| add(&g.storage, g.host, name, &from(address), Some(&lock)).await;
+async fn approval_queue_holds_accounts_and_is_limited_per_network(fx: Fixture) {
+    let (accounts, lock) = (fx.storage.accounts(), Lock::pending_approval());
+    let register_pending =
+        async |name: &str, address| add(&fx.storage, fx.host, name, &registration_from(address), Some(&lock)).await;
     let mut ids = Vec::new();
-    for number in 0..storage::Accounts::WAITING_PER_NETWORK {
-        ids.push(made(&wait(&format!("bot{number}"), "192.0.2.1").await));
-        g.time.advance(HOUR);
+    for number in 0..storage::Accounts::PENDING_PER_NETWORK {
+        ids.push(expect_created(
+            &register_pending(&format!("bot{number}"), "192.0.2.1").await,
+        ));
+        fx.time.advance(HOUR);
     }
-    let refused = wait("more", "192.0.2.2").await;
-    assert_eq!(refused, Creation::TooMany(RegistrationLimit::Waiting));
-    let juliet = made(&wait("juliet", "198.51.100.1").await);
-    assert_eq!(accounts.take_newly_waiting().await.unwrap().len(), ids.len() + 1);
-    assert_eq!(accounts.take_newly_waiting().await.unwrap(), []);
+    let rejected = register_pending("more", "192.0.2.2").await;
+    assert_eq!(rejected, Creation::TooMany(RegistrationLimit::Waiting));
+    let juliet = expect_created(&register_pending("juliet", "198.51.100.1").await);
+    assert_eq!(accounts.take_newly_pending().await.unwrap().len(), ids.len() + 1);
+    assert_eq!(accounts.take_newly_pending().await.unwrap(), []);
 
     assert!(accounts.approve(juliet, storage::time(77)).await.unwrap());
     assert!(
@@ -256,7 +272,7 @@ async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixt
     );
     assert_eq!(accounts.get(juliet).await.unwrap().unwrap().lock, None);
     assert_eq!(
-        accounts.origin(juliet).await.unwrap().unwrap().young_until,
+        accounts.origin(juliet).await.unwrap().unwrap().new_until,
         Some(storage::time(77))
     );
     accounts.set_lock(ids[0], Some(&Lock::default())).await.unwrap();
@@ -266,68 +282,68 @@ async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixt
     );
 
     accounts
-        .forget_registrations(Cutoff::for_test(jiff::Timestamp::MAX))
+        .prune_registrations(Cutoff::for_test(jiff::Timestamp::MAX))
         .await
         .unwrap();
     let old = accounts
-        .waiting_since(Cutoff::for_test(storage::time(START + 2 * HOUR)))
+        .pending_since(Cutoff::for_test(storage::time(START + 2 * HOUR)))
         .await
         .unwrap();
     assert_eq!(old.iter().map(|it| it.account).collect::<Vec<_>>(), [ids[1]]);
-    let waiting = RegistrationFilter {
+    let pending = RegistrationFilter {
         is_waiting: true,
         ..RegistrationFilter::default()
     };
-    assert_eq!(accounts.registrations(&waiting, 99).await.unwrap().len(), ids.len() - 1);
+    assert_eq!(accounts.registrations(&pending, 99).await.unwrap().len(), ids.len() - 1);
     accounts.delete(ids[1]).await.unwrap();
-    made(&wait("bot1", "198.51.100.2").await);
+    expect_created(&register_pending("bot1", "198.51.100.2").await);
 }
 
-async fn the_name_of_a_deleted_account_cannot_be_registered(g: Fixture) {
-    let accounts = g.storage.accounts();
+async fn deleted_account_name_is_reserved(fx: Fixture) {
+    let accounts = fx.storage.accounts();
     for name in ["romeo", "juliet", "nurse"] {
-        accounts.delete(g.account(name).await).await.unwrap();
+        accounts.delete(fx.account(name).await).await.unwrap();
     }
     for name in ["romeo", "r\u{43e}meo"] {
-        assert_eq!(register(&g, name, "192.0.2.1").await, Creation::Reserved, "{name}");
+        assert_eq!(register(&fx, name, "192.0.2.1").await, Creation::Reserved, "{name}");
     }
-    let again = g.account("juliet").await;
-    let deleted = accounts.deleted(g.host, storage::time(0), "", 10).await.unwrap();
+    let recreated = fx.account("juliet").await;
+    let deleted = accounts.deleted(fx.host, storage::time(0), "", 10).await.unwrap();
     assert_eq!(deleted, [("nurse".to_owned(), START), ("romeo".to_owned(), START)]);
-    assert!(accounts.release_name(g.host, "romeo").await.unwrap());
-    made(&register(&g, "romeo", "192.0.2.1").await);
+    assert!(accounts.release_name(fx.host, "romeo").await.unwrap());
+    expect_created(&register(&fx, "romeo", "192.0.2.1").await);
 
-    g.time.advance(HOUR);
-    accounts.delete(again).await.unwrap();
+    fx.time.advance(HOUR);
+    accounts.delete(recreated).await.unwrap();
     let later = NewRegistration {
         reserved_since: storage::time(START),
-        ..from("192.0.2.1")
+        ..registration_from("192.0.2.1")
     };
-    made(&add(&g.storage, g.host, "nurse", &later, None).await);
+    expect_created(&add(&fx.storage, fx.host, "nurse", &later, None).await);
     assert_eq!(
         accounts
-            .forget_deleted(Cutoff::for_test(storage::time(START + SECOND)))
+            .prune_deleted(Cutoff::for_test(storage::time(START + SECOND)))
             .await
             .unwrap(),
         1
     );
     assert_eq!(
-        add(&g.storage, g.host, "juliet", &later, None).await,
+        add(&fx.storage, fx.host, "juliet", &later, None).await,
         Creation::Reserved
     );
 }
 
-async fn a_young_account_pays_once_for_each_target(g: Fixture) {
-    let accounts = g.storage.accounts();
+async fn new_account_quota_charges_each_target_once(fx: Fixture) {
+    let accounts = fx.storage.accounts();
     let count = async |quota, target, amount| {
-        let used = YoungUse {
+        let usage = NewAccountCharge {
             quota,
             target,
             amount,
             max: 5,
             period: Duration::from_hours(1),
         };
-        accounts.count_young_use(&used).await.unwrap()
+        accounts.charge_new_account_quota(&usage).await.unwrap()
     };
     for (quota, target, amount, expected) in [
         ("one", "a", 3, true),
@@ -344,8 +360,8 @@ async fn a_young_account_pays_once_for_each_target(g: Fixture) {
             "{quota} {target} {amount}"
         );
     }
-    g.time.advance(HOUR);
+    fx.time.advance(HOUR);
     assert!(count("one", "c", 5).await);
-    g.time.advance(24 * HOUR);
-    assert_eq!(accounts.forget_young_uses().await.unwrap(), 3);
+    fx.time.advance(24 * HOUR);
+    assert_eq!(accounts.prune_new_account_charges().await.unwrap(), 3);
 }

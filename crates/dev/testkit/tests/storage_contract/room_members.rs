@@ -5,22 +5,22 @@ use storage::{GroupBookmark, GroupConfig, GroupRoom, RoomAffiliation, RoomConfig
 use crate::Fixture;
 
 on_every_database!(
-    the_records_of_bookmarks_are_compared_with_the_rooms_of_groups,
-    an_account_has_a_limited_number_of_registrations,
+    outdated_group_bookmarks_are_detected,
+    room_registrations_per_account_are_limited,
 );
 
-async fn the_records_of_bookmarks_are_compared_with_the_rooms_of_groups(g: Fixture) {
-    let (rooms, groups) = (g.storage.rooms(), g.storage.groups());
-    let (nurse, tybalt) = (g.account("nurse").await, g.account("tybalt").await);
+async fn outdated_group_bookmarks_are_detected(fx: Fixture) {
+    let (rooms, groups) = (fx.storage.rooms(), fx.storage.groups());
+    let (nurse, tybalt) = (fx.account("nurse").await, fx.account("tybalt").await);
     let titled = |title: &str| RoomConfig {
         title: title.to_owned(),
         ..RoomConfig::default()
     };
-    let hall = rooms.create(g.host, "hall", "juliet@x", &titled("Säle")).await;
+    let hall = rooms.create(fx.host, "hall", "juliet@x", &titled("Säle")).await;
     let hall = hall.unwrap().unwrap();
     for name in ["staff", "family"] {
-        groups.create(g.host, name, &GroupConfig::default()).await.unwrap();
-        let group = groups.get(g.host, name).await.unwrap().unwrap().number;
+        groups.create(fx.host, name, &GroupConfig::default()).await.unwrap();
+        let group = groups.get(fx.host, name).await.unwrap().unwrap().number;
         groups.add_members(group, &[nurse, tybalt]).await.unwrap();
         rooms.set_group(hall, group, Some("member")).await.unwrap();
     }
@@ -37,14 +37,14 @@ async fn the_records_of_bookmarks_are_compared_with_the_rooms_of_groups(g: Fixtu
         host: "capulet.example".to_owned(),
         title: "Säle".to_owned(),
     };
-    let record = |title: Option<&str>, is_users| GroupBookmark {
+    let record = |title: Option<&str>, is_user_managed| GroupBookmark {
         room: hall,
         jid: "hall@conference.capulet.example".to_owned(),
         title: title.map(str::to_owned),
-        is_users,
+        is_user_managed,
     };
-    for (title, is_users, expected) in [(None, false, vec![nurse]), (Some("Säle"), true, vec![])] {
-        let changed = [record(title, is_users)];
+    for (title, is_user_managed, expected) in [(None, false, vec![nurse]), (Some("Säle"), true, vec![])] {
+        let changed = [record(title, is_user_managed)];
         rooms.set_group_bookmarks(nurse, &changed, &[]).await.unwrap();
         let read = rooms.group_bookmarks(nurse).await.unwrap();
         assert_eq!(read, (vec![room.clone()], vec![record(title, false)]));
@@ -67,14 +67,14 @@ async fn the_records_of_bookmarks_are_compared_with_the_rooms_of_groups(g: Fixtu
     assert_eq!(outdated().await, []);
 }
 
-async fn an_account_has_a_limited_number_of_registrations(g: Fixture) {
-    let (rooms, nurse) = (g.storage.rooms(), g.account("nurse").await);
+async fn room_registrations_per_account_are_limited(fx: Fixture) {
+    let (rooms, nurse) = (fx.storage.rooms(), fx.account("nurse").await);
     for number in 0..Rooms::MAX_REGISTRATIONS {
         let room = format!("{number:03}@rooms.example");
         rooms.set_registration(nurse, &room, Some("a")).await.unwrap();
     }
-    let refused = rooms.set_registration(nurse, "more@rooms.example", Some("a")).await;
-    assert!(matches!(refused, Err(StorageError::TooLarge { .. })));
+    let rejected = rooms.set_registration(nurse, "more@rooms.example", Some("a")).await;
+    assert!(matches!(rejected, Err(StorageError::TooLarge { .. })));
     rooms
         .set_registration(nurse, "001@rooms.example", Some("Amme 🕯"))
         .await
@@ -82,6 +82,6 @@ async fn an_account_has_a_limited_number_of_registrations(g: Fixture) {
     rooms.set_registration(nurse, "000@rooms.example", None).await.unwrap();
     let first = rooms.registrations(nurse).await.unwrap().remove(0);
     assert_eq!(first, ("001@rooms.example".to_owned(), "Amme 🕯".to_owned()));
-    g.storage.accounts().delete(nurse).await.unwrap();
+    fx.storage.accounts().delete(nurse).await.unwrap();
     assert_eq!(rooms.registrations(nurse).await.unwrap(), []);
 }

@@ -7,14 +7,14 @@ use storage::{
 use crate::Fixture;
 
 on_every_database!(
-    items_are_returned_as_they_were_stored,
-    every_change_gets_the_next_version,
-    a_client_gets_the_changes_since_its_version,
-    a_client_away_for_too_long_gets_the_whole_roster,
-    a_pending_request_is_stored_but_not_shown_in_the_roster,
+    items_round_trip,
+    every_change_increments_version,
+    client_gets_changes_since_its_version,
+    client_with_too_old_version_gets_full_roster,
+    pending_request_is_stored_but_hidden_from_roster,
     concurrent_edits_see_each_other,
-    a_refused_change_leaves_no_trace,
-    the_size_of_a_roster_is_limited,
+    failed_change_is_rolled_back,
+    roster_size_is_limited,
 );
 
 const MAX: usize = 1_000;
@@ -27,16 +27,16 @@ fn item(jid: &str) -> RosterItem {
     }
 }
 
-async fn changes(g: &Fixture, account: AccountId, version: i64) -> Vec<(i64, RosterChange)> {
-    match g.storage.roster().since(account, version).await.unwrap() {
+async fn changes(fx: &Fixture, account: AccountId, version: i64) -> Vec<(i64, RosterChange)> {
+    match fx.storage.roster().since(account, version).await.unwrap() {
         RosterSince::Changes(changes) => changes,
-        RosterSince::Whole => panic!("the changes since {version} should be known"),
+        RosterSince::Full => panic!("the changes since {version} should be known"),
     }
 }
 
-async fn items_are_returned_as_they_were_stored(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn items_round_trip(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     assert!(roster.load(juliet).await.unwrap().0.is_empty());
     let full = RosterItem {
         jid: "romeo@montague.example".to_owned(),
@@ -71,9 +71,9 @@ async fn items_are_returned_as_they_were_stored(g: Fixture) {
     assert_eq!(roster.load(juliet).await.unwrap().1, version + 3);
 }
 
-async fn every_change_gets_the_next_version(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn every_change_increments_version(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     let start = roster.load(juliet).await.unwrap().1;
     assert_eq!(roster.upsert(juliet, item("a@x"), MAX).await.unwrap(), start + 1);
     // A no-op does not bump the version.
@@ -84,11 +84,11 @@ async fn every_change_gets_the_next_version(g: Fixture) {
     assert_eq!(roster.load(juliet).await.unwrap(), (Vec::new(), start + 2));
 }
 
-async fn a_client_gets_the_changes_since_its_version(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn client_gets_changes_since_its_version(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     let start = roster.load(juliet).await.unwrap().1;
-    assert_eq!(changes(&g, juliet, start).await, []);
+    assert_eq!(changes(&fx, juliet, start).await, []);
     for jid in ["a@x", "b@x", "c@x"] {
         roster.upsert(juliet, item(jid), MAX).await.unwrap();
     }
@@ -102,39 +102,39 @@ async fn a_client_gets_the_changes_since_its_version(g: Fixture) {
         (last - 1, RosterChange::Removed("b@x".to_owned())),
         (last, RosterChange::Put(renamed)),
     ];
-    assert_eq!(changes(&g, juliet, start + 3).await, tail);
+    assert_eq!(changes(&fx, juliet, start + 3).await, tail);
     assert_eq!(
-        changes(&g, juliet, start).await[0],
+        changes(&fx, juliet, start).await[0],
         (start + 3, RosterChange::Put(item("c@x")))
     );
-    assert_eq!(changes(&g, juliet, last).await, []);
-    assert_eq!(roster.since(juliet, last + 1).await.unwrap(), RosterSince::Whole);
+    assert_eq!(changes(&fx, juliet, last).await, []);
+    assert_eq!(roster.since(juliet, last + 1).await.unwrap(), RosterSince::Full);
     // Re-add the removed contact.
     roster.upsert(juliet, item("b@x"), MAX).await.unwrap();
     assert_eq!(
-        changes(&g, juliet, last).await,
+        changes(&fx, juliet, last).await,
         [(last + 1, RosterChange::Put(item("b@x")))]
     );
 }
 
-async fn a_client_away_for_too_long_gets_the_whole_roster(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn client_with_too_old_version_gets_full_roster(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     let start = roster.load(juliet).await.unwrap().1;
     for index in 0..=Roster::MAX_REMOVED {
         let jid = format!("{index}@x");
         roster.upsert(juliet, item(&jid), MAX).await.unwrap();
         roster.remove(juliet, &jid).await.unwrap();
     }
-    assert_eq!(roster.since(juliet, start).await.unwrap(), RosterSince::Whole);
-    assert_eq!(roster.since(juliet, start + 1).await.unwrap(), RosterSince::Whole);
+    assert_eq!(roster.since(juliet, start).await.unwrap(), RosterSince::Full);
+    assert_eq!(roster.since(juliet, start + 1).await.unwrap(), RosterSince::Full);
     let removed = usize::try_from(Roster::MAX_REMOVED).unwrap();
-    assert_eq!(changes(&g, juliet, start + 2).await.len(), removed);
+    assert_eq!(changes(&fx, juliet, start + 2).await.len(), removed);
 }
 
-async fn a_pending_request_is_stored_but_not_shown_in_the_roster(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn pending_request_is_stored_but_hidden_from_roster(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     let start = roster.load(juliet).await.unwrap().1;
     let request = RosterItem {
         pending_in: Some(b"<presence/>".to_vec()),
@@ -143,15 +143,15 @@ async fn a_pending_request_is_stored_but_not_shown_in_the_roster(g: Fixture) {
     };
     roster.upsert(juliet, request.clone(), MAX).await.unwrap();
     assert_eq!(roster.load(juliet).await.unwrap().0, std::slice::from_ref(&request));
-    let shown = changes(&g, juliet, start).await;
+    let shown = changes(&fx, juliet, start).await;
     assert_eq!(shown, [(start + 1, RosterChange::Removed(request.jid))]);
 }
 
-async fn concurrent_edits_see_each_other(g: Fixture) {
-    let juliet = g.account("juliet").await;
+async fn concurrent_edits_see_each_other(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
     let tasks: Vec<_> = (0..8)
         .map(|_| {
-            let roster = g.storage.roster().clone();
+            let roster = fx.storage.roster().clone();
             tokio::spawn(async move {
                 for _ in 0..5 {
                     let append = |current: Option<&RosterItem>| {
@@ -167,24 +167,25 @@ async fn concurrent_edits_see_each_other(g: Fixture) {
     for task in tasks {
         task.await.unwrap();
     }
-    let (items, version) = g.storage.roster().load(juliet).await.unwrap();
+    let (items, version) = fx.storage.roster().load(juliet).await.unwrap();
     assert_eq!(items[0].name.len(), 40);
-    assert_eq!(changes(&g, juliet, version - 1).await.len(), 1);
+    assert_eq!(changes(&fx, juliet, version - 1).await.len(), 1);
 }
 
-async fn a_refused_change_leaves_no_trace(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn failed_change_is_rolled_back(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     roster.upsert(juliet, item("a@x"), 1).await.unwrap();
     let before = roster.load(juliet).await.unwrap();
-    let refused = roster.upsert(juliet, item("b@x"), 1).await;
+    let rejected = roster.upsert(juliet, item("b@x"), 1).await;
     assert!(
-        matches!(refused, Err(StorageError::TooLarge { limit: 1, .. })),
-        "{refused:?}"
+        matches!(rejected, Err(StorageError::TooLarge { limit: 1, .. })),
+        "{rejected:?}"
     );
     // A panic in the closure rolls the transaction back.
     let panicking = roster.clone();
-    let panicked = tokio::spawn(async move { panicking.edit(juliet, "a@x", 1, |_| panic!("deliberate panic")).await }).await;
+    let panicked =
+        tokio::spawn(async move { panicking.edit(juliet, "a@x", 1, |_| panic!("deliberate panic")).await }).await;
     assert!(panicked.is_err());
     assert_eq!(roster.load(juliet).await.unwrap(), before);
     // Existing items can still be updated when the roster is full.
@@ -206,9 +207,9 @@ async fn a_refused_change_leaves_no_trace(g: Fixture) {
     ));
 }
 
-async fn the_size_of_a_roster_is_limited(g: Fixture) {
-    let roster = g.storage.roster();
-    let juliet = g.account("juliet").await;
+async fn roster_size_is_limited(fx: Fixture) {
+    let roster = fx.storage.roster();
+    let juliet = fx.account("juliet").await;
     let quota = ListQuota { items: 2, bytes: 84 };
     let named = |jid: &str, name: &str, groups: &[&str]| RosterItem {
         name: name.to_owned(),
@@ -219,13 +220,13 @@ async fn the_size_of_a_roster_is_limited(g: Fixture) {
         let jid = item.jid.clone();
         roster.edit(juliet, &jid, quota, |_| RosterEdit::Put(item)).await
     };
-    let is_refused = |result| matches!(result, Err(StorageError::TooLarge { limit: 84, .. }));
+    let is_rejected = |result| matches!(result, Err(StorageError::TooLarge { limit: 84, .. }));
     // This costs 3 bytes for the JID, 8 for the name, 7 for the group names and separator, and 64 for the second group.
     put(named("a@x", "🌹🌹", &["one", "two"])).await.unwrap();
-    assert!(is_refused(put(item("b@x")).await));
-    assert!(is_refused(put(named("a@x", "🌹🌹", &["one", "two", "33"])).await));
+    assert!(is_rejected(put(item("b@x")).await));
+    assert!(is_rejected(put(named("a@x", "🌹🌹", &["one", "two", "33"])).await));
     assert!(
-        is_refused(put(named("a@x", "", &["1", "2", "3"])).await),
+        is_rejected(put(named("a@x", "", &["1", "2", "3"])).await),
         "extra groups should count even when the text is shorter"
     );
     // Requests from strangers count toward the item limit but not the byte limit.

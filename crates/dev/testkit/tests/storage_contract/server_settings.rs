@@ -105,7 +105,7 @@ async fn mysql_auth_backend_reads_all_current_rows() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn unusable_mysql_is_rejected_with_the_fix() {
+async fn misconfigured_mysql_is_rejected_with_suggested_fix() {
     // MySQL limits lock names to 64 characters, and the migration lock is named after the database.
     let database = "d".repeat(64);
     let (server, options) = start_mysql(&database);

@@ -9,20 +9,20 @@ const HOUR: i64 = 3_600_000_000;
 const DAY: i64 = 24 * HOUR;
 
 on_every_database!(
-    messages_are_added_up_and_the_highest_numbers_stay,
-    days_are_kept_apart_and_pruned,
+    messages_are_summed_and_peak_sessions_kept,
+    statistics_are_bucketed_by_day_and_pruned,
 );
 
-async fn messages_are_added_up_and_the_highest_numbers_stay(g: Fixture) {
-    let statistics = g.storage.statistics();
-    g.account("juliet").await;
+async fn messages_are_summed_and_peak_sessions_kept(fx: Fixture) {
+    let statistics = fx.storage.statistics();
+    fx.account("juliet").await;
     for (messages, sessions) in [(3, 5), (4, 2)] {
         statistics
-            .add_messages(g.host, storage::time(START + HOUR), messages)
+            .add_messages(fx.host, storage::time(START + HOUR), messages)
             .await
             .unwrap();
         statistics
-            .record(g.host, storage::time(START + 2 * HOUR), sessions)
+            .record(fx.host, storage::time(START + 2 * HOUR), sessions)
             .await
             .unwrap();
     }
@@ -34,15 +34,15 @@ async fn messages_are_added_up_and_the_highest_numbers_stay(g: Fixture) {
         sessions: 5,
     };
     assert_eq!(
-        statistics.since(g.host, storage::time(START)).await.unwrap(),
+        statistics.since(fx.host, storage::time(START)).await.unwrap(),
         [expected]
     );
 }
 
-async fn days_are_kept_apart_and_pruned(g: Fixture) {
-    let statistics = g.storage.statistics();
-    let other = g.storage.hosts().add("montague.example").await.unwrap();
-    for (host, day) in [(g.host, 0), (g.host, 2), (other, 2)] {
+async fn statistics_are_bucketed_by_day_and_pruned(fx: Fixture) {
+    let statistics = fx.storage.statistics();
+    let other = fx.storage.hosts().add("montague.example").await.unwrap();
+    for (host, day) in [(fx.host, 0), (fx.host, 2), (other, 2)] {
         statistics
             .add_messages(host, storage::time(START + day * DAY), 1)
             .await
@@ -50,7 +50,7 @@ async fn days_are_kept_apart_and_pruned(g: Fixture) {
     }
     let days = async |from: i64| {
         let days = statistics
-            .since(g.host, storage::time(START + from * DAY))
+            .since(fx.host, storage::time(START + from * DAY))
             .await
             .unwrap()
             .into_iter();

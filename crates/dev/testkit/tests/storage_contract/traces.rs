@@ -5,21 +5,21 @@ use storage::{Credentials, Cutoff, LogId, TraceBlock, TraceNote, TraceNoteKind, 
 use crate::{Fixture, fixture::START};
 
 on_every_database!(
-    blocks_leave_by_age_and_by_the_quota_of_their_part,
-    a_note_keeps_its_start_and_gets_the_new_end,
-    deleted_accounts_and_hosts_are_noted_for_erasure,
+    blocks_are_evicted_by_age_and_per_part_quota,
+    updating_note_keeps_start_and_extends_end,
+    deleted_accounts_and_hosts_are_marked_for_erasure,
 );
 
-async fn times(g: &Fixture, bucket: i64) -> Vec<i64> {
-    let blocks = g.storage.traces().blocks(bucket, LogId::from_raw(0)).await.unwrap();
+async fn block_times(fx: &Fixture, bucket: i64) -> Vec<i64> {
+    let blocks = fx.storage.traces().blocks(bucket, LogId::from_raw(0)).await.unwrap();
     blocks
         .iter()
         .map(|block| block.id.timestamp().as_microsecond() - START)
         .collect()
 }
 
-async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
-    let traces = g.storage.traces();
+async fn blocks_are_evicted_by_age_and_per_part_quota(fx: Fixture) {
+    let traces = fx.storage.traces();
     let block = |at: i64| TraceBlock {
         id: LogId::first_at(storage::time(START + at)),
         part: at % 2,
@@ -31,13 +31,13 @@ async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
         traces.add(&blocks, &[]).await.unwrap();
     }
     assert_eq!(traces.blocks(7, blocks[5].id).await.unwrap(), blocks[6..]);
-    assert!(times(&g, 6).await.is_empty());
+    assert!(block_times(&fx, 6).await.is_empty());
 
     traces
         .trim(0, Cutoff::for_test(storage::time(START + 3)), i64::MAX)
         .await
         .unwrap();
-    assert_eq!(times(&g, 7).await, [1, 3, 4, 5, 6, 7]);
+    assert_eq!(block_times(&fx, 7).await, [1, 3, 4, 5, 6, 7]);
     assert_eq!(
         traces.notes(TraceNoteKind::Evicted, storage::time(0)).await.unwrap(),
         []
@@ -49,13 +49,13 @@ async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
         .trim(1, Cutoff::for_test(storage::time(START)), 150_000)
         .await
         .unwrap();
-    assert_eq!(times(&g, 7).await, [4, 5, 6, 7]);
+    assert_eq!(block_times(&fx, 7).await, [4, 5, 6, 7]);
     let evicted = traces.notes(TraceNoteKind::Evicted, storage::time(0)).await.unwrap();
     assert_eq!((evicted[0].subject, evicted[0].last_at), (1, storage::time(START + 3)));
 }
 
-async fn a_note_keeps_its_start_and_gets_the_new_end(g: Fixture) {
-    let (traces, kind) = (g.storage.traces(), TraceNoteKind::Run);
+async fn updating_note_keeps_start_and_extends_end(fx: Fixture) {
+    let (traces, kind) = (fx.storage.traces(), TraceNoteKind::Run);
     let note = |subject, first_at, last_at| TraceNote {
         kind,
         subject,
@@ -75,9 +75,9 @@ async fn a_note_keeps_its_start_and_gets_the_new_end(g: Fixture) {
     assert_eq!(traces.notes(kind, storage::time(0)).await.unwrap(), [note(-1, 10, 30)]);
 }
 
-async fn deleted_accounts_and_hosts_are_noted_for_erasure(g: Fixture) {
-    let (accounts, hosts) = (g.storage.accounts(), g.storage.hosts());
-    accounts.delete(g.account("juliet").await).await.unwrap();
+async fn deleted_accounts_and_hosts_are_marked_for_erasure(fx: Fixture) {
+    let (accounts, hosts) = (fx.storage.accounts(), fx.storage.hosts());
+    accounts.delete(fx.account("juliet").await).await.unwrap();
     let montague = hosts.add("montague.example").await.unwrap();
     accounts
         .create(montague, "romeo", &Credentials::default())
@@ -85,7 +85,7 @@ async fn deleted_accounts_and_hosts_are_noted_for_erasure(g: Fixture) {
         .unwrap();
     hosts.delete("montague.example").await.unwrap();
 
-    let notes = g
+    let notes = fx
         .storage
         .traces()
         .notes(TraceNoteKind::Erased, storage::time(START))

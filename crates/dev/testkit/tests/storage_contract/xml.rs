@@ -1,27 +1,27 @@
 //! vCards, user search, private XML storage and per-user blocklists.
 
-use storage::{ListQuota, PersonNames, PersonQuery, StorageError, WithoutVcard};
+use storage::{ListQuota, StorageError, UserSearchQuery, VcardNames, WithoutVcard};
 
 use crate::Fixture;
 
 on_every_database!(
-    a_vcard_can_be_stored_and_replaced,
-    people_are_found_by_parts_of_their_names,
-    one_text_finds_people_with_and_without_a_vcard,
+    vcard_can_be_stored_and_replaced,
+    users_are_found_by_partial_name,
+    free_text_search_finds_users_with_and_without_vcard,
     private_xml_is_stored_by_name_and_namespace,
-    the_total_size_of_private_xml_is_limited,
-    several_private_elements_are_stored_together_or_not_at_all,
-    a_block_list_has_each_address_once,
-    accounts_that_have_blocked_somebody_are_found_together,
-    the_size_of_a_block_list_is_limited,
+    private_xml_total_size_is_limited,
+    private_elements_are_stored_atomically,
+    blocklist_deduplicates_jids,
+    batch_lookup_finds_accounts_blocking_sender,
+    blocklist_size_is_limited,
 );
 
-async fn a_vcard_can_be_stored_and_replaced(g: Fixture) {
-    let vcards = g.storage.vcards();
-    let juliet = g.account("juliet").await;
+async fn vcard_can_be_stored_and_replaced(fx: Fixture) {
+    let vcards = fx.storage.vcards();
+    let juliet = fx.account("juliet").await;
     assert_eq!(vcards.get(juliet).await.unwrap(), None);
-    let picture: Vec<u8> = (0..200_000_u32).map(|index| index.to_le_bytes()[0]).collect();
-    for xml in [b"<vCard/>".as_slice(), &picture] {
+    let avatar: Vec<u8> = (0..200_000_u32).map(|index| index.to_le_bytes()[0]).collect();
+    for xml in [b"<vCard/>".as_slice(), &avatar] {
         vcards.set(juliet, xml, 200_000).await.unwrap();
         assert_eq!(vcards.get(juliet).await.unwrap().unwrap(), xml);
     }
@@ -33,16 +33,16 @@ async fn a_vcard_can_be_stored_and_replaced(g: Fixture) {
     assert_eq!(vcards.get(juliet).await.unwrap(), None);
 }
 
-async fn one_text_finds_people_with_and_without_a_vcard(g: Fixture) {
-    let vcards = g.storage.vcards();
-    let id = g.account("cm").await;
+async fn free_text_search_finds_users_with_and_without_vcard(fx: Fixture) {
+    let vcards = fx.storage.vcards();
+    let id = fx.account("cm").await;
     vcards.set(id, b"<vCard/>", 100).await.unwrap();
     let names = ["Cléo", "Marsh", "", "ben-fan@example.org"].map(str::to_owned);
     vcards.set_names(id, &names).await.unwrap();
-    g.account("ben").await;
-    g.account("b_n!").await;
+    fx.account("ben").await;
+    fx.account("b_n!").await;
     let named = |name: &str| WithoutVcard::Named(name.to_owned());
-    for (text, places, without_vcard, expected) in [
+    for (text, fields, without_vcard, expected) in [
         ("BEN", [true; 3], WithoutVcard::Shown, vec!["cm", "ben"]),
         ("ben", [true, true, false], WithoutVcard::Shown, vec!["ben"]),
         ("ben", [false, true, false], WithoutVcard::Shown, vec![]),
@@ -53,37 +53,37 @@ async fn one_text_finds_people_with_and_without_a_vcard(g: Fixture) {
         ("*", [true; 3], named("Ben"), vec!["cm", "ben"]),
         ("*", [true; 3], named("b%"), vec!["cm"]),
     ] {
-        let query = PersonQuery {
-            any_of: places.map(|is_on| is_on.then(|| text.to_owned())),
+        let query = UserSearchQuery {
+            any_of: fields.map(|enabled| enabled.then(|| text.to_owned())),
             without_vcard,
-            ..PersonQuery::default()
+            ..UserSearchQuery::default()
         };
-        let found = vcards.search(g.host, &query, None, 10).await.unwrap();
+        let found = vcards.search(fx.host, &query, None, 10).await.unwrap();
         let localparts: Vec<_> = found.iter().map(|found| found.localpart.as_str()).collect();
         assert_eq!(localparts, expected, "{query:?}");
     }
 }
 
-async fn people_are_found_by_parts_of_their_names(g: Fixture) {
-    let vcards = g.storage.vcards();
-    let names = |names: [&str; 4]| -> PersonNames { names.map(str::to_owned) };
-    let by_names = |texts| PersonQuery {
-        names: names(texts),
-        ..PersonQuery::default()
+async fn users_are_found_by_partial_name(fx: Fixture) {
+    let vcards = fx.storage.vcards();
+    let names = |names: [&str; 4]| -> VcardNames { names.map(str::to_owned) };
+    let by_names = |terms| UserSearchQuery {
+        names: names(terms),
+        ..UserSearchQuery::default()
     };
-    let other_host = g.storage.hosts().add("montague.example").await.unwrap();
+    let other_host = fx.storage.hosts().add("montague.example").await.unwrap();
     let long = "x".repeat(10_000);
     for (account, stored) in [
         ("juliet", ["Juliet", "Capulet", "Ж%", "juliet@capulet.example"]),
         ("tybalt", ["", "Capulet", "Prince of Cats", ""]),
         ("nurse", [long.as_str(), "", "", ""]),
     ] {
-        let id = g.account(account).await;
+        let id = fx.account(account).await;
         vcards.set(id, b"<vCard/>", 100).await.unwrap();
         vcards.set_names(id, &names(["replaced"; 4])).await.unwrap();
         vcards.set_names(id, &names(stored)).await.unwrap();
     }
-    for (texts, expected) in [
+    for (terms, expected) in [
         (["", "CAPU", "", ""], vec!["juliet", "tybalt"]),
         (["juli", "capu", "", ""], vec!["juliet"]),
         (["", "", "ж", ""], vec!["juliet"]),
@@ -97,28 +97,28 @@ async fn people_are_found_by_parts_of_their_names(g: Fixture) {
         (["replaced", "", "", ""], vec![]),
         (["", "", "", ""], vec!["juliet", "tybalt", "nurse"]),
     ] {
-        let texts = by_names(texts);
-        let found = vcards.search(g.host, &texts, None, 10).await.unwrap();
+        let terms = by_names(terms);
+        let found = vcards.search(fx.host, &terms, None, 10).await.unwrap();
         let localparts: Vec<_> = found.iter().map(|found| found.localpart.as_str()).collect();
-        assert_eq!(localparts, expected, "{texts:?}");
-        let elsewhere = vcards.search(other_host, &texts, None, 10).await.unwrap();
-        assert!(elsewhere.is_empty(), "{texts:?}");
+        assert_eq!(localparts, expected, "{terms:?}");
+        let elsewhere = vcards.search(other_host, &terms, None, 10).await.unwrap();
+        assert!(elsewhere.is_empty(), "{terms:?}");
     }
     let all = by_names([""; 4]);
-    let first = vcards.search(g.host, &all, None, 1).await.unwrap();
+    let first = vcards.search(fx.host, &all, None, 1).await.unwrap();
     assert_eq!(first[0].names[0], "Juliet");
-    let rest = vcards.search(g.host, &all, Some(first[0].account), 10).await.unwrap();
+    let rest = vcards.search(fx.host, &all, Some(first[0].account), 10).await.unwrap();
     assert_eq!(rest.len(), 2);
     assert_eq!(rest[1].names[0].len(), 255);
 
     vcards.remove(first[0].account).await.unwrap();
-    assert_eq!(vcards.search(g.host, &all, None, 10).await.unwrap(), rest);
+    assert_eq!(vcards.search(fx.host, &all, None, 10).await.unwrap(), rest);
 }
 
-async fn private_xml_is_stored_by_name_and_namespace(g: Fixture) {
-    let private = g.storage.private();
-    let juliet = g.account("juliet").await;
-    let other = g.account("rosaline").await;
+async fn private_xml_is_stored_by_name_and_namespace(fx: Fixture) {
+    let private = fx.storage.private();
+    let juliet = fx.account("juliet").await;
+    let other = fx.account("rosaline").await;
     private
         .set(juliet, "storage", "storage:bookmarks", b"1", 10)
         .await
@@ -145,9 +145,9 @@ async fn private_xml_is_stored_by_name_and_namespace(g: Fixture) {
     }
 }
 
-async fn the_total_size_of_private_xml_is_limited(g: Fixture) {
-    let private = g.storage.private();
-    let juliet = g.account("juliet").await;
+async fn private_xml_total_size_is_limited(fx: Fixture) {
+    let private = fx.storage.private();
+    let juliet = fx.account("juliet").await;
     private.set(juliet, "a", "n", b"12345", 10).await.unwrap();
     private.set(juliet, "b", "n", b"12345", 10).await.unwrap();
     assert!(matches!(
@@ -160,9 +160,9 @@ async fn the_total_size_of_private_xml_is_limited(g: Fixture) {
     assert_eq!(private.get(juliet, "a", "n").await.unwrap().unwrap(), b"54321");
 }
 
-async fn several_private_elements_are_stored_together_or_not_at_all(g: Fixture) {
-    let private = g.storage.private();
-    let juliet = g.account("juliet").await;
+async fn private_elements_are_stored_atomically(fx: Fixture) {
+    let private = fx.storage.private();
+    let juliet = fx.account("juliet").await;
     let elements: [(&str, &str, &[u8]); 3] = [("a", "n", b"1"), ("b", "n", b"22"), ("a", "n", b"333")];
     assert!(matches!(
         private.set_all(juliet, &elements, 4).await,
@@ -175,9 +175,9 @@ async fn several_private_elements_are_stored_together_or_not_at_all(g: Fixture) 
     assert_eq!(private.get(juliet, "b", "n").await.unwrap().unwrap(), b"22");
 }
 
-async fn a_block_list_has_each_address_once(g: Fixture) {
-    let blocking = g.storage.blocking();
-    let juliet = g.account("juliet").await;
+async fn blocklist_deduplicates_jids(fx: Fixture) {
+    let blocking = fx.storage.blocking();
+    let juliet = fx.account("juliet").await;
     blocking
         .add(juliet, &["paris@verona.example", "tybalt@capulet.example/🗡"], 10)
         .await
@@ -197,12 +197,12 @@ async fn a_block_list_has_each_address_once(g: Fixture) {
     assert!(blocking.list(juliet).await.unwrap().is_empty());
 }
 
-async fn accounts_that_have_blocked_somebody_are_found_together(g: Fixture) {
-    let blocking = g.storage.blocking();
+async fn batch_lookup_finds_accounts_blocking_sender(fx: Fixture) {
+    let blocking = fx.storage.blocking();
     let names: Vec<String> = (0..20).map(|number| format!("user{number:02}")).collect();
     for (index, name) in names.iter().enumerate() {
         let blocked = ["verona.example", "paris@verona.example", "tybalt@verona.example"][index % 3];
-        blocking.add(g.account(name).await, &[blocked], 1).await.unwrap();
+        blocking.add(fx.account(name).await, &[blocked], 1).await.unwrap();
     }
     let names: Vec<&str> = names.iter().map(String::as_str).chain(["nobody"]).collect();
     let paris = [
@@ -211,31 +211,31 @@ async fn accounts_that_have_blocked_somebody_are_found_together(g: Fixture) {
         "verona.example",
         "verona.example/a",
     ];
-    let mut found = blocking.find_blocking(g.host, &names, paris).await.unwrap();
+    let mut found = blocking.find_blocking(fx.host, &names, paris).await.unwrap();
     found.sort_unstable();
     let expected = names[..20].iter().enumerate().filter(|(index, _)| index % 3 < 2);
     assert_eq!(found, expected.map(|(_, name)| *name).collect::<Vec<_>>());
-    assert!(blocking.find_blocking(g.host, &[], paris).await.unwrap().is_empty());
+    assert!(blocking.find_blocking(fx.host, &[], paris).await.unwrap().is_empty());
 }
 
-async fn the_size_of_a_block_list_is_limited(g: Fixture) {
-    let blocking = g.storage.blocking();
-    let juliet = g.account("juliet").await;
+async fn blocklist_size_is_limited(fx: Fixture) {
+    let blocking = fx.storage.blocking();
+    let juliet = fx.account("juliet").await;
     blocking.add(juliet, &["a", "b"], 3).await.unwrap();
-    let refused = blocking.add(juliet, &["c", "d"], 3).await;
+    let rejected = blocking.add(juliet, &["c", "d"], 3).await;
     assert!(
-        matches!(refused, Err(StorageError::TooLarge { limit: 3, .. })),
-        "{refused:?}"
+        matches!(rejected, Err(StorageError::TooLarge { limit: 3, .. })),
+        "{rejected:?}"
     );
     assert_eq!(blocking.list(juliet).await.unwrap(), ["a", "b"]);
     blocking.add(juliet, &["b", "c"], 3).await.unwrap();
     assert_eq!(blocking.list(juliet).await.unwrap(), ["a", "b", "c"]);
     // The byte quota counts the UTF-8 length of all JIDs combined.
     let quota = ListQuota { items: 9, bytes: 6 };
-    let refused = blocking.add(juliet, &["🗡"], quota).await;
+    let rejected = blocking.add(juliet, &["🗡"], quota).await;
     assert!(
-        matches!(refused, Err(StorageError::TooLarge { limit: 6, .. })),
-        "{refused:?}"
+        matches!(rejected, Err(StorageError::TooLarge { limit: 6, .. })),
+        "{rejected:?}"
     );
     assert_eq!(blocking.list(juliet).await.unwrap(), ["a", "b", "c"]);
     blocking.add(juliet, &["é"], quota).await.unwrap();

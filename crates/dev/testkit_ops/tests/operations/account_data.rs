@@ -15,7 +15,7 @@ use storage::{
 };
 use testkit_ops::definition;
 
-use crate::{Fixture, fixture, local, lock_of, permissions::of_one};
+use crate::{Fixture, fixture, local, lock_request, permissions::one_example_admin};
 
 async fn id(fixture: &Fixture, local: &str) -> AccountId {
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
@@ -66,7 +66,7 @@ async fn juliet(fixture: &Fixture) -> AccountId {
         .await
         .unwrap();
     for number in 0..3 {
-        message(fixture, id, &format!("hello {number}")).await;
+        queue_offline_message(fixture, id, &format!("hello {number}")).await;
     }
     archive(fixture, id).await;
     publish_news(fixture, id).await;
@@ -125,7 +125,7 @@ async fn archive(fixture: &Fixture, account: AccountId) {
     }
 }
 
-async fn message(fixture: &Fixture, account: AccountId, body: &str) {
+async fn queue_offline_message(fixture: &Fixture, account: AccountId, body: &str) {
     let log = fixture.storage.log();
     let stanza = format!(
         "<message xmlns='jabber:client' from='romeo@montague.example/x' to='juliet@one.example' type='chat'><body>{body}</body></message>"
@@ -135,7 +135,7 @@ async fn message(fixture: &Fixture, account: AccountId, body: &str) {
 }
 
 #[tokio::test]
-async fn portable_export_and_import_keep_all_account_data() {
+async fn xep0227_round_trip_preserves_all_account_data() {
     let (from, to) = (fixture().await, fixture().await);
     juliet(&from).await;
     let document = from.document("juliet@one.example").await;
@@ -157,28 +157,28 @@ async fn portable_export_and_import_keep_all_account_data() {
 
     let (old, new) = (id(&from, "juliet").await, id(&to, "juliet").await);
     let roster = async |fixture: &Fixture, id| fixture.storage.roster().load(id).await.unwrap().0;
-    let normal = |items: Vec<RosterItem>| -> Vec<RosterItem> {
+    let normalize = |items: Vec<RosterItem>| -> Vec<RosterItem> {
         let plain = |item: RosterItem| RosterItem {
             pending_in: item.pending_in.map(|_| Vec::new()),
             ..item
         };
         items.into_iter().map(plain).collect()
     };
-    assert_eq!(normal(roster(&to, new).await), normal(roster(&from, old).await));
+    assert_eq!(normalize(roster(&to, new).await), normalize(roster(&from, old).await));
     let credentials = async |fixture: &Fixture, id| fixture.storage.accounts().credentials(id).await.unwrap();
     assert_eq!(credentials(&to, new).await, credentials(&from, old).await);
     let blocked = async |fixture: &Fixture, id| fixture.storage.blocking().list(id).await.unwrap();
     assert_eq!(blocked(&to, new).await, blocked(&from, old).await);
 
     let host = to.storage.hosts().find("one.example").await.unwrap().unwrap();
-    let query = storage::PersonQuery {
+    let query = storage::UserSearchQuery {
         names: ["juliet", "", "", ""].map(str::to_owned),
-        ..storage::PersonQuery::default()
+        ..storage::UserSearchQuery::default()
     };
     let found = to.storage.vcards().search(host, &query, None, 10).await.unwrap();
     assert_eq!(found.len(), 1, "user search should find the imported account");
 
-    let waiting = to
+    let offline = to
         .call(
             &local(),
             ListOfflineMessages {
@@ -188,7 +188,7 @@ async fn portable_export_and_import_keep_all_account_data() {
         )
         .await
         .unwrap();
-    assert_eq!(waiting.total, 3);
+    assert_eq!(offline.total, 3);
     let subscriptions = to
         .storage
         .pubsub()
@@ -226,11 +226,11 @@ async fn portable_export_and_import_keep_all_account_data() {
 }
 
 #[tokio::test]
-async fn an_interrupted_import_is_completed_by_the_next_one() {
+async fn repeated_import_completes_interrupted_one() {
     let (from, to) = (fixture().await, fixture().await);
     juliet(&from).await;
-    let address = "juliet@one.example";
-    let document = from.document(address).await;
+    let jid = "juliet@one.example";
+    let document = from.document(jid).await;
     let import = async |archives_follow| {
         let imported = to
             .call(
@@ -248,13 +248,8 @@ async fn an_interrupted_import_is_completed_by_the_next_one() {
     // Simulate an interruption right after the account was created.
     assert_eq!(import(true).await, (1, 0));
     let account = id(&to, "juliet").await;
-    let mark = to
-        .call(
-            &local(),
-            ShowAccount {
-                jid: address.to_owned(),
-            },
-        )
+    let import_lock = to
+        .call(&local(), ShowAccount { jid: jid.to_owned() })
         .await
         .unwrap()
         .lock
@@ -262,44 +257,32 @@ async fn an_interrupted_import_is_completed_by_the_next_one() {
     for _ in 0..2 {
         assert_eq!(import(false).await, (1, 0));
         assert_eq!(
-            to.call(
-                &local(),
-                ShowAccount {
-                    jid: address.to_owned()
-                }
-            )
-            .await
-            .unwrap()
-            .lock,
+            to.call(&local(), ShowAccount { jid: jid.to_owned() })
+                .await
+                .unwrap()
+                .lock,
             None
         );
-        assert_eq!(to.document(address).await, document, "the import should be complete");
+        assert_eq!(to.document(jid).await, document, "the import should be complete");
         // Simulate an interruption just before the last step, which removes the lock.
-        to.call(&local(), lock_of(address, &mark)).await.unwrap();
+        to.call(&local(), lock_request(jid, &import_lock)).await.unwrap();
     }
     assert_eq!(id(&to, "juliet").await, account, "the account should not be recreated");
     // Once an administrator unlocks the account, the import is no longer resumed.
-    to.call(
-        &local(),
-        UnlockAccount {
-            jid: address.to_owned(),
-        },
-    )
-    .await
-    .unwrap();
+    to.call(&local(), UnlockAccount { jid: jid.to_owned() }).await.unwrap();
     assert_eq!(import(false).await, (0, 1));
 }
 
 /// Returns the JID and description of each omission.
-fn notes(left_out: &[OmittedData]) -> Vec<(&str, String)> {
-    left_out
+fn notes(omissions: &[OmittedData]) -> Vec<(&str, String)> {
+    omissions
         .iter()
         .map(|omission| (omission.jid.as_str(), omission.what.to_string()))
         .collect()
 }
 
 #[tokio::test]
-async fn portable_import_leaves_out_what_is_unknown_or_not_valid() {
+async fn xep0227_import_skips_unknown_and_invalid_data() {
     let fixture = fixture().await;
     let check = async |xml: &str| {
         fixture
@@ -325,8 +308,8 @@ async fn portable_import_leaves_out_what_is_unknown_or_not_valid() {
     let imported = check(&users).await.unwrap();
     assert_eq!(imported.created, 3);
     assert_eq!(imported.without_password, ["nokeys@one.example"]);
-    let refused: Vec<&str> = imported.refused.iter().map(|refused| refused.jid.as_str()).collect();
-    assert_eq!(refused, ["two words@one.example"]);
+    let rejected: Vec<&str> = imported.refused.iter().map(|rejected| rejected.jid.as_str()).collect();
+    assert_eq!(rejected, ["two words@one.example"]);
     let expected = [
         ("a@one.example", "the element unknown of urn:y".to_owned()),
         (
@@ -337,7 +320,7 @@ async fn portable_import_leaves_out_what_is_unknown_or_not_valid() {
     assert_eq!(notes(&imported.left_out), expected);
     let (items, _) = fixture.storage.roster().load(id(&fixture, "a").await).await.unwrap();
     assert_eq!((items.len(), items[0].subscription), (1, Subscription::To));
-    for wrong in [
+    for invalid in [
         "",
         "<server-data",
         "<other/>",
@@ -346,13 +329,13 @@ async fn portable_import_leaves_out_what_is_unknown_or_not_valid() {
         "<server-data xmlns='urn:xmpp:pie:0'/>",
         "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'/></server-data>",
     ] {
-        let refused = check(wrong).await;
-        assert!(matches!(refused, Err(OpsError::Record(_))), "{wrong}: {refused:?}");
+        let rejected = check(invalid).await;
+        assert!(matches!(rejected, Err(OpsError::Record(_))), "{invalid}: {rejected:?}");
     }
 }
 
 #[tokio::test]
-async fn a_part_that_cannot_be_stored_is_left_out() {
+async fn import_skips_data_that_cannot_be_stored() {
     let fixture = fixture().await;
     // The first private element's namespace is longer than the database allows.
     let long = "x".repeat(1_020);
@@ -381,7 +364,7 @@ async fn a_part_that_cannot_be_stored_is_left_out() {
 }
 
 #[tokio::test]
-async fn imported_rosters_and_block_lists_keep_to_their_quotas() {
+async fn import_enforces_roster_and_blocklist_quotas() {
     let fixture = fixture().await;
     let definition = |name| definition(name, Kind::Int { min: 0, max: 1000 }, Value::Int(100));
     let fixture =
@@ -406,7 +389,7 @@ async fn imported_rosters_and_block_lists_keep_to_their_quotas() {
     let reasons: Vec<String> = imported
         .refused
         .iter()
-        .map(|refused| refused.reason.to_string())
+        .map(|rejected| rejected.reason.to_string())
         .collect();
     assert_eq!(imported.created, 1, "{reasons:?}");
     assert_eq!(
@@ -419,15 +402,15 @@ async fn imported_rosters_and_block_lists_keep_to_their_quotas() {
 }
 
 #[tokio::test]
-async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
+async fn only_owners_can_read_offline_message_bodies() {
     let fixture = fixture().await;
     juliet(&fixture).await;
-    let address = "juliet@one.example";
+    let jid = "juliet@one.example";
     let first = fixture
         .call(
             &local(),
             ListOfflineMessages {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 page: Page::first(2),
             },
         )
@@ -439,7 +422,7 @@ async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
         .call(
             &local(),
             ListOfflineMessages {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 page: Page::after(&first.next.unwrap(), 2),
             },
         )
@@ -452,55 +435,50 @@ async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
         .call(
             &local(),
             ReadOfflineMessage {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 message: number.to_string(),
             },
         )
         .await
         .unwrap();
     assert_eq!(read.body.as_deref(), Some("hello 2"));
-    for wrong in [number + 1, -1, i64::MIN, i64::MAX] {
-        let none = fixture
+    for unknown_id in [number + 1, -1, i64::MIN, i64::MAX] {
+        let result = fixture
             .call(
                 &local(),
                 ReadOfflineMessage {
-                    jid: address.to_owned(),
-                    message: wrong.to_string(),
+                    jid: jid.to_owned(),
+                    message: unknown_id.to_string(),
                 },
             )
             .await;
-        assert!(matches!(none, Err(OpsError::NoMessage)), "{wrong}: {none:?}");
+        assert!(matches!(result, Err(OpsError::NoMessage)), "{unknown_id}: {result:?}");
     }
 
-    let host_admin = of_one();
+    let host_admin = one_example_admin();
     fixture
         .call(
             &host_admin,
             ListOfflineMessages {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 page: Page::first(2),
             },
         )
         .await
         .unwrap();
-    let refused = fixture
+    let rejected = fixture
         .call(
             &host_admin,
             ReadOfflineMessage {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 message: number.to_string(),
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     assert_eq!(
         fixture
-            .call(
-                &host_admin,
-                DeleteOfflineMessages {
-                    jid: address.to_owned()
-                }
-            )
+            .call(&host_admin, DeleteOfflineMessages { jid: jid.to_owned() })
             .await
             .unwrap()
             .deleted_messages,
@@ -511,7 +489,7 @@ async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
             .call(
                 &local(),
                 ListOfflineMessages {
-                    jid: address.to_owned(),
+                    jid: jid.to_owned(),
                     page: Page::first(2)
                 }
             )
@@ -523,7 +501,7 @@ async fn offline_messages_are_listed_and_deleted_but_read_only_by_owners() {
 }
 
 #[tokio::test]
-async fn contact_list_includes_contacts_from_shared_groups() {
+async fn roster_includes_shared_group_contacts() {
     let fixture = fixture().await;
     juliet(&fixture).await;
     let list = async |text: &str, after: &str, limit| {
@@ -560,7 +538,7 @@ async fn contact_list_includes_contacts_from_shared_groups() {
 }
 
 #[tokio::test]
-async fn account_changes_use_the_same_requests_as_clients() {
+async fn account_changes_use_same_stanzas_as_clients() {
     let fixture = fixture().await;
     juliet(&fixture).await;
     let (actor, address) = (local(), "juliet@one.example");
@@ -659,7 +637,7 @@ async fn account_changes_use_the_same_requests_as_clients() {
 
 /// Such JIDs can be in the database because other servers accept them and validation rules change.
 #[tokio::test]
-async fn listed_addresses_that_the_present_rules_refuse_can_be_removed() {
+async fn stored_jids_that_are_now_invalid_can_be_removed() {
     let fixture = fixture().await;
     let id = juliet(&fixture).await;
     let (actor, address, old) = (local(), "juliet@one.example", "spam@example.net:5222");
@@ -718,7 +696,7 @@ async fn listed_addresses_that_the_present_rules_refuse_can_be_removed() {
 }
 
 #[tokio::test]
-async fn deleting_an_account_removes_all_data_except_the_audit_entry() {
+async fn account_deletion_removes_all_data_except_audit_entry() {
     let fixture = fixture().await;
     let old = juliet(&fixture).await;
     let storage = fixture.storage.clone();
@@ -763,7 +741,7 @@ async fn deleting_an_account_removes_all_data_except_the_audit_entry() {
 }
 
 #[tokio::test]
-async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
+async fn account_deletion_scrubs_jid_from_other_audit_entries() {
     let fixture = fixture().await;
     for name in ["juliet", "romeo"] {
         fixture.add(&format!("{name}@one.example")).await;
@@ -782,7 +760,7 @@ async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
         .unwrap();
     // The audit log stores normalized JIDs, regardless of how they were typed.
     fixture
-        .call(&actor, AddMembers::of_lines(host, "staff", " Juliet "))
+        .call(&actor, AddMembers::from_lines(host, "staff", " Juliet "))
         .await
         .unwrap();
     fixture
@@ -862,13 +840,13 @@ async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
         placeholders.filter(|text| text.contains("(a deleted account)")).count(),
         6
     );
-    let of_juliet: Vec<&str> = operations
+    let targeting_juliet: Vec<&str> = operations
         .iter()
         .filter(|operation| operation.target.contains("juliet"))
         .map(|operation| operation.operation.as_str())
         .collect();
     assert_eq!(
-        of_juliet,
+        targeting_juliet,
         ["account.delete", "account.add"],
         "entries that target the account itself should remain"
     );

@@ -1,4 +1,4 @@
-use crate::lock_of;
+use crate::lock_request;
 use jiff::Timestamp;
 use ops::{
     Actor, OpsError, Page, Role,
@@ -24,7 +24,7 @@ fn actor(role: Role) -> Actor {
 }
 
 #[tokio::test]
-async fn account_is_created_once_under_its_prepared_name() {
+async fn account_is_created_once_under_normalized_name() {
     let fixture = fixture().await;
     fixture
         .call(
@@ -65,7 +65,7 @@ async fn account_is_created_once_under_its_prepared_name() {
 }
 
 #[tokio::test]
-async fn invalid_requests_are_refused_with_the_reason() {
+async fn invalid_requests_are_rejected_with_reason() {
     let fixture = fixture().await;
     for (address, secret, expected) in [
         (
@@ -106,7 +106,7 @@ async fn invalid_requests_are_refused_with_the_reason() {
             "the password has a character that is not allowed, such as a control character",
         ),
     ] {
-        let refused = fixture
+        let rejected = fixture
             .call(
                 &local(),
                 AddAccount {
@@ -117,10 +117,10 @@ async fn invalid_requests_are_refused_with_the_reason() {
             )
             .await
             .unwrap_err();
-        assert_eq!(refused.to_string(), expected, "{address}");
+        assert_eq!(rejected.to_string(), expected, "{address}");
     }
     let actor = local();
-    for refused in [
+    for rejected in [
         fixture
             .call(
                 &actor,
@@ -132,7 +132,7 @@ async fn invalid_requests_are_refused_with_the_reason() {
             .await
             .unwrap_err(),
         fixture
-            .call(&actor, lock_of("a@one.example", &crate::FOR_GOOD))
+            .call(&actor, lock_request("a@one.example", &crate::PERMANENT_LOCK))
             .await
             .unwrap_err(),
         fixture
@@ -154,12 +154,12 @@ async fn invalid_requests_are_refused_with_the_reason() {
             .await
             .unwrap_err(),
     ] {
-        assert_eq!(refused.to_string(), "there is no account a@one.example");
+        assert_eq!(rejected.to_string(), "there is no account a@one.example");
     }
 }
 
 #[tokio::test]
-async fn new_password_ends_sessions_and_tokens() {
+async fn password_change_revokes_sessions_and_tokens() {
     let fixture = fixture().await;
     fixture.add("a@one.example").await;
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
@@ -209,14 +209,17 @@ async fn new_password_ends_sessions_and_tokens() {
 }
 
 #[tokio::test]
-async fn lock_ends_sessions_and_stays_until_unlocked() {
+async fn lock_closes_sessions_and_persists_until_unlocked() {
     let fixture = fixture().await;
     fixture.add("a@one.example").await;
     let lock = AccountLock {
         reason: Some("spam".into()),
         until: Some(Timestamp::constant(4_000_000_000, 0)),
     };
-    fixture.call(&local(), lock_of("a@one.example", &lock)).await.unwrap();
+    fixture
+        .call(&local(), lock_request("a@one.example", &lock))
+        .await
+        .unwrap();
     assert_eq!(*fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
     let listed = fixture.call(&local(), page("one.example")).await.unwrap().accounts;
     assert_eq!(listed[0].lock, Some(lock));
@@ -236,10 +239,10 @@ async fn lock_ends_sessions_and_stays_until_unlocked() {
 }
 
 #[tokio::test]
-async fn deleted_account_loses_its_sessions_and_cached_data() {
+async fn deletion_closes_sessions_and_evicts_cached_data() {
     let fixture = fixture().await;
     fixture.add("a@one.example").await;
-    fixture.live.forgotten.lock().unwrap().clear();
+    fixture.live.evicted.lock().unwrap().clear();
     fixture
         .call(
             &local(),
@@ -250,7 +253,7 @@ async fn deleted_account_loses_its_sessions_and_cached_data() {
         .await
         .unwrap();
     assert_eq!(*fixture.live.revoked.lock().unwrap(), ["a@one.example"]);
-    assert_eq!(*fixture.live.forgotten.lock().unwrap(), ["a@one.example"]);
+    assert_eq!(*fixture.live.evicted.lock().unwrap(), ["a@one.example"]);
     assert!(
         fixture
             .call(&local(), page("one.example"))
@@ -262,7 +265,7 @@ async fn deleted_account_loses_its_sessions_and_cached_data() {
 }
 
 #[tokio::test]
-async fn subscriptions_to_a_deleted_account_end_without_a_server() {
+async fn deletion_cancels_subscriptions_without_running_server() {
     let fixture = fixture().await;
     for address in ["a@one.example", "b@one.example"] {
         fixture.add(address).await;
@@ -291,12 +294,12 @@ async fn subscriptions_to_a_deleted_account_end_without_a_server() {
 }
 
 #[tokio::test]
-async fn account_pages_continue_after_the_last_name() {
+async fn account_list_is_paginated_by_name() {
     let fixture = fixture().await;
     for name in ["a", "b", "ba", "c"] {
         fixture.add(&format!("{name}@one.example")).await;
     }
-    let of = async |prefix: &str, after: &str, limit| {
+    let list = async |prefix: &str, after: &str, limit| {
         let page = ListAccounts {
             prefix: prefix.into(),
             page: Page::after(after, limit),
@@ -308,13 +311,13 @@ async fn account_pages_continue_after_the_last_name() {
             .map(|account| account.jid.replace("@one.example", ""))
             .collect::<Vec<_>>()
     };
-    assert_eq!(of("", "", 3).await, ["a", "b", "ba"]);
-    assert_eq!(of("", "ba", 3).await, ["c"]);
-    assert_eq!(of("b", "", 3).await, ["b", "ba"]);
+    assert_eq!(list("", "", 3).await, ["a", "b", "ba"]);
+    assert_eq!(list("", "ba", 3).await, ["c"]);
+    assert_eq!(list("b", "", 3).await, ["b", "ba"]);
 }
 
 #[tokio::test]
-async fn accounts_are_found_on_all_hosts_that_the_actor_may_see() {
+async fn account_search_covers_hosts_visible_to_actor() {
     let fixture = fixture().await;
     for address in ["petra@one.example", "anna@one.example", "petra@two.example"] {
         fixture.add(address).await;
@@ -357,7 +360,7 @@ async fn accounts_are_found_on_all_hosts_that_the_actor_may_see() {
 }
 
 #[tokio::test]
-async fn found_accounts_are_sorted_and_paged() {
+async fn search_results_are_sorted_and_paginated() {
     let fixture = fixture().await;
     // `FakeSessions` reports a@one.example as online.
     for name in ["b", "c", "a"] {

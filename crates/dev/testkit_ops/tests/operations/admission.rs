@@ -6,10 +6,10 @@ use std::{
 };
 
 use auth::{
-    LoginAttempt, LoginKind, Refusal, Screening,
+    LoginAttempt, LoginKind, PolicyRejection, Screening,
     admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
 };
-use auth_backends::SignedOn;
+use auth_backends::SsoLogin;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::LocalBoxFuture;
 use logins::{LoginStep, Logins, Setup, self_service::SelfService};
@@ -18,7 +18,7 @@ use ops::{
     access::{CreateToken, RoleName, Token},
     integrations::AddRoomWebhook,
     invitations::{CreateInvitation, CreatePasswordLink},
-    openfire_api::{Authentication, OpenfireApiSettings, Proof},
+    openfire_api::{Authentication, Credential, OpenfireApiSettings},
 };
 use protocol::{Jid, ns, sasl::payload::encode};
 use sha2::{Digest as _, Sha256};
@@ -30,9 +30,9 @@ use testkit::{
 use testkit_ops::{Parts, grant};
 
 use crate::{
-    FOR_GOOD,
+    PERMANENT_LOCK,
     console::{FROM, TestInstall, console_fixture},
-    local, lock_of, password,
+    local, lock_request, password,
 };
 
 /// The IP address that cookies are issued to. The probes then present them from [`FROM`].
@@ -41,7 +41,7 @@ const OFFICE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 const CLIENTS: [IpAddr; 2] = [FROM, IpAddr::V4(Ipv4Addr::LOCALHOST)];
 
 /// Returns whether `barrier` is expected to block `entry`.
-fn must_refuse(entry: EntryPoint, barrier: Barrier) -> bool {
+fn must_reject(entry: EntryPoint, barrier: Barrier) -> bool {
     use EntryPoint::*;
 
     let is_user = matches!(
@@ -78,7 +78,7 @@ fn must_refuse(entry: EntryPoint, barrier: Barrier) -> bool {
 
 #[tokio::test]
 async fn every_entry_point_enforces_exactly_its_barriers() {
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for &barrier in Barrier::ALL {
         let world = World::start().await;
         let mut accounts = Vec::new();
@@ -88,7 +88,7 @@ async fn every_entry_point_enforces_exactly_its_barriers() {
             // account from the lockout.
             let control = world.prepare(entry, world.account().await).await;
             if !control.await {
-                wrong.push(format!("{entry:?} × {barrier:?}: the control was rejected"));
+                failures.push(format!("{entry:?} × {barrier:?}: the control was rejected"));
             }
             let account = world.account().await;
             probes.push((entry, world.prepare(entry, account.clone()).await));
@@ -98,17 +98,17 @@ async fn every_entry_point_enforces_exactly_its_barriers() {
         let _pending = world.raise(barrier, &accounts).await;
         for (entry, probe) in probes {
             let is_admitted = probe.await;
-            if is_admitted == must_refuse(entry, barrier) {
-                wrong.push(format!("{entry:?} × {barrier:?}: admitted = {is_admitted}"));
+            if is_admitted == must_reject(entry, barrier) {
+                failures.push(format!("{entry:?} × {barrier:?}: admitted = {is_admitted}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 #[tokio::test]
-async fn stream_resumption_enforces_the_barriers_of_a_login() {
-    let mut wrong = Vec::new();
+async fn stream_resumption_enforces_login_barriers() {
+    let mut failures = Vec::new();
     for &barrier in Barrier::ALL {
         let world = World::start().await;
         let jid = world.account().await;
@@ -116,21 +116,21 @@ async fn stream_resumption_enforces_the_barriers_of_a_login() {
         for is_inline in [false, true] {
             let control = world.prepare_resumption(&jid, "control", is_inline).await;
             if !control.await {
-                wrong.push(format!("inline = {is_inline} × {barrier:?}: the control was rejected"));
+                failures.push(format!("inline = {is_inline} × {barrier:?}: the control was rejected"));
             }
             probes.push((is_inline, world.prepare_resumption(&jid, "probe", is_inline).await));
         }
 
         let _pending = world.raise(barrier, &[jid]).await;
         // The account has already logged in from this IP address, which exempts it from the lockout.
-        let is_refused = barrier != Barrier::Lockout && must_refuse(EntryPoint::Xmpp, barrier);
+        let is_rejected = barrier != Barrier::Lockout && must_reject(EntryPoint::Xmpp, barrier);
         for (is_inline, probe) in probes {
-            if probe.await == is_refused {
-                wrong.push(format!("inline = {is_inline} × {barrier:?}: resumed = {is_refused}"));
+            if probe.await == is_rejected {
+                failures.push(format!("inline = {is_inline} × {barrier:?}: resumed = {is_rejected}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
 }
 
 /// The limits were measured before admission was unified, and include `BEGIN` and `COMMIT`. The cluster tests count
@@ -174,7 +174,7 @@ async fn http_logins_need_no_additional_sql_statements() {
 }
 
 #[tokio::test]
-async fn request_that_races_with_a_revocation_gets_no_chat_ticket() {
+async fn request_racing_with_revocation_gets_no_chat_ticket() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (cookie, actor) = fixture.log_in("a").await;
@@ -243,17 +243,17 @@ impl World {
         // The SSO callback reads the account in the request that presents it.
         let sign_on = move |jid: Jid| async move {
             let account = services.storage.accounts().find(host, jid.local().unwrap()).await;
-            SignedOn {
+            SsoLogin {
                 account: account.unwrap().unwrap(),
                 jid,
                 has_role: true,
-                proven_at: None,
+                authenticated_at: None,
             }
         };
         match entry {
             EntryPoint::Xmpp => Box::pin(async move {
-                let (wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
-                answer.is("features", ns::STREAM) && authenticate(wire, &jid, PASSWORD).await.is_ok()
+                let (wire, response) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
+                response.is("features", ns::STREAM) && authenticate(wire, &jid, PASSWORD).await.is_ok()
             }),
             EntryPoint::XmppRegistration => Box::pin(self.register_in_band(self.invitation().await, name)),
             EntryPoint::PortalPassword => {
@@ -327,7 +327,7 @@ impl World {
             }
             EntryPoint::RecoveryLink => {
                 let token = self.recovery_link(&sign_on(jid).await.account).await;
-                Box::pin(async move { portal.pending_reset_address(&token, FROM).await.is_ok() })
+                Box::pin(async move { portal.pending_recovery_address(&token, FROM).await.is_ok() })
             }
             EntryPoint::Setup => {
                 let setup = Setup::new(services.clone(), Arc::new(TestInstall { database_by: None }), None);
@@ -362,8 +362,8 @@ impl World {
 
         Box::pin(async move {
             let _connected = client;
-            let (mut wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
-            if !answer.is("features", ns::STREAM) {
+            let (mut wire, reply) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
+            if !reply.is("features", ns::STREAM) {
                 return false;
             }
             if is_inline {
@@ -390,7 +390,8 @@ impl World {
 
     async fn console_login(&self, jid: &Jid) -> (Token, Actor) {
         let logins = self.portal.services().subsystem::<Logins>();
-        let Ok(LoginStep::In(cookie, actor)) = logins.log_in(jid.as_str(), &password(PASSWORD), OFFICE).await else {
+        let Ok(LoginStep::Complete(cookie, actor)) = logins.log_in(jid.as_str(), &password(PASSWORD), OFFICE).await
+        else {
             panic!("the console login failed");
         };
         (cookie, actor)
@@ -429,8 +430,8 @@ impl World {
     }
 
     async fn register_in_band(&self, token: String, name: String) -> bool {
-        let (mut wire, answer) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
-        if !answer.is("features", ns::STREAM) {
+        let (mut wire, response) = Connect::DirectTls(self.server.direct_tls).open(HOST).await;
+        if !response.is("features", ns::STREAM) {
             return false;
         }
         let form = format!("<username>invited-{name}</username><password>{PASSWORD}</password>");
@@ -453,7 +454,7 @@ impl World {
             host: HOST.to_owned(),
             ..OpenfireApiSettings::default()
         };
-        logins::openfire_caller(self.portal.services(), &settings, Proof::Header(&header), FROM)
+        logins::openfire_caller(self.portal.services(), &settings, Credential::Header(&header), FROM)
             .await
             .is_ok()
     }
@@ -488,7 +489,10 @@ impl World {
             Barrier::OpenfireNetworks => networks.openfire_api = office,
             Barrier::AccountLock => {
                 for jid in accounts {
-                    services.call(&local(), lock_of(jid.as_str(), &FOR_GOOD)).await.unwrap();
+                    services
+                        .call(&local(), lock_request(jid.as_str(), &PERMANENT_LOCK))
+                        .await
+                        .unwrap();
                 }
             }
             // Update only the authenticator, so that revocation cannot mask a missing admission check.
@@ -497,7 +501,7 @@ impl World {
                 hosts[0].disabled_at = Some(services.storage.now());
                 authenticator.replace_hosts(&hosts);
             }
-            Barrier::Rules | Barrier::Hooks => authenticator.use_screening(Arc::new(RefuseLogins(barrier))),
+            Barrier::Rules | Barrier::Hooks => authenticator.set_screening(Arc::new(RejectLogins(barrier))),
         }
         authenticator.set_allowed_networks(networks);
         pending
@@ -520,21 +524,21 @@ fn last_segment(url: &str) -> String {
 }
 
 /// A fake rule or hook that rejects every login. The console tests use real ones.
-struct RefuseLogins(Barrier);
+struct RejectLogins(Barrier);
 
 #[router::async_trait]
-impl Screening for RefuseLogins {
-    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal> {
+impl Screening for RejectLogins {
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), PolicyRejection> {
         if self.0 == Barrier::Hooks && !attempt.calls_hooks {
             return Ok(());
         }
-        Err(Refusal {
+        Err(PolicyRejection {
             text: "refused".to_owned(),
             is_temporary: false,
         })
     }
 
-    async fn screen_registration(&self, _: &Jid, _: IpAddr) -> Result<(), Refusal> {
+    async fn screen_registration(&self, _: &Jid, _: IpAddr) -> Result<(), PolicyRejection> {
         Ok(())
     }
 }

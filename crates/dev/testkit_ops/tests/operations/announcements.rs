@@ -14,12 +14,12 @@ use crate::{
     FakeSessions,
     cluster::{ClusterFixture, fixture},
     local,
-    permissions::of_one,
+    permissions::one_example_admin,
     reader,
 };
 
 /// Returns the operation, target, new value and outcome of each audit entry, oldest first.
-async fn operations(fixture: &ClusterFixture) -> Vec<[String; 4]> {
+async fn audit_entries(fixture: &ClusterFixture) -> Vec<[String; 4]> {
     let rows = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let listed = rows.into_iter().rev().map(|row| {
         let (after, outcome) = (row.details.after.unwrap_or_default(), row.outcome.unwrap_or_default());
@@ -28,7 +28,7 @@ async fn operations(fixture: &ClusterFixture) -> Vec<[String; 4]> {
     listed.collect()
 }
 
-fn say(audience: Audience, body: &str) -> Announce {
+fn announcement(audience: Audience, body: &str) -> Announce {
     let announce = Announce {
         subject: "Maintenance".into(),
         text: body.into(),
@@ -59,12 +59,16 @@ async fn announcement_needs_permission_for_its_audience() {
     for (actor, audience, is_allowed) in [
         (local(), Audience::Everybody, true),
         (local(), Audience::Server(2), true),
-        (of_one(), host("one.example"), true),
-        (of_one(), accounts(&["a@one.example"]), true),
-        (of_one(), Audience::Everybody, false),
-        (of_one(), Audience::Server(2), false),
-        (of_one(), host("two.example"), false),
-        (of_one(), accounts(&["a@one.example", "c@two.example"]), false),
+        (one_example_admin(), host("one.example"), true),
+        (one_example_admin(), accounts(&["a@one.example"]), true),
+        (one_example_admin(), Audience::Everybody, false),
+        (one_example_admin(), Audience::Server(2), false),
+        (one_example_admin(), host("two.example"), false),
+        (
+            one_example_admin(),
+            accounts(&["a@one.example", "c@two.example"]),
+            false,
+        ),
         (reader(), Audience::Everybody, false),
         (reader(), host("one.example"), false),
         (local(), accounts(&["a@one.example/resource"]), false),
@@ -72,19 +76,26 @@ async fn announcement_needs_permission_for_its_audience() {
         (local(), accounts(&[]), false),
     ] {
         fixture.live.announced.lock().unwrap().clear();
-        let announced = fixture.call(&actor, say(audience.clone(), "back at ten")).await;
+        let announced = fixture
+            .call(&actor, announcement(audience.clone(), "back at ten"))
+            .await;
         assert_eq!(announced.is_ok(), is_allowed, "{actor} {audience:?}: {announced:?}");
         let listed = fixture.live.announced.lock().unwrap().clone();
         assert_eq!(listed.len(), usize::from(is_allowed), "{actor} {audience:?}");
     }
-    assert!(fixture.call(&local(), say(Audience::Everybody, " ")).await.is_err());
+    assert!(
+        fixture
+            .call(&local(), announcement(Audience::Everybody, " "))
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test]
-async fn audit_log_has_the_number_of_sessions_an_announcement_reached() {
+async fn audit_log_records_sessions_reached_by_announcement() {
     let fixture = fixture(Kind::Sqlite).await;
     let reached = fixture
-        .call(&local(), say(Audience::Server(2), "back at ten"))
+        .call(&local(), announcement(Audience::Server(2), "back at ten"))
         .await
         .unwrap();
     assert_eq!((reached.sessions, reached.silent.len()), (5, 1));
@@ -96,18 +107,18 @@ async fn audit_log_has_the_number_of_sessions_an_announcement_reached() {
         "headline: Maintenance: back at ten",
         "done: 5 sessions reached",
     ];
-    assert_eq!(operations(&fixture).await, [expected.map(str::to_owned)]);
+    assert_eq!(audit_entries(&fixture).await, [expected.map(str::to_owned)]);
 }
 
 #[tokio::test]
-async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
+async fn session_inspection_is_owner_only_time_limited_and_audited() {
     let fixture = fixture(Kind::Sqlite).await;
-    let (there, nowhere) = ("a@one.example/x", "b@one.example/x");
+    let (online, offline) = ("a@one.example/x", "b@one.example/x");
     for (actor, jid, minutes) in [
-        (of_one(), there, 5),
-        (reader(), there, 5),
-        (local(), there, 0),
-        (local(), there, 31),
+        (one_example_admin(), online, 5),
+        (reader(), online, 5),
+        (local(), online, 0),
+        (local(), online, 31),
         (local(), "a@one.example", 5),
     ] {
         let inspected = fixture
@@ -122,13 +133,13 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
             .await;
         assert!(inspected.is_err(), "{actor} {jid} {minutes}");
     }
-    for actor in [of_one(), reader()] {
+    for actor in [one_example_admin(), reader()] {
         assert!(
             fixture
                 .call(
                     &actor,
                     ReadInspection {
-                        jid: there.to_owned(),
+                        jid: online.to_owned(),
                         after: 0
                     }
                 )
@@ -138,19 +149,22 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
         );
         assert!(
             fixture
-                .call(&actor, EndInspection { jid: there.to_owned() })
+                .call(&actor, EndInspection { jid: online.to_owned() })
                 .await
                 .is_err(),
             "{actor}"
         );
     }
-    assert!(fixture.live.inspected.lock().unwrap().is_empty(), "no node should have been contacted");
+    assert!(
+        fixture.live.inspected.lock().unwrap().is_empty(),
+        "no node should have been contacted"
+    );
 
     let missing = fixture
         .call(
             &local(),
             InspectSession {
-                jid: nowhere.to_owned(),
+                jid: offline.to_owned(),
                 minutes: 5,
                 shows_text: false,
             },
@@ -162,7 +176,7 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
         .call(
             &local(),
             InspectSession {
-                jid: there.to_owned(),
+                jid: online.to_owned(),
                 minutes: 30,
                 shows_text: false,
             },
@@ -173,14 +187,14 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
         .call(
             &local(),
             ReadInspection {
-                jid: there.to_owned(),
+                jid: online.to_owned(),
                 after: 4,
             },
         )
         .await
         .unwrap();
     fixture
-        .call(&local(), EndInspection { jid: there.to_owned() })
+        .call(&local(), EndInspection { jid: online.to_owned() })
         .await
         .unwrap();
 
@@ -206,20 +220,20 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
         ]
     );
 
-    let operations = operations(&fixture).await;
+    let operations = audit_entries(&fixture).await;
     let [.., begin, end] = &operations[..] else {
         panic!("{operations:?}")
     };
     assert_eq!(
         begin,
-        &["session.inspect", there, "for 30 minutes, text hidden", "done"]
+        &["session.inspect", online, "for 30 minutes, text hidden", "done"]
     );
-    assert_eq!(end, &["session.inspect.end", there, "", "done"]);
+    assert_eq!(end, &["session.inspect.end", online, "", "done"]);
     assert_eq!(operations.len(), 5 + 2 + 3, "{operations:?}");
 }
 
 #[tokio::test]
-async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
+async fn reading_log_needs_server_access_and_changing_level_needs_owner() {
     let fixture = fixture(Kind::Sqlite).await;
     let all = LogFilter {
         after: 4,
@@ -229,7 +243,7 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
     assert!(
         fixture
             .call(
-                &of_one(),
+                &one_example_admin(),
                 ReadLog {
                     node: 1,
                     filter: all.clone()
@@ -254,23 +268,23 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
             5
         );
     }
-    let silent = fixture
+    let timeout = fixture
         .call(&local(), ReadLog { node: 2, filter: all })
         .await
         .unwrap_err();
     assert_eq!(
-        silent.to_string(),
+        timeout.to_string(),
         "server 2 does not answer: it did not answer in time"
     );
 
     for (actor, target, minutes) in [
-        (of_one(), "c2s", 5),
+        (one_example_admin(), "c2s", 5),
         (reader(), "c2s", 5),
         (local(), "sqlx", 5),
         (local(), "c2s", 0),
         (local(), "c2s", LEVEL_MINUTES_MAX + 1),
     ] {
-        let switched = fixture
+        let result = fixture
             .call(
                 &actor,
                 SetLogLevel {
@@ -282,9 +296,12 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
                 },
             )
             .await;
-        assert!(switched.is_err(), "{actor} {target} {minutes}");
+        assert!(result.is_err(), "{actor} {target} {minutes}");
     }
-    assert!(fixture.live.switched.lock().unwrap().is_empty(), "no node should have been contacted");
+    assert!(
+        fixture.live.log_level_changes.lock().unwrap().is_empty(),
+        "no node should have been contacted"
+    );
 
     let debug = Some(LogLevel::Debug);
     fixture
@@ -300,9 +317,9 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
         )
         .await
         .unwrap();
-    let asked = fixture.live.switched.lock().unwrap().pop().unwrap();
-    assert_eq!((asked.0, asked.1.target.as_str(), asked.1.secs), (2, "c2s", 300));
-    let operations = operations(&fixture).await;
+    let request = fixture.live.log_level_changes.lock().unwrap().pop().unwrap();
+    assert_eq!((request.0, request.1.target.as_str(), request.1.secs), (2, "c2s", 300));
+    let operations = audit_entries(&fixture).await;
     assert_eq!(
         operations.last().unwrap(),
         &["log.level", "c2s of server n2", "debug for 5 minutes", "done"]
@@ -311,7 +328,7 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
 }
 
 #[test]
-fn session_pages_continue_in_every_sort_order() {
+fn session_list_paginates_in_every_sort_order() {
     for order in [SessionOrder::Jid, SessionOrder::Since, SessionOrder::Priority] {
         for is_down in [false, true] {
             let mut filter = SessionFilter {
@@ -322,7 +339,7 @@ fn session_pages_continue_in_every_sort_order() {
             };
             let mut seen = Vec::new();
             loop {
-                let page = ops::sessions::answer(&FakeSessions::default(), &filter);
+                let page = ops::sessions::list_local(&FakeSessions::default(), &filter);
                 let Some(last) = page.sessions.last() else { break };
                 assert_eq!(page.total, 3);
                 assert_eq!(
@@ -330,7 +347,7 @@ fn session_pages_continue_in_every_sort_order() {
                     Some(format!("{} is here", last.jid)),
                     "presence details should be included"
                 );
-                filter.after_place = filter.place(last);
+                filter.after_place = filter.sort_key(last);
                 filter.after.clone_from(&last.jid);
                 seen.push(last.jid.clone());
             }

@@ -5,7 +5,7 @@ use ops::{
 };
 use storage::{AccountId, LogDirection, StoredMessage};
 
-use crate::{Fixture, fixture, local, permissions::of_one};
+use crate::{Fixture, fixture, local, permissions::one_example_admin};
 
 const JULIET: &str = "juliet@one.example";
 
@@ -37,7 +37,7 @@ fn search(with: &str, text: &str) -> MessageSearch {
 }
 
 #[tokio::test]
-async fn an_archive_is_searched_by_the_other_party_and_by_text() {
+async fn archive_search_filters_by_jid_and_text() {
     let fixture = fixture().await;
     archive(
         &fixture,
@@ -74,7 +74,7 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
         assert_eq!(texts, expected, "{search:?}");
         assert_eq!(found.next, None);
     }
-    let wrong = fixture
+    let invalid = fixture
         .call(
             &local(),
             SearchArchive {
@@ -83,7 +83,7 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
             },
         )
         .await;
-    assert!(matches!(wrong, Err(OpsError::Field(_))), "{wrong:?}");
+    assert!(matches!(invalid, Err(OpsError::Field(_))), "{invalid:?}");
 
     let entries = fixture
         .storage
@@ -107,7 +107,7 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
 }
 
 #[tokio::test]
-async fn a_search_can_have_a_first_and_a_last_time() {
+async fn archive_search_filters_by_time_range() {
     let fixture = fixture().await;
     let message = |body| ("romeo@two.example", LogDirection::Received, body);
     archive(&fixture, &["one", "two", "three"].map(message)).await;
@@ -134,7 +134,7 @@ async fn a_search_can_have_a_first_and_a_last_time() {
 }
 
 #[tokio::test]
-async fn a_long_search_goes_on_where_it_ended() {
+async fn archive_search_is_paginated() {
     let fixture = fixture().await;
     let texts: Vec<String> = (0..130).map(|number| number.to_string()).collect();
     let messages: Vec<_> = texts
@@ -164,34 +164,34 @@ async fn a_long_search_goes_on_where_it_ended() {
 }
 
 #[tokio::test]
-async fn only_owners_read_messages_but_administrators_of_the_host_delete_them() {
+async fn host_administrator_can_delete_but_not_read_archive() {
     let fixture = fixture().await;
     archive(&fixture, &[("romeo@two.example", LogDirection::Received, "hi")]).await;
     assert!(
         fixture
-            .call(&of_one(), ShowArchive { jid: JULIET.to_owned() })
+            .call(&one_example_admin(), ShowArchive { jid: JULIET.to_owned() })
             .await
             .unwrap()
             .first_at
             .is_some()
     );
-    let refused = fixture
+    let rejected = fixture
         .call(
-            &of_one(),
+            &one_example_admin(),
             SearchArchive {
                 jid: JULIET.to_owned(),
                 body: search("", ""),
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     let limits = ArchiveLimits {
         keep_days: Some(7),
         max_messages: None,
     };
     fixture
         .call(
-            &of_one(),
+            &one_example_admin(),
             SetArchiveLimits {
                 jid: JULIET.to_owned(),
                 body: limits,
@@ -201,14 +201,14 @@ async fn only_owners_read_messages_but_administrators_of_the_host_delete_them() 
         .unwrap();
     assert_eq!(
         fixture
-            .call(&of_one(), DeleteArchive { jid: JULIET.to_owned() })
+            .call(&one_example_admin(), DeleteArchive { jid: JULIET.to_owned() })
             .await
             .unwrap()
             .deleted_messages,
         1
     );
     let archive = fixture
-        .call(&of_one(), ShowArchive { jid: JULIET.to_owned() })
+        .call(&one_example_admin(), ShowArchive { jid: JULIET.to_owned() })
         .await
         .unwrap();
     assert_eq!(
@@ -218,22 +218,22 @@ async fn only_owners_read_messages_but_administrators_of_the_host_delete_them() 
 }
 
 #[tokio::test]
-async fn owners_set_the_limits_of_a_host() {
+async fn only_owners_set_host_archive_limits() {
     let fixture = fixture().await;
     let limits = ArchiveLimits {
         keep_days: None,
         max_messages: Some(10),
     };
-    let refused = fixture
+    let rejected = fixture
         .call(
-            &of_one(),
+            &one_example_admin(),
             SetHostArchiveLimits {
                 host: "one.example".to_owned(),
                 body: limits,
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     fixture
         .call(
             &local(),
@@ -247,7 +247,7 @@ async fn owners_set_the_limits_of_a_host() {
     assert_eq!(
         fixture
             .call(
-                &of_one(),
+                &one_example_admin(),
                 ShowHostArchiveLimits {
                     host: "one.example".to_owned()
                 }
@@ -258,7 +258,7 @@ async fn owners_set_the_limits_of_a_host() {
     );
     let hidden = fixture
         .call(
-            &of_one(),
+            &one_example_admin(),
             ShowHostArchiveLimits {
                 host: "two.example".to_owned(),
             },

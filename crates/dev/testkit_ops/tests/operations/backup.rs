@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, io::Write, sync::Arc};
 
 use backup::{
-    BackupFile, BackupJob, BackupSettings, BucketSettings, Keeper, KeeperParts, ServerFiles,
+    BackupFile, BackupJob, BackupManager, BackupManagerDeps, BackupSettings, BucketSettings, ServerFiles,
     operations::{
         Backup, BackupState, CheckBackup, CreateBackup, ListBackups, ListRestores, PlanRestore, ReadLastBackup,
         Restore, ShowBackup, StartBackup, StartRestore, record_restore,
@@ -18,8 +18,8 @@ use ops::{
     audit::{Audit, ListAuditLog},
 };
 use storage::{
-    AccountId, ArchiveFilter, FileBegun, FilePlace, FileQuota, GroupConfig, LogOwner, NewFile, NodeOwner, NodeOwnerId,
-    Options, PageEnd, RoomAffiliation, RoomConfig, RosterItem, Storage, StoredMessage, Subscription,
+    AccountId, ArchiveFilter, BeginUploadOutcome, FileLocation, FileQuota, GroupConfig, LogOwner, NewFile, NodeOwner,
+    NodeOwnerId, Options, PageEnd, RoomAffiliation, RoomConfig, RosterItem, Storage, StoredMessage, Subscription,
 };
 use tempfile::{NamedTempFile, TempDir};
 use testkit::{
@@ -30,9 +30,9 @@ use testkit::{
 
 use crate::{Fixture, administrator, local};
 
-struct Key;
+struct FakeServerFiles;
 
-impl ServerFiles for Key {
+impl ServerFiles for FakeServerFiles {
     fn read(&self) -> Result<BTreeMap<String, String>, Text> {
         Ok(BTreeMap::from([("secret.key".to_owned(), "abc".to_owned())]))
     }
@@ -52,18 +52,24 @@ async fn world() -> World {
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();
     storage.hosts().seed(&["one.example", "two.example"]).await.unwrap();
 
-    let mut fixture = Fixture::on(storage, Arc::new(storage::SystemClock)).await;
+    let mut fixture = Fixture::from_storage(storage, Arc::new(storage::SystemClock)).await;
     let uploads = Uploads::new(&fixture.storage);
     fixture.services.files = uploads.files.clone();
-    fixture.services.subsystems.insert::<dyn ServerFiles>(Arc::new(Key));
+    fixture
+        .services
+        .subsystems
+        .insert::<dyn ServerFiles>(Arc::new(FakeServerFiles));
     let (settings, data_dir) = (base::settings::Live::default(), TempDir::new().unwrap());
-    fixture.services.subsystems.insert(Arc::new(Keeper::new(KeeperParts {
-        storage: fixture.storage.clone(),
-        files: uploads.files.clone(),
-        settings: Arc::clone(&settings),
-        data_dir: data_dir.path().to_owned(),
-        server: "node1".into(),
-    })));
+    fixture
+        .services
+        .subsystems
+        .insert(Arc::new(BackupManager::new(BackupManagerDeps {
+            storage: fixture.storage.clone(),
+            files: uploads.files.clone(),
+            settings: Arc::clone(&settings),
+            data_dir: data_dir.path().to_owned(),
+            node_name: "node1".into(),
+        })));
     World {
         fixture,
         uploads,
@@ -84,7 +90,7 @@ impl World {
             name: "cat.jpg".into(),
             media_type: "image/jpeg".into(),
             bytes: content.len() as u64,
-            place: FilePlace::Directory,
+            location: FileLocation::Directory,
             expires_at: jiff::Timestamp::MAX,
         };
         let quota = FileQuota {
@@ -93,7 +99,7 @@ impl World {
             total_bytes: u64::MAX,
         };
         let files = self.fixture.storage.files();
-        assert_eq!(files.begin(&new, &quota).await.unwrap(), FileBegun::Done);
+        assert_eq!(files.begin(&new, &quota).await.unwrap(), BeginUploadOutcome::Done);
         store(&self.uploads, id, content).await;
         assert!(files.complete(id, jiff::Timestamp::MAX).await.unwrap());
     }
@@ -120,7 +126,7 @@ impl World {
 
 impl World {
     /// Polls `backup` until no node is working on it.
-    async fn ended(&self, mut backup: Backup) -> Backup {
+    async fn wait_until_idle(&self, mut backup: Backup) -> Backup {
         while backup.is_busy {
             tokio::time::sleep(POLL_INTERVAL).await;
             backup = self
@@ -133,7 +139,7 @@ impl World {
     }
 
     async fn back_up_now(&self) -> Backup {
-        self.ended(self.fixture.call(&local(), StartBackup {}).await.unwrap())
+        self.wait_until_idle(self.fixture.call(&local(), StartBackup {}).await.unwrap())
             .await
     }
 
@@ -160,7 +166,7 @@ impl World {
     async fn run_job(&self) {
         let job = BackupJob {
             source: Arc::new(self.fixture.services.clone()),
-            keeper: self.fixture.subsystem::<Keeper>().clone(),
+            manager: self.fixture.subsystem::<BackupManager>().clone(),
             last: Arc::default(),
         };
         job.job().run_once().await.unwrap();
@@ -215,7 +221,7 @@ fn report(restore: &Restore) -> String {
 }
 
 #[tokio::test]
-async fn a_backup_is_good_only_while_it_can_be_read_back() {
+async fn backup_is_good_only_while_readable() {
     let world = world().await;
     let (first, second) = (world.back_up_now().await, world.back_up_now().await);
     assert_eq!(world.states().await, [BackupState::Good; 2]);
@@ -227,7 +233,7 @@ async fn a_backup_is_good_only_while_it_can_be_read_back() {
     let check = async |backup: &Backup| {
         let backup = backup.name.clone();
         let checking = world.fixture.call(&local(), CheckBackup { backup }).await;
-        world.ended(checking.unwrap()).await.state
+        world.wait_until_idle(checking.unwrap()).await.state
     };
     assert_eq!(check(&second).await, BackupState::Damaged);
     let last = world.fixture.call(&local(), ReadLastBackup {}).await.unwrap();
@@ -250,7 +256,7 @@ async fn a_backup_is_good_only_while_it_can_be_read_back() {
 }
 
 #[tokio::test]
-async fn backups_in_a_bucket_are_checked_restored_from_and_deleted() {
+async fn s3_backups_are_verified_restored_and_pruned() {
     let (world, server) = (world().await, S3Server::start().await);
     let s3 = server.settings();
     world.settings.store(Arc::new(BackupSettings {
@@ -278,7 +284,7 @@ async fn backups_in_a_bucket_are_checked_restored_from_and_deleted() {
 }
 
 #[tokio::test]
-async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes_nothing() {
+async fn account_restore_recovers_relationships_and_is_idempotent() {
     let world = world().await;
     let storage = &world.fixture.storage;
     for name in ["a", "b"] {
@@ -330,7 +336,7 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
     assert!(read(&world.uploads, "film").await.unwrap() == film);
     let renewed = world.fixture.live.new_contacts.lock().unwrap().clone();
     assert_eq!(renewed, [("a@one.example".to_owned(), "b@one.example".to_owned())]);
-    assert_eq!(storage.groups().of_account(a).await.unwrap().len(), 1);
+    assert_eq!(storage.groups().memberships(a).await.unwrap().len(), 1);
     assert_eq!(
         storage.rooms().affiliations(room).await.unwrap(),
         [RoomAffiliation::new("a@one.example", "owner")]
@@ -347,18 +353,18 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
         "contacts: 0, messages: 0, files: 0"
     );
     assert_eq!(world.archived(a.into()).await[..2], ["retracted", "hers"]);
-    assert!(storage.groups().of_account(a).await.unwrap().is_empty());
+    assert!(storage.groups().memberships(a).await.unwrap().is_empty());
     assert!(report(&world.restore("c@one.example", false).await).contains("does not have c@one.example"));
 
     world.delete("a@one.example").await;
     world.fixture.add("a@one.example").await;
     assert!(report(&world.restore("a@one.example", true).await).contains("messages: 251"));
-    let namesake = storage.groups().of_account(world.id("a").await).await.unwrap();
+    let namesake = storage.groups().memberships(world.id("a").await).await.unwrap();
     assert!(namesake.is_empty(), "the JID may now belong to a different user");
 }
 
 #[tokio::test]
-async fn restored_published_data_gives_no_rights_to_a_new_account_with_an_old_name() {
+async fn restored_pubsub_node_grants_nothing_to_reused_jid() {
     let world = world().await;
     let pubsub = world.fixture.storage.pubsub();
     for name in ["a", "b", "c"] {
@@ -388,7 +394,7 @@ async fn restored_published_data_gives_no_rights_to_a_new_account_with_an_old_na
 }
 
 #[tokio::test]
-async fn a_restored_room_gives_no_rights_to_a_new_account_with_an_old_name() {
+async fn restored_room_grants_nothing_to_reused_jid() {
     let world = world().await;
     let (storage, address) = (&world.fixture.storage, "garden@conference.one.example");
     for name in ["a", "b"] {
@@ -454,7 +460,7 @@ async fn read(uploads: &Uploads, id: &str) -> Option<Vec<u8>> {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn uploaded_files_come_along_to_every_kind_of_database() {
+async fn uploads_are_restored_into_every_database_type() {
     let world = world().await;
     world.fixture.add("a@one.example").await;
     let large: Vec<u8> = (0..=u8::MAX).cycle().take(2_500_000).collect();
@@ -463,8 +469,8 @@ async fn uploaded_files_come_along_to_every_kind_of_database() {
     let (_file, backup) = world.back_up(true).await;
     assert_eq!(backup.server_files()["secret.key"], "abc");
     for (kind, place) in [
-        (Kind::Sqlite, FilePlace::Directory),
-        (Kind::Postgres, FilePlace::Database),
+        (Kind::Sqlite, FileLocation::Directory),
+        (Kind::Postgres, FileLocation::Database),
     ] {
         let database = fresh(kind).await.unwrap();
         let options = Options::new(database.url());
@@ -482,12 +488,12 @@ async fn uploaded_files_come_along_to_every_kind_of_database() {
         .unwrap();
         assert_eq!(read(&uploads, "cat").await.unwrap(), b"miaow", "{kind}");
         assert!(read(&uploads, "film").await.unwrap() == large, "{kind}");
-        assert_eq!(uploads.files.find("film").await.unwrap().unwrap().place, place);
+        assert_eq!(uploads.files.find("film").await.unwrap().unwrap().location, place);
         let page = ListAuditLog {
             operation: "backup.restore".into(),
             ..ListAuditLog::default()
         };
-        let operations = Fixture::on(storage.clone(), Arc::new(storage::SystemClock))
+        let operations = Fixture::from_storage(storage.clone(), Arc::new(storage::SystemClock))
             .await
             .call(&local(), page)
             .await
@@ -499,7 +505,7 @@ async fn uploaded_files_come_along_to_every_kind_of_database() {
 }
 
 #[tokio::test]
-async fn a_backup_can_leave_out_files_and_lacks_what_cannot_be_read() {
+async fn backup_can_omit_files_and_skips_unreadable_ones() {
     let world = world().await;
     world.fixture.add("a@one.example").await;
     world.upload("cat", b"miaow").await;
@@ -530,16 +536,16 @@ async fn a_backup_can_leave_out_files_and_lacks_what_cannot_be_read() {
 }
 
 #[tokio::test]
-async fn only_owners_make_backups_and_each_is_recorded() {
+async fn backups_are_owner_only_and_audited() {
     let world = world().await;
     for role in [Role::ReadOnly, Role::Host("one.example".into()), Role::User] {
         let actor = administrator("a@one.example", role);
-        let refused = world
+        let rejected = world
             .fixture
             .call(&actor, CreateBackup { files: Some(true) })
             .await
             .err();
-        assert!(matches!(refused, Some(OpsError::Denied { .. })), "{refused:?}");
+        assert!(matches!(rejected, Some(OpsError::Denied { .. })), "{rejected:?}");
     }
     world.back_up(true).await;
     let page = ListAuditLog {

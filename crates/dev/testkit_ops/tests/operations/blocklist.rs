@@ -54,12 +54,12 @@ async fn listed(fixture: &Services, after: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_block_holds_at_once_closes_connections_and_says_what_it_removed() {
+async fn block_applies_immediately_closes_connections_and_reports_removals() {
     let harness = Harness::open().await;
     let (fixture, servers) = open(&harness, true);
     harness.account("juliet@localhost").await;
     let message = "<message type='chat' from='eve@bücher.example' to='juliet@localhost'><body>Buy</body></message>";
-    harness.arrives(message).await;
+    harness.inject(message).await;
     let result = fixture
         .call(
             &local(),
@@ -148,11 +148,11 @@ async fn a_block_holds_at_once_closes_connections_and_says_what_it_removed() {
 }
 
 #[tokio::test]
-async fn addresses_of_this_server_and_other_texts_are_refused() {
+async fn local_and_invalid_jids_cannot_be_blocked() {
     let harness = Harness::open().await;
     for is_running in [true, false] {
         let (fixture, _) = open(&harness, is_running);
-        for (address, why) in [
+        for (address, expected) in [
             ("Localhost.", "belongs to this server"),
             ("pubsub.example.net", "belongs to this server"),
             ("juliet@localhost", "lock it instead"),
@@ -174,7 +174,7 @@ async fn addresses_of_this_server_and_other_texts_are_refused() {
                 .await
                 .unwrap_err()
                 .to_string();
-            assert!(error.contains(why), "{address}: {error}");
+            assert!(error.contains(expected), "{address}: {error}");
         }
         assert!(
             fixture
@@ -193,7 +193,7 @@ async fn addresses_of_this_server_and_other_texts_are_refused() {
 }
 
 #[tokio::test]
-async fn a_list_is_blocked_up_to_its_first_refused_address() {
+async fn bulk_block_stops_at_first_invalid_entry() {
     let harness = Harness::open().await;
     let (fixture, servers) = open(&harness, true);
     let addresses = ["Spam.co.uk", "spam@com", "192.0.2.1", "[2001:db8::1]"];
@@ -208,7 +208,7 @@ async fn a_list_is_blocked_up_to_its_first_refused_address() {
         .unwrap();
     assert_eq!(blocked, addresses.map(str::to_lowercase));
     assert_eq!(servers.closed.lock().unwrap().len(), 3);
-    let refused = fixture
+    let rejected = fixture
         .call(
             &local(),
             BlockAll {
@@ -216,14 +216,14 @@ async fn a_list_is_blocked_up_to_its_first_refused_address() {
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::Field(_))));
+    assert!(matches!(rejected, Err(OpsError::Field(_))));
     for (address, expected) in [("eve@a.example", true), ("eve@b.example", false), ("a@b.com", false)] {
         assert_eq!(harness.router.blocklist().blocks(&jid(address)), expected, "{address}");
     }
 }
 
 #[tokio::test]
-async fn to_unblock_a_domain_leaves_its_exemption() {
+async fn unblocking_domain_keeps_exemption() {
     let harness = Harness::open().await;
     let (fixture, _) = open(&harness, true);
     fixture
@@ -270,11 +270,11 @@ async fn to_unblock_a_domain_leaves_its_exemption() {
 }
 
 #[tokio::test]
-async fn only_owners_change_the_lists_and_the_audit_log_has_the_attempts() {
+async fn blocklist_changes_are_owner_only_and_attempts_are_audited() {
     let harness = Harness::open().await;
     let (fixture, _) = open(&harness, true);
-    let chief = administrator("chief@localhost", Role::Host("localhost".into()));
-    for actor in [&reader(), &chief] {
+    let host_admin = administrator("chief@localhost", Role::Host("localhost".into()));
+    for actor in [&reader(), &host_admin] {
         for outcome in [
             fixture
                 .call(
@@ -324,19 +324,19 @@ async fn only_owners_change_the_lists_and_the_audit_log_has_the_attempts() {
                 )
                 .await,
             fixture
-                .call(&chief, ListBlocklist { page: Page::first(1) })
+                .call(&host_admin, ListBlocklist { page: Page::first(1) })
                 .await
                 .map(drop),
             fixture
                 .call(
-                    &chief,
+                    &host_admin,
                     CheckBlocklist {
                         address: "spam.example".to_owned(),
                     },
                 )
                 .await
                 .map(drop),
-            fixture.call(&chief, ListSharedBlocklists {}).await.map(drop),
+            fixture.call(&host_admin, ListSharedBlocklists {}).await.map(drop),
         ] {
             assert!(matches!(outcome, Err(OpsError::Denied { .. })), "{outcome:?}");
         }
@@ -346,11 +346,11 @@ async fn only_owners_change_the_lists_and_the_audit_log_has_the_attempts() {
 }
 
 #[tokio::test]
-async fn domains_of_the_property_are_entries_of_the_same_list() {
+async fn blocklist_includes_domains_from_property() {
     let harness = Harness::open().await;
     let (fixture, _) = open(&harness, false);
     let value = "C.example,a.example";
-    fixture.call(&local(), SetProperty::of(PROPERTY, value)).await.unwrap();
+    fixture.call(&local(), SetProperty::new(PROPERTY, value)).await.unwrap();
     for domain in ["b.example", "c.example"] {
         assert!(
             !fixture
@@ -384,7 +384,7 @@ async fn domains_of_the_property_are_entries_of_the_same_list() {
 }
 
 #[tokio::test]
-async fn a_block_reports_an_unresponsive_node_and_leaves_the_property_alone() {
+async fn block_reports_unresponsive_node_without_changing_property() {
     let cluster = ClusterHarness::open(2).await;
     let (fixture, _) = open(cluster.harness(1), true);
     assert!(
@@ -400,7 +400,7 @@ async fn a_block_reports_an_unresponsive_node_and_leaves_the_property_alone() {
             .unwrap()
             .is_everywhere
     );
-    cluster.leave_unanswered(2, 1);
+    cluster.time_out_requests(2, 1);
     assert!(
         !fixture
             .call(
@@ -427,7 +427,7 @@ async fn a_block_reports_an_unresponsive_node_and_leaves_the_property_alone() {
 }
 
 #[tokio::test]
-async fn the_check_names_the_shared_list_that_blocks_an_address() {
+async fn check_names_shared_list_that_blocks_jid() {
     let harness = Harness::open().await;
     let (fixture, _) = open(&harness, true);
     assert!(

@@ -13,12 +13,12 @@ use ops::{
     Command as _, OpsError, Services,
     cluster::{
         AfterDrain, CLUSTER_ENABLED, ClusterMember, DrainNode, FindNode, ListCaches, ListNodes, LocalClusterState,
-        NoCluster, Node, NodeState, RestartNode, ShowCluster, SwitchCluster,
+        NoCluster, Node, NodeState, RestartNode, SetClustering, ShowCluster,
     },
     properties::{Pinned, Pins, SetProperty, ValueScope},
     sessions::{FilterSessions, ListSessions, SessionFilter, SessionPage, Silent},
 };
-use storage::{Audit, NewServer, NodeStatus, Options, Scope, ServerState, Storage};
+use storage::{Audit, HeartbeatState, NodeRegistration, NodeStatus, Options, Scope, Storage};
 use testkit::databases::{self, TestDatabase};
 
 use crate::{local, permissions};
@@ -38,11 +38,13 @@ async fn fixture_with(kind: databases::Kind, pins: Pins) -> ClusterFixture {
     let database = databases::migrated(kind).await.unwrap();
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();
     let live = Arc::new(FakeCluster::default());
-    let base = crate::Fixture::on(storage, Arc::new(SystemClock)).await.with(|parts| {
-        parts.definitions = vec![definition(CLUSTER_ENABLED, Kind::Bool, Value::Bool(false))];
-        parts.pins = pins;
-        parts.cluster = Arc::clone(&live) as _;
-    });
+    let base = crate::Fixture::from_storage(storage, Arc::new(SystemClock))
+        .await
+        .with(|parts| {
+            parts.definitions = vec![definition(CLUSTER_ENABLED, Kind::Bool, Value::Bool(false))];
+            parts.pins = pins;
+            parts.cluster = Arc::clone(&live) as _;
+        });
     ClusterFixture {
         base,
         live,
@@ -61,7 +63,7 @@ impl Deref for ClusterFixture {
 impl ClusterFixture {
     /// Scripts the states that the node reports, one per query. The last one repeats.
     pub(crate) fn set_states(&self, states: impl IntoIterator<Item = LocalClusterState>) {
-        *self.live.here.lock().unwrap() = states.into_iter().collect();
+        *self.live.states.lock().unwrap() = states.into_iter().collect();
     }
 
     /// Enables or disables clustering with a zero timeout, and returns the reason the change is still pending.
@@ -71,27 +73,27 @@ impl ClusterFixture {
             clustering,
             ..Services::clone(self)
         };
-        let status = services.call(&local(), SwitchCluster { enabled }).await.unwrap();
+        let status = services.call(&local(), SetClustering { enabled }).await.unwrap();
         status.pending.unwrap().to_string()
     }
 
     /// Tries to set `cluster.enabled` directly and returns the error message.
-    async fn set(&self, place: ValueScope, value: &str) -> String {
+    async fn set_error(&self, scope: ValueScope, value: &str) -> String {
         let set = self
             .call(
                 &local(),
                 SetProperty {
-                    scope: place,
-                    ..SetProperty::of(CLUSTER_ENABLED, value)
+                    scope,
+                    ..SetProperty::new(CLUSTER_ENABLED, value)
                 },
             )
             .await;
         set.unwrap_err().to_string()
     }
 
-    async fn is_on(&self) -> bool {
-        let held = self.properties.effective_values().await.unwrap();
-        held[CLUSTER_ENABLED].value == Value::Bool(true)
+    async fn is_enabled(&self) -> bool {
+        let values = self.properties.effective_values().await.unwrap();
+        values[CLUSTER_ENABLED].value == Value::Bool(true)
     }
 
     async fn changes(&self) -> usize {
@@ -99,14 +101,14 @@ impl ClusterFixture {
     }
 
     pub(crate) async fn register(&self, key: &str, name: &str, node_status: NodeStatus) -> u64 {
-        let server = NewServer {
+        let server = NodeRegistration {
             server_key: key.into(),
             name: name.into(),
             version: "1.2.3".into(),
             protocol_min: 1,
             protocol_max: 1,
             link_key: [0; 32],
-            state: ServerState {
+            state: HeartbeatState {
                 node_status,
                 addresses: vec![format!("{key}.example:5701"), "10.0.0.1:5701".into()],
             },
@@ -116,30 +118,30 @@ impl ClusterFixture {
 }
 
 #[tokio::test]
-async fn clustering_on_sqlite_is_refused_with_the_reason() {
+async fn clustering_on_sqlite_is_rejected_with_reason() {
     let fixture = fixture(databases::Kind::Sqlite).await;
-    let refused = fixture
-        .call(&local(), SwitchCluster { enabled: true })
+    let rejected = fixture
+        .call(&local(), SetClustering { enabled: true })
         .await
         .unwrap_err()
         .to_string();
     assert!(
-        refused.contains("SQLite supports only one server") && refused.contains("Set database.url to a PostgreSQL"),
-        "{refused}"
+        rejected.contains("SQLite supports only one server") && rejected.contains("Set database.url to a PostgreSQL"),
+        "{rejected}"
     );
     assert_eq!(
-        fixture.set(ValueScope::Cluster, "true").await,
-        refused,
+        fixture.set_error(ValueScope::Cluster, "true").await,
+        rejected,
         "setting the property should give the same error"
     );
     let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
     assert_eq!(
         (status.can_enable, status.reason.map(|reason| reason.to_string())),
-        (false, Some(refused))
+        (false, Some(rejected))
     );
     assert_eq!((status.enabled, status.database.as_str()), (false, "sqlite"));
     assert_eq!(fixture.changes().await, 0);
-    fixture.call(&local(), SwitchCluster { enabled: false }).await.unwrap();
+    fixture.call(&local(), SetClustering { enabled: false }).await.unwrap();
 }
 
 #[tokio::test]
@@ -148,16 +150,16 @@ async fn stored_value_does_not_enable_clustering_on_sqlite() {
     let properties = fixture.storage.properties();
     let set = properties.set(&Scope::Cluster, CLUSTER_ENABLED, "true", "x", Audit::Plain);
     set.await.unwrap();
-    assert!(!fixture.is_on().await);
+    assert!(!fixture.is_enabled().await);
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn clustering_cannot_be_set_for_a_single_node() {
+async fn clustering_cannot_be_set_per_node() {
     let fixture = fixture(databases::Kind::Postgres).await;
     for value in ["true", "false"] {
         assert_eq!(
-            fixture.set(ValueScope::Node, value).await,
+            fixture.set_error(ValueScope::Node, value).await,
             "cluster.enabled applies to all servers that share the database: it cannot be set for one of them"
         );
     }
@@ -166,10 +168,10 @@ async fn clustering_cannot_be_set_for_a_single_node() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn enabling_sets_all_servers_and_waits_until_this_one_has_joined() {
+async fn enabling_applies_cluster_wide_and_waits_for_join() {
     let fixture = fixture(databases::Kind::Postgres).await;
-    fixture.set_states([NodeStatus::Alone, NodeStatus::Joining, NodeStatus::Member].map(local_state));
-    let status = fixture.call(&local(), SwitchCluster { enabled: true }).await.unwrap();
+    fixture.set_states([NodeStatus::Standalone, NodeStatus::Joining, NodeStatus::Member].map(local_state));
+    let status = fixture.call(&local(), SetClustering { enabled: true }).await.unwrap();
     assert_eq!((status.enabled, status.state), (true, Some(NodeState::Member)));
     assert_eq!((status.can_enable, status.reason), (true, None));
     let changes = fixture.storage.properties().history(None, None, 10).await.unwrap();
@@ -178,15 +180,15 @@ async fn enabling_sets_all_servers_and_waits_until_this_one_has_joined() {
         ("local:root", &Scope::Cluster)
     );
 
-    fixture.set_states([NodeStatus::Member, NodeStatus::Alone].map(local_state));
-    let status = fixture.call(&local(), SwitchCluster { enabled: false }).await.unwrap();
+    fixture.set_states([NodeStatus::Member, NodeStatus::Standalone].map(local_state));
+    let status = fixture.call(&local(), SetClustering { enabled: false }).await.unwrap();
     assert_eq!((status.enabled, status.state), (false, Some(NodeState::Alone)));
-    assert!(!fixture.is_on().await);
+    assert!(!fixture.is_enabled().await);
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn enabling_fails_with_the_reason_if_the_server_does_not_join() {
+async fn enabling_reports_why_node_did_not_join() {
     let fixture = fixture(databases::Kind::Postgres).await;
     let stuck = LocalClusterState {
         problem: Some(Text::untranslated("no port is free in 5701-5800")),
@@ -198,15 +200,18 @@ async fn enabling_fails_with_the_reason_if_the_server_does_not_join() {
         failed,
         "clustering is on, but this server has not joined the cluster within 0 s: no port is free in 5701-5800"
     );
-    assert!(fixture.is_on().await, "clustering should stay enabled, since other nodes may have joined");
+    assert!(
+        fixture.is_enabled().await,
+        "clustering should stay enabled, since other nodes may have joined"
+    );
 
     for node_status in [NodeStatus::Member, NodeStatus::Fenced, NodeStatus::Draining] {
         fixture.set_states([local_state(node_status)]);
         let failed = fixture.pending(false).await;
-        let word = NodeState::from(node_status);
+        let state = NodeState::from(node_status);
         assert_eq!(
             failed,
-            format!("clustering is off, but this server has not left the cluster within 0 s: it is {word}")
+            format!("clustering is off, but this server has not left the cluster within 0 s: it is {state}")
         );
     }
 }
@@ -219,32 +224,32 @@ async fn pinned_clustering_cannot_be_enabled() {
         by: "hearth.toml:7".into(),
     };
     let fixture = fixture_with(databases::Kind::Postgres, Pins::from([(CLUSTER_ENABLED.into(), pin)])).await;
-    let refused = fixture
-        .call(&local(), SwitchCluster { enabled: true })
+    let rejected = fixture
+        .call(&local(), SetClustering { enabled: true })
         .await
         .unwrap_err()
         .to_string();
-    assert_eq!(refused, "cluster.enabled is pinned by hearth.toml:7: change it there");
+    assert_eq!(rejected, "cluster.enabled is pinned by hearth.toml:7: change it there");
     let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
     assert_eq!(
         (status.can_enable, status.reason.map(|reason| reason.to_string())),
-        (false, Some(refused))
+        (false, Some(rejected))
     );
     assert_eq!(fixture.changes().await, 0);
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn clustering_can_be_enabled_without_a_running_server() {
+async fn clustering_can_be_enabled_without_running_server() {
     let fixture = fixture(databases::Kind::Postgres).await;
     let offline = fixture.base.with(|parts| parts.cluster = Arc::new(NoCluster));
-    let status = offline.call(&local(), SwitchCluster { enabled: true }).await.unwrap();
+    let status = offline.call(&local(), SetClustering { enabled: true }).await.unwrap();
     assert_eq!((status.enabled, status.state, status.node), (true, None, None));
-    fixture.register("two", "chat2", NodeStatus::Alone).await;
+    fixture.register("two", "chat2", NodeStatus::Standalone).await;
     assert_eq!(offline.call(&local(), ListNodes {}).await.unwrap().nodes.len(), 1);
     assert!(
         !offline
-            .call(&local(), SwitchCluster { enabled: false })
+            .call(&local(), SetClustering { enabled: false })
             .await
             .unwrap()
             .enabled
@@ -274,7 +279,7 @@ async fn node_list_combines_database_and_cluster_state() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     let one = fixture.register("one", "chat1", NodeStatus::Joining).await;
     let two = fixture.register("two", "chat2", NodeStatus::Member).await;
-    let three = fixture.register("three", "chat3", NodeStatus::Alone).await;
+    let three = fixture.register("three", "chat3", NodeStatus::Standalone).await;
     let member = ClusterMember {
         node: two,
         sessions: 9,
@@ -283,7 +288,7 @@ async fn node_list_combines_database_and_cluster_state() {
     };
     fixture.set_states([LocalClusterState {
         node: Some(one),
-        senior: Some(two),
+        leader: Some(two),
         group: Some("1-abc".into()),
         members: vec![member],
         ..local_state(NodeStatus::Member)
@@ -309,7 +314,7 @@ async fn node_list_combines_database_and_cluster_state() {
         silent_secs: 0,
         slow: None,
     };
-    let senior = Node {
+    let leader = Node {
         senior: true,
         sessions: Some(9),
         joined_at: Some(ops::time(7)),
@@ -320,7 +325,7 @@ async fn node_list_combines_database_and_cluster_state() {
         nodes,
         [
             node(one, "one", "chat1", NodeState::Member),
-            senior,
+            leader,
             node(three, "three", "chat3", NodeState::Alone),
         ]
     );
@@ -338,7 +343,7 @@ async fn caches_are_sorted_by_name() {
 }
 
 #[tokio::test]
-async fn cluster_status_works_without_the_database() {
+async fn cluster_status_works_without_database() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     fixture.storage.close().await.unwrap();
     fixture.set_states([local_state(NodeStatus::Member)]);
@@ -349,7 +354,7 @@ async fn cluster_status_works_without_the_database() {
 }
 
 #[tokio::test]
-async fn drain_needs_an_unambiguous_server() {
+async fn drain_requires_unambiguous_node() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     for (key, name) in [
         ("one", "chat1"),
@@ -413,18 +418,18 @@ async fn drain_needs_an_unambiguous_server() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn host_administrator_has_no_access_to_the_cluster() {
+async fn host_administrator_cannot_access_cluster() {
     let fixture = fixture(databases::Kind::Postgres).await;
     fixture.register("two", "chat2", NodeStatus::Member).await;
-    let actor = permissions::of_one();
+    let actor = permissions::one_example_admin();
     let denied = |error: OpsError| assert!(matches!(error, OpsError::Denied { .. }), "{error}");
     denied(fixture.call(&actor, ShowCluster {}).await.unwrap_err());
     denied(fixture.call(&actor, ListNodes {}).await.unwrap_err());
     denied(fixture.call(&actor, ListCaches { node: 1 }).await.unwrap_err());
-    denied(fixture.call(&actor, SwitchCluster { enabled: true }).await.unwrap_err());
+    denied(fixture.call(&actor, SetClustering { enabled: true }).await.unwrap_err());
     denied(
         fixture
-            .call(&actor, SwitchCluster { enabled: false })
+            .call(&actor, SetClustering { enabled: false })
             .await
             .unwrap_err(),
     );
@@ -455,7 +460,7 @@ async fn host_administrator_has_no_access_to_the_cluster() {
 }
 
 #[tokio::test]
-async fn session_pages_cover_all_nodes_and_name_those_without_an_answer() {
+async fn session_pages_cover_all_nodes_and_name_unresponsive_ones() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     let filter = |text: &str, after: &str| SessionFilter {
         host: None,
@@ -511,16 +516,16 @@ async fn session_pages_cover_all_nodes_and_name_those_without_an_answer() {
     assert_eq!((jids(&found), found.total), (vec!["c@two.example/x".to_owned()], 1));
 
     // A host administrator sees only their own host, regardless of the filter.
-    let asked = SessionFilter {
+    let other_host = SessionFilter {
         host: Some("two.example".into()),
         ..filter("", "")
     };
     let own = fixture
         .call(
-            &permissions::of_one(),
+            &permissions::one_example_admin(),
             FilterSessions {
                 node: None,
-                filter: asked,
+                filter: other_host,
             },
         )
         .await
@@ -529,7 +534,7 @@ async fn session_pages_cover_all_nodes_and_name_those_without_an_answer() {
 }
 
 #[tokio::test]
-async fn error_for_caches_names_the_node_that_does_not_answer() {
+async fn cache_list_error_names_unresponsive_node() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     for key in ["one", "two", "three"] {
         fixture.register(key, key, NodeStatus::Member).await;
@@ -539,15 +544,15 @@ async fn error_for_caches_names_the_node_that_does_not_answer() {
         caches.iter().map(|cache| cache.name.as_str()).collect::<Vec<_>>(),
         ["rooms", "sessions"]
     );
-    let silent = fixture.call(&local(), ListCaches { node: 3 }).await.unwrap_err();
+    let error = fixture.call(&local(), ListCaches { node: 3 }).await.unwrap_err();
     assert_eq!(
-        silent.to_string(),
+        error.to_string(),
         "server three does not answer: it did not answer in time"
     );
 }
 
 #[tokio::test]
-async fn a_server_is_found_by_its_name_and_by_the_numbers_that_it_had() {
+async fn node_is_found_by_name_and_by_current_or_former_id() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     let first = fixture.register("one", "chat1", NodeStatus::Member).await;
     let stopped = fixture.register("two", "chat2", NodeStatus::Member).await;
@@ -568,7 +573,7 @@ async fn a_server_is_found_by_its_name_and_by_the_numbers_that_it_had() {
     }
     let denied = fixture
         .call(
-            &permissions::of_one(),
+            &permissions::one_example_admin(),
             FindNode {
                 node: "chat1".to_owned(),
             },
@@ -579,9 +584,9 @@ async fn a_server_is_found_by_its_name_and_by_the_numbers_that_it_had() {
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn cluster_summary_names_the_failed_servers() {
+async fn cluster_summary_names_failed_nodes() {
     let fixture = fixture(databases::Kind::Postgres).await;
-    let here = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let this_node = fixture.register("one", "chat1", NodeStatus::Member).await;
     let other = fixture.register("two", "chat2", NodeStatus::Member).await;
     let member = |node| ClusterMember {
         node,
@@ -590,18 +595,18 @@ async fn cluster_summary_names_the_failed_servers() {
         is_voter: true,
     };
     fixture.set_states([LocalClusterState {
-        node: Some(here),
-        members: vec![member(here), member(other)],
+        node: Some(this_node),
+        members: vec![member(this_node), member(other)],
         ..local_state(NodeStatus::Member)
     }]);
     let summary = fixture.clustering.summary().await;
     assert_eq!((summary.members, summary.failed), (2, Vec::new()));
 
-    let cut_off = ServerState {
+    let fenced = HeartbeatState {
         node_status: NodeStatus::Fenced,
         addresses: Vec::new(),
     };
-    assert!(fixture.storage.cluster().heartbeat(other, &cut_off).await.unwrap());
+    assert!(fixture.storage.cluster().heartbeat(other, &fenced).await.unwrap());
     let summary = fixture.clustering.summary().await;
     let names: Vec<_> = summary.failed.iter().map(|server| server.name.as_str()).collect();
     assert_eq!((summary.members, names), (1, vec!["chat2"]));
@@ -624,17 +629,17 @@ async fn cluster_summary_names_the_failed_servers() {
 }
 
 #[tokio::test]
-async fn cluster_summary_names_the_senior_node() {
+async fn cluster_summary_names_leader() {
     let fixture = fixture(databases::Kind::Sqlite).await;
     let id = fixture.register("k", "n7", NodeStatus::Member).await;
-    let here = |senior| LocalClusterState {
-        senior: Some(senior),
+    let with_leader = |leader| LocalClusterState {
+        leader: Some(leader),
         ..local_state(NodeStatus::Member)
     };
-    fixture.set_states([here(id)]);
-    assert_eq!(fixture.clustering.summary().await.senior.as_deref(), Some("n7"));
-    fixture.set_states([here(99)]);
-    assert_eq!(fixture.clustering.summary().await.senior.as_deref(), Some("number 99"));
+    fixture.set_states([with_leader(id)]);
+    assert_eq!(fixture.clustering.summary().await.leader.as_deref(), Some("n7"));
+    fixture.set_states([with_leader(99)]);
+    assert_eq!(fixture.clustering.summary().await.leader.as_deref(), Some("number 99"));
 }
 
 #[tokio::test]
@@ -644,7 +649,7 @@ async fn session_list_names_unreachable_nodes_except_to_host_administrators() {
         fixture.register(name, name, NodeStatus::Member).await;
     }
 
-    for (actor, node) in [(local(), "chat3"), (permissions::of_one(), "3")] {
+    for (actor, node) in [(local(), "chat3"), (permissions::one_example_admin(), "3")] {
         let page = fixture.call(&actor, ListSessions::default()).await.unwrap();
         let note = ListSessions::default().print(&page).note.unwrap();
         assert_eq!(note, format!("results are incomplete; unreachable nodes: {node}"));

@@ -15,13 +15,13 @@ use testkit::databases::Kind;
 use crate::{
     cluster::{ClusterFixture, fixture, local_state},
     local,
-    permissions::of_one,
+    permissions::one_example_admin,
     reader,
 };
 
-async fn operations(fixture: &ClusterFixture) -> Vec<(String, String, String)> {
-    let record = fixture.storage.audit();
-    let rows = record.list(&storage::AuditFilter::default(), 50).await.unwrap();
+async fn audit_entries(fixture: &ClusterFixture) -> Vec<(String, String, String)> {
+    let audit = fixture.storage.audit();
+    let rows = audit.list(&storage::AuditFilter::default(), 50).await.unwrap();
     let listed = rows.into_iter().rev();
     listed
         .map(|row| {
@@ -39,15 +39,15 @@ async fn all_receivers_share_one_cluster_snapshot() {
     let fixture = fixture(Kind::Sqlite).await;
     fixture.register("two", "chat2", NodeStatus::Member).await;
     fixture.set_states([local_state(NodeStatus::Member)]);
-    let mut watching = Vec::new();
+    let mut receivers = Vec::new();
     for _ in 0..20 {
-        watching.push(fixture.call(&local(), WatchCluster).await.unwrap());
+        receivers.push(fixture.call(&local(), WatchCluster).await.unwrap());
     }
-    for pictures in &mut watching {
-        let picture = pictures.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+    for receiver in &mut receivers {
+        let picture = receiver.wait_for(Option::is_some).await.unwrap().clone().unwrap();
         assert_eq!(picture.nodes.as_ref().unwrap().len(), 1);
     }
-    let with_reports = watching[19]
+    let with_reports = receivers[19]
         .wait_for(|snapshot| snapshot.as_ref().is_some_and(|snapshot| !snapshot.reports.is_empty()))
         .await
         .unwrap()
@@ -58,30 +58,30 @@ async fn all_receivers_share_one_cluster_snapshot() {
         with_reports.reports[&2].is_err(),
         "an unresponsive node's error should be preserved"
     );
-    assert_eq!(fixture.live.asked.load(Ordering::Relaxed), 1);
+    assert_eq!(fixture.live.report_requests.load(Ordering::Relaxed), 1);
 
     // The shared task stops when the last receiver is dropped and restarts for the next one.
-    drop(watching);
-    while fixture.live.asked.load(Ordering::Relaxed) == 1 {
+    drop(receivers);
+    while fixture.live.report_requests.load(Ordering::Relaxed) == 1 {
         let mut again = fixture.call(&local(), WatchCluster).await.unwrap();
         again.wait_for(Option::is_some).await.unwrap();
         drop(again);
         tokio::task::yield_now().await;
     }
     assert!(matches!(
-        fixture.call(&of_one(), WatchCluster).await,
+        fixture.call(&one_example_admin(), WatchCluster).await,
         Err(OpsError::Denied { .. })
     ));
 }
 
 #[tokio::test]
-async fn only_a_failed_server_can_be_removed() {
+async fn only_failed_node_can_be_removed() {
     let fixture = fixture(Kind::Sqlite).await;
-    let here = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let this_node = fixture.register("one", "chat1", NodeStatus::Member).await;
     let member = fixture.register("two", "chat2", NodeStatus::Member).await;
     fixture.register("three", "chat3", NodeStatus::Member).await;
     fixture.set_states([LocalClusterState {
-        node: Some(here),
+        node: Some(this_node),
         members: vec![ClusterMember {
             node: member,
             sessions: 0,
@@ -127,11 +127,11 @@ async fn only_a_failed_server_can_be_removed() {
             "no server that shares this database has the number or name chat9",
         ),
     ] {
-        let refused = services
+        let rejected = services
             .call(&actor, RemoveNode { node: node.to_owned() })
             .await
             .unwrap_err();
-        assert_eq!(refused.to_string(), expected);
+        assert_eq!(rejected.to_string(), expected);
     }
     assert_eq!(
         without_waiting.call(&local(), ListNodes {}).await.unwrap().nodes.len(),
@@ -150,7 +150,7 @@ async fn only_a_failed_server_can_be_removed() {
         without_waiting.call(&local(), ListNodes {}).await.unwrap().nodes.len(),
         2
     );
-    let operations = operations(&fixture).await;
+    let operations = audit_entries(&fixture).await;
     assert_eq!(operations.len(), 6, "{operations:?}");
     let last = ("cluster.remove".to_owned(), "chat3".to_owned(), "done".to_owned());
     assert_eq!(operations[5], last);
@@ -164,7 +164,7 @@ async fn owners_can_clear_caches_that_allow_it() {
         (local(), "sessions", "sessions cannot be cleared: it is kept"),
         (local(), "others", "there is no cache others"),
     ] {
-        let refused = fixture
+        let rejected = fixture
             .call(
                 &actor,
                 ClearCache {
@@ -173,7 +173,7 @@ async fn owners_can_clear_caches_that_allow_it() {
             )
             .await
             .unwrap_err();
-        assert_eq!(refused.to_string(), expected);
+        assert_eq!(rejected.to_string(), expected);
     }
     assert!(fixture.live.cleared.lock().unwrap().is_empty());
     assert_eq!(
@@ -190,7 +190,7 @@ async fn owners_can_clear_caches_that_allow_it() {
         3
     );
     assert_eq!(*fixture.live.cleared.lock().unwrap(), ["rooms"]);
-    let operations = operations(&fixture).await;
+    let operations = audit_entries(&fixture).await;
     assert_eq!(operations.len(), 4, "{operations:?}");
     assert!(
         operations[1].2.starts_with("refused: ") && operations[3].2 == "done",
@@ -199,7 +199,7 @@ async fn owners_can_clear_caches_that_allow_it() {
 }
 
 #[tokio::test]
-async fn cache_entries_are_listed_in_pages() {
+async fn cache_entries_are_paginated() {
     let fixture = fixture(Kind::Sqlite).await;
     for key in ["one", "two"] {
         fixture.register(key, key, NodeStatus::Member).await;
@@ -228,18 +228,23 @@ async fn cache_entries_are_listed_in_pages() {
             "rooms",
             "server two does not answer: it did not answer in time",
         ),
-        (of_one(), 1, "rooms", "chief@one.example may not do this on the server"),
+        (
+            one_example_admin(),
+            1,
+            "rooms",
+            "chief@one.example may not do this on the server",
+        ),
     ] {
-        let refused = fixture
+        let rejected = fixture
             .call(&actor, ListCacheEntries { node, ..filter(cache) })
             .await
             .unwrap_err();
-        assert_eq!(refused.to_string(), expected);
+        assert_eq!(rejected.to_string(), expected);
     }
 }
 
 #[tokio::test]
-async fn metrics_history_covers_a_day_and_survives_a_restart() {
+async fn metrics_history_covers_one_day_and_survives_restart() {
     let fixture = fixture(Kind::Sqlite).await;
     let history = History::new(fixture.storage.clone(), "one".into());
     let day = 24 * 3_600_000_000;
@@ -254,8 +259,8 @@ async fn metrics_history_covers_a_day_and_survives_a_restart() {
     }
     let other = History::new(fixture.storage.clone(), "two".into());
     other.add(&at(now)).await.unwrap();
-    let first = fixture.register("one", "chat1", NodeStatus::Alone).await;
-    let second = fixture.register("one", "chat1", NodeStatus::Alone).await;
+    let first = fixture.register("one", "chat1", NodeStatus::Standalone).await;
+    let second = fixture.register("one", "chat1", NodeStatus::Standalone).await;
     assert_ne!(first, second);
     let seen = fixture
         .call(&reader(), ShowNodeHistory { node: second })

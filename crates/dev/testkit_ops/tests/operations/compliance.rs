@@ -15,7 +15,7 @@ use crate::{Fixture, fixture, local};
 const HOST: &str = "one.example";
 
 /// Archives two messages from 2001 for Juliet, then enables the compliance archive and backfills it.
-async fn recorded() -> Fixture {
+async fn fixture_with_archive() -> Fixture {
     let fixture = fixture().await;
     fixture.add("juliet@one.example").await;
     let host = fixture.storage.hosts().find(HOST).await.unwrap().unwrap();
@@ -64,7 +64,7 @@ async fn run_job(fixture: &Fixture, name: &str) {
 }
 
 /// Searches the compliance archive and returns the recipient of each match.
-async fn found(fixture: &Fixture, [of, with, text]: [&str; 3]) -> Vec<String> {
+async fn search(fixture: &Fixture, [of, with, text]: [&str; 3]) -> Vec<String> {
     let filter = ComplianceFilter {
         of: of.into(),
         with: with.into(),
@@ -86,16 +86,16 @@ async fn found(fixture: &Fixture, [of, with, text]: [&str; 3]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn earlier_messages_are_searched_and_exported() {
-    let fixture = recorded().await;
-    assert_eq!(found(&fixture, ["juliet", "", ""]).await.len(), 2);
-    assert_eq!(found(&fixture, ["", "", "pilgrim"]).await, ["romeo@far.example"]);
+async fn backfilled_messages_can_be_searched_and_exported() {
+    let fixture = fixture_with_archive().await;
+    assert_eq!(search(&fixture, ["juliet", "", ""]).await.len(), 2);
+    assert_eq!(search(&fixture, ["", "", "pilgrim"]).await, ["romeo@far.example"]);
     assert_eq!(
-        found(&fixture, ["far.example", "juliet@one.example", ""]).await,
+        search(&fixture, ["far.example", "juliet@one.example", ""]).await,
         ["romeo@far.example"]
     );
     assert!(
-        found(&fixture, ["far.example", "nurse@one.example", ""])
+        search(&fixture, ["far.example", "nurse@one.example", ""])
             .await
             .is_empty()
     );
@@ -117,8 +117,8 @@ async fn earlier_messages_are_searched_and_exported() {
 }
 
 #[tokio::test]
-async fn a_legal_hold_keeps_old_messages_and_the_recording() {
-    let (fixture, actor) = (recorded().await, local());
+async fn legal_hold_prevents_pruning_and_disabling() {
+    let (fixture, actor) = (fixture_with_archive().await, local());
     let (services, host, address) = (&fixture.services, || HOST.to_owned(), || "romeo@far.example".to_owned());
     services
         .call(
@@ -132,7 +132,7 @@ async fn a_legal_hold_keeps_old_messages_and_the_recording() {
         .await
         .unwrap();
     run_job(&fixture, "Prune compliance archives").await;
-    assert_eq!(found(&fixture, [""; 3]).await, [address()]);
+    assert_eq!(search(&fixture, [""; 3]).await, [address()]);
     let stopped = services
         .call(&actor, DisableCompliance { host: host() })
         .await
@@ -163,12 +163,12 @@ async fn a_legal_hold_keeps_old_messages_and_the_recording() {
         .await
         .unwrap();
     run_job(&fixture, "Prune compliance archives").await;
-    assert!(found(&fixture, [""; 3]).await.is_empty());
+    assert!(search(&fixture, [""; 3]).await.is_empty());
 }
 
 #[tokio::test]
-async fn a_legal_hold_says_if_no_account_has_its_address() {
-    let fixture = recorded().await;
+async fn legal_hold_flags_unknown_account() {
+    let fixture = fixture_with_archive().await;
     for (address, is_unknown) in [("Juliet", false), ("julia", true), ("romeo@far.example", false)] {
         let hold = PlaceLegalHold {
             host: HOST.into(),

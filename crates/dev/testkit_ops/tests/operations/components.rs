@@ -30,7 +30,7 @@ async fn with_components() -> Fixture {
 }
 
 #[tokio::test]
-async fn each_component_has_a_secret_of_its_own_that_can_be_replaced() {
+async fn each_component_has_own_rotatable_secret() {
     let fixture = with_components().await;
     let first = fixture
         .call(
@@ -108,9 +108,9 @@ async fn each_component_has_a_secret_of_its_own_that_can_be_replaced() {
 }
 
 #[tokio::test]
-async fn a_component_cannot_have_the_domain_of_a_host() {
+async fn component_cannot_use_host_domain() {
     let fixture = with_components().await;
-    let refused = fixture
+    let rejected = fixture
         .call(
             &local(),
             AddComponent {
@@ -119,7 +119,7 @@ async fn a_component_cannot_have_the_domain_of_a_host() {
         )
         .await
         .map(|it| it.secret);
-    assert!(matches!(refused, Err(OpsError::HostExists(_))), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::HostExists(_))), "{rejected:?}");
     assert!(
         fixture
             .call(&local(), ListComponents {})

@@ -10,7 +10,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use logins::{Applied, CheckResults, Configured, Install, LoginError, LoginStep, Logins, Setup, Written};
+use logins::{Applied, CheckResults, CurrentConfig, Install, LoginError, LoginStep, Logins, Setup, WriteOutcome};
 use ops::{
     Actor, OpsError, Page, Role, Services,
     access::{ConsoleSettings, ListAdministrators, RevokeRole, RoleName, Token},
@@ -50,7 +50,7 @@ pub(crate) async fn console_fixture() -> ConsoleFixture {
     };
     let storage = Storage::open(&options).await.unwrap();
     storage.hosts().seed(&["one.example", "two.example"]).await.unwrap();
-    let base = Fixture::on(storage, Arc::clone(&clock) as _).await;
+    let base = Fixture::from_storage(storage, Arc::clone(&clock) as _).await;
     for address in ["a@one.example", "b@one.example", "c@two.example"] {
         base.add(address).await;
     }
@@ -80,8 +80,8 @@ pub(crate) struct TestInstall {
 }
 
 impl Install for TestInstall {
-    fn configured(&self) -> Configured {
-        Configured {
+    fn configured(&self) -> CurrentConfig {
+        CurrentConfig {
             database: "sqlite:".into(),
             database_by: self.database_by.clone(),
             domains_by: None,
@@ -96,7 +96,7 @@ impl Install for TestInstall {
         Box::pin(std::future::ready(Vec::new()))
     }
 
-    fn write(&self, _: &str, _: &str) -> Written {
+    fn write(&self, _: &str, _: &str) -> WriteOutcome {
         panic!("unexpected attempt to write the database configuration")
     }
 
@@ -104,7 +104,7 @@ impl Install for TestInstall {
 }
 
 impl ConsoleFixture {
-    pub(crate) fn wait(&self, secs: i64) {
+    pub(crate) fn advance_clock(&self, secs: i64) {
         self.clock.0.fetch_add(secs * SECOND, Ordering::Relaxed);
     }
 
@@ -116,8 +116,8 @@ impl ConsoleFixture {
             .await
             .unwrap()
         {
-            LoginStep::In(token, actor) => (token, actor),
-            LoginStep::Code(_) => panic!("unexpected second-factor prompt"),
+            LoginStep::Complete(token, actor) => (token, actor),
+            LoginStep::NeedsCode(_) => panic!("unexpected second-factor prompt"),
         }
     }
 
@@ -127,12 +127,12 @@ impl ConsoleFixture {
 }
 
 #[tokio::test]
-async fn login_ends_after_15_idle_minutes_or_12_hours() {
+async fn login_expires_after_15_idle_minutes_or_12_hours() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (token, actor) = fixture.log_in("a@one.example").await;
     assert_eq!((actor.role(), actor.address()), (&Role::Owner, Some(FROM)));
-    fixture.wait(899);
+    fixture.advance_clock(899);
     assert!(
         fixture
             .subsystem::<Logins>()
@@ -142,7 +142,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
             .is_some(),
         "the login should still be valid"
     );
-    fixture.wait(899);
+    fixture.advance_clock(899);
     assert!(
         fixture
             .subsystem::<Logins>()
@@ -152,7 +152,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
             .is_some(),
         "the page view should have extended the login"
     );
-    fixture.wait(3);
+    fixture.advance_clock(3);
     assert!(
         fixture
             .subsystem::<Logins>()
@@ -173,9 +173,9 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
                 .unwrap()
                 .is_some()
         );
-        fixture.wait(600);
+        fixture.advance_clock(600);
     }
-    fixture.wait(1);
+    fixture.advance_clock(1);
     assert!(
         fixture
             .subsystem::<Logins>()
@@ -188,7 +188,7 @@ async fn login_ends_after_15_idle_minutes_or_12_hours() {
 }
 
 #[tokio::test]
-async fn account_without_a_role_gets_the_same_error_as_a_wrong_password() {
+async fn account_without_role_gets_wrong_password_error() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::ReadOnly).await;
     for (address, secret) in [
@@ -199,11 +199,14 @@ async fn account_without_a_role_gets_the_same_error_as_a_wrong_password() {
         ("", "secret"),
         ("a\0b", "sec\0ret"),
     ] {
-        let refused = fixture
+        let rejected = fixture
             .subsystem::<Logins>()
             .log_in(address, &password(secret), FROM)
             .await;
-        assert!(matches!(refused, Err(LoginError::Wrong)), "{address}: {refused:?}");
+        assert!(
+            matches!(rejected, Err(LoginError::InvalidCredentials)),
+            "{address}: {rejected:?}"
+        );
     }
 }
 
@@ -211,8 +214,9 @@ async fn account_without_a_role_gets_the_same_error_as_a_wrong_password() {
 async fn last_owner_cannot_be_removed() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
-    let is_last = |result: Result<(), OpsError>| assert!(matches!(result, Err(OpsError::LastOwner(_))), "{result:?}");
-    is_last(
+    let assert_last_owner =
+        |result: Result<(), OpsError>| assert!(matches!(result, Err(OpsError::LastOwner(_))), "{result:?}");
+    assert_last_owner(
         fixture
             .call(
                 &local(),
@@ -223,8 +227,8 @@ async fn last_owner_cannot_be_removed() {
             )
             .await,
     );
-    is_last(fixture.call(&local(), grant("a@one.example", &Role::ReadOnly)).await);
-    is_last(
+    assert_last_owner(fixture.call(&local(), grant("a@one.example", &Role::ReadOnly)).await);
+    assert_last_owner(
         fixture
             .call(
                 &local(),
@@ -246,13 +250,16 @@ async fn last_owner_cannot_be_removed() {
         )
         .await
         .unwrap();
-    let left = fixture
+    let remaining = fixture
         .call(&local(), ListAdministrators {})
         .await
         .unwrap()
         .administrators;
-    assert_eq!(left.len(), 1);
-    assert_eq!((left[0].jid.as_str(), left[0].role), ("b@one.example", RoleName::Owner));
+    assert_eq!(remaining.len(), 1);
+    assert_eq!(
+        (remaining[0].jid.as_str(), remaining[0].role),
+        ("b@one.example", RoleName::Owner)
+    );
 }
 
 #[tokio::test]
@@ -282,51 +289,51 @@ async fn only_owners_grant_roles_and_only_for_existing_hosts() {
 }
 
 #[tokio::test]
-async fn set_up_needs_the_token_and_works_once() {
+async fn setup_requires_token_and_works_once() {
     let fixture = console_fixture().await;
     let token = fixture.setup.token().to_owned();
-    let make = |token: String, address: &'static str| {
+    let create_owner = |token: String, address: &'static str| {
         let setup = fixture.setup.clone();
         async move {
             setup
-                .make_owner(&setup.admit(&token, FROM).await?, address, &password("secret"))
+                .create_owner(&setup.admit(&token, FROM).await?, address, &password("secret"))
                 .await
         }
     };
     assert!(matches!(
-        make("x".into(), "d@one.example").await,
+        create_owner("x".into(), "d@one.example").await,
         Err(OpsError::WrongToken)
     ));
     assert!(matches!(
-        make(token.clone(), "a@one.example").await,
+        create_owner(token.clone(), "a@one.example").await,
         Err(OpsError::Exists(_))
     ));
     assert!(fixture.setup.is_open().await.unwrap());
-    make(token.clone(), "d@one.example").await.unwrap();
+    create_owner(token.clone(), "d@one.example").await.unwrap();
     assert!(!fixture.setup.is_open().await.unwrap());
     assert!(matches!(
-        make(token, "e@one.example").await,
+        create_owner(token, "e@one.example").await,
         Err(OpsError::AlreadySetUp)
     ));
 }
 
 #[tokio::test]
-async fn set_up_chooses_a_domain_but_not_a_database_fixed_by_the_configuration() {
+async fn setup_can_choose_domain_but_not_override_configured_database() {
     let fixture = console_fixture().await;
     let setup = &fixture.setup;
     let token = setup.admit(setup.token(), FROM).await.unwrap();
     for text in ["", "a b", "a@b", "x/y"] {
         assert!(matches!(
             setup.choose_domain(&token, text).await,
-            Err(OpsError::NoDomain(_))
+            Err(OpsError::InvalidDomain(_))
         ));
     }
-    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Holds);
+    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Unchanged);
     let fixed = setup.choose_database(&token, Some("postgres://db/x"), true).await;
     assert!(matches!(fixed, Err(OpsError::Fixed { .. })), "{fixed:?}");
     setup.choose_domain(&token, "Chat.Example").await.unwrap();
     assert_eq!(setup.info().await.unwrap().domain, "chat.example");
-    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Restarts);
+    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Restarting);
     // The other hosts are kept because they have accounts.
     assert_eq!(
         setup.domains().await.unwrap(),
@@ -335,15 +342,15 @@ async fn set_up_chooses_a_domain_but_not_a_database_fixed_by_the_configuration()
 }
 
 #[tokio::test]
-async fn set_up_leaves_no_accounts_behind_without_a_confirmation() {
+async fn setup_requires_confirmation_to_abandon_accounts() {
     let fixture = console_fixture().await;
     let install = Arc::new(TestInstall { database_by: None });
     let setup = Setup::new(Services::clone(&fixture), install, None);
     let token = setup.admit(setup.token(), FROM).await.unwrap();
     assert_eq!(setup.info().await.unwrap().accounts, 3);
     let other = Some("postgres://db/x");
-    let refused = setup.choose_database(&token, other, false).await;
-    assert!(matches!(refused, Err(OpsError::Refused(_))), "{refused:?}");
+    let rejected = setup.choose_database(&token, other, false).await;
+    assert!(matches!(rejected, Err(OpsError::Rejected(_))), "{rejected:?}");
     setup.choose_database(&token, other, true).await.unwrap();
     setup.choose_database(&token, None, false).await.unwrap();
     for account in ["a@one.example", "b@one.example", "c@two.example"] {
@@ -361,7 +368,7 @@ async fn set_up_leaves_no_accounts_behind_without_a_confirmation() {
 }
 
 #[tokio::test]
-async fn audit_log_is_listed_latest_first_and_filtered() {
+async fn audit_log_is_listed_newest_first_and_filtered() {
     let fixture = console_fixture().await;
     for _ in 0..3 {
         fixture
@@ -419,16 +426,16 @@ async fn audit_log_is_listed_latest_first_and_filtered() {
             .entries
             .is_empty()
     );
-    let of_one = crate::permissions::of_one();
-    let denied = fixture.call(&of_one, page("", 10, None)).await.map(|it| it.entries);
+    let host_admin = crate::permissions::one_example_admin();
+    let denied = fixture.call(&host_admin, page("", 10, None)).await.map(|it| it.entries);
     assert!(matches!(denied, Err(OpsError::Denied { .. })));
 }
 
 #[tokio::test]
-async fn audit_entries_are_deleted_after_their_retention_time() {
+async fn audit_entries_are_pruned_after_retention_period() {
     const DAY: i64 = 86_400;
     let fixture = console_fixture().await;
-    let keep = ops::audit::KeepSettings {
+    let retention = ops::audit::RetentionSettings {
         audit_days: 2,
         history_days: 2,
     };
@@ -441,7 +448,7 @@ async fn audit_entries_are_deleted_after_their_retention_time() {
         )
         .await
         .unwrap();
-    fixture.wait(DAY);
+    fixture.advance_clock(DAY);
     fixture
         .call(
             &local(),
@@ -451,16 +458,16 @@ async fn audit_entries_are_deleted_after_their_retention_time() {
         )
         .await
         .unwrap();
-    let forget = async || fixture.audit.forget_old(&keep).await.unwrap();
-    assert_eq!(forget().await, (0, 0));
-    fixture.wait(DAY + 1);
-    let (operations, _) = forget().await;
+    let prune = async || fixture.audit.prune(&retention).await.unwrap();
+    assert_eq!(prune().await, (0, 0));
+    fixture.advance_clock(DAY + 1);
+    let (operations, _) = prune().await;
     let page = ListAuditLog {
         page: Page::first(10),
         ..ListAuditLog::default()
     };
-    let left = fixture.call(&local(), page).await.unwrap().entries;
-    let targets: Vec<_> = left.iter().map(|row| row.target.as_str()).collect();
+    let remaining = fixture.call(&local(), page).await.unwrap().entries;
+    let targets: Vec<_> = remaining.iter().map(|row| row.target.as_str()).collect();
     assert_eq!(
         (operations, targets),
         (4, vec!["b@one.example"]),

@@ -1,21 +1,21 @@
-use crate::lock_of;
+use crate::lock_request;
 use ops::{
     OpsError,
     accounts::{ListDevices, Password, RevokeDevice, SetPassword},
 };
-use storage::{DeviceUse, PushDevice};
+use storage::{DeviceActivity, PushDevice};
 
 use crate::{fixture, local};
 
 #[tokio::test]
-async fn a_device_is_logged_out() {
+async fn revoking_device_logs_it_out() {
     let fixture = fixture().await;
     let storage = &fixture.storage;
-    let address = "a@one.example";
-    fixture.add(address).await;
+    let jid = "a@one.example";
+    fixture.add(jid).await;
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
     let account = storage.accounts().find(host, "a").await.unwrap().unwrap();
-    let used = |resource: &str, credentials_version| DeviceUse {
+    let used = |resource: &str, credentials_version| DeviceActivity {
         client: resource.to_owned(),
         resource: resource.to_owned(),
         software: None,
@@ -29,12 +29,7 @@ async fn a_device_is_logged_out() {
     storage.devices().record(&uses).await.unwrap();
 
     let listed = fixture
-        .call(
-            &local(),
-            ListDevices {
-                jid: address.to_owned(),
-            },
-        )
+        .call(&local(), ListDevices { jid: jid.to_owned() })
         .await
         .unwrap()
         .devices;
@@ -47,7 +42,7 @@ async fn a_device_is_logged_out() {
         .call(
             &local(),
             RevokeDevice {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 device: listed[1].id.clone(),
             },
         )
@@ -56,12 +51,12 @@ async fn a_device_is_logged_out() {
         .knows_password;
     assert!(knows_password);
     let closed = fixture.live.revoked.lock().unwrap().clone();
-    assert_eq!(closed, [address]);
+    assert_eq!(closed, [jid]);
     let unknown = fixture
         .call(
             &local(),
             RevokeDevice {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 device: i64::MAX.to_string(),
             },
         )
@@ -71,13 +66,13 @@ async fn a_device_is_logged_out() {
 }
 
 #[tokio::test]
-async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
+async fn losing_access_disables_push_notifications() {
     let fixture = fixture().await;
     let (storage, address) = (&fixture.storage, "a@one.example");
     fixture.add(address).await;
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
     let account = storage.accounts().find(host, "a").await.unwrap().unwrap().id;
-    let used = DeviceUse {
+    let used = DeviceActivity {
         client: String::new(),
         resource: "x".to_owned(),
         software: None,
@@ -132,11 +127,14 @@ async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
                 )
                 .await
                 .map(drop),
-            _ => fixture.call(&actor, lock_of(address, &crate::FOR_GOOD)).await.map(drop),
+            _ => fixture
+                .call(&actor, lock_request(address, &crate::PERMANENT_LOCK))
+                .await
+                .map(drop),
         }
         .unwrap();
         assert_eq!(services.list(account).await.unwrap(), [], "{operation}");
-        let reloaded = std::mem::take(&mut *fixture.live.revoked.lock().unwrap());
-        assert_eq!(reloaded, [address], "{operation}");
+        let revoked = std::mem::take(&mut *fixture.live.revoked.lock().unwrap());
+        assert_eq!(revoked, [address], "{operation}");
     }
 }

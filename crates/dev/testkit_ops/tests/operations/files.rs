@@ -4,7 +4,7 @@ use ops::{
     Actor, OpsError, Page, Role,
     files::{DeleteFile, FilePage, ListFiles},
 };
-use storage::{FileBegun, FilePlace, FileQuota, NewFile};
+use storage::{BeginUploadOutcome, FileLocation, FileQuota, NewFile};
 
 use crate::{Fixture, administrator, fixture, local};
 
@@ -28,7 +28,7 @@ async fn world() -> Fixture {
             name: "cat.jpg".into(),
             media_type: "image/jpeg".into(),
             bytes,
-            place: FilePlace::Database,
+            location: FileLocation::Database,
             expires_at: jiff::Timestamp::MAX,
         };
         let quota = FileQuota {
@@ -37,7 +37,7 @@ async fn world() -> Fixture {
             total_bytes: 1000,
         };
         let begun = fixture.storage.files().begin(&new, &quota).await.unwrap();
-        assert_eq!(begun, FileBegun::Done);
+        assert_eq!(begun, BeginUploadOutcome::Done);
         assert!(
             fixture
                 .storage
@@ -63,7 +63,7 @@ fn administrator_of(domain: &str) -> Actor {
 }
 
 #[tokio::test]
-async fn the_largest_files_of_a_host_come_first() {
+async fn files_are_listed_largest_first() {
     let world = world().await;
     let ids = |files: &FilePage| {
         files
@@ -77,26 +77,26 @@ async fn the_largest_files_of_a_host_come_first() {
     assert_eq!(ids(&first), ["f30", "f20"]);
     let rest = world.call(&local(), page("", &first.next.unwrap(), 2)).await.unwrap();
     assert_eq!((ids(&rest), rest.next), (vec!["f10".to_owned()], None));
-    let of_a = world.call(&local(), page("a@one.example", "", 10)).await.unwrap();
-    assert_eq!(ids(&of_a), ["f20", "f10"]);
-    assert_eq!(of_a.files[0].owner, "a@one.example");
+    let owned_by_a = world.call(&local(), page("a@one.example", "", 10)).await.unwrap();
+    assert_eq!(ids(&owned_by_a), ["f20", "f10"]);
+    assert_eq!(owned_by_a.files[0].owner, "a@one.example");
     // An owner from another host is treated as unknown.
     let elsewhere = world.call(&local(), page("c@two.example", "", 10)).await;
     assert!(matches!(elsewhere, Err(OpsError::NoAccount(_))), "{elsewhere:?}");
-    let wrong = world.call(&local(), page("", "x", 10)).await;
-    assert!(matches!(wrong, Err(OpsError::BadCursor)), "{wrong:?}");
+    let bad_cursor = world.call(&local(), page("", "x", 10)).await;
+    assert!(matches!(bad_cursor, Err(OpsError::BadCursor)), "{bad_cursor:?}");
 }
 
 #[tokio::test]
-async fn administrators_delete_only_files_of_their_host() {
+async fn host_administrators_delete_only_own_files() {
     let world = world().await;
     let other = administrator_of("two.example");
-    let refused = [
+    let rejected = [
         world.call(&other, DeleteFile { id: "f10".to_owned() }).await.err(),
         world.call(&other, page("", "", 10)).await.err(),
     ];
-    for refused in refused {
-        assert!(matches!(refused, Some(OpsError::Denied { .. })), "{refused:?}");
+    for rejected in rejected {
+        assert!(matches!(rejected, Some(OpsError::Denied { .. })), "{rejected:?}");
     }
     let own = administrator_of("one.example");
     world.call(&own, DeleteFile { id: "f10".to_owned() }).await.unwrap();
@@ -108,7 +108,7 @@ async fn administrators_delete_only_files_of_their_host() {
 
 /// A file's ID and name make up its download URL, so the ID must stay secret.
 #[tokio::test]
-async fn no_list_and_no_record_has_the_address_of_a_file() {
+async fn listings_and_audit_log_do_not_reveal_file_urls() {
     let world = world().await;
     let reader = administrator("reader@one.example", Role::ReadOnly);
     let list = world.call(&reader, page("", "", 2)).await.unwrap();

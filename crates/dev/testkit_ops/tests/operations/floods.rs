@@ -6,13 +6,13 @@ use auth::{
     Applicant, ConnectionInfo, LoginKind, Step,
     admission::{EntryPoint, on_behalf_of},
 };
-use auth_backends::{AccountSource, Answer, Attempt, Person, SourceError};
+use auth_backends::{AuthBackend, BackendError, BackendUser, LookupResult, SsoAttempt};
 use futures_util::future::join_all;
 use logins::{Logins, Setup, self_service::SelfService};
 use ops::{
     Role, Services,
     access::{ListLockouts, Token},
-    openfire_api::{Authentication, OpenfireApiSettings, Proof},
+    openfire_api::{Authentication, Credential, OpenfireApiSettings},
 };
 use protocol::sasl::payload::encode;
 use storage::HostId;
@@ -30,18 +30,18 @@ const ATTACKER: [u8; 4] = [203, 0, 113, 66];
 const ATTACKS_PER_ENTRY_POINT: usize = 150;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn flood_from_one_address_does_not_block_local_accounts() {
+async fn flood_from_one_ip_does_not_block_local_accounts() {
     check_flood(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn flood_from_one_address_does_not_block_a_slow_backend() {
+async fn flood_from_one_ip_does_not_block_slow_backend() {
     check_flood(Some(Box::new(SlowBackend))).await;
 }
 
 /// The connection pool is FIFO, so every queued query delays logins from all other IP addresses.
 #[tokio::test]
-async fn one_address_cannot_fill_the_database_queue() {
+async fn one_ip_cannot_fill_database_queue() {
     const QUEUED_MAX: u64 = 8;
 
     let mut peaks = Vec::new();
@@ -69,7 +69,7 @@ async fn one_address_cannot_fill_the_database_queue() {
     assert!(peaks.iter().all(|&(_, peak)| peak <= 2 * QUEUED_MAX), "{peaks:?}");
 }
 
-async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
+async fn check_flood(backend: Option<Box<dyn AuthBackend>>) {
     let fixture = fixture()
         .await
         .with(|parts| parts.cluster = Arc::new(FakeCluster::default()));
@@ -79,8 +79,8 @@ async fn check_flood(backend: Option<Box<dyn AccountSource>>) {
         .await
         .unwrap();
     if let Some(backend) = backend {
-        fixture.sources.configure_with(HOST, vec![("staff", backend)]);
-        fixture.authenticator.use_sources(fixture.sources.clone());
+        fixture.backends.configure_with(HOST, vec![("staff", backend)]);
+        fixture.authenticator.set_backends(fixture.backends.clone());
     } else {
         fixture.add("juliet@one.example").await;
     }
@@ -147,7 +147,7 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
     // The tokens are well-formed, so each one costs a database lookup.
     let token = "A".repeat(43);
     let link = "0".repeat(32);
-    let cookie = Token::read(&token).unwrap();
+    let cookie = Token::parse(&token).unwrap();
     match via {
         EntryPoint::Xmpp => {
             let connection = ConnectionInfo {
@@ -177,9 +177,9 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
             .is_ok(),
         EntryPoint::XmppRegistration => register(services, host, secret, from).await,
         EntryPoint::PortalSso | EntryPoint::ConsoleSso => {
-            let attempt = Attempt {
+            let attempt = SsoAttempt {
                 host: HOST.to_owned(),
-                source: "oidc".to_owned(),
+                backend: "oidc".to_owned(),
                 redirect_uri: String::new(),
                 secret: secret.to_owned(),
             };
@@ -196,13 +196,15 @@ async fn attempt(portal: &SelfService, host: HostId, via: EntryPoint, name: &str
         EntryPoint::Rest => services.token_actor(&format!("hearth_{token}"), from).await.is_ok(),
         EntryPoint::OpenfirePassword => {
             let header = format!("Basic {}", encode(format!("{name}:{secret}").as_bytes()));
-            call_openfire(services, Proof::Header(&header), from).await
+            call_openfire(services, Credential::Header(&header), from).await
         }
-        EntryPoint::OpenfireSecret => call_openfire(services, Proof::Secret(secret), from).await,
-        EntryPoint::OpenfireToken => call_openfire(services, Proof::Header(&format!("hearth_{token}")), from).await,
+        EntryPoint::OpenfireSecret => call_openfire(services, Credential::Secret(secret), from).await,
+        EntryPoint::OpenfireToken => {
+            call_openfire(services, Credential::Header(&format!("hearth_{token}")), from).await
+        }
         EntryPoint::Invitation => invitations.register(&link, name, "", &typed, from).await.is_ok(),
         EntryPoint::PasswordLink => invitations.set_password(&link, &typed, from).await.is_ok(),
-        EntryPoint::RecoveryLink => portal.confirm_reset_address(&token, &typed, from).await.is_ok(),
+        EntryPoint::RecoveryLink => portal.confirm_recovery_address(&token, &typed, from).await.is_ok(),
         EntryPoint::Setup => {
             let setup = Setup::new(services.clone(), Arc::new(TestInstall { database_by: None }), None);
             setup.admit(secret, from).await.is_ok()
@@ -226,7 +228,7 @@ async fn register(services: &Services, host: HostId, secret: &str, from: IpAddr)
     services.authenticator.prepare_registration(grant).await.is_ok()
 }
 
-async fn call_openfire(services: &Services, proof: Proof<'_>, from: IpAddr) -> bool {
+async fn call_openfire(services: &Services, proof: Credential<'_>, from: IpAddr) -> bool {
     let settings = OpenfireApiSettings {
         authentication: Authentication::Basic,
         secret: "key".to_owned(),
@@ -240,16 +242,16 @@ async fn call_openfire(services: &Services, proof: Proof<'_>, from: IpAddr) -> b
 struct SlowBackend;
 
 #[router::async_trait]
-impl AccountSource for SlowBackend {
-    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
+impl AuthBackend for SlowBackend {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<LookupResult, BackendError> {
         sleep(Duration::from_millis(200)).await;
         Ok(match (name, password) {
-            ("juliet", None | Some("secret")) => Answer::Accepted(Box::new(Person {
+            ("juliet", None | Some("secret")) => LookupResult::Accepted(Box::new(BackendUser {
                 name: name.to_owned(),
-                ..Person::default()
+                ..BackendUser::default()
             })),
-            ("juliet", Some(_)) => Answer::Wrong,
-            _ => Answer::Unknown,
+            ("juliet", Some(_)) => LookupResult::WrongPassword,
+            _ => LookupResult::Unknown,
         })
     }
 }

@@ -10,7 +10,7 @@ use storage::{RosterItem, Subscription};
 
 use crate::{Fixture, administrator, fixture, local};
 
-fn form(shown_to: Shown, viewers: &[&str]) -> Sharing {
+fn sharing(shown_to: Shown, viewers: &[&str]) -> Sharing {
     Sharing {
         shown_to,
         viewers: viewers.iter().map(|viewer| (*viewer).to_owned()).collect(),
@@ -43,12 +43,12 @@ async fn members(fixture: &Fixture, name: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn invalid_member_lines_are_reported_and_the_others_added() {
+async fn invalid_member_lines_are_reported_and_valid_ones_added() {
     let fixture = fixture().await;
     for address in ["a@one.example", "b@one.example", "c@two.example"] {
         fixture.add(address).await;
     }
-    let members_only = form(Shown::Members, &[]);
+    let members_only = sharing(Shown::Members, &[]);
     fixture
         .call(
             &local(),
@@ -63,25 +63,28 @@ async fn invalid_member_lines_are_reported_and_the_others_added() {
         .unwrap();
     let lines = "a\n\n  B@one.example  \nnobody\nc@two.example\na@one.example\n<b>\na@one.example/x\n";
     let added = fixture
-        .call(&local(), AddMembers::of_lines("one.example", "staff", lines))
+        .call(&local(), AddMembers::from_lines("one.example", "staff", lines))
         .await
         .unwrap();
     assert_eq!((added.added, added.already), (2, 1));
-    let refused: Vec<(usize, &str)> = added
+    let rejected: Vec<(usize, &str)> = added
         .refused
         .iter()
         .map(|line| (line.line, line.jid.as_str()))
         .collect();
     let expected = [(4, "nobody"), (5, "c@two.example"), (7, "<b>"), (8, "a@one.example/x")];
-    assert_eq!(refused, expected);
+    assert_eq!(rejected, expected);
     assert_eq!(members(&fixture, "staff").await, ["a@one.example", "b@one.example"]);
     let changes = *fixture.live.sharing_changes.lock().unwrap();
-    assert_eq!(changes, 2, "clients should be notified once for the group and once for its members");
+    assert_eq!(
+        changes, 2,
+        "clients should be notified once for the group and once for its members"
+    );
     let too_many = "a\n".repeat(BULK_LINES_MAX + 1);
-    let refused = fixture
-        .call(&local(), AddMembers::of_lines("one.example", "staff", &too_many))
+    let rejected = fixture
+        .call(&local(), AddMembers::from_lines("one.example", "staff", &too_many))
         .await;
-    assert!(matches!(refused, Err(OpsError::TooManyLines { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::TooManyLines { .. })), "{rejected:?}");
 }
 
 #[tokio::test]
@@ -106,7 +109,7 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
         };
         storage.roster().upsert(account.id, entry, 10).await.unwrap();
     }
-    let members_only = form(Shown::Members, &[]);
+    let members_only = sharing(Shown::Members, &[]);
     fixture
         .call(
             &local(),
@@ -120,7 +123,7 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
         .await
         .unwrap();
     fixture
-        .call(&local(), AddMembers::of_lines(host, "staff", "admin"))
+        .call(&local(), AddMembers::from_lines(host, "staff", "admin"))
         .await
         .unwrap();
     fixture
@@ -130,20 +133,20 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
     let admin = administrator("admin@one.example", Role::GroupAdmin);
     let lines = "friend\nfan\nidol\nstranger\nnobody\nshared\nadmin";
     let added = fixture
-        .call(&admin, AddMembers::of_lines(host, "staff", lines))
+        .call(&admin, AddMembers::from_lines(host, "staff", lines))
         .await
         .unwrap();
     assert_eq!((added.added, added.already), (2, 1));
     for (line, name) in added.refused.iter().zip(["fan", "idol", "stranger", "nobody"]) {
-        let why = format!("{name}@one.example does not share its presence with you: subscribe to each other first");
-        assert_eq!((line.jid.as_str(), line.reason.to_string()), (name, why));
+        let reason = format!("{name}@one.example does not share its presence with you: subscribe to each other first");
+        assert_eq!((line.jid.as_str(), line.reason.to_string()), (name, reason));
     }
     assert_eq!(added.refused.len(), 4);
     let present = ["admin@one.example", "friend@one.example", "shared@one.example"];
     assert_eq!(members(&fixture, "staff").await, present);
     // A server administrator needs no presence subscription.
     let added = fixture
-        .call(&local(), AddMembers::of_lines(host, "staff", "stranger"))
+        .call(&local(), AddMembers::from_lines(host, "staff", "stranger"))
         .await
         .unwrap();
     assert_eq!(added.added, 1);
@@ -197,7 +200,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
         .await
         .unwrap();
     assert_eq!(staff.display_name, "staff");
-    let chosen = form(Shown::Groups, &["Zoo"]);
+    let chosen = sharing(Shown::Groups, &["Zoo"]);
     fixture
         .call(
             &local(),
@@ -211,8 +214,8 @@ async fn group_can_be_created_found_changed_and_deleted() {
         .await
         .unwrap();
 
-    let unknown = form(Shown::Groups, &["nowhere"]);
-    let refused = fixture
+    let unknown = sharing(Shown::Groups, &["nowhere"]);
+    let rejected = fixture
         .call(
             &local(),
             ChangeGroup {
@@ -225,13 +228,13 @@ async fn group_can_be_created_found_changed_and_deleted() {
         .await;
     assert!(
         matches!(
-            &refused,
+            &rejected,
             Err(OpsError::Invalid {
                 field: "sharing.viewers",
                 ..
             })
         ),
-        "{refused:?}"
+        "{rejected:?}"
     );
     let staff = fixture
         .call(
@@ -243,7 +246,11 @@ async fn group_can_be_created_found_changed_and_deleted() {
         )
         .await
         .unwrap();
-    assert_eq!(staff.sharing.viewers, ["Zoo"], "a rejected change should have no effect");
+    assert_eq!(
+        staff.sharing.viewers,
+        ["Zoo"],
+        "a rejected change should have no effect"
+    );
 
     fixture
         .call(
@@ -268,7 +275,7 @@ async fn group_can_be_created_found_changed_and_deleted() {
     assert!(staff.sharing.viewers.is_empty());
 
     for name in ["", " ", " x", "x ", "a\nb", "\u{ffff}", ".", ".."] {
-        let refused = fixture
+        let rejected = fixture
             .call(
                 &local(),
                 CreateGroup {
@@ -278,7 +285,10 @@ async fn group_can_be_created_found_changed_and_deleted() {
                 },
             )
             .await;
-        assert!(matches!(refused, Err(OpsError::BadGroupName)), "{name:?}: {refused:?}");
+        assert!(
+            matches!(rejected, Err(OpsError::BadGroupName)),
+            "{name:?}: {rejected:?}"
+        );
     }
     let taken = fixture
         .call(
@@ -339,7 +349,7 @@ async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
     );
     for actor in [&host_admin, &reader] {
         let host = "one.example";
-        let refused = [
+        let rejected = [
             fixture
                 .call(
                     actor,
@@ -363,7 +373,7 @@ async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
                 .await
                 .err(),
             fixture
-                .call(actor, AddMembers::of_lines(host, "staff", "a"))
+                .call(actor, AddMembers::from_lines(host, "staff", "a"))
                 .await
                 .err(),
             fixture
@@ -389,10 +399,10 @@ async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
                 .await
                 .err(),
         ];
-        for (place, refused) in refused.iter().enumerate() {
+        for (index, rejected) in rejected.iter().enumerate() {
             assert!(
-                matches!(refused, Some(OpsError::Denied { .. })),
-                "{actor}, {place}: {refused:?}"
+                matches!(rejected, Some(OpsError::Denied { .. })),
+                "{actor}, {index}: {rejected:?}"
             );
         }
     }
@@ -400,7 +410,7 @@ async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
 }
 
 #[tokio::test]
-async fn audit_entry_shows_a_change_before_the_operation_ends() {
+async fn audit_entry_records_change_before_operation_completes() {
     let fixture = fixture().await;
     fixture.live.storage.set(fixture.storage.clone()).ok().unwrap();
     fixture
@@ -439,18 +449,22 @@ async fn audit_entry_shows_a_change_before_the_operation_ends() {
         .unwrap();
     let outcomes = fixture.live.outcomes.lock().unwrap().clone();
     let changed = || Some(storage::AuditLog::CHANGED.to_owned());
-    assert_eq!(outcomes, [changed(), changed()], "the failed operation should not record a change");
+    assert_eq!(
+        outcomes,
+        [changed(), changed()],
+        "the failed operation should not record a change"
+    );
     let page = ListAuditLog {
         page: Page::first(10),
         ..ListAuditLog::default()
     };
     let operations = fixture.call(&local(), page).await.unwrap().entries;
-    let ends: Vec<&str> = operations
+    let final_outcomes: Vec<&str> = operations
         .iter()
         .filter_map(|operation| operation.outcome.as_deref())
         .collect();
     assert_eq!(
-        ends,
+        final_outcomes,
         ["done", "refused: the group staff at one.example already exists", "done"]
     );
     assert!(operations.iter().all(|operation| !operation.is_open()));

@@ -7,7 +7,7 @@ use testkit_ops::grant;
 use crate::{fixture, local};
 
 #[tokio::test]
-async fn contacts_of_a_host_are_notified_before_it_is_deleted() {
+async fn contacts_are_notified_before_host_is_deleted() {
     let fixture = fixture().await;
     for address in ["a@one.example", "b@two.example"] {
         fixture.add(address).await;
@@ -16,7 +16,7 @@ async fn contacts_of_a_host_are_notified_before_it_is_deleted() {
         .call(&local(), grant("b@two.example", &Role::Owner))
         .await
         .unwrap();
-    let refused = fixture
+    let rejected = fixture
         .call(
             &local(),
             DeleteHost {
@@ -25,8 +25,8 @@ async fn contacts_of_a_host_are_notified_before_it_is_deleted() {
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::LastOwnerHost(_))), "{refused:?}");
-    assert!(fixture.live.left.lock().unwrap().is_empty());
+    assert!(matches!(rejected, Err(OpsError::LastOwnerHost(_))), "{rejected:?}");
+    assert!(fixture.live.announced_deletions.lock().unwrap().is_empty());
 
     // Without a running server no notifications are sent, but contacts' subscriptions must still be removed.
     let storage = &fixture.storage;
@@ -54,7 +54,7 @@ async fn contacts_of_a_host_are_notified_before_it_is_deleted() {
         .await
         .unwrap();
     assert_eq!(deleted.accounts, 1);
-    assert_eq!(*fixture.live.left.lock().unwrap(), ["two.example"]);
+    assert_eq!(*fixture.live.announced_deletions.lock().unwrap(), ["two.example"]);
     let entry = storage.roster().get(account.id, "b@two.example").await.unwrap();
     assert_eq!(entry.unwrap().subscription, Subscription::None);
 }

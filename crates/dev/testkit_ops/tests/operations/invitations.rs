@@ -43,8 +43,8 @@ async fn world() -> World {
 
 impl World {
     /// Creates an invitation and returns its token.
-    async fn token(&self, new: &CreateInvitation) -> String {
-        token(&self.call(&local(), new.clone()).await.unwrap().page)
+    async fn token(&self, request: &CreateInvitation) -> String {
+        token(&self.call(&local(), request.clone()).await.unwrap().page)
     }
 
     async fn register(&self, token: &str, name: &str) -> Result<String, OpsError> {
@@ -61,7 +61,7 @@ fn token(page: &str) -> String {
     token.unwrap_or_else(|| panic!("{page}")).to_owned()
 }
 
-fn new() -> CreateInvitation {
+fn default_invitation() -> CreateInvitation {
     CreateInvitation {
         host: "one.example".into(),
         uses: Some(1),
@@ -71,7 +71,7 @@ fn new() -> CreateInvitation {
 }
 
 #[tokio::test]
-async fn an_invited_person_registers_once_and_gets_a_contact_and_groups() {
+async fn invitee_registers_once_and_gets_contact_and_groups() {
     let world = world().await;
     let host = world
         .fixture
@@ -86,7 +86,7 @@ async fn an_invited_person_registers_once_and_gets_a_contact_and_groups() {
     let invitation = CreateInvitation {
         contact: "a@one.example".into(),
         groups: vec!["Family".into()],
-        ..new()
+        ..default_invitation()
     };
     let token = world.token(&invitation).await;
     let open = world.invitations.open(&token, FROM).await.unwrap();
@@ -99,38 +99,43 @@ async fn an_invited_person_registers_once_and_gets_a_contact_and_groups() {
     let family = groups.get(host, "Family").await.unwrap().unwrap();
     assert_eq!(family.members, 1);
     for (token, name) in [(token.as_str(), "romeo"), ("", "romeo"), ("x", "romeo")] {
-        let refused = world.register(token, name).await;
-        assert!(matches!(refused, Err(OpsError::NoInvitation)), "{refused:?}");
+        let rejected = world.register(token, name).await;
+        assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
     }
 }
 
 #[tokio::test]
-async fn a_taken_name_does_not_use_the_invitation_up_and_guessing_names_is_limited() {
+async fn taken_name_does_not_consume_invitation_and_guessing_is_limited() {
     let world = world().await;
-    let token = world.token(&new()).await;
+    let token = world.token(&default_invitation()).await;
     let bad = world.register(&token, "no name").await;
-    assert!(matches!(bad, Err(OpsError::NoAccountAddress(_))), "{bad:?}");
+    assert!(matches!(bad, Err(OpsError::InvalidAccountJid(_))), "{bad:?}");
     let taken = world.register(&token, "a").await;
     assert!(matches!(taken, Err(OpsError::NameTaken)), "{taken:?}");
     world.register(&token, "juliet").await.unwrap();
-    let token = world.token(&CreateInvitation { uses: Some(5), ..new() }).await;
+    let token = world
+        .token(&CreateInvitation {
+            uses: Some(5),
+            ..default_invitation()
+        })
+        .await;
     let taken = world.register(&token, "juliet").await;
     assert!(matches!(taken, Err(OpsError::NameTaken)), "{taken:?}");
     let blocked = world.register(&token, "nurse").await;
-    assert!(matches!(blocked, Err(OpsError::TooManyTries)), "{blocked:?}");
+    assert!(matches!(blocked, Err(OpsError::TooManyAttempts)), "{blocked:?}");
 }
 
 #[tokio::test]
-async fn an_invitation_with_a_name_reserves_it() {
+async fn named_invitation_reserves_name() {
     let world = world().await;
     let named = CreateInvitation {
         name: "juliet".into(),
-        ..new()
+        ..default_invitation()
     };
     let token = world.token(&named).await;
     let again = world.call(&local(), named).await;
     assert!(matches!(again, Err(OpsError::NameTaken)), "{again:?}");
-    let made = world
+    let created = world
         .call(
             &local(),
             AddAccount {
@@ -140,15 +145,15 @@ async fn an_invitation_with_a_name_reserves_it() {
             },
         )
         .await;
-    assert!(matches!(made, Err(OpsError::Reserved(_))), "{made:?}");
+    assert!(matches!(created, Err(OpsError::Reserved(_))), "{created:?}");
     // The invitation's name overrides the requested one.
     assert_eq!(world.register(&token, "nurse").await.unwrap(), "juliet@one.example");
 }
 
 #[tokio::test]
-async fn a_new_account_cannot_have_the_name_of_somebody_in_the_directory() {
+async fn new_account_cannot_take_name_from_auth_backend() {
     let world = world().await;
-    world.fixture.add_source_with_alice();
+    world.fixture.add_backend_with_alice();
     let added = world
         .call(
             &local(),
@@ -159,25 +164,25 @@ async fn a_new_account_cannot_have_the_name_of_somebody_in_the_directory() {
             },
         )
         .await;
-    assert!(matches!(added, Err(OpsError::InSource(_))), "{added:?}");
+    assert!(matches!(added, Err(OpsError::InAuthBackend(_))), "{added:?}");
     let named = CreateInvitation {
         name: "alice".into(),
-        ..new()
+        ..default_invitation()
     };
     let invited = world.call(&local(), named).await;
-    assert!(matches!(invited, Err(OpsError::InSource(_))), "{invited:?}");
-    let token = world.token(&new()).await;
+    assert!(matches!(invited, Err(OpsError::InAuthBackend(_))), "{invited:?}");
+    let token = world.token(&default_invitation()).await;
     let registered = world.register(&token, "alice").await;
     assert!(matches!(registered, Err(OpsError::NameTaken)), "{registered:?}");
     assert_eq!(world.register(&token, "juliet").await.unwrap(), "juliet@one.example");
 }
 
 #[tokio::test]
-async fn a_password_in_the_directory_is_not_changed_with_a_link() {
+async fn password_link_is_rejected_for_auth_backend_account() {
     let world = world().await;
-    world.fixture.add_source_with_alice();
-    world.fixture.add_alice_by_source().await;
-    let refused = world
+    world.fixture.add_backend_with_alice();
+    world.fixture.provision_alice().await;
+    let rejected = world
         .call(
             &local(),
             CreatePasswordLink {
@@ -186,23 +191,23 @@ async fn a_password_in_the_directory_is_not_changed_with_a_link() {
             },
         )
         .await;
-    let is_right = matches!(refused, Err(OpsError::Password(PasswordError::InSource(_))));
-    assert!(is_right, "{refused:?}");
+    let is_expected = matches!(rejected, Err(OpsError::Password(PasswordError::ManagedByBackend(_))));
+    assert!(is_expected, "{rejected:?}");
 }
 
 #[tokio::test]
-async fn an_invited_person_cannot_choose_a_reserved_name_but_an_administrator_can() {
+async fn only_administrators_can_assign_reserved_names() {
     let world = world().await;
-    let free = world.token(&new()).await;
+    let unnamed = world.token(&default_invitation()).await;
     // "rn" looks like "m".
     for name in ["postmaster", "adrnin"] {
-        let refused = world.register(&free, name).await;
-        assert!(matches!(refused, Err(OpsError::NameTaken)), "{name}: {refused:?}");
+        let rejected = world.register(&unnamed, name).await;
+        assert!(matches!(rejected, Err(OpsError::NameTaken)), "{name}: {rejected:?}");
     }
     let world = self::world().await;
     let named = CreateInvitation {
         name: "support".into(),
-        ..new()
+        ..default_invitation()
     };
     let token = world.token(&named).await;
     assert_eq!(world.register(&token, "").await.unwrap(), "support@one.example");
@@ -210,16 +215,16 @@ async fn an_invited_person_cannot_choose_a_reserved_name_but_an_administrator_ca
 }
 
 #[tokio::test]
-async fn only_administrators_of_the_host_make_and_revoke_invitations() {
+async fn creating_and_revoking_invitations_requires_host_access() {
     let world = world().await;
-    let links = world.call(&local(), new()).await.unwrap();
+    let links = world.call(&local(), default_invitation()).await.unwrap();
     for actor in [
         administrator("x@two.example", Role::Host("two.example".into())),
         administrator("x@one.example", Role::ReadOnly),
         administrator("x@one.example", Role::User),
     ] {
-        let refused = [
-            world.call(&actor, new()).await.err(),
+        let rejected = [
+            world.call(&actor, default_invitation()).await.err(),
             world
                 .call(&actor, RevokeInvitation { id: links.id.clone() })
                 .await
@@ -235,14 +240,17 @@ async fn only_administrators_of_the_host_make_and_revoke_invitations() {
                 .await
                 .err(),
         ];
-        for refused in refused {
-            assert!(matches!(refused, Some(OpsError::Denied { .. })), "{actor}: {refused:?}");
+        for rejected in rejected {
+            assert!(
+                matches!(rejected, Some(OpsError::Denied { .. })),
+                "{actor}: {rejected:?}"
+            );
         }
     }
-    let chief = administrator("x@one.example", Role::Host("one.example".into()));
+    let host_admin = administrator("x@one.example", Role::Host("one.example".into()));
     let (listed, _) = world
         .call(
-            &chief,
+            &host_admin,
             ListInvitations {
                 host: Some("one.example".to_owned()),
                 page: Page::first(10),
@@ -253,7 +261,7 @@ async fn only_administrators_of_the_host_make_and_revoke_invitations() {
         .unwrap();
     assert_eq!((&listed[0].id, listed[0].purpose), (&links.id, InvitationFor::Account));
     world
-        .call(&chief, RevokeInvitation { id: links.id.clone() })
+        .call(&host_admin, RevokeInvitation { id: links.id.clone() })
         .await
         .unwrap();
     let opened = world.invitations.open(&token(&links.page), FROM).await;
@@ -261,45 +269,51 @@ async fn only_administrators_of_the_host_make_and_revoke_invitations() {
 }
 
 #[tokio::test]
-async fn wrong_values_are_refused() {
+async fn invalid_parameters_are_rejected() {
     let world = world().await;
-    for wrong in [
-        CreateInvitation { uses: Some(0), ..new() },
+    for invalid in [
+        CreateInvitation {
+            uses: Some(0),
+            ..default_invitation()
+        },
         CreateInvitation {
             uses: Some(1001),
-            ..new()
+            ..default_invitation()
         },
-        CreateInvitation { days: Some(0), ..new() },
+        CreateInvitation {
+            days: Some(0),
+            ..default_invitation()
+        },
         CreateInvitation {
             days: Some(366),
-            ..new()
+            ..default_invitation()
         },
         CreateInvitation {
             name: "juliet".into(),
             uses: Some(2),
-            ..new()
+            ..default_invitation()
         },
     ] {
-        let refused = world.call(&local(), wrong.clone()).await;
-        assert!(matches!(refused, Err(OpsError::Field(_))), "{wrong:?}: {refused:?}");
+        let rejected = world.call(&local(), invalid.clone()).await;
+        assert!(matches!(rejected, Err(OpsError::Field(_))), "{invalid:?}: {rejected:?}");
     }
     world.fixture.add("c@two.example").await;
     let contact = CreateInvitation {
         contact: "c@two.example".into(),
-        ..new()
+        ..default_invitation()
     };
-    let refused = world.call(&local(), contact).await;
-    assert!(matches!(refused, Err(OpsError::NoAccount(_))), "{refused:?}");
+    let rejected = world.call(&local(), contact).await;
+    assert!(matches!(rejected, Err(OpsError::NoAccount(_))), "{rejected:?}");
     let group = CreateInvitation {
         groups: vec!["None".into()],
-        ..new()
+        ..default_invitation()
     };
-    let refused = world.call(&local(), group).await;
-    assert!(matches!(refused, Err(OpsError::NoGroup(_))), "{refused:?}");
+    let rejected = world.call(&local(), group).await;
+    assert!(matches!(rejected, Err(OpsError::NoGroup(_))), "{rejected:?}");
 }
 
 #[tokio::test]
-async fn a_user_invites_contacts_and_new_accounts_only_if_that_is_allowed() {
+async fn user_invitation_allows_registration_only_if_enabled() {
     let world = world().await;
     let user = administrator("a@one.example", Role::User);
     let links = world.call(&user, InviteContact).await.unwrap();
@@ -308,8 +322,8 @@ async fn a_user_invites_contacts_and_new_accounts_only_if_that_is_allowed() {
         links.uri.unwrap(),
         format!("xmpp:a@one.example?roster;preauth={contact}")
     );
-    let refused = world.register(&contact, "juliet").await;
-    assert!(matches!(refused, Err(OpsError::NoInvitation)), "{refused:?}");
+    let rejected = world.register(&contact, "juliet").await;
+    assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
     world.invitations.settings.store(Arc::new(InvitationSettings {
         users_may_invite: true,
         ..InvitationSettings::default()
@@ -320,7 +334,7 @@ async fn a_user_invites_contacts_and_new_accounts_only_if_that_is_allowed() {
 }
 
 #[tokio::test]
-async fn a_link_sets_one_password_when_it_is_used_twice_at_the_same_time() {
+async fn concurrent_uses_of_password_link_set_one_password() {
     let world = world().await;
     let links = world
         .call(
@@ -337,11 +351,11 @@ async fn a_link_sets_one_password_when_it_is_used_twice_at_the_same_time() {
         world.invitations.set_password(&token, &passwords[0], FROM),
         world.invitations.set_password(&token, &passwords[1], FROM),
     );
-    let (valid, refused) = match first {
+    let (valid, rejected) = match first {
         Ok(_) => ("the first password", second),
         Err(_) => ("the second password", first),
     };
-    assert!(matches!(refused, Err(OpsError::NoInvitation)), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::NoInvitation)), "{rejected:?}");
     let login = world
         .authenticator
         .check_password("one.example", "a", valid, FROM)
@@ -350,7 +364,7 @@ async fn a_link_sets_one_password_when_it_is_used_twice_at_the_same_time() {
 }
 
 #[tokio::test]
-async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
+async fn password_link_works_once_and_closes_sessions() {
     let world = world().await;
     let links = world
         .call(
@@ -383,7 +397,7 @@ async fn a_link_sets_a_new_password_once_and_ends_the_sessions() {
     // An account invitation must not work as a password link.
     let invitation = CreateInvitation {
         contact: "a@one.example".into(),
-        ..new()
+        ..default_invitation()
     };
     let invitation = world.token(&invitation).await;
     let misused = world

@@ -33,7 +33,7 @@ async fn guess(fixture: &ConsoleFixture, name: &str, count: usize) {
 }
 
 #[tokio::test]
-async fn blocked_addresses_are_listed_with_the_accounts_that_were_guessed_at() {
+async fn lockouts_list_targeted_accounts() {
     let fixture = console_fixture().await;
     fixture.authenticator.set_settings(auth::Settings {
         iterations: 4096,
@@ -61,7 +61,7 @@ async fn blocked_addresses_are_listed_with_the_accounts_that_were_guessed_at() {
 }
 
 #[tokio::test]
-async fn only_owners_let_an_address_in_again_and_on_all_servers() {
+async fn clearing_lockout_is_owner_only_and_cluster_wide() {
     let fixture = console_fixture().await;
     let cluster = Arc::new(FakeCluster::default());
     let fixture = lockouts(&fixture, Arc::clone(&cluster) as _);
@@ -74,7 +74,7 @@ async fn only_owners_let_an_address_in_again_and_on_all_servers() {
         )
         .await;
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
-    let wrong = fixture
+    let invalid = fixture
         .call(
             &local(),
             ClearLockout {
@@ -82,7 +82,7 @@ async fn only_owners_let_an_address_in_again_and_on_all_servers() {
             },
         )
         .await;
-    assert!(matches!(wrong, Err(OpsError::Field(_))), "{wrong:?}");
+    assert!(matches!(invalid, Err(OpsError::Field(_))), "{invalid:?}");
     fixture
         .call(
             &local(),
@@ -92,7 +92,7 @@ async fn only_owners_let_an_address_in_again_and_on_all_servers() {
         )
         .await
         .unwrap();
-    let silent = fixture
+    let timed_out = fixture
         .call(
             &local(),
             ClearLockout {
@@ -100,17 +100,20 @@ async fn only_owners_let_an_address_in_again_and_on_all_servers() {
             },
         )
         .await;
-    assert!(matches!(silent, Err(OpsError::NoAnswer { node: 2, .. })), "{silent:?}");
+    assert!(
+        matches!(timed_out, Err(OpsError::NodeUnreachable { node: 2, .. })),
+        "{timed_out:?}"
+    );
     let expected = ["2001:db8::", "192.0.2.2"].map(|address| address.parse::<IpAddr>().unwrap());
-    assert_eq!(*cluster.forgotten.lock().unwrap(), expected);
+    assert_eq!(*cluster.cleared_lockouts.lock().unwrap(), expected);
 }
 
 #[tokio::test]
-async fn without_a_server_there_is_nothing_to_list() {
+async fn lockout_operations_require_running_server() {
     let fixture = console_fixture().await;
     assert!(matches!(
         fixture.call(&local(), ListLockouts {}).await,
-        Err(OpsError::NoServer)
+        Err(OpsError::NotRunning)
     ));
     assert!(matches!(
         fixture
@@ -121,6 +124,6 @@ async fn without_a_server_there_is_nothing_to_list() {
                 }
             )
             .await,
-        Err(OpsError::NoServer)
+        Err(OpsError::NotRunning)
     ));
 }

@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use ops::{OpsError, invitations::MailPasswordLink, server::TestMail};
 use storage::RecoveryChange;
-use testkit::smtp::{mail_server, text};
+use testkit::smtp::{decode_body, mail_server};
 use transport::{
     PublicUrl,
     mail::{Encryption, Mailer, Settings},
@@ -12,7 +12,7 @@ use transport::{
 
 use crate::{Fixture, fixture, local, reader};
 
-pub(super) fn send_to(fixture: &Fixture, port: u16) {
+pub(super) fn configure_smtp(fixture: &Fixture, port: u16) {
     fixture.mailer.configure(&Settings {
         server: "127.0.0.1".to_owned(),
         port,
@@ -24,11 +24,11 @@ pub(super) fn send_to(fixture: &Fixture, port: u16) {
 }
 
 #[tokio::test]
-async fn a_link_for_a_new_password_goes_to_the_recovery_address() {
+async fn password_link_is_sent_to_recovery_address() {
     let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
-    send_to(&fixture, port);
-    let address = "a@one.example";
-    fixture.add(address).await;
+    configure_smtp(&fixture, port);
+    let jid = "a@one.example";
+    fixture.add(jid).await;
     let storage = &fixture.storage;
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
     let account = storage.accounts().find(host, "a").await.unwrap().unwrap().id;
@@ -47,30 +47,33 @@ async fn a_link_for_a_new_password_goes_to_the_recovery_address() {
                 .unwrap();
         }
     };
-    let refused = fixture
+    let rejected = fixture
         .call(
             &local(),
             MailPasswordLink {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 days: Some(2),
             },
         )
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("no active recovery address"), "{refused}");
+    assert!(
+        rejected.to_string().contains("no active recovery address"),
+        "{rejected}"
+    );
 
     set_address("nobody@home.example").await;
-    let refused = fixture
+    let rejected = fixture
         .call(
             &local(),
             MailPasswordLink {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 days: Some(2),
             },
         )
         .await
         .map(|it| it.address);
-    assert!(matches!(refused, Err(OpsError::Refused(_))), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::Rejected(_))), "{rejected:?}");
     let links = storage.invitations().list(host, i64::MAX, 10).await.unwrap();
     assert!(links.is_empty(), "an undelivered link should be revoked");
 
@@ -78,17 +81,17 @@ async fn a_link_for_a_new_password_goes_to_the_recovery_address() {
     let mut local_links = fixture.services.clone();
     local_links.invitations.public_url = Arc::new(PublicUrl::new(Some(443)).with_loopback(true));
     let link = MailPasswordLink {
-        jid: address.to_owned(),
+        jid: jid.to_owned(),
         days: Some(2),
     };
-    let refused = local_links.call(&local(), link).await.unwrap_err();
-    assert!(refused.to_string().contains("http.public_url"), "{refused}");
+    let rejected = local_links.call(&local(), link).await.unwrap_err();
+    assert!(rejected.to_string().contains("http.public_url"), "{rejected}");
 
     let sent = fixture
         .call(
             &local(),
             MailPasswordLink {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 days: Some(2),
             },
         )
@@ -96,28 +99,31 @@ async fn a_link_for_a_new_password_goes_to_the_recovery_address() {
         .unwrap()
         .address;
     assert_eq!(sent, "a@home.example");
-    let got = received.recv().await.unwrap();
-    assert!(got.contains("RCPT TO:<a@home.example>"), "{got}");
-    assert!(text(&got).contains("https://one.example/invite/"), "{got}");
+    let email = received.recv().await.unwrap();
+    assert!(email.contains("RCPT TO:<a@home.example>"), "{email}");
+    assert!(decode_body(&email).contains("https://one.example/invite/"), "{email}");
 }
 
 #[tokio::test]
-async fn warnings_reach_all_addresses_that_exist() {
+async fn warning_is_delivered_despite_unknown_recipient() {
     let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
-    send_to(&fixture, port);
+    configure_smtp(&fixture, port);
     let recipients = fixture.mailer.settings().warn.clone();
     fixture
         .mailer
         .send(&recipients, "Warning", "Warning: the disk is full\n")
         .await
         .unwrap();
-    let got = received.recv().await.unwrap();
-    assert!(got.contains("RCPT TO:<one@example.org>"), "{got}");
-    assert!(text(&got).starts_with("Warning: the disk is full\r\n"), "{got}");
+    let email = received.recv().await.unwrap();
+    assert!(email.contains("RCPT TO:<one@example.org>"), "{email}");
+    assert!(
+        decode_body(&email).starts_with("Warning: the disk is full\r\n"),
+        "{email}"
+    );
 }
 
 #[tokio::test]
-async fn a_wrong_encryption_is_refused_with_the_name_of_its_setting() {
+async fn encryption_mismatch_error_names_setting() {
     let (port, _received) = mail_server().await;
     let mailer = Mailer::new(Arc::new(Vec::<PathBuf>::new));
     for encryption in [Encryption::Tls, Encryption::StartTls] {
@@ -128,17 +134,17 @@ async fn a_wrong_encryption_is_refused_with_the_name_of_its_setting() {
             sender: "chat@example.org".to_owned(),
             ..Settings::default()
         });
-        let refused = mailer.send(&["a@home.example".to_owned()], "Test", "x").await;
-        let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains("check the encryption and port"), "{refused}");
+        let rejected = mailer.send(&["a@home.example".to_owned()], "Test", "x").await;
+        let rejected = rejected.unwrap_err().to_string();
+        assert!(rejected.contains("check the encryption and port"), "{rejected}");
     }
 }
 
 #[tokio::test]
-async fn only_owners_send_test_mails() {
+async fn only_owners_send_test_emails() {
     let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
-    send_to(&fixture, port);
-    let refused = fixture
+    configure_smtp(&fixture, port);
+    let rejected = fixture
         .call(
             &reader(),
             TestMail {
@@ -146,7 +152,7 @@ async fn only_owners_send_test_mails() {
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     fixture
         .call(
             &local(),
@@ -160,7 +166,7 @@ async fn only_owners_send_test_mails() {
 }
 
 #[tokio::test]
-async fn a_failed_test_mail_names_the_node() {
+async fn failed_test_email_names_node() {
     let fixture = fixture().await;
     let address = "a@home.example".to_owned();
     let error = fixture.call(&local(), TestMail { address }).await.unwrap_err();

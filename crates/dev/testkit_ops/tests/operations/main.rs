@@ -6,8 +6,10 @@ mod accounts;
 mod admission;
 mod announcements;
 mod archive;
+mod backends;
 mod backup;
 mod blocklist;
+mod bulk_actions;
 mod cluster;
 mod cluster_views;
 mod compliance;
@@ -21,13 +23,11 @@ mod hosts;
 mod invitations;
 mod lockouts;
 mod mail;
-mod many_accounts;
-mod other_servers;
+mod migration;
 mod passwords;
 mod permissions;
-mod portable;
 mod properties;
-mod published;
+mod pubsub;
 mod recovery;
 mod registrations;
 mod remote_servers;
@@ -36,10 +36,10 @@ mod rooms;
 mod second_factor;
 mod secrets;
 mod senders;
-mod sources;
 mod tokens;
 mod transfer;
 mod warnings;
+mod xep0227;
 
 use std::{
     ops::Deref,
@@ -55,7 +55,7 @@ use ops::{
     sessions::{Change, Notified, SessionControl, SessionInfo},
 };
 use protocol::{Element, Jid};
-use router::Share;
+use router::SharedSubscription;
 use storage::{AccountId, Clock, HostId, Options, Storage, SystemClock};
 use testkit_ops::Parts;
 
@@ -71,8 +71,8 @@ struct Fixture {
 struct FakeSessions {
     closed: Mutex<Vec<String>>,
     revoked: Mutex<Vec<String>>,
-    left: Mutex<Vec<String>>,
-    forgotten: Mutex<Vec<String>>,
+    announced_deletions: Mutex<Vec<String>>,
+    evicted: Mutex<Vec<String>>,
     sharing_changes: Mutex<usize>,
     /// If set, each group change records the latest audit entry's outcome in `outcomes`.
     storage: OnceLock<Storage>,
@@ -112,17 +112,17 @@ impl SessionControl for FakeSessions {
     }
 
     fn announce_deletion<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a> {
-        self.left.lock().unwrap().push(account.to_string());
+        self.announced_deletions.lock().unwrap().push(account.to_string());
         Box::pin(std::future::ready(()))
     }
 
     fn announce_host_deletion<'a>(&'a self, _: HostId, domain: &'a str) -> Notified<'a> {
-        self.left.lock().unwrap().push(domain.to_owned());
+        self.announced_deletions.lock().unwrap().push(domain.to_owned());
         Box::pin(std::future::ready(()))
     }
 
-    fn forget(&self, account: &Jid) {
-        self.forgotten.lock().unwrap().push(account.to_string());
+    fn evict_account(&self, account: &Jid) {
+        self.evicted.lock().unwrap().push(account.to_string());
     }
 
     fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
@@ -154,8 +154,8 @@ impl SessionControl for FakeSessions {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn shared_contacts(&self, _: &Jid) -> Vec<(Jid, Share)> {
-        let share = Share {
+    fn shared_contacts(&self, _: &Jid) -> Vec<(Jid, SharedSubscription)> {
+        let share = SharedSubscription {
             to: true,
             from: true,
             groups: vec!["Staff".to_owned()],
@@ -179,16 +179,16 @@ fn session(jid: &str) -> SessionInfo {
 async fn fixture() -> Fixture {
     let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
     storage.hosts().seed(&["one.example", "two.example"]).await.unwrap();
-    Fixture::on(storage, Arc::new(SystemClock)).await
+    Fixture::from_storage(storage, Arc::new(SystemClock)).await
 }
 
 /// A lock with no reason and no expiry.
-const FOR_GOOD: AccountLock = AccountLock {
+const PERMANENT_LOCK: AccountLock = AccountLock {
     reason: None,
     until: None,
 };
 
-fn lock_of(jid: &str, lock: &AccountLock) -> LockAccount {
+fn lock_request(jid: &str, lock: &AccountLock) -> LockAccount {
     let AccountLock { reason, until } = lock.clone();
     LockAccount {
         jid: jid.to_owned(),
@@ -203,9 +203,9 @@ fn local() -> Actor {
 }
 
 /// Returns an actor for an account with the given role.
-fn administrator(address: &str, role: Role) -> Actor {
+fn administrator(jid: &str, role: Role) -> Actor {
     Actor::Account {
-        jid: address.parse().unwrap(),
+        jid: jid.parse().unwrap(),
         role,
         address: None,
     }
@@ -228,7 +228,7 @@ impl Deref for Fixture {
 }
 
 impl Fixture {
-    async fn on(storage: Storage, clock: Arc<dyn Clock>) -> Self {
+    async fn from_storage(storage: Storage, clock: Arc<dyn Clock>) -> Self {
         // A low iteration count keeps the tests fast.
         let settings = auth::Settings {
             iterations: 4096,
@@ -259,24 +259,19 @@ impl Fixture {
     }
 
     /// Exports an account as an XEP-0227 document.
-    async fn document(&self, address: &str) -> String {
+    async fn document(&self, jid: &str) -> String {
         let parts = self
-            .call(
-                &local(),
-                ExportAccount {
-                    jid: address.to_owned(),
-                },
-            )
+            .call(&local(), ExportAccount { jid: jid.to_owned() })
             .await
             .unwrap();
         String::from_utf8(parts.try_concat().await.unwrap()).unwrap()
     }
 
-    async fn add(&self, address: &str) {
+    async fn add(&self, jid: &str) {
         self.call(
             &local(),
             AddAccount {
-                jid: address.to_owned(),
+                jid: jid.to_owned(),
                 password: password("secret"),
                 ..AddAccount::default()
             },

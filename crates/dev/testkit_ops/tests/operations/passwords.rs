@@ -29,7 +29,7 @@ fn min_length<T>(result: Result<T, OpsError>) -> Option<usize> {
 }
 
 #[tokio::test]
-async fn new_passwords_have_a_minimum_length_which_is_greater_for_administrators() {
+async fn minimum_password_length_is_higher_for_administrators() {
     let fixture = strict_fixture().await;
     let set = async |address: &str, text: &str| {
         min_length(
@@ -76,7 +76,7 @@ async fn new_passwords_have_a_minimum_length_which_is_greater_for_administrators
 }
 
 #[tokio::test]
-async fn name_and_password_can_be_checked_before_an_account_is_created() {
+async fn name_and_password_can_be_validated_before_creation() {
     let fixture = strict_fixture().await;
     let errors = async |jid: &str, text: &str| {
         let check = CheckNewAccount {
@@ -89,8 +89,8 @@ async fn name_and_password_can_be_checked_before_an_account_is_created() {
     let taken = errors("b@one.example", "").await.name;
     assert!(matches!(taken, Some(OpsError::Exists(_))), "{taken:?}");
     // U+0430 is a Cyrillic lookalike of `a`.
-    let alike = errors("\u{430}@one.example", "").await.name;
-    assert!(matches!(alike, Some(OpsError::LooksLike { .. })), "{alike:?}");
+    let lookalike = errors("\u{430}@one.example", "").await.name;
+    assert!(matches!(lookalike, Some(OpsError::LooksLike { .. })), "{lookalike:?}");
     assert!(errors("d@one.example", "").await.name.is_none());
     let check = async |jid: &str, text: &str| min_length(errors(jid, text).await.password.map_or(Ok(()), Err));
     assert_eq!(check("d@one.example", "short").await, Some(8));
@@ -100,22 +100,25 @@ async fn name_and_password_can_be_checked_before_an_account_is_created() {
 }
 
 #[tokio::test]
-async fn the_first_administrator_needs_a_strong_password() {
+async fn first_administrator_needs_strong_password() {
     let fixture = console_fixture().await;
     fixture.authenticator.set_password_rules(PasswordRules::default());
     let setup = &fixture.setup;
     let admitted = setup.admit(setup.token(), [192, 0, 2, 7].into()).await.unwrap();
-    let make = async |text: &str| {
-        let made = setup.make_owner(&admitted, "d@one.example", &password(text)).await;
-        min_length(made)
+    let create_owner = async |text: &str| {
+        let created = setup.create_owner(&admitted, "d@one.example", &password(text)).await;
+        min_length(created)
     };
-    assert_eq!(make("wherefore").await, Some(12));
-    assert!(setup.is_open().await.unwrap(), "no administrator should have been created");
-    assert_eq!(make("wherefore art thou").await, None);
+    assert_eq!(create_owner("wherefore").await, Some(12));
+    assert!(
+        setup.is_open().await.unwrap(),
+        "no administrator should have been created"
+    );
+    assert_eq!(create_owner("wherefore art thou").await, None);
 }
 
 #[tokio::test]
-async fn a_generated_password_is_strong_enough_for_everybody() {
+async fn generated_password_satisfies_administrator_policy() {
     let fixture = strict_fixture().await;
     let generated = Password::generate();
     assert_ne!(generated, Password::generate());
@@ -140,7 +143,7 @@ async fn a_generated_password_is_strong_enough_for_everybody() {
 }
 
 #[tokio::test]
-async fn only_a_login_that_succeeds_at_the_console_is_a_last_login() {
+async fn only_successful_console_login_updates_last_login() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::ReadOnly).await;
     let last_login = async |address: &str| {
@@ -156,11 +159,11 @@ async fn only_a_login_that_succeeds_at_the_console_is_a_last_login() {
             .unwrap()
             .last_login
     };
-    let refused = fixture
+    let rejected = fixture
         .subsystem::<Logins>()
         .log_in("b@one.example", &password("secret"), FROM)
         .await;
-    assert!(matches!(refused, Err(LoginError::Wrong)), "b has no role");
+    assert!(matches!(rejected, Err(LoginError::InvalidCredentials)), "b has no role");
     assert_eq!(last_login("b@one.example").await, None);
     fixture.log_in("a@one.example").await;
     assert!(last_login("a@one.example").await.is_some());

@@ -12,14 +12,14 @@ use ops::{
 use storage::{FailedLogin, LoginFailure};
 use testkit_ops::grant;
 
-use crate::{administrator, fixture, local, lock_of, password};
+use crate::{administrator, fixture, local, lock_request, password};
 
 /// Returns an administrator whose role is limited to the host `one.example`.
-pub(crate) fn of_one() -> Actor {
+pub(crate) fn one_example_admin() -> Actor {
     administrator("chief@one.example", Role::Host("one.example".to_owned()))
 }
 
-fn denied<T: std::fmt::Debug>(result: Result<T, OpsError>) {
+fn assert_denied<T: std::fmt::Debug>(result: Result<T, OpsError>) {
     match result {
         Err(OpsError::Denied { .. }) => {}
         other => panic!("expected access to be denied, got {other:?}"),
@@ -30,7 +30,7 @@ fn denied<T: std::fmt::Debug>(result: Result<T, OpsError>) {
 async fn host_administrator_has_no_access_to_other_hosts() {
     let fixture = fixture().await;
     fixture.add("a@two.example").await;
-    let actor = of_one();
+    let actor = one_example_admin();
     fixture
         .call(
             &actor,
@@ -43,7 +43,7 @@ async fn host_administrator_has_no_access_to_other_hosts() {
         .await
         .unwrap();
     fixture
-        .call(&actor, lock_of("a@one.example", &crate::FOR_GOOD))
+        .call(&actor, lock_request("a@one.example", &crate::PERMANENT_LOCK))
         .await
         .unwrap();
     assert_eq!(fixture.call(&actor, ListDomains).await.unwrap(), ["one.example"]);
@@ -56,7 +56,7 @@ async fn host_administrator_has_no_access_to_other_hosts() {
         host: Some("two.example".into()),
         ..ExportAccounts::default()
     };
-    denied(
+    assert_denied(
         fixture
             .call(
                 &actor,
@@ -68,7 +68,7 @@ async fn host_administrator_has_no_access_to_other_hosts() {
             )
             .await,
     );
-    denied(
+    assert_denied(
         fixture
             .call(
                 &actor,
@@ -79,8 +79,12 @@ async fn host_administrator_has_no_access_to_other_hosts() {
             )
             .await,
     );
-    denied(fixture.call(&actor, lock_of("a@two.example", &crate::FOR_GOOD)).await);
-    denied(
+    assert_denied(
+        fixture
+            .call(&actor, lock_request("a@two.example", &crate::PERMANENT_LOCK))
+            .await,
+    );
+    assert_denied(
         fixture
             .call(
                 &actor,
@@ -90,7 +94,7 @@ async fn host_administrator_has_no_access_to_other_hosts() {
             )
             .await,
     );
-    denied(
+    assert_denied(
         fixture
             .call(
                 &actor,
@@ -100,14 +104,14 @@ async fn host_administrator_has_no_access_to_other_hosts() {
             )
             .await,
     );
-    denied(fixture.call(&actor, list()).await);
-    denied(fixture.call(&actor, export).await);
-    denied(fixture.call(&actor, ImportAccounts::default()).await);
+    assert_denied(fixture.call(&actor, list()).await);
+    assert_denied(fixture.call(&actor, export).await);
+    assert_denied(fixture.call(&actor, ImportAccounts::default()).await);
     assert!(fixture.call(&local(), list()).await.unwrap().accounts[0].lock.is_none());
 }
 
 #[tokio::test]
-async fn host_administrator_counts_only_failed_logins_at_the_own_host() {
+async fn host_administrator_counts_failed_logins_only_for_own_host() {
     let fixture = fixture().await;
     for (domain, failures) in [("one.example", 3), ("two.example", 4)] {
         fixture.add(&format!("a@{domain}")).await;
@@ -123,17 +127,17 @@ async fn host_administrator_counts_only_failed_logins_at_the_own_host() {
         logins.add(account.id, &last, failures).await.unwrap();
     }
     let count = async |actor: &Actor| fixture.call(actor, CountFailedLogins).await.unwrap();
-    assert_eq!((count(&local()).await, count(&of_one()).await), (7, 3));
+    assert_eq!((count(&local()).await, count(&one_example_admin()).await), (7, 3));
 }
 
 #[tokio::test]
 async fn host_administrator_has_no_access_to_properties() {
     let fixture = fixture().await;
-    let actor = of_one();
-    denied(fixture.call(&actor, ListProperties::default()).await);
-    denied(fixture.call(&actor, ShowProperty { name: "x".to_owned() }).await);
-    denied(fixture.call(&actor, SetProperty::of("x", "1")).await);
-    denied(
+    let actor = one_example_admin();
+    assert_denied(fixture.call(&actor, ListProperties::default()).await);
+    assert_denied(fixture.call(&actor, ShowProperty { name: "x".to_owned() }).await);
+    assert_denied(fixture.call(&actor, SetProperty::new("x", "1")).await);
+    assert_denied(
         fixture
             .call(
                 &actor,
@@ -148,7 +152,7 @@ async fn host_administrator_has_no_access_to_properties() {
 }
 
 #[tokio::test]
-async fn host_administrator_cannot_change_other_administrators_or_end_their_sessions() {
+async fn host_administrator_cannot_modify_or_disconnect_other_administrators() {
     let fixture = fixture().await;
     for (address, role) in [
         ("owner@one.example", Role::Owner),
@@ -158,9 +162,9 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
         fixture.add(address).await;
         fixture.call(&local(), grant(address, &role)).await.unwrap();
     }
-    let actor = of_one();
+    let actor = one_example_admin();
     for address in ["owner@one.example", "reader@one.example"] {
-        denied(
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -171,8 +175,12 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
                 )
                 .await,
         );
-        denied(fixture.call(&actor, lock_of(address, &crate::FOR_GOOD)).await);
-        denied(
+        assert_denied(
+            fixture
+                .call(&actor, lock_request(address, &crate::PERMANENT_LOCK))
+                .await,
+        );
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -182,7 +190,7 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
                 )
                 .await,
         );
-        denied(
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -192,7 +200,7 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
                 )
                 .await,
         );
-        denied(
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -202,7 +210,7 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
                 )
                 .await,
         );
-        denied(
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -213,7 +221,7 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
                 )
                 .await,
         );
-        denied(
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -224,7 +232,7 @@ async fn host_administrator_cannot_change_other_administrators_or_end_their_sess
                 )
                 .await,
         );
-        denied(
+        assert_denied(
             fixture
                 .call(
                     &actor,
@@ -287,12 +295,12 @@ async fn host_administrator_cannot_see_or_close_sessions_of_other_hosts() {
             .map(|session| session.info.jid)
             .collect::<Vec<_>>()
     };
-    assert_eq!(jids(&of_one()).await, ["a@one.example/x", "b@one.example/x"]);
+    assert_eq!(jids(&one_example_admin()).await, ["a@one.example/x", "b@one.example/x"]);
     assert_eq!(jids(&local()).await.len(), 3);
-    denied(
+    assert_denied(
         fixture
             .call(
-                &of_one(),
+                &one_example_admin(),
                 CloseSessions {
                     jid: "c@two.example/x".to_owned(),
                     reason: "bye".to_owned(),
@@ -303,7 +311,7 @@ async fn host_administrator_cannot_see_or_close_sessions_of_other_hosts() {
     assert_eq!(
         fixture
             .call(
-                &of_one(),
+                &one_example_admin(),
                 CloseSessions {
                     jid: "a@one.example".to_owned(),
                     reason: "bye".to_owned()

@@ -29,7 +29,7 @@ async fn with_properties(pins: Pins) -> Fixture {
 }
 
 #[tokio::test]
-async fn a_change_that_deletes_archived_messages_needs_a_confirmation() {
+async fn shortening_archive_retention_requires_confirmation() {
     let fixture = with_properties(Pins::new()).await;
     let name = "archive.retention_days";
     let deletes = async |edit| match fixture.properties.require_no_loss(edit).await {
@@ -39,18 +39,22 @@ async fn a_change_that_deletes_archived_messages_needs_a_confirmation() {
             None
         }
     };
-    let (all, here) = (ValueScope::Cluster, ValueScope::Node);
+    let (cluster, node) = (ValueScope::Cluster, ValueScope::Node);
     for (text, expected) in [("0", None), ("400", None), ("30", Some(30)), ("many", None)] {
-        assert_eq!(deletes(PropertyEdit::Set(all, name, text)).await, expected, "{text}");
+        assert_eq!(
+            deletes(PropertyEdit::Set(cluster, name, text)).await,
+            expected,
+            "{text}"
+        );
     }
-    assert_eq!(deletes(PropertyEdit::Set(all, "sm.resume_secs", "1")).await, None);
+    assert_eq!(deletes(PropertyEdit::Set(cluster, "sm.resume_secs", "1")).await, None);
 
     fixture
         .call(
             &local(),
             SetProperty {
-                scope: all,
-                ..SetProperty::of(name, "0")
+                scope: cluster,
+                ..SetProperty::new(name, "0")
             },
         )
         .await
@@ -59,14 +63,14 @@ async fn a_change_that_deletes_archived_messages_needs_a_confirmation() {
         .call(
             &local(),
             SetProperty {
-                scope: here,
-                ..SetProperty::of(name, "1000")
+                scope: node,
+                ..SetProperty::new(name, "1000")
             },
         )
         .await
         .unwrap();
-    assert_eq!(deletes(PropertyEdit::Unset(all, name)).await, Some(365));
-    assert_eq!(deletes(PropertyEdit::Unset(here, name)).await, None);
+    assert_eq!(deletes(PropertyEdit::Unset(cluster, name)).await, Some(365));
+    assert_eq!(deletes(PropertyEdit::Unset(node, name)).await, None);
     let changes = fixture
         .call(
             &local(),
@@ -88,7 +92,7 @@ async fn a_change_that_deletes_archived_messages_needs_a_confirmation() {
 #[tokio::test]
 async fn node_value_overrides_cluster_value_and_default() {
     let fixture = with_properties(Pins::new()).await;
-    let holds = async |expected: i64, source: PropertySource| {
+    let assert_effective = async |expected: i64, source: PropertySource| {
         let property = fixture
             .call(
                 &local(),
@@ -100,23 +104,23 @@ async fn node_value_overrides_cluster_value_and_default() {
             .unwrap();
         assert_eq!((property.value, property.source), (Value::Int(expected), source));
     };
-    holds(300, PropertySource::Default).await;
+    assert_effective(300, PropertySource::Default).await;
     fixture
-        .call(&local(), SetProperty::of("sm.resume_secs", "100"))
+        .call(&local(), SetProperty::new("sm.resume_secs", "100"))
         .await
         .unwrap();
-    holds(100, PropertySource::Cluster).await;
+    assert_effective(100, PropertySource::Cluster).await;
     fixture
         .call(
             &local(),
             SetProperty {
                 scope: ValueScope::Node,
-                ..SetProperty::of("sm.resume_secs", "50")
+                ..SetProperty::new("sm.resume_secs", "50")
             },
         )
         .await
         .unwrap();
-    holds(50, PropertySource::Node).await;
+    assert_effective(50, PropertySource::Node).await;
     fixture
         .call(
             &local(),
@@ -128,7 +132,7 @@ async fn node_value_overrides_cluster_value_and_default() {
         )
         .await
         .unwrap();
-    holds(100, PropertySource::Cluster).await;
+    assert_effective(100, PropertySource::Cluster).await;
     fixture
         .call(
             &local(),
@@ -140,11 +144,11 @@ async fn node_value_overrides_cluster_value_and_default() {
         )
         .await
         .unwrap();
-    holds(300, PropertySource::Default).await;
+    assert_effective(300, PropertySource::Default).await;
 }
 
 #[tokio::test]
-async fn property_names_and_values_are_checked() {
+async fn property_names_and_values_are_validated() {
     let fixture = with_properties(Pins::new()).await;
     for (name, value, expected) in [
         (
@@ -164,8 +168,8 @@ async fn property_names_and_values_are_checked() {
         ),
         ("zzz", "1", "there is no property zzz"),
     ] {
-        let refused = fixture.call(&local(), SetProperty::of(name, value)).await.unwrap_err();
-        assert_eq!(refused.to_string(), expected);
+        let rejected = fixture.call(&local(), SetProperty::new(name, value)).await.unwrap_err();
+        assert_eq!(rejected.to_string(), expected);
     }
     assert_eq!(
         fixture.storage.properties().version().await.unwrap(),
@@ -202,7 +206,7 @@ async fn pinned_property_cannot_be_changed() {
     );
     let expected = "sm.resume_secs is pinned by hearth.toml:7: change it there";
     let set = fixture
-        .call(&local(), SetProperty::of("sm.resume_secs", "1"))
+        .call(&local(), SetProperty::new("sm.resume_secs", "1"))
         .await
         .unwrap_err();
     let unset = fixture
@@ -220,7 +224,7 @@ async fn pinned_property_cannot_be_changed() {
 }
 
 #[tokio::test]
-async fn stored_value_that_is_no_longer_allowed_is_ignored() {
+async fn invalid_stored_value_is_ignored() {
     let fixture = with_properties(Pins::new()).await;
     fixture
         .storage
@@ -244,10 +248,10 @@ async fn stored_value_that_is_no_longer_allowed_is_ignored() {
 }
 
 #[tokio::test]
-async fn property_history_has_the_actor() {
+async fn property_history_records_actor() {
     let fixture = with_properties(Pins::new()).await;
     fixture
-        .call(&local(), SetProperty::of("registration.enabled", "true"))
+        .call(&local(), SetProperty::new("registration.enabled", "true"))
         .await
         .unwrap();
     let changes = fixture.storage.properties().history(None, None, 10).await.unwrap();
@@ -264,23 +268,30 @@ fn pairs(values: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn several_properties_are_set_together_or_not_at_all() {
+async fn multiple_properties_are_set_atomically() {
     let fixture = with_properties(Pins::new()).await;
-    let wrong = pairs(&[
+    let errors = pairs(&[
         ("sm.resume_secs", "601"),
         ("registration.enabled", "true"),
         ("zzz", "1"),
     ]);
-    let refused = fixture.call(&local(), SetProperties::of(wrong)).await;
-    let Err(OpsError::Values(wrong)) = refused else {
-        panic!("{refused:?}");
+    let rejected = fixture.call(&local(), SetProperties::new(errors)).await;
+    let Err(OpsError::Values(errors)) = rejected else {
+        panic!("{rejected:?}");
     };
-    let mut names: Vec<_> = wrong.keys().map(String::as_str).collect();
+    let mut names: Vec<_> = errors.keys().map(String::as_str).collect();
     names.sort_unstable();
-    assert_eq!(names, ["sm.resume_secs", "zzz"], "each invalid property should have an error");
-    let right = pairs(&[("sm.resume_secs", "60"), ("registration.enabled", "true")]);
+    assert_eq!(
+        names,
+        ["sm.resume_secs", "zzz"],
+        "each invalid property should have an error"
+    );
+    let valid = pairs(&[("sm.resume_secs", "60"), ("registration.enabled", "true")]);
     let denied = fixture
-        .call(&crate::permissions::of_one(), SetProperties::of(right.clone()))
+        .call(
+            &crate::permissions::one_example_admin(),
+            SetProperties::new(valid.clone()),
+        )
         .await;
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
     assert_eq!(
@@ -288,12 +299,12 @@ async fn several_properties_are_set_together_or_not_at_all() {
         0,
         "nothing should have changed"
     );
-    fixture.call(&local(), SetProperties::of(right)).await.unwrap();
+    fixture.call(&local(), SetProperties::new(valid)).await.unwrap();
     assert_eq!(fixture.storage.properties().version().await.unwrap(), 1);
 }
 
 #[tokio::test]
-async fn owners_undo_a_property_change_once_but_not_for_secrets() {
+async fn owners_can_undo_change_once_except_for_secrets() {
     let fixture = with_properties(Pins::new()).await;
     let set = async |value: &str| {
         let set = fixture
@@ -301,7 +312,7 @@ async fn owners_undo_a_property_change_once_but_not_for_secrets() {
                 &local(),
                 SetProperty {
                     scope: ValueScope::Node,
-                    ..SetProperty::of("sm.resume_secs", value)
+                    ..SetProperty::new("sm.resume_secs", value)
                 },
             )
             .await;
@@ -335,7 +346,7 @@ async fn owners_undo_a_property_change_once_but_not_for_secrets() {
     };
     let denied = fixture
         .call(
-            &crate::permissions::of_one(),
+            &crate::permissions::one_example_admin(),
             UndoPropertyChange {
                 change: second.id.clone(),
                 confirmed: true,
@@ -364,7 +375,7 @@ async fn owners_undo_a_property_change_once_but_not_for_secrets() {
 }
 
 #[tokio::test]
-async fn no_property_change_can_lock_out_its_actor() {
+async fn property_change_cannot_lock_out_actor() {
     let fixture = with_properties(Pins::new()).await;
     let owner = Actor::Account {
         jid: "juliet@one.example".parse().unwrap(),
@@ -372,14 +383,14 @@ async fn no_property_change_can_lock_out_its_actor() {
         address: Some("198.51.100.7".parse().unwrap()),
     };
     let (name, office, own) = ("console.allowed", "192.0.2.0/24", "192.0.2.0/24,198.51.100.0/24");
-    let set = async |text: &str| fixture.call(&owner, SetProperty::of(name, text)).await;
+    let set = async |text: &str| fixture.call(&owner, SetProperty::new(name, text)).await;
     assert!(matches!(set(office).await, Err(OpsError::WouldLockOut(_))));
     let form = [(name.to_owned(), office.to_owned())];
-    let in_a_form = fixture.call(&owner, SetProperties::of(form)).await;
-    assert!(matches!(in_a_form, Err(OpsError::Values(wrong)) if matches!(wrong[name], OpsError::WouldLockOut(_))));
+    let batch = fixture.call(&owner, SetProperties::new(form)).await;
+    assert!(matches!(batch, Err(OpsError::Values(errors)) if matches!(errors[name], OpsError::WouldLockOut(_))));
     // The local CLI may set this value, but the owner must not be able to restore it through undo.
     for text in [office, own] {
-        fixture.call(&local(), SetProperty::of(name, text)).await.unwrap();
+        fixture.call(&local(), SetProperty::new(name, text)).await.unwrap();
     }
     let last = fixture
         .call(
@@ -402,11 +413,11 @@ async fn no_property_change_can_lock_out_its_actor() {
         )
         .await;
     assert!(matches!(undone, Err(OpsError::WouldLockOut(_))), "{undone:?}");
-    let held = fixture
+    let value = fixture
         .call(&local(), ShowProperty { name: name.to_owned() })
         .await
         .unwrap()
         .value;
-    assert_eq!(held.to_string(), own);
+    assert_eq!(value.to_string(), own);
     set("").await.unwrap();
 }

@@ -12,10 +12,10 @@ use ops::{
     server::TestMail,
 };
 use storage::AccountId;
-use testkit::smtp::{mail_server, text};
+use testkit::smtp::{decode_body, mail_server};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::{Fixture, fixture, local, mail::send_to, password};
+use crate::{Fixture, fixture, local, mail::configure_smtp, password};
 
 const HOST: &str = "one.example";
 const JID: &str = "a@one.example";
@@ -36,7 +36,7 @@ impl Portal {
     async fn start() -> Self {
         let fixture = fixture().await;
         let (port, mut received) = mail_server().await;
-        send_to(&fixture, port);
+        configure_smtp(&fixture, port);
         let address = HOME.to_owned();
         fixture.call(&local(), TestMail { address }).await.unwrap();
         received.try_recv().expect("the test email should arrive");
@@ -57,7 +57,7 @@ impl Portal {
     fn next_mail(&mut self) -> Option<(String, String)> {
         let mail = self.received.try_recv().ok()?;
         let (_, rest) = mail.split_once("RCPT TO:<").unwrap();
-        Some((rest.split_once('>').unwrap().0.to_owned(), text(&mail)))
+        Some((rest.split_once('>').unwrap().0.to_owned(), decode_body(&mail)))
     }
 
     async fn put_in_vcard(&self, address: &str) {
@@ -74,11 +74,11 @@ impl Portal {
         let current = password(current);
         let token = self.users.log_in(HOST, "a", &current, FROM).await.unwrap();
         let user = self.users.find(token, FROM).await.unwrap().unwrap();
-        self.users.set_reset_address(&user, &current, address, FROM).await?;
+        self.users.set_recovery_address(&user, &current, address, FROM).await?;
         Ok(())
     }
 
-    async fn forget_password(&mut self) -> Option<(String, String)> {
+    async fn request_reset(&mut self) -> Option<(String, String)> {
         self.users.send_reset_link(HOST, "a", FROM).await;
         self.next_mail()
     }
@@ -92,14 +92,16 @@ impl Portal {
     }
 
     async fn confirm(&self, token: &str, current: &str) -> Result<(), OpsError> {
-        self.users.confirm_reset_address(token, &password(current), FROM).await
+        self.users
+            .confirm_recovery_address(token, &password(current), FROM)
+            .await
     }
 
     /// Sets and confirms the initial recovery address, then returns the token from a reset link sent to it.
-    async fn enrol(&mut self, address: &str) -> String {
+    async fn enroll(&mut self, address: &str) -> String {
         let token = self.request(address, "secret").await;
         self.confirm(&token, "secret").await.unwrap();
-        let (to, body) = self.forget_password().await.unwrap();
+        let (to, body) = self.request_reset().await.unwrap();
         assert_eq!(to, address);
         token_after("/invite/", &body)
     }
@@ -121,11 +123,11 @@ fn token_after(marker: &str, body: &str) -> String {
 async fn vcard_address_gets_no_reset_link() {
     let mut portal = Portal::start().await;
     portal.put_in_vcard(THIEF).await;
-    assert_eq!(portal.forget_password().await, None);
+    assert_eq!(portal.request_reset().await, None);
 }
 
 #[tokio::test]
-async fn vcard_address_gets_no_link_from_an_administrator() {
+async fn vcard_address_gets_no_link_from_administrator() {
     let mut portal = Portal::start().await;
     portal.put_in_vcard(THIEF).await;
     let link = MailPasswordLink {
@@ -144,17 +146,22 @@ async fn recovery_address_is_not_published_and_needs_confirmation() {
     let published = portal.fixture.live.changed.lock().unwrap().clone();
     assert!(published.is_empty(), "{published:?}");
     assert_eq!(portal.next_mail().unwrap().0, HOME);
-    assert_eq!(portal.forget_password().await, None);
+    assert_eq!(portal.request_reset().await, None);
 }
 
 #[tokio::test]
-async fn confirmation_needs_the_password_and_works_once() {
+async fn confirmation_requires_password_and_works_once() {
     let mut portal = Portal::start().await;
     let superseded = portal.request(THIEF, "secret").await;
     let token = portal.request(HOME, "secret").await;
     assert!(portal.confirm(&superseded, "secret").await.is_err());
     assert_eq!(
-        portal.users.pending_reset_address(&token, FROM).await.unwrap().address,
+        portal
+            .users
+            .pending_recovery_address(&token, FROM)
+            .await
+            .unwrap()
+            .address,
         HOME
     );
     assert!(portal.confirm(&token, "guess").await.is_err());
@@ -164,10 +171,14 @@ async fn confirmation_needs_the_password_and_works_once() {
 }
 
 #[tokio::test]
-async fn reset_sends_a_notice_and_keeps_the_address() {
+async fn reset_sends_notice_and_keeps_address() {
     let mut portal = Portal::start().await;
-    let link = portal.enrol(HOME).await;
-    assert_eq!(portal.forget_password().await, None, "only one link should be active at a time");
+    let link = portal.enroll(HOME).await;
+    assert_eq!(
+        portal.request_reset().await,
+        None,
+        "only one link should be active at a time"
+    );
     portal.reset(&link).await.unwrap();
     let (to, notice) = portal.next_mail().unwrap();
     assert!(to == HOME && notice.contains("was reset"), "{to}: {notice}");
@@ -176,27 +187,27 @@ async fn reset_sends_a_notice_and_keeps_the_address() {
         .log_in(HOST, "a", &password(NEW_PASSWORD), FROM)
         .await
         .unwrap();
-    assert_eq!(portal.forget_password().await.unwrap().0, HOME);
+    assert_eq!(portal.request_reset().await.unwrap().0, HOME);
 }
 
 #[tokio::test]
-async fn replacing_or_removing_an_address_notifies_it_and_revokes_its_links() {
+async fn replacing_or_removing_address_notifies_it_and_revokes_links() {
     let mut portal = Portal::start().await;
-    let link = portal.enrol(HOME).await;
+    let link = portal.enroll(HOME).await;
     let token = portal.request(THIEF, "secret").await;
     portal.confirm(&token, "secret").await.unwrap();
     assert_eq!(portal.next_mail().unwrap().0, HOME);
     assert!(portal.reset(&link).await.is_err());
 
-    let link = token_after("/invite/", &portal.forget_password().await.unwrap().1);
+    let link = token_after("/invite/", &portal.request_reset().await.unwrap().1);
     portal.submit("", "secret").await.unwrap();
     assert_eq!(portal.next_mail().unwrap().0, THIEF);
     assert!(portal.reset(&link).await.is_err());
-    assert_eq!(portal.forget_password().await, None);
+    assert_eq!(portal.request_reset().await, None);
 }
 
 #[tokio::test]
-async fn thiefs_address_and_links_stop_working() {
+async fn password_change_or_promotion_invalidates_attacker_address_and_links() {
     #[derive(Debug)]
     enum After {
         UserChange,
@@ -212,7 +223,7 @@ async fn thiefs_address_and_links_stop_working() {
         After::Promotion,
     ] {
         let mut portal = Portal::start().await;
-        let link = portal.enrol(THIEF).await;
+        let link = portal.enroll(THIEF).await;
         let pending = portal.request("spare@evil.example", "secret").await;
         match event {
             After::UserChange => {
@@ -252,10 +263,10 @@ async fn thiefs_address_and_links_stop_working() {
         }
         assert!(portal.reset(&link).await.is_err(), "{event:?}");
         assert!(
-            portal.users.pending_reset_address(&pending, FROM).await.is_err(),
+            portal.users.pending_recovery_address(&pending, FROM).await.is_err(),
             "{event:?}"
         );
-        assert_eq!(portal.forget_password().await, None, "{event:?}");
+        assert_eq!(portal.request_reset().await, None, "{event:?}");
     }
 }
 
@@ -263,13 +274,13 @@ async fn thiefs_address_and_links_stop_working() {
 async fn suspended_address_can_be_reactivated_and_still_gets_notices() {
     let mut portal = Portal::start().await;
     let authenticator = portal.fixture.authenticator.clone();
-    portal.enrol(HOME).await;
+    portal.enroll(HOME).await;
     authenticator
         .change_password(portal.account, NEW_PASSWORD)
         .await
         .unwrap();
     portal.submit(HOME, NEW_PASSWORD).await.unwrap();
-    assert!(portal.forget_password().await.unwrap().1.contains("/invite/"));
+    assert!(portal.request_reset().await.unwrap().1.contains("/invite/"));
 
     authenticator.change_password(portal.account, "stolen").await.unwrap();
     let token = portal.request(THIEF, "stolen").await;
@@ -284,21 +295,21 @@ async fn locked_account_gets_no_reset_link() {
     portal.confirm(&token, "secret").await.unwrap();
     portal
         .fixture
-        .call(&local(), crate::lock_of(JID, &crate::FOR_GOOD))
+        .call(&local(), crate::lock_request(JID, &crate::PERMANENT_LOCK))
         .await
         .unwrap();
-    assert_eq!(portal.forget_password().await, None);
+    assert_eq!(portal.request_reset().await, None);
 }
 
 #[tokio::test]
-async fn confirmation_mails_are_rate_limited() {
+async fn confirmation_emails_are_rate_limited() {
     let mut portal = Portal::start().await;
     for number in 0..5 {
         portal.request(&format!("a{number}@home.example"), "secret").await;
     }
     assert!(matches!(
         portal.submit(HOME, "secret").await,
-        Err(OpsError::TooManyTries)
+        Err(OpsError::TooManyAttempts)
     ));
     assert_eq!(portal.next_mail(), None);
 }

@@ -26,7 +26,7 @@ impl Clock for DaysAgo {
 }
 
 #[tokio::test]
-async fn accounts_that_nobody_approves_and_old_addresses_expire() {
+async fn unapproved_accounts_and_old_ip_addresses_expire() {
     let clock = Arc::new(DaysAgo::default());
     let options = Options {
         clock: clock.clone(),
@@ -34,7 +34,11 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
     };
     let storage = Storage::open(&options).await.unwrap();
     let host = storage.hosts().add("one.example").await.unwrap();
-    let (lock, no_keys, days) = (Lock::until_approval(), Credentials::default(), i64::from(APPROVAL_DAYS));
+    let (lock, no_keys, days) = (
+        Lock::pending_approval(),
+        Credentials::default(),
+        i64::from(APPROVAL_DAYS),
+    );
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
@@ -42,7 +46,7 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
         quota: None,
         reserved_since: storage::time(0),
     };
-    for (name, age, waits) in [
+    for (name, age, is_pending) in [
         ("old", 31, false),
         ("ignored", days + 1, true),
         ("new", days - 1, true),
@@ -50,14 +54,14 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
     ] {
         clock.0.store(age, Ordering::Relaxed);
         let new = NewAccount {
-            lock: waits.then_some(&lock),
+            lock: is_pending.then_some(&lock),
             source: OriginKind::OpenRegistration,
             registration: Some(&registration),
             ..NewAccount::open(host, name, &no_keys)
         };
         storage.accounts().add(&new).await.unwrap();
     }
-    let fixture = crate::Fixture::on(storage.clone(), clock).await;
+    let fixture = crate::Fixture::from_storage(storage.clone(), clock).await;
     fixture.expire_registrations(&local()).await.unwrap();
 
     let page = ListRegistrations {
@@ -87,8 +91,8 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
 }
 
 #[tokio::test]
-async fn the_young_days_begin_when_an_account_that_waits_is_unlocked() {
-    let (fixture, lock, no_keys) = (fixture().await, Lock::until_approval(), Credentials::default());
+async fn new_account_period_starts_on_approval() {
+    let (fixture, lock, no_keys) = (fixture().await, Lock::pending_approval(), Credentials::default());
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),

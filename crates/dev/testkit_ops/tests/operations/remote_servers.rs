@@ -9,8 +9,8 @@ use std::{
 use ops::{
     OpsError, Services,
     federation::{
-        CloseConnections, ListConnections, NoRemoteServers, RemoteConnectionList, RemoteServerAnswer,
-        RemoteServerControl, TestConnection,
+        CloseConnections, ListConnections, NoRemoteServers, RemoteConnectionList, RemoteServerControl,
+        RemoteServerFuture, TestConnection,
     },
 };
 use storage::{AuditEntry, AuditFilter};
@@ -24,16 +24,16 @@ pub(crate) struct FakeServers {
 }
 
 impl RemoteServerControl for FakeServers {
-    fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnectionList> {
+    fn connections(&self) -> RemoteServerFuture<'_, RemoteConnectionList> {
         Box::pin(ready(Ok(RemoteConnectionList::default())))
     }
 
-    fn close<'a>(&'a self, domain: &'a str) -> RemoteServerAnswer<'a, usize> {
+    fn close<'a>(&'a self, domain: &'a str) -> RemoteServerFuture<'a, usize> {
         self.closed.lock().unwrap().push(domain.to_owned());
         Box::pin(ready(Ok(2)))
     }
 
-    fn test<'a>(&'a self, _domain: &'a str) -> RemoteServerAnswer<'a, Duration> {
+    fn test<'a>(&'a self, _domain: &'a str) -> RemoteServerFuture<'a, Duration> {
         Box::pin(ready(Ok(Duration::from_millis(7))))
     }
 }
@@ -58,7 +58,7 @@ fn close(domain: &str) -> CloseConnections {
 }
 
 #[tokio::test]
-async fn only_owners_test_and_close_and_only_domains() {
+async fn test_and_close_require_owner_and_valid_domain() {
     let fixture = fixture().await;
     let live = Arc::new(FakeServers::default());
     let servers = remote_servers(&fixture, live.clone());
@@ -71,10 +71,13 @@ async fn only_owners_test_and_close_and_only_domains() {
     ] {
         assert!(matches!(outcome, Err(OpsError::Denied { .. })), "{outcome:?}");
     }
-    for wrong in ["", "bob@spam.example", "spam.example/x", "two words"] {
-        let outcome = servers.call(&local(), close(wrong)).await;
-        assert!(matches!(outcome, Err(OpsError::NoDomain(_))), "{wrong:?}: {outcome:?}");
-        assert!(servers.call(&local(), test(wrong)).await.is_err(), "{wrong:?}");
+    for invalid in ["", "bob@spam.example", "spam.example/x", "two words"] {
+        let outcome = servers.call(&local(), close(invalid)).await;
+        assert!(
+            matches!(outcome, Err(OpsError::InvalidDomain(_))),
+            "{invalid:?}: {outcome:?}"
+        );
+        assert!(servers.call(&local(), test(invalid)).await.is_err(), "{invalid:?}");
     }
     assert!(live.closed.lock().unwrap().is_empty());
     assert_eq!(
@@ -89,10 +92,11 @@ async fn only_owners_test_and_close_and_only_domains() {
     let entries = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let reader = reader().to_string();
     for operation in ["s2s.test", "s2s.close"] {
-        let is_refusal = |entry: &&AuditEntry| entry.details.operation == operation && entry.details.actor == reader;
+        let is_denied_attempt =
+            |entry: &&AuditEntry| entry.details.operation == operation && entry.details.actor == reader;
         let outcome = entries
             .iter()
-            .find(is_refusal)
+            .find(is_denied_attempt)
             .and_then(|entry| entry.outcome.as_deref());
         assert!(
             outcome.is_some_and(|text| text.starts_with("refused")),
@@ -102,15 +106,15 @@ async fn only_owners_test_and_close_and_only_domains() {
 }
 
 #[tokio::test]
-async fn without_a_running_server_there_are_no_connections() {
+async fn connection_operations_require_running_server() {
     let fixture = fixture().await;
     let servers = remote_servers(&fixture, Arc::new(NoRemoteServers));
     assert!(matches!(
         servers.call(&local(), ListConnections {}).await,
-        Err(OpsError::NoServer)
+        Err(OpsError::NotRunning)
     ));
     assert!(matches!(
         servers.call(&local(), close("spam.example")).await,
-        Err(OpsError::NoServer)
+        Err(OpsError::NotRunning)
     ));
 }

@@ -4,7 +4,7 @@ use ops::{
 };
 use storage::Report;
 
-use crate::{Fixture, fixture, local, permissions::of_one, reader};
+use crate::{Fixture, fixture, local, permissions::one_example_admin, reader};
 
 async fn report(fixture: &Fixture, host: &str, jid: &str) {
     let address = format!("a@{host}");
@@ -21,7 +21,7 @@ async fn report(fixture: &Fixture, host: &str, jid: &str) {
 }
 
 #[tokio::test]
-async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
+async fn host_administrators_see_and_dismiss_only_own_users_reports() {
     let fixture = fixture().await;
     report(&fixture, "one.example", "x@spam.example").await;
     report(&fixture, "two.example", "y@spam.example").await;
@@ -35,14 +35,14 @@ async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
     assert_eq!(reported, expected);
     assert_eq!(
         fixture
-            .call(&of_one(), ListReports { page: Page::first(10) })
+            .call(&one_example_admin(), ListReports { page: Page::first(10) })
             .await
             .unwrap()
             .reports,
         all[1..]
     );
 
-    let refused = fixture
+    let rejected = fixture
         .call(
             &reader(),
             DismissReport {
@@ -50,10 +50,10 @@ async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     let hidden = fixture
         .call(
-            &of_one(),
+            &one_example_admin(),
             DismissReport {
                 report: all[0].id.clone(),
             },
@@ -62,7 +62,7 @@ async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
     assert!(matches!(hidden, Err(OpsError::NoReport)), "{hidden:?}");
     fixture
         .call(
-            &of_one(),
+            &one_example_admin(),
             DismissReport {
                 report: all[1].id.clone(),
             },

@@ -10,7 +10,7 @@ use ops::{
     rooms::{
         Affiliation, ConfigureRoom, CreateRoom, DeleteRoomArchive, DestroyRoom, FindPastRooms, KickOccupant,
         ListAffiliations, ListOccupants, ListRoomGroups, ListRooms, NoRooms, Occupancy, RetractMessage, Room,
-        RoomAnswer, RoomControl, RoomFuture, RoomOrder, RoomSettingKind, SearchRoomArchive, SearchVisits,
+        RoomControl, RoomFuture, RoomOrder, RoomResponse, RoomSettingKind, SearchRoomArchive, SearchVisits,
         SetAffiliation, SetRoomGroup, ShowRoom, ShowRoomArchive, ShowRoomSettings,
     },
 };
@@ -42,7 +42,7 @@ impl RoomControl for LiveRooms {
         self.0.settings.load().domain_of(host)
     }
 
-    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomAnswer<'a, Option<Element>> {
+    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomResponse<'a, Option<Element>> {
         Box::pin(async move {
             self.0
                 .rooms
@@ -52,7 +52,7 @@ impl RoomControl for LiveRooms {
         })
     }
 
-    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomAnswer<'a, ()> {
+    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomResponse<'a, ()> {
         Box::pin(async move {
             self.0
                 .rooms
@@ -62,11 +62,11 @@ impl RoomControl for LiveRooms {
         })
     }
 
-    fn forget_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomAnswer<'a, ()> {
+    fn evict_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomResponse<'a, ()> {
         Box::pin(async move {
             self.0
                 .rooms
-                .forget_messages(&self.cx(), room, before)
+                .evict_messages(&self.cx(), room, before)
                 .await
                 .map_err(OpsError::from)
         })
@@ -82,7 +82,7 @@ impl RoomControl for LiveRooms {
         })
     }
 
-    fn fullest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
+    fn busiest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
         Box::pin(async move {
             let fullest = self.0.rooms.fullest(&self.cx(), max).await;
             Occupancy {
@@ -134,7 +134,7 @@ impl Fixture {
         self.call(&local(), new).await.unwrap();
     }
 
-    async fn bob_enters(&self, room: &str) -> Client {
+    async fn join_as_bob(&self, room: &str) -> Client {
         let mut bob = self.server.online("bob@localhost/a").await;
         bob.sends(&join(&format!("{room}/bob"))).await;
         bob.skips();
@@ -170,7 +170,7 @@ fn with_role(role: Role) -> Actor {
 
 /// The rooms use the formats written by 0.1.0 and by the Openfire import, and there are too many for a single query.
 #[tokio::test]
-async fn stored_rooms_without_an_archive_keep_it_off_and_are_listed() {
+async fn legacy_rooms_keep_archiving_disabled_and_are_listed() {
     let fixture = Fixture::open().await;
     let host = fixture.storage().hosts().find("localhost").await.unwrap().unwrap();
     for number in 0..503 {
@@ -224,7 +224,7 @@ async fn stored_rooms_without_an_archive_keep_it_off_and_are_listed() {
 }
 
 #[tokio::test]
-async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
+async fn room_search_covers_hosts_visible_to_actor() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "Garden of <Capulet>").await;
     fixture.create(OTHER, "Garden of Montague").await;
@@ -233,29 +233,29 @@ async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
         text: text.to_owned(),
         ..ListRooms::default()
     };
-    for (wanted, expected) in [
+    for (query, expected) in [
         (" GARDEN", format!("{PARK} {OTHER}")),
         (OTHER, format!("{PARK} {OTHER}")),
         ("capulet", PARK.to_owned()),
         ("nowhere", String::new()),
     ] {
-        let found = fixture.listed(&local(), text(wanted)).await.unwrap();
+        let found = fixture.listed(&local(), text(query)).await.unwrap();
         let sorted = |jids: &str| {
             let mut jids: Vec<String> = jids.split(' ').map(str::to_owned).collect();
             jids.sort();
             jids
         };
-        assert_eq!(sorted(&found), sorted(&expected), "{wanted}");
+        assert_eq!(sorted(&found), sorted(&expected), "{query}");
     }
 
-    let of_host = |host: &str| ListRooms {
+    let on_host = |host: &str| ListRooms {
         host: Some(host.to_owned()),
         ..ListRooms::default()
     };
-    let chief = with_role(Role::Host("example.net".into()));
-    assert_eq!(fixture.listed(&chief, text("")).await.unwrap(), OTHER);
-    assert_eq!(fixture.listed(&local(), of_host("example.net")).await.unwrap(), OTHER);
-    let denied = fixture.listed(&chief, of_host("localhost")).await;
+    let host_admin = with_role(Role::Host("example.net".into()));
+    assert_eq!(fixture.listed(&host_admin, text("")).await.unwrap(), OTHER);
+    assert_eq!(fixture.listed(&local(), on_host("example.net")).await.unwrap(), OTHER);
+    let denied = fixture.listed(&host_admin, on_host("localhost")).await;
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
     let denied = fixture.listed(&with_role(Role::User), text("")).await;
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
@@ -273,11 +273,11 @@ async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
 }
 
 #[tokio::test]
-async fn the_list_tells_who_is_there_and_when_something_was_said() {
+async fn room_list_shows_occupancy_and_last_message_time() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
     fixture.create("hall@conference.localhost", "").await;
-    let mut bob = fixture.bob_enters(PARK).await;
+    let mut bob = fixture.join_as_bob(PARK).await;
     let before = fixture
         .call(&local(), ShowRoom { room: PARK.to_owned() })
         .await
@@ -319,7 +319,7 @@ async fn the_list_tells_who_is_there_and_when_something_was_said() {
 }
 
 #[tokio::test]
-async fn rooms_are_created_only_at_valid_addresses_and_for_existing_accounts() {
+async fn room_creation_requires_valid_jid_and_existing_owner() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
     let create = async |jid: &str, owner: &str| {
@@ -329,7 +329,7 @@ async fn rooms_are_created_only_at_valid_addresses_and_for_existing_accounts() {
     assert!(matches!(create(PARK, ALICE).await, OpsError::RoomExists(_)));
     for address in ["conference.localhost", "x@conference.localhost/nick", "a b", ""] {
         assert!(
-            matches!(create(address, ALICE).await, OpsError::NoRoomAddress(_)),
+            matches!(create(address, ALICE).await, OpsError::InvalidRoomJid(_)),
             "{address}"
         );
     }
@@ -338,10 +338,10 @@ async fn rooms_are_created_only_at_valid_addresses_and_for_existing_accounts() {
     }
     let new = "new@conference.localhost";
     assert!(matches!(create(new, "nobody@localhost").await, OpsError::NoAccount(_)));
-    assert!(matches!(create(new, "localhost").await, OpsError::NoAccountAddress(_)));
+    assert!(matches!(create(new, "localhost").await, OpsError::InvalidAccountJid(_)));
     let misspelled = new_room(new, ALICE, &[("muc#roomconfig_mebersonly", "1")]);
-    let refused = fixture.call(&local(), misspelled).await.unwrap_err();
-    assert_eq!(refused.to_string(), "a room has no setting muc#roomconfig_mebersonly");
+    let rejected = fixture.call(&local(), misspelled).await.unwrap_err();
+    assert_eq!(rejected.to_string(), "a room has no setting muc#roomconfig_mebersonly");
     assert!(matches!(
         fixture.call(&local(), ShowRoom { room: new.to_owned() }).await,
         Err(OpsError::NoRoom(_))
@@ -349,7 +349,7 @@ async fn rooms_are_created_only_at_valid_addresses_and_for_existing_accounts() {
 }
 
 #[tokio::test]
-async fn settings_are_changed_and_the_password_is_never_shown() {
+async fn settings_can_be_changed_and_password_is_redacted() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "Park").await;
     let wanted = [
@@ -396,22 +396,22 @@ async fn settings_are_changed_and_the_password_is_never_shown() {
         assert_eq!(value(name), (kind, expected.to_owned()), "{name}");
     }
 
-    for wrong in [
+    for invalid in [
         ("muc#roomconfig_whois", "nobody"),
         ("muc#roomconfig_nothing", "1"),
         ("muc#roomconfig_roomname", "\u{1}"),
         ("roomconfig_roomsecret", "sesame"),
     ] {
-        let refused = fixture
+        let rejected = fixture
             .call(
                 &local(),
                 ConfigureRoom {
                     room: PARK.to_owned(),
-                    settings: changes(&[wrong]),
+                    settings: changes(&[invalid]),
                 },
             )
             .await;
-        assert!(refused.is_err(), "{wrong:?}");
+        assert!(rejected.is_err(), "{invalid:?}");
     }
     let entries = fixture
         .storage()
@@ -430,24 +430,24 @@ async fn settings_are_changed_and_the_password_is_never_shown() {
 }
 
 #[tokio::test]
-async fn people_are_kicked_and_banned() {
+async fn occupants_can_be_kicked_and_banned() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
-    let mut bob = fixture.bob_enters(PARK).await;
+    let mut bob = fixture.join_as_bob(PARK).await;
     let occupants = fixture
         .call(&local(), ListOccupants { room: PARK.to_owned() })
         .await
         .unwrap()
         .occupants;
-    let [present] = occupants.as_slice() else {
+    let [occupant] = occupants.as_slice() else {
         panic!("{occupants:?}")
     };
     assert_eq!(
-        (present.nick.as_str(), present.jid.as_str()),
+        (occupant.nick.as_str(), occupant.jid.as_str()),
         ("bob", "bob@localhost/a")
     );
     assert_eq!(
-        (present.role.as_str(), present.affiliation),
+        (occupant.role.as_str(), occupant.affiliation),
         ("participant", Affiliation::None)
     );
 
@@ -501,13 +501,13 @@ async fn people_are_kicked_and_banned() {
             .is_empty()
     );
 
-    let set = async |person: &str, affiliation: Affiliation| {
+    let set = async |user: &str, affiliation: Affiliation| {
         fixture
             .call(
                 &local(),
                 SetAffiliation {
                     room: PARK.to_owned(),
-                    address: person.to_owned(),
+                    address: user.to_owned(),
                     affiliation,
                     reason: String::new(),
                 },
@@ -544,12 +544,15 @@ async fn people_are_kicked_and_banned() {
     // Otherwise anyone could register that name later and own the room.
     let unknown = set("nobody@localhost", Affiliation::Owner).await;
     assert!(matches!(unknown, Err(OpsError::NoAccount(_))), "{unknown:?}");
-    assert!(set(ALICE, Affiliation::Member).await.is_err(), "the last owner cannot be demoted");
+    assert!(
+        set(ALICE, Affiliation::Member).await.is_err(),
+        "the last owner cannot be demoted"
+    );
     assert!(set("spam.example", Affiliation::Member).await.is_err());
 }
 
 #[tokio::test]
-async fn a_group_has_an_affiliation_with_a_room() {
+async fn group_can_have_room_affiliation() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
     let storage = fixture.storage();
@@ -589,11 +592,11 @@ async fn a_group_has_an_affiliation_with_a_room() {
 }
 
 #[tokio::test]
-async fn a_room_without_an_owner_is_shown_and_taken_over() {
+async fn ownerless_room_is_listed_and_can_get_new_owner() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
-    let of_bob = new_room("hall@conference.localhost", "bob@localhost", &[]);
-    fixture.call(&local(), of_bob).await.unwrap();
+    let bobs_room = new_room("hall@conference.localhost", "bob@localhost", &[]);
+    fixture.call(&local(), bobs_room).await.unwrap();
     let without_owner = ListRooms {
         without_owner: true,
         ..ListRooms::default()
@@ -603,7 +606,7 @@ async fn a_room_without_an_owner_is_shown_and_taken_over() {
     let alice = fixture.server.harness.account(ALICE).await;
     router.prepare_account_deletion(&alice).await;
     fixture.storage().accounts().delete(alice.id).await.unwrap();
-    router.accounts().forget_account(&alice.jid);
+    router.accounts().invalidate_account(&alice.jid);
     assert_eq!(fixture.listed(&local(), without_owner.clone()).await.unwrap(), PARK);
     assert!(
         !fixture
@@ -612,7 +615,7 @@ async fn a_room_without_an_owner_is_shown_and_taken_over() {
             .unwrap()
             .has_owner
     );
-    let taken = fixture
+    let result = fixture
         .call(
             &local(),
             SetAffiliation {
@@ -623,15 +626,15 @@ async fn a_room_without_an_owner_is_shown_and_taken_over() {
             },
         )
         .await;
-    taken.unwrap();
+    result.unwrap();
     assert_eq!(fixture.listed(&local(), without_owner).await.unwrap(), "");
 }
 
 #[tokio::test]
-async fn messages_are_read_by_owners_of_the_server_and_deleted_for_everybody() {
+async fn server_owners_can_read_retract_and_delete_room_messages() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
-    let mut bob = fixture.bob_enters(PARK).await;
+    let mut bob = fixture.join_as_bob(PARK).await;
     for text in ["one", "two"] {
         bob.sends(&format!(
             "<message type='groupchat' to='{PARK}'><body>{text}</body></message>"
@@ -741,11 +744,11 @@ async fn messages_are_read_by_owners_of_the_server_and_deleted_for_everybody() {
 }
 
 #[tokio::test]
-async fn a_destroyed_room_sends_its_people_elsewhere() {
+async fn destroying_room_redirects_occupants() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
-    let mut bob = fixture.bob_enters(PARK).await;
-    let wrong = fixture
+    let mut bob = fixture.join_as_bob(PARK).await;
+    let invalid = fixture
         .call(
             &local(),
             DestroyRoom {
@@ -755,7 +758,7 @@ async fn a_destroyed_room_sends_its_people_elsewhere() {
             },
         )
         .await;
-    assert!(matches!(wrong, Err(OpsError::NoRoomAddress(_))), "{wrong:?}");
+    assert!(matches!(invalid, Err(OpsError::InvalidRoomJid(_))), "{invalid:?}");
     fixture
         .call(
             &local(),
@@ -767,10 +770,10 @@ async fn a_destroyed_room_sends_its_people_elsewhere() {
         )
         .await
         .unwrap();
-    let left = bob.next_stanza().unwrap().to_xml();
+    let presence = bob.next_stanza().unwrap().to_xml();
     assert!(
-        left.contains("<destroy jid='hall@conference.localhost'><reason>It rains</reason>"),
-        "{left}"
+        presence.contains("<destroy jid='hall@conference.localhost'><reason>It rains</reason>"),
+        "{presence}"
     );
     let gone = fixture
         .call(
@@ -786,10 +789,10 @@ async fn a_destroyed_room_sends_its_people_elsewhere() {
 }
 
 #[tokio::test]
-async fn only_owners_and_administrators_of_the_host_change_a_room() {
+async fn only_owners_and_host_administrators_modify_rooms() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
-    let _bob = fixture.bob_enters(PARK).await;
+    let _bob = fixture.join_as_bob(PARK).await;
     let new = new_room("new@conference.localhost", ALICE, &[]);
     for role in [Role::ReadOnly, Role::Host("example.net".into()), Role::User] {
         let actor = with_role(role);
@@ -858,11 +861,11 @@ async fn only_owners_and_administrators_of_the_host_change_a_room() {
             );
         }
     }
-    let chief = with_role(Role::Host("localhost".into()));
-    fixture.call(&chief, new).await.unwrap();
+    let host_admin = with_role(Role::Host("localhost".into()));
+    fixture.call(&host_admin, new).await.unwrap();
     fixture
         .call(
-            &chief,
+            &host_admin,
             DestroyRoom {
                 room: PARK.to_owned(),
                 reason: String::new(),
@@ -874,7 +877,7 @@ async fn only_owners_and_administrators_of_the_host_change_a_room() {
 }
 
 #[tokio::test]
-async fn without_a_server_rooms_are_listed_but_not_changed() {
+async fn rooms_can_be_listed_but_not_destroyed_without_running_server() {
     let fixture = crate::fixture().await;
     let storage = &fixture.storage;
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
@@ -904,7 +907,7 @@ async fn without_a_server_rooms_are_listed_but_not_changed() {
             .deleted_messages,
         0
     );
-    let refused = services
+    let rejected = services
         .call(
             &actor,
             DestroyRoom {
@@ -913,7 +916,7 @@ async fn without_a_server_rooms_are_listed_but_not_changed() {
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::NoServer)), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::NotRunning)), "{rejected:?}");
     // An empty subdomain disables rooms.
     assert_eq!(
         with_subdomain("")
@@ -926,10 +929,10 @@ async fn without_a_server_rooms_are_listed_but_not_changed() {
 }
 
 #[tokio::test]
-async fn owners_of_the_server_see_who_was_in_a_room() {
+async fn server_owners_can_search_room_visits() {
     let fixture = Fixture::open().await;
     fixture.create(PARK, "").await;
-    let mut bob = fixture.bob_enters(PARK).await;
+    let mut bob = fixture.join_as_bob(PARK).await;
     // Returns each visit's nickname and whether the occupant has left.
     let visits = async || {
         let found = fixture
@@ -975,9 +978,9 @@ async fn owners_of_the_server_see_who_was_in_a_room() {
 }
 
 #[tokio::test]
-async fn visits_outlast_a_temporary_room() {
+async fn visits_outlive_temporary_room() {
     let fixture = Fixture::open().await;
-    let mut bob = fixture.bob_enters(PARK).await;
+    let mut bob = fixture.join_as_bob(PARK).await;
     bob.sends(&format!("<presence type='unavailable' to='{PARK}/bob'/>"))
         .await;
     let shown = fixture.call(&local(), ShowRoom { room: PARK.to_owned() }).await;
@@ -1001,10 +1004,10 @@ async fn visits_outlast_a_temporary_room() {
         limit: 9,
     };
     assert_eq!(fixture.call(&local(), find).await.unwrap()[0].jid, PARK);
-    let owner_of_the_room = fixture.call(&administrator(ALICE, Role::User), search(PARK)).await;
+    let as_room_owner = fixture.call(&administrator(ALICE, Role::User), search(PARK)).await;
     assert!(
-        matches!(owner_of_the_room, Err(OpsError::Denied { .. })),
-        "{owner_of_the_room:?}"
+        matches!(as_room_owner, Err(OpsError::Denied { .. })),
+        "{as_room_owner:?}"
     );
     let unknown = fixture.call(&local(), search(OTHER)).await;
     assert!(matches!(unknown, Err(OpsError::NoRoom(_))), "{unknown:?}");

@@ -8,7 +8,7 @@ use ops::{
     Actor, OpsError, Page, Role,
     access::{
         BeginSecondFactor, ConfirmSecondFactor, ConsoleSettings, RemoveSecondFactor, RenewRecoveryCodes,
-        SecondFactorRule, ShowEnrolment, ShowSecondFactor, Token,
+        SecondFactorPolicy, ShowEnrollment, ShowSecondFactor, Token,
     },
     audit::ListAuditLog,
 };
@@ -26,11 +26,11 @@ impl ConsoleFixture {
     }
 
     /// Enrolls `actor` in 2FA and returns the authenticator app and the recovery codes.
-    async fn enrol(&self, actor: &Actor) -> (AuthenticatorApp, Vec<String>) {
+    async fn enroll(&self, actor: &Actor) -> (AuthenticatorApp, Vec<String>) {
         self.call(actor, BeginSecondFactor).await.unwrap();
-        let pending = self.call(actor, ShowEnrolment).await.unwrap().unwrap();
+        let pending = self.call(actor, ShowEnrollment).await.unwrap().unwrap();
         assert!(pending.uri.contains(&pending.secret.replace(' ', "")));
-        let app = AuthenticatorApp::from_text(&pending.secret);
+        let app = AuthenticatorApp::from_base32(&pending.secret);
         let codes = self
             .call(
                 actor,
@@ -44,8 +44,8 @@ impl ConsoleFixture {
     }
 
     /// Logs in as `a` with the password and then `code`.
-    async fn enter(&self, code: &str) -> Result<(), LoginError> {
-        let token = self.waits("a").await;
+    async fn log_in_with_code(&self, code: &str) -> Result<(), LoginError> {
+        let token = self.start_login("a").await;
         self.subsystem::<Logins>()
             .enter_code(&token, code, FROM)
             .await
@@ -53,21 +53,21 @@ impl ConsoleFixture {
     }
 
     /// Completes the password step and returns the token of the login, which now awaits a code.
-    async fn waits(&self, address: &str) -> Token {
+    async fn start_login(&self, address: &str) -> Token {
         match self
             .subsystem::<Logins>()
             .log_in(address, &password("secret"), FROM)
             .await
             .unwrap()
         {
-            LoginStep::Code(token) => token,
-            LoginStep::In(..) => panic!("expected a second-factor prompt"),
+            LoginStep::NeedsCode(token) => token,
+            LoginStep::Complete(..) => panic!("expected a second-factor prompt"),
         }
     }
 }
 
 #[tokio::test]
-async fn login_with_a_second_factor_needs_a_code() {
+async fn login_with_second_factor_requires_code() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (_, actor) = fixture.log_in("a").await;
@@ -82,17 +82,17 @@ async fn login_with_a_second_factor_needs_a_code() {
         .await;
     assert!(matches!(wrong, Err(OpsError::WrongCode)), "{wrong:?}");
     fixture.log_in("a").await; // No code is required until enrollment is confirmed.
-    let (app, _) = fixture.enrol(&actor).await;
+    let (app, _) = fixture.enroll(&actor).await;
     assert!(matches!(
         fixture.call(&actor, BeginSecondFactor).await,
         Err(OpsError::HasSecondFactor)
     ));
     assert!(
-        fixture.call(&actor, ShowEnrolment).await.unwrap().is_none(),
+        fixture.call(&actor, ShowEnrollment).await.unwrap().is_none(),
         "a confirmed secret must not be shown again"
     );
 
-    let token = fixture.waits("a").await;
+    let token = fixture.start_login("a").await;
     assert!(
         fixture
             .subsystem::<Logins>()
@@ -109,7 +109,7 @@ async fn login_with_a_second_factor_needs_a_code() {
         "the enrollment code must not be reusable: {replayed:?}"
     );
 
-    fixture.wait(30);
+    fixture.advance_clock(30);
     let code = app.code_at(fixture.now());
     let (entered, _) = fixture
         .subsystem::<Logins>()
@@ -128,8 +128,8 @@ async fn login_with_a_second_factor_needs_a_code() {
         .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
         .await;
-    assert!(matches!(again, Err(LoginError::TooLate)), "{again:?}");
-    let token = fixture.waits("a").await;
+    assert!(matches!(again, Err(LoginError::Expired)), "{again:?}");
+    let token = fixture.start_login("a").await;
     let replayed = fixture.subsystem::<Logins>().enter_code(&token, &code, FROM).await;
     assert!(matches!(replayed, Err(LoginError::WrongCode)), "{replayed:?}");
 }
@@ -140,9 +140,9 @@ async fn unconfirmed_second_factor_expires() {
     fixture.grant("a@one.example", Role::Owner).await;
     let (_, actor) = fixture.log_in("a").await;
     fixture.call(&actor, BeginSecondFactor).await.unwrap();
-    let app = AuthenticatorApp::from_text(&fixture.call(&actor, ShowEnrolment).await.unwrap().unwrap().secret);
-    fixture.wait(601);
-    assert!(fixture.call(&actor, ShowEnrolment).await.unwrap().is_none());
+    let app = AuthenticatorApp::from_base32(&fixture.call(&actor, ShowEnrollment).await.unwrap().unwrap().secret);
+    fixture.advance_clock(601);
+    assert!(fixture.call(&actor, ShowEnrollment).await.unwrap().is_none());
     let late = fixture
         .call(
             &actor,
@@ -155,18 +155,18 @@ async fn unconfirmed_second_factor_expires() {
 }
 
 #[tokio::test]
-async fn login_that_waits_for_a_code_expires_after_five_minutes() {
+async fn login_awaiting_code_expires_after_five_minutes() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (_, actor) = fixture.log_in("a").await;
-    let (app, _) = fixture.enrol(&actor).await;
-    let token = fixture.waits("a").await;
-    fixture.wait(301);
+    let (app, _) = fixture.enroll(&actor).await;
+    let token = fixture.start_login("a").await;
+    fixture.advance_clock(301);
     let late = fixture
         .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
         .await;
-    assert!(matches!(late, Err(LoginError::TooLate)), "{late:?}");
+    assert!(matches!(late, Err(LoginError::Expired)), "{late:?}");
 }
 
 #[tokio::test]
@@ -174,15 +174,15 @@ async fn recovery_code_works_once() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (_, actor) = fixture.log_in("a").await;
-    let (_, codes) = fixture.enrol(&actor).await;
+    let (_, codes) = fixture.enroll(&actor).await;
     assert_eq!(codes.len(), 10);
-    let token = fixture.waits("a").await;
+    let token = fixture.start_login("a").await;
     fixture
         .subsystem::<Logins>()
         .enter_code(&token, &codes[0].to_uppercase(), FROM)
         .await
         .unwrap();
-    let token = fixture.waits("a").await;
+    let token = fixture.start_login("a").await;
     let again = fixture.subsystem::<Logins>().enter_code(&token, &codes[0], FROM).await;
     assert!(matches!(again, Err(LoginError::WrongCode)), "{again:?}");
     assert_eq!(fixture.call(&actor, ShowSecondFactor).await.unwrap().recovery_codes, 9);
@@ -197,13 +197,13 @@ async fn recovery_code_works_once() {
 }
 
 #[tokio::test]
-async fn wrong_codes_block_the_account_and_count_for_the_address() {
+async fn wrong_codes_block_account_and_count_against_ip() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (_, actor) = fixture.log_in("a").await;
-    let (app, _) = fixture.enrol(&actor).await;
-    fixture.wait(30);
-    let token = fixture.waits("a").await;
+    let (app, _) = fixture.enroll(&actor).await;
+    fixture.advance_clock(30);
+    let token = fixture.start_login("a").await;
     for _ in 0..5 {
         let wrong = fixture.subsystem::<Logins>().enter_code(&token, "12345", FROM).await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
@@ -211,14 +211,14 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
 
     // The correct code is now rejected too, even after a new password login and from another IP address.
     let elsewhere: IpAddr = "198.51.100.9".parse().unwrap();
-    let token = fixture.waits("a").await;
+    let token = fixture.start_login("a").await;
     let right = fixture
         .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), elsewhere)
         .await;
-    assert!(matches!(right, Err(LoginError::NotNow(_))), "{right:?}");
-    fixture.wait(900);
-    let token = fixture.waits("a").await;
+    assert!(matches!(right, Err(LoginError::Unavailable(_))), "{right:?}");
+    fixture.advance_clock(900);
+    let token = fixture.start_login("a").await;
     fixture
         .subsystem::<Logins>()
         .enter_code(&token, &app.code_at(fixture.now()), FROM)
@@ -232,7 +232,7 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
         ..auth::Settings::default()
     });
     for _ in 0..2 {
-        let Ok(LoginStep::Code(token)) = fixture
+        let Ok(LoginStep::NeedsCode(token)) = fixture
             .subsystem::<Logins>()
             .log_in("a", &password("secret"), elsewhere)
             .await
@@ -245,66 +245,69 @@ async fn wrong_codes_block_the_account_and_count_for_the_address() {
             .await;
         assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
     }
-    let refused = fixture
+    let rejected = fixture
         .subsystem::<Logins>()
         .log_in("b", &password("secret"), elsewhere)
         .await;
-    assert!(matches!(refused, Err(LoginError::NotNow(_))), "{refused:?}");
+    assert!(matches!(rejected, Err(LoginError::Unavailable(_))), "{rejected:?}");
 }
 
 #[tokio::test]
-async fn confirmed_identity_expires() {
+async fn reauthentication_expires() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     fixture.grant("b@one.example", Role::Owner).await;
     let (token, actor) = fixture.log_in("a").await;
-    let is_proven = async || {
+    let is_fresh = async || {
         fixture
             .subsystem::<Logins>()
             .find(&token, FROM, true)
             .await
             .unwrap()
             .unwrap()
-            .is_proven
+            .is_recently_authenticated
     };
-    assert!(is_proven().await, "a new login should count as re-authentication");
-    fixture.wait(601);
-    assert!(!is_proven().await);
+    assert!(is_fresh().await, "a new login should count as re-authentication");
+    fixture.advance_clock(601);
+    assert!(!is_fresh().await);
     let wrong = fixture
         .subsystem::<Logins>()
-        .prove(&actor, &token, &password("wrong"), "", FROM)
+        .reauthenticate(&actor, &token, &password("wrong"), "", FROM)
         .await;
     assert!(
-        matches!(wrong, Err(LoginError::Wrong)) && !is_proven().await,
+        matches!(wrong, Err(LoginError::InvalidCredentials)) && !is_fresh().await,
         "{wrong:?}"
     );
     fixture
         .subsystem::<Logins>()
-        .prove(&actor, &token, &password("secret"), "", FROM)
+        .reauthenticate(&actor, &token, &password("secret"), "", FROM)
         .await
         .unwrap();
-    assert!(is_proven().await);
+    assert!(is_fresh().await);
 
-    let (app, _) = fixture.enrol(&actor).await;
-    fixture.wait(601);
-    let alone = fixture
+    let (app, _) = fixture.enroll(&actor).await;
+    fixture.advance_clock(601);
+    let without_code = fixture
         .subsystem::<Logins>()
-        .prove(&actor, &token, &password("secret"), "", FROM)
+        .reauthenticate(&actor, &token, &password("secret"), "", FROM)
         .await;
-    assert!(matches!(alone, Err(LoginError::WrongCode)), "{alone:?}");
+    assert!(matches!(without_code, Err(LoginError::WrongCode)), "{without_code:?}");
     let code = app.code_at(fixture.now());
     fixture
         .subsystem::<Logins>()
-        .prove(&actor, &token, &password("secret"), &code, FROM)
+        .reauthenticate(&actor, &token, &password("secret"), &code, FROM)
         .await
         .unwrap();
-    assert!(is_proven().await);
+    assert!(is_fresh().await);
 
     fixture.settings.store(std::sync::Arc::new(ConsoleSettings {
-        proof_lasts: Duration::ZERO,
+        reauth_interval: Duration::ZERO,
         ..ConsoleSettings::default()
     }));
-    assert!(!is_proven().await, "a zero interval should always require re-authentication");
+    assert!(
+        !is_fresh().await,
+        "a zero interval should always require re-authentication"
+    );
 }
 
 #[tokio::test]
@@ -312,7 +315,7 @@ async fn required_second_factor_must_be_set_up_first() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     fixture.settings.store(std::sync::Arc::new(ConsoleSettings {
-        second_factor: SecondFactorRule::Required,
+        second_factor: SecondFactorPolicy::Required,
         ..ConsoleSettings::default()
     }));
     let (token, actor) = fixture.log_in("a").await;
@@ -323,7 +326,7 @@ async fn required_second_factor_must_be_set_up_first() {
         .unwrap()
         .unwrap();
     assert!(login.is_factor_required && !login.has_second_factor);
-    fixture.enrol(&actor).await;
+    fixture.enroll(&actor).await;
     assert!(
         fixture
             .subsystem::<Logins>()
@@ -336,13 +339,13 @@ async fn required_second_factor_must_be_set_up_first() {
 }
 
 #[tokio::test]
-async fn only_owners_remove_the_second_factor_of_others() {
+async fn only_owners_remove_second_factor_of_others() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     fixture.grant("b@one.example", Role::Host("one.example".into())).await;
     let (owner, host_admin) = (fixture.log_in("a").await.1, fixture.log_in("b").await.1);
-    fixture.enrol(&owner).await;
-    fixture.enrol(&host_admin).await;
+    fixture.enroll(&owner).await;
+    fixture.enroll(&host_admin).await;
     let denied = fixture
         .call(
             &host_admin,
@@ -390,7 +393,7 @@ async fn only_owners_remove_the_second_factor_of_others() {
 }
 
 #[tokio::test]
-async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
+async fn failed_logins_share_one_audit_entry_per_ip_and_minute() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let elsewhere: IpAddr = "198.51.100.9".parse().unwrap();
@@ -400,11 +403,11 @@ async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
         ("hunter2\0", "a", FROM),
         ("hunter2\0", "a", elsewhere),
     ] {
-        let refused = fixture
+        let rejected = fixture
             .subsystem::<Logins>()
             .log_in(address, &password(secret), from)
             .await;
-        assert!(refused.is_err());
+        assert!(rejected.is_err());
     }
     let page = ListAuditLog {
         operation: "console.login-failed".into(),
@@ -429,7 +432,7 @@ async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
             ("192.0.2.7", "a@one.example", "refused 3 times within a minute"),
         ]
     );
-    fixture.wait(60);
+    fixture.advance_clock(60);
     let _ = fixture
         .subsystem::<Logins>()
         .log_in("a", &password("wrong"), FROM)
@@ -438,7 +441,7 @@ async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
 }
 
 #[tokio::test]
-async fn logging_out_everywhere_ends_all_own_logins() {
+async fn logging_out_everywhere_revokes_only_own_logins() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     fixture.grant("b@one.example", Role::Owner).await;
@@ -480,21 +483,21 @@ async fn second_factor_secret_is_encrypted() {
     let mut fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     let (_, actor) = fixture.log_in("a").await;
-    let (app, codes) = fixture.enrol(&actor).await;
+    let (app, codes) = fixture.enroll(&actor).await;
     let factors = fixture.storage.second_factors();
     let (_, sealed) = factors.secrets().await.unwrap().remove(0);
-    let has_it = |bytes: &[u8]| bytes.windows(app.secret().len()).any(|part| part == app.secret());
-    assert!(!has_it(&sealed), "{sealed:?}");
+    let contains_secret = |bytes: &[u8]| bytes.windows(app.secret().len()).any(|part| part == app.secret());
+    assert!(!contains_secret(&sealed), "{sealed:?}");
 
     // With another key, the secret cannot be decrypted, but a recovery code still works.
     let other = testkit_ops::MemoryKeyStore::default();
     other.store(&SecretKey::generate()).unwrap();
     fixture.base = fixture.base.with(|parts| parts.key_store = std::sync::Arc::new(other));
-    fixture.wait(60);
-    let refused = fixture.enter(&app.code_at(fixture.now())).await.unwrap_err();
+    fixture.advance_clock(60);
+    let rejected = fixture.log_in_with_code(&app.code_at(fixture.now())).await.unwrap_err();
     assert!(
-        matches!(&refused, LoginError::NotNow(why) if why.to_string().contains("cannot be read")),
-        "{refused:?}"
+        matches!(&rejected, LoginError::Unavailable(reason) if reason.to_string().contains("cannot be read")),
+        "{rejected:?}"
     );
-    fixture.enter(&codes[0]).await.unwrap();
+    fixture.log_in_with_code(&codes[0]).await.unwrap();
 }

@@ -14,7 +14,7 @@ use ops::{
         UndoPropertyChange, UnsetProperty, ValueScope,
     },
 };
-use storage::{Audit, NewServer, NodeStatus, Scope, ServerState};
+use storage::{Audit, HeartbeatState, NodeRegistration, NodeStatus, Scope};
 
 use crate::{Fixture, fixture, local};
 
@@ -26,7 +26,7 @@ const ANY: Check = Check {
 };
 
 /// Returns a node that shares the fixture's database but uses `key_store`.
-fn server_with(fixture: &Fixture, key_store: &MemoryKeyStore) -> Fixture {
+fn node_with(fixture: &Fixture, key_store: &MemoryKeyStore) -> Fixture {
     let definition = |name| testkit_ops::definition(name, Kind::Text(ANY), Value::Text(String::new()));
     fixture.with(|parts| {
         parts.definitions = ["ldap.password", "ldap.user"].map(definition).into();
@@ -34,9 +34,8 @@ fn server_with(fixture: &Fixture, key_store: &MemoryKeyStore) -> Fixture {
     })
 }
 
-async fn held(server: &Fixture, name: &str) -> Value {
-    server
-        .properties
+async fn effective_value(node: &Fixture, name: &str) -> Value {
+    node.properties
         .effective_values()
         .await
         .unwrap()
@@ -50,7 +49,7 @@ fn text(text: &str) -> Value {
 }
 
 /// Concatenates everything visible to an administrator or to anyone with a copy of the database.
-async fn everything(fixture: &Fixture) -> String {
+async fn visible_text(fixture: &Fixture) -> String {
     let mut all = format!("{:?}", fixture.storage.properties().list().await.unwrap());
     all += &format!(
         "{:?}",
@@ -86,52 +85,52 @@ async fn everything(fixture: &Fixture) -> String {
 }
 
 #[tokio::test]
-async fn secret_property_has_its_value_but_never_shows_it() {
+async fn secret_property_takes_effect_but_is_never_shown() {
     let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
-    let fixture = server_with(&fixture, &key_store);
+    let fixture = node_with(&fixture, &key_store);
     assert!(
         key_store.load().unwrap().is_none(),
         "the key should not be created until it is needed"
     );
     let set = fixture
-        .call(&local(), SetProperty::of("ldap.password", SECRET))
+        .call(&local(), SetProperty::new("ldap.password", SECRET))
         .await
         .unwrap();
     assert!(set.is_secret && set.source == PropertySource::Cluster);
-    assert_eq!(held(&fixture, "ldap.password").await, text(SECRET));
+    assert_eq!(effective_value(&fixture, "ldap.password").await, text(SECRET));
     fixture
         .call(
             &local(),
             SetProperty {
                 scope: ValueScope::Node,
-                ..SetProperty::of("ldap.password", "another sesame")
+                ..SetProperty::new("ldap.password", "another sesame")
             },
         )
         .await
         .unwrap();
-    assert_eq!(held(&fixture, "ldap.password").await, text("another sesame"));
+    assert_eq!(effective_value(&fixture, "ldap.password").await, text("another sesame"));
     let both = [("ldap.user", "hearth"), ("ldap.password", "third sesame")];
     let both = both.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    fixture.call(&local(), SetProperties::of(both)).await.unwrap();
-    let refused = fixture
-        .call(&local(), SetProperty::of("ldap.password", "no sesame"))
+    fixture.call(&local(), SetProperties::new(both)).await.unwrap();
+    let rejected = fixture
+        .call(&local(), SetProperty::new("ldap.password", "no sesame"))
         .await;
-    assert!(matches!(refused, Err(OpsError::BadValue { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::BadValue { .. })), "{rejected:?}");
     // The value of a misspelled property could also be a secret.
-    let refused = fixture
-        .call(&local(), SetProperty::of("ldp.password", "lost sesame"))
+    let rejected = fixture
+        .call(&local(), SetProperty::new("ldp.password", "lost sesame"))
         .await;
-    assert!(matches!(refused, Err(OpsError::NoProperty { .. })), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::NoProperty { .. })), "{rejected:?}");
     // Simulate a form submitted with the redaction placeholder unchanged.
-    let refused = fixture
-        .call(&local(), SetProperty::of("ldap.password", Audit::MASK))
+    let rejected = fixture
+        .call(&local(), SetProperty::new("ldap.password", Audit::MASK))
         .await;
     assert!(
-        matches!(refused, Err(OpsError::Placeholder("ldap.password"))),
-        "{refused:?}"
+        matches!(rejected, Err(OpsError::Placeholder("ldap.password"))),
+        "{rejected:?}"
     );
 
-    let all = everything(&fixture).await;
+    let all = visible_text(&fixture).await;
     assert!(!all.contains("sesame"), "{all}");
     assert!(all.contains("hearth") && all.contains(Audit::MASK), "{all}");
     let last = fixture
@@ -166,14 +165,14 @@ async fn secret_property_has_its_value_but_never_shows_it() {
         )
         .await
         .unwrap();
-    assert_eq!(held(&fixture, "ldap.password").await, text("third sesame"));
+    assert_eq!(effective_value(&fixture, "ldap.password").await, text("third sesame"));
 }
 
 #[tokio::test]
-async fn encrypted_property_stays_secret_until_it_is_unset() {
+async fn encrypted_property_stays_secret_until_unset() {
     let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
-    let fixture = server_with(&fixture, &key_store);
-    let refused = fixture
+    let fixture = node_with(&fixture, &key_store);
+    let rejected = fixture
         .call(
             &local(),
             EncryptProperty {
@@ -181,9 +180,9 @@ async fn encrypted_property_stays_secret_until_it_is_unset() {
             },
         )
         .await;
-    assert!(matches!(refused, Err(OpsError::NothingToSeal(_))), "{refused:?}");
+    assert!(matches!(rejected, Err(OpsError::NothingToSeal(_))), "{rejected:?}");
     fixture
-        .call(&local(), SetProperty::of("ldap.user", SECRET))
+        .call(&local(), SetProperty::new("ldap.user", SECRET))
         .await
         .unwrap();
     fixture
@@ -191,7 +190,7 @@ async fn encrypted_property_stays_secret_until_it_is_unset() {
             &local(),
             SetProperty {
                 scope: ValueScope::Node,
-                ..SetProperty::of("ldap.user", "sesame here")
+                ..SetProperty::new("ldap.user", "sesame here")
             },
         )
         .await
@@ -209,15 +208,15 @@ async fn encrypted_property_stays_secret_until_it_is_unset() {
     let stored = fixture.storage.properties();
     assert!(!format!("{:?}", stored.list().await.unwrap()).contains("sesame"));
     assert!(!format!("{:?}", stored.history(None, None, 100).await.unwrap()).contains("sesame"));
-    assert_eq!(held(&fixture, "ldap.user").await, text("sesame here"));
-    let refused = fixture.call(&local(), SetProperty::of("ldap.user", "no sesame")).await;
-    let refused = refused.unwrap_err().to_string();
+    assert_eq!(effective_value(&fixture, "ldap.user").await, text("sesame here"));
+    let rejected = fixture.call(&local(), SetProperty::new("ldap.user", "no sesame")).await;
+    let rejected = rejected.unwrap_err().to_string();
     assert!(
-        !refused.contains("sesame") && refused.contains("anything but"),
-        "{refused}"
+        !rejected.contains("sesame") && rejected.contains("anything but"),
+        "{rejected}"
     );
     fixture
-        .call(&local(), SetProperty::of("ldap.user", "new sesame"))
+        .call(&local(), SetProperty::new("ldap.user", "new sesame"))
         .await
         .unwrap();
     assert!(!format!("{:?}", stored.list().await.unwrap()).contains("sesame"));
@@ -232,7 +231,7 @@ async fn encrypted_property_stays_secret_until_it_is_unset() {
         )
         .await
         .unwrap();
-    assert_eq!(held(&fixture, "ldap.user").await, text("new sesame"));
+    assert_eq!(effective_value(&fixture, "ldap.user").await, text("new sesame"));
     fixture
         .call(
             &local(),
@@ -261,14 +260,14 @@ async fn encrypted_property_stays_secret_until_it_is_unset() {
 #[tokio::test]
 async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
     let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
-    server_with(&fixture, &key_store)
-        .call(&local(), SetProperty::of("ldap.password", SECRET))
+    node_with(&fixture, &key_store)
+        .call(&local(), SetProperty::new("ldap.password", SECRET))
         .await
         .unwrap();
     let key = key_store.load().unwrap().unwrap();
 
     // One node has no key, and the other has the wrong one.
-    for (other, words) in [
+    for (other, expected) in [
         (
             MemoryKeyStore::default(),
             "which this server does not have: copy secret.key",
@@ -281,7 +280,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
             "but this server has the key",
         ),
     ] {
-        let fixture = server_with(&fixture, &other);
+        let fixture = node_with(&fixture, &other);
         let info = fixture
             .call(
                 &local(),
@@ -293,15 +292,15 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
             .unwrap();
         let problem = info.problem.unwrap().to_string();
         assert!(
-            problem.contains(words) && problem.contains("the test key store"),
+            problem.contains(expected) && problem.contains("the test key store"),
             "{problem}"
         );
         assert_eq!((info.value, info.source), (text(""), PropertySource::Default));
-        let refused = fixture.call(&local(), SetProperty::of("ldap.password", "x")).await;
-        assert!(matches!(refused, Err(OpsError::Sealed(_))), "{refused:?}");
+        let rejected = fixture.call(&local(), SetProperty::new("ldap.password", "x")).await;
+        assert!(matches!(rejected, Err(OpsError::Sealed(_))), "{rejected:?}");
         // The administrator copies the correct key to the node.
         other.store(&key).unwrap();
-        assert_eq!(held(&fixture, "ldap.password").await, text(SECRET));
+        assert_eq!(effective_value(&fixture, "ldap.password").await, text(SECRET));
     }
 
     // An attacker copies a ciphertext to another property, or tampers with it.
@@ -313,13 +312,13 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
         is_sealed: true,
         audit: Audit::Masked,
     };
-    let broken = format!("{}AAAA", &sealed[..sealed.len() - 4]);
+    let tampered = format!("{}AAAA", &sealed[..sealed.len() - 4]);
     let changes = [
         forged("ldap.user", sealed.as_str()),
-        forged("ldap.password", broken.as_str()),
+        forged("ldap.password", tampered.as_str()),
     ];
     stored.set_all(&Scope::Cluster, &changes, "mallory").await.unwrap();
-    let fixture = server_with(&fixture, &key_store);
+    let fixture = node_with(&fixture, &key_store);
     for name in ["ldap.user", "ldap.password"] {
         let info = fixture
             .call(&local(), ShowProperty { name: name.to_owned() })
@@ -330,7 +329,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
 }
 
 #[tokio::test]
-async fn one_key_is_created_however_many_tasks_need_it_first() {
+async fn concurrent_first_use_creates_one_key() {
     let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
     let sealing = Sealing::new(fixture.storage.clone(), Arc::new(key_store.clone()));
     let tasks: Vec<_> = (0..8)
@@ -346,64 +345,67 @@ async fn one_key_is_created_however_many_tasks_need_it_first() {
     }
 }
 
-fn new_server() -> NewServer {
-    NewServer {
+fn new_server() -> NodeRegistration {
+    NodeRegistration {
         server_key: "one".to_owned(),
         name: "one".to_owned(),
         version: "1".to_owned(),
         protocol_min: 1,
         protocol_max: 1,
         link_key: [0; 32],
-        state: ServerState {
-            node_status: NodeStatus::Alone,
+        state: HeartbeatState {
+            node_status: NodeStatus::Standalone,
             addresses: Vec::new(),
         },
     }
 }
 
 #[tokio::test]
-async fn lost_key_is_replaced_only_if_no_data_and_no_server_needs_it() {
+async fn lost_key_is_replaced_only_if_no_data_or_node_needs_it() {
     let fixture = fixture().await;
-    let server = |key_store: &MemoryKeyStore| Sealing::new(fixture.storage.clone(), Arc::new(key_store.clone()));
-    server(&MemoryKeyStore::default()).find_or_create().await.unwrap();
+    let sealing = |key_store: &MemoryKeyStore| Sealing::new(fixture.storage.clone(), Arc::new(key_store.clone()));
+    sealing(&MemoryKeyStore::default()).find_or_create().await.unwrap();
     let next = MemoryKeyStore::default();
-    let missing = server(&next).find_or_create().await;
+    let missing = sealing(&next).find_or_create().await;
     assert!(
         matches!(missing, Err(cluster::secrets::SealError::Key(_))),
         "the key must not be replaced implicitly, since another node may have it"
     );
     let registry = fixture.storage.cluster();
     let running = registry.register(&new_server()).await.unwrap();
-    assert!(server(&next).replace_unused_key().await.unwrap().is_none());
+    assert!(sealing(&next).replace_unused_key().await.unwrap().is_none());
     registry.leave(running).await.unwrap();
-    let replaced = server(&next).replace_unused_key().await.unwrap();
+    let replaced = sealing(&next).replace_unused_key().await.unwrap();
     assert!(replaced.is_some() && replaced == next.load().unwrap());
 
-    let fixture = server_with(&fixture, &next);
+    let fixture = node_with(&fixture, &next);
     fixture
-        .call(&local(), SetProperty::of("ldap.password", SECRET))
+        .call(&local(), SetProperty::new("ldap.password", SECRET))
         .await
         .unwrap();
     let third = MemoryKeyStore::default();
-    assert!(server(&third).replace_unused_key().await.unwrap().is_none());
+    assert!(sealing(&third).replace_unused_key().await.unwrap().is_none());
     assert!(third.load().unwrap().is_none());
-    assert_eq!(held(&fixture, "ldap.password").await, text(SECRET));
+    assert_eq!(effective_value(&fixture, "ldap.password").await, text(SECRET));
 }
 
 #[tokio::test]
-async fn server_without_the_key_gets_it_from_another_node() {
+async fn node_without_key_fetches_it_from_peer() {
     let (fixture, first) = (fixture().await, MemoryKeyStore::default());
-    server_with(&fixture, &first)
-        .call(&local(), SetProperty::of("ldap.password", SECRET))
+    node_with(&fixture, &first)
+        .call(&local(), SetProperty::new("ldap.password", SECRET))
         .await
         .unwrap();
     let second = MemoryKeyStore {
         other_node: Some(Arc::new(first.clone())),
         ..MemoryKeyStore::default()
     };
-    let there = server_with(&fixture, &second);
-    assert_eq!(held(&there, "ldap.password").await, text(SECRET));
-    assert!(second.load().unwrap() == first.load().unwrap(), "the fetched key should be stored");
+    let third_node = node_with(&fixture, &second);
+    assert_eq!(effective_value(&third_node, "ldap.password").await, text(SECRET));
+    assert!(
+        second.load().unwrap() == first.load().unwrap(),
+        "the fetched key should be stored"
+    );
 
     // A peer's key is not adopted if it is the wrong one.
     let wrong_key_store = MemoryKeyStore::default();
@@ -412,9 +414,9 @@ async fn server_without_the_key_gets_it_from_another_node() {
         other_node: Some(Arc::new(wrong_key_store)),
         ..MemoryKeyStore::default()
     };
-    let there = server_with(&fixture, &third);
+    let third_node = node_with(&fixture, &third);
     assert!(
-        there
+        third_node
             .call(
                 &local(),
                 ShowProperty {
@@ -429,7 +431,7 @@ async fn server_without_the_key_gets_it_from_another_node() {
     assert!(third.load().unwrap().is_none());
 
     // A lost key can be replaced once no data encrypted with it remains.
-    there
+    third_node
         .call(
             &local(),
             UnsetProperty {
@@ -439,9 +441,9 @@ async fn server_without_the_key_gets_it_from_another_node() {
         )
         .await
         .unwrap();
-    there
-        .call(&local(), SetProperty::of("ldap.password", "new"))
+    third_node
+        .call(&local(), SetProperty::new("ldap.password", "new"))
         .await
         .unwrap();
-    assert_eq!(held(&there, "ldap.password").await, text("new"));
+    assert_eq!(effective_value(&third_node, "ldap.password").await, text("new"));
 }

@@ -4,7 +4,7 @@ use antispam::Antispam;
 use std::time::Duration;
 use testkit_ops::Parts;
 
-use crate::lock_of;
+use crate::lock_request;
 use ops::{
     OpsError, Role, Services,
     abuse::ListSenders,
@@ -15,13 +15,13 @@ use testkit::test_router::{Harness, jid};
 use crate::{administrator, local, reader};
 
 #[tokio::test]
-async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_blocked() {
+async fn domain_that_keeps_hitting_limits_raises_warning_until_blocked() {
     let harness = Harness::open().await;
     let router = &harness.router;
     let fixture = services(&harness, true);
     for (domain, times) in [("a.example", 70), ("b.example", 60), ("honest.example", 5)] {
         for number in 0..times {
-            router.note_excess(&jid(&format!("x@s{number}.{domain}")), antispam::LIMITS[0]);
+            router.record_limit_hit(&jid(&format!("x@s{number}.{domain}")), antispam::LIMITS[0]);
         }
     }
     let warnings = async || -> Vec<String> {
@@ -35,9 +35,9 @@ async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_block
 
     let list = fixture.call(&reader(), ListSenders {}).await.unwrap();
     assert!(list.senders[0].is_stopped);
-    assert_eq!(list.of_domain("chat.b.example"), (0, 60));
-    let chief = administrator("chief@localhost", Role::Host("localhost".to_owned()));
-    assert_eq!(fixture.call(&chief, ListSenders {}).await.unwrap().senders, []);
+    assert_eq!(list.domain_totals("chat.b.example"), (0, 60));
+    let host_admin = administrator("chief@localhost", Role::Host("localhost".to_owned()));
+    assert_eq!(fixture.call(&host_admin, ListSenders {}).await.unwrap().senders, []);
 }
 
 const EVE: &str = "eve@localhost";
@@ -64,7 +64,7 @@ fn services(harness: &Harness, is_running: bool) -> Services {
     }
 }
 
-fn stop() -> LockAccount {
+fn lock_and_purge() -> LockAccount {
     LockAccount {
         jid: EVE.to_owned(),
         remove_waiting: true,
@@ -72,7 +72,7 @@ fn stop() -> LockAccount {
     }
 }
 
-async fn waiting_for_juliet(harness: &Harness) -> usize {
+async fn offline_count_for_juliet(harness: &Harness) -> usize {
     let (juliet, log) = (
         harness.account("juliet@localhost").await,
         harness.router.storage().log(),
@@ -81,7 +81,7 @@ async fn waiting_for_juliet(harness: &Harness) -> usize {
 }
 
 #[tokio::test]
-async fn to_stop_a_local_spammer_removes_what_an_ordinary_lock_leaves() {
+async fn purging_lock_removes_pending_stanzas_that_plain_lock_keeps() {
     for is_running in [true, false] {
         let harness = flooded().await;
         let fixture = services(&harness, is_running);
@@ -89,16 +89,16 @@ async fn to_stop_a_local_spammer_removes_what_an_ordinary_lock_leaves() {
             reason: Some("spam".to_owned()),
             until: None,
         };
-        fixture.call(&local(), lock_of(EVE, &lock)).await.unwrap();
-        let other_chief = administrator("chief@example.net", Role::Host("example.net".to_owned()));
-        for actor in [reader(), other_chief] {
-            let refused = fixture.call(&actor, stop()).await;
-            assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+        fixture.call(&local(), lock_request(EVE, &lock)).await.unwrap();
+        let other_host_admin = administrator("chief@example.net", Role::Host("example.net".to_owned()));
+        for actor in [reader(), other_host_admin] {
+            let rejected = fixture.call(&actor, lock_and_purge()).await;
+            assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
         }
-        let own = fixture.call(&administrator(EVE, Role::Owner), stop()).await;
-        assert!(matches!(own, Err(OpsError::Refused(_))), "{own:?}");
-        let stopped = fixture.call(&local(), stop()).await.unwrap().removed.unwrap();
-        assert_eq!((stopped.messages, stopped.contact_requests), (1, 1));
+        let own = fixture.call(&administrator(EVE, Role::Owner), lock_and_purge()).await;
+        assert!(matches!(own, Err(OpsError::Rejected(_))), "{own:?}");
+        let removed = fixture.call(&local(), lock_and_purge()).await.unwrap().removed.unwrap();
+        assert_eq!((removed.messages, removed.contact_requests), (1, 1));
         assert_eq!(
             fixture
                 .call(&local(), ShowAccount { jid: EVE.to_owned() })
@@ -107,12 +107,16 @@ async fn to_stop_a_local_spammer_removes_what_an_ordinary_lock_leaves() {
                 .lock,
             Some(lock)
         );
-        assert_eq!(waiting_for_juliet(&harness).await, 1, "Steve's message should remain");
+        assert_eq!(
+            offline_count_for_juliet(&harness).await,
+            1,
+            "Steve's message should remain"
+        );
     }
 }
 
 #[tokio::test]
-async fn the_messages_of_a_deleted_spammer_can_be_removed() {
+async fn deleted_spammers_messages_can_be_removed() {
     let harness = flooded().await;
     let fixture = services(&harness, true);
     fixture
@@ -120,21 +124,27 @@ async fn the_messages_of_a_deleted_spammer_can_be_removed() {
         .await
         .unwrap();
     assert_eq!(
-        fixture.call(&local(), stop()).await.unwrap().removed.unwrap().messages,
+        fixture
+            .call(&local(), lock_and_purge())
+            .await
+            .unwrap()
+            .removed
+            .unwrap()
+            .messages,
         1
     );
-    let again = fixture.call(&local(), stop()).await;
+    let again = fixture.call(&local(), lock_and_purge()).await;
     assert!(matches!(again, Err(OpsError::NoAccount(_))), "{again:?}");
 }
 
 #[tokio::test]
-async fn a_removal_that_takes_too_long_goes_on_after_the_answer() {
+async fn slow_removal_continues_in_background() {
     let (harness, eve, mut removed) = (flooded().await, jid(EVE), antispam::Removed::default());
     let removal = Antispam::of(&harness.router)
         .blocklist
         .remove_sent_by(&eve, &mut removed, Duration::ZERO);
     assert!(!removal.await.unwrap());
-    while waiting_for_juliet(&harness).await > 1 {
+    while offline_count_for_juliet(&harness).await > 1 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use crate::lock_of;
+use crate::lock_request;
 use ops::{
     Actor, OpsError, Role,
     access::{CreateToken, CreatedToken, ListTokens, RemoveSecondFactor, RevokeToken, RoleName, TokenError},
@@ -42,7 +42,7 @@ async fn token_fixture() -> (Arc<ManualClock>, crate::Fixture) {
     };
     let storage = Storage::open(&options).await.unwrap();
     storage.hosts().seed(&["one.example"]).await.unwrap();
-    let fixture = crate::Fixture::on(storage, Arc::clone(&clock) as _).await;
+    let fixture = crate::Fixture::from_storage(storage, Arc::clone(&clock) as _).await;
     for (address, role) in [("a@one.example", Role::Owner), ("b@one.example", Role::ReadOnly)] {
         fixture
             .call(
@@ -76,15 +76,15 @@ fn owner() -> Actor {
 }
 
 #[tokio::test]
-async fn token_expires_and_cannot_create_one_that_expires_later() {
+async fn token_expires_and_cannot_create_longer_lived_token() {
     let (clock, fixture) = token_fixture().await;
-    let until = CreateToken {
+    let request = CreateToken {
         expires_at: Some(ops::time(NOW + 10 * SECOND)),
         ..token_request("short", None)
     };
-    let CreatedToken { token, info } = fixture.call(&owner(), until).await.unwrap();
+    let CreatedToken { token, info } = fixture.call(&owner(), request).await.unwrap();
     assert_eq!(
-        (info.owner.as_str(), info.role_now()),
+        (info.owner.as_str(), info.current_role()),
         ("a@one.example", Some(Role::Owner))
     );
     let actor = fixture.token_actor(&token, FROM).await.unwrap();
@@ -99,12 +99,12 @@ async fn token_expires_and_cannot_create_one_that_expires_later() {
             expires_at: expires_at.map(ops::time),
             ..token_request("child", None)
         };
-        let made = fixture.call(&actor, child).await;
+        let created = fixture.call(&actor, child).await;
         assert!(
             if is_allowed {
-                made.is_ok()
+                created.is_ok()
             } else {
-                matches!(made, Err(OpsError::TokenOutlives))
+                matches!(created, Err(OpsError::TokenOutlives))
             },
             "{expires_at:?}"
         );
@@ -114,7 +114,7 @@ async fn token_expires_and_cannot_create_one_that_expires_later() {
     clock.0.store(NOW + 10 * SECOND, Ordering::Relaxed);
     assert!(matches!(
         fixture.token_actor(&token, FROM).await,
-        Err(TokenError::Wrong)
+        Err(TokenError::Invalid)
     ));
     assert!(
         fixture
@@ -128,44 +128,50 @@ async fn token_expires_and_cannot_create_one_that_expires_later() {
 }
 
 #[tokio::test]
-async fn expiring_token_gives_no_rights_that_outlast_it() {
+async fn expiring_token_cannot_grant_access_that_outlives_it() {
     let fixture = fixture().await;
-    let (chief, user) = ("a@one.example", "b@one.example");
-    fixture.add(chief).await;
+    let (admin, user) = ("a@one.example", "b@one.example");
+    fixture.add(admin).await;
     fixture.add(user).await;
-    fixture.call(&local(), grant(chief, &Role::Owner)).await.unwrap();
-    let token = |ends_at| Actor::Token {
+    fixture.call(&local(), grant(admin, &Role::Owner)).await.unwrap();
+    let token = |expires_at| Actor::Token {
         name: "backup".into(),
-        jid: chief.parse().unwrap(),
+        jid: admin.parse().unwrap(),
         role: Role::Owner,
         address: None,
-        ends_at,
+        expires_at,
     };
-    let (expiring, lasting) = (token(Some(jiff::Timestamp::MAX)), token(None));
-    fixture.call(&local(), lock_of(chief, &crate::FOR_GOOD)).await.unwrap();
-    let refused = [
+    let (expiring, permanent) = (token(Some(jiff::Timestamp::MAX)), token(None));
+    fixture
+        .call(&local(), lock_request(admin, &crate::PERMANENT_LOCK))
+        .await
+        .unwrap();
+    let rejected = [
         fixture.call(&expiring, grant(user, &Role::ReadOnly)).await.err(),
         fixture
             .call(
                 &expiring,
                 SetPassword {
-                    jid: chief.to_owned(),
+                    jid: admin.to_owned(),
                     password: password("mine"),
                 },
             )
             .await
             .err(),
         fixture
-            .call(&expiring, UnlockAccount { jid: chief.to_owned() })
+            .call(&expiring, UnlockAccount { jid: admin.to_owned() })
             .await
             .err(),
         fixture
-            .call(&expiring, RemoveSecondFactor { jid: chief.to_owned() })
+            .call(&expiring, RemoveSecondFactor { jid: admin.to_owned() })
             .await
             .err(),
     ];
-    for (place, refused) in refused.iter().enumerate() {
-        assert!(matches!(refused, Some(OpsError::TokenExpires)), "{place}: {refused:?}");
+    for (index, rejected) in rejected.iter().enumerate() {
+        assert!(
+            matches!(rejected, Some(OpsError::TokenExpires)),
+            "{index}: {rejected:?}"
+        );
     }
     // Changes to ordinary accounts are allowed, because they grant no administrative access.
     fixture
@@ -178,16 +184,19 @@ async fn expiring_token_gives_no_rights_that_outlast_it() {
         )
         .await
         .unwrap();
-    fixture.call(&expiring, lock_of(user, &crate::FOR_GOOD)).await.unwrap();
+    fixture
+        .call(&expiring, lock_request(user, &crate::PERMANENT_LOCK))
+        .await
+        .unwrap();
     fixture
         .call(&expiring, UnlockAccount { jid: user.to_owned() })
         .await
         .unwrap();
     fixture
-        .call(&lasting, UnlockAccount { jid: chief.to_owned() })
+        .call(&permanent, UnlockAccount { jid: admin.to_owned() })
         .await
         .unwrap();
-    fixture.call(&lasting, grant(user, &Role::ReadOnly)).await.unwrap();
+    fixture.call(&permanent, grant(user, &Role::ReadOnly)).await.unwrap();
 }
 
 #[tokio::test]
@@ -224,19 +233,19 @@ async fn owners_create_tokens_only_for_themselves() {
         .unwrap();
     assert!(matches!(
         fixture.token_actor(&token, FROM).await,
-        Err(TokenError::Wrong)
+        Err(TokenError::Invalid)
     ));
 }
 
 #[tokio::test]
-async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
+async fn twenty_wrong_tokens_block_further_guesses_from_ip_for_one_hour() {
     let (clock, fixture) = token_fixture().await;
     let CreatedToken { token, .. } = fixture.call(&owner(), token_request("x", None)).await.unwrap();
     let wrong = |number: u32| format!("hearth_{number:0>43}");
     // An API client that keeps retrying one stale token counts as a single failure.
     for _ in 0..100 {
         let old = fixture.token_actor(&wrong(0), FROM).await;
-        assert!(matches!(old, Err(TokenError::Wrong)), "{old:?}");
+        assert!(matches!(old, Err(TokenError::Invalid)), "{old:?}");
     }
     let others = (1..17).map(wrong);
     for guess in ["", "x", token.strip_prefix("hearth_").unwrap()]
@@ -245,7 +254,7 @@ async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
         .chain(others)
     {
         let guessed = fixture.token_actor(&guess, FROM).await;
-        assert!(matches!(guessed, Err(TokenError::Wrong)), "{guess}: {guessed:?}");
+        assert!(matches!(guessed, Err(TokenError::Invalid)), "{guess}: {guessed:?}");
     }
     let guessed = fixture.token_actor(&wrong(17), FROM).await;
     assert!(matches!(guessed, Err(TokenError::TooManyAttempts)), "{guessed:?}");
@@ -256,18 +265,18 @@ async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
     let elsewhere = "192.0.2.8".parse().unwrap();
     assert!(matches!(
         fixture.token_actor("x", elsewhere).await,
-        Err(TokenError::Wrong)
+        Err(TokenError::Invalid)
     ));
     clock.0.store(NOW + 3_601 * SECOND, Ordering::Relaxed);
-    assert!(matches!(fixture.token_actor("x", FROM).await, Err(TokenError::Wrong)));
+    assert!(matches!(fixture.token_actor("x", FROM).await, Err(TokenError::Invalid)));
 }
 
 #[tokio::test]
-async fn link_expires_with_its_token_and_a_request_in_flight_creates_none_after_the_revocation() {
+async fn link_expires_with_token_and_cannot_be_created_after_revocation() {
     let (_, fixture) = token_fixture().await;
-    let end = ops::time(NOW + 10 * SECOND);
+    let expiry = ops::time(NOW + 10 * SECOND);
     let request = CreateToken {
-        expires_at: Some(end),
+        expires_at: Some(expiry),
         ..token_request("short", None)
     };
     let token = fixture.call(&owner(), request).await.unwrap().token;
@@ -276,7 +285,10 @@ async fn link_expires_with_its_token_and_a_request_in_flight_creates_none_after_
         host: "one.example".to_owned(),
         ..CreateInvitation::default()
     };
-    assert_eq!(fixture.call(&actor, invitation.clone()).await.unwrap().expires_at, end);
+    assert_eq!(
+        fixture.call(&actor, invitation.clone()).await.unwrap().expires_at,
+        expiry
+    );
 
     fixture
         .call(

@@ -1,23 +1,23 @@
 use import::accounts::{AccountRecord, ExportAccounts, ImportAccounts, ImportResult};
 use ops::accounts::{AccountLock, AddAccount};
 
-use crate::{fixture, local, lock_of, password};
+use crate::{fixture, local, lock_request, password};
 
 fn record(line: &str) -> AccountRecord {
     let mut record: AccountRecord = serde_json::from_str(line).unwrap();
-    record.derive(4096).unwrap();
+    record.derive_keys(4096).unwrap();
     record
 }
 
 #[tokio::test]
-async fn export_and_import_keep_keys_and_lock() {
+async fn export_and_import_preserve_keys_and_lock() {
     let (from, to) = (fixture().await, fixture().await);
     from.add("a@one.example").await;
     let lock = AccountLock {
         reason: Some("spam".into()),
         until: None,
     };
-    from.call(&local(), lock_of("a@one.example", &lock)).await.unwrap();
+    from.call(&local(), lock_request("a@one.example", &lock)).await.unwrap();
     let page = || ExportAccounts {
         host: Some("one.example".into()),
         ..ExportAccounts::default()
@@ -52,7 +52,7 @@ async fn export_and_import_keep_keys_and_lock() {
 
 /// The document matches the output of the Prosody 0.12 migrator.
 #[tokio::test]
-async fn imported_accounts_with_sha_1_keys_only_are_counted() {
+async fn import_counts_sha_1_only_accounts() {
     const DOCUMENT: &str = "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'>\
         <user name='new' password='pw'/><user name='old'>\
         <scram-credentials xmlns='urn:xmpp:pie:0#scram' mechanism='SCRAM-SHA-1'>\
@@ -115,7 +115,7 @@ async fn import_does_not_change_existing_accounts() {
 }
 
 #[tokio::test]
-async fn an_imported_account_has_a_password_or_keys() {
+async fn import_accepts_password_or_keys_but_not_both() {
     const KEYS: &str = r#""scram-sha-1":{"salt":"","iterations":1,"stored_key":"","server_key":""}"#;
     let fixture = fixture().await;
     let records = [
@@ -139,7 +139,7 @@ async fn an_imported_account_has_a_password_or_keys() {
 }
 
 #[tokio::test]
-async fn invalid_records_are_reported_and_the_others_imported() {
+async fn invalid_records_are_reported_and_valid_ones_imported() {
     const KEY: &str = r#"{"salt":"c2FsdA==","iterations":4096,"stored_key":"AA==","server_key":"AA=="}"#;
     let fixture = fixture().await;
     let records = [
@@ -167,7 +167,7 @@ async fn invalid_records_are_reported_and_the_others_imported() {
     let reasons: Vec<_> = imported
         .refused
         .iter()
-        .map(|refused| refused.reason.to_string())
+        .map(|rejected| rejected.reason.to_string())
         .collect();
     let expected = [
         "this server has no host three.example; its hosts are one.example, two.example",
@@ -181,13 +181,13 @@ async fn invalid_records_are_reported_and_the_others_imported() {
 }
 
 #[tokio::test]
-async fn look_alike_names_are_refused_unless_allowed() {
+async fn lookalike_names_are_rejected_unless_allowed() {
     let fixture = fixture().await;
     fixture.add("modern@one.example").await;
-    let looks = "this name looks like the existing account modern@one.example: choose another name, or allow \
+    let expected = "this name looks like the existing account modern@one.example: choose another name, or allow \
                  names that look alike";
     let secret = password("secret");
-    let refused = fixture
+    let rejected = fixture
         .call(
             &local(),
             AddAccount {
@@ -197,7 +197,7 @@ async fn look_alike_names_are_refused_unless_allowed() {
             },
         )
         .await;
-    assert_eq!(refused.unwrap_err().to_string(), looks);
+    assert_eq!(rejected.unwrap_err().to_string(), expected);
     // Names are compared only within a host.
     fixture.add("modem@two.example").await;
     let records = [
@@ -217,7 +217,7 @@ async fn look_alike_names_are_refused_unless_allowed() {
         .await
         .unwrap();
     assert_eq!((imported.created, imported.existing), (1, 1));
-    assert_eq!(imported.refused[0].reason.to_string(), looks);
+    assert_eq!(imported.refused[0].reason.to_string(), expected);
     let import = ImportAccounts {
         records: records.into(),
         allow_lookalikes: true,
@@ -235,22 +235,22 @@ async fn look_alike_names_are_refused_unless_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locked_account_is_never_unlocked_during_its_import() {
+async fn locked_account_is_never_unlocked_during_import() {
     let fixture = fixture().await;
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
     let names: Vec<String> = (0..300).map(|number| format!("user{number}")).collect();
-    let one = record(r#"{"jid":"x@one.example","password":"x","lock":{"reason":"spam","until":null}}"#);
+    let template = record(r#"{"jid":"x@one.example","password":"x","lock":{"reason":"spam","until":null}}"#);
     let records: Vec<AccountRecord> = names
         .iter()
         .map(|name| AccountRecord {
             jid: format!("{name}@one.example"),
-            ..one.clone()
+            ..template.clone()
         })
         .collect();
     let storage = fixture.storage.clone();
     // Race the import by reading each account as soon as it exists.
-    let seen_open = tokio::spawn(async move {
-        let mut open = Vec::new();
+    let seen_unlocked = tokio::spawn(async move {
+        let mut unlocked = Vec::new();
         for name in names {
             let account = loop {
                 if let Some(account) = storage.accounts().find(host, &name).await.unwrap() {
@@ -259,10 +259,10 @@ async fn locked_account_is_never_unlocked_during_its_import() {
                 tokio::task::yield_now().await;
             };
             if account.lock.is_none() {
-                open.push(name);
+                unlocked.push(name);
             }
         }
-        open
+        unlocked
     });
     let imported = fixture
         .call(
@@ -275,15 +275,15 @@ async fn locked_account_is_never_unlocked_during_its_import() {
         .await
         .unwrap();
     assert_eq!(imported.created, 300);
-    assert_eq!(seen_open.await.unwrap(), Vec::<String>::new());
+    assert_eq!(seen_unlocked.await.unwrap(), Vec::<String>::new());
 }
 
 #[test]
-fn a_record_with_a_password_and_keys_or_unknown_fields_is_refused() {
+fn record_with_conflicting_or_unknown_fields_is_rejected() {
     let both =
         r#"{"jid":"a@b","password":"x","scram-sha-1":{"salt":"","iterations":1,"stored_key":"","server_key":""}}"#;
     let mut both: AccountRecord = serde_json::from_str(both).unwrap();
-    assert!(both.derive(4096).is_err());
+    assert!(both.derive_keys(4096).is_err());
     assert!(serde_json::from_str::<AccountRecord>(r#"{"jid":"a@b","passwort":"x"}"#).is_err());
 }
 
@@ -291,7 +291,7 @@ fn a_record_with_a_password_and_keys_or_unknown_fields_is_refused() {
 fn debug_output_hides_passwords_and_keys() {
     let mut record: AccountRecord = serde_json::from_str(r#"{"jid":"a@b","password":"hunter2"}"#).unwrap();
     assert!(!format!("{record:?}").contains("hunter2"));
-    record.derive(4096).unwrap();
+    record.derive_keys(4096).unwrap();
     assert_eq!(record.password, None, "deriving the keys should discard the password");
     let key = record.sha256.clone().unwrap().stored_key;
     assert!(!format!("{record:?}").contains(&key));

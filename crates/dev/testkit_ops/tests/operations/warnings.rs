@@ -10,18 +10,18 @@ use ops::{
     Actor, OpsError, Role, Services,
     cluster::LocalClusterState,
     server::{
-        Certificate, CheckAgain, DismissWarning, Finding, HealthWarnings, ReadWarnings, RestoreWarning, Server,
-        ServerLive, ShowServer, ThisServer,
+        Certificate, DismissWarning, Finding, HealthWarnings, ReadWarnings, RerunChecks, RestoreWarning, Server,
+        ServerLive, ShowServer, ThisNode,
     },
 };
-use storage::{Credentials, NodeStatus, ServerState};
+use storage::{Credentials, HeartbeatState, NodeStatus};
 use testkit::databases::Kind;
 
 use crate::{
     administrator,
     cluster::{ClusterFixture, fixture, local_state},
     local,
-    permissions::of_one,
+    permissions::one_example_admin,
 };
 
 /// A node with scripted health check results.
@@ -61,7 +61,7 @@ impl ServerLive for FakeServer {
 }
 
 impl FakeServer {
-    fn find(&self, findings: &[(&'static str, Text)]) {
+    fn set_findings(&self, findings: &[(&'static str, Text)]) {
         let finding = |(severity, message): &(&'static str, Text)| Finding {
             severity,
             subject: text!("DNS"),
@@ -69,7 +69,7 @@ impl FakeServer {
             advice: None,
         };
         *self.health.lock().unwrap() = HealthWarnings {
-            looked_at: Some(ops::time(1)),
+            checked_at: Some(ops::time(1)),
             is_checking: false,
             findings: findings.iter().map(|it| ("chat1".to_owned(), finding(it))).collect(),
             cluster_wide: Vec::new(),
@@ -77,8 +77,8 @@ impl FakeServer {
     }
 }
 
-fn operations(fixture: &ClusterFixture, live: &Arc<FakeServer>) -> Services {
-    let server = ThisServer::new(fixture.storage.clone(), Arc::clone(live) as _, Arc::default());
+fn services_with(fixture: &ClusterFixture, live: &Arc<FakeServer>) -> Services {
+    let server = ThisNode::new(fixture.storage.clone(), Arc::clone(live) as _, Arc::default());
     Services {
         server,
         ..Services::clone(fixture)
@@ -93,7 +93,7 @@ async fn account(fixture: &ClusterFixture, name: &str, role: Role) -> Actor {
 }
 
 /// Returns the ID and text of each warning that `actor` has not dismissed.
-async fn shown(services: &Services, actor: &Actor) -> Vec<(String, String)> {
+async fn visible_warnings(services: &Services, actor: &Actor) -> Vec<(String, String)> {
     let list = services.call(actor, ReadWarnings).await.unwrap().warnings.into_iter();
     let shown = list.filter(|warning| !warning.is_dismissed);
     shown
@@ -105,14 +105,14 @@ async fn shown(services: &Services, actor: &Actor) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
+async fn dismissal_is_per_administrator_until_warning_changes() {
     let fixture = fixture(Kind::Sqlite).await;
     let live = Arc::new(FakeServer::default());
-    let services = operations(&fixture, &live);
+    let services = services_with(&fixture, &live);
     let olga = account(&fixture, "olga", Role::Owner).await;
     let rita = account(&fixture, "rita", Role::ReadOnly).await;
-    live.find(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
-    let both = shown(&services, &olga).await;
+    live.set_findings(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
+    let both = visible_warnings(&services, &olga).await;
     let texts: Vec<_> = both.iter().map(|(_, text)| text.as_str()).collect();
     assert_eq!(texts, ["DNS: c", "DNS: b"], "the most severe warning should come first");
 
@@ -129,10 +129,14 @@ async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
         .call(&rita, RestoreWarning { warning: id.clone() })
         .await
         .unwrap();
-    assert_eq!(shown(&services, &olga).await, both[1..]);
-    assert_eq!(shown(&services, &rita).await, both);
-    live.find(&[("bad", text!("d"))]);
-    assert_eq!(shown(&services, &olga).await.len(), 1, "a changed warning should reappear");
+    assert_eq!(visible_warnings(&services, &olga).await, both[1..]);
+    assert_eq!(visible_warnings(&services, &rita).await, both);
+    live.set_findings(&[("bad", text!("d"))]);
+    assert_eq!(
+        visible_warnings(&services, &olga).await.len(),
+        1,
+        "a changed warning should reappear"
+    );
 
     let gone = services
         .call(&olga, DismissWarning { warning: id.clone() })
@@ -140,11 +144,14 @@ async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
         .unwrap_err()
         .to_string();
     assert_eq!(gone, "this warning has changed, or its cause is gone");
-    let (id, _) = shown(&services, &olga).await.remove(0);
-    let nobody = services.call(&local(), DismissWarning { warning: id.clone() }).await;
-    assert!(matches!(nobody, Err(OpsError::Refused(_))), "{nobody:?}");
-    let record = fixture.storage.audit().list(&storage::AuditFilter::default(), 50).await;
-    let operations: Vec<_> = record.unwrap().into_iter().rev().map(|row| row.details).collect();
+    let (id, _) = visible_warnings(&services, &olga).await.remove(0);
+    let without_account = services.call(&local(), DismissWarning { warning: id.clone() }).await;
+    assert!(
+        matches!(without_account, Err(OpsError::Rejected(_))),
+        "{without_account:?}"
+    );
+    let entries = fixture.storage.audit().list(&storage::AuditFilter::default(), 50).await;
+    let operations: Vec<_> = entries.unwrap().into_iter().rev().map(|row| row.details).collect();
     assert_eq!(
         (
             operations[0].operation.as_str(),
@@ -156,60 +163,60 @@ async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
 }
 
 #[tokio::test]
-async fn a_read_only_token_dismisses_no_warnings() {
+async fn read_only_token_cannot_dismiss_warnings() {
     let fixture = fixture(Kind::Sqlite).await;
     let live = Arc::new(FakeServer::default());
-    let services = operations(&fixture, &live);
+    let services = services_with(&fixture, &live);
     let olga = account(&fixture, "olga", Role::Owner).await;
     let token = |role| Actor::Token {
         name: "monitor".into(),
         jid: "olga@one.example".parse().unwrap(),
         role,
         address: None,
-        ends_at: None,
+        expires_at: None,
     };
-    live.find(&[("bad", text!("c"))]);
-    let (id, _) = shown(&services, &olga).await.remove(0);
+    live.set_findings(&[("bad", text!("c"))]);
+    let (id, _) = visible_warnings(&services, &olga).await.remove(0);
     let reader = token(Role::ReadOnly);
-    for refused in [
+    for rejected in [
         services.call(&reader, DismissWarning { warning: id.clone() }).await,
         services.call(&reader, RestoreWarning { warning: id.clone() }).await,
     ] {
-        assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+        assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     }
-    assert_eq!(shown(&services, &olga).await.len(), 1);
+    assert_eq!(visible_warnings(&services, &olga).await.len(), 1);
     services
         .call(&token(Role::Owner), DismissWarning { warning: id.clone() })
         .await
         .unwrap();
-    assert_eq!(shown(&services, &olga).await, []);
+    assert_eq!(visible_warnings(&services, &olga).await, []);
 }
 
 #[tokio::test]
-async fn a_serious_warning_is_new_once() {
+async fn serious_warning_is_reported_as_new_once() {
     let fixture = fixture(Kind::Sqlite).await;
     let live = Arc::new(FakeServer::default());
-    let services = operations(&fixture, &live);
+    let services = services_with(&fixture, &live);
     let new = async || {
         let new = services.take_new_warnings(&local()).await.unwrap().into_iter();
         let texts = new.map(|warning| warning.describe(&|_| String::new()).message.to_string());
         texts.collect::<Vec<_>>()
     };
-    live.find(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
+    live.set_findings(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
     assert_eq!(new().await, ["c"]);
-    live.find(&[("bad", text!("c")), ("bad", text!("d"))]);
+    live.set_findings(&[("bad", text!("c")), ("bad", text!("d"))]);
     assert_eq!(new().await, ["d"]);
     assert_eq!(new().await, [""; 0]);
 }
 
 #[tokio::test]
-async fn a_problem_of_several_members_is_one_warning_and_new_once() {
+async fn same_problem_on_several_nodes_is_one_warning() {
     let fixture = fixture(Kind::Sqlite).await;
     let live = Arc::new(FakeServer::default());
-    let services = operations(&fixture, &live);
+    let services = services_with(&fixture, &live);
     fixture.set_states([local_state(NodeStatus::Member)]);
-    live.find(&[("bad", text!("c"))]);
-    let (id, text) = shown(&services, &local()).await.remove(0);
+    live.set_findings(&[("bad", text!("c"))]);
+    let (id, text) = visible_warnings(&services, &local()).await.remove(0);
     assert_eq!(text, "DNS on chat1: c");
     assert_eq!(services.take_new_warnings(&local()).await.unwrap().len(), 1);
     {
@@ -217,74 +224,82 @@ async fn a_problem_of_several_members_is_one_warning_and_new_once() {
         findings.push(("chat0".to_owned(), findings[0].1.clone()));
     }
     let expected = (id, "DNS on chat0, chat1: c".to_owned());
-    assert_eq!(shown(&services, &local()).await, [expected]);
+    assert_eq!(visible_warnings(&services, &local()).await, [expected]);
     assert_eq!(services.take_new_warnings(&local()).await.unwrap(), []);
 }
 
 #[tokio::test]
 #[ignore = "needs a database server"]
-async fn a_failed_server_is_a_warning() {
+async fn failed_node_raises_warning() {
     let fixture = fixture(Kind::Postgres).await;
     let live = Arc::new(FakeServer::default());
-    let services = operations(&fixture, &live);
-    let here = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let services = services_with(&fixture, &live);
+    let this_node = fixture.register("one", "chat1", NodeStatus::Member).await;
     let other = fixture.register("two", "chat2", NodeStatus::Member).await;
     fixture.set_states([LocalClusterState {
-        node: Some(here),
+        node: Some(this_node),
         ..local_state(NodeStatus::Member)
     }]);
-    assert_eq!(shown(&services, &local()).await, []);
-    let cut_off = ServerState {
+    assert_eq!(visible_warnings(&services, &local()).await, []);
+    let fenced = HeartbeatState {
         node_status: NodeStatus::Fenced,
         addresses: Vec::new(),
     };
-    fixture.storage.cluster().heartbeat(other, &cut_off).await.unwrap();
+    fixture.storage.cluster().heartbeat(other, &fenced).await.unwrap();
     let found = services.call(&local(), ReadWarnings).await.unwrap().warnings;
-    assert_eq!((found.len(), found[0].server()), (1, Some("chat2")));
-    let (_, text) = shown(&services, &local()).await.remove(0);
+    assert_eq!((found.len(), found[0].node_link_name()), (1, Some("chat2")));
+    let (_, text) = visible_warnings(&services, &local()).await.remove(0);
     assert_eq!(text, "server chat2: cut off from the cluster and not serving clients");
 }
 
 #[tokio::test]
-async fn an_administrator_of_one_host_sees_no_warnings() {
+async fn host_administrator_cannot_access_warnings() {
     let fixture = fixture(Kind::Sqlite).await;
     let live = Arc::new(FakeServer::default());
-    let services = operations(&fixture, &live);
-    live.find(&[("bad", text!("c"))]);
-    let (id, _) = shown(&services, &local()).await.remove(0);
+    let services = services_with(&fixture, &live);
+    live.set_findings(&[("bad", text!("c"))]);
+    let (id, _) = visible_warnings(&services, &local()).await.remove(0);
     assert!(matches!(
-        services.call(&of_one(), ReadWarnings).await,
+        services.call(&one_example_admin(), ReadWarnings).await,
         Err(OpsError::Denied { .. })
     ));
-    for refused in [
-        services.call(&of_one(), DismissWarning { warning: id.clone() }).await,
-        services.call(&of_one(), RestoreWarning { warning: id.clone() }).await,
-        services.call(&of_one(), CheckAgain {}).await,
+    for rejected in [
+        services
+            .call(&one_example_admin(), DismissWarning { warning: id.clone() })
+            .await,
+        services
+            .call(&one_example_admin(), RestoreWarning { warning: id.clone() })
+            .await,
+        services.call(&one_example_admin(), RerunChecks {}).await,
     ] {
-        assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+        assert!(matches!(rejected, Err(OpsError::Denied { .. })), "{rejected:?}");
     }
     assert_eq!(live.checks.load(Ordering::Relaxed), 0);
-    services.call(&local(), CheckAgain {}).await.unwrap();
+    services.call(&local(), RerunChecks {}).await.unwrap();
     assert_eq!(live.checks.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test]
-async fn an_administrator_of_one_host_sees_the_certificates_for_it() {
+async fn host_administrator_sees_only_own_certificates() {
     let fixture = fixture(Kind::Sqlite).await;
     let certificate = |name: &str| Certificate {
         names: vec![name.to_owned()],
         not_before: ops::time(0),
         not_after: ops::time(1),
         is_self_signed: false,
-        is_ordered: false,
+        is_acme: false,
     };
     let names = ["one.example", "*.example", "two.example", "*.one.example"];
     let live = Arc::new(FakeServer {
         certificates: names.map(certificate).into(),
         ..FakeServer::default()
     });
-    let services = operations(&fixture, &live);
-    let seen = services.call(&of_one(), ShowServer {}).await.unwrap().certificates;
+    let services = services_with(&fixture, &live);
+    let seen = services
+        .call(&one_example_admin(), ShowServer {})
+        .await
+        .unwrap()
+        .certificates;
     assert_eq!(seen, ["one.example", "*.example"].map(certificate));
     assert_eq!(
         services.call(&local(), ShowServer {}).await.unwrap().certificates.len(),

@@ -39,7 +39,7 @@ pub(super) fn apt_packages(packages: &[&str], consent: Consent) -> Result<()> {
     let mut shell = root_shell()
         .with_context(|| format!("installing system packages requires apt-get and root or sudo; missing: {names}"))?;
     if consent == Consent::Ask {
-        ask(&names)?;
+        confirm(&names)?;
     }
 
     println!("installing system packages: {names}");
@@ -48,7 +48,7 @@ pub(super) fn apt_packages(packages: &[&str], consent: Consent) -> Result<()> {
     Ok(())
 }
 
-fn ask(names: &str) -> Result<()> {
+fn confirm(names: &str) -> Result<()> {
     ensure!(
         std::io::stdin().is_terminal(),
         "missing system packages: {names}\nInstall them manually, or pass --yes to install them with apt."
@@ -56,10 +56,10 @@ fn ask(names: &str) -> Result<()> {
     eprintln!("These system packages are missing: {names}");
     eprint!("Install them and their dependencies with apt? Their services stay disabled. [y/N] ");
 
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
+    let mut response = String::new();
+    std::io::stdin().read_line(&mut response)?;
     ensure!(
-        matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"),
+        matches!(response.trim().to_lowercase().as_str(), "y" | "yes"),
         "installation declined"
     );
     Ok(())

@@ -11,7 +11,7 @@ use crate::command;
 
 /// Smack (the version Spark uses), the Openfire REST API client and all of their dependencies. Maven does not resolve
 /// transitive dependencies here.
-const JAVA: &[&str] = &[
+const ARTIFACTS: &[&str] = &[
     "org.igniterealtime.smack:smack-core:4.5.0-rc1",
     "org.igniterealtime.smack:smack-extensions:4.5.0-rc1",
     "org.igniterealtime.smack:smack-im:4.5.0-rc1",
@@ -58,7 +58,7 @@ const MAVEN_COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1
 
 /// Downloads the libraries into the `lib` subdirectory of `java`.
 pub(super) fn install(java: &Path) -> Result<()> {
-    install_once(java, JAVA, || {
+    install_once(java, ARTIFACTS, || {
         fs::write(java.join("pom.xml"), maven_project())?;
         let mut maven = Command::new("mvn");
         command::output(maven.args(["--batch-mode", "--quiet", MAVEN_COPY]).current_dir(java))?;
@@ -68,7 +68,7 @@ pub(super) fn install(java: &Path) -> Result<()> {
 
 /// Renders a POM that lists the artifacts for [`MAVEN_COPY`], which would otherwise need one Maven run per artifact.
 fn maven_project() -> String {
-    let items = JAVA.iter().map(|library| {
+    let items = ARTIFACTS.iter().map(|library| {
         let parts = ["groupId", "artifactId", "version"].into_iter().zip(library.split(':'));
         let parts: Vec<String> = parts.map(|(name, value)| format!("<{name}>{value}</{name}>")).collect();
         format!("<artifactItem>{}</artifactItem>", parts.concat())

@@ -40,15 +40,15 @@ pub(crate) fn full_tier(target: &Path, consent: Consent) -> Result<()> {
 /// Empties the directory and runs `install`, unless these packages are already installed there.
 ///
 /// The list of packages is written last, so an interrupted installation starts over.
-pub(crate) fn install_once(directory: &Path, wanted: &[&str], install: impl FnOnce() -> Result<()>) -> Result<()> {
+pub(crate) fn install_once(directory: &Path, packages: &[&str], install: impl FnOnce() -> Result<()>) -> Result<()> {
     let list = directory.join(INSTALLED_LIST);
     // Shebangs and links contain absolute paths, so an installation does not survive a move.
-    let contents = format!("{}\n{}", directory.display(), wanted.join("\n"));
+    let contents = format!("{}\n{}", directory.display(), packages.join("\n"));
     if fs::read_to_string(&list).is_ok_and(|installed| installed == contents) {
         return Ok(());
     }
 
-    let names = wanted.join(", ");
+    let names = packages.join(", ");
     println!("installing {names} in {}", directory.display());
     if directory.exists() {
         fs::remove_dir_all(directory).with_context(|| format!("failed to remove {}", directory.display()))?;

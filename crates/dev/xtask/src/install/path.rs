@@ -93,10 +93,10 @@ esac
 
     /// Writes the script atomically, because another task may be running it.
     pub(super) fn write(&self, file: &Path) -> Result<()> {
-        let draft = file.with_extension(std::process::id().to_string());
-        fs::write(&draft, self.script()).with_context(|| format!("failed to write {}", draft.display()))?;
-        fs::set_permissions(&draft, fs::Permissions::from_mode(0o755))?;
-        Ok(fs::rename(draft, file)?)
+        let temp_file = file.with_extension(std::process::id().to_string());
+        fs::write(&temp_file, self.script()).with_context(|| format!("failed to write {}", temp_file.display()))?;
+        fs::set_permissions(&temp_file, fs::Permissions::from_mode(0o755))?;
+        Ok(fs::rename(temp_file, file)?)
     }
 
     fn script(&self) -> String {

@@ -16,7 +16,7 @@ use crate::command;
 
 /// Name prefixes of dependencies to skip. The C library must match the system's dynamic loader, and the rest are large
 /// and needed only for JIT compilation, GPU rendering, desktops or service management.
-const LEFT_OUT: &[&str] = &[
+const EXCLUDED_PREFIXES: &[&str] = &[
     "adwaita-icon-theme",
     "libc-",
     "libc6",
@@ -130,7 +130,7 @@ fn apt_get(state: &Path) -> Command {
 fn planned_packages(plan: &str) -> Vec<&str> {
     plan.lines()
         .filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next())
-        .filter(|name| !LEFT_OUT.iter().any(|prefix| name.starts_with(prefix)))
+        .filter(|name| !EXCLUDED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
         .collect()
 }
 
@@ -139,7 +139,7 @@ mod tests {
     use super::planned_packages;
 
     #[test]
-    fn plan_yields_new_and_upgraded_packages_but_never_the_c_library() {
+    fn plan_includes_new_and_upgraded_packages_except_libc() {
         let plan = "NOTE: This is only a simulation!\n\
                     Remv mysql-client [8.0]\n\
                     Inst libc6 [2.36-8] (2.36-9 Debian:12/stable [amd64])\n\

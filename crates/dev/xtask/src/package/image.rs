@@ -17,7 +17,7 @@ const STAGED: &[&str] = &["bin/hearth", "share/hearth", "share/doc/hearth"];
 /// Public root CAs. We avoid the machine's own bundle, which may also contain private CAs.
 const ROOT_CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
 /// Paths and contents of the image's system files. The UID must match the Dockerfile and the Helm chart.
-const TEXTS: &[(&str, &str)] = &[
+const STATIC_FILES: &[(&str, &str)] = &[
     (
         "etc/passwd",
         "root:x:0:0::/:/sbin/nologin\nhearth:x:65532:65532::/var/lib/hearth:/sbin/nologin\n",
@@ -62,11 +62,11 @@ pub(super) fn collect_files(stage: &Stage, directory: &Path) -> Result<()> {
     for path in STAGED {
         copy(&stage.directory.join(path), &root.join("usr").join(path))?;
     }
-    let libraries = command::output(Command::new("ldd").arg(stage.program()))?;
+    let libraries = command::output(Command::new("ldd").arg(stage.binary()))?;
     for path in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
         copy_from_system(path, &root)?;
     }
-    for (path, text) in TEXTS {
+    for (path, text) in STATIC_FILES {
         write(&root.join(path), text)?;
     }
     write(&root.join("etc/ssl/certs/ca-certificates.crt"), &root_certificates()?)?;
@@ -84,7 +84,8 @@ pub(super) fn collect_files(stage: &Stage, directory: &Path) -> Result<()> {
 }
 
 fn root_certificates() -> Result<String> {
-    let files = fs::read_dir(ROOT_CERTIFICATES).context("building the image requires Debian's ca-certificates package")?;
+    let files =
+        fs::read_dir(ROOT_CERTIFICATES).context("building the image requires Debian's ca-certificates package")?;
     let mut certificates = Vec::new();
     for file in files {
         certificates.push(fs::read_to_string(file?.path())?);

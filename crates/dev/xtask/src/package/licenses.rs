@@ -31,7 +31,7 @@ struct Component {
 }
 
 /// Renders `third-party-licenses.txt`. `manual` is the directory containing the built manual.
-pub(super) fn text(target: &Path, manual: &Path) -> Result<String> {
+pub(super) fn render(target: &Path, manual: &Path) -> Result<String> {
     let mut list = format!("{PREFACE}\n");
     let mut files = vec![("libomemo.js".to_owned(), PathBuf::from(GPL))];
     let fonts = license_files(&manual.join("fonts"))?.into_iter();
@@ -64,8 +64,12 @@ fn crates() -> Result<Vec<Component>> {
     let metadata: Value = serde_json::from_str(&metadata)?;
     let mut crates = Vec::new();
     for package in metadata["packages"].as_array().into_iter().flatten() {
-        let manifest = Path::new(package["manifest_path"].as_str().context("crate has no manifest path")?);
-        let component = Component::of(package, manifest);
+        let manifest = Path::new(
+            package["manifest_path"]
+                .as_str()
+                .context("crate has no manifest path")?,
+        );
+        let component = Component::from_metadata(package, manifest);
         // `cargo tree` appends the path to workspace crates, so those never match.
         if used.contains(component.name.as_str()) {
             crates.push(component);
@@ -93,7 +97,7 @@ fn npm_packages(target: &Path) -> Result<Vec<Component>> {
     })?;
     let read = |package: &&str| {
         let manifest = unpacked(package).join("package.json");
-        Ok(Component::of(
+        Ok(Component::from_metadata(
             &serde_json::from_slice(&fs::read(&manifest)?)?,
             &manifest,
         ))
@@ -108,7 +112,7 @@ fn javascript() -> impl Iterator<Item = &'static str> {
 
 impl Component {
     /// Parses Cargo or npm package metadata, which use the same field names.
-    fn of(package: &Value, manifest: &Path) -> Self {
+    fn from_metadata(package: &Value, manifest: &Path) -> Self {
         let field = |name: &str| package[name].as_str();
         Self {
             name: [field("name"), field("version")]
@@ -148,11 +152,11 @@ fn is_license_file(lowercase_name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_list_is_for_the_chat_client_that_is_packed() {
+    fn package_list_matches_bundled_web_client() {
         let listed = super::javascript().next().expect("package list is empty");
-        let packed = include_str!("../../../../../web/converse.js.txt");
+        let bundled = include_str!("../../../../../web/converse.js.txt");
         assert!(
-            packed.contains(&format!("\n{listed} ")),
+            bundled.contains(&format!("\n{listed} ")),
             "update docker/licenses/javascript.txt"
         );
     }

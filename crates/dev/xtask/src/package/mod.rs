@@ -21,7 +21,7 @@ use crate::install::{self, Consent};
 use crate::metadata::Metadata;
 
 /// Each builder writes one artifact to the output directory and returns its path.
-const ARTEFACTS: &[fn(&Stage) -> Result<PathBuf>] = &[deb::build, tarball::build, image::build];
+const ARTIFACT_BUILDERS: &[fn(&Stage) -> Result<PathBuf>] = &[deb::build, tarball::build, image::build];
 
 /// Executables needed to build the artifacts, each with its Debian package.
 const PACKAGING_TOOLS: &[(&str, &str)] = &[
@@ -38,24 +38,24 @@ pub(crate) struct Options {
     /// If set, only the container image's files are written, to this directory. Used by `docker/Dockerfile`.
     image_files: Option<PathBuf>,
     /// Test suites to run. Empty without `--test`.
-    parts: Vec<&'static test::Part>,
+    suites: Vec<&'static test::Suite>,
     /// Whether missing system packages may be installed without asking.
     consent: Consent,
 }
 
 impl Options {
     /// Parses the arguments after `package`, returning `None` if they are invalid.
-    pub(crate) fn parse(words: &[&str]) -> Option<Self> {
+    pub(crate) fn parse(args: &[&str]) -> Option<Self> {
         let mut options = Self::default();
-        let mut words = words.iter().copied().peekable();
-        while let Some(word) = words.next() {
-            match word {
-                "--binary" => options.binary = Some(std::path::absolute(words.next()?).ok()?),
-                "--image-files" => options.image_files = Some(words.next()?.into()),
+        let mut args = args.iter().copied().peekable();
+        while let Some(arg) = args.next() {
+            match arg {
+                "--binary" => options.binary = Some(std::path::absolute(args.next()?).ok()?),
+                "--image-files" => options.image_files = Some(args.next()?.into()),
                 "--yes" => options.consent = Consent::Given,
                 "--test" => {
-                    let names = std::iter::from_fn(|| words.next_if(|word| !word.starts_with('-')));
-                    options.parts = test::select(&names.collect::<Vec<_>>())?;
+                    let names = std::iter::from_fn(|| args.next_if(|arg| !arg.starts_with('-')));
+                    options.suites = test::select(&names.collect::<Vec<_>>())?;
                 }
                 _ => return None,
             }
@@ -68,30 +68,30 @@ impl Options {
 /// are selected but none of them needs it.
 pub(crate) fn package(options: &Options) -> Result<bool> {
     let target = Metadata::read(&["--locked"])?.target_directory;
-    let mut program = options.binary.clone();
+    let mut binary = options.binary.clone();
     if let Some(directory) = &options.image_files {
-        image::collect_files(&Stage::build(&target, program.as_deref())?, directory)?;
+        image::collect_files(&Stage::build(&target, binary.as_deref())?, directory)?;
         return Ok(true);
     }
     // Install the test tools first so that a missing one is reported before the long build.
-    let path = test::install_tools(&options.parts, &target, options.consent)?;
-    if options.parts.is_empty() || options.parts.iter().any(|part| part.needs_artefacts) {
+    let path = test::install_tools(&options.suites, &target, options.consent)?;
+    if options.suites.is_empty() || options.suites.iter().any(|suite| suite.needs_artifacts) {
         install::apt(PACKAGING_TOOLS, options.consent)?;
-        let stage = Stage::build(&target, program.as_deref())?;
+        let stage = Stage::build(&target, binary.as_deref())?;
         pack(&stage)?;
-        program = Some(stage.program());
+        binary = Some(stage.binary());
     }
-    if options.parts.is_empty() {
+    if options.suites.is_empty() {
         return Ok(true);
     }
-    test::run(&options.parts, &path, program.as_deref())
+    test::run(&options.suites, &path, binary.as_deref())
 }
 
 /// Builds all artifacts and writes their checksums to `SHA256SUMS`.
 fn pack(stage: &Stage) -> Result<()> {
     create_empty(&stage.output)?;
     let mut checksums = Command::new("sha256sum");
-    for build in ARTEFACTS {
+    for build in ARTIFACT_BUILDERS {
         let file = build(stage)?;
         println!("wrote {}", file.display());
         checksums.arg(file.strip_prefix(&stage.output)?);

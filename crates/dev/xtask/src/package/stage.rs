@@ -45,8 +45,8 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Populates the tree with `program`, or with a fresh release build if none is given.
-    pub(super) fn build(target: &Path, program: Option<&Path>) -> Result<Self> {
+    /// Populates the tree with `binary`, or with a fresh release build if none is given.
+    pub(super) fn build(target: &Path, binary: Option<&Path>) -> Result<Self> {
         let stage = Self {
             directory: target.join("packaging/stage"),
             version: env!("CARGO_PKG_VERSION"),
@@ -55,10 +55,10 @@ impl Stage {
             output: target.join("package"),
         };
         create_empty(&stage.directory)?;
-        stage.add_chat_client_and_documents()?;
-        match program {
-            Some(program) => stage.add_program(program)?,
-            None => stage.add_program(&release_build(target)?)?,
+        stage.add_web_client_and_docs()?;
+        match binary {
+            Some(binary) => stage.add_binary(binary)?,
+            None => stage.add_binary(&release_build(target)?)?,
         }
         // Normalize permissions so that they do not depend on the build's umask.
         command::output(Command::new("chmod").args(["-R", "a+rX,go-w"]).arg(&stage.directory))?;
@@ -66,15 +66,15 @@ impl Stage {
     }
 
     /// Returns the path to the staged binary.
-    pub(super) fn program(&self) -> PathBuf {
+    pub(super) fn binary(&self) -> PathBuf {
         self.directory.join("bin/hearth")
     }
 
-    fn add_chat_client_and_documents(&self) -> Result<()> {
+    fn add_web_client_and_docs(&self) -> Result<()> {
         let (share, documents) = (self.directory.join("share"), self.directory.join("share/doc/hearth"));
         web_client::install(&self.target)?;
-        let chat_client = "hearth/web-client";
-        copy(&self.target.join("share").join(chat_client), &share.join(chat_client))?;
+        let client_path = "hearth/web-client";
+        copy(&self.target.join("share").join(client_path), &share.join(client_path))?;
         let manual = manual::build(&self.target)?;
         copy(&manual, &share.join("hearth/manual"))?;
         for name in ["LICENSE", "CHANGELOG.md"] {
@@ -88,18 +88,18 @@ impl Stage {
         let rust = command::output(rustc.args(["--print", "sysroot"]).current_dir(command::root()))?;
         let library = Path::new(rust.trim_end()).join("share/doc/rust/COPYRIGHT-library.html");
         copy(&library, &documents.join("rust-library-licenses.html"))?;
-        let licenses = licenses::text(&self.target, &manual)?;
+        let licenses = licenses::render(&self.target, &manual)?;
         Ok(fs::write(documents.join("third-party-licenses.txt"), licenses)?)
     }
 
     /// Adds the stripped binary, along with the man pages and shell completions it generates.
-    fn add_program(&self, program: &Path) -> Result<()> {
-        copy(program, &self.program())?;
-        command::output(Command::new("strip").args(STRIP).arg(self.program()))?;
+    fn add_binary(&self, binary: &Path) -> Result<()> {
+        copy(binary, &self.binary())?;
+        command::output(Command::new("strip").args(STRIP).arg(self.binary()))?;
         let pages = self.directory.join("share/man/man1");
-        command::output(Command::new(self.program()).arg("man-pages").arg(pages))?;
+        command::output(Command::new(self.binary()).arg("man-pages").arg(pages))?;
         for (shell, directory, name) in COMPLETIONS {
-            let script = command::output(Command::new(self.program()).args(["completions", shell]))?;
+            let script = command::output(Command::new(self.binary()).args(["completions", shell]))?;
             let directory = self.directory.join("share").join(directory);
             fs::create_dir_all(&directory)?;
             fs::write(directory.join(name), script)?;

@@ -10,11 +10,11 @@ use crate::install::{self, Consent};
 use crate::run;
 
 /// An independently runnable group of packaging tests.
-pub(super) struct Part {
+pub(super) struct Suite {
     /// The name used on the command line, which is also the test module's name.
     name: &'static str,
     /// Whether the tests use the files in `target/package`.
-    pub(super) needs_artefacts: bool,
+    pub(super) needs_artifacts: bool,
     /// Required executables, each with its Debian package.
     apt: &'static [(&'static str, &'static str)],
     /// Required executables, each with its conda-forge package spec.
@@ -35,10 +35,10 @@ const CONTAINER_TOOLS: &[(&str, &str)] = &[
     ("runc", "runc"),
 ];
 
-const PARTS: &[Part] = &[
-    Part {
+const SUITES: &[Suite] = &[
+    Suite {
         name: "deb",
-        needs_artefacts: true,
+        needs_artifacts: true,
         apt: &[
             ("chromedriver", "chromium-driver"),
             ("chromium", "chromium"),
@@ -49,15 +49,15 @@ const PARTS: &[Part] = &[
         ],
         conda: &[],
     },
-    Part {
+    Suite {
         name: "containers",
-        needs_artefacts: true,
+        needs_artifacts: true,
         apt: CONTAINER_TOOLS,
         conda: &[("docker-compose", "docker-compose=5.5.1")],
     },
-    Part {
+    Suite {
         name: "chart",
-        needs_artefacts: true,
+        needs_artifacts: true,
         apt: CONTAINER_TOOLS,
         conda: &[
             ("helm", "kubernetes-helm=4.2.0"),
@@ -66,51 +66,51 @@ const PARTS: &[Part] = &[
             ("kubectl", "kubernetes-client=1.34.3"),
         ],
     },
-    Part {
+    Suite {
         name: "monitoring",
-        needs_artefacts: false,
+        needs_artifacts: false,
         apt: &[("openssl", "openssl"), ("promtool", "prometheus")],
         conda: &[],
     },
-    Part {
+    Suite {
         name: "workflows",
-        needs_artefacts: false,
+        needs_artifacts: false,
         apt: &[("shellcheck", "shellcheck")],
         conda: &[("actionlint", "actionlint=1.7.12")],
     },
 ];
 
 /// Looks up suites by name, selecting all of them if `names` is empty. Returns `None` if a name is unknown.
-pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Part>> {
+pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Suite>> {
     if names.is_empty() {
-        return Some(PARTS.iter().collect());
+        return Some(SUITES.iter().collect());
     }
-    let find = |name: &&str| PARTS.iter().find(|part| part.name == *name);
+    let find = |name: &&str| SUITES.iter().find(|suite| suite.name == *name);
     names.iter().map(find).collect()
 }
 
 /// Installs the tools that the suites need and returns a `PATH` that includes them.
-pub(super) fn install_tools(parts: &[&Part], target: &Path, consent: Consent) -> Result<OsString> {
+pub(super) fn install_tools(suites: &[&Suite], target: &Path, consent: Consent) -> Result<OsString> {
     let mut path: Vec<_> = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
-    for part in parts {
-        install::apt(part.apt, consent)?;
-        if !part.conda.is_empty() {
-            path.insert(0, install::conda(target, part.conda)?);
+    for suite in suites {
+        install::apt(suite.apt, consent)?;
+        if !suite.conda.is_empty() {
+            path.insert(0, install::conda(target, suite.conda)?);
         }
     }
     Ok(std::env::join_paths(path)?)
 }
 
-/// Runs the suites against `program`, or a debug build if none is given, and returns whether they passed.
-pub(super) fn run(parts: &[&Part], path: &OsStr, program: Option<&Path>) -> Result<bool> {
-    if program.is_none() && !command::succeeds(&mut run::build(&["hearth"]))? {
+/// Runs the suites against `binary`, or a debug build if none is given, and returns whether they passed.
+pub(super) fn run(suites: &[&Suite], path: &OsStr, binary: Option<&Path>) -> Result<bool> {
+    if binary.is_none() && !command::succeeds(&mut run::build(&["hearth"]))? {
         return Ok(false);
     }
     // `--workspace` resolves the same features as `cargo xtask test`, so its build is reused.
     let mut tests = cargo(["test", "--workspace", "--test", "package", "--", "--test-threads=1"]);
     tests
-        .args(parts.iter().map(|part| format!("{}::", part.name)))
+        .args(suites.iter().map(|suite| format!("{}::", suite.name)))
         .env("PATH", path)
-        .envs(program.map(|program| ("HEARTH_BIN", program)));
+        .envs(binary.map(|binary| ("HEARTH_BIN", binary)));
     command::succeeds(&mut tests)
 }

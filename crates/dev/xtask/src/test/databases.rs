@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 /// An example binary in the `tests` package that starts the servers, prints their URLs and stops them when its stdin
 /// closes.
-const PROGRAM: &str = "examples/test_databases";
+const LAUNCHER: &str = "examples/test_databases";
 
 /// The running servers. They stop when this value is dropped or this process is killed.
 pub(super) struct Databases {
@@ -16,8 +16,8 @@ pub(super) struct Databases {
 }
 
 /// Starts the servers. A startup failure is not fatal here: the tests that need that server report it.
-pub(super) fn start(built: &Path, environment: &[(String, OsString)]) -> Databases {
-    let process = Command::new(built.join(PROGRAM))
+pub(super) fn start(build_dir: &Path, environment: &[(String, OsString)]) -> Databases {
+    let process = Command::new(build_dir.join(LAUNCHER))
         .envs(environment.iter().cloned())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -37,7 +37,7 @@ pub(super) fn start(built: &Path, environment: &[(String, OsString)]) -> Databas
             databases.urls = pairs.collect();
             databases.process = Some(process);
         }
-        Err(error) => println!("databases unavailable: failed to start {PROGRAM}: {error}"),
+        Err(error) => println!("databases unavailable: failed to start {LAUNCHER}: {error}"),
     }
     databases
 }

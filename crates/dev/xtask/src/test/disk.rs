@@ -12,8 +12,8 @@ const SPACE_FOR_INCREMENTAL: u64 = 20 * 1024 * 1024;
 /// Returns whether the filesystem holding `target` has too little space for the incremental cache.
 pub(super) fn is_nearly_full(target: &Path) -> bool {
     let mut df = Command::new("df");
-    let printed = command::output(df.args(["--output=avail", "-k"]).arg(target));
-    let free: Option<u64> = printed.ok().and_then(|text| text.lines().nth(1)?.trim().parse().ok());
+    let stdout = command::output(df.args(["--output=avail", "-k"]).arg(target));
+    let free: Option<u64> = stdout.ok().and_then(|text| text.lines().nth(1)?.trim().parse().ok());
     free.is_some_and(|free| free < SPACE_FOR_INCREMENTAL)
 }
 

@@ -20,9 +20,9 @@ pub(super) fn build(commit: &str, target: &Path) -> Result<PathBuf> {
     let hash =
         hash.with_context(|| format!("commit {commit} not found; in a shallow clone, run `git fetch --unshallow`"))?;
     let directory = target.join("earlier").join(hash.trim());
-    let (program, source) = (directory.join("hearth"), directory.join("source"));
-    if program.exists() {
-        return Ok(program);
+    let (binary, source) = (directory.join("hearth"), directory.join("source"));
+    if binary.exists() {
+        return Ok(binary);
     }
     println!("building the server at {commit}");
     fs::create_dir_all(&source)?;
@@ -31,11 +31,14 @@ pub(super) fn build(commit: &str, target: &Path) -> Result<PathBuf> {
     command::output(Command::new("tar").arg("-xf").arg(&archive).current_dir(&source))?;
     // Use the current toolchain and a debug build, which takes a third of the time.
     let mut build = command::cargo(["build", "--locked", "-p", "hearth", "--target-dir", "target"]);
-    build.envs(command::SINGLE_BUILD);
-    ensure!(command::succeeds(build.current_dir(&source))?, "failed to build {commit}");
-    fs::rename(source.join("target/debug/hearth"), &program)?;
+    build.envs(command::ONE_OFF_BUILD_ENV);
+    ensure!(
+        command::succeeds(build.current_dir(&source))?,
+        "failed to build {commit}"
+    );
+    fs::rename(source.join("target/debug/hearth"), &binary)?;
     fs::remove_dir_all(source)?;
-    Ok(program)
+    Ok(binary)
 }
 
 fn git() -> Command {

@@ -11,7 +11,7 @@ use crate::install;
 use crate::metadata::Metadata;
 
 /// Fuzzing time per target, unless overridden by `HEARTH_FUZZ_SECS`.
-const SECS: &str = "600";
+const DEFAULT_SECS: &str = "600";
 
 /// libFuzzer flags. An input fails if it runs for a minute or pushes memory usage past 2 GiB.
 const OPTIONS: [&str; 5] = [
@@ -23,12 +23,12 @@ const OPTIONS: [&str; 5] = [
 ];
 
 /// In-memory filesystem used as `TMPDIR`, since some targets create a database for every input.
-const MEMORY: &str = "/dev/shm";
+const TMPFS: &str = "/dev/shm";
 
 /// Fuzzes the selected targets (all by default) and returns whether they all passed.
 pub(crate) fn fuzz(options: &super::Options) -> Result<bool> {
     let source = command::root().join("crates/dev/fuzz");
-    let targets = choose(&source, &options.filters)?;
+    let targets = select_targets(&source, &options.filters)?;
     // Building libFuzzer requires a C++ compiler.
     install::apt(&[("c++", "g++")], options.consent)?;
     let mut build = cargo(["build", "--profile", "fuzz", "-p", "fuzz", "--features", "libfuzzer"]);
@@ -57,14 +57,17 @@ pub(crate) fn fuzz(options: &super::Options) -> Result<bool> {
 }
 
 /// Returns the named targets, or all of them if `names` is empty. Targets are discovered from the corpus directories.
-fn choose(source: &Path, names: &[&str]) -> Result<Vec<String>> {
+fn select_targets(source: &Path, names: &[&str]) -> Result<Vec<String>> {
     let mut targets = Vec::new();
-    for folder in fs::read_dir(source.join("corpus")).context("failed to list the fuzz targets")? {
-        targets.push(folder?.file_name().to_string_lossy().into_owned());
+    for directory in fs::read_dir(source.join("corpus")).context("failed to list the fuzz targets")? {
+        targets.push(directory?.file_name().to_string_lossy().into_owned());
     }
     targets.sort();
     if let Some(unknown) = names.iter().find(|name| !targets.iter().any(|target| target == *name)) {
-        bail!("unknown fuzz target {unknown}; available targets: {}", targets.join(", "));
+        bail!(
+            "unknown fuzz target {unknown}; available targets: {}",
+            targets.join(", ")
+        );
     }
     targets.retain(|target| names.is_empty() || names.contains(&target.as_str()));
     Ok(targets)
@@ -72,11 +75,11 @@ fn choose(source: &Path, names: &[&str]) -> Result<Vec<String>> {
 
 /// Fuzzes one target, resuming from the corpus of earlier runs. Returns `true` if no failure was found.
 fn run(target: &str, source: &Path, output: &Path) -> Result<bool> {
-    let (grown, failures) = (output.join("corpus").join(target), output.join("failures").join(target));
-    for folder in [&grown, &failures] {
-        fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
+    let (working_corpus, failures) = (output.join("corpus").join(target), output.join("failures").join(target));
+    for directory in [&working_corpus, &failures] {
+        fs::create_dir_all(directory).with_context(|| format!("failed to create {}", directory.display()))?;
     }
-    let secs = std::env::var("HEARTH_FUZZ_SECS").unwrap_or_else(|_| SECS.to_owned());
+    let secs = std::env::var("HEARTH_FUZZ_SECS").unwrap_or_else(|_| DEFAULT_SECS.to_owned());
     let mut fuzzer = Command::new(output.join("fuzzer"));
     fuzzer
         .env("HEARTH_FUZZ_TARGET", target)
@@ -85,9 +88,9 @@ fn run(target: &str, source: &Path, output: &Path) -> Result<bool> {
         .arg(format!("-dict={}", source.join("xmpp.dict").display()))
         .arg(format!("-artifact_prefix={}/", failures.display()))
         // libFuzzer saves new inputs to the first directory.
-        .args([grown, source.join("corpus").join(target)]);
-    if Path::new(MEMORY).is_dir() {
-        fuzzer.env("TMPDIR", MEMORY);
+        .args([working_corpus, source.join("corpus").join(target)]);
+    if Path::new(TMPFS).is_dir() {
+        fuzzer.env("TMPDIR", TMPFS);
     }
     command::succeeds(&mut fuzzer)
 }

@@ -49,18 +49,18 @@ pub(crate) struct Options<'a> {
 
 impl<'a> Options<'a> {
     /// Parses the arguments, returning `None` on an unknown option.
-    pub(crate) fn parse(words: &[&'a str]) -> Option<Self> {
+    pub(crate) fn parse(args: &[&'a str]) -> Option<Self> {
         let mut options = Self {
             tier: Tier::Default,
             consent: Consent::Ask,
             filters: Vec::new(),
         };
-        for &word in words {
-            match word {
+        for &arg in args {
+            match arg {
                 "--full" => options.tier = Tier::Full,
                 "--yes" => options.consent = Consent::Given,
-                _ if word.starts_with('-') => return None,
-                _ => options.filters.push(word),
+                _ if arg.starts_with('-') => return None,
+                _ => options.filters.push(arg),
             }
         }
         Some(options)
@@ -90,8 +90,8 @@ pub(crate) fn test(options: &Options) -> Result<bool> {
 }
 
 fn use_newer_databases(runner: &mut Runner) -> Result<()> {
-    runner.set("HEARTH_TEST_MYSQL_BIN", install::conda(runner.target(), MYSQL)?);
-    runner.set("HEARTH_TEST_POSTGRES_BIN", install::conda(runner.target(), POSTGRES)?);
+    runner.set_env("HEARTH_TEST_MYSQL_BIN", install::conda(runner.target(), MYSQL)?);
+    runner.set_env("HEARTH_TEST_POSTGRES_BIN", install::conda(runner.target(), POSTGRES)?);
     Ok(())
 }
 
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn misspelled_option_is_not_taken_for_a_filter() {
+    fn misspelled_option_is_not_treated_as_filter() {
         assert_eq!(Options::parse(&["--ful"]), None);
     }
 }

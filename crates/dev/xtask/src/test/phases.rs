@@ -27,7 +27,7 @@ macro_rules! e2e {
 macro_rules! other_clusters {
     () => {
         "(package(tests) & (binary(console) | binary(servers) | binary(clients)) \
-         & test(/(^|::)(cluster|occupants|sleeping|two_servers)::/))"
+         & test(/(^|::)(cluster|occupants|hibernation|two_servers)::/))"
     };
 }
 
@@ -62,11 +62,11 @@ pub(super) const NEWER_DATABASES: &[Phase] = &[
 
 /// Tests that every tier must run. An unfiltered run fails if a rename or filterset change drops one of them.
 pub(super) const CORE_TESTS: &[&str] = &[
-    "tests::cluster switch::enabling_at_one_server_joins_all_and_disabling_separates_them_on_postgresql",
-    "tests::cluster kill::three_servers_survive_the_loss_of_any_on_postgresql",
-    "tests::console cluster::enabling_clustering_updates_the_pages_of_other_servers_live",
-    "tests::kill acknowledged_messages_survive_a_kill_on_postgresql",
-    "tests::clients slixmpp::several_devices_of_one_user",
+    "tests::cluster switch::enabling_and_disabling_apply_to_all_nodes_on_postgresql",
+    "tests::cluster kill::three_nodes_survive_loss_of_any_on_postgresql",
+    "tests::console cluster::enabling_clustering_updates_peer_consoles_live",
+    "tests::kill acked_messages_survive_kill_on_postgresql",
+    "tests::clients slixmpp::multiple_devices_per_user",
 ];
 
 impl Phase {

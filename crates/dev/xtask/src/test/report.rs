@@ -67,9 +67,9 @@ impl Report {
     }
 
     /// Sums the `test result:` lines that `cargo test` prints for each test binary.
-    pub(super) fn from_lines(printed: &str) -> Self {
+    pub(super) fn from_cargo_output(stdout: &str) -> Self {
         let mut report = Self::default();
-        for line in printed.lines().filter_map(|line| line.strip_prefix("test result: ")) {
+        for line in stdout.lines().filter_map(|line| line.strip_prefix("test result: ")) {
             for part in line.split("; ") {
                 let mut words = part.rsplit(' ');
                 let outcome = words.next();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn skip_replaces_a_pass_but_never_a_failure() {
+    fn skip_overrides_pass_but_not_failure() {
         let mut report = report("unit");
         for name in ["router a", "router a", "router b"] {
             report.mark_skipped(name);
@@ -229,12 +229,15 @@ mod tests {
     }
 
     #[test]
-    fn summary_lines_of_cargo_are_added_up() {
+    fn sums_cargo_summary_lines() {
         let printed = "\
 running 3 tests
 test result: ok. 2 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.01s
 test result: FAILED. 4 passed; 5 failed; 0 ignored; 0 measured; 6 filtered out; finished in 1.20s
 ";
-        assert_eq!(Report::from_lines(printed).to_string(), "6 passed, 5 failed, 1 skipped");
+        assert_eq!(
+            Report::from_cargo_output(printed).to_string(),
+            "6 passed, 5 failed, 1 skipped"
+        );
     }
 }

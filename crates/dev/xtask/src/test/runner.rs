@@ -68,7 +68,7 @@ impl Runner {
         let mut runner = Self {
             tier,
             nextest: install::nextest(&target)?,
-            selection: expression(filters, &metadata.crates),
+            selection: filterset(filters, &metadata.crates),
             skips,
             scratch,
             environment: Vec::new(),
@@ -77,8 +77,8 @@ impl Runner {
         };
         runner.build()?;
         runner.record_executables()?;
-        runner.set("PATH", install::search_path(&runner.target)?);
-        runner.set("HEARTH_TEST_TOOLS", runner.target.join("tools"));
+        runner.set_env("PATH", install::search_path(&runner.target)?);
+        runner.set_env("HEARTH_TEST_TOOLS", runner.target.join("tools"));
         Ok(runner)
     }
 
@@ -87,12 +87,12 @@ impl Runner {
         // debug info cuts the build time of our crates by a third.
         if !std::io::stdout().is_terminal() && !disk::has_incremental_data(&self.target) {
             println!("building without incremental compilation or debug info");
-            for (name, value) in command::SINGLE_BUILD {
-                self.set(name, value);
+            for (name, value) in command::ONE_OFF_BUILD_ENV {
+                self.set_env(name, value);
             }
         } else if !disk::has_incremental_data(&self.target) && disk::is_nearly_full(&self.target) {
             println!("low disk space: building without incremental compilation");
-            self.set("CARGO_INCREMENTAL", "0");
+            self.set_env("CARGO_INCREMENTAL", "0");
         }
         ensure!(
             command::succeeds(self.cargo_test().arg("--no-run"))?,
@@ -107,7 +107,7 @@ impl Runner {
             );
             server = "release/hearth";
         }
-        self.set("HEARTH_BIN", self.target.join(server));
+        self.set_env("HEARTH_BIN", self.target.join(server));
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Runner {
     }
 
     /// Sets an environment variable for subsequently started database servers and tests.
-    pub(super) fn set(&mut self, name: &str, value: impl Into<OsString>) {
+    pub(super) fn set_env(&mut self, name: &str, value: impl Into<OsString>) {
         self.environment.push((name.to_owned(), value.into()));
     }
 
@@ -218,8 +218,13 @@ impl Runner {
     pub(super) fn run_doctests(&self, summary: &mut Summary) -> Result<()> {
         println!("\n== doctests");
         let started = Instant::now();
-        let (succeeded, printed) = command::succeeds_and_prints(self.cargo_test().args(["--doc", "--no-fail-fast"]))?;
-        summary.add("doctests", succeeded, Report::from_lines(&printed), started.elapsed());
+        let (succeeded, stdout) = command::tee(self.cargo_test().args(["--doc", "--no-fail-fast"]))?;
+        summary.add(
+            "doctests",
+            succeeded,
+            Report::from_cargo_output(&stdout),
+            started.elapsed(),
+        );
         Ok(())
     }
 
@@ -244,24 +249,24 @@ fn lock_target(target: &Path) -> Result<fs::File> {
 
 /// Builds a nextest filterset for tests whose name, binary or crate contains any filter. Matches all tests if there are
 /// no filters.
-fn expression(filters: &[&str], crates: &[Crate]) -> String {
+fn filterset(filters: &[&str], crates: &[Crate]) -> String {
     if filters.is_empty() {
         return "all()".to_owned();
     }
-    let each = filters.iter().map(|filter| {
+    let terms = filters.iter().map(|filter| {
         // nextest rejects `package` and `binary` predicates that match nothing.
         let is_crate = crates.iter().any(|known| known.name.contains(filter));
-        let is_file = crates
+        let is_binary = crates
             .iter()
             .flat_map(|known| &known.targets)
             .any(|target| target.contains(filter));
         let package = is_crate.then(|| format!(" | package(~{filter})"));
-        let binary = is_file.then(|| format!(" | binary(~{filter})"));
+        let binary = is_binary.then(|| format!(" | binary(~{filter})"));
         format!(
             "test(~{filter}){}{}",
             binary.unwrap_or_default(),
             package.unwrap_or_default()
         )
     });
-    each.collect::<Vec<_>>().join(" | ")
+    terms.collect::<Vec<_>>().join(" | ")
 }

@@ -44,11 +44,11 @@ pub(crate) fn soak(earlier: Option<&str>, options: &Options) -> Result<bool> {
     let mut runner = Runner::prepare(Tier::Soak, options.consent, &options.filters)?;
     for (name, value) in LONG_SIZES {
         if std::env::var_os(name).is_none() {
-            runner.set(name, value);
+            runner.set_env(name, value);
         }
     }
     if let Some(binary) = earlier_binary {
-        runner.set("HEARTH_EARLIER_BIN", binary);
+        runner.set_env("HEARTH_EARLIER_BIN", binary);
     }
 
     let tests = if options.filters.contains(&MIXED_VERSION_FILTER) {

@@ -130,7 +130,7 @@ mod tests {
         summary.add(
             "unit",
             succeeded,
-            Report::from_lines("test result: ok. 1 passed"),
+            Report::from_cargo_output("test result: ok. 1 passed"),
             Duration::ZERO,
         );
         summary
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn phase_that_fails_without_a_failed_test_fails_the_run() {
+    fn failed_phase_fails_run_even_without_failed_tests() {
         assert_eq!(after_one_phase(false).problems(false).len(), 1);
     }
 
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_core_test_fails_the_run() {
+    fn missing_core_test_fails_run() {
         let mut summary = after_one_phase(true);
         summary.expect(&["tests::kill renamed"]);
         assert_eq!(

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owners_that_start_at_the_same_block_never_share_a_port() -> Result<()> {
+    fn owners_starting_at_same_block_never_share_ports() -> Result<()> {
         let mut owners = [Reservations::new(), Reservations::new()];
         let mut seen = HashSet::new();
         for _ in 0..3 * BLOCK_SIZE {

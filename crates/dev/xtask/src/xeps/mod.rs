@@ -13,14 +13,14 @@ use anyhow::{Context, Result};
 
 use crate::command;
 use crate::sources;
-use names::{FOR_CLIENTS, NAMES, NOTES, Status};
+use names::{CLIENT_ONLY, NAMES, NOTES, Status};
 
 const PAGE: &str = "web/manual/src/reference/xeps.md";
 const DOAP: &str = "crates/server/hearth/hearth.doap";
 
 /// One entry in the generated list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Listed {
+struct XepEntry {
     number: u16,
     name: &'static str,
     /// The implemented version, or `None` for client-only XEPs.
@@ -35,20 +35,20 @@ struct Listed {
 struct Generated {
     path: &'static str,
     current: String,
-    wanted: String,
+    expected: String,
 }
 
 /// Regenerates both files. If the declarations have errors, prints them and returns `false` instead.
 pub(crate) fn write() -> Result<bool> {
-    let (files, mistakes) = generate()?;
-    for mistake in &mistakes {
-        eprintln!("{mistake}");
+    let (files, errors) = generate()?;
+    for error in &errors {
+        eprintln!("{error}");
     }
-    if !mistakes.is_empty() {
+    if !errors.is_empty() {
         return Ok(false);
     }
-    for file in files.iter().filter(|file| file.current != file.wanted) {
-        std::fs::write(command::root().join(file.path), &file.wanted)
+    for file in files.iter().filter(|file| file.current != file.expected) {
+        std::fs::write(command::root().join(file.path), &file.expected)
             .with_context(|| format!("failed to write {}", file.path))?;
         println!("{} updated", file.path);
     }
@@ -58,7 +58,7 @@ pub(crate) fn write() -> Result<bool> {
 /// Returns one message per invalid declaration or outdated file.
 pub(crate) fn violations() -> Result<Vec<String>> {
     let (files, mut violations) = generate()?;
-    let outdated = files.iter().filter(|file| file.current != file.wanted);
+    let outdated = files.iter().filter(|file| file.current != file.expected);
     violations.extend(outdated.map(|file| format!("{}: out of date; run `cargo xtask xeps`", file.path)));
     Ok(violations)
 }
@@ -71,28 +71,28 @@ fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
     for (file, source) in sources::rust_files("crates/*/src/*.rs")? {
         declared.extend(declarations(&source).map(|(number, version)| (number, version.to_owned(), file.clone())));
     }
-    let (listed, mistakes) = list(&declared, &render::releases(&doap));
+    let (entries, errors) = list(&declared, &render::releases(&doap));
     let files = vec![
         Generated {
             path: PAGE,
-            wanted: render::page(&listed),
+            expected: render::page(&entries),
             current: read(PAGE),
         },
         Generated {
             path: DOAP,
-            wanted: render::doap(&listed),
+            expected: render::doap(&entries),
             current: doap,
         },
     ];
-    Ok((files, mistakes))
+    Ok((files, errors))
 }
 
 /// Returns the number and version of each XEP declared in a source file.
 fn declarations(source: &str) -> impl Iterator<Item = (u16, &str)> {
     const START: &str = "Xep(";
     let code = source.lines().filter(|line| !line.trim_start().starts_with("//"));
-    let places = code.flat_map(|line| line.match_indices(START).map(move |(at, _)| &line[at + START.len()..]));
-    places.filter_map(declaration)
+    let occurrences = code.flat_map(|line| line.match_indices(START).map(move |(at, _)| &line[at + START.len()..]));
+    occurrences.filter_map(declaration)
 }
 
 fn declaration(arguments: &str) -> Option<(u16, &str)> {
@@ -104,21 +104,21 @@ fn declaration(arguments: &str) -> Option<(u16, &str)> {
 /// Merges the declared and client-only XEPs into a sorted list, and returns it with any error messages.
 ///
 /// `releases` gives the first release for previously listed XEPs. All others are attributed to the current release.
-fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<Listed>, Vec<String>) {
-    let mut versions: BTreeMap<u16, Option<String>> = FOR_CLIENTS.iter().map(|number| (*number, None)).collect();
-    let mut mistakes = Vec::new();
+fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<XepEntry>, Vec<String>) {
+    let mut versions: BTreeMap<u16, Option<String>> = CLIENT_ONLY.iter().map(|number| (*number, None)).collect();
+    let mut errors = Vec::new();
     for (number, version, file) in declared {
-        let before = versions.insert(*number, Some(version.clone())).flatten();
-        if let Some(other) = before.filter(|other| other != version) {
-            mistakes.push(format!(
+        let previous = versions.insert(*number, Some(version.clone())).flatten();
+        if let Some(other) = previous.filter(|other| other != version) {
+            errors.push(format!(
                 "{file}: XEP-{number:04} is declared as version {version} here but {other} elsewhere"
             ));
         }
     }
-    let mut listed = Vec::new();
+    let mut entries = Vec::new();
     for (number, version) in versions {
         let Some(&(_, name)) = NAMES.iter().find(|(known, _)| *known == number) else {
-            mistakes.push(format!(
+            errors.push(format!(
                 "crates/dev/xtask/src/xeps/names.rs: XEP-{number:04} has no name"
             ));
             continue;
@@ -130,7 +130,7 @@ fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) ->
             None => (Status::Complete, ""),
         };
         let since = releases.get(&number).map_or(env!("CARGO_PKG_VERSION"), String::as_str);
-        listed.push(Listed {
+        entries.push(XepEntry {
             number,
             name,
             version,
@@ -139,7 +139,7 @@ fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) ->
             note,
         });
     }
-    (listed, mistakes)
+    (entries, errors)
 }
 
 #[cfg(test)]
@@ -162,29 +162,36 @@ mod tests {
     }
 
     #[test]
-    fn a_release_is_kept_and_new_xeps_belong_to_the_present_one() {
+    fn keeps_known_releases_and_assigns_current_to_new_xeps() {
         let releases = BTreeMap::from([(30, "0.0.1".to_owned())]);
-        let (listed, mistakes) = list(&declared(&[(199, "2.0.1"), (30, "2.5.0")]), &releases);
-        assert!(mistakes.is_empty(), "{mistakes:?}");
-        let of = |number| listed.iter().find(|xep| xep.number == number);
-        assert_eq!(of(30).map(|xep| xep.since.as_str()), Some("0.0.1"));
-        assert_eq!(of(199).map(|xep| xep.since.as_str()), Some(env!("CARGO_PKG_VERSION")));
-        assert_eq!(of(106).map(|xep| xep.version.clone()), Some(None), "client-only XEPs have no version");
-        assert!(listed.is_sorted_by_key(|xep| xep.number));
+        let (entries, errors) = list(&declared(&[(199, "2.0.1"), (30, "2.5.0")]), &releases);
+        assert!(errors.is_empty(), "{errors:?}");
+        let entry = |number| entries.iter().find(|xep| xep.number == number);
+        assert_eq!(entry(30).map(|xep| xep.since.as_str()), Some("0.0.1"));
+        assert_eq!(
+            entry(199).map(|xep| xep.since.as_str()),
+            Some(env!("CARGO_PKG_VERSION"))
+        );
+        assert_eq!(
+            entry(106).map(|xep| xep.version.clone()),
+            Some(None),
+            "client-only XEPs have no version"
+        );
+        assert!(entries.is_sorted_by_key(|xep| xep.number));
     }
 
     #[test]
-    fn missing_names_and_contradictory_versions_are_mistakes() {
-        let (_, mistakes) = list(&declared(&[(30, "2.5.0"), (30, "2.4"), (9999, "1")]), &BTreeMap::new());
-        assert_eq!(mistakes.len(), 2, "{mistakes:?}");
-        let (_, mistakes) = list(&declared(&[(30, "2.5.0"), (30, "2.5.0")]), &BTreeMap::new());
-        assert!(mistakes.is_empty(), "{mistakes:?}");
+    fn reports_missing_names_and_conflicting_versions() {
+        let (_, errors) = list(&declared(&[(30, "2.5.0"), (30, "2.4"), (9999, "1")]), &BTreeMap::new());
+        assert_eq!(errors.len(), 2, "{errors:?}");
+        let (_, errors) = list(&declared(&[(30, "2.5.0"), (30, "2.5.0")]), &BTreeMap::new());
+        assert!(errors.is_empty(), "{errors:?}");
     }
 
     #[test]
     fn names_are_sorted_and_unique() {
         assert!(NAMES.is_sorted_by(|one, next| one.0 < next.0));
-        let numbers = FOR_CLIENTS.iter().chain(NOTES.iter().map(|(number, _, _)| number));
+        let numbers = CLIENT_ONLY.iter().chain(NOTES.iter().map(|(number, _, _)| number));
         for number in numbers {
             assert!(NAMES.iter().any(|(known, _)| known == number), "XEP-{number:04}");
         }

@@ -11,7 +11,7 @@ pub(super) enum Status {
 pub(super) const RFCS: &[u16] = &[5802, 6120, 6121, 7395, 7590, 7622, 7677, 9266];
 
 /// XEPs that require no server support. They are included because other implementations list them.
-pub(super) const FOR_CLIENTS: &[u16] = &[85, 106, 184, 249, 380];
+pub(super) const CLIENT_ONLY: &[u16] = &[85, 106, 184, 249, 380];
 
 /// Public notes for XEPs that are only partially supported or need explanation.
 pub(super) const NOTES: &[(u16, Status, &str)] = &[

@@ -36,16 +36,16 @@ pub(super) struct Applied {
 }
 
 impl ServerBlocklist {
-    pub(super) fn change(&self, change: impl Fn(&mut Rules)) {
+    pub(super) fn update_rules(&self, change: impl Fn(&mut Rules)) {
         // Reuse the `hits` lock to serialize this read-modify-write.
-        let _one_at_a_time = self.hits.lock();
+        let _guard = self.hits.lock();
         let mut rules = Rules::clone(&self.rules.load());
         change(&mut rules);
         let has_rules = !rules.is_empty();
         self.rules.store(Arc::new(rules));
         self.has_rules.store(has_rules, Ordering::Release);
-        self.needs_clean_up.store(has_rules, Ordering::Release);
-        self.note_block();
+        self.needs_cleanup.store(has_rules, Ordering::Release);
+        self.record_block();
     }
 
     /// Reloads the blocklist if it has changed, then removes newly blocked JIDs from rooms and marks them unavailable.
@@ -58,7 +58,7 @@ impl ServerBlocklist {
         let version = self.storage.blocklist().version().await?;
         if version != stored.version {
             let stored = Arc::new(stored.reload(&self.storage, version).await?);
-            self.change(|rules| rules.stored = stored.clone());
+            self.update_rules(|rules| rules.stored = stored.clone());
         }
         let rules = self.rules.load_full();
         if !Arc::ptr_eq(&rules, &applied.rules) {
@@ -78,25 +78,25 @@ impl ServerBlocklist {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn refresh_everywhere(
+    pub async fn refresh_all_nodes(
         &self,
         router: &Arc<Router>,
         version: Option<i64>,
     ) -> Result<(Removed, bool), StorageError> {
         let version = version.unwrap_or(i64::MAX);
-        let asked = self.forwarder.call_others(&Apply { version }, NODE_TIMEOUT);
-        let (here, answers) = tokio::join!(self.apply_here(router, version), asked);
-        let (mut removed, mut have_all_answered) = (here?, true);
-        for answer in answers {
-            match answer.flatten() {
+        let peer_calls = self.forwarder.call_others(&Apply { version }, NODE_TIMEOUT);
+        let (local, responses) = tokio::join!(self.apply_locally(router, version), peer_calls);
+        let (mut removed, mut all_responded) = (local?, true);
+        for response in responses {
+            match response.flatten() {
                 Some((occupants, presences)) => {
                     removed.occupants += occupants;
                     removed.presences += presences;
                 }
-                None => have_all_answered = false,
+                None => all_responded = false,
             }
         }
-        Ok((removed, have_all_answered))
+        Ok((removed, all_responded))
     }
 
     /// Applies blocklist changes and periodically flushes hit counts until storage is closed.
@@ -105,7 +105,7 @@ impl ServerBlocklist {
         let mut ticks = tokio::time::interval(HITS_INTERVAL);
         loop {
             tokio::select! {
-                _ = ticks.tick() => self.store_hits().await,
+                _ = ticks.tick() => self.flush_hits().await,
                 versions = changes.changed() => {
                     let Some(versions) = versions else { return };
                     if versions.blocklist != self.rules.load().stored.version {
@@ -129,9 +129,9 @@ impl ServerBlocklist {
 
     /// Refreshes this node and returns the removals for `version`, even if the node had already picked up that change
     /// on its own.
-    async fn apply_here(&self, router: &Arc<Router>, version: i64) -> Result<Removed, StorageError> {
+    async fn apply_locally(&self, router: &Arc<Router>, version: i64) -> Result<Removed, StorageError> {
         self.refresh(router).await?;
-        self.store_hits().await;
+        self.flush_hits().await;
         let mut applied = self.applied.lock().await;
         let is_for_change = applied.rules.stored.version >= version;
         Ok(if is_for_change {
@@ -141,7 +141,7 @@ impl ServerBlocklist {
         })
     }
 
-    async fn store_hits(&self) {
+    async fn flush_hits(&self) {
         let Hits { entries, lists } = mem::take(&mut *self.hits.lock());
         if entries.is_empty() && lists.is_empty() {
             return;
@@ -168,7 +168,7 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     let handlers = router.services().rpc();
     handlers.register_weak(router, |router, _, Apply { version }| async move {
         let blocklist = &Antispam::of(&router).blocklist;
-        let removed = blocklist.apply_here(&router, version).await.ok();
+        let removed = blocklist.apply_locally(&router, version).await.ok();
         removed.map(|removed| (removed.occupants, removed.presences))
     });
 }
@@ -194,6 +194,6 @@ impl Service for BlocklistService {
 
     /// Handles a peer's announcement that it is removing a sender's stored messages.
     async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
-        Antispam::of(cx.router()).blocklist.note_block();
+        Antispam::of(cx.router()).blocklist.record_block();
     }
 }

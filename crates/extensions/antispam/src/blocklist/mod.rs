@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use router::{
     Accounts, Blocklist, ClusterState, Core, Directory, Flow, Forwarder, Router, Services, Tracer, Verdict,
-    expects_answer, inviters,
+    expects_response, inviters,
 };
 use storage::{LogId, Storage, StoredMessage};
 
@@ -38,7 +38,7 @@ pub use rules::BlockRule;
 use rules::Rules;
 
 /// How long after a block in-flight messages may still reach storage.
-const LATE: Duration = Duration::from_secs(5);
+const IN_FLIGHT_WINDOW: Duration = Duration::from_secs(5);
 
 /// Hit counts not yet written to the database, keyed by entry and by shared list ID.
 #[derive(Default)]
@@ -63,7 +63,7 @@ pub struct ServerBlocklist {
     applied: tokio::sync::Mutex<changes::Applied>,
     hits: Mutex<Hits>,
     /// Whether the rules have changed since this node last purged pending stanzas.
-    needs_clean_up: AtomicBool,
+    needs_cleanup: AtomicBool,
     /// Time of the last block by an administrator, a shared list or a user.
     blocked_at: Mutex<Timestamp>,
 }
@@ -82,7 +82,7 @@ impl ServerBlocklist {
             has_rules: AtomicBool::default(),
             applied: tokio::sync::Mutex::default(),
             hits: Mutex::default(),
-            needs_clean_up: AtomicBool::default(),
+            needs_cleanup: AtomicBool::default(),
             blocked_at: Mutex::default(),
         }
     }
@@ -119,20 +119,20 @@ impl ServerBlocklist {
         }
         // Users must still be able to leave a blocked room, or to unsubscribe from a blocked contact and have their
         // roster updated.
-        let is_end = matches!(
+        let is_unsubscribe = matches!(
             stanza.kind,
             Kind::Presence(PresenceType::Unsubscribe | PresenceType::Unsubscribed)
         );
-        let text = if flow.sender.is_none() && self.count(self.rule_for_sender(stanza)) {
+        let text = if flow.sender.is_none() && self.record_hit(self.rule_for_sender(stanza)) {
             "the administrator of the recipient's server has blocked the sender"
-        } else if !is_end && !is_final(stanza) && self.count(self.rule(to)) {
+        } else if !is_unsubscribe && !is_error_or_unavailable(stanza) && self.record_hit(self.rule(to)) {
             "the administrator of this server has blocked this address"
         } else {
             return Ok(true);
         };
         self.tracer.trace(stanza, router::Step::BlockedByServer);
         let is_own_request = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
-        match is_own_request || expects_answer(stanza) {
+        match is_own_request || expects_response(stanza) {
             true => Err(StanzaError::with_text(Condition::NotAllowed, text)),
             false => Ok(false),
         }
@@ -149,7 +149,7 @@ impl ServerBlocklist {
     }
 
     /// Records a hit and returns `true` if `rule` is a blocking rule.
-    fn count(&self, rule: Option<BlockRule>) -> bool {
+    fn record_hit(&self, rule: Option<BlockRule>) -> bool {
         let hits = &self.hits;
         let increment = |count: &mut u32| *count = count.saturating_add(1);
         match rule {
@@ -179,35 +179,35 @@ impl Blocklist for ServerBlocklist {
         self.rule(jid).is_some_and(|rule| rule.is_block())
     }
 
-    fn refuses_domain(&self, domain: &str) -> bool {
+    fn rejects_domain(&self, domain: &str) -> bool {
         if !self.has_rules() {
             return false;
         }
         let rules = self.rules.load();
-        !rules.stored.has_exempt_at(domain) && self.count(rules.find(domain))
+        !rules.stored.has_exemption_in(domain) && self.record_hit(rules.find(domain))
     }
 
-    fn refuses(&self, stanza: &Stanza) -> bool {
-        self.has_rules() && !is_final(stanza) && self.rule_for_sender(stanza).is_some()
+    fn rejects(&self, stanza: &Stanza) -> bool {
+        self.has_rules() && !is_error_or_unavailable(stanza) && self.rule_for_sender(stanza).is_some()
     }
 
-    fn refuses_row(&self, row: &StoredMessage) -> bool {
-        self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.refuses(&stanza))
+    fn rejects_row(&self, row: &StoredMessage) -> bool {
+        self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.rejects(&stanza))
     }
 
     fn set_configured(&self, domains: Vec<String>) {
         let configured = Arc::new(domains.into_iter().collect::<HashSet<_>>());
         if configured != self.rules.load().configured {
-            self.change(|rules| rules.configured = configured.clone());
+            self.update_rules(|rules| rules.configured = configured.clone());
         }
     }
 
     fn may_be_removed(&self, row: LogId) -> bool {
-        row.timestamp() <= *self.blocked_at.lock() + LATE
+        row.timestamp() <= *self.blocked_at.lock() + IN_FLIGHT_WINDOW
     }
 }
 
-fn is_final(stanza: &Stanza) -> bool {
+fn is_error_or_unavailable(stanza: &Stanza) -> bool {
     stanza.kind.is_error() || stanza.kind == Kind::Presence(PresenceType::Unavailable)
 }
 

@@ -80,11 +80,11 @@ impl ServerBlocklist {
     /// work to do. The initial load at startup counts as a change.
     #[must_use]
     pub fn take_blocklist_change(&self) -> bool {
-        self.needs_clean_up.swap(false, Ordering::AcqRel)
+        self.needs_cleanup.swap(false, Ordering::AcqRel)
     }
 
     /// Records that any message stored up to now may be subject to removal.
-    pub(super) fn note_block(&self) {
+    pub(super) fn record_block(&self) {
         let now = self.storage.log().next_id().timestamp();
         let mut blocked_at = self.blocked_at.lock();
         *blocked_at = now.max(*blocked_at);
@@ -96,9 +96,9 @@ impl ServerBlocklist {
         for feature in router.features().iter() {
             removed.occupants += feature.blocklist_grown(&cx).await;
         }
-        let is_new = |jid: &Jid| self.blocks(jid) && !before.blocks(jid.bare_str());
+        let is_newly_blocked = |jid: &Jid| self.blocks(jid) && !before.blocks(jid.bare_str());
         for session in self.directory.all() {
-            for presence in unavailable_for(&session, is_new) {
+            for presence in unavailable_for(&session, is_newly_blocked) {
                 self.forwarder
                     .send_to_session(&session, presence.to(session.jid.clone()));
                 removed.presences += 1;
@@ -113,7 +113,7 @@ impl ServerBlocklist {
     ///
     /// # Errors
     /// Fails if the database is unavailable.
-    pub async fn remove_waiting(
+    pub async fn remove_pending(
         &self,
         account: &Account,
         is_blocked: &(dyn Fn(&Jid) -> bool + Sync),
@@ -122,14 +122,17 @@ impl ServerBlocklist {
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
         let (mut removal, mut removed) = (removal(&is_blocked, &roster_changed), Removed::default());
         self.announce_removal(self.cluster_state.nodes_of(&account.jid));
-        self.storage.waiting().remove_for(account.id, &mut removal).await?;
+        self.storage
+            .pending_deliveries()
+            .remove_for(account.id, &mut removal)
+            .await?;
         removed.add(&removal);
         Ok(removed)
     }
 
     /// Notifies this node and `nodes` that stored messages are about to be removed.
     fn announce_removal(&self, nodes: impl IntoIterator<Item = u64>) {
-        self.note_block();
+        self.record_block();
         for node in nodes {
             // Best effort: a node that misses the announcement closes a slow session, and the client reconnects.
             let _ = self.forwarder.send_to_service(node, &Removing);
@@ -163,7 +166,7 @@ impl Removed {
         mut removal: Removal<'_>,
         limit: Duration,
     ) -> Result<bool, StorageError> {
-        let outcome = tokio::time::timeout(limit, storage.waiting().remove_for_all(&mut removal)).await;
+        let outcome = tokio::time::timeout(limit, storage.pending_deliveries().remove_for_all(&mut removal)).await;
         self.add(&removal);
         outcome.map_or(Ok(false), |outcome| outcome.map(|()| true))
     }

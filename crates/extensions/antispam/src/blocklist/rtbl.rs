@@ -26,7 +26,7 @@ pub fn entry(id: &str) -> Option<JidHash> {
 /// Internationalized domains are included in both Unicode and ASCII form, since a list may have hashed either.
 pub(super) fn entries_for(local: Option<&str>, domain: &str) -> Vec<JidHash> {
     let ascii = (!domain.is_ascii()).then(|| idna::domain_to_ascii(domain).ok());
-    let parents = labels(domain) - labels(registrable_domain(domain));
+    let parents = label_count(domain) - label_count(registrable_domain(domain));
     let mut entries = Vec::new();
     for spelling in [Some(domain), ascii.flatten().as_deref()].into_iter().flatten() {
         entries.extend(local.map(|local| hash(&format!("{local}@{spelling}"))));
@@ -40,7 +40,7 @@ pub(super) fn with_parents(domain: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(domain), |domain| Some(domain.split_once('.')?.1))
 }
 
-fn labels(domain: &str) -> usize {
+fn label_count(domain: &str) -> usize {
     domain.split('.').count()
 }
 
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_blocks_its_jid_or_its_domain_with_subdomains() {
+    fn item_blocks_jid_or_domain_and_subdomains() {
         // From `printf example.org | sha256sum`.
         let example_org = "bfabc37432958b063360d3ad6461c9c4735ae7f8edd46592a5e0f01452b2e4b5";
         for (id, sender, expected) in [

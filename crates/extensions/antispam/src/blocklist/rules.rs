@@ -35,7 +35,7 @@ pub(super) struct Stored {
     /// Entries added by administrators. The value is `true` for an exemption and `false` for a block.
     entries: HashMap<String, bool>,
     /// Domains with at least one exempt JID, whose servers must still be able to connect.
-    exempt_at: HashSet<String>,
+    domains_with_exemptions: HashSet<String>,
     shared: Vec<(SharedBlocklist, Arc<HashSet<JidHash>>)>,
 }
 
@@ -76,7 +76,7 @@ impl Stored {
         let blocklist = storage.blocklist();
         let entries: HashMap<String, bool> = blocklist.jids().await?.into_iter().collect();
         let exempt = entries.iter().filter(|(_, is_exempt)| **is_exempt);
-        let exempt_at = exempt.map(|(jid, _)| split(jid).1.to_owned()).collect();
+        let domains_with_exemptions = exempt.map(|(jid, _)| split(jid).1.to_owned()).collect();
         let mut shared = Vec::new();
         for list in blocklist.shared_lists().await? {
             let mut known = self.shared.iter();
@@ -89,13 +89,13 @@ impl Stored {
         Ok(Self {
             version,
             entries,
-            exempt_at,
+            domains_with_exemptions,
             shared,
         })
     }
 
-    pub(super) fn has_exempt_at(&self, domain: &str) -> bool {
-        self.exempt_at.contains(domain)
+    pub(super) fn has_exemption_in(&self, domain: &str) -> bool {
+        self.domains_with_exemptions.contains(domain)
     }
 
     pub(super) fn lists(&self) -> impl Iterator<Item = &SharedBlocklist> {
@@ -109,9 +109,9 @@ impl Stored {
             return None;
         }
         let (local, domain) = split(bare);
-        let wanted = rtbl::entries_for(local, domain);
+        let candidates = rtbl::entries_for(local, domain);
         let mut lists = self.shared.iter();
-        let found = lists.find(|(_, hashes)| wanted.iter().any(|hash| hashes.contains(hash)));
+        let found = lists.find(|(_, hashes)| candidates.iter().any(|hash| hashes.contains(hash)));
         found.map(|(list, _)| BlockRule::SharedList(list.id))
     }
 }

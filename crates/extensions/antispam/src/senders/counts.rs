@@ -11,13 +11,13 @@ const STRANGERS_MIN: u64 = 100;
 /// legitimately send this many to one user.
 const MESSAGES_MIN: u64 = 1_000;
 /// Threshold for limit violations by a remote domain.
-const DOMAIN_EXCESSES_MIN: u64 = 50;
+const DOMAIN_VIOLATIONS_MIN: u64 = 50;
 /// Threshold for limit violations by a local account. It is higher because an innocent roster import can hit limits.
-const ACCOUNT_EXCESSES_MIN: u64 = 500;
+const ACCOUNT_VIOLATIONS_MIN: u64 = 500;
 /// Size of the recipient bitmap in 64-bit words. The estimate is accurate up to about 10,000 recipients.
-const WORDS: usize = 32;
+const BITMAP_WORDS: usize = 32;
 /// JIDs longer than this are not tracked individually.
-const ADDRESS_BYTES_MAX: usize = 255;
+const JID_BYTES_MAX: usize = 255;
 
 /// The kind of sender that an origin represents.
 ///
@@ -42,7 +42,7 @@ pub enum Suspicion {
     /// The sender floods strangers with messages.
     ManyMessages,
     /// The sender keeps hitting limits.
-    Excesses,
+    LimitViolations,
 }
 
 /// Counters for one [origin](router::TrustPolicy::origin).
@@ -63,7 +63,7 @@ pub struct SenderCounts {
     /// Number of limit violations, keyed by limit name.
     pub excesses: BTreeMap<String, u64>,
     /// Bitmap of recipient hashes. Bitmaps from different nodes can be merged without double-counting.
-    recipients: [u64; WORDS],
+    recipients: [u64; BITMAP_WORDS],
     /// The candidate for the domain's dominant bare JID (Boyer-Moore majority vote).
     leader: String,
     /// The candidate's vote margin.
@@ -79,7 +79,7 @@ impl SenderCounts {
             messages: 0,
             requests: 0,
             excesses: BTreeMap::new(),
-            recipients: [0; WORDS],
+            recipients: [0; BITMAP_WORDS],
             leader: String::new(),
             lead: 0,
         }
@@ -103,35 +103,35 @@ impl SenderCounts {
 
     /// Returns the JID responsible for at least three quarters of a remote domain's activity, if any.
     #[must_use]
-    pub fn main_address(&self) -> Option<&str> {
-        let is_ahead = self.lead > 0 && 2 * self.lead >= self.stanzas + self.all_excesses();
+    pub fn dominant_jid(&self) -> Option<&str> {
+        let is_ahead = self.lead > 0 && 2 * self.lead >= self.stanzas + self.total_violations();
         (is_ahead && !self.leader.is_empty()).then_some(self.leader.as_str())
     }
 
     /// Returns the reason this sender warrants a warning, if any.
     #[must_use]
     pub fn suspicion(&self) -> Option<Suspicion> {
-        let (messages_min, excesses_min) = match self.kind {
-            SenderKind::Domain | SenderKind::Guests => (MESSAGES_MIN, DOMAIN_EXCESSES_MIN),
-            SenderKind::Account => (u64::MAX, ACCOUNT_EXCESSES_MIN),
+        let (messages_min, violations_min) = match self.kind {
+            SenderKind::Domain | SenderKind::Guests => (MESSAGES_MIN, DOMAIN_VIOLATIONS_MIN),
+            SenderKind::Account => (u64::MAX, ACCOUNT_VIOLATIONS_MIN),
             SenderKind::Trusted => return None,
         };
         if self.strangers() >= STRANGERS_MIN {
             Some(Suspicion::ManyStrangers)
-        } else if self.all_excesses() >= excesses_min {
-            Some(Suspicion::Excesses)
+        } else if self.total_violations() >= violations_min {
+            Some(Suspicion::LimitViolations)
         } else {
             (self.messages + self.requests >= messages_min).then_some(Suspicion::ManyMessages)
         }
     }
 
-    fn all_excesses(&self) -> u64 {
+    fn total_violations(&self) -> u64 {
         self.excesses.values().sum()
     }
 
     /// Returns a sort key that is greater for worse offenders.
     pub(super) fn weight(&self) -> (bool, u64) {
-        let weight = self.stanzas + 10 * (self.strangers() + self.all_excesses());
+        let weight = self.stanzas + 10 * (self.strangers() + self.total_violations());
         (self.suspicion().is_some(), weight)
     }
 
@@ -148,34 +148,34 @@ impl SenderCounts {
     fn add_recipient(&mut self, to: &Jid) {
         self.stanzas += 1;
         let [.., word, bit] = hash(to.bare_str()).to_le_bytes();
-        self.recipients[usize::from(word) % WORDS] |= 1 << (bit % 64);
+        self.recipients[usize::from(word) % BITMAP_WORDS] |= 1 << (bit % 64);
     }
 
-    pub(super) fn add_excess(&mut self, limit: &str) {
+    pub(super) fn add_violation(&mut self, limit: &str) {
         *self.excesses.entry(limit.to_owned()).or_default() += 1;
     }
 
     /// Casts a vote for `sender` as the domain's dominant JID.
     pub(super) fn vote(&mut self, sender: &Jid) {
         if self.kind == SenderKind::Domain {
-            let is_kept = sender.local().is_some() && sender.bare_str().len() <= ADDRESS_BYTES_MAX;
-            self.add_votes(if is_kept { sender.bare_str() } else { "" }, 1);
+            let is_tracked = sender.local().is_some() && sender.bare_str().len() <= JID_BYTES_MAX;
+            self.add_votes(if is_tracked { sender.bare_str() } else { "" }, 1);
         }
     }
 
-    fn add_votes(&mut self, address: &str, votes: u64) {
-        if self.leader == address {
+    fn add_votes(&mut self, jid: &str, votes: u64) {
+        if self.leader == jid {
             self.lead += votes;
             return;
         }
         if votes > self.lead {
-            address.clone_into(&mut self.leader);
+            jid.clone_into(&mut self.leader);
         }
         self.lead = self.lead.abs_diff(votes);
     }
 
     /// Merges in the counters from another period or node.
-    pub(super) fn add(&mut self, other: &Self) {
+    pub(super) fn merge(&mut self, other: &Self) {
         self.stanzas += other.stanzas;
         self.messages += other.messages;
         self.requests += other.requests;
@@ -201,48 +201,48 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn written(kind: SenderKind, recipients: std::ops::Range<u64>, times: u64, excesses: u64) -> SenderCounts {
+    fn sample_counts(kind: SenderKind, recipients: std::ops::Range<u64>, times: u64, excesses: u64) -> SenderCounts {
         let mut counts = SenderCounts::new("spam.example", kind);
         for number in recipients {
             let to = format!("user{number}@localhost").parse().unwrap();
             (0..times).for_each(|_| counts.add_message(&to));
         }
-        (0..excesses).for_each(|_| counts.add_excess("limit"));
+        (0..excesses).for_each(|_| counts.add_violation("limit"));
         counts
     }
 
     #[test]
-    fn a_recipient_on_several_nodes_counts_once() {
+    fn recipient_seen_on_several_nodes_counts_once() {
         for number in [1, 3, 50, 300, 5_000] {
-            let mut sum = written(SenderKind::Domain, 0..number, 2, 0);
-            sum.add(&written(SenderKind::Domain, number / 2..number, 1, 0));
+            let mut sum = sample_counts(SenderKind::Domain, 0..number, 2, 0);
+            sum.merge(&sample_counts(SenderKind::Domain, number / 2..number, 1, 0));
             let estimate = sum.strangers();
             assert!(estimate.abs_diff(number) <= number / 12, "{estimate} for {number}");
         }
     }
 
     #[test]
-    fn floods_are_suspect_and_ordinary_work_is_not() {
+    fn floods_are_suspicious_but_normal_traffic_is_not() {
         use SenderKind::{Account, Domain, Trusted};
         for (kind, strangers, times, excesses, expected) in [
             (Domain, 300, 10, 0, Some(Suspicion::ManyStrangers)),
             (Account, 300, 1, 0, Some(Suspicion::ManyStrangers)),
             (Domain, 1, 1_000, 0, Some(Suspicion::ManyMessages)),
-            (Domain, 0, 0, 50, Some(Suspicion::Excesses)),
-            (Account, 0, 0, 500, Some(Suspicion::Excesses)),
+            (Domain, 0, 0, 50, Some(Suspicion::LimitViolations)),
+            (Account, 0, 0, 500, Some(Suspicion::LimitViolations)),
             // A colleague, an alerting bot, a partner's domain, and a gateway starting for the first time.
             (Account, 50, 20, 100, None),
             (Account, 1, 5_000, 0, None),
             (Domain, 60, 10, 20, None),
             (Trusted, 2_000, 2, 2_000, None),
         ] {
-            let counts = written(kind, 0..strangers, times, excesses);
+            let counts = sample_counts(kind, 0..strangers, times, excesses);
             assert_eq!(counts.suspicion(), expected, "{kind:?} {strangers} {times} {excesses}");
         }
     }
 
     #[test]
-    fn an_address_is_named_only_if_it_causes_most_of_the_counts() {
+    fn jid_is_reported_only_if_it_dominates_its_domain() {
         for (others, expected) in [(0, Some("a@big.example")), (30, Some("a@big.example")), (90, None)] {
             let mut counts = SenderCounts::new("big.example", SenderKind::Domain);
             for number in 0..100 {
@@ -252,7 +252,7 @@ mod tests {
                     counts.stanzas += 1;
                 }
             }
-            assert_eq!(counts.main_address(), expected, "{others}");
+            assert_eq!(counts.dominant_jid(), expected, "{others}");
         }
     }
 }

@@ -41,7 +41,7 @@ impl Table {
     }
 
     /// Updates an origin's counters for the current period.
-    pub(super) fn change(&self, origin: &str, kind: SenderKind, now: Instant, change: impl FnOnce(&mut SenderCounts)) {
+    pub(super) fn update(&self, origin: &str, kind: SenderKind, now: Instant, change: impl FnOnce(&mut SenderCounts)) {
         let period = self.period(now);
         let [byte, ..] = self.hasher.hash_one(origin).to_le_bytes();
         let mut shard = self.shards[usize::from(byte % SHARDS)].lock();
@@ -55,7 +55,7 @@ impl Table {
         }
 
         if shard.len() >= SHARD_ORIGINS_MAX {
-            remove_lighter_half(&mut shard, period);
+            evict_least_active(&mut shard, period);
         }
         let mut entry = Entry {
             period,
@@ -82,7 +82,7 @@ impl Table {
 
 /// Evicts the less active half of a shard. The busiest origins survive any number of newcomers, and each newcomer has
 /// time to accumulate counts before the next eviction.
-fn remove_lighter_half(shard: &mut HashMap<String, Entry>, period: u64) {
+fn evict_least_active(shard: &mut HashMap<String, Entry>, period: u64) {
     let mut entries: Vec<_> = shard.drain().collect();
     entries.sort_by_cached_key(|(_, entry)| entry.recent(period).map(|counts| counts.weight()));
     shard.extend(entries.into_iter().skip(SHARD_ORIGINS_MAX / 2));
@@ -92,8 +92,10 @@ impl Entry {
     /// Sums the counters for `period` and the one before it. Returns `None` if the entry has expired.
     fn recent(&self, period: u64) -> Option<SenderCounts> {
         let mut sum = (self.period + 1 >= period).then(|| self.current.clone())?;
-        if self.period >= period && let Some(previous) = &self.previous {
-            sum.add(previous);
+        if self.period >= period
+            && let Some(previous) = &self.previous
+        {
+            sum.merge(previous);
         }
         Some(sum)
     }
@@ -106,11 +108,11 @@ mod tests {
     use super::*;
 
     fn count(table: &Table, origin: &str, now: Instant) {
-        table.change(origin, SenderKind::Domain, now, |counts| counts.stanzas += 1);
+        table.update(origin, SenderKind::Domain, now, |counts| counts.stanzas += 1);
     }
 
     #[test]
-    fn counts_are_forgotten_after_an_hour() {
+    fn counts_expire_after_one_hour() {
         let start = Instant::now();
         let (table, at) = (Table::new(start), |minutes: u64| {
             start + Duration::from_secs(minutes * 60)
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_origins_pushes_out_neither_an_earlier_busy_one_nor_a_later_one() {
+    fn flood_of_origins_does_not_evict_busy_ones() {
         let now = Instant::now();
         let table = Table::new(now);
         (0..20).for_each(|_| count(&table, "earlier.example", now));

@@ -18,13 +18,13 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// A client that also enables carbons fetches missed messages from the archive (§4.2), so those are not delivered again
 /// as offline messages.
-pub(super) async fn bound(
+pub(super) async fn on_bind(
     settings: &ArchiveSettings,
     cx: &Context,
     session: &Session,
     request: &Element,
 ) -> Option<Element> {
-    let ends = timeout(TIMEOUT, ends(settings, cx, session, request)).await;
+    let ends = timeout(TIMEOUT, prepare_catch_up(settings, cx, session, request)).await;
     let ends = ends.unwrap_or_else(|_| Err(StorageError::timed_out("failed to read the archive within 2 seconds")));
     match ends {
         Ok(ends) => Some(Archive::metadata(cx, ends)),
@@ -36,7 +36,7 @@ pub(super) async fn bound(
 }
 
 /// Looks up the archive's first and last IDs, and suppresses offline delivery of messages the client will fetch itself.
-async fn ends(
+async fn prepare_catch_up(
     settings: &ArchiveSettings,
     cx: &Context,
     session: &Session,

@@ -26,10 +26,10 @@ use protocol::{
     xep::{full_text, mam, retraction::TOMBSTONES, stanza_id},
 };
 use router::{
-    Account, Answer, Context, Disco, Feature, IqPayload, Ports, Profile, Request, Session, To, Xep, async_trait,
+    Account, Context, Disco, Feature, IqPayload, IqResult, Ports, Profile, Request, Session, To, Xep, async_trait,
     should_archive,
 };
-use storage::{ArchiveRule, LogDirection, LogId, LogOwner, StoredMessage, TextOf};
+use storage::{ArchiveRule, LogDirection, LogId, LogOwner, StoredMessage, TextExtractor};
 
 use query::Archive;
 use quota::Quotas;
@@ -53,7 +53,7 @@ impl Archives {
             settings: settings.clone(),
             quotas: Quotas::new(settings),
             retractions: Retractions::new(),
-            reads: query::reads(),
+            reads: query::read_budget(),
         })
     }
 }
@@ -84,7 +84,7 @@ impl Feature for Archives {
             ns::FULL_TEXT,
         ];
         Disco {
-            is_off: !self.settings.load().archive.is_enabled,
+            is_disabled: !self.settings.load().archive.is_enabled,
             own_account: match self.settings.load().archive.has_full_text {
                 true => ALL,
                 false => &ALL[..ALL.len() - 1],
@@ -93,7 +93,7 @@ impl Feature for Archives {
         }
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "query", ns::MAM),
             (To::OwnAccount, "metadata", ns::MAM),
@@ -101,7 +101,7 @@ impl Feature for Archives {
         ]
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         let settings = self.settings.load().archive.clone();
         let (true, Some(account)) = (settings.is_enabled, &request.account) else {
             return Err(Condition::ServiceUnavailable.into());
@@ -125,7 +125,7 @@ impl Feature for Archives {
     async fn bound_inline(&self, cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
         let settings = self.settings.load().archive.clone();
         match settings.is_enabled && !session.account.is_anonymous {
-            true => login::bound(&settings, cx, session, request).await,
+            true => login::on_bind(&settings, cx, session, request).await,
             false => None,
         }
     }
@@ -174,7 +174,7 @@ impl router::Archive for Archives {
 /// Returns whether `other` is in the account's roster or is the account itself.
 fn is_contact(account: &Account, other: &Jid) -> bool {
     let bare = other.bare_str();
-    let share = account.share(bare);
+    let share = account.shared_subscription(bare);
     let is_listed = |item: &Arc<storage::RosterItem>| item.listed;
     bare == account.jid.as_str()
         || share.to
@@ -193,7 +193,9 @@ fn archive_of<'a>(
     Archive {
         owner,
         page_max: settings.page_messages,
-        text_of: settings.has_full_text.then_some(full_text::searchable_text as TextOf),
+        text_of: settings
+            .has_full_text
+            .then_some(full_text::searchable_text as TextExtractor),
         message_of,
     }
 }
@@ -205,11 +207,11 @@ fn page_max(settings: &ArchiveSettings, session: &Session) -> u32 {
 }
 
 /// Sends the client a page of its archive, after waiting for its inbox to drain enough to hold the results.
-async fn query(settings: &ArchiveSettings, request: &Request, account: &Account) -> Answer {
+async fn query(settings: &ArchiveSettings, request: &Request, account: &Account) -> IqResult {
     let Some(session) = &request.sender else {
         return Err(Condition::ServiceUnavailable.into());
     };
-    let permit = session.inbox.reserve_answer(request.stanza.size()).await;
+    let permit = session.inbox.reserve_response(request.stanza.size()).await;
     let _permit = permit.ok_or_else(too_slow)?;
 
     let message_of = |row: &StoredMessage| {
@@ -218,7 +220,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     let mut archive = archive_of(settings, account.id.into(), &message_of);
     archive.page_max = page_max(settings, session);
     let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
-    if !session.takes_messages() {
+    if !session.accepts_messages() {
         session.note_archive_read(page.undelivered);
     }
 
@@ -226,7 +228,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
         let result = result.from(account.jid.clone()).to(session.jid.clone());
         request.cx.send_to_session(session, result);
     }
-    Ok(Some(page.end))
+    Ok(Some(page.fin))
 }
 
 /// Returns the error for a client that sends queries faster than it reads the results.
@@ -235,7 +237,7 @@ fn too_slow() -> StanzaError {
         Condition::ResourceConstraint,
         "the client must read pending stanzas first",
     )
-    .of_type(ErrorType::Wait)
+    .with_type(ErrorType::Wait)
 }
 
 /// Parses a stored message. The archive ID is omitted because the enclosing `<result/>` carries it.

@@ -6,13 +6,13 @@ use protocol::{
     Condition, Jid, StanzaError,
     xep::mam::{DefaultRule, Preferences},
 };
-use router::{Account, Answer, Request};
+use router::{Account, IqResult, Request};
 use storage::{ArchivePreferences, ArchiveRule};
 
 /// Maximum number of JIDs in the `always` and `never` lists combined.
-const ADDRESSES_MAX: usize = 1000;
+const JIDS_MAX: usize = 1000;
 /// Maximum total size of the listed JIDs.
-const ADDRESSES_BYTES_MAX: usize = 64 * 1024;
+const JID_BYTES_MAX: usize = 64 * 1024;
 
 const RULES: [(ArchiveRule, DefaultRule); 3] = [
     (ArchiveRule::Always, DefaultRule::Always),
@@ -21,7 +21,7 @@ const RULES: [(ArchiveRule, DefaultRule); 3] = [
 ];
 
 /// Returns the user's preferences, falling back to the server-wide `default` rule.
-pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRule) -> Answer {
+pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRule) -> IqResult {
     let profile = account.profile(request.cx.storage()).await;
     let profile = profile.map_err(|error| request.cx.unavailable("reading archive preferences", &error))?;
     let preferences = profile.archive().as_deref().cloned();
@@ -29,15 +29,15 @@ pub(super) async fn get(request: &Request, account: &Account, default: ArchiveRu
         default,
         ..ArchivePreferences::default()
     });
-    Ok(Some(written(&preferences).to_element()))
+    Ok(Some(to_protocol(&preferences).to_element()))
 }
 
 /// Replaces the user's preferences and returns them as stored.
-pub(super) async fn set(request: &Request, account: &Account) -> Answer {
+pub(super) async fn set(request: &Request, account: &Account) -> IqResult {
     let parsed = Preferences::parse(&request.payload)?;
-    let addresses = || parsed.always.iter().chain(&parsed.never);
-    let bytes: usize = addresses().map(|jid| jid.as_str().len()).sum();
-    if addresses().count() > ADDRESSES_MAX || bytes > ADDRESSES_BYTES_MAX {
+    let jids = || parsed.always.iter().chain(&parsed.never);
+    let bytes: usize = jids().map(|jid| jid.as_str().len()).sum();
+    if jids().count() > JIDS_MAX || bytes > JID_BYTES_MAX {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "too many JIDs in the lists; the maximum is 1000",
@@ -45,21 +45,21 @@ pub(super) async fn set(request: &Request, account: &Account) -> Answer {
     }
 
     let rule = RULES.iter().find(|(_, default)| *default == parsed.default);
-    let list = |addresses: &[Jid]| addresses.iter().map(Jid::to_string).collect();
+    let list = |jids: &[Jid]| jids.iter().map(Jid::to_string).collect();
     let preferences = ArchivePreferences {
         default: rule.map_or(ArchiveRule::default(), |(rule, _)| *rule),
         always: list(&parsed.always),
         never: list(&parsed.never),
     };
-    let answer = written(&preferences).to_element();
+    let response = to_protocol(&preferences).to_element();
     match account.set_archive_preferences(request.cx.storage(), preferences).await {
-        Ok(()) => Ok(Some(answer)),
+        Ok(()) => Ok(Some(response)),
         Err(error) => Err(request.cx.unavailable("storing archive preferences", &error)),
     }
 }
 
 /// Converts stored preferences to their protocol representation, skipping invalid JIDs.
-fn written(preferences: &ArchivePreferences) -> Preferences {
+fn to_protocol(preferences: &ArchivePreferences) -> Preferences {
     let rule = RULES.iter().find(|(rule, _)| *rule == preferences.default);
     let list = |addresses: &BTreeSet<String>| {
         let valid = addresses.iter().filter_map(|address| address.parse().ok());

@@ -11,13 +11,13 @@ use base::limits::{Bound, Budget, Limit, Unit};
 use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError,
     xep::{
-        mam::{self, End, Query},
+        mam::{self, Fin, Query},
         rsm::{PageInfo, PageStart},
     },
 };
 use router::{Context, INBOX_BYTES_OWN};
 use storage::{
-    ArchiveFilter, Log, LogId, LogOwner, LogPage, PageEnd, ServerClock, StorageError, StoredMessage, TextOf,
+    ArchiveFilter, Log, LogId, LogOwner, LogPage, PageEnd, ServerClock, StorageError, StoredMessage, TextExtractor,
 };
 
 use super::{Archives, search::Search};
@@ -31,12 +31,12 @@ pub(super) const CHUNK_ROWS: usize = 64;
 /// Maximum number of messages that a query may request by ID.
 const IDS_MAX: usize = 50;
 /// Largest result count reported to a client. For larger result sets, the response omits the count.
-const COUNTED_MAX: u32 = 1000;
+const COUNT_MAX: u32 = 1000;
 
 /// Maximum number of concurrent page reads, which bounds memory use.
 const READS_MAX: usize = 8;
 /// Maximum number of concurrent page reads for one account or remote domain.
-const READS_SHARE: usize = 4;
+const READS_PER_ORIGIN: usize = 4;
 
 pub(crate) const READS: Limit = Limit {
     name: "archive_reads",
@@ -44,14 +44,14 @@ pub(crate) const READS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(READS_MAX)),
-        ("account or remote domain", Bound::Fixed(READS_SHARE)),
+        ("account or remote domain", Bound::Fixed(READS_PER_ORIGIN)),
     ],
-    excess: "The query waits.",
+    when_exceeded: "The query waits.",
 };
 
 /// Creates the budget that enforces [`READS`].
-pub(super) fn reads() -> Budget<String> {
-    Budget::new(&READS, READS_MAX, READS_SHARE)
+pub(super) fn read_budget() -> Budget<String> {
+    Budget::new(&READS, READS_MAX, READS_PER_ORIGIN)
 }
 
 /// Read access to an account's or room's archive.
@@ -60,7 +60,7 @@ pub(super) struct Archive<'a> {
     /// Maximum number of messages in a page.
     pub(super) page_max: u32,
     /// Extracts a message's text for full-text search (XEP-0431). `None` if search is disabled.
-    pub(super) text_of: Option<TextOf>,
+    pub(super) text_of: Option<TextExtractor>,
     /// Converts a row to the message sent to clients, or returns `None` to skip the row.
     pub(super) message_of: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
 }
@@ -73,7 +73,7 @@ pub(super) struct ArchivePage {
     /// IDs of the results that have not yet been delivered to the archive's owner.
     pub(super) undelivered: Vec<LogId>,
     /// The `<fin/>` payload for the IQ response that follows the results.
-    pub(super) end: Element,
+    pub(super) fin: Element,
 }
 
 /// The range, direction and page size that a query selects.
@@ -83,14 +83,14 @@ struct Selection {
     end: PageEnd,
     max: usize,
     /// Whether the client requested the first or last page, as opposed to paging on from a known message.
-    is_first: bool,
+    is_initial_page: bool,
 }
 
 /// The rows from one database query, in paging order.
 pub(super) struct Chunk {
     pub(super) rows: Vec<StoredMessage>,
     /// Cursor for the next chunk, or `None` if there are no more rows.
-    pub(super) last: Option<LogId>,
+    pub(super) cursor: Option<LogId>,
 }
 
 impl Chunk {
@@ -100,20 +100,20 @@ impl Chunk {
         if end == PageEnd::Newest {
             rows.reverse();
         }
-        Self { rows, last: next }
+        Self { rows, cursor: next }
     }
 }
 
 /// Accumulates a page's rows in paging order, up to the count and size limits.
 #[derive(Default)]
-struct Rows {
+struct PageRows {
     rows: Vec<StoredMessage>,
     bytes: usize,
 }
 
-impl Rows {
+impl PageRows {
     /// Appends `row`, or returns `false` if the page is full.
-    fn add(&mut self, row: StoredMessage, max: usize) -> bool {
+    fn try_push(&mut self, row: StoredMessage, max: usize) -> bool {
         let has_space = self.rows.len() < max && self.bytes < PAGE_BYTES_MAX;
         if has_space {
             self.bytes += row.stanza.len();
@@ -148,7 +148,7 @@ impl Archive<'_> {
         let selection = self.select(cx, &query).await?;
         if selection.max == 0 {
             let count = self.count(log, &query, &selection).await.map_err(unavailable)?;
-            return Ok(self.page(log.clock(), &query, &[], count == Some(0), false, count));
+            return Ok(self.build_page(log.clock(), &query, &[], count == Some(0), false, count));
         }
 
         let (mut rows, is_complete) = match (query.ids.is_empty(), &query.text) {
@@ -163,14 +163,14 @@ impl Archive<'_> {
             rows.reverse();
         }
 
-        let is_first = selection.is_first && (is_complete || selection.end == PageEnd::Oldest);
+        let is_first = selection.is_initial_page && (is_complete || selection.end == PageEnd::Oldest);
         // Clients only use the count from the first page they fetch, so avoid the cost of counting on later pages.
-        let count = match (selection.is_first, is_complete) {
+        let count = match (selection.is_initial_page, is_complete) {
             (true, true) => u32::try_from(rows.len()).ok(),
             (true, false) => self.count(log, &query, &selection).await.map_err(unavailable)?,
             (false, _) => None,
         };
-        Ok(self.page(log.clock(), &query, &rows, is_complete, is_first, count))
+        Ok(self.build_page(log.clock(), &query, &rows, is_complete, is_first, count))
     }
 
     /// Returns the IDs of the first and last messages, or `None` if the archive is empty.
@@ -210,7 +210,7 @@ impl Archive<'_> {
             Some(page) => (page.max, page.start.clone()),
             None => (None, PageStart::First),
         };
-        let (end, is_first, page_after, page_before) = match start {
+        let (end, is_initial_page, page_after, page_before) = match start {
             PageStart::First | PageStart::Index(0) => (PageEnd::Oldest, true, None, None),
             PageStart::Last => (PageEnd::Newest, true, None, None),
             PageStart::After(id) => (PageEnd::Oldest, false, Some(id), None),
@@ -234,7 +234,7 @@ impl Archive<'_> {
             filter,
             end,
             max: max.unwrap_or(PAGE_DEFAULT).min(self.page_max) as usize,
-            is_first,
+            is_initial_page,
         })
     }
 
@@ -254,20 +254,20 @@ impl Archive<'_> {
         mut search: Option<Search>,
     ) -> Result<(Vec<StoredMessage>, bool), StorageError> {
         let (log, blocklist) = (cx.storage().log(), cx.blocklist());
-        let (mut filter, mut page) = (selection.filter.clone(), Rows::default());
+        let (mut filter, mut page) = (selection.filter.clone(), PageRows::default());
         loop {
             // Fetch one extra row to find out whether another page follows.
             let missing = CHUNK_ROWS.min(selection.max + 1 - page.rows.len());
             let chunk = match &mut search {
                 Some(search) => self.search(log, &filter, selection.end, search, missing).await?,
-                None => self.chunk(log, &filter, selection.end, missing).await?,
+                None => self.read_chunk(log, &filter, selection.end, missing).await?,
             };
-            for row in chunk.rows.into_iter().filter(|row| !blocklist.refuses_row(row)) {
-                if !page.add(row, selection.max) {
+            for row in chunk.rows.into_iter().filter(|row| !blocklist.rejects_row(row)) {
+                if !page.try_push(row, selection.max) {
                     return Ok((page.rows, false));
                 }
             }
-            match (chunk.last, selection.end) {
+            match (chunk.cursor, selection.end) {
                 (None, _) => return Ok((page.rows, true)),
                 (last, PageEnd::Oldest) => filter.after = last,
                 (last, PageEnd::Newest) => filter.before = last,
@@ -276,7 +276,7 @@ impl Archive<'_> {
     }
 
     /// Reads up to `wanted` matching rows, starting from `end`.
-    pub(super) async fn chunk(
+    pub(super) async fn read_chunk(
         &self,
         log: &Log,
         filter: &ArchiveFilter,
@@ -309,7 +309,7 @@ impl Archive<'_> {
             ids.reverse();
         }
 
-        let (mut page, mut is_complete) = (Rows::default(), true);
+        let (mut page, mut is_complete) = (PageRows::default(), true);
         // Keep reading after the page is full, because every requested ID must exist.
         while !ids.is_empty() {
             let found = cx.storage().log().get_page(self.owner, &ids).await;
@@ -319,8 +319,8 @@ impl Archive<'_> {
             }
             let mut matching = found
                 .into_iter()
-                .filter(|row| matches(&selection.filter, row) && !cx.blocklist().refuses_row(row));
-            is_complete = is_complete && matching.all(|row| page.add(row, selection.max));
+                .filter(|row| matches(&selection.filter, row) && !cx.blocklist().rejects_row(row));
+            is_complete = is_complete && matching.all(|row| page.try_push(row, selection.max));
             ids = rest;
         }
         Ok((page.rows, is_complete))
@@ -332,13 +332,13 @@ impl Archive<'_> {
         if query.text.is_some() || !query.ids.is_empty() {
             return Ok(None);
         }
-        let counted = log.count_archived(self.owner, &selection.filter, COUNTED_MAX + 1);
-        Ok(Some(counted.await?).filter(|counted| *counted <= COUNTED_MAX))
+        let counted = log.count_archived(self.owner, &selection.filter, COUNT_MAX + 1);
+        Ok(Some(counted.await?).filter(|counted| *counted <= COUNT_MAX))
     }
 
-    /// Builds the response from `rows`, which must be ordered oldest first. `is_first` means that no matching message
+    /// Builds the response from `rows`, which must be ordered oldest first. `is_initial_page` means that no matching message
     /// precedes them.
-    fn page(
+    fn build_page(
         &self,
         clock: &ServerClock,
         query: &Query,
@@ -360,7 +360,7 @@ impl Archive<'_> {
         if query.is_flipped {
             results.reverse();
         }
-        let end = End {
+        let end = Fin {
             is_complete,
             page: PageInfo {
                 first: rows.first().map(|row| (row.id.to_string(), is_first.then_some(0))),
@@ -372,7 +372,7 @@ impl Archive<'_> {
         ArchivePage {
             results,
             undelivered: undelivered.map(|row| row.id).collect(),
-            end: end.to_element(),
+            fin: end.to_element(),
         }
     }
 }

@@ -15,9 +15,9 @@ use storage::{LogOwner, StorageError, StoredMessage};
 use crate::LiveSettings;
 
 /// Number of origins it takes to exhaust the stranger quota.
-const ORIGINS: usize = 4;
+const ORIGIN_DIVISOR: usize = 4;
 /// Number of times an archive is checked while it grows by one full quota.
-const MEASUREMENTS: u64 = 32;
+const CHECKS_PER_QUOTA: u64 = 32;
 /// Maximum number of archives whose growth is tracked. An untracked archive is checked when its next message arrives.
 const ARCHIVES_MAX: usize = 100_000;
 /// Maximum number of concurrent trims. Applies separately to account archives and room archives.
@@ -32,10 +32,10 @@ pub(crate) const ACCOUNT_BYTES: Limit = Limit {
         ("all strangers", Bound::Property("archive.stranger_bytes")),
         (
             "one local stranger or remote domain",
-            Bound::PartOf("archive.stranger_bytes", ORIGINS),
+            Bound::FractionOf("archive.stranger_bytes", ORIGIN_DIVISOR),
         ),
     ],
-    excess: "The oldest messages from senders over their quota are deleted.",
+    when_exceeded: "The oldest messages from senders over their quota are deleted.",
 };
 
 pub(crate) const ROOM_BYTES: Limit = Limit {
@@ -50,10 +50,10 @@ pub(crate) const ROOM_BYTES: Limit = Limit {
         ("all other occupants", Bound::Property("archive.room_stranger_bytes")),
         (
             "occupants from one remote domain",
-            Bound::PartOf("archive.room_stranger_bytes", ORIGINS),
+            Bound::FractionOf("archive.room_stranger_bytes", ORIGIN_DIVISOR),
         ),
     ],
-    excess: "The oldest messages from senders over their quota are deleted.",
+    when_exceeded: "The oldest messages from senders over their quota are deleted.",
 };
 
 pub(crate) const COMPLIANCE_BYTES: Limit = Limit {
@@ -67,10 +67,10 @@ pub(crate) const COMPLIANCE_BYTES: Limit = Limit {
         ),
         (
             "one remote domain",
-            Bound::PartOf("archive.compliance_stranger_bytes", ORIGINS),
+            Bound::FractionOf("archive.compliance_stranger_bytes", ORIGIN_DIVISOR),
         ),
     ],
-    excess: "The oldest messages from senders over their quota are deleted, unless the host has a legal hold.",
+    when_exceeded: "The oldest messages from senders over their quota are deleted, unless the host has a legal hold.",
 };
 
 pub(crate) const TRIMS: Limit = Limit {
@@ -78,22 +78,22 @@ pub(crate) const TRIMS: Limit = Limit {
     subject: "Concurrent archive size checks, counted separately for accounts and rooms",
     unit: Unit::Count,
     bounds: &[("server", Bound::Fixed(TRIMS_MAX))],
-    excess: "The check waits.",
+    when_exceeded: "The check waits.",
 };
 
 /// Tracks archive growth and trims archives that exceed their quota.
 pub(super) struct Quotas {
     settings: LiveSettings,
-    growth: Mutex<HashMap<Part, Growth>>,
-    /// Keyed by [`Part::is_strangers`], so that trimming a flood never waits behind slow checks of entire archives.
+    growth: Mutex<HashMap<Partition, Growth>>,
+    /// Keyed by [`Partition::is_stranger`], so that trimming a flood never waits behind slow checks of entire archives.
     trims: Budget<bool>,
 }
 
 /// The subset of an archive that one quota covers: either the messages from strangers or all the rest.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Part {
+struct Partition {
     owner: LogOwner,
-    is_strangers: bool,
+    is_stranger: bool,
 }
 
 struct Growth {
@@ -120,18 +120,18 @@ impl Quotas {
         owner: LogOwner,
         account: Option<&Jid>,
         bytes: usize,
-        is_strangers: bool,
+        is_stranger: bool,
     ) {
-        let part = Part { owner, is_strangers };
+        let part = Partition { owner, is_stranger };
         let Some(max_bytes) = self.max_bytes(part) else { return };
-        if !self.count(part, StoredMessage::archived_bytes(bytes), max_bytes) {
+        if !self.record_growth(part, StoredMessage::archived_bytes(bytes), max_bytes) {
             return;
         }
 
         let (quotas, context, account) = (Arc::clone(self), cx.clone(), account.cloned());
         cx.spawn(async move {
             while let Some(max_bytes) = quotas.begin_trim(part) {
-                let _permit = quotas.trims.take(is_strangers, 1).await;
+                let _permit = quotas.trims.take(is_stranger, 1).await;
                 if let Err(error) = trim(&context, part, account.as_ref(), max_bytes).await {
                     tracing::warn!(target: "archive", %error, "failed to trim archive; will retry when it grows");
                 }
@@ -141,7 +141,7 @@ impl Quotas {
 
     /// Returns the partition's quota, or `None` if it is unlimited. The stranger quota is capped at a quarter of the
     /// main quota.
-    fn max_bytes(&self, part: Part) -> Option<u64> {
+    fn max_bytes(&self, part: Partition) -> Option<u64> {
         let settings = self.settings.load();
         let archive = &settings.archive;
         let (others, strangers) = match part.owner {
@@ -150,14 +150,14 @@ impl Quotas {
             LogOwner::Host(_) => (0, archive.compliance_stranger_bytes),
         };
         let others = Some(others).filter(|bytes| *bytes > 0);
-        match part.is_strangers {
+        match part.is_stranger {
             true => Some(others.map_or(strangers, |others| strangers.min(others / 4))),
             false => others,
         }
     }
 
     /// Adds `bytes` to the partition's growth. Returns `true` if the caller must spawn a trim task.
-    fn count(&self, part: Part, bytes: u64, max_bytes: u64) -> bool {
+    fn record_growth(&self, part: Partition, bytes: u64, max_bytes: u64) -> bool {
         let mut all = self.growth.lock();
         if all.len() >= ARCHIVES_MAX {
             all.retain(|_, growth| growth.has_task);
@@ -172,7 +172,7 @@ impl Quotas {
     }
 
     /// Returns the partition's quota if a trim is due. On `None`, the calling task must exit.
-    fn begin_trim(&self, part: Part) -> Option<u64> {
+    fn begin_trim(&self, part: Partition) -> Option<u64> {
         let mut all = self.growth.lock();
         let growth = all.get_mut(&part)?;
         let due = self.max_bytes(part).filter(|max_bytes| growth.is_due(*max_bytes));
@@ -186,12 +186,12 @@ impl Quotas {
 
 impl Growth {
     fn is_due(&self, max_bytes: u64) -> bool {
-        self.bytes > max_bytes / MEASUREMENTS
+        self.bytes > max_bytes / CHECKS_PER_QUOTA
     }
 }
 
 /// Deletes the partition's oldest messages until it fits in `max_bytes`.
-async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -> Result<(), StorageError> {
+async fn trim(cx: &Context, part: Partition, account: Option<&Jid>, max_bytes: u64) -> Result<(), StorageError> {
     let log = cx.storage().log();
     let limit = match part.owner {
         LogOwner::Account(_) => &ACCOUNT_BYTES,
@@ -199,9 +199,9 @@ async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -
         LogOwner::Host(host) if cx.storage().hosts().legal_holds(host).await?.is_empty() => &COMPLIANCE_BYTES,
         LogOwner::Host(_) => return Ok(()),
     };
-    if !part.is_strangers {
+    if !part.is_stranger {
         if log.trim_archive(part.owner, max_bytes).await? > 0 {
-            limit.count_refusal();
+            limit.count_rejection();
         }
         return Ok(());
     }
@@ -218,15 +218,15 @@ async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -
         let parties = account.as_ref().zip(peer.parse::<Jid>().ok());
         // A local room is trusted, but that trust does not extend to the occupants who send messages through it.
         parties.is_some_and(|(account, peer)| {
-            cx.trust_policy().trust_of_server(&peer).is_stranger()
+            cx.trust_policy().trust_for_server(&peer).is_stranger()
                 && !cx.trust_policy().trust(account, &peer).is_stranger()
         })
     };
-    let bounds = (max_bytes, max_bytes / ORIGINS as u64);
+    let bounds = (max_bytes, max_bytes / ORIGIN_DIVISOR as u64);
     for origin in log.trim_strangers(part.owner, bounds, &is_known).await? {
-        limit.count_refusal();
+        limit.count_rejection();
         if let Ok(origin) = origin.parse() {
-            cx.note_excess(&origin, limit);
+            cx.record_limit_hit(&origin, limit);
         }
     }
     Ok(())

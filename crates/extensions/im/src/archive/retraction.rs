@@ -28,13 +28,13 @@ pub(crate) const RUNNING: Limit = Limit {
         ("server", Bound::Fixed(RUNNING_MAX)),
         ("account or remote domain", Bound::Fixed(1)),
     ],
-    excess: "The retraction waits.",
+    when_exceeded: "The retraction waits.",
 };
 
 /// Tracks archived retractions until they have been applied.
 pub(super) struct Retractions {
     /// One entry per archive with a running task. The value covers the retractions that the task has yet to pick up.
-    waiting: Mutex<HashMap<LogOwner, Option<Range>>>,
+    pending: Mutex<HashMap<LogOwner, Option<Range>>>,
     running: Budget<String>,
 }
 
@@ -49,7 +49,7 @@ struct Range {
 impl Retractions {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
-            waiting: Mutex::default(),
+            pending: Mutex::default(),
             running: Budget::new(&RUNNING, RUNNING_MAX, 1),
         })
     }
@@ -69,7 +69,7 @@ impl Retractions {
                 .origin(message.from.as_ref().unwrap_or(&account.jid))
                 .to_owned(),
         };
-        match self.waiting.lock().entry(owner) {
+        match self.pending.lock().entry(owner) {
             Entry::Vacant(entry) => _ = entry.insert(Some(new)),
             Entry::Occupied(entry) => {
                 let range = entry.into_mut().get_or_insert(new);
@@ -80,7 +80,7 @@ impl Retractions {
 
         let (retractions, context) = (Arc::clone(self), cx.clone());
         cx.spawn(async move {
-            while let Some(range) = retractions.next(owner) {
+            while let Some(range) = retractions.take_pending(owner) {
                 if let Err(error) = retractions.apply_all(&context, owner, &range).await {
                     tracing::warn!(target: "archive", %error, "failed to read retractions; the retracted messages remain in the archive");
                 }
@@ -89,8 +89,8 @@ impl Retractions {
     }
 
     /// Takes the archive's pending range. On `None`, the calling task must exit.
-    fn next(&self, owner: LogOwner) -> Option<Range> {
-        let mut waiting = self.waiting.lock();
+    fn take_pending(&self, owner: LogOwner) -> Option<Range> {
+        let mut waiting = self.pending.lock();
         let range = waiting.get_mut(&owner)?.take();
         if range.is_none() {
             waiting.remove(&owner);
@@ -138,10 +138,10 @@ async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), Storage
         owner: row.owner,
         peer: &row.peer,
         end,
-        name_of: &name_of,
+        name_of: &row_key,
     };
     let Some(found) = log
-        .find_named(&conversation, &name(row, &message, &target), row.id)
+        .find_named(&conversation, &lookup_key(row, &message, &target), row.id)
         .await?
     else {
         return Ok(());
@@ -161,14 +161,14 @@ fn is_tombstone(message: &Stanza) -> bool {
 }
 
 /// Returns an archived message's lookup key, or an empty string if the message has no ID.
-fn name_of(row: &StoredMessage) -> String {
+fn row_key(row: &StoredMessage) -> String {
     let message = Stanza::parse(&row.stanza).ok();
-    let named = message.and_then(|message| Some(name(row, &message, message.id.as_deref()?)));
+    let named = message.and_then(|message| Some(lookup_key(row, &message, message.id.as_deref()?)));
     named.unwrap_or_default()
 }
 
 /// Returns the lookup key for the message with `id`, scoped to the author of `row`.
-fn name(row: &StoredMessage, message: &Stanza, id: &str) -> String {
+fn lookup_key(row: &StoredMessage, message: &Stanza, id: &str) -> String {
     match row.direction {
         LogDirection::Sent => format!("sent\0{id}"),
         // All occupants share the room's bare JID, so include the nickname.

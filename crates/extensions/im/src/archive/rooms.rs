@@ -41,7 +41,7 @@ pub(crate) const REMOTE_QUERIES: Limit = Limit {
         ("server", Bound::Fixed(QUERY_BYTES_MAX)),
         ("account or remote domain", Bound::Fixed(QUERY_BYTES_MAX / 8)),
     ],
-    excess: "The query is rejected.",
+    when_exceeded: "The query is rejected.",
 };
 
 pub(crate) const REMOTE_READS: Limit = Limit {
@@ -52,7 +52,7 @@ pub(crate) const REMOTE_READS: Limit = Limit {
         ("server", Bound::Fixed(READS_MAX)),
         ("account or remote domain", Bound::Fixed(READS_MAX / 4)),
     ],
-    excess: "The query waits.",
+    when_exceeded: "The query waits.",
 };
 
 /// Serves MAM queries for rooms and enforces their archive quotas.
@@ -86,13 +86,13 @@ impl RoomArchive for RoomArchives {
         }
     }
 
-    async fn answer(&self, cx: &Context, room: ArchivedRoom, query: Stanza) {
-        let answer = match answer(self, cx, &room, &query).await {
+    async fn handle_query(&self, cx: &Context, room: ArchivedRoom, query: Stanza) {
+        let response = match run_query(self, cx, &room, &query).await {
             Ok(payload) => Some(query.result(Some(&payload))),
             Err(error) => query.bounce(&error),
         };
-        if let Some(answer) = answer {
-            cx.send(answer).await;
+        if let Some(response) = response {
+            cx.send(response).await;
         }
     }
 
@@ -102,7 +102,7 @@ impl RoomArchive for RoomArchives {
 }
 
 /// Sends the query's results and returns the payload for the IQ response.
-async fn answer(
+async fn run_query(
     archives: &RoomArchives,
     cx: &Context,
     room: &ArchivedRoom,
@@ -111,7 +111,7 @@ async fn answer(
     let all_settings = archives.settings.load_full();
     let settings = &all_settings.archive;
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
-    let message_of = |row: &StoredMessage| message(room, row);
+    let message_of = |row: &StoredMessage| room_message(room, row);
     let mut archive = archive_of(settings, room.number.into(), &message_of);
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let sessions = cx.local_sessions(client);
@@ -119,7 +119,7 @@ async fn answer(
 
     // Each query runs in its own task, so these permits also bound the number of tasks. They are held until the results
     // have been sent.
-    let (_inbox_permit, _query_permit, _answer_permit, _reading_permit);
+    let (_inbox_permit, _query_permit, _response_permit, _reading_permit);
     archive.page_max = match session {
         Some(session) => {
             _inbox_permit = wait_for_client(session, query).await?;
@@ -139,13 +139,13 @@ async fn answer(
                 .remote_queries
                 .try_take(origin.clone(), query.size() + TASK_BYTES);
             _query_permit = permit.map_err(|full| {
-                if full == Full::Share {
-                    cx.note_excess(client, &REMOTE_QUERIES);
+                if full == Full::Quota {
+                    cx.record_limit_hit(client, &REMOTE_QUERIES);
                 }
                 too_many_queries()
             })?;
-            let permit = timeout(CLIENT_TIMEOUT, cx.reserve_answer(&room.address, client)).await;
-            _answer_permit = permit.map_err(|_| too_slow())?;
+            let permit = timeout(CLIENT_TIMEOUT, cx.reserve_response(&room.jid, client)).await;
+            _response_permit = permit.map_err(|_| too_slow())?;
             _reading_permit = archives.remote_reads.take(origin, 1).await;
             settings.page_messages.min(REMOTE_PAGE_MAX)
         }
@@ -155,12 +155,12 @@ async fn answer(
         ("query", true) => {
             // Parse as late as possible: many queries may be waiting, and an element tree is far larger than its XML.
             let payload = payload.to_element();
-            check_addresses(room, &payload)?;
+            check_jid_filter(room, &payload)?;
             let page = archive.query(cx, client, &payload).await?;
             for result in page.results {
-                cx.send(result.from(room.address.clone()).to(client.clone())).await;
+                cx.send(result.from(room.jid.clone()).to(client.clone())).await;
             }
-            Ok(page.end)
+            Ok(page.fin)
         }
         ("query", false) => Ok(mam::query_form(settings.has_full_text)),
         ("metadata", false) => match archive.ends(cx).await {
@@ -176,12 +176,12 @@ fn too_many_queries() -> StanzaError {
         Condition::ResourceConstraint,
         "too many concurrent archive queries; try again later",
     )
-    .of_type(ErrorType::Wait)
+    .with_type(ErrorType::Wait)
 }
 
 /// Rejects a `with` filter unless the requester is allowed to see real JIDs (XEP-0313 §4.1).
-fn check_addresses(room: &ArchivedRoom, payload: &Element) -> Result<(), StanzaError> {
-    if !room.shows_addresses && Query::parse(payload)?.with.is_some() {
+fn check_jid_filter(room: &ArchivedRoom, payload: &Element) -> Result<(), StanzaError> {
+    if !room.shows_real_jids && Query::parse(payload)?.with.is_some() {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "this room hides its occupants' JIDs; search without the 'with' field",
@@ -192,19 +192,19 @@ fn check_addresses(room: &ArchivedRoom, payload: &Element) -> Result<(), StanzaE
 
 /// Waits until a local session's inbox has space for the results.
 async fn wait_for_client<'a>(session: &'a Session, query: &Stanza) -> Result<InboxPermit<'a>, StanzaError> {
-    let permit = timeout(CLIENT_TIMEOUT, session.inbox.reserve_answer(query.size())).await;
+    let permit = timeout(CLIENT_TIMEOUT, session.inbox.reserve_response(query.size())).await;
     permit.ok().flatten().ok_or_else(too_slow)
 }
 
 /// Converts a row to a message, adding the sender's real JID if the client is allowed to see it (XEP-0313 §6.1.2).
-fn message(room: &ArchivedRoom, row: &StoredMessage) -> Option<Stanza> {
+fn room_message(room: &ArchivedRoom, row: &StoredMessage) -> Option<Stanza> {
     let mut message = archived_message(row)?;
     message.to = None;
-    if !room.shows_addresses || row.peer == room.address.as_str() {
+    if !room.shows_real_jids || row.peer == room.jid.as_str() {
         return Some(message);
     }
     let item = Item {
-        jid: row.peer_address().parse().ok(),
+        jid: row.peer_jid().parse().ok(),
         ..Item::default()
     };
     Some(message.child(&user_element(Some(&item), &[])))

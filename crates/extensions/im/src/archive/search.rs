@@ -2,7 +2,7 @@
 
 use protocol::{Condition, ErrorType, StanzaError};
 use router::Context;
-use storage::{ArchiveFilter, Log, PageEnd, SearchedWords, StorageError, StoredMessage, TextOf};
+use storage::{ArchiveFilter, Log, PageEnd, SearchTerms, StorageError, StoredMessage, TextExtractor};
 
 use super::query::{Archive, CHUNK_ROWS, Chunk};
 
@@ -16,31 +16,31 @@ const SCANNED_BYTES_MIN: usize = 1024;
 
 /// The state of a search in progress.
 pub(super) struct Search {
-    words: SearchedWords,
-    text_of: TextOf,
+    words: SearchTerms,
+    text_of: TextExtractor,
     /// Bytes left to scan before switching to the index.
-    unscanned_bytes: usize,
+    scan_budget: usize,
 }
 
 impl Search {
-    /// Filters `chunk` down to the matching messages. Rows beyond the scan budget are left for the index to find.
+    /// Filters `read_chunk` down to the matching messages. Rows beyond the scan budget are left for the index to find.
     fn scan(&mut self, chunk: &mut Chunk) {
         let scanned = chunk.rows.iter().take_while(|row| {
-            let has_space = self.unscanned_bytes > 0;
+            let has_space = self.scan_budget > 0;
             let bytes = row.stanza.len().max(SCANNED_BYTES_MIN);
-            self.unscanned_bytes = self.unscanned_bytes.saturating_sub(bytes);
+            self.scan_budget = self.scan_budget.saturating_sub(bytes);
             has_space
         });
         let scanned = scanned.count();
         if scanned < chunk.rows.len() {
             chunk.rows.truncate(scanned);
-            chunk.last = chunk.rows.last().map(|row| row.id);
+            chunk.cursor = chunk.rows.last().map(|row| row.id);
         }
-        self.retain_found(&mut chunk.rows);
+        self.retain_matches(&mut chunk.rows);
     }
 
-    fn retain_found(&self, rows: &mut Vec<StoredMessage>) {
-        rows.retain(|row| (self.text_of)(&row.stanza).is_some_and(|text| self.words.are_in(&text)));
+    fn retain_matches(&self, rows: &mut Vec<StoredMessage>) {
+        rows.retain(|row| (self.text_of)(&row.stanza).is_some_and(|text| self.words.matches(&text)));
     }
 }
 
@@ -57,15 +57,15 @@ impl Archive<'_> {
         let indexed = cx.storage().log().index_words(text_of, INDEXED_MAX).await;
         match indexed.map_err(|error| cx.unavailable("searching an archive", &error))? {
             true => Ok(Search {
-                words: SearchedWords::of(text),
+                words: SearchTerms::parse(text),
                 text_of,
-                unscanned_bytes: SCANNED_BYTES_MAX,
+                scan_budget: SCANNED_BYTES_MAX,
             }),
             false => Err(StanzaError::with_text(
                 Condition::ResourceConstraint,
                 "the search index is still being built; try again later",
             )
-            .of_type(ErrorType::Wait)),
+            .with_type(ErrorType::Wait)),
         }
     }
 
@@ -78,15 +78,15 @@ impl Archive<'_> {
         search: &mut Search,
         wanted: usize,
     ) -> Result<Chunk, StorageError> {
-        if search.unscanned_bytes == 0 {
+        if search.scan_budget == 0 {
             let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
             let page = log.search(self.owner, filter, &search.words, end, limit).await?;
             let mut chunk = Chunk::new(page, end);
             // The index truncates long words, so it can return false positives.
-            search.retain_found(&mut chunk.rows);
+            search.retain_matches(&mut chunk.rows);
             return Ok(chunk);
         }
-        let mut chunk = self.chunk(log, filter, end, CHUNK_ROWS).await?;
+        let mut chunk = self.read_chunk(log, filter, end, CHUNK_ROWS).await?;
         search.scan(&mut chunk);
         Ok(chunk)
     }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_scans_a_limited_number_of_messages_and_of_bytes() {
+    fn scan_is_bounded_by_message_count_and_size() {
         for (bytes, expected) in [(10, 1024), (300 * 1024, 4)] {
             let row = |id| {
                 StoredMessage::received(
@@ -111,22 +111,22 @@ mod tests {
             };
             let mut chunk = Chunk {
                 rows: (1..=expected + 1).map(row).collect(),
-                last: None,
+                cursor: None,
             };
             let mut search = Search {
-                words: SearchedWords::of("xxx"),
+                words: SearchTerms::parse("xxx"),
                 text_of: |stanza| String::from_utf8(stanza.to_vec()).ok(),
-                unscanned_bytes: SCANNED_BYTES_MAX,
+                scan_budget: SCANNED_BYTES_MAX,
             };
             search.scan(&mut chunk);
             let found = chunk.rows.iter().map(|row| row.id.raw());
             assert!(found.eq(1..=expected), "{bytes} bytes each");
             assert_eq!(
-                chunk.last,
+                chunk.cursor,
                 Some(LogId::from_raw(expected)),
                 "the next message should be left to the index"
             );
-            assert_eq!(search.unscanned_bytes, 0);
+            assert_eq!(search.scan_budget, 0);
         }
     }
 }

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use protocol::{
     Condition, Element, Jid, StanzaError, ns,
-    xep::privacy_lists::{Others, PrivacyRequest, Rule, Stanzas},
+    xep::privacy_lists::{PrivacyRequest, Rule, RuleTarget, Stanzas},
 };
-use router::{Account, Answer, Request, Session};
+use router::{Account, IqResult, Request, Session};
 
 use super::Blocking;
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Name of the list that mirrors the blocklist. This is the name that Psi has always used.
-const LIST: &str = "blocked";
+const BLOCKED: &str = "blocked";
 
 /// Name of the list that hides a session's presence.
 const INVISIBLE: &str = "invisible";
@@ -33,7 +33,7 @@ const VISIBLE: &str = "visible";
 /// Session flag: the client uses privacy lists and therefore receives list pushes (§2.2).
 const INTERESTED: &str = ns::PRIVACY_LISTS;
 
-pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
+pub(super) async fn handle_iq(feature: &Blocking, request: &Request) -> IqResult {
     let account = errors::owner(request)?;
     let parsed = PrivacyRequest::parse(&request.payload, request.is_set())?;
     if let Some(session) = &request.sender {
@@ -57,10 +57,10 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
             Ok(Some(list(&blocked)))
         }
         PrivacyRequest::Set(name, rules) => {
-            if name != LIST {
+            if name != BLOCKED {
                 return Err(unsupported());
             }
-            replace(feature, request, account, &blocked, &addresses(rules)?).await
+            replace(feature, request, account, &blocked, &denied_jids(rules)?).await
         }
         PrivacyRequest::SetActive(name) => {
             name.map_or(Ok(()), |name| check_exists(&name, &blocked))?;
@@ -81,13 +81,13 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
 /// Notifies `session` of a blocklist change if it uses privacy lists.
 pub(super) fn push_to(session: &Session) {
     if session.has_flag(INTERESTED) {
-        let change = Element::new("query", ns::PRIVACY_LISTS).child(named("list", LIST));
+        let change = Element::new("query", ns::PRIVACY_LISTS).child(named("list", BLOCKED));
         send_to_session(session, push::new_push(&session.jid).child(&change));
     }
 }
 
 /// Hides or reveals the requesting session's presence.
-async fn set_invisible(request: &Request, is_invisible: bool) -> Answer {
+async fn set_invisible(request: &Request, is_invisible: bool) -> IqResult {
     let session = request.sender.as_ref().ok_or_else(unsupported)?;
     if session.set_invisible(is_invisible)
         && let Some(presence) = session.presence()
@@ -113,7 +113,7 @@ fn is_invisible_list(rules: &[Rule]) -> bool {
     let Some((first, later)) = rules.split_first() else {
         return false;
     };
-    let hides = first.is_block && first.others == Others::All && first.stanzas == Stanzas::PresenceOut;
+    let hides = first.is_block && first.target == RuleTarget::All && first.stanzas == Stanzas::PresenceOut;
     hides && later.iter().all(|rule| !rule.is_block)
 }
 
@@ -126,7 +126,7 @@ fn blocked(account: &Account) -> BTreeSet<String> {
 
 /// Checks that `name` refers to the blocklist. An empty list is treated as nonexistent (§2.1).
 fn check_exists(name: &str, blocked: &BTreeSet<String>) -> Result<(), StanzaError> {
-    if name == LIST && !blocked.is_empty() {
+    if name == BLOCKED && !blocked.is_empty() {
         return Ok(());
     }
     Err(Condition::ItemNotFound.into())
@@ -138,8 +138,8 @@ fn names(blocked: &BTreeSet<String>, is_invisible: bool) -> Element {
     let has_list = !blocked.is_empty();
     let children = [
         is_invisible.then(|| named("active", INVISIBLE)),
-        has_list.then(|| named("default", LIST)),
-        has_list.then(|| named("list", LIST)),
+        has_list.then(|| named("default", BLOCKED)),
+        has_list.then(|| named("list", BLOCKED)),
         is_invisible.then(|| named("list", INVISIBLE)),
     ];
     Element::new("query", ns::PRIVACY_LISTS).children_from(children.into_iter().flatten())
@@ -150,21 +150,21 @@ fn named(element: &str, list: &str) -> Element {
 }
 
 fn list(blocked: &BTreeSet<String>) -> Element {
-    let items = blocked.iter().enumerate().map(|(place, address)| {
+    let items = blocked.iter().enumerate().map(|(index, address)| {
         Element::new("item", ns::PRIVACY_LISTS)
             .attr("type", "jid")
             .attr("value", address)
             .attr("action", "deny")
-            .attr("order", (place + 1).to_string())
+            .attr("order", (index + 1).to_string())
     });
-    Element::new("query", ns::PRIVACY_LISTS).child(named("list", LIST).children_from(items))
+    Element::new("query", ns::PRIVACY_LISTS).child(named("list", BLOCKED).children_from(items))
 }
 
 /// Returns the JIDs that `rules` block. Fails on any other kind of rule, except for a trailing allow-all.
-fn addresses(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
-    rules.pop_if(|last| !last.is_block && last.others == Others::All);
-    let blocked = rules.into_iter().map(|rule| match rule.others {
-        Others::Address(jid) if rule.is_block && rule.stanzas == Stanzas::All => Ok(jid),
+fn denied_jids(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
+    rules.pop_if(|last| !last.is_block && last.target == RuleTarget::All);
+    let blocked = rules.into_iter().map(|rule| match rule.target {
+        RuleTarget::Jid(jid) if rule.is_block && rule.stanzas == Stanzas::All => Ok(jid),
         _ => Err(unsupported()),
     });
     blocked.collect()
@@ -185,7 +185,7 @@ async fn replace(
     account: &Account,
     blocked: &BTreeSet<String>,
     wanted: &BTreeSet<Jid>,
-) -> Answer {
+) -> IqResult {
     let cx = &request.cx;
     let new: Vec<Jid> = wanted
         .iter()

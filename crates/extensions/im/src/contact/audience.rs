@@ -23,13 +23,13 @@ pub(crate) fn may_read_vcard(account: &Account, audience: VcardAudience, reader:
     let is_contact = || {
         let profile = account.loaded();
         profile.is_some_and(|profile| profile.contacts().get(reader).is_some_and(|item| item.listed))
-            || account.share(reader).to
+            || account.shared_subscription(reader).to
     };
     audience == VcardAudience::Everybody || reader == account.jid.as_str() || is_contact()
 }
 
 /// Returns the account's available sessions on this node.
-pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
+pub(crate) fn available_sessions(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
     let sessions = cx.local_sessions(account);
     sessions
         .into_iter()
@@ -38,12 +38,12 @@ pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
 }
 
 /// Returns whether the account has an available resource that is visible to other accounts.
-pub(crate) fn is_shown(cx: &Context, account: &Jid) -> bool {
+pub(crate) fn is_visible(cx: &Context, account: &Jid) -> bool {
     cx.resources(account).iter().any(|resource| resource.is_shown())
 }
 
 /// Like [`is_shown`], but for a specific viewer. An account can see its own invisible sessions.
-pub(crate) fn is_shown_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
+pub(crate) fn is_visible_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
     cx.resources(account)
         .iter()
         .any(|resource| resource.is_shown_to(viewer))
@@ -52,12 +52,12 @@ pub(crate) fn is_shown_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
 /// Sends a session's presence to the bare JID of every contact allowed to see it (RFC 6121 §4.2.2).
 pub(crate) async fn broadcast(cx: &Context, session: &Session, presence: &Stanza) {
     let watchers = cx.watchers(&session.account);
-    session.add_cost(copies_cost(presence, watchers.len()));
+    session.add_cost(broadcast_cost(presence, watchers.len()));
     cx.broadcast_presence(presence, watchers).await;
 }
 
 /// Returns the rate limit cost, in bytes, of sending `presence` to `copies` contacts.
-pub(crate) fn copies_cost(presence: &Stanza, copies: usize) -> usize {
+pub(crate) fn broadcast_cost(presence: &Stanza, copies: usize) -> usize {
     presence.size() * copies / COPY_COST_DIVISOR
 }
 
@@ -71,7 +71,7 @@ pub(crate) async fn show(cx: &Context, account: &Account, to: &Jid) {
 
 /// This node's part of [`show`].
 pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
-    for session in available(cx, &account.jid) {
+    for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = presence_for(&session, to) {
             cx.send(addressed(&presence, to)).await;
         }
@@ -101,7 +101,7 @@ pub(crate) async fn hide_local(cx: &Context, account: &Account, to: &Jid) {
     if may_see(account, to) {
         return;
     }
-    for session in available(cx, &account.jid) {
+    for session in available_sessions(cx, &account.jid) {
         if !session.is_invisible() {
             cx.send(unavailable(&session.jid).to(to.clone())).await;
         }
@@ -115,7 +115,7 @@ pub(crate) async fn update_watchers(cx: &Context, account: &Account, before: &Pr
     let new = cx.watchers(account);
     let hidden: Vec<Jid> = old.difference(&new).cloned().collect();
     let shown: Vec<Jid> = new.difference(&old).cloned().collect();
-    for session in available(cx, &account.jid) {
+    for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = session.shown_presence() {
             cx.broadcast_presence(&unavailable(&session.jid), hidden.clone()).await;
             cx.broadcast_presence(&presence, shown.clone()).await;
@@ -131,7 +131,7 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
             cx.send(probe(&session.account.jid).to(contact.clone())).await;
             continue;
         }
-        for other in available(cx, contact) {
+        for other in available_sessions(cx, contact) {
             if may_see(&other.account, &session.jid)
                 && let Some(presence) = presence_for(&other, &session.jid)
             {

@@ -16,14 +16,14 @@ pub(crate) use state::{Outcome, SharedContactRule, State};
 /// Cancels subscriptions and pending requests in both directions when a contact is removed from the roster (RFC 6121
 /// §2.5.2).
 pub(crate) async fn end_subscriptions(cx: &Context, account: &Account, contact: &Jid, before: State) {
-    if before.from && !account.share(contact.as_str()).from {
+    if before.from && !account.shared_subscription(contact.as_str()).from {
         audience::hide(cx, account, contact).await;
     }
-    let ends = [
+    let cancellations = [
         (before.to || before.pending_out, PresenceType::Unsubscribe),
         (before.from || before.pending_in, PresenceType::Unsubscribed),
     ];
-    for (_, kind) in ends.into_iter().filter(|(is_due, _)| *is_due) {
+    for (_, kind) in cancellations.into_iter().filter(|(is_due, _)| *is_due) {
         let stanza = Stanza::presence(kind).from(account.jid.clone()).to(contact.clone());
         cx.send(stanza).await;
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::{Element, IqType, Jid, Stanza, ns};
-use router::{Account, Context, Session, Share};
+use router::{Account, Context, Session, SharedSubscription};
 use storage::{RosterEdited, RosterItem, Subscription};
 
 use super::State;
@@ -23,9 +23,9 @@ pub(crate) fn copy_for(push: &Stanza, to: &Jid) -> Stanza {
 }
 
 /// Returns the item to push for an edit, or `None` if the change is not visible to clients.
-pub(crate) fn change(account: &Account, edited: &RosterEdited) -> Option<Element> {
+pub(crate) fn visible_change(account: &Account, edited: &RosterEdited) -> Option<Element> {
     let jid = edited.before.as_ref().or(edited.after.as_ref())?.jid.clone();
-    let share = account.share(&jid);
+    let share = account.shared_subscription(&jid);
     let [before, after] = [&edited.before, &edited.after].map(|item| item_for_client(&jid, item.as_ref(), &share));
     match (before, after) {
         (before, Some(after)) => (before.as_ref() != Some(&after)).then_some(after),
@@ -36,7 +36,7 @@ pub(crate) fn change(account: &Account, edited: &RosterEdited) -> Option<Element
 
 /// Builds a contact's roster item by merging the user's own data with that from shared groups. Returns `None` if the
 /// contact is not in the roster.
-pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &Share) -> Option<Element> {
+pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &SharedSubscription) -> Option<Element> {
     let own = item.filter(|item| item.listed);
     if own.is_none() && !share.to {
         return None;
@@ -45,7 +45,7 @@ pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &Shar
         jid: jid.to_owned(),
         ..RosterItem::default()
     });
-    let state = State::of(Some(&shown)).with_shared(share);
+    let state = State::from_item(Some(&shown)).with_shared(share);
     shown.subscription = state.subscription();
     if shown.name.is_empty() {
         shown.name.clone_from(&share.name);
@@ -54,7 +54,7 @@ pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &Shar
     let added = share.groups.iter().filter(|group| !shown.groups.contains(group));
     let added: Vec<String> = added.cloned().collect();
     shown.groups.extend(added);
-    Some(element(&shown))
+    Some(item_element(&shown))
 }
 
 /// Formats the roster version sent to clients (RFC 6121 §2.6), which combines the personal roster's version with the
@@ -71,7 +71,7 @@ pub(crate) fn version(own: i64, fingerprint: u64) -> String {
 pub(crate) const PARTIAL_VERSION: &str = "half-way";
 
 /// Parses a string produced by [`version`]. Returns `None` if it is invalid.
-pub(crate) fn read_version(text: &str) -> Option<(i64, u64)> {
+pub(crate) fn parse_version(text: &str) -> Option<(i64, u64)> {
     match text.split_once('.') {
         None => Some((text.parse().ok()?, 0)),
         Some((own, fingerprint)) => Some((own.parse().ok()?, u64::from_str_radix(fingerprint, 16).ok()?)),
@@ -90,7 +90,7 @@ pub(crate) fn new_push(to: &Jid) -> Stanza {
     Stanza::iq(IqType::Set).from(to.to_bare()).to(to.clone()).id(&id)
 }
 
-fn element(item: &RosterItem) -> Element {
+fn item_element(item: &RosterItem) -> Element {
     Element::new("item", ns::ROSTER)
         .attr("jid", &item.jid)
         .maybe_attr("name", (!item.name.is_empty()).then_some(&item.name))

@@ -17,13 +17,14 @@ use super::{
     State,
     audience::send_to_session,
     push::{
-        PARTIAL_VERSION, change, interested, item_for_client, item_push, new_push, read_version, removed_item, version,
+        PARTIAL_VERSION, interested, item_for_client, item_push, new_push, parse_version, removed_item, version,
+        visible_change,
     },
 };
 
 /// Maximum number of missed changes to push in one batch. Beyond this, clients reload the full roster at their next
 /// login.
-const MISSING_MAX: usize = 100;
+const CATCH_UP_MAX: usize = 100;
 
 /// A roster edit that has been stored but not yet pushed. It holds the account's push lock, so the caller must push it
 /// before sending anything that another account might reply to.
@@ -63,16 +64,16 @@ pub(crate) async fn remove(cx: &Context, account: &Account, address: &str) -> Re
 impl StoredEdit {
     /// Returns the subscription state before the edit.
     pub(crate) fn before(&self) -> State {
-        State::of(self.edited.before.as_ref())
+        State::from_item(self.edited.before.as_ref())
     }
 
     /// Like [`Self::push`], but pushes even if nothing visible changed, because a client that requests an edit waits
     /// for the push (RFC 6121 §2.3.2, §3.1.2).
     pub(crate) async fn confirm(self, cx: &Context, account: &Account) {
-        if change(account, &self.edited).is_none()
+        if visible_change(account, &self.edited).is_none()
             && let Some(item) = &self.edited.after
         {
-            let item = item_for_client(&item.jid, Some(item), &account.share(&item.jid));
+            let item = item_for_client(&item.jid, Some(item), &account.shared_subscription(&item.jid));
             push_item(cx, account, item, self.pushed.unwrap_or(self.edited.version));
         }
         self.push(cx, account).await;
@@ -82,7 +83,7 @@ impl StoredEdit {
     pub(crate) async fn push(self, cx: &Context, account: &Account) -> RosterEdited {
         let Self { edited, mut pushed } = self;
         if edited.before != edited.after {
-            let item = change(account, &edited);
+            let item = visible_change(account, &edited);
             let query = Element::new("query", ns::ROSTER)
                 .attr("ver", version(edited.version, account.shared_fingerprint()))
                 .children_from(item.clone());
@@ -95,11 +96,11 @@ impl StoredEdit {
 }
 
 /// Pushes a change that another node has made and announced with [`StoredEdit::push`].
-pub(crate) async fn push_announced(cx: &Context, account: &Account, notice: &Stanza) {
+pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &Stanza) {
     let Some(query) = notice.find("query", ns::ROSTER).map(Child::to_element) else {
         return;
     };
-    let Some((version, _)) = query.get("ver").and_then(read_version) else {
+    let Some((version, _)) = query.get("ver").and_then(parse_version) else {
         return;
     };
     let mut pushed = account.push_lock().await;
@@ -110,7 +111,7 @@ pub(crate) async fn push_announced(cx: &Context, account: &Account, notice: &Sta
 /// Pushes the items that differ from `before`. Versions cannot describe a lost commit, so the pushes carry
 /// [`PARTIAL_VERSION`].
 pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
-    let _pushes = account.push_lock().await;
+    let _push_lock = account.push_lock().await;
     let Some(profile) = account.loaded() else { return };
     let old = before.contacts();
     let new = profile.contacts();
@@ -123,7 +124,7 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
         }
     }
 
-    if items.len() > MISSING_MAX {
+    if items.len() > CATCH_UP_MAX {
         for session in interested(cx, account) {
             let text = "too many roster changes; log in again to reload the roster";
             session.close(StreamError::with_text(StreamCondition::Reset, text));
@@ -131,7 +132,7 @@ pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &P
         return;
     }
     for item in items {
-        push_text_version(cx, account, Some(item), PARTIAL_VERSION);
+        push_with_version(cx, account, Some(item), PARTIAL_VERSION);
     }
 }
 
@@ -147,7 +148,7 @@ fn current_item(account: &Account, announced: &Element, version: i64) -> Element
 }
 
 fn item_or_removal(account: &Account, jid: &str, item: Option<&RosterItem>) -> Element {
-    item_for_client(jid, item, &account.share(jid)).unwrap_or_else(|| removed_item(jid))
+    item_for_client(jid, item, &account.shared_subscription(jid)).unwrap_or_else(|| removed_item(jid))
 }
 
 /// Converts a stored change to the item that is pushed to clients.
@@ -159,7 +160,7 @@ pub(crate) fn changed_item(account: &Account, change: &RosterChange) -> Element 
 }
 
 /// Records that `session` is about to receive the roster at `version`, so that all later changes are pushed to it.
-pub(crate) fn begin(cx: &Context, session: &Session, pushed: &mut Option<i64>, version: i64) {
+pub(crate) fn set_baseline(cx: &Context, session: &Session, pushed: &mut Option<i64>, version: i64) {
     let mut others = interested(cx, &session.account).filter(|other| other.generation != session.generation);
     if pushed.is_none() || others.next().is_none() {
         *pushed = Some(version);
@@ -184,7 +185,7 @@ async fn push_in_order(cx: &Context, account: &Account, pushed: &mut Option<i64>
     }
 
     if let Ok(RosterSince::Changes(changes)) = cx.storage().roster().since(account.id, last).await
-        && changes.len() <= MISSING_MAX
+        && changes.len() <= CATCH_UP_MAX
     {
         for (version, change) in changes {
             push_item(cx, account, Some(changed_item(account, &change)), version);
@@ -193,15 +194,15 @@ async fn push_in_order(cx: &Context, account: &Account, pushed: &mut Option<i64>
         return;
     }
     // Catching up failed. Leave `pushed` unchanged so that the next change retries.
-    push_text_version(cx, account, item, PARTIAL_VERSION);
+    push_with_version(cx, account, item, PARTIAL_VERSION);
 }
 
 fn push_item(cx: &Context, account: &Account, item: Option<Element>, own_version: i64) {
     let version = version(own_version, account.shared_fingerprint());
-    push_text_version(cx, account, item, &version);
+    push_with_version(cx, account, item, &version);
 }
 
-fn push_text_version(cx: &Context, account: &Account, item: Option<Element>, version: &str) {
+fn push_with_version(cx: &Context, account: &Account, item: Option<Element>, version: &str) {
     let Some(item) = item else { return };
     for session in interested(cx, account) {
         send_to_session(&session, item_push(&session.jid, item.clone(), version));

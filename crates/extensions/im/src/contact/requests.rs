@@ -11,11 +11,11 @@ use super::is_stranger;
 use crate::RosterSettings;
 
 /// Divisor for the fraction of the quota that remote strangers cannot use.
-const LOCAL_PART: usize = 4;
+const LOCAL_RESERVE_DIVISOR: usize = 4;
 /// Divisor for the fraction of the quota that one remote domain may use.
-const DOMAIN_PART: usize = 5;
+const DOMAIN_DIVISOR: usize = 5;
 /// Requests from new accounts are accepted only while local strangers use less than the quota divided by this value.
-const YOUNG_PART: usize = 8;
+const NEW_ACCOUNT_DIVISOR: usize = 8;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "roster_requests",
@@ -23,27 +23,40 @@ pub(crate) const REQUESTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("account", Bound::Property("roster.max_requests")),
-        ("remote domain", Bound::PartOf("roster.max_requests", DOMAIN_PART)),
-        ("all new accounts", Bound::PartOf("roster.max_requests", YOUNG_PART)),
+        (
+            "remote domain",
+            Bound::FractionOf("roster.max_requests", DOMAIN_DIVISOR),
+        ),
+        (
+            "all new accounts",
+            Bound::FractionOf("roster.max_requests", NEW_ACCOUNT_DIVISOR),
+        ),
     ],
-    excess: "The sender receives an error. A quarter of the limit is reserved for local accounts. Requests from \
+    when_exceeded: "The sender receives an error. A quarter of the limit is reserved for local accounts. Requests from \
          contacts and trusted senders do not count.",
 };
 
 /// Tracks subscription requests to nonexistent accounts, so that the quota behaves the same as for real ones.
 #[derive(Default)]
-pub(crate) struct RequestsForNobody(MissingAccounts<HashSet<Jid>>);
+pub(crate) struct MissingAccountRequests(MissingAccounts<HashSet<Jid>>);
 
-impl RequestsForNobody {
+impl MissingAccountRequests {
     /// Records or withdraws a request as a real account would. Returns `false` if the quota is exhausted.
-    pub(crate) fn receive(&self, cx: &Context, to: &Jid, from: &Jid, kind: PresenceType, max: &RosterSettings) -> bool {
-        let nobody = Account::anonymous(to.clone());
-        self.0.take(to, from, |waiting| match kind {
-            PresenceType::Subscribe if !waiting.contains(from) => {
-                fits(cx, &nobody, from, waiting.iter(), max) && waiting.insert(from.clone())
+    pub(crate) fn receive(
+        &self,
+        cx: &Context,
+        to: &Jid,
+        from: &Jid,
+        kind: PresenceType,
+        settings: &RosterSettings,
+    ) -> bool {
+        let placeholder = Account::anonymous(to.clone());
+        self.0.take(to, from, |pending| match kind {
+            PresenceType::Subscribe if !pending.contains(from) => {
+                fits_quota(cx, &placeholder, from, pending.iter(), settings) && pending.insert(from.clone())
             }
             PresenceType::Unsubscribe => {
-                waiting.remove(from);
+                pending.remove(from);
                 true
             }
             _ => true,
@@ -53,36 +66,36 @@ impl RequestsForNobody {
 
 /// Returns whether the account's quota allows a request from the bare JID `from`. If not, reports the origins that
 /// exhausted it.
-pub(crate) fn has_room(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
+pub(crate) fn has_capacity(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
     let Some(profile) = account.loaded() else { return true };
     let contacts = profile.contacts();
-    let waiting = contacts.iter().filter(|(_, item)| is_stranger(item));
-    contacts.get(from.as_str()).is_some() || fits(cx, account, from, waiting.map(|(jid, _)| jid), settings)
+    let pending = contacts.iter().filter(|(_, item)| is_stranger(item));
+    contacts.get(from.as_str()).is_some() || fits_quota(cx, account, from, pending.map(|(jid, _)| jid), settings)
 }
 
 /// Counts an over-quota request and returns the error for its sender.
-pub(crate) fn refuse() -> StanzaError {
-    REQUESTS.count_refusal();
+pub(crate) fn reject() -> StanzaError {
+    REQUESTS.count_rejection();
     let text = "the recipient has too many pending contact requests; try again later";
-    StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
+    StanzaError::with_text(Condition::ResourceConstraint, text).with_type(ErrorType::Wait)
 }
 
-fn fits<'a>(
+fn fits_quota<'a>(
     cx: &Context,
     account: &Account,
     from: &Jid,
-    waiting: impl Iterator<Item = &'a Jid>,
+    pending: impl Iterator<Item = &'a Jid>,
     settings: &RosterSettings,
 ) -> bool {
     let (trust, max) = (cx.trust_policy().trust(account, from), settings.max_requests);
     if !trust.is_stranger() {
         // On first use, a gateway sends requests for an entire roster.
-        return waiting.count() < settings.max_items + max;
+        return pending.count() < settings.max_items + max;
     }
 
     let (mut local, mut remote) = (0, 0);
     let mut domains: HashMap<&str, (&Jid, usize)> = HashMap::new();
-    for other in waiting {
+    for other in pending {
         match cx.trust_policy().trust(account, other) {
             Trust::LocalStranger => local += 1,
             Trust::RemoteStranger => {
@@ -93,19 +106,19 @@ fn fits<'a>(
         }
     }
 
-    let share = max.div_ceil(DOMAIN_PART);
+    let domain_quota = max.div_ceil(DOMAIN_DIVISOR);
     if domains
         .get(cx.trust_policy().origin(from))
-        .is_some_and(|(_, count)| *count >= share)
+        .is_some_and(|(_, count)| *count >= domain_quota)
     {
-        cx.note_excess(from, &REQUESTS);
+        cx.record_limit_hit(from, &REQUESTS);
         return false;
     }
-    if trust == Trust::RemoteStranger && remote >= max - max / LOCAL_PART {
-        for (holder, _) in domains.values().filter(|(_, count)| *count > share.div_ceil(2)) {
-            cx.note_excess(&holder.to_domain(), &REQUESTS);
+    if trust == Trust::RemoteStranger && remote >= max - max / LOCAL_RESERVE_DIVISOR {
+        for (holder, _) in domains.values().filter(|(_, count)| *count > domain_quota.div_ceil(2)) {
+            cx.record_limit_hit(&holder.to_domain(), &REQUESTS);
         }
         return false;
     }
-    local + remote < max && (local < max.div_ceil(YOUNG_PART) || !cx.is_young_sender(from))
+    local + remote < max && (local < max.div_ceil(NEW_ACCOUNT_DIVISOR) || !cx.is_new_account_sender(from))
 }

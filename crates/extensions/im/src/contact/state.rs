@@ -1,7 +1,7 @@
 //! RFC 6121 appendix A: subscription states, and how the four types of subscription stanzas change them.
 
 use protocol::PresenceType;
-use router::Share;
+use router::SharedSubscription;
 use storage::{RosterItem, Subscription};
 
 /// Subscription state between an account and one contact, as the account's server sees it.
@@ -27,7 +27,7 @@ pub(crate) enum SharedContactRule {
     /// A group already grants the subscription. Reply with `subscribed` and change nothing.
     AlreadySubscribed,
     /// Reject the stanza, because only an administrator can cancel a subscription granted by a group.
-    Refuse,
+    Reject,
 }
 
 /// The result of applying a subscription stanza to a state.
@@ -43,7 +43,7 @@ pub(crate) struct Outcome {
 
 impl State {
     /// Returns the state stored in a roster item. Pass `None` for a JID that is not in the roster.
-    pub(crate) fn of(item: Option<&RosterItem>) -> Self {
+    pub(crate) fn from_item(item: Option<&RosterItem>) -> Self {
         item.map_or_else(Self::default, |item| Self {
             to: matches!(item.subscription, Subscription::To | Subscription::Both),
             from: matches!(item.subscription, Subscription::From | Subscription::Both),
@@ -64,7 +64,7 @@ impl State {
     }
 
     /// Adds the subscriptions that come from shared groups.
-    pub(crate) fn with_shared(self, share: &Share) -> Self {
+    pub(crate) fn with_shared(self, share: &SharedSubscription) -> Self {
         let to = self.to || share.to;
         Self {
             to,
@@ -75,12 +75,12 @@ impl State {
     }
 
     /// Decides how shared groups affect an outbound stanza of type `kind`.
-    pub(crate) fn shared_contact_rule(self, share: &Share, kind: PresenceType) -> SharedContactRule {
+    pub(crate) fn shared_contact_rule(self, share: &SharedSubscription, kind: PresenceType) -> SharedContactRule {
         match kind {
             PresenceType::Subscribe if share.to => SharedContactRule::AlreadySubscribed,
-            PresenceType::Unsubscribe if share.to && !self.to && !self.pending_out => SharedContactRule::Refuse,
+            PresenceType::Unsubscribe if share.to && !self.to && !self.pending_out => SharedContactRule::Reject,
             PresenceType::Unsubscribed if share.from && !self.from && !self.pending_in && !self.pre_approved => {
-                SharedContactRule::Refuse
+                SharedContactRule::Reject
             }
             _ => SharedContactRule::Normal,
         }
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn outbound_stanzas_change_states_as_in_a_2() {
+    fn outbound_transitions_match_appendix_a2() {
         //                           N      N+o    N+i     N+oi    T       T+i     F       F+o     B
         check(
             Subscribe,
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn inbound_stanzas_change_states_as_in_a_3() {
+    fn inbound_transitions_match_appendix_a3() {
         //                               N      N+o     N+i    N+oi   T       T+i    F      F+o     B
         check(
             Subscribe,
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pre_approval_is_kept_until_the_request_and_can_be_cancelled() {
+    fn pre_approval_applies_to_later_request_unless_canceled() {
         for (name, subscribed) in [("N", "F"), ("N+o", "F+o"), ("T", "B")] {
             let approving = state(name).sent(Subscribed);
             let expected = State {
@@ -303,7 +303,7 @@ mod tests {
                 "{name}"
             );
 
-            let asked = expected.received(Subscribe);
+            let requested = expected.received(Subscribe);
             let expected = Outcome {
                 state: State {
                     pre_approved: true,
@@ -312,11 +312,11 @@ mod tests {
                 is_routed: false,
                 is_auto_approved: true,
             };
-            assert_eq!(asked, expected, "{name}, after the request");
+            assert_eq!(requested, expected, "{name}, after the request");
 
-            let taken_back = approving.state.sent(Unsubscribed);
+            let canceled = approving.state.sent(Unsubscribed);
             assert_eq!(
-                taken_back,
+                canceled,
                 Outcome {
                     state: state(name),
                     is_routed: false,
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn other_presence_types_change_no_subscription() {
+    fn other_presence_types_leave_state_unchanged() {
         for kind in [
             PresenceType::Available,
             PresenceType::Unavailable,

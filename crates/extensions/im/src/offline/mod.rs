@@ -1,12 +1,12 @@
 //! XEP-0160: Offline Messages. Messages that no session accepts are queued in the account's message log.
 
-mod parts;
+mod partitions;
 mod quota;
 
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
-use push::note_replayed;
+use push::mark_replayed;
 use router::{
     Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Ports,
     ReplayEnd, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
@@ -14,7 +14,7 @@ use router::{
 use storage::{LogId, StoredMessage};
 
 use crate::{LiveSettings, OfflinePolicy, OfflineSettings};
-pub(crate) use parts::STORED;
+pub(crate) use partitions::STORED;
 pub(crate) use quota::Quota;
 
 /// Maximum number of messages replayed to a session before it requests more. Well below the inbox capacity.
@@ -22,7 +22,7 @@ const PAGE_ROWS: usize = 200;
 /// Maximum total size of one page of replayed messages.
 const PAGE_BYTES: usize = 1024 * 1024;
 /// Maximum per-message delay imposed on a sender when the recipient's clients are slow to ack.
-const PAUSE_MAX: Duration = Duration::from_millis(100);
+const BACKPRESSURE_DELAY_MAX: Duration = Duration::from_millis(100);
 
 /// Stores messages for offline accounts, and replays them when a session becomes available.
 pub(crate) struct Offline {
@@ -83,9 +83,9 @@ impl MessageStore for Offline {
         if settings.policy == OfflinePolicy::Always {
             return FilterResult::Continue;
         }
-        if self.quota.take_live(cx, account, message, &settings).await {
+        if self.quota.reserve_live(cx, account, message, &settings).await {
             if let Some(sender) = sender {
-                sender.throttle(pause(account, &settings));
+                sender.throttle(backpressure_delay(account, &settings));
             }
             return FilterResult::Continue;
         }
@@ -95,7 +95,7 @@ impl MessageStore for Offline {
                 base::metrics::OFFLINE_MESSAGES_DROPPED.increment();
                 FilterResult::Drop
             }
-            _ => FilterResult::Refuse(quota_full(message)),
+            _ => FilterResult::Reject(quota_full(message)),
         }
     }
 
@@ -106,12 +106,12 @@ impl MessageStore for Offline {
 
 /// Returns how long to throttle the sender. The delay grows with the recipient's unacked backlog, which keeps a burst
 /// of messages from exhausting the quota.
-fn pause(account: &Account, settings: &OfflineSettings) -> Duration {
+fn backpressure_delay(account: &Account, settings: &OfflineSettings) -> Duration {
     let (used, quarter) = (account.in_flight_usage().rows, settings.max_messages / 4);
     let excess = used.saturating_sub(quarter).min(quarter);
     match quarter {
         0 => Duration::ZERO,
-        _ => PAUSE_MAX.mul_f64(excess as f64 / quarter as f64),
+        _ => BACKPRESSURE_DELAY_MAX.mul_f64(excess as f64 / quarter as f64),
     }
 }
 
@@ -158,21 +158,21 @@ async fn handle_undelivered(
         cx.tracer().trace(stanza, Step::NotStored);
     }
 
-    let has_room = match (decision, account) {
+    let fits = match (decision, account) {
         (Decision::Bounce, _) => return Err(bounce()),
         (Decision::Drop, _) => return drop_message(message.ack_guard),
         (_, Some(account)) if account.is_anonymous => return Err(bounce()),
         (Decision::Store, _) => true,
-        (_, Some(account)) => message.is_counted || quota.take(cx, account, stanza, &settings).await?,
-        (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.take_missing(cx, to, stanza, &settings)),
+        (_, Some(account)) => message.is_counted || quota.reserve(cx, account, stanza, &settings).await?,
+        (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.reserve_for_missing_account(cx, to, stanza, &settings)),
     };
-    if !has_room && account.is_some() {
+    if !fits && account.is_some() {
         cx.tracer().trace(stanza, Step::QuotaFull);
     }
 
     match account {
-        Some(account) if has_room => feature.store(cx, account, message).await,
-        _ if has_room || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
+        Some(account) if fits => feature.store(cx, account, message).await,
+        _ if fits || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
         _ => Err(quota_full(stanza)),
     }
 }
@@ -195,14 +195,17 @@ fn bounce() -> StanzaError {
 /// kick the occupant.
 fn quota_full(message: &Stanza) -> StanzaError {
     base::metrics::OFFLINE_MESSAGES_BOUNCED.increment();
-    let is_of_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
-    let is_private = is_of_occupant && message.kind != Kind::Message(MessageType::Groupchat);
+    let is_from_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
+    let is_private = is_from_occupant && message.kind != Kind::Message(MessageType::Groupchat);
     let condition = match message.has("x", ns::MUC_USER) {
         true if is_private => return router::over_quota(),
         true => Condition::ResourceConstraint,
         false => Condition::ServiceUnavailable,
     };
-    StanzaError::with_text(condition, "the recipient has too many undelivered messages; try again later")
+    StanzaError::with_text(
+        condition,
+        "the recipient has too many undelivered messages; try again later",
+    )
 }
 
 impl Offline {
@@ -229,7 +232,7 @@ impl Offline {
             return ReplayEnd::Complete;
         }
 
-        self.quota.forget(account.id);
+        self.quota.invalidate(account.id);
         // Leave half of the inbox free for live traffic.
         let page_rows = PAGE_ROWS.min(session.inbox.capacity() / 2).max(1);
         let (mut sent, mut bytes) = (0, 0);
@@ -300,14 +303,14 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
     let Some(stanza) = read_stored(account, row, cx.storage().clock()) else {
         return SendResult::Skipped;
     };
-    if cx.blocklist().refuses(&stanza) {
+    if cx.blocklist().rejects(&stanza) {
         cx.tracer().trace(&stanza, Step::BlockedByServer);
         cx.discard_message(session, row.id);
         return SendResult::Skipped;
     }
-    let is_read = row.is_archived && session.reads_from_archive(row.id);
-    if is_read || is_from_blocked(cx, account, &stanza) {
-        if !is_read {
+    let is_left_to_archive = row.is_archived && session.reads_from_archive(row.id);
+    if is_left_to_archive || is_from_blocked(cx, account, &stanza) {
+        if !is_left_to_archive {
             cx.tracer().trace(&stanza, Step::BlockedByRecipient);
         }
         cx.storage().log().acknowledge(account.id, [row.id]);
@@ -315,7 +318,7 @@ fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult 
         return SendResult::Skipped;
     }
 
-    note_replayed(session, &stanza);
+    mark_replayed(session, &stanza);
     match session.inbox.push_stored(Delivery::stored(stanza, row.id)) {
         Ok(()) => {
             session.mark_seen(row.id);
@@ -345,11 +348,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policy_decides_about_messages_that_can_be_stored() {
+    fn policy_applies_only_to_storable_messages() {
         const BODY: &str = "<body>hi</body>";
         const NO_STORE: &str = "<body>hi</body><no-store xmlns='urn:xmpp:hints'/>";
         const STATE: &str = "<active xmlns='http://jabber.org/protocol/chatstates'/>";
-        for (policy, inside, expected) in [
+        for (policy, payload, expected) in [
             (OfflinePolicy::StoreOrBounce, BODY, Decision::StoreWithinQuota),
             (OfflinePolicy::StoreOrDrop, BODY, Decision::StoreWithinQuota),
             (OfflinePolicy::Always, BODY, Decision::Store),
@@ -359,8 +362,8 @@ mod tests {
             (OfflinePolicy::Bounce, STATE, Decision::Drop),
             (OfflinePolicy::Always, NO_STORE, Decision::Bounce),
         ] {
-            let stanza = Stanza::parse(format!("<message type='chat'>{inside}</message>").as_bytes()).unwrap();
-            assert_eq!(decide(policy, &stanza), expected, "{policy:?} {inside}");
+            let stanza = Stanza::parse(format!("<message type='chat'>{payload}</message>").as_bytes()).unwrap();
+            assert_eq!(decide(policy, &stanza), expected, "{policy:?} {payload}");
         }
     }
 }

@@ -17,14 +17,14 @@ use router::{Account, Context, Trust};
 use storage::{AccountId, LogUsage, StorageError};
 use tokio::time::Instant;
 
-use super::parts::{Demand, Part, STORED, holds_much, parts_of_stored};
+use super::partitions::{Demand, Partition, STORED, is_heavy_sender, stored_partitions};
 use crate::OfflineSettings;
 
-const CACHE_TIME: Duration = Duration::from_secs(10);
+const CACHE_TTL: Duration = Duration::from_secs(10);
 /// Minimum interval between recounts of a full quota, so that a flood of messages does not become a flood of queries.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
 /// In a cluster, the number of recounts in a burst that must find the quota full before [`RECOUNT_INTERVAL`] applies.
-/// [`Quota::forget`] is node-local, so a cached "full" may be stale, and only a flood is rejected without a recount.
+/// [`Quota::invalidate`] is node-local, so a cached "full" may be stale, and only a flood is rejected without a recount.
 const CLUSTER_RECOUNTS: usize = 8;
 /// Maximum number of recount intervals that a stranger's message waits for client acks to free up quota.
 const WAITS_MAX: usize = 8;
@@ -33,20 +33,20 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of accounts with cached counts.
 const MAX_COUNTS: usize = 10_000;
 /// Live messages skip the quota check while in-flight usage is below the quota divided by this value.
-const UNCOUNTED_PART: u64 = 8;
+const UNCHECKED_DIVISOR: u64 = 8;
 /// Peers store messages concurrently, so a node recounts whenever remote strangers have added the quota divided by this
 /// value.
-const CLUSTER_PART: u64 = 100;
+const CLUSTER_RECOUNT_DIVISOR: u64 = 100;
 
 /// Cache of each account's offline queue usage.
 #[derive(Default)]
 pub(crate) struct Quota {
-    accounts: Mutex<HashMap<AccountId, Arc<Cached>>>,
+    accounts: Mutex<HashMap<AccountId, Arc<CacheEntry>>>,
     missing: MissingAccounts<Count>,
 }
 
 #[derive(Default)]
-struct Cached {
+struct CacheEntry {
     count: Mutex<Count>,
     /// Held during a recount, so that concurrent senders cannot all claim the same free space.
     counting: Arc<tokio::sync::Mutex<()>>,
@@ -56,20 +56,20 @@ struct Cached {
 #[derive(Default)]
 struct Count {
     /// Usage reported by the last recount.
-    counted: HashMap<Part, LogUsage>,
+    counted: HashMap<Partition, LogUsage>,
     /// Fallback usage for every partition until the database has responded.
     estimate: LogUsage,
     counted_at: Option<Instant>,
     /// Messages accepted since the last recount. Some may have been delivered already.
-    added: HashMap<Part, LogUsage>,
+    added: HashMap<Partition, LogUsage>,
     /// Number of recounts that found the quota full since the last quiet period of [`RECOUNT_INTERVAL`].
     full_recounts: usize,
     /// Node and generation of the account's available sessions at the last check.
     readers: HashSet<(u64, u64)>,
     /// Strangers using more than half of their per-sender quota, with their partitions.
-    holders: Vec<(Jid, Vec<Part>)>,
+    heavy_senders: Vec<(Jid, Vec<Partition>)>,
     /// Per-sender partitions in which a message has timed out waiting for acks. Later messages fail fast.
-    stalled: HashSet<Part>,
+    stalled: HashSet<Partition>,
 }
 
 impl Quota {
@@ -80,25 +80,25 @@ impl Quota {
     ///
     /// # Errors
     /// Returns an error if the database is closed or fails permanently.
-    pub(super) async fn take(
+    pub(super) async fn reserve(
         &self,
         cx: &Context,
         account: &Account,
         message: &Stanza,
         settings: &OfflineSettings,
     ) -> Result<bool, StanzaError> {
-        let demand = Demand::of(cx, account, message, settings);
-        let cached = self.of(account.id);
-        match cached.take(cx, account, &demand, settings).await {
+        let demand = Demand::for_message(cx, account, message, settings);
+        let cached = self.entry(account.id);
+        match cached.reserve(cx, account, &demand, settings).await {
             Ok(has_room) => Ok(cached.count.lock().report(cx, &demand, has_room)),
             Err(StorageError::Unavailable(_)) => Ok(true),
             Err(error) => Err(cx.unavailable("counting stored messages", &error)),
         }
     }
 
-    /// Like [`Self::take`], but for a message delivered to live sessions. Waits for the database only if the quota
+    /// Like [`Self::reserve`], but for a message delivered to live sessions. Waits for the database only if the quota
     /// appears to be full.
-    pub(super) async fn take_live(
+    pub(super) async fn reserve_live(
         &self,
         cx: &Context,
         account: &Arc<Account>,
@@ -106,29 +106,32 @@ impl Quota {
         settings: &OfflineSettings,
     ) -> bool {
         let in_flight = account.in_flight_usage();
-        let is_little = in_flight.rows.saturating_mul(UNCOUNTED_PART) < settings.max_messages
-            && in_flight.bytes.saturating_mul(UNCOUNTED_PART) < settings.max_bytes;
-        if is_little && !account.may_have_waiting() {
+        let is_low = in_flight.rows.saturating_mul(UNCHECKED_DIVISOR) < settings.max_messages
+            && in_flight.bytes.saturating_mul(UNCHECKED_DIVISOR) < settings.max_bytes;
+        if is_low && !account.may_have_waiting() {
             return true;
         }
 
-        let (demand, cached) = (Demand::of(cx, account, message, settings), self.of(account.id));
-        let (has_room, is_old) = {
+        let (demand, cached) = (
+            Demand::for_message(cx, account, message, settings),
+            self.entry(account.id),
+        );
+        let (has_room, is_expired) = {
             let mut count = cached.count.lock();
             if count.counted_at.is_none() {
                 count.estimate = in_flight;
             }
-            let has_room = !count.is_outrun(cx, &demand, settings) && count.take(&demand);
-            (has_room, !count.is_newer_than(CACHE_TIME))
+            let has_room = !count.may_be_stale(cx, &demand, settings) && count.reserve(&demand);
+            (has_room, !count.is_newer_than(CACHE_TTL))
         };
         if !has_room {
-            let taken = cached.take_after_acks(cx, account, &demand, settings).await;
+            let taken = cached.reserve_after_acks(cx, account, &demand, settings).await;
             let mut count = cached.count.lock();
-            let has_room = taken.unwrap_or_else(|_| count.take(&demand));
+            let has_room = taken.unwrap_or_else(|_| count.reserve(&demand));
             return count.report(cx, &demand, has_room);
         }
 
-        if is_old && let Ok(counting) = cached.counting.clone().try_lock_owned() {
+        if is_expired && let Ok(counting) = cached.counting.clone().try_lock_owned() {
             let (cx, account, settings) = (cx.clone(), account.clone(), settings.clone());
             tokio::spawn(async move {
                 // On failure, the estimate is used until the next recount.
@@ -139,26 +142,32 @@ impl Quota {
         true
     }
 
-    /// Like [`Self::take`], but for a nonexistent account.
-    pub(super) fn take_missing(&self, cx: &Context, to: &Jid, message: &Stanza, settings: &OfflineSettings) -> bool {
-        let nobody = Account::anonymous(to.to_bare());
-        let demand = Demand::of(cx, &nobody, message, settings);
-        self.missing.take(&nobody.jid, &demand.sender, |count| {
-            let has_room = count.take(&demand);
+    /// Like [`Self::reserve`], but for a nonexistent account.
+    pub(super) fn reserve_for_missing_account(
+        &self,
+        cx: &Context,
+        to: &Jid,
+        message: &Stanza,
+        settings: &OfflineSettings,
+    ) -> bool {
+        let placeholder = Account::anonymous(to.to_bare());
+        let demand = Demand::for_message(cx, &placeholder, message, settings);
+        self.missing.take(&placeholder.jid, &demand.sender, |count| {
+            let has_room = count.reserve(&demand);
             count.report(cx, &demand, has_room)
         })
     }
 
     /// Evicts an account's cached usage. Call this when its messages are being delivered or deleted.
-    pub(crate) fn forget(&self, account: AccountId) {
+    pub(crate) fn invalidate(&self, account: AccountId) {
         self.accounts.lock().remove(&account);
     }
 
     /// Returns the account's cache entry, or a temporary one if the cache is full.
-    fn of(&self, account: AccountId) -> Arc<Cached> {
+    fn entry(&self, account: AccountId) -> Arc<CacheEntry> {
         let mut accounts = self.accounts.lock();
         if accounts.len() >= MAX_COUNTS && !accounts.contains_key(&account) {
-            accounts.retain(|_, cached| cached.count.lock().is_newer_than(CACHE_TIME));
+            accounts.retain(|_, cached| cached.count.lock().is_newer_than(CACHE_TTL));
             if accounts.len() >= MAX_COUNTS {
                 return Arc::default();
             }
@@ -167,28 +176,28 @@ impl Quota {
     }
 }
 
-impl Cached {
-    /// Like [`Self::take`], but for an account with live sessions. A burst from a remote stranger can exhaust the
+impl CacheEntry {
+    /// Like [`Self::reserve`], but for an account with live sessions. A burst from a remote stranger can exhaust the
     /// per-sender quota before any client has had time to ack, so this waits briefly for acks.
-    async fn take_after_acks(
+    async fn reserve_after_acks(
         &self,
         cx: &Context,
         account: &Account,
         demand: &Demand,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let (Trust::RemoteStranger, Some((partition, _))) = (demand.trust, demand.parts.last()) else {
-        return self.take(cx, account, demand, settings).await;
+        let (Trust::RemoteStranger, Some((partition, _))) = (demand.trust, demand.partitions.last()) else {
+            return self.reserve(cx, account, demand, settings).await;
         };
         for _ in 0..WAITS_MAX {
-            let has_room = self.take(cx, account, demand, settings).await?;
+            let has_room = self.reserve(cx, account, demand, settings).await?;
             {
                 let mut count = self.count.lock();
                 if has_room {
                     count.stalled.remove(partition);
                 }
                 // If the partition is empty, the message is simply too large and waiting will not help.
-                let is_full = demand.exceeds_share(|part| count.used(part)) && count.used(*partition).rows > 0;
+                let is_full = demand.exceeds_sender_quota(|part| count.used(part)) && count.used(*partition).rows > 0;
                 if has_room || !is_full || count.stalled.contains(partition) {
                     return Ok(has_room);
                 }
@@ -200,14 +209,14 @@ impl Cached {
     }
 
     /// Reserves quota for a message, recounting first if the cached usage is inconclusive.
-    async fn take(
+    async fn reserve(
         &self,
         cx: &Context,
         account: &Account,
         demand: &Demand,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let try_take = || self.count.lock().try_take(cx, account, demand, settings);
+        let try_take = || self.count.lock().try_reserve(cx, account, demand, settings);
         if let Some(has_room) = try_take() {
             return Ok(has_room);
         }
@@ -219,7 +228,7 @@ impl Cached {
         self.recount(cx, account, settings).await?;
 
         let mut count = self.count.lock();
-        let has_room = count.take(demand);
+        let has_room = count.reserve(demand);
         if !is_burst {
             count.full_recounts = 0;
         }
@@ -234,19 +243,19 @@ impl Cached {
     async fn recount(&self, cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<(), StorageError> {
         let included = self.count.lock().added.clone();
         let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account, settings)).await;
-        let late = |_| {
+        let timed_out = |_| {
             Err(StorageError::timed_out(
                 "failed to count stored messages within 2 seconds",
             ))
         };
-        let (stored, estimate, result) = match counted.unwrap_or_else(late) {
+        let (stored, estimate, result) = match counted.unwrap_or_else(timed_out) {
             Ok(stored) => (stored, LogUsage::default(), Ok(())),
             Err(error) => (Count::default(), account.in_flight_usage(), Err(error)),
         };
 
         let mut count = self.count.lock();
         (count.counted, count.estimate, count.counted_at) = (stored.counted, estimate, Some(Instant::now()));
-        count.holders = stored.holders;
+        count.heavy_senders = stored.heavy_senders;
         if result.is_err() {
             // Do not make every queued sender wait for a failing database.
             count.full_recounts = CLUSTER_RECOUNTS;
@@ -264,18 +273,18 @@ async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSetting
     let (mut count, mut senders) = (Count::default(), HashMap::new());
     for (peer, usage) in cx.storage().log().usage_by_peer(account.id.into()).await? {
         let peer = peer.parse::<Jid>().unwrap_or_else(|_| account.jid.clone());
-        let parts = parts_of_stored(cx, account, &peer).await?;
+        let parts = stored_partitions(cx, account, &peer).await?;
         for part in &parts {
             add(count.counted.entry(*part).or_default(), usage);
         }
-        if let Some(&share) = parts.last() {
+        if let Some(&partition) = parts.last() {
             // If several JIDs share the partition, attribute it to their domain rather than to any one of them.
-            let sender = senders.entry(share).and_modify(|(jid, _)| *jid = peer.to_domain());
+            let sender = senders.entry(partition).and_modify(|(jid, _)| *jid = peer.to_domain());
             sender.or_insert((peer, parts));
         }
     }
-    senders.retain(|share, (_, parts)| holds_much(parts, count.counted(*share), settings));
-    count.holders = senders.into_values().collect();
+    senders.retain(|partition, (_, parts)| is_heavy_sender(parts, count.counted(*partition), settings));
+    count.heavy_senders = senders.into_values().collect();
     Ok(count)
 }
 
@@ -286,32 +295,32 @@ impl Count {
         if has_room {
             return true;
         }
-        STORED.count_refusal();
-        if demand.exceeds_share(|part| self.used(part)) {
-            cx.note_excess(&demand.sender, &STORED);
-        } else if let Some(full) = demand.full_parts(|part| self.used(part)).last() {
+        STORED.count_rejection();
+        if demand.exceeds_sender_quota(|part| self.used(part)) {
+            cx.record_limit_hit(&demand.sender, &STORED);
+        } else if let Some(full) = demand.full_partitions(|part| self.used(part)).last() {
             // Contacts alone can fill the overall quota, so do not blame strangers for that.
-            let fills = |parts: &[Part]| full != Part::Quota && parts.contains(&full);
-            for (holder, _) in self.holders.iter().filter(|(_, parts)| fills(parts)) {
-                cx.note_excess(holder, &STORED);
+            let fills = |parts: &[Partition]| full != Partition::Quota && parts.contains(&full);
+            for (sender, _) in self.heavy_senders.iter().filter(|(_, parts)| fills(parts)) {
+                cx.record_limit_hit(sender, &STORED);
             }
         }
         false
     }
 
-    /// Like [`Self::take`], but returns `None` if a recount is needed first.
-    fn try_take(
+    /// Like [`Self::reserve`], but returns `None` if a recount is needed first.
+    fn try_reserve(
         &mut self,
         cx: &Context,
         account: &Account,
         demand: &Demand,
         settings: &OfflineSettings,
     ) -> Option<bool> {
-        if self.is_newer_than(CACHE_TIME) && !self.is_outrun(cx, demand, settings) && self.take(demand) {
+        if self.is_newer_than(CACHE_TTL) && !self.may_be_stale(cx, demand, settings) && self.reserve(demand) {
             return Some(true);
         }
         if !cx.is_standalone() {
-            self.note_readers(cx, account);
+            self.update_readers(cx, account);
             if self.full_recounts < CLUSTER_RECOUNTS {
                 return None;
             }
@@ -322,7 +331,7 @@ impl Count {
 
     /// Allows new recounts after a login or logout, because that session may have drained the queue on another node.
     /// Senders cannot trigger this, so a flood still causes few queries.
-    fn note_readers(&mut self, cx: &Context, account: &Account) {
+    fn update_readers(&mut self, cx: &Context, account: &Account) {
         let resources = cx.resources(&account.jid);
         let available = resources.iter().filter(|entry| entry.priority.is_some());
         let readers: HashSet<_> = available.map(|entry| (entry.node, entry.generation)).collect();
@@ -333,11 +342,11 @@ impl Count {
     }
 
     /// Adds a message if it fits, conservatively assuming that nothing has been delivered since the last recount.
-    fn take(&mut self, demand: &Demand) -> bool {
+    fn reserve(&mut self, demand: &Demand) -> bool {
         let has_room = demand.fits(|part| self.used(part));
         if has_room {
             let (rows, bytes) = (1, demand.size);
-            for (part, _) in &demand.parts {
+            for (part, _) in &demand.partitions {
                 add(self.added.entry(*part).or_default(), LogUsage { rows, bytes });
             }
         }
@@ -345,30 +354,30 @@ impl Count {
     }
 
     /// Returns whether a flood arriving through several nodes may have made the count too stale to use for this sender.
-    fn is_outrun(&self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> bool {
+    fn may_be_stale(&self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> bool {
         if demand.trust != Trust::RemoteStranger || cx.is_standalone() {
             return false;
         }
-        let added = self.added(Part::RemoteStrangers);
-        added.rows >= settings.max_messages.div_ceil(CLUSTER_PART)
-            || added.bytes >= settings.max_bytes.div_ceil(CLUSTER_PART)
+        let added = self.added(Partition::RemoteStrangers);
+        added.rows >= settings.max_messages.div_ceil(CLUSTER_RECOUNT_DIVISOR)
+            || added.bytes >= settings.max_bytes.div_ceil(CLUSTER_RECOUNT_DIVISOR)
     }
 
     fn is_newer_than(&self, age: Duration) -> bool {
         self.counted_at.is_some_and(|at| at.elapsed() < age)
     }
 
-    fn used(&self, part: Part) -> LogUsage {
+    fn used(&self, part: Partition) -> LogUsage {
         let mut usage = self.counted(part);
         add(&mut usage, self.added(part));
         usage
     }
 
-    fn counted(&self, part: Part) -> LogUsage {
+    fn counted(&self, part: Partition) -> LogUsage {
         self.counted.get(&part).copied().unwrap_or(self.estimate)
     }
 
-    fn added(&self, part: Part) -> LogUsage {
+    fn added(&self, part: Partition) -> LogUsage {
         self.added.get(&part).copied().unwrap_or_default()
     }
 }

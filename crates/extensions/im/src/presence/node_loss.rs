@@ -12,7 +12,7 @@ use router::{Account, Context, Flow, Session, SessionEntry};
 
 use crate::contact::{
     State,
-    audience::{addressed, available, may_see, send_to_session, unavailable},
+    audience::{addressed, available_sessions, may_see, send_to_session, unavailable},
 };
 
 /// Maximum number of peer sessions whose directed presence is tracked. (The owning node limits the recipients per
@@ -61,8 +61,8 @@ impl RemoteDirected {
 /// Sends unavailable presence for `lost` to everyone on this node who could see them, and to contacts on remote
 /// servers.
 pub(super) async fn announce(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
-    announce_to_other_servers(cx, lost);
-    announce_here(directed, cx, lost).await;
+    announce_to_remote_servers(cx, lost);
+    announce_locally(directed, cx, lost).await;
 }
 
 /// Replaces unavailable presence that was in flight to this node when the sender's node failed.
@@ -74,10 +74,10 @@ pub(super) async fn announce_departed(directed: &RemoteDirected, cx: &Context, d
             .iter()
             .any(|successor| successor.jid == entry.jid && successor.priority.is_some())
     });
-    announce_here(directed, cx, &departed).await;
+    announce_locally(directed, cx, &departed).await;
 }
 
-async fn announce_here(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
+async fn announce_locally(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
     for entry in lost {
         for to in directed.take(&entry.jid) {
             cx.send(unavailable(&entry.jid).to(to)).await;
@@ -95,7 +95,7 @@ async fn announce_here(directed: &RemoteDirected, cx: &Context, lost: &[Arc<Sess
 
 /// Notifies contacts on remote servers. The surviving node with the lowest ID does this for the whole cluster, in the
 /// background because it can take a long time after a busy node fails.
-fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
+fn announce_to_remote_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     let me = cx.node();
     let available = lost.iter().filter(|entry| entry.is_shown());
     let lost: Vec<Jid> = available.map(|entry| entry.jid.clone()).collect();
@@ -106,7 +106,7 @@ fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
     let context = cx.clone();
     cx.spawn(async move {
         for session in lost {
-            for contact in contacts_elsewhere(&context, &session).await {
+            for contact in remote_watchers(&context, &session).await {
                 // The client may have reconnected in the meantime.
                 if !context.is_bound(&session) {
                     context.send(unavailable(&session).to(contact)).await;
@@ -117,7 +117,7 @@ fn announce_to_other_servers(cx: &Context, lost: &[Arc<SessionEntry>]) {
 }
 
 /// Returns the remote contacts who can see the account's presence, or an empty list if the database is unavailable.
-async fn contacts_elsewhere(cx: &Context, session: &Jid) -> Vec<Jid> {
+async fn remote_watchers(cx: &Context, session: &Jid) -> Vec<Jid> {
     let Ok(Some(account)) = cx.find_account(&session.to_bare()).await else {
         return Vec::new();
     };
@@ -146,7 +146,7 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
     for account in accounts {
         for watcher in cx.shared_watchers(&sharing, &account) {
             let known = viewers.entry(account.clone()).or_default();
-            for session in available(cx, &watcher) {
+            for session in available_sessions(cx, &watcher) {
                 if known.iter().all(|other| other.generation != session.generation) {
                     known.push(session);
                 }
@@ -160,7 +160,7 @@ fn viewers(cx: &Context, lost: &[Arc<SessionEntry>]) -> HashMap<Jid, Vec<Arc<Ses
 fn watched_by_roster(account: &Account) -> impl Iterator<Item = Jid> + use<> {
     let contacts = account.loaded().map(|profile| {
         let contacts = profile.contacts();
-        let seen = contacts.iter().filter(|(_, item)| State::of(Some(item)).to);
+        let seen = contacts.iter().filter(|(_, item)| State::from_item(Some(item)).to);
         seen.map(|(jid, _)| jid.clone()).collect::<Vec<_>>()
     });
     contacts.into_iter().flatten().chain([account.jid.clone()])

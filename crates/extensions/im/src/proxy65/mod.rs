@@ -34,7 +34,7 @@ pub const XEPS: &[Xep] = &[Xep(65, "1.8.2")];
 /// Time allowed for a client to complete the SOCKS5 handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time a connection waits for the sender to activate the bytestream.
-const WAITING_MAX: Duration = Duration::from_secs(120);
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The file transfer proxy, which acts as both a SOCKS5 server and an XMPP service.
 pub struct Proxy {
@@ -83,7 +83,7 @@ async fn serve_client(proxy: Arc<Proxy>, accepted: Accepted) {
         return;
     };
     if let Some(id) = proxy.waiting.add(&destination, Client { socket, permit }) {
-        sleep(WAITING_MAX).await;
+        sleep(ACTIVATION_TIMEOUT).await;
         proxy.waiting.remove(&destination, id);
     }
 }

@@ -14,7 +14,7 @@ use crate::proxy65::waiting::Client;
 /// Size of the copy buffer for each direction.
 const BUFFER_BYTES: usize = 32 * 1024;
 /// Maximum duration of a transfer. Also cleans up connections whose clients have vanished.
-const TRANSFER_MAX: Duration = Duration::from_secs(12 * 3600);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
 /// Copies data in both directions until the clients close their connections, either one fails, or the transfer times
 /// out.
@@ -26,7 +26,7 @@ pub(super) async fn run([one, other]: [Client; 2], rate: Rate) {
     let (from_other, to_other) = split(other.socket);
     let both = async { tokio::try_join!(copy(from_one, to_other, rate), copy(from_other, to_one, rate)) };
     // Errors need no reporting: the clients know the file size and can detect a truncated transfer.
-    let _ = timeout(TRANSFER_MAX, both).await;
+    let _ = timeout(TRANSFER_TIMEOUT, both).await;
 }
 
 async fn copy(mut from: ReadHalf<Socket>, mut to: WriteHalf<Socket>, rate: Rate) -> io::Result<()> {

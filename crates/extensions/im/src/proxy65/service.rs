@@ -16,22 +16,22 @@ const NAME: &str = "SOCKS5 Bytestreams";
 
 impl Proxy {
     /// Handles an IQ request and returns the result's payload, if any.
-    fn answer(&self, flow: &Flow<'_>) -> Result<Option<Element>, StanzaError> {
+    fn handle_iq(&self, flow: &Flow<'_>) -> Result<Option<Element>, StanzaError> {
         let payload = flow.stanza.children.first().ok_or(Condition::BadRequest)?;
         let is_set = flow.stanza.kind == Kind::Iq(IqType::Set);
         match (payload.name(), payload.ns()) {
             ("query", ns::DISCO_INFO) if !is_set => Ok(Some(info())),
             ("query", ns::DISCO_ITEMS) if !is_set => Ok(Some(Items::default().to_element())),
             ("query", ns::BYTESTREAMS) => match ProxyRequest::parse(&payload.to_element(), is_set)? {
-                ProxyRequest::Address => self.address(flow).map(Some),
-                ProxyRequest::Activate { stream, target } => self.join(flow, &stream, &target).map(|()| None),
+                ProxyRequest::Address => self.streamhost(flow).map(Some),
+                ProxyRequest::Activate { stream, target } => self.activate(flow, &stream, &target).map(|()| None),
             },
             _ => Err(Condition::ServiceUnavailable.into()),
         }
     }
 
-    fn address(&self, flow: &Flow<'_>) -> Result<Element, StanzaError> {
-        let (proxy, host) = proxy_of_user(flow)?;
+    fn streamhost(&self, flow: &Flow<'_>) -> Result<Element, StanzaError> {
+        let (proxy, host) = authorize(flow)?;
         let settings = self.settings.load();
         let address = match settings.address.as_str() {
             "" => host,
@@ -41,8 +41,8 @@ impl Proxy {
     }
 
     /// Activates a bytestream and starts relaying between the requester's and the target's connections.
-    fn join(&self, flow: &Flow<'_>, stream: &str, target: &str) -> Result<(), StanzaError> {
-        proxy_of_user(flow)?;
+    fn activate(&self, flow: &Flow<'_>, stream: &str, target: &str) -> Result<(), StanzaError> {
+        authorize(flow)?;
         let requester = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
         let destination = destination(stream, requester.as_str(), target);
         let clients = self.waiting.take_both(&destination).ok_or_else(|| {
@@ -57,7 +57,7 @@ impl Proxy {
 }
 
 /// Checks that the sender is a registered user of the proxy's host. Returns the proxy's JID and that host.
-fn proxy_of_user<'a>(flow: &'a Flow<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
+fn authorize<'a>(flow: &'a Flow<'_>) -> Result<(&'a Jid, &'a str), StanzaError> {
     let proxy = flow.stanza.to.as_ref().ok_or(Condition::BadRequest)?;
     let host = proxy.domain().strip_prefix(Proxy::PREFIX).unwrap_or_default();
     let is_user = flow.sender.is_some_and(|session| {
@@ -93,8 +93,8 @@ impl Service for Proxy {
             Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
             Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
         }
-        let answer = self.answer(flow)?;
-        cx.send(flow.stanza.result(answer.as_ref())).await;
+        let response = self.handle_iq(flow)?;
+        cx.send(flow.stanza.result(response.as_ref())).await;
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use base::{
 pub struct Settings {
     /// Hostname or IP address that clients use to reach the proxy (XEP-0065). Leave empty to use their host's domain.
     /// In a cluster, each node needs its own value. To enable the proxy, set proxy65.listen.
-    #[property("proxy65.address", "File transfer proxy address", text = PROXY)]
+    #[property("proxy65.address", "File transfer proxy address", text = HOSTNAME_OR_IP)]
     #[effects(RevealsContent, LastingAccess)]
     pub address: String,
     /// Bandwidth limit per transfer, in bytes per second.
@@ -23,7 +23,7 @@ pub struct Settings {
     pub rate: Rate,
 }
 
-const PROXY: Check = Check {
+const HOSTNAME_OR_IP: Check = Check {
     allowed: StaticText("a hostname, an IP address or an empty value"),
     is_allowed: |text| {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".:-".contains(&byte);

@@ -32,13 +32,13 @@ pub(super) async fn accept(stream: &mut (impl AsyncRead + AsyncWrite + Unpin + S
         _ => Vec::new(),
     };
     if !is_hash(&name) {
-        let refusal = [VERSION, NOT_ALLOWED, 0, DOMAIN_NAME, 0, 0, 0];
-        stream.write_all(&refusal).await?;
+        let rejection = [VERSION, NOT_ALLOWED, 0, DOMAIN_NAME, 0, 0, 0];
+        stream.write_all(&rejection).await?;
         return Err(io::ErrorKind::InvalidData.into());
     }
     let _port: [u8; 2] = read(stream).await?;
-    let answer: [&[u8]; 3] = [&[VERSION, SUCCEEDED, 0, DOMAIN_NAME, length], &name, &[0, 0]];
-    stream.write_all(&answer.concat()).await?;
+    let response: [&[u8]; 3] = [&[VERSION, SUCCEEDED, 0, DOMAIN_NAME, length], &name, &[0, 0]];
+    stream.write_all(&response.concat()).await?;
     Ok(String::from_utf8_lossy(&name).to_ascii_lowercase())
 }
 
@@ -76,39 +76,39 @@ mod tests {
     }
 
     /// Runs the handshake on `sent`, returning the destination and everything the proxy wrote.
-    async fn outcome(sent: &[u8]) -> (Option<String>, Vec<u8>) {
+    async fn handshake(sent: &[u8]) -> (Option<String>, Vec<u8>) {
         let (mut client, mut server) = duplex(1024);
         client.write_all(sent).await.unwrap();
         let destination = accept(&mut server).await.ok();
         drop(server);
-        let mut answers = Vec::new();
-        client.read_to_end(&mut answers).await.unwrap();
-        (destination, answers)
+        let mut responses = Vec::new();
+        client.read_to_end(&mut responses).await.unwrap();
+        (destination, responses)
     }
 
     #[tokio::test]
-    async fn a_client_gets_a_connection_to_a_hash() {
-        let (destination, answers) = outcome(&request(CONNECT, DOMAIN_NAME, HASH)).await;
+    async fn accepts_hash_destination() {
+        let (destination, responses) = handshake(&request(CONNECT, DOMAIN_NAME, HASH)).await;
         assert_eq!(destination, Some(HASH.to_ascii_lowercase()));
         let expected: [&[u8]; 3] = [&[5, 0, 5, 0, 0, 3, 40], HASH.as_bytes(), &[0, 0]];
-        assert_eq!(answers, expected.concat());
+        assert_eq!(responses, expected.concat());
     }
 
     #[tokio::test]
-    async fn nobody_gets_a_connection_to_another_computer() {
+    async fn rejects_non_bytestream_requests() {
         for sent in [
             request(CONNECT, DOMAIN_NAME, "example.org"),
             request(CONNECT, 1, HASH),
             request(2, DOMAIN_NAME, HASH),
         ] {
-            let (destination, answers) = outcome(&sent).await;
+            let (destination, responses) = handshake(&sent).await;
             assert_eq!(
-                (destination, &answers[..4]),
+                (destination, &responses[..4]),
                 (None, &[5, 0, 5, NOT_ALLOWED][..]),
                 "{sent:?}"
             );
         }
-        let (destination, answers) = outcome(&[5, 1, 2]).await;
-        assert_eq!((destination, answers), (None, vec![5, NO_ACCEPTABLE_METHOD]));
+        let (destination, responses) = handshake(&[5, 1, 2]).await;
+        assert_eq!((destination, responses), (None, vec![5, NO_ACCEPTABLE_METHOD]));
     }
 }

@@ -7,7 +7,7 @@ use protocol::{Child, Condition, Element, IqType, Jid, Stanza, StanzaError, ns};
 use router::{Context, RequestError};
 use storage::{JidHash, SharedBlocklist, SharedListState, StorageError};
 
-use super::{ENTRIES, ENTRIES_MAX, INTERVAL, RETRY_TIME};
+use super::{ENTRIES, ENTRIES_MAX, FETCH_INTERVAL, RETRY_DELAY};
 
 /// Number of items requested per page. A page fits in a 256 KiB stanza even if each item carries a report.
 const PAGE_ITEMS: u32 = 250;
@@ -37,15 +37,15 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
     let before = blocklist.shared_entries(list.id).await?;
     let fetched = tokio::time::timeout(LIST_TIMEOUT, subscribe_and_fetch(cx, list)).await;
     let now = cx.storage().now();
-    let (mut fetched, refusal) = match fetched.unwrap_or(Err(RequestError::Timeout)) {
-        Ok(answers) => answers,
+    let (mut fetched, rejection) = match fetched.unwrap_or(Err(RequestError::Timeout)) {
+        Ok(responses) => responses,
         Err(error) => {
-            let (service, node, detail) = (&list.service, &list.node, detail(&error));
+            let (service, node, detail) = (&list.service, &list.node, summarize(&error));
             tracing::warn!(
                 target: "features", service, node, detail,
                 "failed to fetch shared blocklist; retrying in 5 min"
             );
-            let failed = blocklist.set_shared_state(list.id, SharedListState::Failed, &detail, None, now + RETRY_TIME);
+            let failed = blocklist.set_shared_state(list.id, SharedListState::Failed, &detail, None, now + RETRY_DELAY);
             return failed.await;
         }
     };
@@ -53,24 +53,24 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
     // An incomplete fetch cannot prove that an entry was removed. An oversized list, by contrast, is replaced with the
     // prefix that was fetched.
     let removed: Vec<JidHash> = if fetched.state == SharedListState::Incomplete {
-    Vec::new()
+        Vec::new()
     } else {
-    before.difference(&fetched.entries).copied().collect()
+        before.difference(&fetched.entries).copied().collect()
     };
     let added: Vec<JidHash> = fetched.entries.difference(&before).copied().collect();
     if !blocklist.change_shared(list.id, &removed, &added, ENTRIES_MAX).await? {
         fetched.state = SharedListState::TooLong;
     }
 
-    let (state, detail) = match (fetched.state, refusal) {
-        (SharedListState::Current, Some(refusal)) => (SharedListState::Unsubscribed, detail(&refusal)),
+    let (state, detail) = match (fetched.state, rejection) {
+        (SharedListState::Current, Some(rejection)) => (SharedListState::Unsubscribed, summarize(&rejection)),
         (state, _) => (state, String::new()),
     };
     if state == SharedListState::TooLong {
-        ENTRIES.count_refusal();
+        ENTRIES.count_rejection();
     }
     blocklist
-        .set_shared_state(list.id, state, &detail, Some(now), now + INTERVAL)
+        .set_shared_state(list.id, state, &detail, Some(now), now + FETCH_INTERVAL)
         .await
 }
 
@@ -86,16 +86,16 @@ async fn subscribe_and_fetch(
     cx: &Context,
     list: &SharedBlocklist,
 ) -> Result<(Fetched, Option<RequestError>), RequestError> {
-    let refusal = match subscribe(cx, list).await {
+    let rejection = match subscribe(cx, list).await {
         Ok(()) => None,
-        Err(refusal @ RequestError::Refused(_)) => Some(refusal),
+        Err(rejection @ RequestError::Rejected(_)) => Some(rejection),
         Err(error) => return Err(error),
     };
     let fetched = match fetch(cx, list, Query::Items).await {
         Err(error) if may_be_too_large(&error) => fetch(cx, list, Query::Ids).await,
         fetched => fetched,
     };
-    Ok((fetched?, refusal))
+    Ok((fetched?, rejection))
 }
 
 /// Subscribes the host to the list. Repeated before every fetch, because a service may lose its subscriptions.
@@ -104,16 +104,19 @@ async fn subscribe(cx: &Context, list: &SharedBlocklist) -> Result<(), RequestEr
         .attr("node", &list.node)
         .attr("jid", &list.host);
     let request = Element::new("pubsub", ns::PUBSUB).child(subscribe);
-    let answer = match ask(cx, list, IqType::Set, &request).await {
-        Err(RequestError::Refused(error)) if error.condition == Condition::Conflict => return Ok(()),
-        answer => answer?,
+    let response = match send_request(cx, list, IqType::Set, &request).await {
+        Err(RequestError::Rejected(error)) if error.condition == Condition::Conflict => return Ok(()),
+        response => response?,
     };
-    let subscription = answer
+    let subscription = response
         .as_ref()
-        .and_then(|answer| answer.find("subscription", ns::PUBSUB));
+        .and_then(|response| response.find("subscription", ns::PUBSUB));
     match subscription.and_then(|subscription| subscription.get("subscription")) {
         None | Some("subscribed") => Ok(()),
-        Some(_) => Err(refused(Condition::NotAuthorized, "the subscription is pending approval")),
+        Some(_) => Err(rejected(
+            Condition::NotAuthorized,
+            "the subscription is pending approval",
+        )),
     }
 }
 
@@ -121,7 +124,7 @@ async fn subscribe(cx: &Context, list: &SharedBlocklist) -> Result<(), RequestEr
 /// stanza, which can exceed either server's size limit.
 fn may_be_too_large(error: &RequestError) -> bool {
     match error {
-        RequestError::Refused(error) => matches!(
+        RequestError::Rejected(error) => matches!(
             error.condition,
             Condition::PolicyViolation | Condition::ResourceConstraint | Condition::NotAcceptable
         ),
@@ -133,10 +136,10 @@ fn may_be_too_large(error: &RequestError) -> bool {
 async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fetched, RequestError> {
     let (mut entries, mut seen, mut after) = (HashSet::new(), HashSet::new(), None);
     let state = loop {
-        let answer = ask(cx, list, IqType::Get, &query.request(&list.node, after.take())).await?;
+        let response = send_request(cx, list, IqType::Get, &query.request(&list.node, after.take())).await?;
         // Do not mistake a response with no list for an empty list.
-        let page = answer.as_ref().and_then(|answer| query.page(answer));
-        let page = page.ok_or_else(|| refused(Condition::BadRequest, "the response contains no item list"))?;
+        let page = response.as_ref().and_then(|response| query.parse_page(response));
+        let page = page.ok_or_else(|| rejected(Condition::BadRequest, "the response contains no item list"))?;
 
         let before = seen.len();
         let mut ids = page.ids.iter();
@@ -193,12 +196,12 @@ impl Query {
         request.child(set)
     }
 
-    fn page(self, answer: &Element) -> Option<Page<'_>> {
+    fn parse_page(self, response: &Element) -> Option<Page<'_>> {
         let (items, id) = match self {
-            Self::Items => (answer.find("items", ns::PUBSUB)?, "id"),
-            Self::Ids => (answer.is("query", ns::DISCO_ITEMS).then_some(answer)?, "name"),
+            Self::Items => (response.find("items", ns::PUBSUB)?, "id"),
+            Self::Ids => (response.is("query", ns::DISCO_ITEMS).then_some(response)?, "name"),
         };
-        let set = answer.find("set", ns::RSM);
+        let set = response.find("set", ns::RSM);
         let text = |name: &str| Some(set?.find(name, ns::RSM)?.own_text());
         Some(Page {
             ids: items.elements().filter_map(|item| item.get(id)).collect(),
@@ -209,7 +212,7 @@ impl Query {
 }
 
 /// Sends an IQ from the subscribing host to the list's service and returns the response payload.
-async fn ask(
+async fn send_request(
     cx: &Context,
     list: &SharedBlocklist,
     kind: IqType,
@@ -220,21 +223,26 @@ async fn ask(
         .parse::<Jid>()
         .ok()
         .filter(|host| cx.hosts().contains(host.domain()));
-    let host = host.ok_or_else(|| refused(Condition::NotAllowed, "the host that subscribes to the list is not served"))?;
+    let host = host.ok_or_else(|| {
+        rejected(
+            Condition::NotAllowed,
+            "the host that subscribes to the list is not served",
+        )
+    })?;
     let service = list.service.parse::<Jid>();
-    let service = service.map_err(|_| RequestError::Refused(Condition::JidMalformed.into()))?;
+    let service = service.map_err(|_| RequestError::Rejected(Condition::JidMalformed.into()))?;
     let request = Stanza::iq(kind).from(host).to(service).child(payload);
-    let answer = cx.request(request, REQUEST_TIMEOUT).await?;
-    Ok(answer.children.first().map(Child::to_element))
+    let response = cx.request(request, REQUEST_TIMEOUT).await?;
+    Ok(response.children.first().map(Child::to_element))
 }
 
-fn refused(condition: Condition, text: &'static str) -> RequestError {
-    RequestError::Refused(StanzaError::with_text(condition, text))
+fn rejected(condition: Condition, text: &'static str) -> RequestError {
+    RequestError::Rejected(StanzaError::with_text(condition, text))
 }
 
 /// Summarizes an error for storing with the list's state.
-fn detail(error: &RequestError) -> String {
-    let RequestError::Refused(error) = error else {
+fn summarize(error: &RequestError) -> String {
+    let RequestError::Rejected(error) = error else {
         return error.to_string();
     };
     let condition = error.condition.as_str();

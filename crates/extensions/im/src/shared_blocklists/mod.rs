@@ -24,13 +24,13 @@ pub(crate) const ENTRIES: Limit = Limit {
     subject: "Entries in a shared blocklist",
     unit: Unit::Count,
     bounds: &[("list", Bound::Fixed(ENTRIES_MAX as usize))],
-    excess: "Further entries are ignored, and the list's state reports that it is too long.",
+    when_exceeded: "Further entries are ignored, and the list's state reports that it is too long.",
 };
 
 /// Interval between full fetches, which pick up changes whose notifications were lost.
-const INTERVAL: Duration = Duration::from_hours(1);
+const FETCH_INTERVAL: Duration = Duration::from_hours(1);
 /// Delay before fetching again after a failure.
-const RETRY_TIME: Duration = Duration::from_mins(5);
+const RETRY_DELAY: Duration = Duration::from_mins(5);
 
 /// Applies change notifications for shared blocklists.
 pub(crate) struct SharedBlocklists;
@@ -84,9 +84,9 @@ async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageE
     } else if has_room {
         return Ok(());
     } else {
-        ENTRIES.count_refusal();
+        ENTRIES.count_rejection();
         SharedListState::TooLong
     };
-    let due_at = cx.storage().now() + RETRY_TIME;
+    let due_at = cx.storage().now() + RETRY_DELAY;
     blocklist.set_shared_state(list, state, "", None, due_at).await
 }

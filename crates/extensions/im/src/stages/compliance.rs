@@ -18,13 +18,13 @@ use router::{
 };
 use storage::{HostId, LogOwner, Storage, StoredMessage};
 
-/// Capacity of [`Recent`] and of [`Replays`].
+/// Capacity of [`RecentMessages`] and of [`Replays`].
 const RECENT_MAX: usize = 10_000;
 
 /// Deduplicates room messages, which a room sends separately to each of a user's devices. Maps the hash of each recent
 /// message to the first device that received it.
 #[derive(Default)]
-struct Recent(Mutex<HashMap<u64, Option<Jid>>>);
+struct RecentMessages(Mutex<HashMap<u64, Option<Jid>>>);
 
 /// Hashes of recently recorded MAM results and last published items, which remote servers resend for every device and
 /// login.
@@ -36,7 +36,7 @@ pub(crate) struct Compliance {
     storage: Storage,
     hosts: Arc<Hosts>,
     trust_policy: Arc<TrustPolicy>,
-    recently_recorded: Recent,
+    recently_recorded: RecentMessages,
     recorded_replays: Replays,
 }
 
@@ -46,7 +46,7 @@ impl Compliance {
             storage: core.storage.clone(),
             hosts: core.hosts.clone(),
             trust_policy: core.trust_policy.clone(),
-            recently_recorded: Recent::default(),
+            recently_recorded: RecentMessages::default(),
             recorded_replays: Replays::default(),
         }
     }
@@ -61,8 +61,11 @@ impl Compliance {
     /// # Errors
     /// Fails if the database write queue is full. A message that cannot be recorded is not sent.
     fn record_sent(&self, router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), StanzaError> {
-        match flow.sender.and_then(|it| self.hosts.recording(it.jid.domain())) {
-            Some(host) if is_recorded(&flow.stanza) => self.add_record(router, host, flow, Trust::Trusted),
+        match flow
+            .sender
+            .and_then(|it| self.hosts.compliance_host_id(it.jid.domain()))
+        {
+            Some(host) if is_recordable(&flow.stanza) => self.add_record(router, host, flow, Trust::Trusted),
             _ => Ok(()),
         }
     }
@@ -78,7 +81,7 @@ impl Compliance {
     /// Records an inbound message for a local account. See [`Self::record_sent`] for errors.
     fn record_received(&self, router: &Arc<Router>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
         let (domain, message) = (account.jid.domain(), &flow.stanza);
-        let Some((host, from)) = self.hosts.recording(domain).zip(message.from.as_ref()) else {
+        let Some((host, from)) = self.hosts.compliance_host_id(domain).zip(message.from.as_ref()) else {
             return Ok(());
         };
 
@@ -129,11 +132,11 @@ impl Compliance {
         let domain = self
             .trust_policy
             .is_relay(to)
-            .then(|| self.hosts.above(to.domain()))
+            .then(|| self.hosts.parent_of(to.domain()))
             .flatten();
-        match domain.and_then(|domain| self.hosts.recording(domain).zip(Some(domain))) {
+        match domain.and_then(|domain| self.hosts.compliance_host_id(domain).zip(Some(domain))) {
             Some((host, domain)) if self.is_arrival(flow, from, domain) => {
-                self.add_record(router, host, flow, self.trust_policy.trust_of_server(from))
+                self.add_record(router, host, flow, self.trust_policy.trust_for_server(from))
             }
             _ => Ok(()),
         }
@@ -142,16 +145,16 @@ impl Compliance {
     /// Returns whether a recordable message is entering `host` from outside. Messages from the host's own users and
     /// rooms have already been recorded.
     fn is_arrival(&self, flow: &Flow<'_>, from: &Jid, host: &str) -> bool {
-        let is_own =
-            from.domain() == host || self.trust_policy.is_relay(from) && self.hosts.above(from.domain()) == Some(host);
+        let is_own = from.domain() == host
+            || self.trust_policy.is_relay(from) && self.hosts.parent_of(from.domain()) == Some(host);
         !is_own && is_first_hop(flow)
     }
 
     fn add_record(&self, router: &Arc<Router>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
         let (message, id) = (&flow.stanza, self.storage.log().next_id());
         let stranger = match trust {
-        Trust::RemoteStranger => message.from.as_ref(),
-        _ => None,
+            Trust::RemoteStranger => message.from.as_ref(),
+            _ => None,
         };
         let view = self.trust_policy.view(message);
         let sender = flow.publisher.as_ref().or(view.author()).map_or("", Jid::as_str);
@@ -164,7 +167,7 @@ impl Compliance {
         flow.keep_commit();
         router.message_log().throttle_sender(flow);
         if stranger.is_some()
-        && let Some(archive) = router.features().ports().archive.as_deref()
+            && let Some(archive) = router.features().ports().archive.as_deref()
         {
             archive.stranger_recorded(&router.context(), host, message);
         }
@@ -172,7 +175,7 @@ impl Compliance {
     }
 }
 
-impl Recent {
+impl RecentMessages {
     /// Remembers the message. Returns `false` if another of the account's devices has just received it.
     fn add(&self, message: &Stanza, account: &Account) -> bool {
         let mut hashes = self.0.lock();
@@ -219,11 +222,11 @@ impl Replays {
 
 /// Returns whether the message is recordable and this is the first node to handle it.
 fn is_first_hop(flow: &Flow<'_>) -> bool {
-    flow.hops == 0 && !flow.local_only() && is_recorded(&flow.stanza)
+    flow.hops == 0 && !flow.local_only() && is_recordable(&flow.stanza)
 }
 
 /// Returns whether `stanza` is a message with more than chat states and receipts, or a subscription stanza with text.
-fn is_recorded(stanza: &Stanza) -> bool {
+fn is_recordable(stanza: &Stanza) -> bool {
     use PresenceType::{Subscribe, Subscribed, Unsubscribe, Unsubscribed};
     let view = StanzaView::new(stanza);
     match stanza.kind {

@@ -6,7 +6,7 @@ mod compliance;
 
 use std::sync::Arc;
 
-use antispam::{Antispam, Quarantine, RemoteRates, Senders, ServerBlocklist, Strangers, YoungQuotas};
+use antispam::{Antispam, NewAccountQuotas, Quarantine, RemoteRates, Senders, ServerBlocklist, Strangers};
 use push::{AbsentMembers, Devices, Waker};
 use router::{
     Core, Extensions, Feature,
@@ -29,7 +29,7 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
         Stage::new(FromClient, builtin::isolate_self_test),
         Stage::of(FromClient, &antispam.blocklist, ServerBlocklist::block_sent),
         Stage::new(FromClient, builtin::sender_filters),
-        Stage::of(FromClient, &antispam.young, YoungQuotas::limit_recipients),
+        Stage::of(FromClient, &antispam.new_accounts, NewAccountQuotas::limit_recipients),
         Stage::new(FromClient, builtin::apply_policy),
         // Must precede `remember_correspondent`, after which the recipient is no longer a stranger.
         Stage::of(FromClient, &antispam.strangers, Strangers::watch_sent),

@@ -16,7 +16,7 @@ use crate::offline::{JULIET, ROMEO, messages, says};
 struct Page {
     /// Each result's ID, body and timestamp.
     results: Vec<(String, String, i64)>,
-    end: Element,
+    fin: Element,
 }
 
 impl Page {
@@ -30,12 +30,12 @@ impl Page {
 
     /// Returns the text of the named child of `<set/>`.
     fn rsm(&self, name: &str) -> Option<String> {
-        let set = self.end.find("set", ns::RSM)?;
+        let set = self.fin.find("set", ns::RSM)?;
         Some(set.find(name, ns::RSM)?.own_text())
     }
 
     fn is_complete(&self) -> bool {
-        self.end.get("complete") == Some("true")
+        self.fin.get("complete") == Some("true")
     }
 }
 
@@ -50,11 +50,11 @@ async fn query(client: &mut Client, fields: &[(&str, &str)], rsm: &str) -> Resul
          {fields}</x>"
     );
     let set = format!("<set xmlns='http://jabber.org/protocol/rsm'>{rsm}</set>");
-    ask(client, &format!("{form}{set}")).await
+    raw_query(client, &format!("{form}{set}")).await
 }
 
 /// Sends a `<query/>` containing `inside`, and returns the resulting page or the error condition.
-async fn ask(client: &mut Client, inside: &str) -> Result<Page, String> {
+async fn raw_query(client: &mut Client, inside: &str) -> Result<Page, String> {
     client.skips();
     client
         .sends(&format!(
@@ -68,7 +68,7 @@ async fn ask(client: &mut Client, inside: &str) -> Result<Page, String> {
             let payload = stanza.children[0].to_element();
             client.receives_nothing();
             if kind == protocol::IqType::Result {
-                return Ok(Page { results, end: payload });
+                return Ok(Page { results, fin: payload });
             }
             let condition = payload.elements().next().expect("an error has a condition");
             return Err(condition.name.to_string());
@@ -89,19 +89,19 @@ fn time(delay: &Delay) -> i64 {
     delay.stamp.as_microsecond()
 }
 
-async fn all(client: &mut Client) -> Vec<String> {
+async fn archived_texts(client: &mut Client) -> Vec<String> {
     let page = query(client, &[], "").await.expect("query should succeed");
     page.texts().into_iter().map(str::to_owned).collect()
 }
 
-async fn with(change: impl FnOnce(&mut ArchiveSettings)) -> Harness {
+async fn harness_with(change: impl FnOnce(&mut ArchiveSettings)) -> Harness {
     let mut settings = Settings::default();
     change(&mut settings.archive);
     Harness::with(settings).await
 }
 
 #[tokio::test]
-async fn both_parties_have_the_conversation_and_others_have_not() {
+async fn only_participants_can_read_conversation() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -110,9 +110,9 @@ async fn both_parties_have_the_conversation_and_others_have_not() {
     says(&mut juliet, ROMEO, "two").await;
     says(&mut romeo, JULIET, "three").await;
     for client in [&mut romeo, &mut juliet] {
-        assert_eq!(all(client).await, ["one", "two", "three"]);
+        assert_eq!(archived_texts(client).await, ["one", "two", "three"]);
     }
-    assert_eq!(all(&mut tybalt).await, [""; 0]);
+    assert_eq!(archived_texts(&mut tybalt).await, [""; 0]);
     tybalt.skips();
     for kind in ["get", "set"] {
         tybalt
@@ -120,14 +120,14 @@ async fn both_parties_have_the_conversation_and_others_have_not() {
                 "<iq type='{kind}' id='q' to='juliet@localhost'><query xmlns='urn:xmpp:mam:2'/></iq>"
             ))
             .await;
-        let answer = tybalt.next_stanza().expect("a response");
-        assert!(answer.kind.is_error(), "{}", answer.to_xml());
+        let response = tybalt.next_stanza().expect("a response");
+        assert!(response.kind.is_error(), "{}", response.to_xml());
         tybalt.receives_nothing();
     }
 }
 
 #[tokio::test]
-async fn pages_put_together_are_the_whole_conversation_in_order() {
+async fn paging_returns_whole_conversation_in_order() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
@@ -176,7 +176,7 @@ async fn pages_put_together_are_the_whole_conversation_in_order() {
         let total = page.rsm("count");
         assert_eq!(total.as_deref(), Some("50"), "{max}");
     }
-    let flipped = ask(
+    let flipped = raw_query(
         &mut romeo,
         "<set xmlns='http://jabber.org/protocol/rsm'><max>3</max><before/></set><flip-page/>",
     );
@@ -184,8 +184,8 @@ async fn pages_put_together_are_the_whole_conversation_in_order() {
 }
 
 #[tokio::test]
-async fn a_client_without_a_page_size_gets_a_limited_page() {
-    let harness = with(|archive| archive.page_messages = 10).await;
+async fn page_size_is_capped() {
+    let harness = harness_with(|archive| archive.page_messages = 10).await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
     for _ in 0..11 {
@@ -198,7 +198,7 @@ async fn a_client_without_a_page_size_gets_a_limited_page() {
 }
 
 #[tokio::test]
-async fn ids_that_the_archive_does_not_have_are_refused() {
+async fn unknown_ids_are_rejected() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -214,20 +214,26 @@ async fn ids_that_the_archive_does_not_have_are_refused() {
     for id in ["made up", "0000000000000", "' OR 1=1--", &expired, &foreign] {
         for element in ["after", "before"] {
             let rsm = format!("<{element}>{id}</{element}>");
-            let answer = query(&mut romeo, &[], &rsm).await;
-            assert_eq!(answer.expect_err("ID should be unknown"), "item-not-found", "{rsm}");
+            let response = query(&mut romeo, &[], &rsm).await;
+            assert_eq!(response.expect_err("ID should be unknown"), "item-not-found", "{rsm}");
         }
         for field in ["after-id", "before-id", "ids"] {
-            let answer = query(&mut romeo, &[(field, id)], "").await;
-            assert_eq!(answer.expect_err("ID should be unknown"), "item-not-found", "{field} {id}");
+            let response = query(&mut romeo, &[(field, id)], "").await;
+            assert_eq!(
+                response.expect_err("ID should be unknown"),
+                "item-not-found",
+                "{field} {id}"
+            );
         }
     }
-    let page = query(&mut romeo, &[], "<after/>").await.expect("an empty cursor should be accepted");
+    let page = query(&mut romeo, &[], "<after/>")
+        .await
+        .expect("an empty cursor should be accepted");
     assert_eq!(page.texts(), ["hi"]);
 }
 
 #[tokio::test]
-async fn results_are_filtered_by_the_other_party_time_and_id() {
+async fn results_are_filtered_by_jid_time_and_id() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     for (to, text) in [
@@ -268,7 +274,7 @@ async fn results_are_filtered_by_the_other_party_time_and_id() {
 
 /// The carbon, the offline message and the archive all use the same ID, and the sender cannot choose it.
 #[tokio::test]
-async fn a_message_has_one_id_on_every_way_to_its_recipient() {
+async fn stanza_id_is_same_on_every_delivery_path() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut phone = harness.client("juliet@localhost/phone").await;
@@ -296,7 +302,7 @@ async fn a_message_has_one_id_on_every_way_to_its_recipient() {
 }
 
 #[tokio::test]
-async fn a_client_that_has_read_the_archive_gets_no_offline_message_twice() {
+async fn messages_read_from_archive_are_not_redelivered() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
@@ -312,11 +318,11 @@ async fn a_client_that_has_read_the_archive_gets_no_offline_message_twice() {
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
     assert_eq!(messages(&mut juliet), [""; 0]);
-    assert_eq!(all(&mut juliet).await, ["read", "not read"]);
+    assert_eq!(archived_texts(&mut juliet).await, ["read", "not read"]);
 }
 
 #[tokio::test]
-async fn a_client_that_binds_with_copies_reads_waiting_messages_from_the_archive() {
+async fn bind2_with_carbons_leaves_offline_messages_to_archive() {
     for (request, expected) in [
         (
             "<enable xmlns='urn:xmpp:carbons:2'/>",
@@ -346,12 +352,12 @@ async fn a_client_that_binds_with_copies_reads_waiting_messages_from_the_archive
         let request = format!("<bind xmlns='urn:xmpp:bind:0'>{request}</bind>");
         let request = protocol::stream::tree::parse(request.as_bytes(), "").expect("valid XML");
         let cx = harness.router.context();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for feature in cx.features().iter() {
-            answers.extend(feature.bound_inline(&cx, &juliet.session, &request).await);
+            responses.extend(feature.bound_inline(&cx, &juliet.session, &request).await);
         }
-        let [metadata] = &answers[..] else {
-            panic!("{answers:?}");
+        let [metadata] = &responses[..] else {
+            panic!("{responses:?}");
         };
         let first = metadata.find("start", ns::MAM).and_then(|start| start.get("id"));
         assert_eq!(first, Some(earlier.to_string().as_str()));
@@ -365,7 +371,7 @@ async fn a_client_that_binds_with_copies_reads_waiting_messages_from_the_archive
 async fn users_choose_whose_messages_are_archived() {
     const ALWAYS: &str = "<always><jid>romeo@localhost</jid></always><never/>";
     const NEVER: &str = "<always/><never><jid>romeo@localhost</jid></never>";
-    let harness = with(|archive| archive.default = ArchiveRule::Roster).await;
+    let harness = harness_with(|archive| archive.default = ArchiveRule::Roster).await;
     harness.make_contacts("juliet@localhost", "nurse@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
     let mut nurse = harness.online("nurse@localhost/kitchen").await;
@@ -381,12 +387,12 @@ async fn users_choose_whose_messages_are_archived() {
         juliet.skips();
         if let Some((default, lists)) = preferences {
             let prefs = format!("<prefs xmlns='urn:xmpp:mam:2' default='{default}'>{lists}</prefs>");
-            let answer = format!("<iq type='result' id='p' to='{JULIET}'>{prefs}</iq>");
+            let response = format!("<iq type='result' id='p' to='{JULIET}'>{prefs}</iq>");
             juliet
-                .asks(&format!("<iq type='set' id='p'>{prefs}</iq>"), &answer)
+                .requests(&format!("<iq type='set' id='p'>{prefs}</iq>"), &response)
                 .await;
             juliet
-                .asks("<iq type='get' id='p'><prefs xmlns='urn:xmpp:mam:2'/></iq>", &answer)
+                .requests("<iq type='get' id='p'><prefs xmlns='urn:xmpp:mam:2'/></iq>", &response)
                 .await;
         }
         let log = harness.router.storage().log();
@@ -396,9 +402,13 @@ async fn users_choose_whose_messages_are_archived() {
             .expect("database call should succeed");
         says(&mut romeo, "juliet@localhost", "romeo").await;
         says(&mut nurse, "juliet@localhost", "nurse").await;
-        assert_eq!(messages(&mut juliet), ["romeo", "nurse"], "preferences should not affect delivery");
+        assert_eq!(
+            messages(&mut juliet),
+            ["romeo", "nurse"],
+            "preferences should not affect delivery"
+        );
         juliet.acknowledges();
-        assert_eq!(all(&mut juliet).await, expected, "{preferences:?}");
+        assert_eq!(archived_texts(&mut juliet).await, expected, "{preferences:?}");
     }
 }
 
@@ -420,13 +430,13 @@ async fn only_conversations_are_archived() {
             .await;
         assert_eq!(messages(&mut juliet).len(), 1, "{kind} {inside}");
         for client in [&mut romeo, &mut juliet] {
-            assert_eq!(all(client).await, [""; 0], "{kind} {inside}");
+            assert_eq!(archived_texts(client).await, [""; 0], "{kind} {inside}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
+async fn retraction_leaves_tombstone_in_both_archives() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -438,11 +448,15 @@ async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
                    <retract xmlns='urn:xmpp:message-retract:1' id='secret'/></message>";
     tybalt.sends(retract).await;
     harness.settled().await;
-    assert_eq!(all(&mut juliet).await, ["oops", ""], "only the author may retract a message");
+    assert_eq!(
+        archived_texts(&mut juliet).await,
+        ["oops", ""],
+        "only the author may retract a message"
+    );
     romeo.sends(retract).await;
     harness.settled().await;
-    assert_eq!(all(&mut juliet).await, ["", "", ""]);
-    assert_eq!(all(&mut romeo).await, ["", ""]);
+    assert_eq!(archived_texts(&mut juliet).await, ["", "", ""]);
+    assert_eq!(archived_texts(&mut romeo).await, ["", ""]);
     romeo.skips();
     romeo
         .sends("<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>")
@@ -455,7 +469,7 @@ async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
 }
 
 #[tokio::test]
-async fn the_old_form_of_a_retraction_leaves_a_tombstone_too() {
+async fn legacy_retraction_leaves_tombstone() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -467,13 +481,13 @@ async fn the_old_form_of_a_retraction_leaves_a_tombstone_too() {
         romeo.sends(&message).await;
     }
     harness.settled().await;
-    assert_eq!(all(&mut juliet).await, ["", ""]);
+    assert_eq!(archived_texts(&mut juliet).await, ["", ""]);
 }
 
 #[tokio::test]
-async fn messages_are_found_by_their_words() {
+async fn full_text_search_finds_messages() {
     const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
-    let harness = with(|archive| archive.has_full_text = true).await;
+    let harness = harness_with(|archive| archive.has_full_text = true).await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
     for text in ["Ay me", "Wherefore art thou Romeo", "Romeo, doff thy name"] {
@@ -489,15 +503,18 @@ async fn messages_are_found_by_their_words() {
     }
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
-    let refused = query(&mut romeo, &[(FIELD, "romeo")], "").await;
-    assert_eq!(refused.expect_err("search should be disabled"), "feature-not-implemented");
+    let rejected = query(&mut romeo, &[(FIELD, "romeo")], "").await;
+    assert_eq!(
+        rejected.expect_err("search should be disabled"),
+        "feature-not-implemented"
+    );
 }
 
 #[tokio::test]
-async fn a_search_reaches_the_beginning_of_a_long_archive() {
+async fn search_reaches_start_of_long_archive() {
     const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
     const MESSAGES: usize = 1100;
-    let harness = with(|archive| archive.has_full_text = true).await;
+    let harness = harness_with(|archive| archive.has_full_text = true).await;
     let mut romeo = harness.online(ROMEO).await;
     let log = harness.router.storage().log();
     let long = "o".repeat(100);
@@ -519,16 +536,16 @@ async fn a_search_reaches_the_beginning_of_a_long_archive() {
         };
         log.append(row).expect("queue should have capacity");
     }
-    let seldom = query(&mut romeo, &[(FIELD, "seldom")], "<before/>")
+    let rare = query(&mut romeo, &[(FIELD, "seldom")], "<before/>")
         .await
         .expect("a page");
-    assert_eq!(seldom.texts(), ["seldom 1", "seldom 551"]);
-    assert!(seldom.is_complete());
-    let often = query(&mut romeo, &[(FIELD, "often")], "<before/><max>2</max>")
+    assert_eq!(rare.texts(), ["seldom 1", "seldom 551"]);
+    assert!(rare.is_complete());
+    let common = query(&mut romeo, &[(FIELD, "often")], "<before/><max>2</max>")
         .await
         .expect("a page");
-    assert_eq!(often.texts(), ["often 1098", "often 1099"]);
-    assert!(!often.is_complete());
+    assert_eq!(common.texts(), ["often 1098", "often 1099"]);
+    assert!(!common.is_complete());
     // The index truncates both words to the same prefix.
     for (end, expected) in [("o", vec![format!("{long} 0")]), ("x", Vec::new())] {
         let word = format!("{}{end}", &long[..90]);
@@ -540,23 +557,24 @@ async fn a_search_reaches_the_beginning_of_a_long_archive() {
 }
 
 #[tokio::test]
-async fn accounts_tell_their_own_clients_about_the_archive() {
+async fn archive_features_are_advertised_only_to_owner() {
     const OWN: [&str; 4] = [
         "urn:xmpp:mam:2",
         "urn:xmpp:mam:2#extended",
         "urn:xmpp:mam:2#groupchat-field",
         "urn:xmpp:message-retract:1#tombstone",
     ];
-    const WORDS: &str = "urn:xmpp:fulltext:0";
+    const FULL_TEXT: &str = "urn:xmpp:fulltext:0";
     for (is_enabled, has_full_text) in [(true, false), (true, true), (false, true)] {
-        let harness = with(|archive| (archive.is_enabled, archive.has_full_text) = (is_enabled, has_full_text)).await;
+        let harness =
+            harness_with(|archive| (archive.is_enabled, archive.has_full_text) = (is_enabled, has_full_text)).await;
         let features = harness.router.features();
         let (own, others) = (features.account_features(true), features.account_features(false));
         for var in OWN {
             assert_eq!(own.contains(&var), is_enabled, "{var}");
             assert!(!others.contains(&var), "{var}");
         }
-        assert_eq!(own.contains(&WORDS), is_enabled && has_full_text);
+        assert_eq!(own.contains(&FULL_TEXT), is_enabled && has_full_text);
         let mut romeo = harness.online(ROMEO).await;
         assert_eq!(query(&mut romeo, &[], "").await.is_ok(), is_enabled);
         says(&mut romeo, "romeo@localhost", "note").await;
@@ -564,7 +582,7 @@ async fn accounts_tell_their_own_clients_about_the_archive() {
 }
 
 #[tokio::test]
-async fn archived_messages_are_deleted_after_their_time() {
+async fn retention_limits_delete_archived_messages() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
@@ -577,8 +595,10 @@ async fn archived_messages_are_deleted_after_their_time() {
     };
     let log = harness.router.storage().log();
     log.flush().await.expect("database call should succeed");
-    log.apply_archive_limits(limits).await.expect("database call should succeed");
-    assert_eq!(all(&mut romeo).await, ["two", "three"]);
+    log.apply_archive_limits(limits)
+        .await
+        .expect("database call should succeed");
+    assert_eq!(archived_texts(&mut romeo).await, ["two", "three"]);
     // Retention limits do not apply to undelivered messages.
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
@@ -590,7 +610,7 @@ fn retraction(to: &str, id: &str) -> String {
 }
 
 /// Returns whether any message in the client's archive contains `text`.
-async fn has(harness: &Harness, client: &Client, text: &str) -> bool {
+async fn archive_contains(harness: &Harness, client: &Client, text: &str) -> bool {
     harness.settled().await;
     let (log, owner) = (harness.router.storage().log(), client.session.account.id.into());
     let everything = storage::ArchiveFilter::default();
@@ -601,7 +621,7 @@ async fn has(harness: &Harness, client: &Client, text: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_flood_of_retractions_stops_nobody_elses() {
+async fn retraction_flood_does_not_starve_other_senders() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let juliet = harness.online(JULIET).await;
@@ -611,14 +631,16 @@ async fn a_flood_of_retractions_stops_nobody_elses() {
         .sends("<message type='chat' id='secret' to='juliet@localhost'><body>oops</body></message>")
         .await;
     for _ in 0..300 {
-        tybalt.sends_at_once(&retraction("juliet@localhost", "none")).await;
+        tybalt
+            .sends_without_waiting(&retraction("juliet@localhost", "none"))
+            .await;
     }
     romeo.sends(&retraction("juliet@localhost", "secret")).await;
-    assert!(!has(&harness, &juliet, "oops").await && !has(&harness, &romeo, "oops").await);
+    assert!(!archive_contains(&harness, &juliet, "oops").await && !archive_contains(&harness, &romeo, "oops").await);
 }
 
 #[tokio::test]
-async fn a_message_is_retracted_however_many_have_followed_it() {
+async fn retraction_finds_arbitrarily_old_message() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let juliet = harness.online(JULIET).await;
@@ -633,28 +655,30 @@ async fn a_message_is_retracted_however_many_have_followed_it() {
         log.append(row).expect("queue should have capacity");
     }
     romeo.sends(&retraction("juliet@localhost", "0")).await;
-    assert!(!has(&harness, &juliet, "text 0.").await && has(&harness, &juliet, "text 1.").await);
+    assert!(
+        !archive_contains(&harness, &juliet, "text 0.").await && archive_contains(&harness, &juliet, "text 1.").await
+    );
 }
 
 #[tokio::test]
-async fn an_occupant_retracts_only_own_private_messages() {
+async fn occupant_can_retract_only_own_private_messages() {
     let harness = Harness::open().await;
     let juliet = harness.online(JULIET).await;
     let from = async |nick: &str, inside: &str| {
         let addresses = format!("from='room@muc.example/{nick}' to='{JULIET}'");
         let mark = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
         let message = format!("<message type='chat' id='{nick}' {addresses}>{inside}{mark}</message>");
-        harness.arrives(&message).await;
+        harness.inject(&message).await;
     };
     from("romeo", "<body>oops</body>").await;
     for (nick, stays) in [("tybalt", true), ("romeo", false)] {
         from(nick, "<retract xmlns='urn:xmpp:message-retract:1' id='romeo'/>").await;
-        assert_eq!(has(&harness, &juliet, "oops").await, stays, "{nick}");
+        assert_eq!(archive_contains(&harness, &juliet, "oops").await, stays, "{nick}");
     }
 }
 
 #[tokio::test]
-async fn a_flood_from_one_domain_takes_only_its_part_of_an_archive() {
+async fn flood_from_one_domain_is_limited_to_its_quota() {
     let mut settings = Settings::default();
     settings.archive.stranger_bytes = 1 << 20;
     // The client never acks, so raise the offline quota to keep it from rejecting the flood.
@@ -666,14 +690,14 @@ async fn a_flood_from_one_domain_takes_only_its_part_of_an_archive() {
     let message =
         |from: &str, inside: &str| format!("<message type='chat' from='{from}' to='{JULIET}'>{inside}</message>");
     harness
-        .arrives(&message("new@partner.example", "<body>hello</body>"))
+        .inject(&message("new@partner.example", "<body>hello</body>"))
         .await;
     let padding = "x".repeat(50_000);
     for number in 0..12 {
         says(&mut romeo, JULIET, &format!("letter {number}.{padding}")).await;
         let unseen = format!("<store xmlns='urn:xmpp:hints'/><p xmlns='urn:p'>spam {number}.{padding}</p>");
         harness
-            .arrives(&message(&format!("x@{number}.spam.example"), &unseen))
+            .inject(&message(&format!("x@{number}.spam.example"), &unseen))
             .await;
         juliet.skips();
     }
@@ -683,13 +707,13 @@ async fn a_flood_from_one_domain_takes_only_its_part_of_an_archive() {
         ("spam 6.", false),
         ("spam 7.", true),
     ] {
-        assert_eq!(has(&harness, &juliet, text).await, stays, "{text}");
+        assert_eq!(archive_contains(&harness, &juliet, text).await, stays, "{text}");
     }
 }
 
 #[tokio::test]
-async fn an_archive_with_a_limit_in_bytes_loses_its_oldest_messages_as_it_grows() {
-    let harness = with(|archive| archive.max_bytes = 100_000).await;
+async fn size_quota_evicts_oldest_messages() {
+    let harness = harness_with(|archive| archive.max_bytes = 100_000).await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
     for number in 0..5 {
@@ -700,11 +724,13 @@ async fn an_archive_with_a_limit_in_bytes_loses_its_oldest_messages_as_it_grows(
         )
         .await;
     }
-    assert!(!has(&harness, &romeo, "letter 1.").await && has(&harness, &romeo, "letter 2.").await);
+    assert!(
+        !archive_contains(&harness, &romeo, "letter 1.").await && archive_contains(&harness, &romeo, "letter 2.").await
+    );
 }
 
 #[tokio::test]
-async fn invisible_messages_leave_no_id_that_the_archive_does_not_know() {
+async fn unarchived_messages_have_no_stanza_id() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
     let mut juliet = harness.online(JULIET).await;
@@ -731,7 +757,7 @@ async fn invisible_messages_leave_no_id_that_the_archive_does_not_know() {
 }
 
 #[tokio::test]
-async fn a_subject_without_a_body_waits_and_is_archived() {
+async fn subject_without_body_is_queued_and_archived() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -744,20 +770,26 @@ async fn a_subject_without_a_body_waits_and_is_archived() {
     juliet.sends("<presence/>").await;
     let arrived = std::iter::from_fn(|| juliet.next_stanza());
     assert_eq!(arrived.filter(|stanza| stanza.has("subject", ns::CLIENT)).count(), 1);
-    assert_eq!((all(&mut juliet).await.len(), all(&mut romeo).await.len()), (1, 1));
+    assert_eq!(
+        (
+            archived_texts(&mut juliet).await.len(),
+            archived_texts(&mut romeo).await.len()
+        ),
+        (1, 1)
+    );
 }
 
 testkit::across_nodes![
-    both_parties_have_the_conversation_and_others_have_not,
-    ids_that_the_archive_does_not_have_are_refused,
-    a_message_has_one_id_on_every_way_to_its_recipient,
-    a_client_that_has_read_the_archive_gets_no_offline_message_twice,
+    only_participants_can_read_conversation,
+    unknown_ids_are_rejected,
+    stanza_id_is_same_on_every_delivery_path,
+    messages_read_from_archive_are_not_redelivered,
     users_choose_whose_messages_are_archived,
     only_conversations_are_archived,
-    a_retracted_message_leaves_a_tombstone_in_both_archives,
-    the_old_form_of_a_retraction_leaves_a_tombstone_too,
-    archived_messages_are_deleted_after_their_time,
-    a_flood_from_one_domain_takes_only_its_part_of_an_archive,
-    invisible_messages_leave_no_id_that_the_archive_does_not_know,
-    a_subject_without_a_body_waits_and_is_archived,
+    retraction_leaves_tombstone_in_both_archives,
+    legacy_retraction_leaves_tombstone,
+    retention_limits_delete_archived_messages,
+    flood_from_one_domain_is_limited_to_its_quota,
+    unarchived_messages_have_no_stanza_id,
+    subject_without_body_is_queued_and_archived,
 ];

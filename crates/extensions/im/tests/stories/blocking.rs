@@ -2,8 +2,8 @@
 
 use im::{BlockingSettings, Settings};
 use testkit::{
-    other_servers::OtherServers,
-    refusals::refused,
+    fake_remote_servers::FakeRemoteServers,
+    stanza_errors::send_expecting_error,
     test_router::{Client, Harness},
 };
 
@@ -36,14 +36,14 @@ fn unavailable_error(kind: &str, from: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_block_list_is_stored_and_pushed_to_clients_that_requested_it() {
+async fn blocklist_is_stored_and_pushed_to_interested_clients() {
     let harness = Harness::open().await;
     let mut subscribed = harness.online(JULIET).await;
     let mut unsubscribed = harness.online("juliet@localhost/chamber").await;
     let list = "<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>";
     subscribed.skips();
     subscribed
-        .asks(
+        .requests(
             list,
             "<iq type='result' id='l' to='juliet@localhost/balcony'><blocklist xmlns='urn:xmpp:blocking'/></iq>",
         )
@@ -61,7 +61,7 @@ async fn a_block_list_is_stored_and_pushed_to_clients_that_requested_it() {
          <item jid='tybalt@localhost'/><item jid='elsewhere.example'/></block></iq>",
     );
     subscribed
-        .asks(
+        .requests(
             list,
             "<iq type='result' id='l' to='juliet@localhost/balcony'><blocklist xmlns='urn:xmpp:blocking'>\
              <item jid='elsewhere.example'/><item jid='tybalt@localhost'/></blocklist></iq>",
@@ -84,7 +84,7 @@ async fn a_block_list_is_stored_and_pushed_to_clients_that_requested_it() {
         "<iq type='set' id='*' from='juliet@localhost' to='juliet@localhost/balcony'><unblock xmlns='urn:xmpp:blocking'/></iq>",
     ]);
     subscribed
-        .asks(
+        .requests(
             list,
             "<iq type='result' id='l' to='juliet@localhost/balcony'><blocklist xmlns='urn:xmpp:blocking'/></iq>",
         )
@@ -93,7 +93,7 @@ async fn a_block_list_is_stored_and_pushed_to_clients_that_requested_it() {
 }
 
 #[tokio::test]
-async fn invalid_blocking_commands_are_refused() {
+async fn invalid_blocking_commands_are_rejected() {
     let limits = BlockingSettings {
         max_items: 2,
         max_bytes: 1000,
@@ -135,10 +135,14 @@ async fn invalid_blocking_commands_are_refused() {
         ("set", long.as_str(), "policy-violation"),
     ] {
         let request = format!("<iq type='{kind}' id='x'>{command}</iq>");
-        assert_eq!(refused(&mut juliet, &request).await.as_str(), condition, "{command}");
+        assert_eq!(
+            send_expecting_error(&mut juliet, &request).await.as_str(),
+            condition,
+            "{command}"
+        );
     }
     juliet
-        .asks(
+        .requests(
             "<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>",
             "<iq type='result' id='l' to='juliet@localhost/balcony'><blocklist xmlns='urn:xmpp:blocking'/></iq>",
         )
@@ -154,8 +158,8 @@ async fn listed(client: &mut Client) -> Vec<String> {
     client
         .sends("<iq type='get' id='l'><blocklist xmlns='urn:xmpp:blocking'/></iq>")
         .await;
-    let answer = client.next_stanza().expect("the list");
-    let list = answer
+    let response = client.next_stanza().expect("the list");
+    let list = response
         .find("blocklist", "urn:xmpp:blocking")
         .expect("the list")
         .to_element();
@@ -166,12 +170,15 @@ async fn listed(client: &mut Client) -> Vec<String> {
 
 /// Such JIDs can exist because other XMPP servers accept them and validation rules change over time.
 #[tokio::test]
-async fn blocked_addresses_that_the_present_rules_refuse_can_be_unblocked() {
+async fn invalid_jid_on_blocklist_can_be_unblocked() {
     let harness = Harness::open().await;
     let account = harness.account("juliet@localhost").await;
     let old = ["spam@example.net:5222", "tybalt@localhost"];
     let blocking = harness.router.storage().blocking();
-    blocking.add(account.id, &old, 10).await.expect("database call should succeed");
+    blocking
+        .add(account.id, &old, 10)
+        .await
+        .expect("database call should succeed");
     let mut juliet = harness.online(JULIET).await;
     assert_eq!(listed(&mut juliet).await, old);
     let unblock =
@@ -184,12 +191,15 @@ async fn blocked_addresses_that_the_present_rules_refuse_can_be_unblocked() {
     ]);
     assert_eq!(listed(&mut juliet).await, ["tybalt@localhost"]);
     juliet.sends(unblock).await;
-    let answer = juliet.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-    assert!(answer.contains("<jid-malformed "), "unlisted invalid JID should be rejected: {answer}");
+    let response = juliet.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+    assert!(
+        response.contains("<jid-malformed "),
+        "unlisted invalid JID should be rejected: {response}"
+    );
 }
 
 #[tokio::test]
-async fn a_block_list_of_ten_thousand_entries_is_stored_completely() {
+async fn large_blocklist_is_stored_completely() {
     const MANY: usize = 10_000;
     let blocking = BlockingSettings {
         max_items: MANY,
@@ -210,10 +220,10 @@ async fn a_block_list_of_ten_thousand_entries_is_stored_completely() {
         })
         .collect();
     all.push("romeo@localhost".to_owned());
-    for some in all.chunks(500) {
-        let block = format!("<block xmlns='urn:xmpp:blocking'>{}</block>", items(some));
+    for chunk in all.chunks(500) {
+        let block = format!("<block xmlns='urn:xmpp:blocking'>{}</block>", items(chunk));
         juliet
-            .asks(
+            .requests(
                 &format!("<iq type='set' id='b'>{block}</iq>"),
                 &format!("<iq type='result' id='b' to='{JULIET}'/>"),
             )
@@ -236,7 +246,7 @@ async fn a_block_list_of_ten_thousand_entries_is_stored_completely() {
     );
     let message = "<message id='m' type='chat' to='juliet@localhost'><body>hi</body></message>";
     romeo
-        .asks(message, &unavailable_error("message", "juliet@localhost"))
+        .requests(message, &unavailable_error("message", "juliet@localhost"))
         .await;
     juliet.skips();
 
@@ -249,7 +259,7 @@ async fn a_block_list_of_ten_thousand_entries_is_stored_completely() {
 }
 
 #[tokio::test]
-async fn a_blocked_contact_can_send_no_stanza_of_any_kind() {
+async fn blocked_contact_cannot_send_any_stanza() {
     for blocked in [
         "romeo@localhost",
         "Romeo@LOCALHOST",
@@ -270,24 +280,24 @@ async fn a_blocked_contact_can_send_no_stanza_of_any_kind() {
             "juliet@localhost/elsewhere",
             "JULIET@localhost",
         ] {
-            let shown = to.to_lowercase();
+            let normalized = to.to_lowercase();
             for kind in ["normal", "chat", "groupchat"] {
                 if kind == "groupchat" && blocked.contains('/') {
                     // This would be treated as coming from a blocked room occupant, and dropped without an error.
                     continue;
                 }
                 romeo
-                    .asks(
+                    .requests(
                         &format!("<message id='m' type='{kind}' to='{to}'><body>hi</body></message>"),
-                        &unavailable_error("message", &shown),
+                        &unavailable_error("message", &normalized),
                     )
                     .await;
             }
             for kind in ["get", "set"] {
                 romeo
-                    .asks(
+                    .requests(
                         &format!("<iq id='m' type='{kind}' to='{to}'><x xmlns='urn:x'/></iq>"),
-                        &unavailable_error("iq", &shown),
+                        &unavailable_error("iq", &normalized),
                     )
                     .await;
             }
@@ -342,7 +352,7 @@ async fn blocking_one_resource_does_not_block_others() {
 }
 
 #[tokio::test]
-async fn stanzas_to_a_blocked_contact_are_refused() {
+async fn stanzas_to_blocked_contact_are_rejected() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -366,7 +376,7 @@ async fn stanzas_to_a_blocked_contact_are_refused() {
         ),
     ] {
         romeo
-            .asks(
+            .requests(
                 stanza,
                 &format!(
                     "<{kind} type='error' id='m' from='juliet@localhost/balcony' to='romeo@localhost/orchard'>\
@@ -385,7 +395,7 @@ async fn stanzas_to_a_blocked_contact_are_refused() {
 }
 
 #[tokio::test]
-async fn a_contact_sees_unavailable_presence_when_blocked_and_presence_when_unblocked() {
+async fn blocking_hides_presence_and_unblocking_restores_it() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -434,7 +444,7 @@ async fn blocking_ends_directed_presence() {
 }
 
 #[tokio::test]
-async fn a_stranger_is_not_notified_of_being_blocked() {
+async fn stranger_is_not_notified_of_being_blocked() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -444,7 +454,7 @@ async fn a_stranger_is_not_notified_of_being_blocked() {
 }
 
 #[tokio::test]
-async fn blocking_oneself_or_the_own_server_has_no_effect() {
+async fn blocking_self_or_own_server_has_no_effect() {
     let harness = Harness::open().await;
     let mut balcony = harness.online(JULIET).await;
     let mut chamber = harness.online("juliet@localhost/chamber").await;
@@ -458,13 +468,13 @@ async fn blocking_oneself_or_the_own_server_has_no_effect() {
     chamber
         .receives("<message from='juliet@localhost/balcony' to='juliet@localhost/chamber'><body>note</body></message>");
     balcony
-        .asks(
+        .requests(
             "<iq type='get' id='p' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>",
             "<iq type='result' id='p' from='localhost' to='juliet@localhost/balcony'/>",
         )
         .await;
     balcony
-        .asks(
+        .requests(
             "<iq type='set' id='u' to='juliet@localhost'><unblock xmlns='urn:xmpp:blocking'/></iq>",
             "<iq type='result' id='u' from='juliet@localhost' to='juliet@localhost/balcony'/>",
         )
@@ -472,13 +482,13 @@ async fn blocking_oneself_or_the_own_server_has_no_effect() {
 }
 
 #[tokio::test]
-async fn block_lists_of_other_accounts_are_inaccessible() {
+async fn other_accounts_blocklists_are_inaccessible() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
     for to in ["juliet@localhost", "nobody@localhost"] {
         romeo
-            .asks(
+            .requests(
                 &format!("<iq type='get' id='m' to='{to}'><blocklist xmlns='urn:xmpp:blocking'/></iq>"),
                 &unavailable_error("iq", to),
             )
@@ -488,15 +498,15 @@ async fn block_lists_of_other_accounts_are_inaccessible() {
                 "<iq type='set' id='m' to='{to}'><block xmlns='urn:xmpp:blocking'><item jid='x@y'/></block></iq>"
             ))
             .await;
-        let answer = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-        assert!(answer.contains("<forbidden "), "{answer}");
+        let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        assert!(response.contains("<forbidden "), "{response}");
     }
     romeo.sends("<iq type='set' id='m' to='juliet@localhost/balcony'><block xmlns='urn:xmpp:blocking'><item jid='x@y'/></block></iq>").await;
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_report_of_spam_is_stored_if_the_address_is_blocked() {
+async fn spam_report_is_stored_only_if_block_succeeds() {
     let blocking = BlockingSettings {
         max_items: 1,
         ..BlockingSettings::default()
@@ -508,14 +518,14 @@ async fn a_report_of_spam_is_stored_if_the_address_is_blocked() {
     .await;
     let mut juliet = harness.client(JULIET).await;
     let report = "<report xmlns='urn:xmpp:reporting:1' reason='urn:xmpp:reporting:spam'><text>Buy!</text></report>";
-    for (jid, answer) in [("romeo@localhost", "result"), ("tybalt@localhost", "error")] {
+    for (jid, response) in [("romeo@localhost", "result"), ("tybalt@localhost", "error")] {
         juliet
             .sends(&format!(
                 "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='{jid}'>{report}</item></block></iq>"
             ))
             .await;
         let received = juliet.next_stanza().expect("a response").to_element();
-        assert_eq!(received.get("type"), Some(answer), "{jid}");
+        assert_eq!(received.get("type"), Some(response), "{jid}");
     }
     let stored = harness.router.storage().reports().list("localhost", None, 10).await;
     let stored = stored.expect("database call should succeed");
@@ -535,16 +545,16 @@ async fn a_report_of_spam_is_stored_if_the_address_is_blocked() {
 
 /// Many rooms kick an occupant whose server returns an error.
 #[tokio::test]
-async fn messages_of_a_blocked_nickname_get_no_error_and_those_of_a_blocked_room_do() {
+async fn messages_bounce_for_blocked_room_but_not_blocked_occupant() {
     let harness = Harness::open().await;
-    let (others, mut juliet) = (OtherServers::of(&harness.router), harness.online(JULIET).await);
+    let (others, mut juliet) = (FakeRemoteServers::attach(&harness.router), harness.online(JULIET).await);
     for (blocked, errors) in [("ball@rooms.example/tybalt", 0), ("ball@rooms.example", 2)] {
         blocks(&mut juliet, blocked).await;
         let mark = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
         for (kind, mark) in [("chat", mark), ("groupchat", "")] {
             let head = format!("type='{kind}' from='ball@rooms.example/tybalt' to='{JULIET}'");
             harness
-                .arrives(&format!("<message {head}><body>Boy!</body>{mark}</message>"))
+                .inject(&format!("<message {head}><body>Boy!</body>{mark}</message>"))
                 .await;
         }
         juliet.receives_nothing();
@@ -553,14 +563,14 @@ async fn messages_of_a_blocked_nickname_get_no_error_and_those_of_a_blocked_room
 }
 
 testkit::across_nodes![
-    a_block_list_is_stored_and_pushed_to_clients_that_requested_it,
-    a_block_list_of_ten_thousand_entries_is_stored_completely,
-    a_blocked_contact_can_send_no_stanza_of_any_kind,
+    blocklist_is_stored_and_pushed_to_interested_clients,
+    large_blocklist_is_stored_completely,
+    blocked_contact_cannot_send_any_stanza,
     blocking_one_resource_does_not_block_others,
-    stanzas_to_a_blocked_contact_are_refused,
-    a_contact_sees_unavailable_presence_when_blocked_and_presence_when_unblocked,
+    stanzas_to_blocked_contact_are_rejected,
+    blocking_hides_presence_and_unblocking_restores_it,
     blocking_ends_directed_presence,
-    a_stranger_is_not_notified_of_being_blocked,
-    blocking_oneself_or_the_own_server_has_no_effect,
-    block_lists_of_other_accounts_are_inaccessible,
+    stranger_is_not_notified_of_being_blocked,
+    blocking_self_or_own_server_has_no_effect,
+    other_accounts_blocklists_are_inaccessible,
 ];

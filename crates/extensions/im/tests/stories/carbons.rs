@@ -4,7 +4,7 @@ use im::{OfflinePolicy, OfflineSettings};
 use protocol::ns;
 use testkit::test_router::{Client, Harness};
 
-use crate::offline::{JULIET, ROMEO, messages, says, with};
+use crate::offline::{JULIET, ROMEO, harness_with, messages, says};
 
 const ENABLE: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
 const DISABLE: &str = "<iq type='set' id='c'><disable xmlns='urn:xmpp:carbons:2'/></iq>";
@@ -34,7 +34,7 @@ fn received(client: &mut Client) -> String {
 }
 
 #[tokio::test]
-async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
+async fn each_client_gets_either_original_or_carbon() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliets = [
@@ -172,7 +172,7 @@ async fn each_client_gets_a_message_once_as_itself_or_as_a_copy() {
 /// Carbons ignore priority (§6.1). The originals go to the next client that becomes eligible (RFC 6121 §8.5.2.1.1),
 /// except for those it has already received as carbons.
 #[tokio::test]
-async fn clients_that_take_no_messages_get_copies_of_those_that_wait() {
+async fn ineligible_clients_get_carbons_of_offline_messages() {
     for (next, expected) in [(0, "m"), (1, "m"), (2, "mmm")] {
         let harness = Harness::open().await;
         let mut romeo = harness.online(ROMEO).await;
@@ -207,22 +207,22 @@ async fn clients_that_take_no_messages_get_copies_of_those_that_wait() {
 }
 
 #[tokio::test]
-async fn nobody_gets_a_copy_of_a_message_that_is_returned() {
+async fn bounced_message_produces_no_carbon() {
     let bouncing = OfflineSettings {
         policy: OfflinePolicy::Bounce,
         ..OfflineSettings::default()
     };
-    let harness = with(bouncing).await;
+    let harness = harness_with(bouncing).await;
     let mut romeo = harness.online(ROMEO).await;
     let mut negative = client(&harness, JULIET, Some(-1)).await;
     says(&mut romeo, "juliet@localhost", "hi").await;
-    assert!(romeo.next_stanza().is_some_and(|answer| answer.kind.is_error()));
+    assert!(romeo.next_stanza().is_some_and(|response| response.kind.is_error()));
     assert_eq!(received(&mut negative), "");
 }
 
 /// With no archive to fall back on, the message would otherwise be lost if the carbon failed to arrive.
 #[tokio::test]
-async fn a_message_without_a_place_in_the_archive_is_sent_after_its_copy() {
+async fn unarchived_message_is_delivered_despite_earlier_carbon() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = client(&harness, JULIET, None).await;
@@ -242,7 +242,7 @@ async fn a_message_without_a_place_in_the_archive_is_sent_after_its_copy() {
 }
 
 #[tokio::test]
-async fn a_copy_has_the_whole_message_and_comes_from_the_own_account() {
+async fn carbon_wraps_whole_message_and_comes_from_own_account() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut balcony = client(&harness, JULIET, Some(0)).await;
@@ -267,11 +267,14 @@ async fn a_copy_has_the_whole_message_and_comes_from_the_own_account() {
         .sends("<message type='chat' id='1' to='romeo@localhost'><body>hi</body></message>")
         .await;
     phone.receives(&copy("sent", JULIET, "romeo@localhost"));
-    assert!(phone.stanza_id() > id, "the carbon should have an ID from Juliet's archive");
+    assert!(
+        phone.stanza_id() > id,
+        "the carbon should have an ID from Juliet's archive"
+    );
 }
 
 #[tokio::test]
-async fn nobody_else_can_send_a_copy() {
+async fn forged_carbons_are_stripped() {
     let harness = Harness::open().await;
     let mut juliet = client(&harness, JULIET, Some(0)).await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
@@ -283,7 +286,7 @@ async fn nobody_else_can_send_a_copy() {
         )
     };
     tybalt.sends(&forged("")).await;
-    harness.arrives(&forged("from='tybalt@elsewhere.example/x'")).await;
+    harness.inject(&forged("from='tybalt@elsewhere.example/x'")).await;
     for _ in 0..2 {
         let message = juliet.next_stanza().expect("the rest of the message arrives");
         assert!(!message.to_xml().contains("forged"), "{}", message.to_xml());
@@ -291,7 +294,7 @@ async fn nobody_else_can_send_a_copy() {
 }
 
 #[tokio::test]
-async fn a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_lost() {
+async fn lost_sessions_message_is_not_redelivered_to_client_with_carbon() {
     for is_acknowledged in [false, true] {
         let harness = Harness::open().await;
         let mut romeo = harness.online(ROMEO).await;
@@ -319,7 +322,7 @@ async fn a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_los
 }
 
 #[tokio::test]
-async fn copies_wait_for_a_client_without_a_connection() {
+async fn carbons_are_queued_for_disconnected_client() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut laptop = client(&harness, "juliet@localhost/laptop", Some(5)).await;
@@ -337,7 +340,7 @@ async fn copies_wait_for_a_client_without_a_connection() {
 }
 
 #[tokio::test]
-async fn copies_are_switched_on_and_off_as_often_as_the_client_likes() {
+async fn carbons_can_be_toggled_repeatedly() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut laptop = client(&harness, "juliet@localhost/laptop", Some(5)).await;
@@ -350,7 +353,7 @@ async fn copies_are_switched_on_and_off_as_often_as_the_client_likes() {
         (DISABLE, ""),
         (ENABLE, "r"),
     ] {
-        phone.asks(request, done).await;
+        phone.requests(request, done).await;
         says(&mut romeo, "juliet@localhost", "hi").await;
         assert_eq!(received(&mut laptop), "m");
         assert_eq!(received(&mut phone), expected, "{request}");
@@ -360,19 +363,19 @@ async fn copies_are_switched_on_and_off_as_often_as_the_client_likes() {
     romeo
         .sends("<iq type='set' id='c' to='juliet@localhost'><disable xmlns='urn:xmpp:carbons:2'/></iq>")
         .await;
-    let answer = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-    assert!(answer.contains("<forbidden "), "{answer}");
+    let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+    assert!(response.contains("<forbidden "), "{response}");
     says(&mut romeo, "juliet@localhost", "hi").await;
     assert_eq!(received(&mut phone), "r");
 }
 
 testkit::across_nodes![
-    each_client_gets_a_message_once_as_itself_or_as_a_copy,
-    clients_that_take_no_messages_get_copies_of_those_that_wait,
-    nobody_gets_a_copy_of_a_message_that_is_returned,
-    a_message_without_a_place_in_the_archive_is_sent_after_its_copy,
-    a_copy_has_the_whole_message_and_comes_from_the_own_account,
-    nobody_else_can_send_a_copy,
-    a_client_with_a_copy_does_not_get_the_message_when_the_other_one_is_lost,
-    copies_are_switched_on_and_off_as_often_as_the_client_likes,
+    each_client_gets_either_original_or_carbon,
+    ineligible_clients_get_carbons_of_offline_messages,
+    bounced_message_produces_no_carbon,
+    unarchived_message_is_delivered_despite_earlier_carbon,
+    carbon_wraps_whole_message_and_comes_from_own_account,
+    forged_carbons_are_stripped,
+    lost_sessions_message_is_not_redelivered_to_client_with_carbon,
+    carbons_can_be_toggled_repeatedly,
 ];

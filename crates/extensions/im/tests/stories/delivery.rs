@@ -1,7 +1,7 @@
 //! RFC 6121 §8.5: stanza delivery rules, by stanza type and the recipient's resource priorities.
 
 use testkit::{
-    refusals::refused,
+    stanza_errors::send_expecting_error,
     test_router::{Client, Harness},
 };
 
@@ -52,8 +52,8 @@ async fn deliveries(priorities: Option<&[i8]>, to: &str) -> Vec<String> {
             }
             juliet.receives_nothing();
         }
-        if let Some(answer) = romeo.next_stanza().map(|stanza| stanza.to_xml()) {
-            assert!(answer.contains("<service-unavailable "), "{kind} to {to}: {answer}");
+        if let Some(response) = romeo.next_stanza().map(|stanza| stanza.to_xml()) {
+            assert!(response.contains("<service-unavailable "), "{kind} to {to}: {response}");
             delivery.push("E".to_owned());
         }
         deliveries.push(delivery.join(" "));
@@ -75,7 +75,7 @@ async fn deliveries(priorities: Option<&[i8]>, to: &str) -> Vec<String> {
 /// Follows the table in §8.5.4. Where it allows either an error or a silent drop, we return an error, except for
 /// headlines.
 #[tokio::test]
-async fn messages_are_delivered_as_the_table_of_the_rfc_says() {
+async fn message_delivery_matches_rfc_table() {
     type Row = (Option<&'static [i8]>, &'static str, [&'static str; 5]);
     let table: &[Row] = &[
         (None, "nobody@localhost", ["", "", "E", "", ""]),
@@ -108,7 +108,7 @@ async fn messages_are_delivered_as_the_table_of_the_rfc_says() {
 
 /// §8.5.2.1.2, §8.5.3.
 #[tokio::test]
-async fn presence_reaches_all_available_clients_or_the_addressed_one() {
+async fn presence_reaches_all_available_clients_or_addressed_one() {
     let harness = Harness::open().await;
     let mut juliets = juliets(&harness, &[-1, 5]).await;
     let mut romeo = harness.client(ROMEO).await;
@@ -134,7 +134,7 @@ async fn presence_reaches_all_available_clients_or_the_addressed_one() {
 }
 
 #[tokio::test]
-async fn iq_requests_of_a_contact_reach_only_the_addressed_client() {
+async fn contacts_iq_reaches_only_addressed_client() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliets = juliets(&harness, &[-1]).await;
@@ -185,7 +185,7 @@ async fn unexpected_iq_responses_are_dropped() {
 }
 
 #[tokio::test]
-async fn a_message_without_an_address_goes_to_the_senders_own_account() {
+async fn message_without_recipient_goes_to_own_account() {
     let harness = Harness::open().await;
     let mut second = harness.online("romeo@localhost/street").await;
     let mut romeo = harness.client(ROMEO).await;
@@ -195,7 +195,7 @@ async fn a_message_without_an_address_goes_to_the_senders_own_account() {
 }
 
 #[tokio::test]
-async fn messages_to_other_domains_and_to_the_server_itself_are_refused() {
+async fn messages_to_unreachable_domains_and_server_itself_bounce() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     for (to, condition) in [
@@ -204,7 +204,11 @@ async fn messages_to_other_domains_and_to_the_server_itself_are_refused() {
         ("localhost", "service-unavailable"),
     ] {
         let message = format!("<message id='m' to='{to}'><body>hi</body></message>");
-        assert_eq!(refused(&mut romeo, &message).await.as_str(), condition, "{to}");
+        assert_eq!(
+            send_expecting_error(&mut romeo, &message).await.as_str(),
+            condition,
+            "{to}"
+        );
     }
     // The server's other virtual host is reachable.
     let mut nurse = harness.online("nurse@example.net/house").await;
@@ -215,6 +219,6 @@ async fn messages_to_other_domains_and_to_the_server_itself_are_refused() {
 }
 
 testkit::across_nodes![
-    a_message_without_an_address_goes_to_the_senders_own_account,
-    messages_to_other_domains_and_to_the_server_itself_are_refused,
+    message_without_recipient_goes_to_own_account,
+    messages_to_unreachable_domains_and_server_itself_bounce,
 ];

@@ -2,9 +2,9 @@
 
 use im::{DeviceSettings, Settings};
 use protocol::{Condition, Element, StreamCondition};
-use storage::{DeviceUse, NewToken};
+use storage::{DeviceActivity, NewToken};
 use testkit::{
-    refusals::refused,
+    stanza_errors::send_expecting_error,
     test_router::{Client, Harness},
 };
 
@@ -16,8 +16,8 @@ async fn clients(juliet: &mut Client) -> Vec<Element> {
     juliet
         .sends("<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>")
         .await;
-    let answer = juliet.next_stanza().expect("a response");
-    let list = answer.find("clients", CAM).expect("the list").to_element();
+    let response = juliet.next_stanza().expect("a response");
+    let list = response.find("clients", CAM).expect("the list").to_element();
     list.elements().cloned().collect()
 }
 
@@ -28,7 +28,7 @@ fn has(client: &Element, parent: &str, child: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_user_sees_connected_clients_and_those_that_can_log_in() {
+async fn list_includes_connected_and_authorized_clients() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     let mut chamber = harness.client("juliet@localhost/chamber").await;
@@ -42,7 +42,11 @@ async fn a_user_sees_connected_clients_and_those_that_can_log_in() {
     chamber.leaves().await;
     let listed = clients(&mut juliet).await;
     let connected: Vec<&str> = listed.iter().filter_map(|client| client.get("connected")).collect();
-    assert_eq!(connected, ["true", "false"], "the most recently used client should come first");
+    assert_eq!(
+        connected,
+        ["true", "false"],
+        "the most recently used client should come first"
+    );
     for client in &listed {
         assert!(has(client, "auth", "password"), "{}", client.to_xml());
     }
@@ -54,7 +58,7 @@ async fn a_user_sees_connected_clients_and_those_that_can_log_in() {
 }
 
 #[tokio::test]
-async fn a_client_with_a_token_is_logged_out() {
+async fn revoking_token_logs_client_out() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     let mut phone = harness.client("juliet@localhost/phone").await;
@@ -70,7 +74,7 @@ async fn a_client_with_a_token_is_logged_out() {
     };
     let issued = storage.tokens().issue(account.id, "agent", &token, None).await;
     assert!(issued.expect("database call should succeed"));
-    let used = DeviceUse {
+    let used = DeviceActivity {
         client: "agent".to_owned(),
         resource: "phone".to_owned(),
         software: None,
@@ -89,19 +93,22 @@ async fn a_client_with_a_token_is_logged_out() {
     let id = with_token.get("id").expect("an id");
     let revoke = format!("<iq type='set' id='r'><revoke xmlns='urn:xmpp:cam:0' id='{id}'/></iq>");
     juliet
-        .asks(&revoke, &format!("<iq type='result' id='r' to='{JULIET}'/>"))
+        .requests(&revoke, &format!("<iq type='result' id='r' to='{JULIET}'/>"))
         .await;
     let reason = phone.close_error().expect("the stream should be closed");
     assert_eq!(reason.condition, StreamCondition::NotAuthorized);
     let profile = account.profile(storage).await.expect("database call should succeed");
     assert!(profile.push().is_empty());
-    let left = storage.tokens().find(account.id, "agent").await;
-    assert!(left.expect("database call should succeed").is_empty());
-    assert_eq!(refused(&mut juliet, &revoke).await, Condition::ItemNotFound);
+    let remaining = storage.tokens().find(account.id, "agent").await;
+    assert!(remaining.expect("database call should succeed").is_empty());
+    assert_eq!(
+        send_expecting_error(&mut juliet, &revoke).await,
+        Condition::ItemNotFound
+    );
 }
 
 #[tokio::test]
-async fn a_client_that_knows_the_password_stays() {
+async fn client_that_knows_password_cannot_be_revoked() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     let mut chamber = harness.client("juliet@localhost/chamber").await;
@@ -110,26 +117,29 @@ async fn a_client_that_knows_the_password_stays() {
         juliet
             .sends(&format!("<iq type='set' id='r'><revoke xmlns='{CAM}' id='{id}'/></iq>"))
             .await;
-        let answer = juliet.next_stanza().expect("a response").to_xml();
-        assert!(answer.contains("<password-reset-required "), "{answer}");
+        let response = juliet.next_stanza().expect("a response").to_xml();
+        assert!(response.contains("<password-reset-required "), "{response}");
     }
     assert_eq!(chamber.close_error(), None);
 }
 
 #[tokio::test]
-async fn others_do_not_see_the_clients() {
+async fn other_users_cannot_list_clients() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.client("romeo@localhost/orchard").await;
     let mut guest = harness.guest("guest@localhost/x").await;
     let list = "<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>";
-    let of_juliet = list.replace("<iq ", "<iq to='juliet@localhost' ");
-    assert_eq!(refused(&mut romeo, &of_juliet).await, Condition::ServiceUnavailable);
-    assert_eq!(refused(&mut guest, list).await, Condition::NotAllowed);
+    let to_juliet = list.replace("<iq ", "<iq to='juliet@localhost' ");
+    assert_eq!(
+        send_expecting_error(&mut romeo, &to_juliet).await,
+        Condition::ServiceUnavailable
+    );
+    assert_eq!(send_expecting_error(&mut guest, list).await, Condition::NotAllowed);
 }
 
 #[tokio::test]
-async fn an_operator_can_forbid_the_list() {
+async fn client_list_can_be_disabled() {
     let harness = Harness::with(Settings {
         devices: DeviceSettings { keep_days: 0 },
         ..Settings::default()
@@ -137,7 +147,10 @@ async fn an_operator_can_forbid_the_list() {
     .await;
     let mut juliet = harness.online(JULIET).await;
     let list = "<iq type='get' id='l'><list xmlns='urn:xmpp:cam:0'/></iq>";
-    assert_eq!(refused(&mut juliet, list).await, Condition::ServiceUnavailable);
+    assert_eq!(
+        send_expecting_error(&mut juliet, list).await,
+        Condition::ServiceUnavailable
+    );
     let account = harness.account("juliet@localhost").await;
     let stored = harness.router.storage().devices().list(account.id).await;
     assert!(stored.expect("database call should succeed").is_empty());
@@ -145,7 +158,7 @@ async fn an_operator_can_forbid_the_list() {
 
 // The listing story is omitted: other nodes batch their device writes, so the list lags by up to a second.
 testkit::across_nodes![
-    a_client_with_a_token_is_logged_out,
-    a_client_that_knows_the_password_stays,
-    others_do_not_see_the_clients,
+    revoking_token_logs_client_out,
+    client_that_knows_password_cannot_be_revoked,
+    other_users_cannot_list_clients,
 ];

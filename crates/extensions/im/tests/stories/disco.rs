@@ -14,12 +14,12 @@ async fn info(client: &mut Client, to: &str, node: &str) -> Option<Info> {
             "<iq type='get' id='d' to='{to}'><query xmlns='http://jabber.org/protocol/disco#info' {node}/></iq>"
         ))
         .await;
-    let answer = client.next_stanza().expect("every request has a response");
-    Info::parse(&answer.children.first()?.to_element())
+    let response = client.next_stanza().expect("every request has a response");
+    Info::parse(&response.children.first()?.to_element())
 }
 
 #[tokio::test]
-async fn the_server_lists_its_identity_and_features() {
+async fn server_lists_its_identity_and_features() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let info = info(&mut romeo, "localhost", "").await.expect("a response");
@@ -49,7 +49,7 @@ async fn the_server_lists_its_identity_and_features() {
 }
 
 #[tokio::test]
-async fn the_server_describes_its_software_with_the_version_if_the_setting_allows_it() {
+async fn software_info_includes_version_only_if_enabled() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     for is_shown in [true, false] {
@@ -123,7 +123,7 @@ async fn contact_addresses_are_published_as_configured() {
 }
 
 #[tokio::test]
-async fn clients_learn_where_to_read_about_an_outage() {
+async fn outage_status_urls_are_advertised() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let outage_status = OutageStatusSettings {
@@ -146,7 +146,7 @@ async fn clients_learn_where_to_read_about_an_outage() {
 }
 
 #[tokio::test]
-async fn the_capabilities_hash_of_the_stream_matches_disco_info() {
+async fn stream_caps_hash_matches_disco_info() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     for abuse in [vec![], vec!["mailto:abuse@example.org".to_owned()]] {
@@ -185,7 +185,7 @@ async fn the_capabilities_hash_of_the_stream_matches_disco_info() {
 }
 
 #[tokio::test]
-async fn streams_offer_roster_versions_and_approval_in_advance() {
+async fn stream_offers_roster_versioning_and_pre_approval() {
     let harness = Harness::open().await;
     let offered = harness.router.features().stream_features("localhost");
     let names: Vec<String> = offered.iter().map(|feature| feature.ns.to_string()).collect();
@@ -199,7 +199,7 @@ async fn streams_offer_roster_versions_and_approval_in_advance() {
 }
 
 #[tokio::test]
-async fn an_account_answers_disco_info_to_contacts_and_itself_only() {
+async fn account_disco_info_is_visible_only_to_owner_and_contacts() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.client(ROMEO).await;
@@ -220,7 +220,7 @@ async fn an_account_answers_disco_info_to_contacts_and_itself_only() {
         assert_eq!(info(&mut tybalt, to, "").await, None, "{to}");
     }
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='i' to='juliet@localhost'><query xmlns='http://jabber.org/protocol/disco#items'/></iq>",
             "<iq type='result' id='i' from='juliet@localhost' to='romeo@localhost/orchard'><query xmlns='http://jabber.org/protocol/disco#items'/></iq>",
         )
@@ -231,7 +231,7 @@ async fn an_account_answers_disco_info_to_contacts_and_itself_only() {
 }
 
 #[tokio::test]
-async fn only_what_is_answered_is_announced() {
+async fn only_usable_features_are_advertised() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.client(ROMEO).await;
@@ -265,11 +265,11 @@ async fn only_what_is_answered_is_announced() {
 }
 
 #[tokio::test]
-async fn an_anonymous_user_has_an_anonymous_account_identity() {
+async fn guest_has_anonymous_account_identity() {
     let harness = Harness::open().await;
     let mut guest = harness.guest("guest@localhost/x").await;
     let info = info(&mut guest, "guest@localhost", "").await.expect("a response");
     assert_eq!(info.identities[0].kind, "anonymous");
 }
 
-testkit::across_nodes![an_account_answers_disco_info_to_contacts_and_itself_only,];
+testkit::across_nodes![account_disco_info_is_visible_only_to_owner_and_contacts,];

@@ -15,7 +15,10 @@ async fn harness(secret: Option<&str>) -> Harness {
         "turns:calls.example.org:443",
     ];
     let external_services = ExternalServiceSettings {
-        servers: uris.iter().map(|uri| uri.parse().expect("URI should be valid")).collect(),
+        servers: uris
+            .iter()
+            .map(|uri| uri.parse().expect("URI should be valid"))
+            .collect(),
         secret: secret.map(str::to_owned),
         ..ExternalServiceSettings::default()
     };
@@ -26,7 +29,7 @@ async fn harness(secret: Option<&str>) -> Harness {
     .await
 }
 
-async fn ask(client: &mut Client, payload: &str) -> Element {
+async fn query(client: &mut Client, payload: &str) -> Element {
     client
         .sends(&format!("<iq type='get' id='s' to='localhost'>{payload}</iq>"))
         .await;
@@ -34,9 +37,9 @@ async fn ask(client: &mut Client, payload: &str) -> Element {
 }
 
 /// Returns each listed service's type and port, and whether it has credentials that match the shared secret.
-fn services(answer: &Element) -> Vec<(String, String, bool)> {
+fn services(response: &Element) -> Vec<(String, String, bool)> {
     let attr = |service: &Element, name: &str| service.get(name).unwrap_or_default().to_owned();
-    let found = answer.elements().flat_map(Element::elements);
+    let found = response.elements().flat_map(Element::elements);
     let found = found.filter(|service| service.get("host") == Some("calls.example.org"));
     found
         .map(|service| {
@@ -57,7 +60,7 @@ fn row(kind: &str, port: &str, is_signed: bool) -> (String, String, bool) {
 }
 
 #[tokio::test]
-async fn users_learn_the_servers_for_calls_with_credentials() {
+async fn users_get_services_with_turn_credentials() {
     let harness = harness(Some("north")).await;
     let mut romeo = harness.client(ROMEO).await;
     let (stun, turn, turns) = (
@@ -82,9 +85,9 @@ async fn users_learn_the_servers_for_calls_with_credentials() {
             vec![turns],
         ),
     ] {
-        let answer = ask(&mut romeo, &request).await;
-        assert_eq!(answer.get("type"), Some("result"), "{request}");
-        assert_eq!(services(&answer), expected, "{request}");
+        let response = query(&mut romeo, &request).await;
+        assert_eq!(response.get("type"), Some("result"), "{request}");
+        assert_eq!(services(&response), expected, "{request}");
     }
     for (service, condition) in [
         ("<service type='stun' host='calls.example.org'/>", "item-not-found"),
@@ -96,13 +99,13 @@ async fn users_learn_the_servers_for_calls_with_credentials() {
         ("<service type='turn'/>", "bad-request"),
         ("", "bad-request"),
     ] {
-        let answer = ask(&mut romeo, &credentials(service)).await.to_xml();
-        assert!(answer.contains(&format!("<{condition} ")), "{service}: {answer}");
+        let response = query(&mut romeo, &credentials(service)).await.to_xml();
+        assert!(response.contains(&format!("<{condition} ")), "{service}: {response}");
     }
 }
 
 #[tokio::test]
-async fn older_clients_get_the_same_answers_in_their_namespace() {
+async fn legacy_namespace_is_supported() {
     const OLD: &str = "urn:xmpp:extdisco:1";
     let harness = harness(Some("north")).await;
     assert!(harness.router.features().host_features().contains(&OLD));
@@ -114,8 +117,8 @@ async fn older_clients_get_the_same_answers_in_their_namespace() {
             1,
         ),
     ] {
-        let answer = ask(&mut romeo, &request).await;
-        let (found, xml) = (services(&answer), answer.to_xml());
+        let response = query(&mut romeo, &request).await;
+        let (found, xml) = (services(&response), response.to_xml());
         assert_eq!(found.len(), count, "{xml}");
         assert!(found.contains(&row("turn", "3478", true)), "{xml}");
         assert!(xml.contains(OLD) && !xml.contains("extdisco:2"), "{xml}");
@@ -123,38 +126,38 @@ async fn older_clients_get_the_same_answers_in_their_namespace() {
 }
 
 #[tokio::test]
-async fn without_a_secret_there_are_no_credentials() {
+async fn no_credentials_are_issued_without_secret() {
     let harness = harness(None).await;
     let mut romeo = harness.client(ROMEO).await;
-    let answer = ask(&mut romeo, SERVICES).await;
-    assert_eq!(services(&answer).len(), 3);
-    assert!(!answer.to_xml().contains("password"));
-    assert!(!answer.to_xml().contains("restricted"));
+    let response = query(&mut romeo, SERVICES).await;
+    assert_eq!(services(&response).len(), 3);
+    assert!(!response.to_xml().contains("password"));
+    assert!(!response.to_xml().contains("restricted"));
 }
 
 #[tokio::test]
-async fn other_servers_users_do_not_learn_the_servers_for_calls() {
+async fn remote_users_cannot_list_services() {
     let harness = harness(Some("north")).await;
     let mut romeo = harness.client(ROMEO).await;
     // Use a local client's JID as the remote sender so that the response can be observed.
     harness
-        .arrives(&format!(
+        .inject(&format!(
             "<iq type='get' id='s' from='{ROMEO}' to='localhost'>{SERVICES}</iq>"
         ))
         .await;
-    let answer = romeo.next_stanza().expect("a response").to_xml();
+    let response = romeo.next_stanza().expect("a response").to_xml();
     assert!(
-        answer.contains("<forbidden ") && !answer.contains("calls.example.org"),
-        "{answer}"
+        response.contains("<forbidden ") && !response.contains("calls.example.org"),
+        "{response}"
     );
 }
 
 #[tokio::test]
-async fn without_servers_for_calls_there_is_no_such_service() {
+async fn service_is_unavailable_without_configured_servers() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let answer = ask(&mut romeo, SERVICES).await.to_xml();
-    assert!(answer.contains("<service-unavailable "), "{answer}");
+    let response = query(&mut romeo, SERVICES).await.to_xml();
+    assert!(response.contains("<service-unavailable "), "{response}");
     let features = harness.router.features();
     assert!(!features.host_features().contains(&"urn:xmpp:extdisco:2"));
 }
@@ -163,8 +166,11 @@ async fn without_servers_for_calls_there_is_no_such_service() {
 async fn guests_get_no_relays() {
     let harness = harness(Some("north")).await;
     let mut guest = harness.guest("guest@localhost/web").await;
-    assert_eq!(services(&ask(&mut guest, SERVICES).await), [row("stun", "3478", false)]);
+    assert_eq!(
+        services(&query(&mut guest, SERVICES).await),
+        [row("stun", "3478", false)]
+    );
     let credentials =
         "<credentials xmlns='urn:xmpp:extdisco:2'><service type='turn' host='calls.example.org'/></credentials>";
-    assert!(ask(&mut guest, credentials).await.to_xml().contains("<forbidden"));
+    assert!(query(&mut guest, credentials).await.to_xml().contains("<forbidden"));
 }

@@ -40,18 +40,18 @@ fn request(to: &str, attributes: &str) -> String {
     format!("<iq type='get' id='s' to='{to}'><request xmlns='urn:xmpp:http:upload:0' {attributes}/></iq>")
 }
 
-async fn answer(client: &mut Client, request: &str) -> String {
+async fn send_request(client: &mut Client, request: &str) -> String {
     client.sends(request).await;
-    let answer = client.next_stanza().map(|stanza| stanza.to_xml());
-    answer.unwrap_or_else(|| panic!("no response to {request}"))
+    let response = client.next_stanza().map(|stanza| stanza.to_xml());
+    response.unwrap_or_else(|| panic!("no response to {request}"))
 }
 
 #[tokio::test]
-async fn a_user_finds_the_service_and_gets_a_slot() {
+async fn user_discovers_service_and_gets_slot() {
     let fixture = Fixture::open().await;
     let mut romeo = fixture.harness.client(ROMEO).await;
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='i' to='localhost'><query xmlns='http://jabber.org/protocol/disco#items'/></iq>",
             "<iq type='result' id='i' from='localhost' to='romeo@localhost/orchard'>\
              <query xmlns='http://jabber.org/protocol/disco#items'>\
@@ -62,7 +62,7 @@ async fn a_user_finds_the_service_and_gets_a_slot() {
         .await;
     let info =
         "<iq type='get' id='i' to='upload.localhost'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>";
-    let info = answer(&mut romeo, info).await;
+    let info = send_request(&mut romeo, info).await;
     for expected in [
         "category='store'",
         "type='file'",
@@ -75,20 +75,20 @@ async fn a_user_finds_the_service_and_gets_a_slot() {
         "upload.localhost",
         "filename='très cool.jpg' size='23456' content-type='image/jpeg'",
     );
-    let slot = answer(&mut romeo, &slot).await;
+    let slot = send_request(&mut romeo, &slot).await;
     assert!(slot.contains("type='result'"), "{slot}");
-    let address = |name: &str| {
+    let url = |name: &str| {
         let (_, rest) = slot.split_once(&format!("<{name} url='")).expect("a URL");
         rest.split('\'').next().unwrap_or_default().to_owned()
     };
-    let (put, get) = (address("put"), address("get"));
+    let (put, get) = (url("put"), url("get"));
     assert!(get.starts_with("https://localhost:7443/upload/"), "{get}");
     assert!(get.ends_with("/tr%C3%A8s%20cool.jpg"), "{get}");
     assert!(put.starts_with(&format!("{get}?")), "{put}");
 }
 
 #[tokio::test]
-async fn refused_slots_say_why() {
+async fn rejected_slot_requests_report_reason() {
     let fixture = Fixture::open().await;
     let mut romeo = fixture.harness.client(ROMEO).await;
     fixture.uploads.settings.store(Arc::new(Settings {
@@ -133,20 +133,20 @@ async fn refused_slots_say_why() {
             "<forbidden",
         ),
     ] {
-        let refused = answer(&mut romeo, &request(to, attributes)).await;
-        assert!(refused.contains(expected), "{attributes}: {refused}");
-        assert!(!refused.contains("<put"), "{refused}");
+        let rejected = send_request(&mut romeo, &request(to, attributes)).await;
+        assert!(rejected.contains(expected), "{attributes}: {rejected}");
+        assert!(!rejected.contains("<put"), "{rejected}");
     }
     let image = "filename='a' size='5' content-type='image/png'";
     let mut guest = fixture.harness.guest("guest@localhost/x").await;
-    let refused = answer(&mut guest, &request(upload, image)).await;
-    assert!(refused.contains("<forbidden"), "{refused}");
+    let rejected = send_request(&mut guest, &request(upload, image)).await;
+    assert!(rejected.contains("<forbidden"), "{rejected}");
     fixture.uploads.settings.store(Arc::new(Settings {
         is_enabled: false,
         ..Settings::default()
     }));
-    let refused = answer(&mut romeo, &request(upload, image)).await;
-    assert!(refused.contains("<not-allowed"), "{refused}");
+    let rejected = send_request(&mut romeo, &request(upload, image)).await;
+    assert!(rejected.contains("<not-allowed"), "{rejected}");
     romeo
         .sends("<message to='upload.localhost' type='chat'><body>hi</body></message>")
         .await;
@@ -157,9 +157,9 @@ async fn refused_slots_say_why() {
 }
 
 #[tokio::test]
-async fn a_young_account_uploads_less_than_others() {
+async fn new_account_has_lower_upload_quota() {
     let fixture = Fixture::open().await;
-    fixture.harness.young_account("bot@localhost").await;
+    fixture.harness.newly_registered_account("bot@localhost").await;
     let request = request("upload.localhost", "filename='a.mp4' size='60000000'");
     for (full, second) in [
         ("bot@localhost/bot", "new accounts may upload 100 MiB"),
@@ -167,8 +167,8 @@ async fn a_young_account_uploads_less_than_others() {
     ] {
         let mut client = fixture.harness.client(full).await;
         for expected in ["<slot", second] {
-            let answer = answer(&mut client, &request).await;
-            assert!(answer.contains(expected), "{answer}");
+            let response = send_request(&mut client, &request).await;
+            assert!(response.contains(expected), "{response}");
         }
     }
 }

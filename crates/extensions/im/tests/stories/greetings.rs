@@ -6,7 +6,7 @@ use im::{GreetingSettings, Settings};
 use protocol::{Child, ns};
 use testkit::test_router::{Client, Harness};
 
-async fn set(harness: &Harness, welcome_message: &str, message_of_the_day: &str) {
+async fn set_greetings(harness: &Harness, welcome_message: &str, message_of_the_day: &str) {
     harness.settings.store(Arc::new(Settings {
         greetings: GreetingSettings {
             welcome_message: welcome_message.to_owned(),
@@ -33,14 +33,14 @@ fn texts(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn each_user_gets_the_message_of_the_day_once() {
+async fn each_user_gets_motd_once() {
     let harness = Harness::open().await;
     let mut juliet = log_in(&harness, "juliet@localhost/balcony").await;
     assert!(texts(&mut juliet).is_empty());
-    set(&harness, "", "Tea at four\r\nin the garden").await;
+    set_greetings(&harness, "", "Tea at four\r\nin the garden").await;
     let tea = ["Tea at four\nin the garden"];
     assert_eq!(texts(&mut juliet), tea, "online users should get the MOTD immediately");
-    set(&harness, "", "Tea at four\r\nin the garden").await;
+    set_greetings(&harness, "", "Tea at four\r\nin the garden").await;
     assert!(texts(&mut juliet).is_empty());
     juliet.leaves().await;
     let mut juliet = log_in(&harness, "juliet@localhost/balcony").await;
@@ -51,9 +51,9 @@ async fn each_user_gets_the_message_of_the_day_once() {
     guest.sends("<presence/>").await;
     assert!(texts(&mut guest).is_empty());
 
-    set(&harness, "", "Tea at five").await;
+    set_greetings(&harness, "", "Tea at five").await;
     assert_eq!(texts(&mut juliet), ["Tea at five"]);
-    set(&harness, "", "").await;
+    set_greetings(&harness, "", "").await;
     assert!(texts(&mut juliet).is_empty());
 }
 
@@ -69,7 +69,7 @@ async fn only_new_users_are_welcomed() {
         .flush()
         .await
         .expect("database call should succeed");
-    set(&harness, "Welcome!", "").await;
+    set_greetings(&harness, "Welcome!", "").await;
     let mut romeo = log_in(&harness, "romeo@localhost/orchard").await;
     assert!(texts(&mut romeo).is_empty());
     let mut juliet = log_in(&harness, "juliet@localhost/balcony").await;
@@ -78,4 +78,4 @@ async fn only_new_users_are_welcomed() {
     assert!(texts(&mut phone).is_empty());
 }
 
-testkit::across_nodes![each_user_gets_the_message_of_the_day_once, only_new_users_are_welcomed,];
+testkit::across_nodes![each_user_gets_motd_once, only_new_users_are_welcomed,];

@@ -16,7 +16,7 @@ use storage::{
     StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote},
 };
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_router::{Client, Harness},
 };
 
@@ -25,7 +25,7 @@ const BALCONY: &str = "juliet@localhost/balcony";
 const SELLER: &str = "seller@spam.example";
 const BODY: &str = "<body>Buy!</body>";
 
-async fn set_host(harness: &Harness, policy: StrangerPolicy) {
+async fn set_host_policy(harness: &Harness, policy: StrangerPolicy) {
     let (storage, host) = (
         harness.router.storage(),
         harness.router.hosts().id("localhost").unwrap(),
@@ -34,7 +34,7 @@ async fn set_host(harness: &Harness, policy: StrangerPolicy) {
     harness.router.replace_hosts(storage.hosts().list().await.unwrap());
 }
 
-async fn set_user(harness: &Harness, policy: Option<StrangerPolicy>) {
+async fn set_user_policy(harness: &Harness, policy: Option<StrangerPolicy>) {
     let (id, policies) = (
         harness.account(JULIET).await.id,
         harness.router.storage().stranger_policies(),
@@ -44,16 +44,19 @@ async fn set_user(harness: &Harness, policy: Option<StrangerPolicy>) {
 }
 
 /// Creates a harness whose host uses `policy`, with Juliet online.
-async fn open(policy: StrangerPolicy) -> (Harness, OtherServers, Client) {
+async fn open(policy: StrangerPolicy) -> (Harness, FakeRemoteServers, Client) {
     let harness = Harness::open().await;
-    set_host(&harness, policy).await;
-    let (others, juliet) = (OtherServers::of(&harness.router), harness.online(BALCONY).await);
+    set_host_policy(&harness, policy).await;
+    let (others, juliet) = (
+        FakeRemoteServers::attach(&harness.router),
+        harness.online(BALCONY).await,
+    );
     (harness, others, juliet)
 }
 
-async fn writes(harness: &Harness, from: &str) {
+async fn send_from(harness: &Harness, from: &str) {
     let xml = format!("<message type='chat' from='{from}' to='{JULIET}'>{BODY}</message>");
-    harness.arrives(&xml).await;
+    harness.inject(&xml).await;
 }
 
 async fn held(harness: &Harness) -> u64 {
@@ -79,7 +82,7 @@ fn messages(client: &mut Client) -> (Vec<Stanza>, Vec<Stanza>) {
 }
 
 /// Determines whether the last message was "delivered", "held", "refused" or "dropped".
-async fn fate(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'static str {
+async fn outcome(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'static str {
     let id = juliet.session.account.id;
     let held = harness.router.storage().held().discard(id, None).await.unwrap();
     let errors = errors.iter().filter(|it| it.to_xml().contains("only from contacts"));
@@ -93,7 +96,7 @@ async fn fate(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'st
 }
 
 #[tokio::test]
-async fn a_users_policy_overrides_the_hosts_and_spares_contacts() {
+async fn user_policy_overrides_host_policy_and_exempts_contacts() {
     let (harness, others, mut juliet) = open(Deliver).await;
     harness.make_contacts(JULIET, "romeo@localhost").await;
     let mut romeo = harness.client("romeo@localhost/x").await;
@@ -108,24 +111,28 @@ async fn a_users_policy_overrides_the_hosts_and_spares_contacts() {
         (Refuse, Some(Deliver), "delivered", "delivered"),
         (Deliver, Some(Hold), "held", "held"),
     ] {
-        set_host(&harness, host).await;
-        set_user(&harness, user).await;
-        writes(&harness, SELLER).await;
+        set_host_policy(&harness, host).await;
+        set_user_policy(&harness, user).await;
+        send_from(&harness, SELLER).await;
         assert_eq!(
-            fate(&harness, &mut juliet, &others.take()).await,
+            outcome(&harness, &mut juliet, &others.take()).await,
             remote,
             "{host:?} {user:?}"
         );
         colleague.sends(&chat).await;
         let errors = messages(&mut colleague).1;
-        assert_eq!(fate(&harness, &mut juliet, &errors).await, local, "{host:?} {user:?}");
+        assert_eq!(
+            outcome(&harness, &mut juliet, &errors).await,
+            local,
+            "{host:?} {user:?}"
+        );
         romeo.sends(&chat).await;
-        assert_eq!(fate(&harness, &mut juliet, &[]).await, "delivered");
+        assert_eq!(outcome(&harness, &mut juliet, &[]).await, "delivered");
     }
 }
 
 #[tokio::test]
-async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
+async fn no_message_type_bypasses_policy() {
     const EVENT: &str = "<event xmlns='http://jabber.org/protocol/pubsub#event'/>";
     let invite = |from: &str| format!("<x xmlns='{}'><invite from='{from}'/></x>", ns::MUC_USER);
     let (harness, others, mut juliet) = open(Hold).await;
@@ -178,8 +185,8 @@ async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
         ("error", SELLER, String::new(), "delivered"),
     ] {
         let xml = format!("<message type='{kind}' from='{from}' to='{BALCONY}'>{inside}</message>");
-        harness.arrives(&xml).await;
-        assert_eq!(fate(&harness, &mut juliet, &others.take()).await, expected, "{xml}");
+        harness.inject(&xml).await;
+        assert_eq!(outcome(&harness, &mut juliet, &others.take()).await, expected, "{xml}");
     }
 }
 
@@ -198,7 +205,7 @@ impl Service for Rooms {
 }
 
 #[tokio::test]
-async fn a_local_room_does_not_lend_its_trust_to_strangers() {
+async fn local_room_does_not_lend_its_trust_to_strangers() {
     let (harness, _others, mut juliet) = open(Hold).await;
     let _rooms = harness.router.services().register("muc.localhost", Arc::new(Rooms));
     harness.make_contacts(JULIET, "romeo@localhost").await;
@@ -207,44 +214,44 @@ async fn a_local_room_does_not_lend_its_trust_to_strangers() {
         ns::MUC
     );
     juliet.sends(&join).await;
-    let passed_on = |name: &str, from: &str| format!("<x xmlns='{}'><{name} from='{from}'/></x>", ns::MUC_USER);
+    let relayed = |name: &str, from: &str| format!("<x xmlns='{}'><{name} from='{from}'/></x>", ns::MUC_USER);
     for (kind, nickname, inside, expected) in [
-        ("normal", "", passed_on("invite", SELLER), "held"),
-        ("normal", "", passed_on("decline", SELLER), "held"),
-        ("normal", "", passed_on("invite", "romeo@localhost"), "delivered"),
+        ("normal", "", relayed("invite", SELLER), "held"),
+        ("normal", "", relayed("decline", SELLER), "held"),
+        ("normal", "", relayed("invite", "romeo@localhost"), "delivered"),
         ("groupchat", "/seller", BODY.to_owned(), "delivered"),
         // The error goes to the room.
         ("chat", "/seller", BODY.to_owned(), "dropped"),
     ] {
         let xml =
             format!("<message type='{kind}' from='room@muc.localhost{nickname}' to='{BALCONY}'>{inside}</message>");
-        harness.arrives(&xml).await;
-        assert_eq!(fate(&harness, &mut juliet, &[]).await, expected, "{xml}");
+        harness.inject(&xml).await;
+        assert_eq!(outcome(&harness, &mut juliet, &[]).await, expected, "{xml}");
     }
 }
 
 #[tokio::test]
-async fn a_contact_request_arrives_without_its_text() {
+async fn subscription_request_is_stripped_of_text() {
     let inside = "<status>Buy!</status><nick xmlns='http://jabber.org/protocol/nick'>Buy!</nick>";
     for (policy, expected) in [(Hold, "held"), (Refuse, "refused")] {
         let (harness, others, mut juliet) = open(policy).await;
         let request = format!("presence type='subscribe' from='{SELLER}' to='{JULIET}'");
-        harness.arrives(&format!("<{request}>{inside}</presence>")).await;
+        harness.inject(&format!("<{request}>{inside}</presence>")).await;
         let mut got = std::iter::from_fn(|| juliet.next_stanza());
         let got = got.find(|it| matches!(it.kind, Kind::Presence(_))).unwrap();
         assert!(got.children.is_empty(), "{}", got.to_xml());
-        assert_eq!(fate(&harness, &mut juliet, &others.take()).await, expected);
+        assert_eq!(outcome(&harness, &mut juliet, &others.take()).await, expected);
     }
 }
 
 #[tokio::test]
-async fn a_hosts_policy_does_not_show_which_accounts_exist() {
+async fn host_policy_does_not_reveal_which_accounts_exist() {
     for (policy, errors) in [(HoldRemote, 2), (Refuse, 22)] {
         let (harness, others, _juliet) = open(policy).await;
         for to in [JULIET, "nobody@localhost"] {
             let xml = format!("<message type='chat' from='{SELLER}' to='{to}'>{BODY}</message>");
             for _ in 0..22 {
-                harness.arrives(&xml).await;
+                harness.inject(&xml).await;
             }
             assert_eq!(others.take().len(), errors, "{policy:?} {to}");
         }
@@ -253,9 +260,9 @@ async fn a_hosts_policy_does_not_show_which_accounts_exist() {
 
 /// Counts the stanzas for which a push service would be notified.
 #[derive(Default)]
-struct Waiting(AtomicUsize);
+struct PushCounter(AtomicUsize);
 
-impl Feature for Waiting {
+impl Feature for PushCounter {
     fn name(&self) -> &'static str {
         "waiting"
     }
@@ -265,17 +272,17 @@ impl Feature for Waiting {
     }
 }
 
-impl router::Push for Waiting {
+impl router::Push for PushCounter {
     fn wake_devices(&self, _: &Context, _: &Arc<Account>, _: &[Arc<PushService>], _: &Alert) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
 
 #[tokio::test]
-async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
-    let waiting = Arc::new(Waiting::default());
-    let harness = Harness::adding(waiting.clone()).await;
-    set_user(&harness, Some(Hold)).await;
+async fn held_message_is_not_pushed_or_archived_and_keeps_its_timestamp() {
+    let pushes = Arc::new(PushCounter::default());
+    let harness = Harness::with_feature(pushes.clone()).await;
+    set_user_policy(&harness, Some(Hold)).await;
     let (id, storage) = (harness.account(JULIET).await.id, harness.router.storage());
     let services = storage.push_services();
     let device = PushDevice::default();
@@ -290,12 +297,12 @@ async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
         storage.log().archive_ends(id.into()).await.unwrap().is_some()
     };
     let headline = format!("<message type='headline' from='{SELLER}' to='{JULIET}/gone'>{BODY}</message>");
-    harness.arrives(&headline).await;
+    harness.inject(&headline).await;
     let at = storage.held().senders(id).await.unwrap()[0].last_at;
-    assert_eq!((waiting.0.load(Ordering::Relaxed), is_archived().await), (0, false));
+    assert_eq!((pushes.0.load(Ordering::Relaxed), is_archived().await), (0, false));
 
     assert_eq!(release(&harness).await, Released { delivered: 1, kept: 0 });
-    assert_eq!((waiting.0.load(Ordering::Relaxed), is_archived().await), (1, true));
+    assert_eq!((pushes.0.load(Ordering::Relaxed), is_archived().await), (1, true));
     assert_eq!(release(&harness).await, Released::default());
     let mut juliet = harness.client(BALCONY).await;
     juliet.sends("<presence/>").await;
@@ -303,22 +310,22 @@ async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
     assert_eq!((got.len(), got[0].kind), (1, Kind::Message(MessageType::Normal)));
     let delays = got[0].children.iter().filter(|child| child.is("delay", ns::DELAY));
     let delays: Vec<_> = delays.map(|child| child.to_element().to_xml()).collect();
-    let expected = Delay::new("localhost".parse().unwrap(), at).because("Held");
+    let expected = Delay::new("localhost".parse().unwrap(), at).with_reason("Held");
     assert_eq!(delays, [expected.to_element().to_xml()]);
 }
 
 #[tokio::test]
-async fn a_message_is_held_before_it_is_acknowledged() {
+async fn message_is_held_before_it_is_acked() {
     let (harness, _others, _juliet) = open(Hold).await;
     let mut paris = harness.client("paris@localhost/x").await.with_acknowledgements();
     let chat = format!("<message type='chat' to='{JULIET}'>{BODY}</message>");
-    paris.sends_at_once(&chat).await;
+    paris.sends_without_waiting(&chat).await;
     testkit::wait::until(|| paris.handled() > 0).await;
     assert_eq!(held(&harness).await, 1);
 }
 
 #[tokio::test]
-async fn messages_are_released_when_the_user_makes_the_sender_a_contact() {
+async fn messages_are_released_when_sender_becomes_contact() {
     for stanza in [
         format!("<message type='chat' to='{SELLER}'><body>Who are you?</body></message>"),
         format!("<presence type='subscribe' to='{SELLER}'/>"),
@@ -326,7 +333,7 @@ async fn messages_are_released_when_the_user_makes_the_sender_a_contact() {
     ] {
         let (harness, _others, mut juliet) = open(Hold).await;
         for from in [SELLER, SELLER, "other@spam.example"] {
-            writes(&harness, from).await;
+            send_from(&harness, from).await;
         }
         juliet.sends(&stanza).await;
         assert_eq!(
@@ -334,19 +341,19 @@ async fn messages_are_released_when_the_user_makes_the_sender_a_contact() {
             (2, 1),
             "{stanza}"
         );
-        writes(&harness, SELLER).await;
+        send_from(&harness, SELLER).await;
         assert_eq!(messages(&mut juliet).1.len(), 1, "{stanza}");
     }
 }
 
 #[tokio::test]
-async fn the_user_is_told_once_and_without_the_text() {
+async fn user_is_notified_once_without_message_text() {
     let harness = Harness::open().await;
-    set_user(&harness, Some(Hold)).await;
-    writes(&harness, SELLER).await;
+    set_user_policy(&harness, Some(Hold)).await;
+    send_from(&harness, SELLER).await;
     let mut juliet = harness.client(BALCONY).await;
     juliet.sends("<presence/>").await;
-    writes(&harness, "other@spam.example").await;
+    send_from(&harness, "other@spam.example").await;
     let (notices, others) = messages(&mut juliet);
     assert_eq!((notices.len(), others.len()), (1, 0));
     let text = notices[0].to_xml();
@@ -359,7 +366,7 @@ async fn floods_leave_room_for_other_senders_other_domains_and_colleagues() {
     let flood = async |times: usize, from: &dyn Fn(usize) -> String| {
         let before = held(&harness).await;
         for number in 0..times {
-            writes(&harness, &from(number)).await;
+            send_from(&harness, &from(number)).await;
         }
         (held(&harness).await - before, others.take().len())
     };
@@ -373,10 +380,10 @@ async fn floods_leave_room_for_other_senders_other_domains_and_colleagues() {
 }
 
 #[tokio::test]
-async fn a_users_block_removes_held_messages() {
+async fn blocking_sender_deletes_held_messages() {
     let (harness, _others, mut juliet) = open(Hold).await;
-    writes(&harness, SELLER).await;
-    writes(&harness, "other@big.example").await;
+    send_from(&harness, SELLER).await;
+    send_from(&harness, "other@big.example").await;
     let block = "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='spam.example'/></block></iq>";
     juliet.sends(block).await;
     harness.settled().await;
@@ -384,14 +391,14 @@ async fn a_users_block_removes_held_messages() {
 }
 
 #[tokio::test]
-async fn presence_of_a_stranger_arrives_without_its_text() {
+async fn stranger_presence_is_stripped_of_text() {
     let (harness, _others, mut juliet) = open(Refuse).await;
     harness.make_contacts(JULIET, "romeo@localhost").await;
     for (from, expected) in [(SELLER, false), ("romeo@localhost/x", true)] {
         for kind in ["", "type='unavailable'"] {
             juliet.skips();
             let xml = format!("<presence {kind} from='{from}' to='{BALCONY}'><status>Buy!</status></presence>");
-            harness.arrives(&xml).await;
+            harness.inject(&xml).await;
             assert_eq!(
                 juliet.next_stanza().unwrap().has("status", ns::CLIENT),
                 expected,
@@ -402,18 +409,21 @@ async fn presence_of_a_stranger_arrives_without_its_text() {
 }
 
 #[tokio::test]
-async fn young_accounts_leave_room_among_held_messages_and_nobody_is_named_for_a_full_total() {
+async fn new_accounts_share_held_quota_without_being_flagged() {
     let (harness, _others, _juliet) = open(Hold).await;
     for number in 0..7 {
         let from = format!("y{number}@localhost");
-        let limits = router::YoungLimits::of_account(jiff::Timestamp::MAX, 30);
-        harness.young_account(&from).await.set_young_limits(Some(limits));
+        let limits = router::NewAccountLimits::for_account(jiff::Timestamp::MAX, 30);
+        harness
+            .newly_registered_account(&from)
+            .await
+            .set_new_account_limits(Some(limits));
         let _online = harness.client(&format!("{from}/x")).await;
         for _ in 0..20 {
-            writes(&harness, &from).await;
+            send_from(&harness, &from).await;
         }
     }
-    writes(&harness, "paris@localhost").await;
+    send_from(&harness, "paris@localhost").await;
     assert_eq!(held(&harness).await, 100 + 1);
     let senders = Antispam::of(&harness.router).senders.list().await.senders;
     assert!(senders.iter().all(|sender| sender.excesses.is_empty()));

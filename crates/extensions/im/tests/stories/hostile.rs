@@ -2,7 +2,7 @@
 
 use protocol::{Condition, Element, MessageType, Stanza, ns};
 use router::{Delivery, INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
-use testkit::{refusals::response_error, test_router::Harness};
+use testkit::{stanza_errors::response_error, test_router::Harness};
 
 use crate::offline::ROMEO;
 
@@ -35,7 +35,7 @@ fn preferences(attributes: &str, addresses: usize) -> String {
 
 /// Security checklist items 154 and 156: hostile query parameters and oversized preferences.
 #[tokio::test]
-async fn invalid_queries_of_an_archive_are_refused_with_their_condition() {
+async fn invalid_archive_requests_get_correct_error_condition() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     for (request, expected) in [
@@ -65,7 +65,7 @@ async fn invalid_queries_of_an_archive_are_refused_with_their_condition() {
 
 /// Security checklist item 153: users can neither read another's archive nor use the error to enumerate accounts.
 #[tokio::test]
-async fn the_archive_of_another_is_refused_whether_or_not_there_is_one() {
+async fn foreign_archive_query_does_not_reveal_whether_account_exists() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -75,19 +75,19 @@ async fn the_archive_of_another_is_refused_whether_or_not_there_is_one() {
         ("get", "<metadata xmlns='urn:xmpp:mam:2'/>"),
         ("get", "<prefs xmlns='urn:xmpp:mam:2'/>"),
     ] {
-        let ask = |to: &str| format!("<iq type='{kind}' id='q' to='{to}'>{payload}</iq>");
-        let refused = response_error(&mut romeo, &ask("juliet@localhost")).await;
-        assert!(refused.is_some(), "{payload}");
+        let request = |to: &str| format!("<iq type='{kind}' id='q' to='{to}'>{payload}</iq>");
+        let rejected = response_error(&mut romeo, &request("juliet@localhost")).await;
+        assert!(rejected.is_some(), "{payload}");
         assert_eq!(
-            response_error(&mut romeo, &ask("nobody@localhost")).await,
-            refused,
+            response_error(&mut romeo, &request("nobody@localhost")).await,
+            rejected,
             "{payload}"
         );
     }
 }
 
 #[tokio::test]
-async fn clients_of_one_account_that_read_nothing_share_their_memory() {
+async fn stalled_clients_of_one_account_share_memory_budget() {
     let harness = Harness::open().await;
     let body = Element::new("body", ns::CLIENT).text("x".repeat(50_000));
     let message = || Delivery::new(Stanza::message(MessageType::Chat).child(&body));

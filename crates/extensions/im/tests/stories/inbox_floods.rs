@@ -5,7 +5,7 @@
 use im::Settings;
 use protocol::{Condition, StanzaError};
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_rooms::join,
     test_router::{Client, Harness},
 };
@@ -15,15 +15,15 @@ use crate::offline::{JULIET, ROMEO, says};
 const PING: &str = "<iq type='get' id='ping' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>";
 
 /// Sets up Juliet as a client that does not read, with Romeo as her contact and IQs allowed from any sender.
-async fn victim(inbox_stanzas: usize) -> (Harness, OtherServers, Client) {
+async fn victim(inbox_stanzas: usize) -> (Harness, FakeRemoteServers, Client) {
     let mut bounds = router::Settings {
         inbox_stanzas,
         ..router::Settings::default()
     };
     bounds.trust.iq_senders = router::IqSenders::Everybody;
-    let harness = Harness::bounded(Settings::default(), bounds).await;
+    let harness = Harness::with_router_settings(Settings::default(), bounds).await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
-    let (others, juliet) = (OtherServers::of(&harness.router), harness.online(JULIET).await);
+    let (others, juliet) = (FakeRemoteServers::attach(&harness.router), harness.online(JULIET).await);
     (harness, others, juliet)
 }
 
@@ -47,7 +47,7 @@ fn has(all: &[String], text: &str) -> bool {
 }
 
 #[tokio::test]
-async fn nobody_fills_an_inbox_so_that_the_session_ends() {
+async fn no_flood_can_close_session() {
     let floods = [
         "<message type='headline' HEAD>LOAD</message>",
         "<message type='chat' HEAD>LOAD</message>",
@@ -68,7 +68,7 @@ async fn nobody_fills_an_inbox_so_that_the_session_ends() {
             for number in 0..stanzas {
                 let head = format!("from='{}' to='{JULIET}'", sender.replace('N', &number.to_string()));
                 harness
-                    .arrives(&flood.replace("HEAD", &head).replace("LOAD", &load))
+                    .inject(&flood.replace("HEAD", &head).replace("LOAD", &load))
                     .await;
             }
             juliet.sends(PING).await;
@@ -82,7 +82,7 @@ async fn nobody_fills_an_inbox_so_that_the_session_ends() {
 }
 
 #[tokio::test]
-async fn others_reach_a_client_while_three_domains_and_a_room_flood_it() {
+async fn other_senders_get_through_while_domains_and_room_flood_client() {
     let (harness, others, mut juliet) = victim(4096).await;
     juliet.sends(&join("ball@rooms.example/juliet")).await;
     juliet
@@ -95,29 +95,32 @@ async fn others_reach_a_client_while_three_domains_and_a_room_flood_it() {
     let long = "x".repeat(10_000);
     for number in 0..600 {
         harness
-            .arrives(&headline(&format!("s{number}@junk{}.example", number % 3), &long))
+            .inject(&headline(&format!("s{number}@junk{}.example", number % 3), &long))
             .await;
     }
-    harness.arrives(&headline("rosaline@elsewhere.example", "honest")).await;
+    harness.inject(&headline("rosaline@elsewhere.example", "honest")).await;
     harness
-        .arrives(&format!(
+        .inject(&format!(
             "<iq type='result' id='answer' from='asked@junk0.example' to='{JULIET}'>\
                               <vCard xmlns='vcard-temp'>{long}</vCard></iq>"
         ))
         .await;
-    harness.arrives(&headline("paris@localhost", "colleague")).await;
+    harness.inject(&headline("paris@localhost", "colleague")).await;
     for number in 0..600 {
         harness
-            .arrives(&headline(&format!("ball@rooms.example/n{number}"), &long))
+            .inject(&headline(&format!("ball@rooms.example/n{number}"), &long))
             .await;
     }
-    harness.arrives(&headline(ROMEO, "contact")).await;
+    harness.inject(&headline(ROMEO, "contact")).await;
     says(&mut harness.client("nurse@localhost/x").await, JULIET, "stored").await;
     others.receive_nothing();
     let request =
         format!("<iq type='set' id='1' from='ball@rooms.example/n' to='{JULIET}'><x xmlns='urn:x'>{long}</x></iq>");
-    harness.arrives(&request).await;
-    let error = others.take().pop().and_then(|answer| StanzaError::of(&answer));
+    harness.inject(&request).await;
+    let error = others
+        .take()
+        .pop()
+        .and_then(|response| StanzaError::from_stanza(&response));
     assert_eq!(error.map(|error| error.condition), Some(Condition::ResourceConstraint));
     let all = read_all(&harness, &mut juliet).await;
     for text in ["honest", "answer", "colleague", "contact", "stored"] {
@@ -126,7 +129,7 @@ async fn others_reach_a_client_while_three_domains_and_a_room_flood_it() {
 }
 
 #[tokio::test]
-async fn requests_that_are_withdrawn_and_copies_of_messages_do_not_end_a_session() {
+async fn withdrawn_requests_and_carbons_do_not_close_session() {
     let (harness, _others, mut juliet) = victim(100).await;
     juliet
         .sends("<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>")
@@ -135,20 +138,20 @@ async fn requests_that_are_withdrawn_and_copies_of_messages_do_not_end_a_session
     let head = "from='spam@junk.example' to='juliet@localhost'";
     for _ in 0..110 {
         for kind in ["subscribe", "unsubscribe"] {
-            harness.arrives(&format!("<presence type='{kind}' {head}/>")).await;
+            harness.inject(&format!("<presence type='{kind}' {head}/>")).await;
         }
-        harness.arrives(&format!("<message type='chat' {head}/>")).await;
+        harness.inject(&format!("<message type='chat' {head}/>")).await;
     }
     assert!(has(&read_all(&harness, &mut juliet).await, "urn:xmpp:carbons:2"));
 }
 
 #[tokio::test]
-async fn a_client_gets_all_occupants_of_a_company_wide_room_at_once() {
+async fn client_gets_all_occupants_of_large_room_in_one_burst() {
     let (harness, _others, mut juliet) = victim(4096).await;
     juliet.sends(&join("all@rooms.example/juliet")).await;
     for number in 0..3000 {
         harness
-            .arrives(&format!("<presence from='all@rooms.example/n{number}' to='{JULIET}'/>"))
+            .inject(&format!("<presence from='all@rooms.example/n{number}' to='{JULIET}'/>"))
             .await;
     }
     assert_eq!(read_all(&harness, &mut juliet).await.len(), 3000);
@@ -159,21 +162,21 @@ fn in_room(room: &str, text: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_client_that_would_miss_a_message_of_a_room_leaves_it_and_is_told() {
+async fn client_that_would_miss_room_message_is_removed_and_notified() {
     const ROOM: &str = "all@rooms.example";
     let (harness, others, mut juliet) = victim(320).await;
     juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
     others.skip();
     for number in 0..400 {
         let presence = format!("<presence from='{ROOM}/n{number}' to='{JULIET}'/>");
-        harness.arrives(&presence).await;
+        harness.inject(&presence).await;
     }
     for number in 0..20 {
-        harness.arrives(&in_room(ROOM, &format!("early {number}"))).await;
+        harness.inject(&in_room(ROOM, &format!("early {number}"))).await;
     }
     others.receive_nothing();
     for _ in 0..100 {
-        harness.arrives(&in_room(ROOM, "late")).await;
+        harness.inject(&in_room(ROOM, "late")).await;
     }
     harness.settled().await;
     others.receive(&format!(
@@ -186,27 +189,27 @@ async fn a_client_that_would_miss_a_message_of_a_room_leaves_it_and_is_told() {
 }
 
 #[tokio::test]
-async fn strangers_who_were_asked_once_cannot_push_a_client_out_of_a_room_with_answers() {
+async fn repeated_iq_responses_cannot_force_client_out_of_room() {
     const ROOM: &str = "all@rooms.example";
     let (harness, others, mut juliet) = victim(320).await;
     juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
-    let asked = (0..10).map(|number| format!("s@junk{number}.example"));
-    for stranger in asked.clone() {
+    let strangers = (0..10).map(|number| format!("s@junk{number}.example"));
+    for stranger in strangers.clone() {
         let request = format!("<iq type='get' id='v' to='{stranger}'><vCard xmlns='vcard-temp'/></iq>");
         juliet.sends(&request).await;
     }
     others.skip();
-    for stranger in asked.cycle().take(400) {
-        let answer = format!("<iq type='result' id='v' from='{stranger}' to='{JULIET}'/>");
-        harness.arrives(&answer).await;
+    for stranger in strangers.cycle().take(400) {
+        let response = format!("<iq type='result' id='v' from='{stranger}' to='{JULIET}'/>");
+        harness.inject(&response).await;
     }
-    harness.arrives(&in_room(ROOM, "still here")).await;
+    harness.inject(&in_room(ROOM, "still here")).await;
     let all = read_all(&harness, &mut juliet).await;
     assert!(has(&all, "still here") && !has(&all, "code='333'"));
 }
 
 #[tokio::test]
-async fn stored_messages_of_a_stranger_leave_room_and_end_no_session_when_another_client_takes_them() {
+async fn stranger_backlog_acked_by_another_client_does_not_close_session() {
     let (harness, _others, mut juliet) = victim(4096).await;
     let mut desktop = harness.online("juliet@localhost/desktop").await;
     let (mut mallory, long) = (harness.client("mallory@localhost/x").await, "x".repeat(100_000));
@@ -222,7 +225,7 @@ async fn stored_messages_of_a_stranger_leave_room_and_end_no_session_when_anothe
     assert!(juliet.session.inbox.waiting_bytes() <= router::INBOX_BYTES_MAX / 2);
     harness.router.storage().log().flush().await.unwrap();
     harness
-        .arrives(&format!(
+        .inject(&format!(
             "<message type='chat' from='{ROMEO}' to='{JULIET}'><body>Dear</body></message>"
         ))
         .await;
@@ -230,7 +233,7 @@ async fn stored_messages_of_a_stranger_leave_room_and_end_no_session_when_anothe
 }
 
 #[tokio::test]
-async fn a_flood_from_a_room_gets_no_error_for_which_rooms_remove_an_occupant() {
+async fn room_flood_gets_no_error_that_would_kick_occupant() {
     for kind in ["chat", "groupchat"] {
         let (harness, others, _juliet) = victim(100).await;
         let message = format!(
@@ -238,9 +241,9 @@ async fn a_flood_from_a_room_gets_no_error_for_which_rooms_remove_an_occupant() 
              <no-store xmlns='urn:xmpp:hints'/><x xmlns='http://jabber.org/protocol/muc#user'/></message>"
         );
         for _ in 0..150 {
-            harness.arrives(&message).await;
+            harness.inject(&message).await;
         }
-        let errors: Vec<_> = others.take().iter().filter_map(StanzaError::of).collect();
+        let errors: Vec<_> = others.take().iter().filter_map(StanzaError::from_stanza).collect();
         assert_eq!(errors.is_empty(), kind == "groupchat");
         assert!(errors.iter().all(|it| it.condition == Condition::ResourceConstraint));
     }

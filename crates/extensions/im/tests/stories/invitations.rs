@@ -20,7 +20,7 @@ fn subscribe(token: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_request_with_a_token_is_approved_and_answered_with_a_request() {
+async fn request_with_token_is_approved_and_reciprocated() {
     let harness = Harness::open().await;
     let token = contact_token(&harness, "romeo@localhost", 1).await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -45,7 +45,7 @@ async fn a_request_with_a_token_is_approved_and_answered_with_a_request() {
     juliet.sends("<presence to='romeo@localhost' type='subscribed'/>").await;
     romeo.skips();
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='g'><query xmlns='jabber:iq:roster'/></iq>",
             "<iq type='result' id='g' to='romeo@localhost/orchard'><query xmlns='jabber:iq:roster'>\
              <item jid='juliet@localhost' subscription='both'/></query></iq>",
@@ -54,16 +54,16 @@ async fn a_request_with_a_token_is_approved_and_answered_with_a_request() {
 }
 
 #[tokio::test]
-async fn without_a_valid_token_the_user_decides() {
+async fn request_without_valid_token_needs_manual_approval() {
     let harness = Harness::open().await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
     let used = contact_token(&harness, "romeo@localhost", 1).await;
     harness.online("nurse@localhost/x").await.sends(&subscribe(&used)).await;
-    let of_another = contact_token(&harness, "tybalt@localhost", 1).await;
+    let foreign = contact_token(&harness, "tybalt@localhost", 1).await;
     romeo.skips();
     for (name, token) in [
         ("a", used.as_str()),
-        ("b", of_another.as_str()),
+        ("b", foreign.as_str()),
         ("c", "nonsense"),
         ("d", ""),
     ] {
@@ -75,10 +75,10 @@ async fn without_a_valid_token_the_user_decides() {
              <item jid='romeo@localhost' subscription='none' ask='subscribe'/></query></iq>"
         ));
         stranger.receives_nothing();
-        let asked = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-        assert!(asked.contains("type='subscribe'"), "{name}: {asked}");
+        let request = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        assert!(request.contains("type='subscribe'"), "{name}: {request}");
         romeo.skips();
     }
 }
 
-testkit::across_nodes![a_request_with_a_token_is_approved_and_answered_with_a_request,];
+testkit::across_nodes![request_with_token_is_approved_and_reciprocated,];

@@ -1,7 +1,7 @@
 //! XEP-0033: Extended Stanza Addressing.
 
 use im::{MulticastSettings, Settings};
-use testkit::{refusals::refused, test_router::Harness};
+use testkit::{stanza_errors::send_expecting_error, test_router::Harness};
 
 use crate::offline::messages;
 
@@ -20,7 +20,7 @@ fn list(addresses: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_message_to_the_server_reaches_every_recipient_that_it_names() {
+async fn message_reaches_every_listed_recipient() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -53,7 +53,7 @@ async fn a_message_to_the_server_reaches_every_recipient_that_it_names() {
 }
 
 #[tokio::test]
-async fn one_recipient_who_refuses_does_not_keep_the_others_from_the_message() {
+async fn rejection_by_one_recipient_does_not_affect_others() {
     let harness = Harness::open().await;
     harness.account("nurse@localhost").await;
     let mut tybalt = harness.online(TYBALT).await;
@@ -77,7 +77,7 @@ async fn one_recipient_who_refuses_does_not_keep_the_others_from_the_message() {
 }
 
 #[tokio::test]
-async fn recipients_of_presence_learn_when_the_client_leaves() {
+async fn presence_recipients_are_notified_when_client_leaves() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -92,7 +92,7 @@ async fn recipients_of_presence_learn_when_the_client_leaves() {
 }
 
 #[tokio::test]
-async fn a_stanza_with_a_bad_address_reaches_nobody() {
+async fn invalid_recipient_rejects_whole_stanza() {
     let max_recipients = 2;
     let harness = Harness::with(Settings {
         multicast: MulticastSettings { max_recipients },
@@ -112,34 +112,38 @@ async fn a_stanza_with_a_bad_address_reaches_nobody() {
     ] {
         let addresses = format!("<address type='to' jid='juliet@localhost'/>{others}");
         let message = to_server("message", &addresses, "<body>hi</body>");
-        assert_eq!(refused(&mut romeo, &message).await.as_str(), condition, "{others}");
+        assert_eq!(
+            send_expecting_error(&mut romeo, &message).await.as_str(),
+            condition,
+            "{others}"
+        );
         romeo.receives_nothing();
         juliet.receives_nothing();
     }
 }
 
 #[tokio::test]
-async fn other_servers_are_not_offered_multicast_and_cannot_use_it() {
+async fn remote_servers_cannot_discover_or_use_multicast() {
     let harness = Harness::open().await;
-    let others = testkit::other_servers::OtherServers::of(&harness.router);
+    let others = testkit::fake_remote_servers::FakeRemoteServers::attach(&harness.router);
     let mut juliet = harness.online(JULIET).await;
     let head = "from='rosaline@elsewhere.example/x' to='localhost'";
     let addresses = list("<address type='to' jid='juliet@localhost'/>");
     harness
-        .arrives(&format!("<message {head}>{addresses}<body>hi</body></message>"))
+        .inject(&format!("<message {head}>{addresses}<body>hi</body></message>"))
         .await;
     let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
     harness
-        .arrives(&format!("<iq type='get' id='1' {head}>{query}</iq>"))
+        .inject(&format!("<iq type='get' id='1' {head}>{query}</iq>"))
         .await;
     juliet.receives_nothing();
-    let answers: Vec<String> = others.take().iter().map(protocol::Stanza::to_xml).collect();
-    assert!(answers[0].contains("<forbidden "), "{answers:?}");
-    assert!(answers[1].contains("<feature ") && !answers[1].contains(protocol::ns::ADDRESSES));
+    let responses: Vec<String> = others.take().iter().map(protocol::Stanza::to_xml).collect();
+    assert!(responses[0].contains("<forbidden "), "{responses:?}");
+    assert!(responses[1].contains("<feature ") && !responses[1].contains(protocol::ns::ADDRESSES));
 }
 
 #[tokio::test]
-async fn an_operator_can_turn_messages_to_several_recipients_off() {
+async fn multicast_can_be_disabled() {
     let harness = Harness::with(Settings {
         multicast: MulticastSettings { max_recipients: 0 },
         ..Settings::default()
@@ -157,8 +161,8 @@ async fn an_operator_can_turn_messages_to_several_recipients_off() {
 }
 
 testkit::across_nodes![
-    a_message_to_the_server_reaches_every_recipient_that_it_names,
-    one_recipient_who_refuses_does_not_keep_the_others_from_the_message,
-    recipients_of_presence_learn_when_the_client_leaves,
-    a_stanza_with_a_bad_address_reaches_nobody,
+    message_reaches_every_listed_recipient,
+    rejection_by_one_recipient_does_not_affect_others,
+    presence_recipients_are_notified_when_client_leaves,
+    invalid_recipient_rejects_whole_stanza,
 ];

@@ -8,7 +8,7 @@ use testkit::test_router::{Client, Harness};
 pub(crate) const ROMEO: &str = "romeo@localhost/orchard";
 pub(crate) const JULIET: &str = "juliet@localhost/balcony";
 
-pub(crate) async fn with(offline: OfflineSettings) -> Harness {
+pub(crate) async fn harness_with(offline: OfflineSettings) -> Harness {
     Harness::with(Settings {
         offline,
         ..Settings::default()
@@ -41,7 +41,7 @@ fn live(text: &str) -> String {
 pub(crate) fn messages(client: &mut Client) -> Vec<String> {
     let all = std::iter::from_fn(|| client.next_stanza());
     all.filter(|stanza| stanza.kind.name() == "message")
-        .map(|stanza| carbons::copied(&stanza).map_or(stanza, |(_, message)| message))
+        .map(|stanza| carbons::unwrap_carbon(&stanza).map_or(stanza, |(_, message)| message))
         .map(|stanza| {
             stanza
                 .find("body", protocol::ns::CLIENT)
@@ -52,7 +52,7 @@ pub(crate) fn messages(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn messages_wait_and_arrive_in_order_with_the_time_they_were_sent() {
+async fn offline_messages_arrive_in_order_with_delay_stamps() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -71,7 +71,7 @@ async fn messages_wait_and_arrive_in_order_with_the_time_they_were_sent() {
 }
 
 #[tokio::test]
-async fn an_imported_message_keeps_the_time_of_the_earlier_server() {
+async fn imported_message_keeps_original_timestamp() {
     const STANZA: &str = "<message type='chat' id='m' from='romeo@localhost/orchard' to='juliet@localhost'>\
         <body>hi</body><delay xmlns='urn:xmpp:delay' from='localhost' stamp='2020-01-02T03:04:05Z'/></message>";
     let harness = Harness::open().await;
@@ -111,7 +111,7 @@ async fn only_unacknowledged_messages_are_sent_again() {
 }
 
 #[tokio::test]
-async fn a_client_with_negative_priority_gets_stored_messages_once_it_is_not_negative() {
+async fn offline_messages_wait_for_non_negative_priority() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence><priority>-1</priority></presence>").await;
@@ -128,7 +128,7 @@ async fn a_client_with_negative_priority_gets_stored_messages_once_it_is_not_neg
 }
 
 #[tokio::test]
-async fn a_second_client_does_not_get_messages_that_the_first_one_has() {
+async fn second_client_does_not_get_messages_held_by_first() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -145,7 +145,7 @@ async fn a_second_client_does_not_get_messages_that_the_first_one_has() {
 }
 
 #[tokio::test]
-async fn a_second_client_does_not_get_a_message_that_the_first_one_is_acknowledging() {
+async fn second_client_does_not_get_message_being_acked_by_first() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
     let mut balcony = harness.online(JULIET).await;
@@ -168,7 +168,7 @@ async fn a_second_client_does_not_get_a_message_that_the_first_one_is_acknowledg
 }
 
 #[tokio::test]
-async fn a_client_does_not_get_a_message_again_when_another_that_had_it_drop_connection() {
+async fn message_is_not_redelivered_when_other_recipient_disconnects() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
     let mut balcony = harness.online(JULIET).await;
@@ -187,7 +187,7 @@ async fn a_client_does_not_get_a_message_again_when_another_that_had_it_drop_con
 }
 
 #[tokio::test]
-async fn a_message_for_a_client_that_is_logging_out_goes_to_another() {
+async fn message_for_closing_session_goes_to_another() {
     for acknowledges in [false, true] {
         let harness = Harness::open().await;
         let mut romeo = harness.online(ROMEO).await;
@@ -207,7 +207,7 @@ async fn a_message_for_a_client_that_is_logging_out_goes_to_another() {
 }
 
 #[tokio::test]
-async fn a_message_for_a_lost_client_is_stored() {
+async fn message_for_lost_client_is_stored() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut careful = harness.online("romeo@localhost/careful").await.with_acknowledgements();
@@ -228,7 +228,7 @@ async fn a_message_for_a_lost_client_is_stored() {
 }
 
 #[tokio::test]
-async fn a_message_is_acknowledged_once_it_is_durable() {
+async fn message_is_acked_once_durable() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
@@ -252,8 +252,8 @@ async fn a_message_is_acknowledged_once_it_is_durable() {
 }
 
 #[tokio::test]
-async fn many_stored_messages_are_sent_in_batches_as_the_client_takes_them() {
-    let harness = with(OfflineSettings {
+async fn large_backlog_is_replayed_in_pages() {
+    let harness = harness_with(OfflineSettings {
         policy: OfflinePolicy::Always,
         ..OfflineSettings::default()
     })
@@ -294,7 +294,7 @@ async fn many_stored_messages_are_sent_in_batches_as_the_client_takes_them() {
 }
 
 #[tokio::test]
-async fn stored_messages_of_a_contact_blocked_meanwhile_are_not_delivered() {
+async fn offline_messages_from_newly_blocked_sender_are_not_delivered() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
@@ -316,7 +316,7 @@ async fn stored_messages_of_a_contact_blocked_meanwhile_are_not_delivered() {
 
 /// A message sent while the recipient logs in is neither lost nor delivered twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn messages_sent_while_the_recipient_logs_in_are_delivered_once() {
+async fn messages_racing_with_login_are_delivered_once() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     for round in 0..20 {
@@ -341,11 +341,11 @@ async fn messages_sent_while_the_recipient_logs_in_are_delivered_once() {
 }
 
 testkit::across_nodes![
-    messages_wait_and_arrive_in_order_with_the_time_they_were_sent,
+    offline_messages_arrive_in_order_with_delay_stamps,
     only_unacknowledged_messages_are_sent_again,
-    a_client_with_negative_priority_gets_stored_messages_once_it_is_not_negative,
-    a_second_client_does_not_get_messages_that_the_first_one_has,
-    a_client_does_not_get_a_message_again_when_another_that_had_it_drop_connection,
-    a_message_for_a_lost_client_is_stored,
-    stored_messages_of_a_contact_blocked_meanwhile_are_not_delivered,
+    offline_messages_wait_for_non_negative_priority,
+    second_client_does_not_get_messages_held_by_first,
+    message_is_not_redelivered_when_other_recipient_disconnects,
+    message_for_lost_client_is_stored,
+    offline_messages_from_newly_blocked_sender_are_not_delivered,
 ];

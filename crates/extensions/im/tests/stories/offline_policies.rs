@@ -3,13 +3,13 @@
 use im::{OfflinePolicy, OfflineSettings, Settings};
 use testkit::test_router::Harness;
 
-use crate::offline::{JULIET, ROMEO, messages, says, with};
+use crate::offline::{JULIET, ROMEO, harness_with, messages, says};
 
 const UNAVAILABLE: &str = "<message type='error' id='m' from='juliet@localhost' to='romeo@localhost/orchard'>\
     <error type='cancel'><service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error></message>";
 
 #[tokio::test]
-async fn each_policy_stores_returns_or_drops_messages() {
+async fn each_policy_stores_bounces_or_drops_messages() {
     for (policy, is_stored, is_bounced) in [
         (OfflinePolicy::StoreOrBounce, true, false),
         (OfflinePolicy::Always, true, false),
@@ -17,7 +17,7 @@ async fn each_policy_stores_returns_or_drops_messages() {
         (OfflinePolicy::Bounce, false, true),
         (OfflinePolicy::Drop, false, false),
     ] {
-        let harness = with(OfflineSettings {
+        let harness = harness_with(OfflineSettings {
             policy,
             ..OfflineSettings::default()
         })
@@ -38,7 +38,7 @@ async fn each_policy_stores_returns_or_drops_messages() {
 }
 
 #[tokio::test]
-async fn each_policy_applies_beyond_the_quota() {
+async fn each_policy_applies_when_over_quota() {
     for (policy, stored, is_bounced) in [
         (OfflinePolicy::StoreOrBounce, 2, true),
         (OfflinePolicy::StoreOrDrop, 2, false),
@@ -46,7 +46,7 @@ async fn each_policy_applies_beyond_the_quota() {
     ] {
         for limits in [(2, u64::MAX), (u64::MAX, 900)] {
             let (max_messages, max_bytes) = limits;
-            let harness = with(OfflineSettings {
+            let harness = harness_with(OfflineSettings {
                 policy,
                 max_messages,
                 max_bytes,
@@ -79,8 +79,8 @@ async fn each_policy_applies_beyond_the_quota() {
 }
 
 #[tokio::test]
-async fn one_sender_may_use_half_of_the_quota() {
-    let harness = with(OfflineSettings {
+async fn one_sender_may_use_half_of_quota() {
+    let harness = harness_with(OfflineSettings {
         max_messages: 10,
         ..OfflineSettings::default()
     })
@@ -93,15 +93,15 @@ async fn one_sender_may_use_half_of_the_quota() {
             sender.receives_nothing();
         }
         says(&mut sender, "juliet@localhost", "one too many").await;
-        let answer = sender.next_stanza().expect("the message should bounce");
-        assert!(answer.kind.is_error(), "{}", answer.to_xml());
+        let response = sender.next_stanza().expect("the message should bounce");
+        assert!(response.kind.is_error(), "{}", response.to_xml());
     }
 }
 
 #[tokio::test]
-async fn messages_that_a_client_never_acknowledges_use_the_quota() {
+async fn unacked_messages_count_against_quota() {
     const QUOTA: u64 = 20;
-    let harness = with(OfflineSettings {
+    let harness = harness_with(OfflineSettings {
         max_messages: QUOTA,
         ..OfflineSettings::default()
     })
@@ -124,7 +124,7 @@ async fn messages_that_a_client_never_acknowledges_use_the_quota() {
 }
 
 #[tokio::test]
-async fn changed_settings_apply_to_the_next_message() {
+async fn changed_settings_apply_to_next_message() {
     let harness = Harness::open().await;
     harness.account("juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -163,7 +163,7 @@ async fn chat_states_headlines_and_errors_are_not_stored() {
 }
 
 #[tokio::test]
-async fn the_response_does_not_reveal_whether_an_offline_account_exists() {
+async fn response_does_not_reveal_whether_offline_account_exists() {
     for policy in [
         OfflinePolicy::StoreOrBounce,
         OfflinePolicy::Always,
@@ -171,7 +171,7 @@ async fn the_response_does_not_reveal_whether_an_offline_account_exists() {
         OfflinePolicy::Bounce,
         OfflinePolicy::Drop,
     ] {
-        let harness = with(OfflineSettings {
+        let harness = harness_with(OfflineSettings {
             policy,
             ..OfflineSettings::default()
         })
@@ -185,16 +185,16 @@ async fn the_response_does_not_reveal_whether_an_offline_account_exists() {
         ] {
             for kind in ["normal", "chat", "groupchat", "headline"] {
                 for resource in ["", "/balcony"] {
-                    let mut answers = Vec::new();
+                    let mut responses = Vec::new();
                     for account in ["juliet", "nobody"] {
                         let to = format!("{account}@localhost{resource}");
                         romeo
                             .sends(&format!("<message type='{kind}' to='{to}'>{inside}</message>"))
                             .await;
-                        answers.push(romeo.next_stanza().map(|stanza| stanza.to_xml().replace(account, "X")));
+                        responses.push(romeo.next_stanza().map(|stanza| stanza.to_xml().replace(account, "X")));
                         romeo.receives_nothing();
                     }
-                    assert_eq!(answers[0], answers[1], "{policy:?} {kind} {resource} {inside}");
+                    assert_eq!(responses[0], responses[1], "{policy:?} {kind} {resource} {inside}");
                 }
             }
         }
@@ -222,9 +222,9 @@ async fn messages_for_anonymous_users_are_not_stored() {
 }
 
 testkit::across_nodes![
-    each_policy_stores_returns_or_drops_messages,
-    each_policy_applies_beyond_the_quota,
-    messages_that_a_client_never_acknowledges_use_the_quota,
+    each_policy_stores_bounces_or_drops_messages,
+    each_policy_applies_when_over_quota,
+    unacked_messages_count_against_quota,
     chat_states_headlines_and_errors_are_not_stored,
     messages_for_anonymous_users_are_not_stored,
 ];

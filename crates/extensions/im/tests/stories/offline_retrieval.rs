@@ -3,9 +3,9 @@
 use im::OfflineSettings;
 use testkit::test_router::{Client, Harness};
 
-use crate::offline::{JULIET, ROMEO, messages, says, with};
+use crate::offline::{JULIET, ROMEO, harness_with, messages, says};
 
-const GET_NUMBER: &str = "<iq type='get' id='i'><query xmlns='http://jabber.org/protocol/disco#info' \
+const GET_COUNT: &str = "<iq type='get' id='i'><query xmlns='http://jabber.org/protocol/disco#info' \
                           node='http://jabber.org/protocol/offline'/></iq>";
 
 /// Creates a harness in which Juliet has an offline message from Romeo for each of `texts`.
@@ -19,7 +19,7 @@ async fn with_messages(texts: &[&str]) -> Harness {
     harness
 }
 
-fn number(number: usize) -> String {
+fn count_result(number: usize) -> String {
     format!(
         "<iq type='result' id='i' to='{JULIET}'><query xmlns='http://jabber.org/protocol/disco#info' \
          node='http://jabber.org/protocol/offline'><identity category='automation' type='message-list'/>\
@@ -37,8 +37,8 @@ async fn headers(client: &mut Client) -> Vec<(String, String)> {
              node='http://jabber.org/protocol/offline'/></iq>",
         )
         .await;
-    let answer = client.next_stanza().expect("a response");
-    let items = answer
+    let response = client.next_stanza().expect("a response");
+    let items = response
         .find("query", "http://jabber.org/protocol/disco#items")
         .expect("the list")
         .to_element();
@@ -49,7 +49,7 @@ async fn headers(client: &mut Client) -> Vec<(String, String)> {
         .collect()
 }
 
-async fn commands(client: &mut Client, kind: &str, inside: &str) {
+async fn send_command(client: &mut Client, kind: &str, inside: &str) {
     client
         .sends(&format!(
             "<iq type='{kind}' id='c'><offline xmlns='http://jabber.org/protocol/offline'>{inside}</offline></iq>"
@@ -57,7 +57,7 @@ async fn commands(client: &mut Client, kind: &str, inside: &str) {
         .await;
 }
 
-fn done() -> String {
+fn empty_result() -> String {
     format!("<iq type='result' id='c' to='{JULIET}'/>")
 }
 
@@ -70,7 +70,7 @@ fn viewed(text: &str, node: &str) -> String {
 }
 
 /// Waits for a background task to deliver messages, and returns their bodies.
-async fn later_messages(client: &mut Client) -> Vec<String> {
+async fn wait_for_messages(client: &mut Client) -> Vec<String> {
     loop {
         let found = messages(client);
         if !found.is_empty() {
@@ -81,37 +81,37 @@ async fn later_messages(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_client_reads_and_deletes_single_messages() {
+async fn client_views_and_removes_individual_messages() {
     let harness = with_messages(&["one", "two"]).await;
     let mut juliet = harness.client(JULIET).await;
-    juliet.asks(GET_NUMBER, &number(2)).await;
+    juliet.requests(GET_COUNT, &count_result(2)).await;
     let listed = headers(&mut juliet).await;
     assert!(listed.iter().all(|(_, sender)| sender == ROMEO), "{listed:?}");
     let [(one, _), (two, _)] = listed.as_slice() else {
         panic!("expected two messages: {listed:?}");
     };
 
-    commands(&mut juliet, "get", &format!("<item action='view' node='{two}'/>")).await;
+    send_command(&mut juliet, "get", &format!("<item action='view' node='{two}'/>")).await;
     juliet.receives(&viewed("two", two));
-    juliet.receives(&done());
-    commands(&mut juliet, "set", &format!("<item action='remove' node='{one}'/>")).await;
-    juliet.receives(&done());
-    juliet.asks(GET_NUMBER, &number(1)).await;
-    commands(&mut juliet, "get", "<fetch/>").await;
+    juliet.receives(&empty_result());
+    send_command(&mut juliet, "set", &format!("<item action='remove' node='{one}'/>")).await;
+    juliet.receives(&empty_result());
+    juliet.requests(GET_COUNT, &count_result(1)).await;
+    send_command(&mut juliet, "get", "<fetch/>").await;
     juliet.receives(&viewed("two", two));
-    juliet.receives(&done());
+    juliet.receives(&empty_result());
     for gone in [one.as_str(), "unknown"] {
-        commands(&mut juliet, "get", &format!("<item action='view' node='{gone}'/>")).await;
-        let answer = juliet.next_stanza().expect("a response").to_xml();
-        assert!(answer.contains("<item-not-found "), "{gone}: {answer}");
+        send_command(&mut juliet, "get", &format!("<item action='view' node='{gone}'/>")).await;
+        let response = juliet.next_stanza().expect("a response").to_xml();
+        assert!(response.contains("<item-not-found "), "{gone}: {response}");
     }
 }
 
 #[tokio::test]
-async fn listed_messages_do_not_arrive_by_themselves() {
+async fn listed_messages_are_not_delivered_automatically() {
     let harness = with_messages(&["old"]).await;
     let mut juliet = harness.client(JULIET).await;
-    juliet.asks(GET_NUMBER, &number(1)).await;
+    juliet.requests(GET_COUNT, &count_result(1)).await;
     juliet.sends("<presence/>").await;
     let mut chamber = harness.online("juliet@localhost/chamber").await;
     assert!(messages(&mut juliet).is_empty());
@@ -119,32 +119,32 @@ async fn listed_messages_do_not_arrive_by_themselves() {
     let mut tybalt = harness.client("tybalt@localhost/street").await;
     says(&mut tybalt, JULIET, "new").await;
     assert_eq!(messages(&mut juliet), ["new"]);
-    juliet.asks(GET_NUMBER, &number(1)).await;
+    juliet.requests(GET_COUNT, &count_result(1)).await;
 
     // A message that was viewed but not removed returns to the queue.
-    commands(&mut juliet, "get", "<fetch/>").await;
+    send_command(&mut juliet, "get", "<fetch/>").await;
     assert_eq!(messages(&mut juliet), ["old"]);
     juliet.leaves().await;
-    assert_eq!(later_messages(&mut chamber).await, ["old"]);
+    assert_eq!(wait_for_messages(&mut chamber).await, ["old"]);
 }
 
 #[tokio::test]
-async fn a_message_that_was_read_on_a_broken_stream_is_stored_once() {
+async fn message_viewed_on_broken_stream_is_not_duplicated() {
     let harness = with_messages(&["once"]).await;
     let mut juliet = harness.client(JULIET).await;
-    commands(&mut juliet, "get", "<fetch/>").await;
+    send_command(&mut juliet, "get", "<fetch/>").await;
     juliet.drop_connection().await;
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
-    assert_eq!(later_messages(&mut juliet).await, ["once"]);
+    assert_eq!(wait_for_messages(&mut juliet).await, ["once"]);
     juliet.leaves().await;
     let mut juliet = harness.client(JULIET).await;
-    juliet.asks(GET_NUMBER, &number(0)).await;
+    juliet.requests(GET_COUNT, &count_result(0)).await;
 }
 
 #[tokio::test]
-async fn messages_use_the_quota_until_the_client_removes_them() {
-    let harness = with(OfflineSettings {
+async fn messages_count_against_quota_until_removed() {
+    let harness = harness_with(OfflineSettings {
         max_messages: 2,
         ..OfflineSettings::default()
     })
@@ -157,34 +157,37 @@ async fn messages_use_the_quota_until_the_client_removes_them() {
         sender.receives_nothing();
     }
     let mut juliet = harness.client(JULIET).await;
-    commands(&mut juliet, "get", "<fetch/>").await;
+    send_command(&mut juliet, "get", "<fetch/>").await;
     assert_eq!(messages(&mut juliet).len(), 2);
     says(&mut tybalt, "juliet@localhost", "too many").await;
-    let refused = tybalt.next_stanza().expect("the message should bounce");
-    assert!(refused.kind.is_error(), "{}", refused.to_xml());
-    commands(&mut juliet, "set", "<purge/>").await;
+    let rejected = tybalt.next_stanza().expect("the message should bounce");
+    assert!(rejected.kind.is_error(), "{}", rejected.to_xml());
+    send_command(&mut juliet, "set", "<purge/>").await;
     says(&mut tybalt, "juliet@localhost", "there is room").await;
     tybalt.receives_nothing();
     juliet.skips();
-    juliet.asks(GET_NUMBER, &number(1)).await;
+    juliet.requests(GET_COUNT, &count_result(1)).await;
 }
 
 #[tokio::test]
-async fn a_client_deletes_all_messages() {
+async fn client_purges_all_messages() {
     let harness = with_messages(&["one", "two", "three"]).await;
     let mut juliet = harness.client(JULIET).await;
-    commands(&mut juliet, "set", "<purge/>").await;
-    juliet.receives(&done());
+    send_command(&mut juliet, "set", "<purge/>").await;
+    juliet.receives(&empty_result());
     juliet.sends("<presence/>").await;
     assert!(messages(&mut juliet).is_empty());
     let account = harness.account("juliet@localhost").await;
     let log = harness.router.storage().log();
-    let usage = log.usage(account.id.into()).await.expect("database call should succeed");
+    let usage = log
+        .usage(account.id.into())
+        .await
+        .expect("database call should succeed");
     assert_eq!(usage.rows, 0);
 }
 
 #[tokio::test]
-async fn messages_of_blocked_senders_are_not_listed() {
+async fn messages_from_blocked_senders_are_not_listed() {
     let harness = with_messages(&["from a friend"]).await;
     let mut tybalt = harness.client("tybalt@localhost/street").await;
     says(&mut tybalt, "juliet@localhost", "from a foe").await;
@@ -199,29 +202,29 @@ async fn messages_of_blocked_senders_are_not_listed() {
 }
 
 #[tokio::test]
-async fn nobody_else_sees_the_messages() {
+async fn other_users_cannot_retrieve_messages() {
     let harness = with_messages(&["secret"]).await;
     let mut tybalt = harness.client("tybalt@localhost/street").await;
-    let of_juliet = |iq: &str| iq.replace("<iq ", "<iq to='juliet@localhost' ");
+    let to_juliet = |iq: &str| iq.replace("<iq ", "<iq to='juliet@localhost' ");
     let fetch = "<iq type='get' id='c'><offline xmlns='http://jabber.org/protocol/offline'><fetch/></offline></iq>";
-    for request in [of_juliet(GET_NUMBER), of_juliet(fetch)] {
+    for request in [to_juliet(GET_COUNT), to_juliet(fetch)] {
         tybalt.sends(&request).await;
-        let answer = tybalt.next_stanza().expect("a response").to_xml();
-        assert!(answer.contains("<service-unavailable "), "{answer}");
+        let response = tybalt.next_stanza().expect("a response").to_xml();
+        assert!(response.contains("<service-unavailable "), "{response}");
         tybalt.receives_nothing();
     }
     let mut guest = harness.guest("guest@localhost/x").await;
-    guest.sends(GET_NUMBER).await;
-    let answer = guest.next_stanza().expect("a response").to_xml();
-    assert!(answer.contains("<not-allowed "), "{answer}");
+    guest.sends(GET_COUNT).await;
+    let response = guest.next_stanza().expect("a response").to_xml();
+    assert!(response.contains("<not-allowed "), "{response}");
 }
 
-// The quota story is not listed: a node admits messages for a connected account before its first count (`take_live`).
+// The quota story is not listed: a node admits messages for a connected account before its first count (`reserve_live`).
 testkit::across_nodes![
-    a_client_reads_and_deletes_single_messages,
-    listed_messages_do_not_arrive_by_themselves,
-    a_message_that_was_read_on_a_broken_stream_is_stored_once,
-    a_client_deletes_all_messages,
-    messages_of_blocked_senders_are_not_listed,
-    nobody_else_sees_the_messages,
+    client_views_and_removes_individual_messages,
+    listed_messages_are_not_delivered_automatically,
+    message_viewed_on_broken_stream_is_not_duplicated,
+    client_purges_all_messages,
+    messages_from_blocked_senders_are_not_listed,
+    other_users_cannot_retrieve_messages,
 ];

@@ -2,7 +2,7 @@
 
 use protocol::{Kind, PresenceType};
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_router::{Harness, jid},
 };
 
@@ -43,7 +43,7 @@ async fn contacts_receive_each_presence_change() {
 }
 
 #[tokio::test]
-async fn contacts_receive_unavailable_presence_once_when_a_connection_drop_connection() {
+async fn contacts_get_unavailable_presence_once_on_disconnect() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -79,7 +79,7 @@ async fn resources_of_one_account_see_each_other() {
 }
 
 #[tokio::test]
-async fn presence_flows_in_the_direction_of_the_subscription_only() {
+async fn presence_follows_subscription_direction() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -114,7 +114,7 @@ async fn strangers_receive_no_presence() {
 }
 
 #[tokio::test]
-async fn presence_with_an_invalid_priority_is_refused_and_changes_nothing() {
+async fn presence_with_invalid_priority_is_rejected() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -131,13 +131,13 @@ async fn presence_with_an_invalid_priority_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_probe_by_a_contact_is_answered_for_each_resource() {
+async fn contact_probe_returns_presence_of_each_resource() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
     let probe = "<presence type='probe' from='romeo@localhost' to='juliet@localhost'/>";
     // §4.3.2: no resource is available.
-    harness.arrives(probe).await;
+    harness.inject(probe).await;
     romeo.receives("<presence type='unavailable' from='juliet@localhost' to='romeo@localhost'/>");
 
     let _balcony = harness.online(JULIET).await;
@@ -145,7 +145,7 @@ async fn a_probe_by_a_contact_is_answered_for_each_resource() {
     chamber.sends("<presence><show>dnd</show></presence>").await;
     let _silent = harness.client("juliet@localhost/silent").await;
     romeo.skips();
-    harness.arrives(probe).await;
+    harness.inject(probe).await;
     romeo.receives_in_any_order(&[
         "<presence from='juliet@localhost/balcony' to='romeo@localhost'/>",
         "<presence from='juliet@localhost/chamber' to='romeo@localhost'><show>dnd</show></presence>",
@@ -154,7 +154,7 @@ async fn a_probe_by_a_contact_is_answered_for_each_resource() {
 }
 
 #[tokio::test]
-async fn a_probe_by_a_stranger_does_not_reveal_whether_the_account_exists() {
+async fn stranger_probe_does_not_reveal_whether_account_exists() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -167,7 +167,7 @@ async fn a_probe_by_a_stranger_does_not_reveal_whether_the_account_exists() {
 }
 
 #[tokio::test]
-async fn a_recipient_of_directed_presence_can_ask_whether_the_client_is_still_there() {
+async fn directed_presence_recipient_can_probe_sender() {
     let harness = Harness::open().await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -176,13 +176,13 @@ async fn a_recipient_of_directed_presence_can_ask_whether_the_client_is_still_th
         .sends("<presence to='tybalt@localhost/street'><status>you only</status></presence>")
         .await;
     tybalt.skips();
-    for (to, is_answered) in [
+    for (to, expects_reply) in [
         (ROMEO, true),
         ("romeo@localhost/street", false),
         ("romeo@localhost", false),
     ] {
         tybalt.sends(&format!("<presence type='probe' to='{to}'/>")).await;
-        if is_answered {
+        if expects_reply {
             tybalt.receives("<presence from='romeo@localhost/orchard' to='tybalt@localhost/street'/>");
         }
         tybalt.receives_nothing();
@@ -194,7 +194,7 @@ async fn a_recipient_of_directed_presence_can_ask_whether_the_client_is_still_th
 }
 
 #[tokio::test]
-async fn a_probe_without_a_subscription_is_answered_with_unsubscribed() {
+async fn probe_without_subscription_gets_unsubscribed() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -207,15 +207,15 @@ async fn a_probe_without_a_subscription_is_answered_with_unsubscribed() {
         .remove(account.id, "juliet@localhost")
         .await
         .expect("database call should succeed");
-    harness.router.accounts().forget(&jid("romeo@localhost"));
+    harness.router.accounts().invalidate_local(&jid("romeo@localhost"));
     harness
-        .arrives("<presence type='probe' from='juliet@localhost' to='romeo@localhost'/>")
+        .inject("<presence type='probe' from='juliet@localhost' to='romeo@localhost'/>")
         .await;
     juliet.receives("<presence type='unsubscribed' from='romeo@localhost' to='juliet@localhost'/>");
 }
 
 #[tokio::test]
-async fn a_contact_without_a_subscription_on_the_other_side_receives_no_presence() {
+async fn subscription_missing_from_senders_roster_grants_no_presence() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let account = harness.account("romeo@localhost").await;
@@ -224,7 +224,7 @@ async fn a_contact_without_a_subscription_on_the_other_side_receives_no_presence
         .remove(account.id, "juliet@localhost")
         .await
         .expect("database call should succeed");
-    harness.router.accounts().forget(&jid("romeo@localhost"));
+    harness.router.accounts().invalidate_local(&jid("romeo@localhost"));
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
@@ -235,7 +235,7 @@ async fn a_contact_without_a_subscription_on_the_other_side_receives_no_presence
 }
 
 #[tokio::test]
-async fn directed_presence_reaches_a_stranger_and_ends_with_the_session() {
+async fn directed_presence_reaches_stranger_and_ends_with_session() {
     let harness = Harness::open().await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -271,7 +271,7 @@ async fn withdrawn_directed_presence_is_not_withdrawn_again() {
 }
 
 #[tokio::test]
-async fn an_invisible_user_is_seen_only_by_recipients_of_directed_presence() {
+async fn invisible_user_is_seen_only_by_directed_presence_recipients() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     harness.make_contacts("romeo@localhost", "mercutio@localhost").await;
@@ -288,7 +288,7 @@ async fn an_invisible_user_is_seen_only_by_recipients_of_directed_presence() {
 }
 
 #[tokio::test]
-async fn a_contact_that_got_directed_presence_gets_unavailable_presence_once() {
+async fn contact_with_directed_presence_gets_unavailable_presence_once() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -303,7 +303,7 @@ async fn a_contact_that_got_directed_presence_gets_unavailable_presence_once() {
 }
 
 #[tokio::test]
-async fn presence_for_a_resource_reaches_that_resource() {
+async fn presence_to_full_jid_reaches_only_that_resource() {
     let harness = Harness::open().await;
     let mut balcony = harness.online(JULIET).await;
     let mut chamber = harness.online("juliet@localhost/chamber").await;
@@ -320,15 +320,15 @@ async fn presence_for_a_resource_reaches_that_resource() {
 }
 
 #[tokio::test]
-async fn probes_to_other_servers_are_sent_from_the_bare_jid() {
+async fn probes_to_remote_servers_are_sent_from_bare_jid() {
     let harness = Harness::open().await;
-    let others = OtherServers::of(&harness.router);
+    let others = FakeRemoteServers::attach(&harness.router);
     let mut romeo = harness.online(ROMEO).await;
     romeo
         .sends("<presence type='subscribe' to='rosaline@elsewhere.example'/>")
         .await;
     harness
-        .arrives("<presence type='subscribed' from='rosaline@elsewhere.example' to='romeo@localhost'/>")
+        .inject("<presence type='subscribed' from='rosaline@elsewhere.example' to='romeo@localhost'/>")
         .await;
     romeo.sends("<presence type='unavailable'/>").await;
     others.skip();
@@ -338,7 +338,7 @@ async fn probes_to_other_servers_are_sent_from_the_bare_jid() {
 }
 
 #[tokio::test]
-async fn a_large_presence_is_refused() {
+async fn oversized_presence_is_rejected() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -349,17 +349,17 @@ async fn a_large_presence_is_refused() {
         romeo
             .sends(&format!("<presence {attributes}><status>{status}</status></presence>"))
             .await;
-        let answer = romeo.next_stanza().expect("a response").to_xml();
+        let response = romeo.next_stanza().expect("a response").to_xml();
         assert!(
-            answer.contains("<policy-violation ") && answer.contains("16384 bytes at most"),
-            "{answer}"
+            response.contains("<policy-violation ") && response.contains("16384 bytes at most"),
+            "{response}"
         );
     }
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_presence_costs_its_sender_more_the_larger_it_is() {
+async fn presence_cost_grows_with_size() {
     let harness = Harness::open().await;
     for contact in ["juliet@localhost", "nurse@localhost"] {
         harness.make_contacts("romeo@localhost", contact).await;
@@ -379,7 +379,7 @@ async fn a_presence_costs_its_sender_more_the_larger_it_is() {
 }
 
 #[tokio::test]
-async fn directed_presence_to_many_long_addresses_is_refused() {
+async fn directed_presence_to_many_long_jids_is_rejected() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let resource = "r".repeat(1000);
@@ -388,8 +388,12 @@ async fn directed_presence_to_many_long_addresses_is_refused() {
         romeo
             .sends(&format!("<presence to='nobody{accepted}@localhost/{resource}'/>"))
             .await;
-        if let Some(answer) = romeo.next_stanza() {
-            assert!(answer.to_xml().contains("<resource-constraint "), "{}", answer.to_xml());
+        if let Some(response) = romeo.next_stanza() {
+            assert!(
+                response.to_xml().contains("<resource-constraint "),
+                "{}",
+                response.to_xml()
+            );
             break;
         }
         accepted += 1;
@@ -399,7 +403,7 @@ async fn directed_presence_to_many_long_addresses_is_refused() {
 
 /// The total size is limited because rooms retain directed presence.
 #[tokio::test]
-async fn many_large_directed_presences_are_refused() {
+async fn many_large_directed_presences_are_rejected() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut is_accepted = async |number: usize, kind: &str, bytes: usize| {
@@ -414,7 +418,10 @@ async fn many_large_directed_presences_are_refused() {
     }
     assert!((30..40).contains(&accepted), "{accepted}");
     assert!(is_accepted(100, "", 500).await, "a typical presence should still fit");
-    assert!(is_accepted(0, "", 15_000).await, "an update should replace the previous presence");
+    assert!(
+        is_accepted(0, "", 15_000).await,
+        "an update should replace the previous presence"
+    );
     assert!(is_accepted(0, "", 0).await && !is_accepted(100, "", 15_000).await);
     assert!(is_accepted(0, "type='unavailable'", 0).await && is_accepted(100, "", 15_000).await);
 }
@@ -451,19 +458,19 @@ async fn granting_and_revoking_access_covers_every_resource() {
 
 testkit::across_nodes![
     contacts_receive_each_presence_change,
-    contacts_receive_unavailable_presence_once_when_a_connection_drop_connection,
+    contacts_get_unavailable_presence_once_on_disconnect,
     resources_of_one_account_see_each_other,
-    presence_flows_in_the_direction_of_the_subscription_only,
+    presence_follows_subscription_direction,
     strangers_receive_no_presence,
-    presence_with_an_invalid_priority_is_refused_and_changes_nothing,
-    a_probe_by_a_contact_is_answered_for_each_resource,
-    a_probe_by_a_stranger_does_not_reveal_whether_the_account_exists,
-    a_recipient_of_directed_presence_can_ask_whether_the_client_is_still_there,
-    directed_presence_reaches_a_stranger_and_ends_with_the_session,
+    presence_with_invalid_priority_is_rejected,
+    contact_probe_returns_presence_of_each_resource,
+    stranger_probe_does_not_reveal_whether_account_exists,
+    directed_presence_recipient_can_probe_sender,
+    directed_presence_reaches_stranger_and_ends_with_session,
     withdrawn_directed_presence_is_not_withdrawn_again,
-    an_invisible_user_is_seen_only_by_recipients_of_directed_presence,
-    a_contact_that_got_directed_presence_gets_unavailable_presence_once,
-    presence_for_a_resource_reaches_that_resource,
-    a_large_presence_is_refused,
+    invisible_user_is_seen_only_by_directed_presence_recipients,
+    contact_with_directed_presence_gets_unavailable_presence_once,
+    presence_to_full_jid_reaches_only_that_resource,
+    oversized_presence_is_rejected,
     granting_and_revoking_access_covers_every_resource,
 ];

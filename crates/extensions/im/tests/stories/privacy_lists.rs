@@ -2,7 +2,7 @@
 
 use protocol::{Condition, Kind, PresenceType};
 use testkit::{
-    refusals::refusal,
+    stanza_errors::next_error_condition,
     test_router::{Client, Harness},
 };
 
@@ -27,28 +27,32 @@ fn result(inside: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_block_list_is_the_only_privacy_list() {
+async fn blocklist_is_only_privacy_list() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let get_names = "<iq type='get' id='l'><query xmlns='jabber:iq:privacy'/></iq>";
-    juliet.asks(get_names, &result("")).await;
+    juliet.requests(get_names, &result("")).await;
     juliet.sends(GET_LIST).await;
-    assert_eq!(refusal(&mut juliet), Condition::ItemNotFound, "an empty list");
+    assert_eq!(
+        next_error_condition(&mut juliet),
+        Condition::ItemNotFound,
+        "an empty list"
+    );
 
     juliet
         .sends("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block></iq>")
         .await;
     juliet.skips();
     juliet
-        .asks(get_names, &result("<default name='blocked'/><list name='blocked'/>"))
+        .requests(get_names, &result("<default name='blocked'/><list name='blocked'/>"))
         .await;
     juliet
-        .asks(GET_LIST, &result(&format!("<list name='blocked'>{TYBALT}</list>")))
+        .requests(GET_LIST, &result(&format!("<list name='blocked'>{TYBALT}</list>")))
         .await;
 }
 
 #[tokio::test]
-async fn a_privacy_list_blocks_its_addresses() {
+async fn privacy_list_blocks_its_jids() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
@@ -86,7 +90,7 @@ async fn a_privacy_list_blocks_its_addresses() {
 }
 
 #[tokio::test]
-async fn each_client_gets_changes_in_the_protocol_that_it_uses() {
+async fn pushes_use_each_clients_protocol() {
     let harness = Harness::open().await;
     let mut old = harness.online(JULIET).await;
     let mut new = harness.online("juliet@localhost/chamber").await;
@@ -114,7 +118,7 @@ async fn each_client_gets_changes_in_the_protocol_that_it_uses() {
 }
 
 #[tokio::test]
-async fn the_list_can_be_chosen_but_not_switched_off() {
+async fn blocklist_can_be_selected_but_not_disabled() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let done = format!("<iq type='result' id='s' to='{JULIET}'/>");
@@ -127,24 +131,28 @@ async fn the_list_can_be_chosen_but_not_switched_off() {
         juliet.receives(&done);
     }
     sets(&mut juliet, "<default/>").await;
-    assert_eq!(refusal(&mut juliet), Condition::NotAcceptable, "no default list");
+    assert_eq!(
+        next_error_condition(&mut juliet),
+        Condition::NotAcceptable,
+        "no default list"
+    );
     for choice in ["<active name='work'/>", "<default name='work'/>"] {
         sets(&mut juliet, choice).await;
-        assert_eq!(refusal(&mut juliet), Condition::ItemNotFound, "{choice}");
+        assert_eq!(next_error_condition(&mut juliet), Condition::ItemNotFound, "{choice}");
     }
 }
 
 /// Drains the client's stanzas and returns, for each one from `JULIET`, whether it is available presence.
 fn seen(client: &mut Client) -> Vec<bool> {
     let stanzas = std::iter::from_fn(|| client.next_stanza());
-    let of_juliet = stanzas.filter(|stanza| stanza.from.as_ref().is_some_and(|from| from.as_str() == JULIET));
-    of_juliet
+    let from_juliet = stanzas.filter(|stanza| stanza.from.as_ref().is_some_and(|from| from.as_str() == JULIET));
+    from_juliet
         .map(|stanza| stanza.kind == Kind::Presence(PresenceType::Available))
         .collect()
 }
 
 #[tokio::test]
-async fn an_invisible_client_sees_its_contacts_and_is_not_seen() {
+async fn invisible_client_sees_contacts_without_being_seen() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -155,27 +163,27 @@ async fn an_invisible_client_sees_its_contacts_and_is_not_seen() {
         juliet.receives(&format!("<iq type='result' id='s' to='{JULIET}'/>"));
     }
     juliet
-        .asks(&GET_LIST.replace("blocked", "invisible"), &result(list))
+        .requests(&GET_LIST.replace("blocked", "invisible"), &result(list))
         .await;
     let get_names = "<iq type='get' id='l'><query xmlns='jabber:iq:privacy'/></iq>";
     let names = result("<active name='invisible'/><list name='invisible'/>");
-    juliet.asks(get_names, &names).await;
+    juliet.requests(get_names, &names).await;
     juliet.sends("<presence/>").await;
     juliet.receives_in_any_order(&[
         &format!("<presence from='{JULIET}' to='juliet@localhost'/>"),
         &format!("<presence from='romeo@localhost/orchard' to='{JULIET}'/>"),
     ]);
     juliet.sends("<presence to='romeo@localhost'/>").await;
-    assert_eq!(refusal(&mut juliet), Condition::NotAcceptable, "directed presence");
+    assert_eq!(
+        next_error_condition(&mut juliet),
+        Condition::NotAcceptable,
+        "directed presence"
+    );
     let photo = "<PHOTO><TYPE>image/png</TYPE><BINVAL>AAAA</BINVAL></PHOTO>";
     let card = format!("<iq type='set' id='v'><vCard xmlns='vcard-temp'>{photo}</vCard></iq>");
     juliet.sends(&card).await;
     romeo.sends("<presence type='probe' to='juliet@localhost'/>").await;
-    assert_eq!(
-        seen(&mut romeo),
-        [false; 0],
-        "after presence, a new avatar and a probe"
-    );
+    assert_eq!(seen(&mut romeo), [false; 0], "after presence, a new avatar and a probe");
     for (user, expected) in [("romeo", &[][..]), ("juliet", &[true])] {
         let mut later = harness.client(&format!("{user}@localhost/later")).await;
         later.sends("<presence/>").await;
@@ -202,7 +210,7 @@ async fn an_invisible_client_sees_its_contacts_and_is_not_seen() {
 }
 
 #[tokio::test]
-async fn lists_that_do_more_than_block_addresses_are_refused() {
+async fn unsupported_rules_are_rejected() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     sets_list(&mut juliet, TYBALT).await;
@@ -216,12 +224,20 @@ async fn lists_that_do_more_than_block_addresses_are_refused() {
         "<item action='allow' order='1'/><item type='jid' value='paris@localhost' action='deny' order='2'/>",
     ] {
         sets_list(&mut juliet, items).await;
-        assert_eq!(refusal(&mut juliet), Condition::FeatureNotImplemented, "{items}");
+        assert_eq!(
+            next_error_condition(&mut juliet),
+            Condition::FeatureNotImplemented,
+            "{items}"
+        );
     }
     sets(&mut juliet, &format!("<list name='work'>{TYBALT}</list>")).await;
-    assert_eq!(refusal(&mut juliet), Condition::FeatureNotImplemented, "a second list");
+    assert_eq!(
+        next_error_condition(&mut juliet),
+        Condition::FeatureNotImplemented,
+        "a second list"
+    );
     juliet
-        .asks(GET_LIST, &result(&format!("<list name='blocked'>{TYBALT}</list>")))
+        .requests(GET_LIST, &result(&format!("<list name='blocked'>{TYBALT}</list>")))
         .await;
 }
 
@@ -230,11 +246,11 @@ async fn guests_have_no_privacy_lists() {
     let harness = Harness::open().await;
     let mut guest = harness.guest("guest@localhost/x").await;
     sets_list(&mut guest, TYBALT).await;
-    assert_eq!(refusal(&mut guest), Condition::NotAllowed, "a guest");
+    assert_eq!(next_error_condition(&mut guest), Condition::NotAllowed, "a guest");
 }
 
 #[tokio::test]
-async fn only_the_server_can_push_changes_of_privacy_lists() {
+async fn only_server_can_push_privacy_list_changes() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
@@ -244,7 +260,7 @@ async fn only_the_server_can_push_changes_of_privacy_lists() {
         ))
         .await;
     assert_eq!(
-        refusal(&mut tybalt),
+        next_error_condition(&mut tybalt),
         Condition::ServiceUnavailable,
         "a push from another user"
     );
@@ -252,7 +268,7 @@ async fn only_the_server_can_push_changes_of_privacy_lists() {
 }
 
 #[tokio::test]
-async fn neither_a_probe_nor_last_activity_shows_an_invisible_client() {
+async fn probe_and_last_activity_do_not_reveal_invisible_client() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -263,16 +279,16 @@ async fn neither_a_probe_nor_last_activity_shows_an_invisible_client() {
     desk.sends(&leave("Good night")).await;
     for _ in 0..2 {
         romeo.skips();
-        let answer = "<presence type='unavailable' from='juliet@localhost' to='*'/>";
+        let response = "<presence type='unavailable' from='juliet@localhost' to='*'/>";
         romeo
-            .asks("<presence type='probe' to='juliet@localhost'/>", answer)
+            .requests("<presence type='probe' to='juliet@localhost'/>", response)
             .await;
         romeo
             .sends("<iq type='get' id='l' to='juliet@localhost'><query xmlns='jabber:iq:last'/></iq>")
             .await;
-        let answer = romeo.next_stanza().expect("a response");
+        let response = romeo.next_stanza().expect("a response");
         assert_eq!(
-            answer.find("query", "jabber:iq:last").expect("a result").text(),
+            response.find("query", "jabber:iq:last").expect("a result").text(),
             "Good night"
         );
         juliet.sends(&leave("I was here")).await;
@@ -280,8 +296,8 @@ async fn neither_a_probe_nor_last_activity_shows_an_invisible_client() {
 }
 
 testkit::across_nodes![
-    a_privacy_list_blocks_its_addresses,
-    each_client_gets_changes_in_the_protocol_that_it_uses,
-    only_the_server_can_push_changes_of_privacy_lists,
-    neither_a_probe_nor_last_activity_shows_an_invisible_client,
+    privacy_list_blocks_its_jids,
+    pushes_use_each_clients_protocol,
+    only_server_can_push_privacy_list_changes,
+    probe_and_last_activity_do_not_reveal_invisible_client,
 ];

@@ -45,9 +45,9 @@ impl Fixture {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         let request: [&[u8]; 3] = [&[5, 1, 0, 5, 1, 0, 3, 40], destination.as_bytes(), &[0, 0]];
         socket.write_all(&request.concat()).await.unwrap();
-        let mut answer = [0; 49];
-        socket.read_exact(&mut answer).await.unwrap();
-        assert_eq!(answer[..7], [5, 0, 5, 0, 0, 3, 40]);
+        let mut response = [0; 49];
+        socket.read_exact(&mut response).await.unwrap();
+        assert_eq!(response[..7], [5, 0, 5, 0, 0, 3, 40]);
         socket
     }
 }
@@ -60,12 +60,12 @@ fn activate(stream: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_user_finds_the_proxy_and_sends_a_file_through_it() {
+async fn user_discovers_proxy_and_transfers_file() {
     let fixture = Fixture::open().await;
     let mut romeo = fixture.harness.client(ROMEO).await;
     let port = fixture.address.port();
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='q' to='proxy.localhost'><query xmlns='http://jabber.org/protocol/bytestreams'/></iq>",
             &format!(
                 "<iq type='result' id='q' from='proxy.localhost' to='{ROMEO}'>\
@@ -84,11 +84,11 @@ async fn a_user_finds_the_proxy_and_sends_a_file_through_it() {
     // Both handshakes are complete, but the proxy may not have registered the second connection yet.
     loop {
         romeo.sends(&activate("s1")).await;
-        let answer = romeo.next_stanza().unwrap().to_xml();
-        if answer.contains("type='result'") {
+        let response = romeo.next_stanza().unwrap().to_xml();
+        if response.contains("type='result'") {
             break;
         }
-        assert!(answer.contains("item-not-found"), "{answer}");
+        assert!(response.contains("item-not-found"), "{response}");
         tokio::task::yield_now().await;
     }
     let file = vec![7; 1_000_000];
@@ -102,14 +102,14 @@ async fn a_user_finds_the_proxy_and_sends_a_file_through_it() {
 }
 
 #[tokio::test]
-async fn users_of_other_hosts_cannot_use_the_proxy() {
+async fn users_of_other_hosts_cannot_use_proxy() {
     let fixture = Fixture::open().await;
     let mut juliet = fixture.harness.client(JULIET).await;
-    let question = "<iq type='get' id='q' to='proxy.localhost'><query \
+    let query = "<iq type='get' id='q' to='proxy.localhost'><query \
                     xmlns='http://jabber.org/protocol/bytestreams'/></iq>";
-    for request in [question.to_owned(), activate("s1")] {
+    for request in [query.to_owned(), activate("s1")] {
         juliet.sends(&request).await;
-        let answer = juliet.next_stanza().unwrap().to_xml();
-        assert!(answer.contains("forbidden"), "{answer}");
+        let response = juliet.next_stanza().unwrap().to_xml();
+        assert!(response.contains("forbidden"), "{response}");
     }
 }

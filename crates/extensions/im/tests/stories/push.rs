@@ -8,15 +8,15 @@ use push::Devices;
 use router::Router;
 use storage::{PushDevice, PushService, PushServices};
 use testkit::{
-    other_servers::OtherServers,
-    refusals::refused,
+    fake_remote_servers::FakeRemoteServers,
+    stanza_errors::send_expecting_error,
     test_rooms::{RoomHarness, join},
     test_router::{Client, Harness, jid},
 };
 
 use crate::{
     offline::{JULIET, ROMEO, says},
-    push_devices::pass,
+    push_devices::advance_time,
 };
 
 const APP: &str = "push.example";
@@ -25,15 +25,15 @@ const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 /// A fake push service on a remote server.
 struct App {
     router: Arc<Router>,
-    others: OtherServers,
+    others: FakeRemoteServers,
     arrived: VecDeque<Stanza>,
 }
 
 impl App {
-    fn of(harness: &Harness) -> Self {
+    fn new(harness: &Harness) -> Self {
         Self {
             router: harness.router.clone(),
-            others: OtherServers::of(&harness.router),
+            others: FakeRemoteServers::attach(&harness.router),
             arrived: VecDeque::new(),
         }
     }
@@ -77,7 +77,7 @@ async fn with_texts() -> Harness {
 pub(crate) async fn enables(client: &mut Client, node: &str, inside: &str) {
     let jid = client.session.jid.clone();
     client
-        .asks(
+        .requests(
             &format!(
                 "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{APP}' node='{node}'>{inside}</enable></iq>"
             ),
@@ -119,7 +119,7 @@ impl Notification {
             .await;
     }
 
-    async fn refuse(&self, app: &App, kind: &str, condition: &str) {
+    async fn reject(&self, app: &App, kind: &str, condition: &str) {
         let error = format!("<error type='{kind}'><{condition} xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>");
         app.sends(&format!(
             "<iq type='error' id='{}' to='localhost'>{error}</iq>",
@@ -145,9 +145,9 @@ async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> boo
 }
 
 #[tokio::test]
-async fn a_message_for_an_offline_account_wakes_its_app() {
+async fn offline_message_sends_notification() {
     let harness = Harness::open().await;
-    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     let options = "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'>\
                    <value>http://jabber.org/protocol/pubsub#publish-options</value></field>\
@@ -170,9 +170,9 @@ async fn a_message_for_an_offline_account_wakes_its_app() {
 }
 
 #[tokio::test]
-async fn only_messages_that_no_client_shows_are_announced() {
+async fn only_unseen_visible_messages_send_notifications() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.online(JULIET).await;
     enables(&mut juliet, "n", "").await;
     says(&mut romeo, "juliet@localhost", "seen").await;
@@ -189,16 +189,16 @@ async fn only_messages_that_no_client_shows_are_announced() {
 }
 
 #[tokio::test]
-async fn a_silent_service_does_not_hold_back_the_next_notification() {
+async fn unresponsive_service_does_not_block_next_notification() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
     says(&mut romeo, "juliet@localhost", "one").await;
     assert_eq!(notification(&mut app).await.text(), Some("one"));
     says(&mut romeo, "juliet@localhost", "two").await;
-    pass(Duration::from_secs(1)).await;
+    advance_time(Duration::from_secs(1)).await;
     assert_eq!(notification(&mut app).await.text(), Some("two"));
     assert!(
         !registered(&harness).await[0].is_failing,
@@ -207,9 +207,9 @@ async fn a_silent_service_does_not_hold_back_the_next_notification() {
 }
 
 #[tokio::test]
-async fn a_remote_room_that_the_user_is_in_is_no_stranger() {
+async fn joined_remote_room_is_not_treated_as_stranger() {
     let harness = with_texts().await;
-    let mut app = App::of(&harness);
+    let mut app = App::new(&harness);
     let mut juliet = harness.online(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.sends(&join("ball@muc.example/juliet")).await;
@@ -217,16 +217,16 @@ async fn a_remote_room_that_the_user_is_in_is_no_stranger() {
     for text in ["chat"; 49].into_iter().chain(["last"]) {
         let head = format!("type='groupchat' from='ball@muc.example/romeo' to='{JULIET}'");
         harness
-            .arrives(&format!("<message {head}><body>{text}</body></message>"))
+            .inject(&format!("<message {head}><body>{text}</body></message>"))
             .await;
     }
-    assert_eq!(announced_until(&mut app, "last").await, 50);
+    assert_eq!(count_until(&mut app, "last").await, 50);
 }
 
 #[tokio::test]
-async fn a_slow_service_gets_later_messages_together() {
+async fn notifications_to_slow_service_are_coalesced() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
@@ -246,9 +246,9 @@ async fn a_slow_service_gets_later_messages_together() {
 
 /// A temporary outage of the service must not disable notifications.
 #[tokio::test]
-async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() {
+async fn registration_is_removed_only_after_repeated_rejections() {
     let harness = Harness::open().await;
-    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     for (kind, condition) in [
@@ -262,7 +262,7 @@ async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() 
         ("cancel", "policy-violation"),
     ] {
         says(&mut romeo, "juliet@localhost", "one").await;
-        notification(&mut app).await.refuse(&app, kind, condition).await;
+        notification(&mut app).await.reject(&app, kind, condition).await;
         until(&harness, |found| found.len() == 1 && found[0].is_failing).await;
         says(&mut romeo, "juliet@localhost", "two").await;
         notification(&mut app).await.accept(&app).await;
@@ -272,7 +272,7 @@ async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() 
         enables(&mut juliet, "n", "").await;
         for _ in 0..PushServices::FAILURES_MAX {
             says(&mut romeo, "juliet@localhost", "three").await;
-            notification(&mut app).await.refuse(&app, "cancel", condition).await;
+            notification(&mut app).await.reject(&app, "cancel", condition).await;
         }
         while juliet.session.has_push() {
             tokio::task::yield_now().await;
@@ -284,7 +284,7 @@ async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() 
 /// Notifications are sent from the host's JID, so they would bypass blocklists and stranger policies, and could publish
 /// to any node on the host's PubSub service.
 #[tokio::test]
-async fn no_account_and_no_room_here_can_be_a_push_service() {
+async fn local_accounts_and_rooms_cannot_be_push_services() {
     let rooms = RoomHarness::open().await;
     let harness = &rooms.harness;
     let (mut juliet, mut romeo) = (harness.client(JULIET).await, harness.client(ROMEO).await);
@@ -298,7 +298,11 @@ async fn no_account_and_no_room_here_can_be_a_push_service() {
         "rosaline@elsewhere.example/phone",
     ] {
         let enable = format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{service}' node='n'/></iq>");
-        assert_eq!(refused(&mut juliet, &enable).await, Condition::NotAllowed, "{service}");
+        assert_eq!(
+            send_expecting_error(&mut juliet, &enable).await,
+            Condition::NotAllowed,
+            "{service}"
+        );
         // Simulate a registration stored by an earlier version.
         let device = PushDevice::default();
         let stored = services.enable(account.id, service, "n", &device, None);
@@ -315,29 +319,29 @@ async fn no_account_and_no_room_here_can_be_a_push_service() {
 }
 
 #[tokio::test]
-async fn a_domain_wakes_a_phone_a_few_times_and_others_still_do() {
+async fn notifications_are_rate_limited_per_domain() {
     let harness = with_texts().await;
-    let mut app = App::of(&harness);
+    let mut app = App::new(&harness);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
     let spam = (0..40).map(|number| (format!("s{number}@junk.example"), "spam"));
     for (from, text) in spam.chain([("rosaline@elsewhere.example".to_owned(), "honest")]) {
         let message = format!("<message from='{from}' to='juliet@localhost'><body>{text}</body></message>");
-        harness.arrives(&message).await;
+        harness.inject(&message).await;
     }
-    assert_eq!(announced_until(&mut app, "honest").await, 10 + 1);
+    assert_eq!(count_until(&mut app, "honest").await, 10 + 1);
 }
 
 #[tokio::test]
-async fn a_young_account_wakes_a_phone_as_seldom_as_a_remote_domain() {
+async fn new_account_has_same_notification_limit_as_remote_domain() {
     let harness = with_texts().await;
-    let mut app = App::of(&harness);
+    let mut app = App::new(&harness);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
-    let bot = harness.young_account("bot@localhost").await;
-    bot.set_young_limits(Some(router::YoungLimits::of_account(jiff::Timestamp::MAX, 30)));
+    let bot = harness.newly_registered_account("bot@localhost").await;
+    bot.set_new_account_limits(Some(router::NewAccountLimits::for_account(jiff::Timestamp::MAX, 30)));
     for (sender, text, count) in [("bot", "spam", 15), ("paris", "hello", 15), ("nurse", "honest", 1)] {
         let mut sender = harness.client(&format!("{sender}@localhost/x")).await;
         for _ in 0..count {
@@ -345,11 +349,11 @@ async fn a_young_account_wakes_a_phone_as_seldom_as_a_remote_domain() {
             sender.sends(&message).await;
         }
     }
-    assert_eq!(announced_until(&mut app, "honest").await, 10 + 15 + 1);
+    assert_eq!(count_until(&mut app, "honest").await, 10 + 15 + 1);
 }
 
 /// Sums the message counts of all notifications up to and including the one with `text`.
-async fn announced_until(app: &mut App, text: &str) -> u32 {
+async fn count_until(app: &mut App, text: &str) -> u32 {
     let mut announced = 0;
     loop {
         let notification = notification(app).await;
@@ -363,27 +367,27 @@ async fn announced_until(app: &mut App, text: &str) -> u32 {
 }
 
 #[tokio::test]
-async fn a_client_disables_its_service() {
+async fn client_can_disable_its_service() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     for node in ["a", "b", "c"] {
         enables(&mut juliet, node, "").await;
     }
-    for (node, left) in [("node='b'", &["a", "c"][..]), ("", &[][..])] {
+    for (node, remaining) in [("node='b'", &["a", "c"][..]), ("", &[][..])] {
         juliet
-            .asks(
+            .requests(
                 &format!("<iq type='set' id='d'><disable xmlns='urn:xmpp:push:0' jid='{APP}' {node}/></iq>"),
                 &format!("<iq type='result' id='d' to='{JULIET}'/>"),
             )
             .await;
         let found = registered(&harness).await;
         let nodes: Vec<&str> = found.iter().map(|found| found.node.as_str()).collect();
-        assert_eq!(nodes, left);
+        assert_eq!(nodes, remaining);
     }
 }
 
 #[tokio::test]
-async fn invalid_requests_and_those_of_others_are_refused() {
+async fn invalid_and_unauthorized_requests_are_rejected() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     let mut romeo = harness.client(ROMEO).await;
@@ -399,7 +403,7 @@ async fn invalid_requests_and_those_of_others_are_refused() {
         ("type='set'", long.as_str(), "not-acceptable"),
     ] {
         assert_eq!(
-            refused(&mut juliet, &format!("<iq id='e' {head}>{payload}</iq>"))
+            send_expecting_error(&mut juliet, &format!("<iq id='e' {head}>{payload}</iq>"))
                 .await
                 .as_str(),
             condition,
@@ -407,18 +411,18 @@ async fn invalid_requests_and_those_of_others_are_refused() {
         );
     }
     let to_juliet = format!("<iq id='e' type='set' to='juliet@localhost'>{enable}</iq>");
-    assert_eq!(refused(&mut romeo, &to_juliet).await, Condition::Forbidden);
+    assert_eq!(send_expecting_error(&mut romeo, &to_juliet).await, Condition::Forbidden);
     assert!(registered(&harness).await.is_empty());
     let mut guest = harness.guest("guest@localhost/x").await;
     assert_eq!(
-        refused(&mut guest, &format!("<iq id='e' type='set'>{enable}</iq>")).await,
+        send_expecting_error(&mut guest, &format!("<iq id='e' type='set'>{enable}</iq>")).await,
         Condition::NotAllowed
     );
 }
 
 testkit::across_nodes![
-    a_message_for_an_offline_account_wakes_its_app,
-    only_messages_that_no_client_shows_are_announced,
-    a_slow_service_gets_later_messages_together,
-    invalid_requests_and_those_of_others_are_refused,
+    offline_message_sends_notification,
+    only_unseen_visible_messages_send_notifications,
+    notifications_to_slow_service_are_coalesced,
+    invalid_and_unauthorized_requests_are_rejected,
 ];

@@ -10,10 +10,10 @@ use push::Devices;
 use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, Feature, LostStream, Ports};
 use storage::PushService;
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_rooms::join,
     test_router::{Client, Harness, jid},
-    traces::ways,
+    traces::trace_summaries,
 };
 
 use crate::{offline::ROMEO, push::enables};
@@ -26,7 +26,7 @@ const BODY: &str = "<body>hi</body>";
 const CARBONS: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
 const OCCUPANT: &str = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
 /// Slightly longer than the client's ack timeout.
-const TOO_LONG: Duration = Duration::from_secs(11);
+const PAST_ACK_TIMEOUT: Duration = Duration::from_secs(11);
 
 /// Records the push node of each woken device, once per stanza.
 #[derive(Default)]
@@ -60,8 +60,8 @@ impl Story {
     /// Sets up the story and returns Juliet's phone, which is available and has push enabled.
     async fn open() -> (Self, Client) {
         let woken = Arc::new(Woken::default());
-        let harness = Harness::adding(woken.clone()).await;
-        let _others = OtherServers::of(&harness.router);
+        let harness = Harness::with_feature(woken.clone()).await;
+        let _others = FakeRemoteServers::attach(&harness.router);
         let (romeo, mut phone) = (harness.online(ROMEO).await, harness.online(PHONE).await);
         enables(&mut phone, "phone", "").await;
         (Self { harness, romeo, woken }, phone)
@@ -81,18 +81,18 @@ impl Story {
     }
 
     /// Joins `client` to a remote room, which assigns Juliet the occupant ID `j`.
-    async fn enter(&self, client: &mut Client, nick: &str) {
+    async fn join_room(&self, client: &mut Client, nick: &str) {
         client.sends(&join(&format!("{ROOM}/{nick}"))).await;
         let (to, id) = (&client.session.jid, occupant_id("j"));
         let x = "<x xmlns='http://jabber.org/protocol/muc#user'><status code='110'/></x>";
         let presence = format!("<presence from='{ROOM}/{nick}' to='{to}'>{x}{id}</presence>");
-        self.harness.arrives(&presence).await;
+        self.harness.inject(&presence).await;
     }
 
     /// Sends the phone a groupchat message. `from` is `/nickname`, or empty for the room itself.
     async fn groupchat(&self, from: &str, inside: &str) {
         let message = format!("<message type='groupchat' from='{ROOM}{from}' to='{PHONE}'>{inside}</message>");
-        self.harness.arrives(&message).await;
+        self.harness.inject(&message).await;
     }
 }
 
@@ -101,7 +101,7 @@ fn occupant_id(id: &str) -> String {
 }
 
 /// Advances the clock and fires the timers of all tasks spawned so far.
-pub(crate) async fn pass(time: Duration) {
+pub(crate) async fn advance_time(time: Duration) {
     tokio::task::yield_now().await;
     tokio::time::pause();
     tokio::time::advance(time).await;
@@ -111,7 +111,7 @@ pub(crate) async fn pass(time: Duration) {
 }
 
 #[tokio::test]
-async fn a_phone_without_a_session_is_woken_whatever_other_devices_do() {
+async fn offline_phone_is_woken_regardless_of_other_devices() {
     for (presence, is_connected) in [("", true), ("<show>xa</show>", true), ("", false)] {
         let (mut story, phone) = Story::open().await;
         phone.leaves().await;
@@ -127,79 +127,83 @@ async fn a_phone_without_a_session_is_woken_whatever_other_devices_do() {
         desk.drop_connection().await;
         // The phone receives the offline messages and disconnects without acking them.
         let phone = story.harness.online(PHONE).await;
-        pass(TOO_LONG).await;
+        advance_time(PAST_ACK_TIMEOUT).await;
         phone.drop_connection().await;
         assert_eq!(story.woken(), [""; 0]);
     }
 }
 
 #[tokio::test]
-async fn a_phone_is_woken_once_unless_it_gets_and_acknowledges_the_message() {
+async fn phone_is_woken_once_unless_it_acks_message() {
     const NEGATIVE: &str = "<presence><priority>-1</priority></presence>";
     const HIGHER: &str = "<presence><priority>5</priority></presence>";
-    const AWAY: &str = "<presence type='unavailable'/>";
-    for (of_phone, of_desk, to, gets_it) in [
+    const UNAVAILABLE: &str = "<presence type='unavailable'/>";
+    for (phone_stanzas, desk_presence, to, is_delivered) in [
         (&[][..], "<presence/>", JULIET, true),
         (&[], "<presence/>", DESK, false),
         (&[CARBONS], "<presence/>", DESK, true),
         (&[], HIGHER, JULIET, false),
         (&[CARBONS], HIGHER, JULIET, true),
         (&[NEGATIVE], "<presence/>", JULIET, false),
-        (&[NEGATIVE], AWAY, JULIET, false),
-        (&[NEGATIVE, CARBONS], AWAY, JULIET, true),
-        (&[AWAY], "<presence/>", JULIET, false),
-        (&[AWAY], "<presence/>", PHONE, true),
+        (&[NEGATIVE], UNAVAILABLE, JULIET, false),
+        (&[NEGATIVE, CARBONS], UNAVAILABLE, JULIET, true),
+        (&[UNAVAILABLE], "<presence/>", JULIET, false),
+        (&[UNAVAILABLE], "<presence/>", PHONE, true),
     ] {
         let (mut story, mut phone) = Story::open().await;
         let mut desk = story.harness.client(DESK).await;
-        desk.sends(of_desk).await;
-        for stanza in of_phone {
+        desk.sends(desk_presence).await;
+        for stanza in phone_stanzas {
             phone.sends(stanza).await;
         }
         story.chat(to).await;
         phone.skips();
         phone.acknowledges();
-        pass(TOO_LONG).await;
+        advance_time(PAST_ACK_TIMEOUT).await;
         assert_eq!(
             story.woken().len(),
-            usize::from(!gets_it),
-            "{of_phone:?} {of_desk} {to}"
+            usize::from(!is_delivered),
+            "{phone_stanzas:?} {desk_presence} {to}"
         );
         story.disconnect(&phone);
         story.chat(to).await;
-        assert_eq!(story.woken(), ["phone"], "{of_phone:?} {of_desk} {to}");
+        assert_eq!(story.woken(), ["phone"], "{phone_stanzas:?} {desk_presence} {to}");
         phone.drop_connection().await;
         assert_eq!(story.woken(), [""; 0]);
     }
 }
 
 #[tokio::test]
-async fn a_phone_that_acknowledges_nothing_is_woken_after_ten_seconds_and_not_again() {
+async fn phone_that_never_acks_is_woken_once_after_timeout() {
     let (mut story, mut phone) = Story::open().await;
-    story.enter(&mut phone, "juliet").await;
+    story.join_room(&mut phone, "juliet").await;
     // The phone never drains its inbox, as if its socket buffer were full.
     story.chat(JULIET).await;
     story.groupchat("/romeo", BODY).await;
     assert_eq!(story.woken(), [""; 0]);
-    pass(TOO_LONG).await;
+    advance_time(PAST_ACK_TIMEOUT).await;
     assert_eq!(story.woken(), ["phone"; 2]);
     story.chat(JULIET).await;
-    assert_eq!(story.woken(), ["phone"], "a phone that is already overdue should be woken immediately");
+    assert_eq!(
+        story.woken(),
+        ["phone"],
+        "a phone that is already overdue should be woken immediately"
+    );
     story.disconnect(&phone);
     phone.session.set_connected();
     story.chat(JULIET).await;
     assert_eq!(story.woken(), [""; 0], "reconnecting should reset the ack timeout");
     phone.drop_connection().await;
     assert_eq!(story.woken(), ["phone"]);
-    pass(TOO_LONG).await;
+    advance_time(PAST_ACK_TIMEOUT).await;
     assert_eq!(story.woken(), [""; 0]);
 }
 
 #[tokio::test]
-async fn many_messages_at_once_wake_only_a_phone_that_does_not_acknowledge_them() {
+async fn message_burst_wakes_phone_only_if_unacked() {
     for (acknowledges, expected) in [(true, 0), (false, 200)] {
         let (story, mut phone) = Story::open().await;
-        story.enter(&mut phone, "juliet").await;
+        story.join_room(&mut phone, "juliet").await;
         for _ in 0..200 {
             story.groupchat("/romeo", BODY).await;
         }
@@ -207,13 +211,13 @@ async fn many_messages_at_once_wake_only_a_phone_that_does_not_acknowledge_them(
             phone.skips();
             phone.acknowledges();
         }
-        pass(TOO_LONG).await;
+        advance_time(PAST_ACK_TIMEOUT).await;
         assert_eq!(story.woken().len(), expected);
     }
 }
 
 #[tokio::test]
-async fn each_device_is_decided_on_by_itself() {
+async fn devices_are_woken_independently() {
     let (mut story, phone) = Story::open().await;
     let mut desk = story.harness.online(DESK).await;
     desk.skips();
@@ -225,12 +229,12 @@ async fn each_device_is_decided_on_by_itself() {
     story.chat(JULIET).await;
     desk.skips();
     desk.acknowledges();
-    pass(TOO_LONG).await;
+    advance_time(PAST_ACK_TIMEOUT).await;
     assert_eq!(story.woken(), ["phone", "tablet"]);
 }
 
 #[tokio::test]
-async fn a_registration_follows_its_device_to_a_new_resource() {
+async fn registration_follows_its_device_to_new_resource() {
     // Cases: the same client ID, a different client that enables the same push node, and one that does not.
     for (id, enables_again, has_moved) in [("phone", false, true), ("other", true, true), ("other", false, false)] {
         let (mut story, old) = Story::open().await;
@@ -239,8 +243,8 @@ async fn a_registration_follows_its_device_to_a_new_resource() {
             ..old.session.client.clone()
         };
         let (router, account) = (story.harness.router.clone(), &old.session.account);
-        let bound = router.bind(account, jid("juliet@localhost/new"), client, ConflictPolicy::Refuse);
-        let mut new = story.harness.client_of(bound.await.unwrap());
+        let bound = router.bind(account, jid("juliet@localhost/new"), client, ConflictPolicy::Reject);
+        let mut new = story.harness.client_for_session(bound.await.unwrap());
         if enables_again {
             enables(&mut new, "phone", "").await;
         }
@@ -258,13 +262,13 @@ async fn a_registration_follows_its_device_to_a_new_resource() {
 
 /// The manual documents the same table.
 #[tokio::test]
-async fn the_same_kinds_of_messages_wake_in_chats_and_in_rooms() {
+async fn same_payloads_wake_phone_in_chats_and_rooms() {
     const EME: &str = "<encryption xmlns='urn:xmpp:eme:0' namespace='urn:x'/>";
     const RETRACT: &str = "<retract xmlns='urn:xmpp:message-retract:1' id='1'/>";
     let omemo = |ns: &str, payload: &str| format!("<encrypted xmlns='{ns}'><header/>{payload}</encrypted>{EME}");
     let (old, new) = ("eu.siacs.conversations.axolotl", "urn:xmpp:omemo:2");
     let (story, mut phone) = Story::open().await;
-    story.enter(&mut phone, "juliet").await;
+    story.join_room(&mut phone, "juliet").await;
     story.disconnect(&phone);
     for (inside, wakes) in [
         (BODY, true),
@@ -300,7 +304,7 @@ async fn the_same_kinds_of_messages_wake_in_chats_and_in_rooms() {
     ] {
         for kind in ["chat", "normal", "groupchat", "headline", "error"] {
             let message = format!("<message type='{kind}' from='{ROOM}/romeo' to='{PHONE}'>{inside}</message>");
-            story.harness.arrives(&message).await;
+            story.harness.inject(&message).await;
             phone.skips();
             let wakes = wakes && !matches!(kind, "headline" | "error");
             assert_eq!(story.woken().len(), usize::from(wakes), "{message}");
@@ -309,9 +313,9 @@ async fn the_same_kinds_of_messages_wake_in_chats_and_in_rooms() {
 }
 
 #[tokio::test]
-async fn invitations_calls_and_requests_wake_a_phone() {
+async fn invitations_calls_and_requests_wake_phone() {
     let message = |inside: &str| format!("<message from='{ROOM}' to='{PHONE}'>{inside}</message>");
-    let of_room = |name: &str| message(&OCCUPANT.replace("/>", &format!("><{name} from='{ROMEO}'/></x>")));
+    let from_room = |name: &str| message(&OCCUPANT.replace("/>", &format!("><{name} from='{ROMEO}'/></x>")));
     let form = |name: &str| {
         let field = format!("<field var='FORM_TYPE'><value>http://jabber.org/protocol/{name}</value></field>");
         message(&format!("<x xmlns='jabber:x:data' type='form'>{field}</x>"))
@@ -319,11 +323,11 @@ async fn invitations_calls_and_requests_wake_a_phone() {
     let iq = |payload: &str| format!("<iq type='set' id='1' from='{ROMEO}' to='{PHONE}'>{payload}</iq>");
     let presence = |kind: &str| format!("<presence type='{kind}' from='{ROMEO}' to='{JULIET}'/>");
     let (story, mut phone) = Story::open().await;
-    story.enter(&mut phone, "juliet").await;
+    story.join_room(&mut phone, "juliet").await;
     story.disconnect(&phone);
     for (stanza, wakes) in [
-        (of_room("invite"), true),
-        (of_room("decline"), false),
+        (from_room("invite"), true),
+        (from_room("decline"), false),
         (form("muc#request"), true),
         (form("other"), false),
         (
@@ -342,22 +346,26 @@ async fn invitations_calls_and_requests_wake_a_phone() {
         (presence("unsubscribe"), false),
         (presence("unavailable"), false),
     ] {
-        story.harness.arrives(&stanza).await;
+        story.harness.inject(&stanza).await;
         assert_eq!(story.woken().len(), usize::from(wakes), "{stanza}");
     }
     phone.drop_connection().await;
-    story.harness.arrives(&presence("subscribe")).await;
+    story.harness.inject(&presence("subscribe")).await;
     assert_eq!(story.woken(), ["phone"]);
     story.harness.online(PHONE).await.drop_connection().await;
-    assert_eq!(story.woken(), [""; 0], "redelivering the request at login should not wake the phone");
+    assert_eq!(
+        story.woken(),
+        [""; 0],
+        "redelivering the request at login should not wake the phone"
+    );
 }
 
 #[tokio::test]
-async fn own_messages_history_and_moderation_wake_nobody() {
+async fn own_messages_history_and_moderation_do_not_wake_phone() {
     let delay = |from: &str| format!("{BODY}<delay xmlns='urn:xmpp:delay' {from} stamp='2020-01-01T00:00:00Z'/>");
     let (story, mut phone) = Story::open().await;
     phone.sends(CARBONS).await;
-    story.enter(&mut phone, "juliet").await;
+    story.join_room(&mut phone, "juliet").await;
     story.disconnect(&phone);
     let mut desk = story.harness.online(DESK).await;
     for to in [ROMEO, JULIET, PHONE] {
@@ -392,24 +400,24 @@ async fn own_messages_history_and_moderation_wake_nobody() {
 }
 
 #[tokio::test]
-async fn a_private_message_of_a_room_wakes_each_device_once() {
+async fn private_room_message_wakes_each_device_once() {
     let (story, mut phone) = Story::open().await;
     let mut tablet = story.harness.client("juliet@localhost/tablet").await;
     enables(&mut tablet, "tablet", "").await;
     tablet.leaves().await;
     let mut desk = story.harness.online(DESK).await;
-    story.enter(&mut desk, "juliet").await;
-    story.enter(&mut phone, "juliet").await;
+    story.join_room(&mut desk, "juliet").await;
+    story.join_room(&mut phone, "juliet").await;
     story.disconnect(&phone);
     for to in [DESK, PHONE] {
         let message = format!("<message type='chat' id='1' from='{ROOM}/romeo' to='{to}'>{BODY}{OCCUPANT}</message>");
-        story.harness.arrives(&message).await;
+        story.harness.inject(&message).await;
     }
     assert_eq!(story.woken(), ["tablet", "phone"]);
 }
 
 #[tokio::test]
-async fn a_blocked_sender_wakes_nobody() {
+async fn blocked_sender_does_not_wake_phone() {
     let (mut story, phone) = Story::open().await;
     story.chat(JULIET).await;
     let block = "<block xmlns='urn:xmpp:blocking'><item jid='romeo@localhost'/></block>";
@@ -421,7 +429,7 @@ async fn a_blocked_sender_wakes_nobody() {
 }
 
 #[tokio::test]
-async fn after_a_new_password_only_the_device_that_has_set_it_is_woken() {
+async fn password_change_disables_push_for_other_devices() {
     let (mut story, phone) = Story::open().await;
     phone.leaves().await;
     let mut desk = story.harness.client(DESK).await;
@@ -435,10 +443,10 @@ async fn after_a_new_password_only_the_device_that_has_set_it_is_woken() {
 }
 
 #[tokio::test]
-async fn the_trace_of_a_missed_message_says_that_the_sleeping_phone_will_find_it() {
+async fn trace_shows_message_left_for_hibernating_phone() {
     let (story, mut phone) = Story::open().await;
     let router = &story.harness.router;
-    story.enter(&mut phone, "juliet").await;
+    story.join_room(&mut phone, "juliet").await;
     story.disconnect(&phone);
     let delay = format!("<delay xmlns='urn:xmpp:delay' from='{ROOM}' stamp='2026-01-01T00:00:00Z'/>");
     story.groupchat("/romeo", &format!("{BODY}{delay}")).await;
@@ -449,10 +457,10 @@ async fn the_trace_of_a_missed_message_says_that_the_sleeping_phone_will_find_it
         unacked: Vec::new(),
         resume_time: Duration::ZERO,
     };
-    let sleeper = router.hibernation().fall_asleep(router, &phone.session, stream).await;
+    let sleeper = router.hibernation().hibernate(router, &phone.session, stream).await;
     sleeper.run([Delivery::new(message)].into()).await;
     assert_eq!(
-        ways(router, ROOM, JULIET).await,
+        trace_summaries(router, ROOM, JULIET).await,
         ["from-server waiting(phone) left-for-login(phone)"]
     );
 }

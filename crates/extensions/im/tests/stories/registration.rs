@@ -4,7 +4,7 @@ use im::{RegistrationSettings, Settings};
 use protocol::{Condition, StreamCondition};
 use storage::{Credentials, Role, RoleChange};
 use testkit::{
-    refusals::refused,
+    stanza_errors::send_expecting_error,
     test_router::{Harness, jid},
 };
 
@@ -15,7 +15,7 @@ fn register(inside: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_password_change_closes_the_other_streams_of_the_account() {
+async fn password_change_closes_other_streams() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let mut second = harness.client("romeo@localhost/street").await;
@@ -39,7 +39,7 @@ async fn a_password_change_closes_the_other_streams_of_the_account() {
             ""
         };
         romeo
-            .asks(&request, &format!("<iq type='result' id='r' {from} to='{ROMEO}'/>"))
+            .requests(&request, &format!("<iq type='result' id='r' {from} to='{ROMEO}'/>"))
             .await;
     }
     assert_ne!(credentials().await, before);
@@ -51,13 +51,13 @@ async fn a_password_change_closes_the_other_streams_of_the_account() {
 }
 
 #[tokio::test]
-async fn a_login_to_a_deleted_account_does_not_replace_its_successor() {
+async fn login_to_deleted_account_does_not_replace_its_successor() {
     let harness = Harness::open().await;
     let (romeo, accounts) = (jid("romeo@localhost"), harness.router.accounts());
     let old = harness.account("romeo@localhost").await.id;
     let deleted = harness.router.storage().accounts().delete(old).await;
     assert!(deleted.expect("database call should succeed"));
-    harness.router.accounts().forget_account(&romeo);
+    harness.router.accounts().invalidate_account(&romeo);
     let new = harness.account("romeo@localhost").await.id;
     assert_eq!(accounts.get_or_insert(old, &romeo).id, old);
     let found = accounts.find(&romeo).await.expect("database call should succeed");
@@ -66,20 +66,26 @@ async fn a_login_to_a_deleted_account_does_not_replace_its_successor() {
 
 /// Simulates a password change on another node whose notification has not yet arrived.
 #[tokio::test]
-async fn a_stream_cannot_undo_a_password_change_after_its_login() {
+async fn stale_login_cannot_override_password_change() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let (account, accounts) = (romeo.session.account.id, harness.router.storage().accounts());
     let changed = accounts.change_credentials(account, &Credentials::default()).await;
     assert!(changed.expect("database call should succeed"));
     let request = register("<username>romeo</username><password>stolen</password>");
-    assert_eq!(refused(&mut romeo, &request).await, Condition::NotAuthorized);
-    let credentials = accounts.credentials(account).await.expect("database call should succeed");
+    assert_eq!(
+        send_expecting_error(&mut romeo, &request).await,
+        Condition::NotAuthorized
+    );
+    let credentials = accounts
+        .credentials(account)
+        .await
+        .expect("database call should succeed");
     assert_eq!(credentials, Some(Credentials::default()));
 }
 
 #[tokio::test]
-async fn invalid_password_changes_are_refused() {
+async fn invalid_password_changes_are_rejected() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     for (inside, condition) in [
@@ -92,22 +98,25 @@ async fn invalid_password_changes_are_refused() {
         ("<remove/><username>romeo</username>", "bad-request"),
     ] {
         assert_eq!(
-            refused(&mut romeo, &register(inside)).await.as_str(),
+            send_expecting_error(&mut romeo, &register(inside)).await.as_str(),
             condition,
             "{inside}"
         );
     }
     let elsewhere =
         register("<username>romeo</username><password>x</password>").replace("'localhost'", "'example.net'");
-    assert_eq!(refused(&mut romeo, &elsewhere).await, Condition::RegistrationRequired);
+    assert_eq!(
+        send_expecting_error(&mut romeo, &elsewhere).await,
+        Condition::RegistrationRequired
+    );
 }
 
 #[tokio::test]
-async fn the_registration_form_says_that_the_account_is_registered() {
+async fn form_reports_account_as_registered() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='r'><query xmlns='jabber:iq:register'/></iq>",
             &format!(
                 "<iq type='result' id='r' to='{ROMEO}'><query xmlns='jabber:iq:register'><registered/>\
@@ -118,7 +127,7 @@ async fn the_registration_form_says_that_the_account_is_registered() {
 }
 
 #[tokio::test]
-async fn removing_an_account_ends_its_subscriptions_and_deletes_its_data() {
+async fn account_removal_cancels_subscriptions_and_deletes_data() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
@@ -153,7 +162,7 @@ async fn removing_an_account_ends_its_subscriptions_and_deletes_its_data() {
         );
     }
     juliet
-        .asks(
+        .requests(
             "<iq type='get' id='g'><query xmlns='jabber:iq:roster'/></iq>",
             "<iq type='result' id='g' to='juliet@localhost/balcony'><query xmlns='jabber:iq:roster'>\
              <item jid='romeo@localhost' subscription='none'/></query></iq>",
@@ -172,7 +181,7 @@ async fn removing_an_account_ends_its_subscriptions_and_deletes_its_data() {
 }
 
 #[tokio::test]
-async fn the_last_owner_cannot_remove_itself() {
+async fn last_owner_cannot_remove_itself() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.client("juliet@localhost/balcony").await;
@@ -183,7 +192,10 @@ async fn the_last_owner_cannot_remove_itself() {
     }
     juliet.sends(&register("<remove/>")).await;
     juliet.receives("<iq type='result' id='r' from='localhost' to='juliet@localhost/balcony'/>");
-    assert_eq!(refused(&mut romeo, &register("<remove/>")).await, Condition::NotAllowed);
+    assert_eq!(
+        send_expecting_error(&mut romeo, &register("<remove/>")).await,
+        Condition::NotAllowed
+    );
     assert_eq!(romeo.close_error(), None);
     let role = administrators.role(romeo.session.account.id).await;
     assert_eq!(role.expect("database call should succeed"), Some(Role::Owner));
@@ -202,20 +214,26 @@ async fn password_changes_and_account_removal_can_be_disabled() {
     .await;
     let mut romeo = harness.client(ROMEO).await;
     assert_eq!(
-        refused(
+        send_expecting_error(
             &mut romeo,
             &register("<username>romeo</username><password>x</password>")
         )
         .await,
         Condition::NotAllowed
     );
-    assert_eq!(refused(&mut romeo, &register("<remove/>")).await, Condition::NotAllowed);
+    assert_eq!(
+        send_expecting_error(&mut romeo, &register("<remove/>")).await,
+        Condition::NotAllowed
+    );
     let mut guest = harness.guest("guest@localhost/x").await;
-    assert_eq!(refused(&mut guest, &register("<remove/>")).await, Condition::NotAllowed);
+    assert_eq!(
+        send_expecting_error(&mut guest, &register("<remove/>")).await,
+        Condition::NotAllowed
+    );
 }
 
 testkit::across_nodes![
-    a_password_change_closes_the_other_streams_of_the_account,
-    the_last_owner_cannot_remove_itself,
+    password_change_closes_other_streams,
+    last_owner_cannot_remove_itself,
     password_changes_and_account_removal_can_be_disabled,
 ];

@@ -28,7 +28,7 @@ async fn roster(client: &mut Client) -> String {
 }
 
 #[tokio::test]
-async fn contacts_of_a_deleted_host_are_informed_and_strangers_to_new_accounts_there() {
+async fn host_deletion_notifies_contacts_and_resets_subscriptions() {
     let harness = Harness::open().await;
     harness.make_contacts(ROMEO, "juliet@localhost").await;
     harness.make_contacts(ROMEO, "mercutio@example.net").await;
@@ -61,7 +61,7 @@ async fn contacts_of_a_deleted_host_are_informed_and_strangers_to_new_accounts_t
 }
 
 #[tokio::test]
-async fn an_approval_ends_with_the_account_that_it_was_for() {
+async fn pre_approval_does_not_outlive_approved_account() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     for contact in ["paris@localhost", ROMEO] {
@@ -77,7 +77,7 @@ async fn an_approval_ends_with_the_account_that_it_was_for() {
             harness.router.prepare_account_deletion(&account).await;
             let deleted = harness.router.storage().accounts().delete(account.id).await;
             assert!(deleted.expect("database call should succeed"));
-            harness.router.accounts().forget_account(&jid(contact));
+            harness.router.accounts().invalidate_account(&jid(contact));
         }
         juliet.skips();
         assert!(!roster(&mut juliet).await.contains("approved='true'"), "{contact}");

@@ -6,7 +6,7 @@ use im::{RosterSettings, Settings};
 use protocol::{IqType, Kind, ns};
 use storage::{RosterItem, Subscription};
 use testkit::{
-    refusals::refused,
+    stanza_errors::send_expecting_error,
     test_router::{Client, Harness},
 };
 
@@ -21,18 +21,22 @@ fn push(to: &str, item: &str) -> String {
     format!("<iq type='set' id='*' from='{bare}' to='{to}'><query xmlns='jabber:iq:roster' ver='*'>{item}</query></iq>")
 }
 
-fn done(to: &str) -> String {
+fn empty_result(to: &str) -> String {
     format!("<iq type='result' id='s' to='{to}'/>")
 }
 
 /// Sends a roster set and asserts that it is rejected with `condition`.
-async fn expect_refusal(client: &mut Client, item: &str, condition: &str) {
-    assert_eq!(refused(client, &set(item)).await.as_str(), condition, "{item}");
+async fn expect_rejection(client: &mut Client, item: &str, condition: &str) {
+    assert_eq!(
+        send_expecting_error(client, &set(item)).await.as_str(),
+        condition,
+        "{item}"
+    );
     client.receives_nothing();
 }
 
 #[tokio::test]
-async fn roster_changes_are_pushed_to_all_clients_that_requested_the_roster() {
+async fn roster_changes_are_pushed_to_all_interested_clients() {
     let harness = Harness::open().await;
     let mut orchard = harness.client("romeo@localhost/orchard").await;
     let mut second = harness.client("romeo@localhost/street").await;
@@ -42,7 +46,7 @@ async fn roster_changes_are_pushed_to_all_clients_that_requested_the_roster() {
     for client in [&mut orchard, &mut second] {
         let to = client.session.jid.clone();
         let empty = format!("<iq type='result' id='g' to='{to}'><query xmlns='jabber:iq:roster'/></iq>");
-        client.asks(GET, &empty).await;
+        client.requests(GET, &empty).await;
     }
     for (item, pushed) in [
         (
@@ -62,7 +66,7 @@ async fn roster_changes_are_pushed_to_all_clients_that_requested_the_roster() {
         orchard.sends(&set(item)).await;
         orchard.receives_in_any_order(&[
             &push("romeo@localhost/orchard", pushed),
-            &done("romeo@localhost/orchard"),
+            &empty_result("romeo@localhost/orchard"),
         ]);
         second.receives(&push("romeo@localhost/street", pushed));
     }
@@ -72,7 +76,7 @@ async fn roster_changes_are_pushed_to_all_clients_that_requested_the_roster() {
 }
 
 #[tokio::test]
-async fn renaming_a_contact_keeps_the_subscription() {
+async fn renaming_contact_keeps_subscription() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
@@ -91,7 +95,7 @@ async fn renaming_a_contact_keeps_the_subscription() {
 }
 
 #[tokio::test]
-async fn invalid_roster_sets_are_refused_and_change_nothing() {
+async fn invalid_roster_sets_are_rejected_and_change_nothing() {
     let roster = RosterSettings {
         max_items: 2,
         max_groups: 2,
@@ -135,15 +139,15 @@ async fn invalid_roster_sets_are_refused_and_change_nothing() {
         ),
         ("<item jid='romeo@localhost' subscription='remove'/>", "item-not-found"),
     ] {
-        expect_refusal(&mut romeo, item, condition).await;
+        expect_rejection(&mut romeo, item, condition).await;
     }
     for contact in ["a", "b"] {
         romeo.sends(&set(&format!("<item jid='{contact}@example.net'/>"))).await;
     }
     romeo.skips();
-    expect_refusal(&mut romeo, "<item jid='c@example.net'/>", "policy-violation").await;
+    expect_rejection(&mut romeo, "<item jid='c@example.net'/>", "policy-violation").await;
     romeo
-        .asks(
+        .requests(
             GET,
             "<iq type='result' id='g' to='romeo@localhost/orchard'><query xmlns='jabber:iq:roster'>\
              <item jid='a@example.net' subscription='none'/><item jid='b@example.net' subscription='none'/></query></iq>",
@@ -152,7 +156,7 @@ async fn invalid_roster_sets_are_refused_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn the_size_of_a_roster_is_limited() {
+async fn roster_size_is_limited() {
     let roster = RosterSettings {
         max_bytes: 1000,
         ..RosterSettings::default()
@@ -179,10 +183,10 @@ async fn the_size_of_a_roster_is_limited() {
         // Each group name is within the limit, but their total size is not.
         format!("<item jid='a@example.net'>{groups}</item>"),
     ] {
-        expect_refusal(&mut romeo, &item, "not-acceptable").await;
+        expect_rejection(&mut romeo, &item, "not-acceptable").await;
     }
     romeo
-        .asks(
+        .requests(
             "<presence type='subscribe' id='s' to='contact@example.net'/>",
             "<presence type='error' id='s' from='contact@example.net' to='romeo@localhost/orchard'>\
              <error type='modify'>*</error></presence>",
@@ -200,12 +204,12 @@ async fn the_size_of_a_roster_is_limited() {
     romeo.sends(&set("<item jid='a@example.net' name='a'/>")).await;
     romeo.receives_in_any_order(&[
         &push(to, "<item jid='a@example.net' name='a' subscription='none'/>"),
-        &done(to),
+        &empty_result(to),
     ]);
 }
 
 #[tokio::test]
-async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
+async fn returning_client_gets_each_changed_item_once_and_in_order() {
     let harness = Harness::open().await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
     for item in ["<item jid='a@example.net'/>", "<item jid='b@example.net'/>"] {
@@ -215,9 +219,9 @@ async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
     romeo
         .sends("<iq type='get' id='g'><query xmlns='jabber:iq:roster' ver=''/></iq>")
         .await;
-    let answer = romeo.next_stanza().expect("a response").children[0].to_element();
-    assert_eq!(answer.elements().count(), 2);
-    let known = answer.get("ver").expect("a version").to_owned();
+    let response = romeo.next_stanza().expect("a response").children[0].to_element();
+    assert_eq!(response.elements().count(), 2);
+    let known = response.get("ver").expect("a version").to_owned();
 
     for item in [
         "<item jid='a@example.net' name='first'/>",
@@ -231,9 +235,9 @@ async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
 
     let to = "romeo@localhost/orchard";
     let mut romeo = harness.client(to).await;
-    let ask = |ver: &str| format!("<iq type='get' id='g'><query xmlns='jabber:iq:roster' ver='{ver}'/></iq>");
+    let roster_get = |ver: &str| format!("<iq type='get' id='g'><query xmlns='jabber:iq:roster' ver='{ver}'/></iq>");
     romeo
-        .asks(&ask(&known), &format!("<iq type='result' id='g' to='{to}'/>"))
+        .requests(&roster_get(&known), &format!("<iq type='result' id='g' to='{to}'/>"))
         .await;
     romeo.receives(&push(to, "<item jid='c@example.net' subscription='none'/>"));
     romeo.receives(&push(to, "<item jid='a@example.net' name='last' subscription='none'/>"));
@@ -247,13 +251,13 @@ async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
     let newest = last.get("ver").expect("each push has a version").to_owned();
     assert!(newest.parse::<i64>().expect("a number") > known.parse().expect("a number"));
     romeo
-        .asks(&ask(&newest), &format!("<iq type='result' id='g' to='{to}'/>"))
+        .requests(&roster_get(&newest), &format!("<iq type='result' id='g' to='{to}'/>"))
         .await;
     romeo.receives_nothing();
 
     // An unknown version: the server returns the whole roster.
     for ver in ["nonsense", "99999999999999999", "-1"] {
-        romeo.sends(&ask(ver)).await;
+        romeo.sends(&roster_get(ver)).await;
         let whole = romeo.next_stanza().expect("a response").children[0].to_element();
         assert_eq!(whole.elements().count(), 2, "{ver}");
         assert_eq!(whole.get("ver"), Some(newest.as_str()), "{ver}");
@@ -262,7 +266,7 @@ async fn a_returning_client_gets_each_changed_item_once_and_in_order() {
 
 /// Suspends the roster get at each await point in turn while another client edits the roster.
 #[tokio::test]
-async fn a_change_is_not_lost_while_a_client_loads_the_roster() {
+async fn edit_racing_with_roster_get_is_not_lost() {
     for steps in 0..10 {
         let harness = Harness::open().await;
         let mut phone = harness.client("romeo@localhost/phone").await;
@@ -304,12 +308,12 @@ async fn a_change_is_not_lost_while_a_client_loads_the_roster() {
 }
 
 #[tokio::test]
-async fn a_roster_version_is_sent_only_to_clients_that_sent_one() {
+async fn roster_version_is_sent_only_if_requested() {
     let harness = Harness::open().await;
     let mut romeo = harness.client("romeo@localhost/orchard").await;
     let to = "romeo@localhost/orchard";
     romeo
-        .asks(
+        .requests(
             GET,
             &format!("<iq type='result' id='g' to='{to}'><query xmlns='jabber:iq:roster'/></iq>"),
         )
@@ -334,7 +338,7 @@ async fn rosters_of_other_accounts_cannot_be_read_or_changed() {
     }
     for to in ["juliet@localhost", "nobody@localhost"] {
         romeo
-            .asks(
+            .requests(
                 &format!("<iq type='set' id='s' to='{to}'><query xmlns='jabber:iq:roster'><item jid='x@example.net'/></query></iq>"),
                 &format!(
                     "<iq type='error' id='s' from='{to}' to='romeo@localhost/orchard'><error type='auth'>\
@@ -347,7 +351,7 @@ async fn rosters_of_other_accounts_cannot_be_read_or_changed() {
 }
 
 #[tokio::test]
-async fn clients_and_other_servers_cannot_forge_roster_pushes() {
+async fn clients_and_remote_servers_cannot_forge_roster_pushes() {
     let harness = Harness::open().await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
     let mut second = harness.online("romeo@localhost/street").await;
@@ -360,11 +364,11 @@ async fn clients_and_other_servers_cannot_forge_roster_pushes() {
                  <item jid='tybalt@localhost' subscription='both'/></query></iq>"
             ))
             .await;
-        let answer = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-        assert!(answer.contains("type='error'"), "{answer}");
+        let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        assert!(response.contains("type='error'"), "{response}");
     }
     harness
-        .arrives(
+        .inject(
             "<iq type='set' id='s' from='romeo@elsewhere.example/x' to='juliet@localhost/balcony'>\
              <query xmlns='jabber:iq:roster'><item jid='tybalt@localhost' subscription='both'/></query></iq>",
         )
@@ -374,7 +378,7 @@ async fn clients_and_other_servers_cannot_forge_roster_pushes() {
 }
 
 #[tokio::test]
-async fn removing_a_contact_ends_the_subscriptions_both_ways() {
+async fn removing_contact_cancels_both_subscriptions() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -388,7 +392,7 @@ async fn removing_a_contact_ends_the_subscriptions_both_ways() {
             "romeo@localhost/orchard",
             "<item jid='juliet@localhost' subscription='remove'/>",
         ),
-        &done("romeo@localhost/orchard"),
+        &empty_result("romeo@localhost/orchard"),
         "<presence type='unavailable' from='juliet@localhost/balcony' to='romeo@localhost'/>",
     ]);
     juliet.receives_in_any_order(&[
@@ -414,7 +418,7 @@ async fn removing_a_contact_ends_the_subscriptions_both_ways() {
 
 /// Such items can exist because other XMPP servers accept them and validation rules change over time.
 #[tokio::test]
-async fn contacts_that_the_present_rules_refuse_can_be_removed() {
+async fn invalid_legacy_items_can_be_removed() {
     let harness = Harness::open().await;
     let account = harness.account("romeo@localhost").await;
     let old = ["nurse@example.net:5222", "Paris@example.net", "romeo@localhost"];
@@ -426,7 +430,10 @@ async fn contacts_that_the_present_rules_refuse_can_be_removed() {
             ..RosterItem::default()
         };
         let roster = harness.router.storage().roster();
-        roster.upsert(account.id, item, 10).await.expect("database call should succeed");
+        roster
+            .upsert(account.id, item, 10)
+            .await
+            .expect("database call should succeed");
     }
     let mut orchard = harness.online("romeo@localhost/orchard").await;
     let mut street = harness.online("romeo@localhost/street").await;
@@ -436,14 +443,14 @@ async fn contacts_that_the_present_rules_refuse_can_be_removed() {
         orchard.sends(&set(&removed)).await;
         orchard.receives_in_any_order(&[
             &push("romeo@localhost/orchard", &removed),
-            &done("romeo@localhost/orchard"),
+            &empty_result("romeo@localhost/orchard"),
         ]);
         street.receives(&push("romeo@localhost/street", &removed));
     }
     // Removing the account's own JID must not make its devices appear offline to each other.
     street.receives_nothing();
     orchard
-        .asks(
+        .requests(
             GET,
             "<iq type='result' id='g' to='romeo@localhost/orchard'><query xmlns='jabber:iq:roster'/></iq>",
         )
@@ -454,20 +461,20 @@ async fn contacts_that_the_present_rules_refuse_can_be_removed() {
 }
 
 #[tokio::test]
-async fn an_anonymous_user_has_an_empty_roster_that_cannot_change() {
+async fn guest_roster_is_empty_and_read_only() {
     let harness = Harness::open().await;
     let mut guest = harness.guest("guest@localhost/x").await;
     guest
-        .asks(
+        .requests(
             GET,
             "<iq type='result' id='g' to='guest@localhost/x'><query xmlns='jabber:iq:roster'/></iq>",
         )
         .await;
-    expect_refusal(&mut guest, "<item jid='a@example.net'/>", "not-allowed").await;
+    expect_rejection(&mut guest, "<item jid='a@example.net'/>", "not-allowed").await;
 }
 
 #[tokio::test]
-async fn a_request_that_changes_nothing_is_confirmed_by_a_push() {
+async fn no_op_request_is_confirmed_by_push() {
     let harness = Harness::open().await;
     let to = "romeo@localhost/orchard";
     let mut romeo = harness.client(to).await;
@@ -476,23 +483,23 @@ async fn a_request_that_changes_nothing_is_confirmed_by_a_push() {
     for _ in 0..2 {
         romeo.sends(&set("<item jid='nurse@localhost'/>")).await;
         let pushed = push(to, "<item jid='nurse@localhost' subscription='none'/>");
-        romeo.receives_in_any_order(&[&pushed, &done(to)]);
+        romeo.receives_in_any_order(&[&pushed, &empty_result(to)]);
     }
     for _ in 0..2 {
         let pushed = push(to, "<item jid='nurse@localhost' subscription='none' ask='subscribe'/>");
         romeo
-            .asks("<presence type='subscribe' to='nurse@localhost'/>", &pushed)
+            .requests("<presence type='subscribe' to='nurse@localhost'/>", &pushed)
             .await;
     }
     romeo.receives_nothing();
 }
 
 testkit::across_nodes![
-    roster_changes_are_pushed_to_all_clients_that_requested_the_roster,
-    renaming_a_contact_keeps_the_subscription,
-    the_size_of_a_roster_is_limited,
+    roster_changes_are_pushed_to_all_interested_clients,
+    renaming_contact_keeps_subscription,
+    roster_size_is_limited,
     rosters_of_other_accounts_cannot_be_read_or_changed,
-    clients_and_other_servers_cannot_forge_roster_pushes,
-    removing_a_contact_ends_the_subscriptions_both_ways,
-    contacts_that_the_present_rules_refuse_can_be_removed,
+    clients_and_remote_servers_cannot_forge_roster_pushes,
+    removing_contact_cancels_both_subscriptions,
+    invalid_legacy_items_can_be_removed,
 ];

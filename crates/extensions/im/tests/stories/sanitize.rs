@@ -6,7 +6,7 @@ const ROMEO: &str = "romeo@localhost/orchard";
 const JULIET: &str = "juliet@localhost/balcony";
 
 #[tokio::test]
-async fn forged_elements_in_the_servers_name_are_removed() {
+async fn forged_server_elements_are_stripped() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -40,7 +40,7 @@ async fn forged_elements_in_the_servers_name_are_removed() {
 }
 
 #[tokio::test]
-async fn elements_that_a_client_may_send_are_delivered_unchanged() {
+async fn permitted_elements_are_delivered_unchanged() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -64,7 +64,7 @@ async fn elements_that_a_client_may_send_are_delivered_unchanged() {
 }
 
 #[tokio::test]
-async fn a_delay_stated_by_a_client_gets_the_clients_address() {
+async fn client_delay_is_attributed_to_client() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -78,7 +78,7 @@ async fn a_delay_stated_by_a_client_gets_the_clients_address() {
 }
 
 #[tokio::test]
-async fn another_server_cannot_forge_elements_in_our_name() {
+async fn remote_server_cannot_forge_local_elements() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let from = "from='rosaline@elsewhere.example/x'";
@@ -91,7 +91,7 @@ async fn another_server_cannot_forge_elements_in_our_name() {
         "<offline xmlns='http://jabber.org/protocol/offline'><item node='1'/></offline>",
     ] {
         harness
-            .arrives(&format!(
+            .inject(&format!(
                 "<message {from} to='juliet@localhost'>{forged}<body>hi</body></message>"
             ))
             .await;
@@ -103,7 +103,7 @@ async fn another_server_cannot_forge_elements_in_our_name() {
                  <delay xmlns='urn:xmpp:delay' from='elsewhere.example' stamp='2002-09-10T23:08:25Z'/>\
                  <x xmlns='http://jabber.org/protocol/muc#user'><item/></x>";
     harness
-        .arrives(&format!("<message {from} to='juliet@localhost'>{genuine}</message>"))
+        .inject(&format!("<message {from} to='juliet@localhost'>{genuine}</message>"))
         .await;
     juliet.receives(&format!("<message {from} to='juliet@localhost'>{genuine}</message>"));
 }
@@ -126,8 +126,8 @@ async fn forged_elements_are_not_stored() {
 }
 
 testkit::across_nodes![
-    forged_elements_in_the_servers_name_are_removed,
-    elements_that_a_client_may_send_are_delivered_unchanged,
-    a_delay_stated_by_a_client_gets_the_clients_address,
+    forged_server_elements_are_stripped,
+    permitted_elements_are_delivered_unchanged,
+    client_delay_is_attributed_to_client,
     forged_elements_are_not_stored,
 ];

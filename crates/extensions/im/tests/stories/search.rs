@@ -4,7 +4,7 @@ use im::{SearchSettings, Settings, VcardAudience, VcardSettings};
 use protocol::{Element, xep::data_forms::Form};
 use router::TrustSettings;
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_router::{Client, Harness, jid},
 };
 
@@ -14,13 +14,13 @@ const CAPULETS: &str = "<last>capulet</last>";
 
 /// Connects Juliet Capulet, Tybalt Capulet and Paris, and publishes their vCards.
 async fn residents(harness: &Harness) -> [Client; 3] {
-    let people = [
+    let users = [
         ("juliet@localhost/balcony", "Juliet", "Capulet"),
         ("tybalt@localhost/street", "Tybalt", "Capulet"),
         ("paris@localhost/church", "Paris", ""),
     ];
     let mut clients = Vec::new();
-    for (jid, first, last) in people {
+    for (jid, first, last) in users {
         let mut client = harness.client(jid).await;
         let names = format!("<N><GIVEN>{first}</GIVEN><FAMILY>{last}</FAMILY></N>");
         client
@@ -34,11 +34,11 @@ async fn residents(harness: &Harness) -> [Client; 3] {
     clients.try_into().ok().expect("there should be three clients")
 }
 
-async fn ask(client: &mut Client, kind: &str, inside: &str) -> Element {
-    ask_at(client, "localhost", kind, inside).await
+async fn send_query(client: &mut Client, kind: &str, inside: &str) -> Element {
+    send_query_to(client, "localhost", kind, inside).await
 }
 
-async fn ask_at(client: &mut Client, to: &str, kind: &str, inside: &str) -> Element {
+async fn send_query_to(client: &mut Client, to: &str, kind: &str, inside: &str) -> Element {
     client
         .sends(&format!(
             "<iq type='{kind}' id='s' to='{to}'><query xmlns='jabber:iq:search'>{inside}</query></iq>"
@@ -49,18 +49,18 @@ async fn ask_at(client: &mut Client, to: &str, kind: &str, inside: &str) -> Elem
 
 /// Searches at the host's JID and returns the matching JIDs.
 async fn search(client: &mut Client, inside: &str) -> Vec<String> {
-    let answer = ask(client, "set", inside).await;
-    assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
-    let items = answer.elements().flat_map(Element::elements);
+    let response = send_query(client, "set", inside).await;
+    assert_eq!(response.get("type"), Some("result"), "{}", response.to_xml());
+    let items = response.elements().flat_map(Element::elements);
     items.filter_map(|item| item.get("jid").map(str::to_owned)).collect()
 }
 
 #[tokio::test]
-async fn people_are_found_by_the_names_in_their_vcards() {
+async fn users_are_found_by_vcard_names() {
     let harness = Harness::open().await;
     let _residents = residents(&harness).await;
     let mut romeo = harness.client(ROMEO).await;
-    let form = ask(&mut romeo, "get", "").await;
+    let form = send_query(&mut romeo, "get", "").await;
     let query = form.elements().next().expect("a form");
     assert!(query.find("last", "jabber:iq:search").is_some());
     assert!(Form::find_in(query).is_some_and(|form| form.find("last").is_some()));
@@ -74,15 +74,15 @@ async fn people_are_found_by_the_names_in_their_vcards() {
         ["juliet@localhost"]
     );
     romeo
-        .asks(
+        .requests(
             "<iq type='set' id='s' to='localhost'><query xmlns='jabber:iq:search'><nick>cat</nick></query></iq>",
             &format!("<iq type='result' id='s' from='localhost' to='{ROMEO}'><query xmlns='jabber:iq:search'/></iq>"),
         )
         .await;
 
     let submitted = "<x xmlns='jabber:x:data' type='submit'><field var='first'><value>paris</value></field></x>";
-    let answer = ask(&mut romeo, "set", submitted).await;
-    let table = answer.elements().find_map(Form::find_in).expect("a table");
+    let response = send_query(&mut romeo, "set", submitted).await;
+    let table = response.elements().find_map(Form::find_in).expect("a table");
     let values: Vec<_> = table.items[0].iter().flat_map(|field| &field.values).collect();
     assert_eq!(values[..2], ["paris@localhost", "Paris"]);
     assert_eq!(table.reported.len(), 5);
@@ -90,27 +90,27 @@ async fn people_are_found_by_the_names_in_their_vcards() {
 
 /// Queries the search service and returns the matching usernames. Asserts that plain fields and a data form give the
 /// same results.
-async fn found(client: &mut Client, fields: &[(&str, &str)]) -> Vec<String> {
+async fn search_service(client: &mut Client, fields: &[(&str, &str)]) -> Vec<String> {
     let plain: Vec<_> = fields
         .iter()
         .map(|(name, value)| format!("<{name}>{value}</{name}>"))
         .collect();
-    let answer = ask_at(client, SERVICE, "set", &plain.concat()).await;
-    let items = answer.elements().flat_map(Element::elements);
+    let response = send_query_to(client, SERVICE, "set", &plain.concat()).await;
+    let items = response.elements().flat_map(Element::elements);
     let jids: Vec<_> = items.filter_map(|item| item.get("jid")).collect();
     let field = |(name, value): &(&str, &str)| format!("<field var='{name}'><value>{value}</value></field>");
     let fields: String = fields.iter().map(field).collect();
     let form = format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>");
-    let answer = ask_at(client, SERVICE, "set", &form).await;
-    let table = answer.elements().find_map(Form::find_in);
-    let table = table.unwrap_or_else(|| panic!("no table: {}", answer.to_xml()));
+    let response = send_query_to(client, SERVICE, "set", &form).await;
+    let table = response.elements().find_map(Form::find_in);
+    let table = table.unwrap_or_else(|| panic!("no table: {}", response.to_xml()));
     let in_table: Vec<_> = table.items.iter().map(|row| row[0].values[0].as_str()).collect();
     assert_eq!(in_table, jids, "{fields}");
     jids.iter().map(|jid| jid.replace("@localhost", "")).collect()
 }
 
 #[tokio::test]
-async fn one_field_finds_the_account_name_the_full_name_and_the_email_address() {
+async fn single_field_matches_username_full_name_and_email() {
     let harness = Harness::open().await;
     let mut cleo = harness.client("cm@localhost/desk").await;
     cleo.sends(
@@ -135,45 +135,51 @@ async fn one_field_finds_the_account_name_the_full_name_and_the_email_address() 
         (&[("first", "cleo"), ("last", "stone")], &[]),
     ];
     for (fields, expected) in cases {
-        assert_eq!(found(&mut romeo, fields).await, expected, "{fields:?}");
+        assert_eq!(search_service(&mut romeo, fields).await, expected, "{fields:?}");
     }
-    let answer = ask_at(&mut romeo, SERVICE, "set", "<search>ben</search><Name>0</Name>").await;
-    assert!(answer.to_xml().contains("<not-acceptable "), "at least one search field must be enabled");
+    let response = send_query_to(&mut romeo, SERVICE, "set", "<search>ben</search><Name>0</Name>").await;
+    assert!(
+        response.to_xml().contains("<not-acceptable "),
+        "at least one search field must be enabled"
+    );
 }
 
 #[tokio::test]
-async fn a_young_account_finds_somebody_without_a_vcard_only_by_the_whole_name() {
+async fn new_account_needs_exact_name_to_find_user_without_vcard() {
     let harness = Harness::open().await;
     let _residents = residents(&harness).await;
     harness.account("ben@localhost").await;
-    harness.young_account("new@localhost").await;
+    harness.newly_registered_account("new@localhost").await;
     let mut new = harness.client("new@localhost/x").await;
-    assert_eq!(found(&mut new, &[("search", "*")]).await, ["juliet", "tybalt", "paris"]);
-    assert!(found(&mut new, &[("search", "be")]).await.is_empty());
-    assert_eq!(found(&mut new, &[("search", "Ben")]).await, ["ben"]);
-    assert_eq!(found(&mut new, &[("last", "ben")]).await, ["ben"]);
+    assert_eq!(
+        search_service(&mut new, &[("search", "*")]).await,
+        ["juliet", "tybalt", "paris"]
+    );
+    assert!(search_service(&mut new, &[("search", "be")]).await.is_empty());
+    assert_eq!(search_service(&mut new, &[("search", "Ben")]).await, ["ben"]);
+    assert_eq!(search_service(&mut new, &[("last", "ben")]).await, ["ben"]);
 }
 
 #[tokio::test]
-async fn users_of_other_servers_search_only_if_they_are_trusted() {
+async fn remote_users_can_search_only_if_trusted() {
     let harness = Harness::open().await;
     let _residents = residents(&harness).await;
-    let others = OtherServers::of(&harness.router);
-    harness.router.trust_policy().set_trust(TrustSettings {
+    let others = FakeRemoteServers::attach(&harness.router);
+    harness.router.trust_policy().set_settings(TrustSettings {
         senders: vec![jid("partner.example")],
         ..TrustSettings::default()
     });
     for (domain, expected) in [("far.example", "<forbidden "), ("partner.example", "juliet@localhost")] {
         let query = format!("<query xmlns='jabber:iq:search'>{CAPULETS}</query>");
         let request = format!("<iq type='set' id='s' from='remy@{domain}/x' to='{SERVICE}'>{query}</iq>");
-        harness.arrives(&request).await;
-        let answer = others.take().pop().expect("a response").to_xml();
-        assert!(answer.contains(expected), "{answer}");
+        harness.inject(&request).await;
+        let response = others.take().pop().expect("a response").to_xml();
+        assert!(response.contains(expected), "{response}");
     }
 }
 
 #[tokio::test]
-async fn people_are_hidden_from_those_whom_they_block() {
+async fn users_are_hidden_from_those_they_block() {
     let harness = Harness::open().await;
     let [mut juliet, ..] = residents(&harness).await;
     juliet
@@ -181,11 +187,11 @@ async fn people_are_hidden_from_those_whom_they_block() {
         .await;
     let mut romeo = harness.client(ROMEO).await;
     assert_eq!(search(&mut romeo, CAPULETS).await, ["tybalt@localhost"]);
-    assert!(found(&mut romeo, &[("search", "juliet")]).await.is_empty());
+    assert!(search_service(&mut romeo, &[("search", "juliet")]).await.is_empty());
 }
 
 #[tokio::test]
-async fn only_contacts_are_found_if_only_they_may_read_the_vcard() {
+async fn search_respects_contacts_only_vcard_audience() {
     let vcard = VcardSettings {
         audience: VcardAudience::Contacts,
         ..VcardSettings::default()
@@ -199,7 +205,7 @@ async fn only_contacts_are_found_if_only_they_may_read_the_vcard() {
     let mut romeo = harness.client(ROMEO).await;
     assert!(search(&mut romeo, CAPULETS).await.is_empty());
     harness.account("ben@localhost").await;
-    assert_eq!(found(&mut romeo, &[("search", "*")]).await, ["romeo"]);
+    assert_eq!(search_service(&mut romeo, &[("search", "*")]).await, ["romeo"]);
     juliet
         .sends("<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
         .await;
@@ -212,27 +218,27 @@ async fn strangers_and_guests_cannot_search() {
     let _residents = residents(&harness).await;
     let mut guest = harness.guest("guest@localhost/x").await;
     for to in ["localhost", SERVICE] {
-        let answer = ask_at(&mut guest, to, "set", CAPULETS).await.to_xml();
-        assert!(answer.contains("<forbidden "), "{answer}");
+        let response = send_query_to(&mut guest, to, "set", CAPULETS).await.to_xml();
+        assert!(response.contains("<forbidden "), "{response}");
     }
 
     // Use a local client's JID as the remote sender so that the response can be observed.
     let mut romeo = harness.client(ROMEO).await;
     harness
-        .arrives(&format!(
+        .inject(&format!(
             "<iq type='set' id='s' from='{ROMEO}' to='localhost'><query xmlns='jabber:iq:search'>{CAPULETS}</query></iq>"
         ))
         .await;
-    let answer = romeo.next_stanza().expect("a response").to_xml();
-    assert!(answer.contains("<forbidden "), "{answer}");
+    let response = romeo.next_stanza().expect("a response").to_xml();
+    assert!(response.contains("<forbidden "), "{response}");
 }
 
 #[tokio::test]
-async fn a_search_needs_a_name_and_can_be_turned_off() {
+async fn search_requires_term_and_can_be_disabled() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let answer = ask(&mut romeo, "set", "<last/>").await.to_xml();
-    assert!(answer.contains("<not-acceptable "), "{answer}");
+    let response = send_query(&mut romeo, "set", "<last/>").await.to_xml();
+    assert!(response.contains("<not-acceptable "), "{response}");
     assert!(harness.router.features().host_features().contains(&"jabber:iq:search"));
     harness.settings.store(
         Settings {
@@ -242,8 +248,8 @@ async fn a_search_needs_a_name_and_can_be_turned_off() {
         .into(),
     );
     for kind in ["get", "set"] {
-        let answer = ask(&mut romeo, kind, CAPULETS).await.to_xml();
-        assert!(answer.contains("<service-unavailable "), "{answer}");
+        let response = send_query(&mut romeo, kind, CAPULETS).await.to_xml();
+        assert!(response.contains("<service-unavailable "), "{response}");
     }
     assert!(!harness.router.features().host_features().contains(&"jabber:iq:search"));
     assert!(harness.router.services().is_local(SERVICE));
@@ -252,6 +258,6 @@ async fn a_search_needs_a_name_and_can_be_turned_off() {
 }
 
 testkit::across_nodes![
-    one_field_finds_the_account_name_the_full_name_and_the_email_address,
+    single_field_matches_username_full_name_and_email,
     strangers_and_guests_cannot_search,
 ];

@@ -5,19 +5,19 @@
 use std::sync::Arc;
 
 use antispam::{Antispam, SenderKind, Suspicion};
-use testkit::{other_servers::OtherServers, test_router::Harness};
+use testkit::{fake_remote_servers::FakeRemoteServers, test_router::Harness};
 
 fn chat(from: &str, to: &str) -> String {
     format!("<message type='chat' from='{from}' to='{to}'><body>hi</body></message>")
 }
 
 #[tokio::test]
-async fn a_domain_is_counted_with_its_subdomains_and_contacts_are_not() {
+async fn counts_include_subdomains_and_exclude_contacts() {
     let harness = Harness::open().await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let _juliet = harness.online("juliet@localhost/x").await;
     let before = Antispam::of(&harness.router).senders.list().await.senders;
-    harness.arrives(&chat("romeo@localhost/x", "juliet@localhost")).await;
+    harness.inject(&chat("romeo@localhost/x", "juliet@localhost")).await;
     assert_eq!(Antispam::of(&harness.router).senders.list().await.senders, before);
 
     for xml in [
@@ -27,7 +27,7 @@ async fn a_domain_is_counted_with_its_subdomains_and_contacts_are_not() {
         "<presence type='subscribe' from='d@spam.example' to='romeo@localhost'/>".to_owned(),
         "<presence from='e@spam.example' to='juliet@localhost'/>".to_owned(),
     ] {
-        harness.arrives(&xml).await;
+        harness.inject(&xml).await;
     }
     let counts = &Antispam::of(&harness.router).senders.list().await.senders[0];
     assert_eq!(
@@ -39,9 +39,9 @@ async fn a_domain_is_counted_with_its_subdomains_and_contacts_are_not() {
 }
 
 #[tokio::test]
-async fn those_who_flood_are_suspect_and_a_colleague_or_a_gateway_is_not() {
+async fn flooders_are_flagged_but_colleagues_and_gateways_are_not() {
     let harness = Harness::open().await;
-    let others = OtherServers::of(&harness.router);
+    let others = FakeRemoteServers::attach(&harness.router);
     let _gateway = harness
         .router
         .services()
@@ -55,12 +55,12 @@ async fn those_who_flood_are_suspect_and_a_colleague_or_a_gateway_is_not() {
             colleague.sends(&chat("paris@localhost/x", &local)).await;
         }
         spammer.sends(&chat("tybalt@localhost/x", &remote)).await;
-        harness.arrives(&chat("a@wide.example", &local)).await;
-        harness.arrives(&chat("a@gateway.localhost", &local)).await;
+        harness.inject(&chat("a@wide.example", &local)).await;
+        harness.inject(&chat("a@gateway.localhost", &local)).await;
     }
     for number in 0..1_000 {
         let from = format!("u{number}@deep.example");
-        harness.arrives(&chat(&from, "juliet@localhost")).await;
+        harness.inject(&chat(&from, "juliet@localhost")).await;
     }
     let senders = Antispam::of(&harness.router).senders.list().await.senders;
     let suspicion = |origin: &str| senders.iter().find(|it| it.origin == origin).unwrap().suspicion();

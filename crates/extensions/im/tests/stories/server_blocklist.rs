@@ -8,7 +8,7 @@ use antispam::{Antispam, Removed};
 use protocol::{Condition, StanzaError};
 use router::InboxEvent;
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_rooms::{RoomHarness, join},
     test_router::{Client, Harness, jid},
 };
@@ -18,19 +18,19 @@ const SELLER: &str = "seller@spam.example";
 const NURSE: &str = "nurse@verona.example";
 
 /// Adds a blocklist entry without cleaning up stored data, as if the server had crashed immediately afterward.
-pub(crate) async fn put(harness: &Harness, address: &str, is_exempt: bool) -> Removed {
+pub(crate) async fn add_entry(harness: &Harness, address: &str, is_exempt: bool) -> Removed {
     let blocklist = harness.router.storage().blocklist();
     let version = blocklist.put(address, is_exempt, "", "test", 100).await.unwrap();
     Antispam::of(&harness.router)
         .blocklist
-        .refresh_everywhere(&harness.router, version)
+        .refresh_all_nodes(&harness.router, version)
         .await
         .unwrap()
         .0
 }
 
 async fn block(harness: &Harness, address: &str) -> Removed {
-    let mut removed = put(harness, address, false).await;
+    let mut removed = add_entry(harness, address, false).await;
     assert!(
         Antispam::of(&harness.router)
             .blocklist
@@ -57,14 +57,14 @@ fn invitation(from: &str) -> String {
 }
 
 /// Drains the client's stanzas into a single XML string.
-fn rest(client: &mut Client) -> String {
+fn drain(client: &mut Client) -> String {
     std::iter::from_fn(|| client.next_stanza())
         .map(|it| it.to_xml())
         .collect()
 }
 
 #[tokio::test]
-async fn the_most_specific_entry_decides_and_never_about_this_server() {
+async fn most_specific_entry_wins_and_local_hosts_are_never_blocked() {
     let harness = Harness::open().await;
     for (address, is_exempt) in [
         ("spam.example", false),
@@ -75,7 +75,7 @@ async fn the_most_specific_entry_decides_and_never_about_this_server() {
         ("localhost", false),
         ("net", false),
     ] {
-        put(&harness, address, is_exempt).await;
+        add_entry(&harness, address, is_exempt).await;
     }
     let blocklist = harness.router.blocklist();
     blocklist.set_configured(vec!["old.example".to_owned()]);
@@ -93,21 +93,24 @@ async fn the_most_specific_entry_decides_and_never_about_this_server() {
     ] {
         assert_eq!(blocklist.blocks(&jid(address)), expected, "{address}");
     }
-    assert!(blocklist.refuses_domain("chat.spam.example"));
-    assert!(!blocklist.refuses_domain("spam.example"), "the exempt JID still needs an s2s stream");
+    assert!(blocklist.rejects_domain("chat.spam.example"));
+    assert!(
+        !blocklist.rejects_domain("spam.example"),
+        "the exempt JID still needs an s2s stream"
+    );
 }
 
 #[tokio::test]
-async fn nothing_of_a_blocked_address_reaches_an_account_or_a_service() {
+async fn blocked_jid_cannot_reach_accounts_or_services() {
     let server = RoomHarness::open().await;
     let (harness, mut juliet) = (
         &server.harness,
         server.occupant(JULIET, "hall@conference.localhost/Juliet").await,
     );
-    let others = OtherServers::of(&harness.router);
-    put(harness, SELLER, false).await;
+    let others = FakeRemoteServers::attach(&harness.router);
+    add_entry(harness, SELLER, false).await;
     let ping = "<ping xmlns='urn:xmpp:ping'/>";
-    for (name, kind, to, inside, is_answered) in [
+    for (name, kind, to, inside, is_bounced) in [
         ("message", "type='chat'", "juliet@localhost", "<body>Buy</body>", true),
         ("message", "type='headline'", JULIET, "<body>Buy</body>", false),
         ("message", "type='error'", JULIET, "<body>Buy</body>", false),
@@ -125,22 +128,26 @@ async fn nothing_of_a_blocked_address_reaches_an_account_or_a_service() {
         ("iq", "type='get'", "pubsub.localhost", ping, true),
     ] {
         let stanza = format!("<{name} id='a' {kind} from='{SELLER}/x' to='{to}'>{inside}</{name}>");
-        harness.arrives(&stanza).await;
+        harness.inject(&stanza).await;
         harness.settled().await;
-        let answers = others.take();
-        let errors = Vec::from_iter(answers.iter().map(|answer| StanzaError::of(answer).unwrap().condition));
+        let responses = others.take();
+        let errors = Vec::from_iter(
+            responses
+                .iter()
+                .map(|response| StanzaError::from_stanza(response).unwrap().condition),
+        );
         assert_eq!(
             errors,
-            Vec::from_iter(is_answered.then_some(Condition::NotAllowed)),
+            Vec::from_iter(is_bounced.then_some(Condition::NotAllowed)),
             "{stanza}"
         );
         juliet.receives_nothing();
     }
-    harness.arrives(&chat("neighbour@spam.example")).await;
-    assert!(rest(&mut juliet).contains("neighbour"));
+    harness.inject(&chat("neighbour@spam.example")).await;
+    assert!(drain(&mut juliet).contains("neighbour"));
     Antispam::of(&harness.router)
         .blocklist
-        .refresh_everywhere(&harness.router, None)
+        .refresh_all_nodes(&harness.router, None)
         .await
         .unwrap();
     let entries = harness.router.storage().blocklist().list("", 1).await.unwrap();
@@ -148,34 +155,34 @@ async fn nothing_of_a_blocked_address_reaches_an_account_or_a_service() {
 }
 
 #[tokio::test]
-async fn a_blocked_address_cannot_write_by_way_of_a_third_server() {
+async fn blocked_jid_cannot_relay_through_third_server() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
-    put(&harness, "spam.example", false).await;
-    harness.arrives(&invitation("seller@spam.example/x")).await;
+    add_entry(&harness, "spam.example", false).await;
+    harness.inject(&invitation("seller@spam.example/x")).await;
     let copy = format!(
         "<message from='multicast.example' to='juliet@localhost'><body>Buy</body>\
          <addresses xmlns='http://jabber.org/protocol/address'><address type='ofrom' jid='{SELLER}'/></addresses></message>"
     );
-    harness.arrives(&copy).await;
+    harness.inject(&copy).await;
     juliet.receives_nothing();
-    harness.arrives(&invitation(NURSE)).await;
-    assert!(rest(&mut juliet).contains(NURSE));
+    harness.inject(&invitation(NURSE)).await;
+    assert!(drain(&mut juliet).contains(NURSE));
 }
 
 #[tokio::test]
-async fn a_user_who_writes_to_a_blocked_address_learns_why_it_fails() {
+async fn stanza_to_blocked_jid_bounces_with_reason() {
     let harness = Harness::open().await;
-    let others = OtherServers::of(&harness.router);
+    let others = FakeRemoteServers::attach(&harness.router);
     let mut juliet = harness.online(JULIET).await;
-    put(&harness, SELLER, false).await;
+    add_entry(&harness, SELLER, false).await;
     for stanza in [
         format!("<message type='chat' to='{SELLER}'><body>Stop</body></message>"),
         format!("<presence type='subscribe' to='{SELLER}'/>"),
         format!("<iq type='get' id='a' to='{SELLER}/x'><ping xmlns='urn:xmpp:ping'/></iq>"),
     ] {
         juliet.sends(&stanza).await;
-        let error = StanzaError::of(&juliet.next_stanza().unwrap()).unwrap();
+        let error = StanzaError::from_stanza(&juliet.next_stanza().unwrap()).unwrap();
         assert_eq!(error.condition, Condition::NotAllowed);
         assert!(error.text.unwrap().contains("administrator of this server has blocked"));
         juliet.receives_nothing();
@@ -184,17 +191,21 @@ async fn a_user_who_writes_to_a_blocked_address_learns_why_it_fails() {
 }
 
 #[tokio::test]
-async fn a_block_removes_the_messages_and_requests_that_wait() {
+async fn block_deletes_pending_messages_and_requests() {
     let harness = Harness::open().await;
     let account = harness.account("juliet@localhost").await;
     for from in [SELLER, "other@chat.spam.example", NURSE] {
-        harness.arrives(&chat(from)).await;
-        harness.arrives(&request(from)).await;
+        harness.inject(&chat(from)).await;
+        harness.inject(&request(from)).await;
     }
     let removed = block(&harness, "spam.example").await;
     assert_eq!((removed.messages, removed.requests), (2, 2));
     let profile = account.profile(harness.router.storage()).await.unwrap();
-    assert_eq!(profile.contacts().iter().count(), 1, "the requests should also be evicted from the cache");
+    assert_eq!(
+        profile.contacts().iter().count(),
+        1,
+        "the requests should also be evicted from the cache"
+    );
     harness
         .router
         .storage()
@@ -210,7 +221,7 @@ async fn a_block_removes_the_messages_and_requests_that_wait() {
 
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
-    let received = rest(&mut juliet);
+    let received = drain(&mut juliet);
     assert!(
         !received.contains("spam.example") && received.matches(NURSE).count() == 2,
         "{received}"
@@ -218,44 +229,44 @@ async fn a_block_removes_the_messages_and_requests_that_wait() {
 }
 
 #[tokio::test]
-async fn nothing_that_waits_is_delivered_although_the_removal_was_interrupted() {
+async fn queued_stanzas_stay_blocked_after_interrupted_cleanup() {
     let archive = "<iq type='set' id='a'><query xmlns='urn:xmpp:mam:2'/></iq>";
     let offline = "<iq type='get' id='o'><offline xmlns='http://jabber.org/protocol/offline'><fetch/></offline></iq>";
-    for way in ["<presence/>", archive, offline] {
+    for retrieval in ["<presence/>", archive, offline] {
         let harness = Harness::open().await;
         harness.account("juliet@localhost").await;
         for stanza in [chat(SELLER), request(SELLER), invitation(SELLER), chat(NURSE)] {
-            harness.arrives(&stanza).await;
+            harness.inject(&stanza).await;
         }
-        put(&harness, SELLER, false).await;
+        add_entry(&harness, SELLER, false).await;
         let mut juliet = harness.client(JULIET).await.waiting_for_tasks();
-        for stanza in [way, archive] {
+        for stanza in [retrieval, archive] {
             juliet.sends(stanza).await;
-            let received = rest(&mut juliet);
+            let received = drain(&mut juliet);
             assert!(
                 received.contains(NURSE) && !received.contains(SELLER),
-                "{way}: {received}"
+                "{retrieval}: {received}"
             );
         }
     }
 }
 
 #[tokio::test]
-async fn a_slow_client_keeps_its_session_when_its_waiting_messages_are_removed() {
+async fn slow_client_keeps_session_when_its_backlog_is_deleted() {
     let bounds = router::Settings {
         inbox_stanzas: 16,
         ..router::Settings::default()
     };
-    let harness = Harness::bounded(im::Settings::default(), bounds).await;
+    let harness = Harness::with_router_settings(im::Settings::default(), bounds).await;
     let mut juliet = harness.online(JULIET).await;
     juliet
         .sends(&format!("<presence type='subscribed' to='{SELLER}'/>"))
         .await;
     juliet.skips();
     for _ in 0..40 {
-        harness.arrives(&chat(SELLER)).await;
+        harness.inject(&chat(SELLER)).await;
     }
-    harness.arrives(&chat("romeo@localhost/orchard")).await;
+    harness.inject(&chat("romeo@localhost/orchard")).await;
     assert!(juliet.session.inbox.is_overflowing());
     assert_eq!(block(&harness, SELLER).await.messages, 40);
     let mut taken = VecDeque::new();
@@ -270,10 +281,10 @@ async fn a_slow_client_keeps_its_session_when_its_waiting_messages_are_removed()
 }
 
 #[tokio::test]
-async fn blocked_contacts_rooms_and_occupants_are_no_longer_present() {
+async fn blocked_contacts_rooms_and_occupants_become_unavailable() {
     let server = RoomHarness::open().await;
     let harness = &server.harness;
-    let _others = OtherServers::of(&harness.router);
+    let _others = FakeRemoteServers::attach(&harness.router);
     let mut juliet = server.occupant(JULIET, "hall@conference.localhost/Juliet").await;
     let instant =
         "<query xmlns='http://jabber.org/protocol/muc#owner'><x xmlns='jabber:x:data' type='submit'/></query>";
@@ -287,11 +298,11 @@ async fn blocked_contacts_rooms_and_occupants_are_no_longer_present() {
         .await;
     juliet.sends(&join("shop@rooms.spam.example/Juliet")).await;
     harness
-        .arrives(&request(SELLER).replace("subscribe", "subscribed"))
+        .inject(&request(SELLER).replace("subscribe", "subscribed"))
         .await;
-    let enter =
+    let seller_join =
         join("hall@conference.localhost/Seller").replacen("<presence", &format!("<presence from='{SELLER}/x'"), 1);
-    harness.arrives(&enter).await;
+    harness.inject(&seller_join).await;
     harness.settled().await;
     juliet.skips();
 

@@ -7,7 +7,7 @@ const ROMEO: &str = "romeo@localhost/orchard";
 const JULIET: &str = "juliet@localhost/balcony";
 
 #[tokio::test]
-async fn pings_are_answered() {
+async fn ping_gets_empty_result() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let ping = "<ping xmlns='urn:xmpp:ping'/>";
@@ -17,7 +17,7 @@ async fn pings_are_answered() {
         ("to='romeo@localhost'", "from='romeo@localhost'"),
     ] {
         romeo
-            .asks(
+            .requests(
                 &format!("<iq type='get' id='p' {to}>{ping}</iq>"),
                 &format!("<iq type='result' id='p' {from} to='{ROMEO}'/>"),
             )
@@ -26,19 +26,19 @@ async fn pings_are_answered() {
 }
 
 #[tokio::test]
-async fn the_version_is_shown_if_the_setting_allows_it() {
+async fn version_is_reported_only_if_enabled() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let request = "<iq type='get' id='v' to='localhost'><query xmlns='jabber:iq:version'/></iq>";
-    let answer = |version: &str| {
+    let response = |version: &str| {
         format!(
             "<iq type='result' id='v' from='localhost' to='{ROMEO}'><query xmlns='jabber:iq:version'><name>Hearth</name>{version}</query></iq>"
         )
     };
     romeo
-        .asks(
+        .requests(
             request,
-            &answer(concat!("<version>", env!("CARGO_PKG_VERSION"), "</version>")),
+            &response(concat!("<version>", env!("CARGO_PKG_VERSION"), "</version>")),
         )
         .await;
     let version = VersionSettings { is_shown: false };
@@ -49,11 +49,11 @@ async fn the_version_is_shown_if_the_setting_allows_it() {
         }
         .into(),
     );
-    romeo.asks(request, &answer("<version></version>")).await;
+    romeo.requests(request, &response("<version></version>")).await;
 }
 
 #[tokio::test]
-async fn the_time_is_returned_in_utc() {
+async fn time_is_returned_in_utc() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     romeo
@@ -74,7 +74,7 @@ async fn the_time_is_returned_in_utc() {
 }
 
 #[tokio::test]
-async fn information_queries_of_type_set_are_refused() {
+async fn information_queries_of_type_set_are_rejected() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     for payload in [
@@ -87,14 +87,14 @@ async fn information_queries_of_type_set_are_refused() {
         romeo
             .sends(&format!("<iq type='set' id='q' to='localhost'>{payload}</iq>"))
             .await;
-        let answer = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-        assert!(answer.contains("<bad-request "), "{payload}: {answer}");
+        let response = romeo.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        assert!(response.contains("<bad-request "), "{payload}: {response}");
     }
 }
 
 const LAST: &str = "<query xmlns='jabber:iq:last'/>";
 
-async fn last(client: &mut Client, to: &str) -> String {
+async fn last_activity(client: &mut Client, to: &str) -> String {
     client
         .sends(&format!("<iq type='get' id='l' to='{to}'>{LAST}</iq>"))
         .await;
@@ -102,62 +102,65 @@ async fn last(client: &mut Client, to: &str) -> String {
 }
 
 #[tokio::test]
-async fn contacts_see_the_last_activity_and_the_last_status() {
+async fn contacts_see_last_activity_and_status() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
     assert!(
-        last(&mut romeo, "juliet@localhost")
+        last_activity(&mut romeo, "juliet@localhost")
             .await
             .contains("<query xmlns='jabber:iq:last' seconds='0'/>")
     );
     juliet
         .sends("<presence type='unavailable'><status>good night</status></presence>")
         .await;
-    let answer = last(&mut romeo, "juliet@localhost").await;
-    assert!(answer.contains(">good night</query>"), "{answer}");
+    let response = last_activity(&mut romeo, "juliet@localhost").await;
+    assert!(response.contains(">good night</query>"), "{response}");
     juliet.leaves().await;
-    let answer = last(&mut romeo, "juliet@localhost").await;
-    assert!(answer.contains(">good night</query>"), "{answer}");
+    let response = last_activity(&mut romeo, "juliet@localhost").await;
+    assert!(response.contains(">good night</query>"), "{response}");
 
     let juliet = harness.online(JULIET).await;
     juliet.drop_connection().await;
-    let answer = last(&mut romeo, "juliet@localhost").await;
+    let response = last_activity(&mut romeo, "juliet@localhost").await;
     assert!(
-        answer.contains("type='result'") && !answer.contains("good night"),
-        "{answer}"
+        response.contains("type='result'") && !response.contains("good night"),
+        "{response}"
     );
 }
 
 #[tokio::test]
-async fn strangers_do_not_see_the_last_activity() {
+async fn strangers_cannot_see_last_activity() {
     let harness = Harness::open().await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     let mut juliet = harness.online(JULIET).await;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for to in [
         "juliet@localhost",
         "juliet@localhost/chamber",
         "nobody@localhost",
         "nobody@localhost/x",
     ] {
-        answers.push(last(&mut tybalt, to).await.replace(to, "X"));
+        responses.push(last_activity(&mut tybalt, to).await.replace(to, "X"));
     }
-    assert!(answers[0].contains("<service-unavailable "), "{answers:?}");
-    assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
+    assert!(responses[0].contains("<service-unavailable "), "{responses:?}");
+    assert!(
+        responses.iter().all(|response| *response == responses[0]),
+        "{responses:?}"
+    );
     // Messaging the stranger allows their other IQs through, but not last activity queries.
     juliet
         .sends("<message to='remy@far.example/x'><body>Who?</body></message>")
         .await;
     juliet.skips();
     let request = format!("<iq type='get' id='l' from='remy@far.example/x' to='{JULIET}'>{LAST}</iq>");
-    harness.arrives(&request).await;
+    harness.inject(&request).await;
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_last_activity_query_from_the_same_host_reaches_the_client() {
+async fn last_activity_query_from_same_host_reaches_client() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -170,19 +173,23 @@ async fn a_last_activity_query_from_the_same_host_reaches_the_client() {
 }
 
 #[tokio::test]
-async fn the_server_returns_its_uptime_and_the_own_account_zero_seconds() {
+async fn host_reports_uptime_and_own_account_reports_zero() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     assert!(
-        last(&mut romeo, "localhost")
+        last_activity(&mut romeo, "localhost")
             .await
             .contains("<query xmlns='jabber:iq:last' seconds='")
     );
-    assert!(last(&mut romeo, "romeo@localhost").await.contains("seconds='0'"));
+    assert!(
+        last_activity(&mut romeo, "romeo@localhost")
+            .await
+            .contains("seconds='0'")
+    );
 }
 
 testkit::across_nodes![
-    contacts_see_the_last_activity_and_the_last_status,
-    strangers_do_not_see_the_last_activity,
-    a_last_activity_query_from_the_same_host_reaches_the_client,
+    contacts_see_last_activity_and_status,
+    strangers_cannot_see_last_activity,
+    last_activity_query_from_same_host_reaches_client,
 ];

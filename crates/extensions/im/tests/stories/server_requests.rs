@@ -9,7 +9,7 @@ use testkit::test_router::{Client, Harness, jid};
 const ROMEO: &str = "romeo@localhost/orchard";
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn question(to: &str) -> Stanza {
+fn ping(to: &str) -> Stanza {
     Stanza::iq(IqType::Get)
         .from(jid("localhost"))
         .to(jid(to))
@@ -17,7 +17,7 @@ fn question(to: &str) -> Stanza {
 }
 
 /// Waits for the client to receive a ping, and returns its ID.
-async fn asked(client: &mut Client) -> String {
+async fn receive_ping(client: &mut Client) -> String {
     loop {
         if let Some(stanza) = client.next_stanza() {
             assert!(stanza.has("ping", "urn:xmpp:ping"), "{}", stanza.to_xml());
@@ -28,30 +28,30 @@ async fn asked(client: &mut Client) -> String {
 }
 
 #[tokio::test]
-async fn a_client_answers_the_server() {
+async fn client_response_completes_request() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let request = harness.router.request(question(ROMEO), MINUTE);
+    let request = harness.router.request(ping(ROMEO), MINUTE);
     let client = async {
-        let id = asked(&mut romeo).await;
+        let id = receive_ping(&mut romeo).await;
         romeo
             .sends(&format!(
                 "<iq type='result' id='{id}' to='localhost'><a xmlns='urn:x'/></iq>"
             ))
             .await;
     };
-    let (answer, ()) = tokio::join!(request, client);
-    assert!(answer.expect("the client should respond").has("a", "urn:x"));
+    let (response, ()) = tokio::join!(request, client);
+    assert!(response.expect("the client should respond").has("a", "urn:x"));
     romeo.receives_nothing();
 }
 
 #[tokio::test]
-async fn an_error_is_an_answer() {
+async fn error_response_completes_request() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let request = harness.router.request(question(ROMEO), MINUTE);
+    let request = harness.router.request(ping(ROMEO), MINUTE);
     let client = async {
-        let id = asked(&mut romeo).await;
+        let id = receive_ping(&mut romeo).await;
         romeo
             .sends(&format!(
                 "<iq type='error' id='{id}' to='localhost'><error type='cancel'>\
@@ -59,39 +59,43 @@ async fn an_error_is_an_answer() {
             ))
             .await;
     };
-    let (answer, ()) = tokio::join!(request, client);
+    let (response, ()) = tokio::join!(request, client);
     assert_eq!(
-        answer.err(),
-        Some(RequestError::Refused(StanzaError::new(
+        response.err(),
+        Some(RequestError::Rejected(StanzaError::new(
             Condition::FeatureNotImplemented
         )))
     );
     for absent in ["juliet@localhost/balcony", "romeo@example.net/x"] {
-        let answer = harness.router.request(question(absent), MINUTE).await;
-        assert!(matches!(answer, Err(RequestError::Refused(_))), "{absent}: {answer:?}");
+        let response = harness.router.request(ping(absent), MINUTE).await;
+        assert!(
+            matches!(response, Err(RequestError::Rejected(_))),
+            "{absent}: {response:?}"
+        );
     }
 }
 
 #[tokio::test]
-async fn only_the_one_who_was_asked_can_answer() {
+async fn only_addressee_can_respond() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let mut tybalt = harness.client("tybalt@localhost/street").await;
-    let request = harness.router.request(question(ROMEO), MINUTE);
+    let request = harness.router.request(ping(ROMEO), MINUTE);
     let clients = async {
-        let id = asked(&mut romeo).await;
-        let answer = |child: &str| format!("<iq type='result' id='{id}' to='localhost'><{child} xmlns='urn:x'/></iq>");
-        tybalt.sends(&answer("forged")).await;
-        romeo.sends(&answer("real")).await;
+        let id = receive_ping(&mut romeo).await;
+        let response =
+            |child: &str| format!("<iq type='result' id='{id}' to='localhost'><{child} xmlns='urn:x'/></iq>");
+        tybalt.sends(&response("forged")).await;
+        romeo.sends(&response("real")).await;
     };
-    let (answer, ()) = tokio::join!(request, clients);
-    assert!(answer.expect("the client should respond").has("real", "urn:x"));
+    let (response, ()) = tokio::join!(request, clients);
+    assert!(response.expect("the client should respond").has("real", "urn:x"));
 }
 
 #[tokio::test]
-async fn a_silent_client_costs_the_time_limit() {
+async fn request_to_unresponsive_client_times_out() {
     let harness = Harness::open().await;
     let _romeo = harness.client(ROMEO).await;
-    let answer = harness.router.request(question(ROMEO), Duration::from_millis(50)).await;
-    assert_eq!(answer.err(), Some(RequestError::Timeout));
+    let response = harness.router.request(ping(ROMEO), Duration::from_millis(50)).await;
+    assert_eq!(response.err(), Some(RequestError::Timeout));
 }

@@ -32,25 +32,28 @@ impl Service for Echo {
 }
 
 #[tokio::test]
-async fn the_search_leaves_its_domain_to_another_service_as_long_as_that_wants_it() {
+async fn search_yields_its_domain_while_another_service_is_registered() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let mut ask = async || {
+    let mut disco_info = async || {
         harness.announce_settings().await;
         let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
         let request = format!("<iq type='get' id='i' to='search.localhost'>{query}</iq>");
         romeo.sends(&request).await;
         romeo.next_stanza().expect("a response").to_xml()
     };
-    assert!(ask().await.contains("category='directory'"));
+    assert!(disco_info().await.contains("category='directory'"));
     let registration = harness.router.services().register("search.localhost", Arc::new(Echo));
-    assert!(ask().await.contains("type='get'"), "the echo service should handle the query");
+    assert!(
+        disco_info().await.contains("type='get'"),
+        "the echo service should handle the query"
+    );
     drop(registration);
-    assert!(ask().await.contains("category='directory'"));
+    assert!(disco_info().await.contains("category='directory'"));
 }
 
 #[tokio::test]
-async fn a_service_gets_what_is_for_its_domain_while_it_is_registered() {
+async fn service_receives_stanzas_for_its_domain_while_registered() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let registration = harness.router.services().register("echo.localhost", Arc::new(Echo));
@@ -77,7 +80,7 @@ async fn a_service_gets_what_is_for_its_domain_while_it_is_registered() {
 }
 
 #[tokio::test]
-async fn a_domain_has_one_service() {
+async fn domain_cannot_be_registered_twice() {
     let harness = Harness::open().await;
     let services = harness.router.services();
     let taken = |domain: &str| DomainTaken(domain.to_owned());
@@ -97,7 +100,7 @@ async fn a_domain_has_one_service() {
 }
 
 #[tokio::test]
-async fn a_host_lists_its_services() {
+async fn host_lists_its_services() {
     let pubsub = PubsubSettings {
         service: String::new(),
         ..PubsubSettings::default()
@@ -110,7 +113,7 @@ async fn a_host_lists_its_services() {
     .await;
     let mut romeo = harness.client(ROMEO).await;
     let request = "<iq type='get' id='i' to='localhost'><query xmlns='http://jabber.org/protocol/disco#items'/></iq>";
-    let answer = |items: &str| {
+    let response = |items: &str| {
         format!(
             "<iq type='result' id='i' from='localhost' to='{ROMEO}'>\
              <query xmlns='http://jabber.org/protocol/disco#items'>{items}</query></iq>"
@@ -118,14 +121,14 @@ async fn a_host_lists_its_services() {
     };
     let _registration = harness.router.services().register("echo.localhost", Arc::new(Echo));
     romeo
-        .asks(request, &answer("<item jid='echo.localhost' name='Echo'/>"))
+        .requests(request, &response("<item jid='echo.localhost' name='Echo'/>"))
         .await;
     drop(_registration);
-    romeo.asks(request, &answer("")).await;
+    romeo.requests(request, &response("")).await;
 }
 
 #[tokio::test]
-async fn presence_of_a_client_reaches_a_service_and_ends_with_the_session() {
+async fn directed_presence_reaches_service_and_ends_with_session() {
     let harness = Harness::open().await;
     let (seen, mut presence) = tokio::sync::mpsc::unbounded_channel();
     let _registration = harness.router.services().register("log.localhost", Arc::new(Log(seen)));
@@ -150,7 +153,7 @@ impl Service for Broken {
 }
 
 #[tokio::test]
-async fn a_stanza_whose_handler_panics_is_refused_and_acknowledged() {
+async fn stanza_whose_handler_panics_is_bounced_and_acked() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await.with_acknowledgements();
     let _registration = harness.router.services().register("broken.localhost", Arc::new(Broken));
@@ -158,14 +161,14 @@ async fn a_stanza_whose_handler_panics_is_refused_and_acknowledged() {
         romeo
             .sends("<message id='1' to='broken.localhost'><no-store xmlns='urn:xmpp:hints'/></message>")
             .await;
-        let answer = romeo.next_stanza().expect("an error");
-        let error = StanzaError::of(&answer).expect("an error");
+        let response = romeo.next_stanza().expect("an error");
+        let error = StanzaError::from_stanza(&response).expect("an error");
         assert_eq!(error.condition, Condition::InternalServerError);
         assert_eq!(romeo.handled(), handled);
     }
     // The panic must also be contained for a stanza from a remote server.
     harness
-        .arrives("<message from='mercutio@verona.lit' to='broken.localhost'><body>hi</body></message>")
+        .inject("<message from='mercutio@verona.lit' to='broken.localhost'><body>hi</body></message>")
         .await;
 }
 
@@ -193,7 +196,7 @@ async fn next_id(client: &mut Client) -> String {
 }
 
 #[tokio::test]
-async fn a_stanza_that_has_to_wait_holds_up_only_later_ones_with_its_recipient() {
+async fn slow_stanza_blocks_only_later_ones_to_same_recipient() {
     let harness = Harness::open().await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
@@ -206,10 +209,10 @@ async fn a_stanza_that_has_to_wait_holds_up_only_later_ones_with_its_recipient()
         ("hi", "juliet@localhost"),
     ] {
         let message = format!("<message id='{id}' to='{to}'><body>hi</body></message>");
-        romeo.sends_at_once(&message).await;
+        romeo.sends_without_waiting(&message).await;
     }
     romeo
-        .sends_at_once("<iq type='get' id='ping' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>")
+        .sends_without_waiting("<iq type='get' id='ping' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>")
         .await;
     assert_eq!(next_id(&mut juliet).await, "hi");
     assert_eq!(next_id(&mut romeo).await, "ping");
@@ -222,7 +225,7 @@ async fn a_stanza_that_has_to_wait_holds_up_only_later_ones_with_its_recipient()
 }
 
 #[tokio::test]
-async fn a_client_with_many_waiting_stanzas_still_gets_its_own() {
+async fn client_with_outbound_backlog_still_receives_stanzas() {
     let harness = Harness::open().await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -232,7 +235,7 @@ async fn a_client_with_many_waiting_stanzas_still_gets_its_own() {
     while !romeo.session.has_too_many_stanzas() {
         // Sending must not block, or it would stall the client's connection and anything these stanzas are waiting for.
         romeo
-            .sends_at_once("<message id='slow' to='a@slow.localhost'><body>hi</body></message>")
+            .sends_without_waiting("<message id='slow' to='a@slow.localhost'><body>hi</body></message>")
             .await;
     }
     juliet
@@ -251,7 +254,9 @@ struct Log(tokio::sync::mpsc::UnboundedSender<(Option<Jid>, &'static str)>);
 impl Service for Log {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let kind = flow.stanza.kind.type_str().unwrap_or("available");
-        self.0.send((flow.stanza.to.clone(), kind)).expect("receiver should be open");
+        self.0
+            .send((flow.stanza.to.clone(), kind))
+            .expect("receiver should be open");
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use router::{Context, Flow, Service, async_trait};
 use storage::{SharedBlocklist, SharedListState};
 use testkit::test_router::{Client, Harness, jid};
 
-use crate::server_blocklist::put;
+use crate::server_blocklist::add_entry;
 
 const NODE: &str = "muc_bans_sha256";
 const SELLER: &str = "seller@spam.example";
@@ -44,8 +44,8 @@ async fn change(author: &mut Client, owner: &str, request: &str) {
     author
         .sends(&format!("<iq type='set' id='p' to='pubsub.example.net'>{request}</iq>"))
         .await;
-    let answer = author.next_stanza().unwrap();
-    assert_eq!(StanzaError::of(&answer), None, "{request}");
+    let response = author.next_stanza().unwrap();
+    assert_eq!(StanzaError::from_stanza(&response), None, "{request}");
     author.skips();
 }
 
@@ -80,7 +80,7 @@ async fn following() -> (Harness, Client) {
 }
 
 #[tokio::test]
-async fn the_server_follows_publications_retractions_purges_and_the_deletion() {
+async fn publish_retract_purge_and_delete_events_are_applied() {
     let (harness, mut author) = following().await;
     assert!(!is_blocked(&harness, "eve@chat.flood.example").await);
     publish(&mut author, "flood.example").await;
@@ -99,7 +99,7 @@ async fn the_server_follows_publications_retractions_purges_and_the_deletion() {
 }
 
 #[tokio::test]
-async fn a_list_that_needs_several_pages_is_fetched_completely() {
+async fn multi_page_list_is_fetched_completely() {
     let (harness, mut author) = following().await;
     for number in 0..260 {
         publish(&mut author, &format!("spam{number}.example")).await;
@@ -116,7 +116,7 @@ async fn a_list_that_needs_several_pages_is_fetched_completely() {
 }
 
 #[tokio::test]
-async fn only_the_service_of_a_list_can_change_it() {
+async fn only_publishing_service_can_change_list() {
     let (harness, _author) = following().await;
     for (from, node) in [
         ("spam.example", NODE),
@@ -129,7 +129,7 @@ async fn only_the_service_of_a_list_can_change_it() {
         ] {
             let event = format!("<event xmlns='{}'>{change}</event>", ns::PUBSUB_EVENT);
             harness
-                .arrives(&format!("<message from='{from}' to='localhost'>{event}</message>"))
+                .inject(&format!("<message from='{from}' to='localhost'>{event}</message>"))
                 .await;
         }
     }
@@ -143,9 +143,9 @@ struct Scripted(Mutex<Vec<Option<String>>>);
 #[async_trait]
 impl Service for Scripted {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        let answer = self.0.lock().remove(0).ok_or(Condition::PolicyViolation)?;
-        let answer: Stanza = flow.stanza.result(tree::parse(answer.as_bytes(), "").ok().as_ref());
-        flow.send(answer);
+        let response = self.0.lock().remove(0).ok_or(Condition::PolicyViolation)?;
+        let response: Stanza = flow.stanza.result(tree::parse(response.as_bytes(), "").ok().as_ref());
+        flow.send(response);
         Ok(())
     }
 }
@@ -168,23 +168,23 @@ async fn scripted() -> (Harness, Arc<Scripted>) {
 }
 
 #[tokio::test]
-async fn entries_are_removed_only_by_a_complete_answer() {
+async fn only_complete_fetch_removes_entries() {
     use SharedListState::{Current, Failed, Incomplete, Unsubscribed};
     let (harness, service) = scripted().await;
-    let (done, cut) = (|| Some(String::new()), "<last>b</last><count>9</count>");
+    let (done, truncated) = (|| Some(String::new()), "<last>b</last><count>9</count>");
     let ids = format!(
         "<query xmlns='{}'><item jid='rtbl.example' name='e.example'/></query>",
         ns::DISCO_ITEMS
     );
-    for (answers, state, expected) in [
+    for (responses, state, expected) in [
         (vec![done(), page(&["a.example", "two words"], "")], Current, "a"),
         (vec![done(), page(&["b.example"], "<count>9</count>")], Incomplete, "ab"),
         (
-            vec![done(), page(&["c.example"], cut), page(&["c.example"], cut)],
+            vec![done(), page(&["c.example"], truncated), page(&["c.example"], truncated)],
             Incomplete,
             "abc",
         ),
-        (vec![done(), page(&["d.example"], cut), done()], Failed, "abc"),
+        (vec![done(), page(&["d.example"], truncated), done()], Failed, "abc"),
         (
             vec![None, page(&["c.example"], "<last>c</last>"), page(&["d.example"], "")],
             Unsubscribed,
@@ -192,7 +192,7 @@ async fn entries_are_removed_only_by_a_complete_answer() {
         ),
         (vec![done(), None, Some(ids)], Current, "e"),
     ] {
-        *service.0.lock() = answers;
+        *service.0.lock() = responses;
         let list = fetch(&harness, "rtbl.example").await;
         let mut blocked = String::new();
         for name in "abcde".chars() {
@@ -206,7 +206,7 @@ async fn entries_are_removed_only_by_a_complete_answer() {
 }
 
 #[tokio::test]
-async fn a_list_blocks_neither_this_server_nor_its_own_service_nor_exempt_addresses() {
+async fn list_cannot_block_local_hosts_own_service_or_exempt_jids() {
     let (harness, service) = scripted().await;
     let ids = [
         "localhost",
@@ -217,7 +217,7 @@ async fn a_list_blocks_neither_this_server_nor_its_own_service_nor_exempt_addres
     ];
     *service.0.lock() = vec![Some(String::new()), page(&ids, "")];
     fetch(&harness, "rtbl.example").await;
-    put(&harness, "friend@spam.example", true).await;
+    add_entry(&harness, "friend@spam.example", true).await;
     for address in [
         "juliet@localhost",
         "pubsub.example.net",

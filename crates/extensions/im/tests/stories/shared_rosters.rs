@@ -21,7 +21,11 @@ async fn lovers(harness: &Harness) -> TestGroup<'_> {
     }
     let group = group(harness, "Lovers", ShownTo::Members, &[]).await;
     group.add(&jids(&[ROMEO, JULIET]).iter().collect::<Vec<_>>()).await;
-    harness.router.refresh_sharing().await.expect("database call should succeed");
+    harness
+        .router
+        .refresh_sharing()
+        .await
+        .expect("database call should succeed");
     group
 }
 
@@ -30,7 +34,11 @@ fn jids(texts: &[&str]) -> Vec<Jid> {
 }
 
 async fn refresh(harness: &Harness) {
-    harness.router.refresh_sharing().await.expect("database call should succeed");
+    harness
+        .router
+        .refresh_sharing()
+        .await
+        .expect("database call should succeed");
 }
 
 fn push(to: &str, item: &str) -> String {
@@ -42,8 +50,8 @@ fn push(to: &str, item: &str) -> String {
 async fn roster(client: &mut Client, version: &str) -> Option<(Vec<String>, String)> {
     let get = format!("<iq type='get' id='g'><query xmlns='jabber:iq:roster' ver='{version}'/></iq>");
     client.sends(&get).await;
-    let answer = client.next_stanza().expect("a response").to_element();
-    let query = answer.elements().next()?;
+    let response = client.next_stanza().expect("a response").to_element();
+    let query = response.elements().next()?;
     let items = query.elements().map(to_plain_xml).collect();
     Some((items, query.get("ver").expect("a version").to_owned()))
 }
@@ -67,7 +75,7 @@ async fn group_members_are_in_each_others_rosters_only() {
 }
 
 #[tokio::test]
-async fn a_client_can_ask_which_groups_of_its_roster_are_shared() {
+async fn client_can_query_which_groups_are_shared() {
     let harness = Harness::open().await;
     let _lovers = lovers(&harness).await;
     let query = |inside| {
@@ -79,13 +87,13 @@ async fn a_client_can_ask_which_groups_of_its_roster_are_shared() {
     for (user, groups) in [(ROMEO, "<group>Lovers</group>"), (NURSE, "")] {
         let mut client = harness.client(&format!("{user}/x")).await;
         let request = format!("<iq type='get' id='g'>{}</iq>", query(""));
-        let answer = format!("<iq type='result' id='g' to='{user}/x'>{}</iq>", query(groups));
-        client.asks(&request, &answer).await;
+        let response = format!("<iq type='result' id='g' to='{user}/x'>{}</iq>", query(groups));
+        client.requests(&request, &response).await;
     }
 }
 
 #[tokio::test]
-async fn group_members_see_each_others_presence_without_a_subscription_request() {
+async fn group_members_see_each_other_without_subscribing() {
     let harness = Harness::open().await;
     let _lovers = lovers(&harness).await;
     let mut nurse = harness.online("nurse@localhost/kitchen").await;
@@ -102,7 +110,7 @@ async fn group_members_see_each_others_presence_without_a_subscription_request()
 }
 
 #[tokio::test]
-async fn roster_and_presence_change_at_once_when_a_member_is_added_or_removed() {
+async fn membership_change_updates_roster_and_presence_immediately() {
     let harness = Harness::open().await;
     let lovers = lovers(&harness).await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -152,7 +160,7 @@ async fn roster_and_presence_change_at_once_when_a_member_is_added_or_removed() 
 }
 
 #[tokio::test]
-async fn the_subscription_shows_which_side_sees_the_other() {
+async fn subscription_reflects_one_way_visibility() {
     let harness = Harness::open().await;
     for who in [ROMEO, JULIET, NURSE] {
         harness.account(who).await;
@@ -194,7 +202,7 @@ async fn the_subscription_shows_which_side_sees_the_other() {
 }
 
 #[tokio::test]
-async fn a_group_shown_to_the_host_is_visible_to_its_accounts_but_not_to_anonymous_users() {
+async fn host_wide_group_is_visible_to_accounts_but_not_guests() {
     let harness = Harness::open().await;
     for who in [ROMEO, NURSE] {
         harness.account(who).await;
@@ -218,7 +226,7 @@ async fn a_group_shown_to_the_host_is_visible_to_its_accounts_but_not_to_anonymo
 }
 
 #[tokio::test]
-async fn a_users_own_name_and_groups_are_merged_with_the_shared_ones() {
+async fn personal_name_and_groups_are_merged_with_shared_ones() {
     let harness = Harness::open().await;
     let lovers = lovers(&harness).await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -260,14 +268,14 @@ async fn a_users_own_name_and_groups_are_merged_with_the_shared_ones() {
 }
 
 #[tokio::test]
-async fn a_shared_contact_can_be_neither_removed_nor_unsubscribed_from() {
+async fn shared_contact_cannot_be_removed_or_unsubscribed() {
     let harness = Harness::open().await;
     let _lovers = lovers(&harness).await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
     juliet.skips();
     romeo
-        .asks(
+        .requests(
             "<iq type='set' id='s'><query xmlns='jabber:iq:roster'><item jid='juliet@localhost' subscription='remove'/></query></iq>",
             "<iq type='error' id='s' from='romeo@localhost' to='romeo@localhost/orchard'><error type='cancel'>\
              <not-allowed xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
@@ -278,8 +286,8 @@ async fn a_shared_contact_can_be_neither_removed_nor_unsubscribed_from() {
         romeo
             .sends(&format!("<presence type='{kind}' to='juliet@localhost'/>"))
             .await;
-        let answer = romeo.next_stanza().expect("a response").to_xml();
-        assert!(answer.contains("<not-allowed "), "{kind}: {answer}");
+        let response = romeo.next_stanza().expect("a response").to_xml();
+        assert!(response.contains("<not-allowed "), "{kind}: {response}");
     }
     juliet.receives_nothing();
     // A request for an existing subscription is approved immediately, without reaching the contact.
@@ -290,7 +298,7 @@ async fn a_shared_contact_can_be_neither_removed_nor_unsubscribed_from() {
 }
 
 #[tokio::test]
-async fn a_users_own_subscription_survives_the_deletion_of_the_group() {
+async fn personal_subscription_survives_group_deletion() {
     let harness = Harness::open().await;
     harness.make_contacts(ROMEO, JULIET).await;
     let lovers = lovers(&harness).await;
@@ -310,7 +318,7 @@ async fn a_users_own_subscription_survives_the_deletion_of_the_group() {
 }
 
 #[tokio::test]
-async fn unsubscribing_does_not_end_the_visibility_in_a_group() {
+async fn unsubscribing_does_not_affect_group_visibility() {
     let harness = Harness::open().await;
     harness.make_contacts(ROMEO, JULIET).await;
     let _lovers = lovers(&harness).await;
@@ -328,7 +336,7 @@ async fn unsubscribing_does_not_end_the_visibility_in_a_group() {
 }
 
 #[tokio::test]
-async fn a_blocked_member_receives_no_presence_despite_the_group() {
+async fn blocked_group_member_receives_no_presence() {
     let harness = Harness::open().await;
     let lovers = lovers(&harness).await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -351,7 +359,7 @@ async fn a_blocked_member_receives_no_presence_despite_the_group() {
 }
 
 #[tokio::test]
-async fn roster_versions_cover_changes_of_groups() {
+async fn roster_versions_cover_group_changes() {
     let harness = Harness::open().await;
     let lovers = lovers(&harness).await;
     let mut romeo = harness.client("romeo@localhost/orchard").await;
@@ -402,7 +410,7 @@ async fn roster_versions_cover_changes_of_groups() {
 }
 
 #[tokio::test]
-async fn a_deleted_account_leaves_the_rosters_of_its_group() {
+async fn deleted_account_is_removed_from_shared_rosters() {
     let harness = Harness::open().await;
     let _lovers = lovers(&harness).await;
     let mut romeo = harness.online("romeo@localhost/orchard").await;
@@ -413,7 +421,7 @@ async fn a_deleted_account_leaves_the_rosters_of_its_group() {
     juliet.leaves().await;
     let accounts = harness.router.storage().accounts();
     assert!(accounts.delete(account.id).await.expect("database call should succeed"));
-    harness.router.accounts().forget_account(&account.jid);
+    harness.router.accounts().invalidate_account(&account.jid);
     romeo.receives("<presence type='unavailable' from='juliet@localhost/balcony' to='romeo@localhost'/>");
     refresh(&harness).await;
     romeo.receives(&push(
@@ -424,7 +432,7 @@ async fn a_deleted_account_leaves_the_rosters_of_its_group() {
 }
 
 #[tokio::test]
-async fn a_client_is_disconnected_when_too_many_roster_items_change_at_once() {
+async fn large_group_change_resets_stream() {
     let harness = Harness::open().await;
     let staff = group(&harness, "Staff", ShownTo::Nobody, &[]).await;
     let mut members = Vec::new();

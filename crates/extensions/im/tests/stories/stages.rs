@@ -23,7 +23,7 @@ fn decide_by_id<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict
     let id = flow.stanza.id.as_deref().unwrap_or_default().to_owned();
     match id.as_str() {
         "stop" => Verdict::Stop,
-        "refuse" if !flow.stanza.kind.is_error() => Verdict::Refuse(Condition::Forbidden.into()),
+        "refuse" if !flow.stanza.kind.is_error() => Verdict::Reject(Condition::Forbidden.into()),
         "wait" => Verdict::wait(async move {
             tokio::task::yield_now().await;
             flow.stanza.id = Some("waited".into());
@@ -35,7 +35,7 @@ fn decide_by_id<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict
 }
 
 #[tokio::test]
-async fn added_stage_decides_what_the_next_stage_sees() {
+async fn stage_verdict_controls_what_next_stage_sees() {
     let harness = Harness::open().await;
     let core = Core::new(
         harness.router.storage().clone(),

@@ -20,7 +20,7 @@ fn message(client: &mut Client) -> (String, Option<LogId>) {
 }
 
 #[tokio::test]
-async fn a_message_has_the_same_id_live_and_whenever_it_comes_again() {
+async fn redelivered_message_keeps_its_id() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
     let mut juliet = harness.online(JULIET).await;
@@ -42,7 +42,7 @@ async fn a_message_has_the_same_id_live_and_whenever_it_comes_again() {
 }
 
 #[tokio::test]
-async fn all_clients_of_an_account_get_the_same_id() {
+async fn all_clients_get_same_id() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
     let mut balcony = harness.online(JULIET).await;
@@ -52,7 +52,7 @@ async fn all_clients_of_an_account_get_the_same_id() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_not_stored_has_no_id() {
+async fn unstored_message_has_no_id() {
     let mut settings = Settings::default();
     settings.archive.is_enabled = false;
     let harness = Harness::with(settings).await;
@@ -68,18 +68,15 @@ async fn a_message_that_is_not_stored_has_no_id() {
 }
 
 #[tokio::test]
-async fn accounts_announce_their_ids() {
+async fn accounts_advertise_stanza_ids() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     romeo
         .sends("<iq type='get' id='d' to='romeo@localhost'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>")
         .await;
-    let answer = romeo.next_stanza().expect("a response").to_xml();
-    assert!(answer.contains("<feature var='urn:xmpp:sid:0'/>"), "{answer}");
+    let response = romeo.next_stanza().expect("a response").to_xml();
+    assert!(response.contains("<feature var='urn:xmpp:sid:0'/>"), "{response}");
 }
 
-// `a_message_that_is_not_stored_has_no_id` is omitted because a storable message for another node is always logged.
-testkit::across_nodes![
-    a_message_has_the_same_id_live_and_whenever_it_comes_again,
-    all_clients_of_an_account_get_the_same_id,
-];
+// `unstored_message_has_no_id` is omitted because a storable message for another node is always logged.
+testkit::across_nodes![redelivered_message_keeps_its_id, all_clients_get_same_id,];

@@ -5,7 +5,7 @@ use im::{Settings, VcardAudience, VcardSettings};
 use testkit::test_router::Harness;
 
 #[tokio::test]
-async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
+async fn iq_responses_do_not_reveal_whether_account_exists() {
     let vcard = VcardSettings {
         audience: VcardAudience::Contacts,
         ..VcardSettings::default()
@@ -44,14 +44,14 @@ async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
         "<anything xmlns='urn:x'/>",
     ] {
         for kind in ["get", "set"] {
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             for account in ["juliet", "paris", "nobody"] {
                 tybalt
                     .sends(&format!(
                         "<iq type='{kind}' id='q' to='{account}@localhost'>{payload}</iq>"
                     ))
                     .await;
-                answers.push(
+                responses.push(
                     tybalt
                         .next_stanza()
                         .map(|stanza| stanza.to_xml().replace(account, "X"))
@@ -60,16 +60,16 @@ async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
                 tybalt.receives_nothing();
             }
             // XEP-0030 §8: only disco#items succeeds, and it returns an empty list.
-            let is_answered = kind == "get" && payload.contains("disco#items");
-            let expected = if is_answered {
+            let succeeds = kind == "get" && payload.contains("disco#items");
+            let expected = if succeeds {
                 format!("type='result'>{payload}</iq>")
             } else {
                 "type='error'".to_owned()
             };
-            assert!(answers[0].contains(&expected), "{kind} {payload}: {answers:?}");
+            assert!(responses[0].contains(&expected), "{kind} {payload}: {responses:?}");
             assert!(
-                answers.iter().all(|answer| *answer == answers[0]),
-                "{kind} {payload}: {answers:#?}"
+                responses.iter().all(|response| *response == responses[0]),
+                "{kind} {payload}: {responses:#?}"
             );
         }
     }
@@ -78,9 +78,9 @@ async fn answers_to_iqs_do_not_reveal_whether_an_account_exists() {
 
 /// Guessing a resource reveals nothing (RFC 6121 §8.5.3.1), but a client can be queried by anyone it has contacted.
 #[tokio::test]
-async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
+async fn stranger_iq_reaches_client_only_after_it_has_contacted_them() {
     let request = "<iq type='get' id='q' to='juliet@localhost/balcony'><query xmlns='jabber:iq:version'/></iq>";
-    for (written, is_answered) in [
+    for (written, is_delivered) in [
         (&[][..], false),
         (&["<message type='chat' to='tybalt@example.net'/>"], true),
         (&["<message to='tybalt@example.net/street'/>"], true),
@@ -113,39 +113,42 @@ async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
             client.skips();
         }
         tybalt.sends(request).await;
-        assert_eq!(juliet.next_stanza().is_some(), is_answered, "{written:?}");
-        let mut answers = Vec::new();
-        if !is_answered {
-            answers.push(tybalt.next_stanza().expect("an error").to_xml());
+        assert_eq!(juliet.next_stanza().is_some(), is_delivered, "{written:?}");
+        let mut responses = Vec::new();
+        if !is_delivered {
+            responses.push(tybalt.next_stanza().expect("an error").to_xml());
         }
         // Juliet's other client has not contacted Tybalt, so it looks the same as a nonexistent resource.
         for resource in ["chamber", "nowhere"] {
             tybalt.sends(&request.replace("balcony", resource)).await;
-            let answer = tybalt.next_stanza().expect("an error").to_xml();
-            answers.push(answer.replace(resource, "balcony"));
+            let response = tybalt.next_stanza().expect("an error").to_xml();
+            responses.push(response.replace(resource, "balcony"));
         }
-        assert!(answers[0].contains("<service-unavailable "), "{answers:?}");
-        assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:#?}");
+        assert!(responses[0].contains("<service-unavailable "), "{responses:?}");
+        assert!(
+            responses.iter().all(|response| *response == responses[0]),
+            "{responses:#?}"
+        );
         chamber.receives_nothing();
     }
 }
 
 #[tokio::test]
-async fn people_in_a_room_of_another_server_can_ask_each_other() {
+async fn occupants_of_remote_room_can_query_each_other() {
     let harness = Harness::open().await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let request = "<iq type='get' id='q' from='ball@elsewhere.example/tybalt' to='juliet@localhost/balcony'>\
                    <query xmlns='jabber:iq:version'/></iq>";
-    harness.arrives(request).await;
+    harness.inject(request).await;
     juliet.receives_nothing();
     juliet.sends("<presence to='ball@elsewhere.example/juliet'/>").await;
     juliet.skips();
-    harness.arrives(request).await;
+    harness.inject(request).await;
     juliet.receives(request);
 }
 
 #[tokio::test]
-async fn presence_errors_do_not_reveal_whether_an_account_exists() {
+async fn presence_errors_do_not_reveal_whether_account_exists() {
     let harness = Harness::open().await;
     harness.account("paris@localhost").await;
     let _juliet = harness.online("juliet@localhost/balcony").await;
@@ -158,7 +161,7 @@ async fn presence_errors_do_not_reveal_whether_an_account_exists() {
         "type='subscribed'",
         "type='unsubscribed'",
     ] {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for account in ["juliet", "paris", "nobody"] {
             for resource in ["", "/x"] {
                 tybalt
@@ -169,15 +172,15 @@ async fn presence_errors_do_not_reveal_whether_an_account_exists() {
                 .map(|stanza| stanza.to_xml().replace(account, "X"))
                 .filter(|xml| !xml.contains("jabber:iq:roster"))
                 .collect();
-            answers.push(received);
+            responses.push(received);
         }
-        assert_eq!(answers[0], answers[1], "{kind}");
-        assert_eq!(answers[0], answers[2], "{kind}");
+        assert_eq!(responses[0], responses[1], "{kind}");
+        assert_eq!(responses[0], responses[2], "{kind}");
     }
 }
 
 #[tokio::test]
-async fn an_error_is_never_answered_with_an_error() {
+async fn errors_are_never_bounced() {
     let harness = Harness::open().await;
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
@@ -207,8 +210,8 @@ async fn an_error_is_never_answered_with_an_error() {
 }
 
 testkit::across_nodes![
-    answers_to_iqs_do_not_reveal_whether_an_account_exists,
-    requests_of_a_stranger_reach_only_a_client_that_has_written_to_them,
-    presence_errors_do_not_reveal_whether_an_account_exists,
-    an_error_is_never_answered_with_an_error,
+    iq_responses_do_not_reveal_whether_account_exists,
+    stranger_iq_reaches_client_only_after_it_has_contacted_them,
+    presence_errors_do_not_reveal_whether_account_exists,
+    errors_are_never_bounced,
 ];

@@ -30,7 +30,7 @@ async fn roster(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_request_is_delivered_and_approved() {
+async fn request_is_delivered_and_approved() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -59,7 +59,7 @@ async fn a_request_is_delivered_and_approved() {
 }
 
 #[tokio::test]
-async fn a_declined_request_leaves_no_trace_in_the_roster() {
+async fn declined_request_leaves_no_roster_item() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -77,7 +77,7 @@ async fn a_declined_request_leaves_no_trace_in_the_roster() {
 }
 
 #[tokio::test]
-async fn a_pending_request_is_not_in_the_roster() {
+async fn pending_request_is_not_in_roster() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -90,7 +90,7 @@ async fn a_pending_request_is_not_in_the_roster() {
 }
 
 #[tokio::test]
-async fn a_request_is_stored_with_its_content_until_it_is_answered() {
+async fn request_is_stored_with_its_content_until_handled() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
@@ -131,7 +131,7 @@ async fn a_request_is_stored_with_its_content_until_it_is_answered() {
 }
 
 #[tokio::test]
-async fn a_withdrawn_request_is_deleted() {
+async fn withdrawn_request_is_deleted() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     harness.account("juliet@localhost").await;
@@ -146,7 +146,7 @@ async fn a_withdrawn_request_is_deleted() {
 }
 
 #[tokio::test]
-async fn an_oversized_request_is_stored_without_its_content() {
+async fn oversized_request_is_stored_without_its_content() {
     let limits = RosterSettings {
         request_bytes: 256,
         ..RosterSettings::default()
@@ -170,7 +170,7 @@ async fn an_oversized_request_is_stored_without_its_content() {
 }
 
 #[tokio::test]
-async fn requests_beyond_the_limit_are_refused() {
+async fn inbound_requests_over_limit_are_rejected() {
     let limits = RosterSettings {
         max_requests: 2,
         max_items: 1,
@@ -187,8 +187,8 @@ async fn requests_beyond_the_limit_are_refused() {
         stranger
             .sends("<presence type='subscribe' to='juliet@localhost'/>")
             .await;
-        let is_refused = std::iter::from_fn(|| stranger.next_stanza()).any(|it| it.kind.is_error());
-        assert_eq!(is_refused, number == 2);
+        let is_rejected = std::iter::from_fn(|| stranger.next_stanza()).any(|it| it.kind.is_error());
+        assert_eq!(is_rejected, number == 2);
     }
     for number in 0..2 {
         juliet.receives(&format!(
@@ -204,7 +204,7 @@ async fn requests_beyond_the_limit_are_refused() {
 }
 
 #[tokio::test]
-async fn too_many_pending_requests_are_refused() {
+async fn outbound_requests_over_limit_are_rejected() {
     let limits = RosterSettings {
         max_asks: 2,
         ..RosterSettings::default()
@@ -242,7 +242,7 @@ async fn too_many_pending_requests_are_refused() {
 }
 
 #[tokio::test]
-async fn an_unsolicited_approval_has_no_effect() {
+async fn unsolicited_approval_has_no_effect() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -251,14 +251,14 @@ async fn an_unsolicited_approval_has_no_effect() {
     assert!(roster(&mut romeo).await.is_empty());
     // An unsolicited approval from a remote server has no effect either.
     harness
-        .arrives("<presence type='subscribed' from='tybalt@elsewhere.example' to='romeo@localhost'/>")
+        .inject("<presence type='subscribed' from='tybalt@elsewhere.example' to='romeo@localhost'/>")
         .await;
     romeo.receives_nothing();
     assert!(roster(&mut romeo).await.is_empty());
 }
 
 #[tokio::test]
-async fn an_approval_in_advance_answers_the_request_when_it_comes() {
+async fn pre_approval_applies_to_later_request() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -289,7 +289,7 @@ async fn an_approval_in_advance_answers_the_request_when_it_comes() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_approved_at_once_does_not_stay_pending() {
+async fn auto_approved_request_does_not_stay_pending() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -307,7 +307,7 @@ async fn a_request_that_is_approved_at_once_does_not_stay_pending() {
 }
 
 #[tokio::test]
-async fn an_approval_in_advance_can_be_taken_back() {
+async fn pre_approval_can_be_withdrawn() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
@@ -323,13 +323,13 @@ async fn an_approval_in_advance_can_be_taken_back() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_of_a_subscribed_contact_is_approved_at_once() {
+async fn repeated_request_from_subscriber_is_auto_approved() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut juliet = harness.online(JULIET).await;
     // Romeo's server has lost the subscription and requests it again (A.3.1, note 2).
     harness
-        .arrives("<presence type='subscribe' from='romeo@localhost' to='juliet@localhost'/>")
+        .inject("<presence type='subscribe' from='romeo@localhost' to='juliet@localhost'/>")
         .await;
     juliet.receives_nothing();
     let mut romeo = harness.online(ROMEO).await;
@@ -337,7 +337,7 @@ async fn a_repeated_request_of_a_subscribed_contact_is_approved_at_once() {
 }
 
 #[tokio::test]
-async fn an_unsubscribed_user_receives_no_more_presence() {
+async fn unsubscribed_user_receives_no_more_presence() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -358,7 +358,7 @@ async fn an_unsubscribed_user_receives_no_more_presence() {
 }
 
 #[tokio::test]
-async fn a_cancelled_subscription_ends_presence() {
+async fn canceled_subscription_ends_presence() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.online(ROMEO).await;
@@ -393,14 +393,14 @@ async fn subscribing_to_oneself_does_nothing() {
         }
     }
     harness
-        .arrives("<presence type='subscribe' from='romeo@localhost' to='romeo@localhost'/>")
+        .inject("<presence type='subscribe' from='romeo@localhost' to='romeo@localhost'/>")
         .await;
     romeo.receives_nothing();
     assert!(roster(&mut romeo).await.is_empty());
 }
 
 #[tokio::test]
-async fn presence_to_an_account_that_does_not_exist_gets_no_reply() {
+async fn presence_to_nonexistent_account_gets_no_reply() {
     let harness = Harness::open().await;
     let mut romeo = harness.online(ROMEO).await;
     for kind in [
@@ -440,11 +440,14 @@ async fn anonymous_users_have_no_subscriptions() {
 }
 
 #[tokio::test]
-async fn subscriptions_survive_eviction_from_the_account_cache() {
+async fn subscriptions_survive_account_cache_eviction() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     for account in ["romeo@localhost", "juliet@localhost"] {
-        harness.router.accounts().forget(&testkit::test_router::jid(account));
+        harness
+            .router
+            .accounts()
+            .invalidate_local(&testkit::test_router::jid(account));
     }
     let mut juliet = harness.online(JULIET).await;
     let _romeo = harness.online(ROMEO).await;
@@ -452,18 +455,18 @@ async fn subscriptions_survive_eviction_from_the_account_cache() {
 }
 
 testkit::across_nodes![
-    a_request_is_delivered_and_approved,
-    a_declined_request_leaves_no_trace_in_the_roster,
-    a_pending_request_is_not_in_the_roster,
-    a_request_is_stored_with_its_content_until_it_is_answered,
-    a_withdrawn_request_is_deleted,
-    an_oversized_request_is_stored_without_its_content,
-    an_unsolicited_approval_has_no_effect,
-    an_approval_in_advance_answers_the_request_when_it_comes,
-    a_request_that_is_approved_at_once_does_not_stay_pending,
-    an_approval_in_advance_can_be_taken_back,
-    a_repeated_request_of_a_subscribed_contact_is_approved_at_once,
-    an_unsubscribed_user_receives_no_more_presence,
-    a_cancelled_subscription_ends_presence,
+    request_is_delivered_and_approved,
+    declined_request_leaves_no_roster_item,
+    pending_request_is_not_in_roster,
+    request_is_stored_with_its_content_until_handled,
+    withdrawn_request_is_deleted,
+    oversized_request_is_stored_without_its_content,
+    unsolicited_approval_has_no_effect,
+    pre_approval_applies_to_later_request,
+    auto_approved_request_does_not_stay_pending,
+    pre_approval_can_be_withdrawn,
+    repeated_request_from_subscriber_is_auto_approved,
+    unsubscribed_user_receives_no_more_presence,
+    canceled_subscription_ends_presence,
     anonymous_users_have_no_subscriptions,
 ];

@@ -14,9 +14,9 @@ use router::{GapCause, Router, TraceSettings};
 use storage::{Clock, Credentials, LogId, Options, Storage, StrangerPolicy, TraceNoteKind};
 use testkit::{
     databases::{Kind, TestDatabase, fresh},
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_router::Harness,
-    traces::{find_since, ways},
+    traces::{find_since, trace_summaries},
 };
 
 const JULIET: &str = "juliet@localhost";
@@ -31,18 +31,18 @@ fn chat(from: &str, to: &str, id: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_trace_says_why_a_message_was_stopped() {
+async fn trace_records_why_message_was_stopped() {
     let mut settings = Settings::default();
     settings.offline.max_messages = 1;
     let harness = Harness::with(settings).await;
-    let (router, _others) = (&harness.router, OtherServers::of(&harness.router));
+    let (router, _others) = (&harness.router, FakeRemoteServers::attach(&harness.router));
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let block = "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@verona.example'/></block>";
     juliet.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
     let blocked = router.storage().blocklist().put("spam.example", false, "", "test", 9);
     Antispam::of(router)
         .blocklist
-        .refresh_everywhere(router, blocked.await.unwrap())
+        .refresh_all_nodes(router, blocked.await.unwrap())
         .await
         .unwrap();
     let nurse = harness.account("nurse@localhost").await.id;
@@ -53,7 +53,7 @@ async fn a_trace_says_why_a_message_was_stopped() {
         .unwrap();
     router.accounts().reload_profile("nurse@localhost");
     harness.make_contacts(ROMEO, JULIET).await;
-    harness.arrives(&chat(JULIET, ROMEO, "fills the quota")).await;
+    harness.inject(&chat(JULIET, ROMEO, "fills the quota")).await;
 
     for (from, to, expected) in [
         (
@@ -67,9 +67,9 @@ async fn a_trace_says_why_a_message_was_stopped() {
         (REMOTE, ROMEO, "quota-full refused[service-unavailable]"),
         (REMOTE, "localhost", "refused[service-unavailable]"),
     ] {
-        harness.arrives(&chat(from, to, "1")).await;
+        harness.inject(&chat(from, to, "1")).await;
         assert_eq!(
-            ways(router, from, to).await,
+            trace_summaries(router, from, to).await,
             [format!("from-server {expected}")],
             "{from} {to}"
         );
@@ -81,15 +81,15 @@ async fn a_trace_says_why_a_message_was_stopped() {
         .await
         .unwrap();
     assert_eq!(
-        ways(router, REMOTE, "nurse@localhost").await,
+        trace_summaries(router, REMOTE, "nurse@localhost").await,
         ["from-server held released archived stored-offline no-push-service"]
     );
 }
 
 #[tokio::test]
-async fn a_trace_has_neither_text_nor_addresses_nor_chat_states() {
+async fn trace_stores_no_bodies_jids_or_chat_states() {
     let harness = Harness::open().await;
-    let (router, _others) = (&harness.router, OtherServers::of(&harness.router));
+    let (router, _others) = (&harness.router, FakeRemoteServers::attach(&harness.router));
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let id = format!("a&#10;b&#x202e;{}", "c".repeat(500));
     juliet.sends(&chat("juliet@localhost/balcony", REMOTE, &id)).await;
@@ -100,12 +100,13 @@ async fn a_trace_has_neither_text_nor_addresses_nor_chat_states() {
     for id in [id.as_str(), "t"] {
         let error = "<error type='cancel'><gone xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
                      <text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'>Wherefore</text></error>";
-        let answer = format!("<message type='error' from='{REMOTE}' to='{JULIET}/balcony' id='{id}'>{error}</message>");
-        harness.arrives(&answer).await;
+        let response =
+            format!("<message type='error' from='{REMOTE}' to='{JULIET}/balcony' id='{id}'>{error}</message>");
+        harness.inject(&response).await;
     }
 
     assert_eq!(
-        ways(router, REMOTE, JULIET).await,
+        trace_summaries(router, REMOTE, JULIET).await,
         ["from-client(balcony) archived-for-sender error-returned[gone]"]
     );
     let found = find_since(router, [REMOTE, JULIET], storage::time(0)).await.messages;
@@ -127,24 +128,24 @@ async fn stored(storage: &Storage) -> String {
 }
 
 /// A database with a manually controlled clock.
-struct Site {
+struct Fixture {
     storage: Storage,
-    time: Arc<Time>,
+    time: Arc<ManualClock>,
     _database: TestDatabase,
 }
 
-struct Time(AtomicI64);
+struct ManualClock(AtomicI64);
 
-impl Clock for Time {
+impl Clock for ManualClock {
     fn now(&self) -> jiff::Timestamp {
         storage::time(self.0.load(Ordering::SeqCst))
     }
 }
 
-impl Site {
+impl Fixture {
     async fn open() -> Self {
         let database = fresh(Kind::Sqlite).await.unwrap();
-        let time = Arc::new(Time(AtomicI64::new(START)));
+        let time = Arc::new(ManualClock(AtomicI64::new(START)));
         let options = Options {
             clock: time.clone(),
             ..Options::new(database.url())
@@ -177,7 +178,7 @@ async fn send(router: &Arc<Router>, from: &str, to: &str, id: &str) {
 
 /// Searches the traces between `from` and Juliet. Returns the message IDs, and each gap's cause and start and end
 /// minute.
-async fn found(router: &Arc<Router>, from: &str) -> (Vec<String>, Vec<(GapCause, i64, i64)>) {
+async fn search(router: &Arc<Router>, from: &str) -> (Vec<String>, Vec<(GapCause, i64, i64)>) {
     let found = find_since(router, [from, JULIET], storage::time(START)).await;
     let minute = |at: jiff::Timestamp| (at.as_microsecond() - START) / MINUTE;
     let gaps = found
@@ -191,33 +192,33 @@ async fn found(router: &Arc<Router>, from: &str) -> (Vec<String>, Vec<(GapCause,
 }
 
 #[tokio::test]
-async fn traces_outlive_a_restart_and_a_search_reports_a_crash() {
-    let site = Site::open().await;
-    let router = site.start(1 << 30).await;
+async fn traces_survive_restart_and_report_crash_gap() {
+    let fixture = Fixture::open().await;
+    let router = fixture.start(1 << 30).await;
     send(&router, ROMEO, JULIET, "before the stop").await;
-    site.set_minute(10);
+    fixture.set_minute(10);
     router.tracer().end_traces().await.unwrap();
 
-    site.set_minute(20);
-    let router = site.start(1 << 30).await;
-    site.set_minute(30);
+    fixture.set_minute(20);
+    let router = fixture.start(1 << 30).await;
+    fixture.set_minute(30);
     let (ids, stopped) = (vec!["before the stop".to_owned()], (GapCause::NotRecorded, 10, 20));
-    assert_eq!(found(&router, ROMEO).await, (ids.clone(), vec![stopped]));
+    assert_eq!(search(&router, ROMEO).await, (ids.clone(), vec![stopped]));
     send(&router, ROMEO, JULIET, "lost in the crash").await;
 
-    site.set_minute(31);
-    let router = site.start(1 << 30).await;
-    site.set_minute(40);
+    fixture.set_minute(31);
+    let router = fixture.start(1 << 30).await;
+    fixture.set_minute(40);
     assert_eq!(
-        found(&router, ROMEO).await,
+        search(&router, ROMEO).await,
         (ids, vec![stopped, (GapCause::Crash, 30, 31)])
     );
 }
 
 #[tokio::test]
-async fn floods_push_out_no_traces_of_others_and_their_gaps_are_reported() {
-    let site = Site::open().await;
-    let router = site.start(16 << 20).await;
+async fn floods_do_not_evict_other_traces_and_gaps_are_reported() {
+    let fixture = Fixture::open().await;
+    let router = fixture.start(16 << 20).await;
     send(&router, ROMEO, JULIET, "early").await;
     for number in 0..200 {
         send(&router, &format!("n{number}@a{number}.spam.example"), JULIET, "spam").await;
@@ -227,69 +228,70 @@ async fn floods_push_out_no_traces_of_others_and_their_gaps_are_reported() {
     let mut honest = Vec::new();
     for stranger in [REMOTE, "laurence@mantua.example"] {
         send(&router, stranger, JULIET, "honest").await;
-        honest.extend(found(&router, stranger).await.0);
+        honest.extend(search(&router, stranger).await.0);
     }
     assert!(!honest.is_empty());
-    let used_up = vec![(GapCause::ShareUsed, 0, 0)];
+    let used_up = vec![(GapCause::QuotaExhausted, 0, 0)];
     assert_eq!(
-        found(&router, "n199@a199.spam.example").await,
+        search(&router, "n199@a199.spam.example").await,
         (vec![], used_up.clone())
     );
-    let (of_tybalt, gaps) = found(&router, "tybalt@localhost").await;
+    let (from_tybalt, gaps) = search(&router, "tybalt@localhost").await;
     assert!(
-        (50..200).contains(&of_tybalt.len()) && gaps == used_up,
-        "{of_tybalt:?} {gaps:?}"
+        (50..200).contains(&from_tybalt.len()) && gaps == used_up,
+        "{from_tybalt:?} {gaps:?}"
     );
 
     // Quotas reset in the next hour. Then flood from enough domains to fill both the memory buffer and the storage for
     // strangers.
-    site.set_minute(60);
-    found(&router, REMOTE).await;
+    fixture.set_minute(60);
+    search(&router, REMOTE).await;
     send(&router, "tybalt@localhost", JULIET, "again").await;
-    assert_eq!(found(&router, "tybalt@localhost").await.0.last().unwrap(), "again");
+    assert_eq!(search(&router, "tybalt@localhost").await.0.last().unwrap(), "again");
     let error = protocol::StanzaError::with_text(protocol::Condition::Gone, "x".repeat(200));
     for number in 0..2_000 {
         let message = chat(&format!("a@d{number}.example"), JULIET, "spam");
         let message = Stanza::parse(message.as_bytes()).unwrap();
-        (0..20).for_each(|_| router.tracer().trace_refusal(&message, &error));
+        (0..20).for_each(|_| router.tracer().trace_rejection(&message, &error));
     }
     send(&router, ROMEO, JULIET, "late").await;
-    let (ids, gaps) = found(&router, ROMEO).await;
+    let (ids, gaps) = search(&router, ROMEO).await;
     assert_eq!(ids, ["early", "late"]);
-    assert!(gaps.contains(&(GapCause::OverflowOfStrangers, 60, 60)), "{gaps:?}");
-    router.tracer().set_trace(TraceSettings {
+    assert!(gaps.contains(&(GapCause::StrangersOverflow, 60, 60)), "{gaps:?}");
+    router.tracer().set_settings(TraceSettings {
         max_bytes: 1 << 20,
         ..TraceSettings::default()
     });
     router.tracer().trim_traces().await.unwrap();
-    assert_eq!(found(&router, ROMEO).await.0, ids);
-    let (ids, gaps) = found(&router, REMOTE).await;
+    assert_eq!(search(&router, ROMEO).await.0, ids);
+    let (ids, gaps) = search(&router, REMOTE).await;
     assert!(
-        ids.is_empty() && gaps.contains(&(GapCause::EvictedOfStrangers, 0, 60)),
+        ids.is_empty() && gaps.contains(&(GapCause::StrangersEvicted, 0, 60)),
         "{gaps:?}"
     );
-    assert!(stored(&site.storage).await.len() < 1 << 20);
+    assert!(stored(&fixture.storage).await.len() < 1 << 20);
 }
 
 #[tokio::test]
-async fn traces_go_with_their_account_with_time_and_with_the_setting() {
-    let site = Site::open().await;
-    let router = site.start(1 << 30).await;
-    let (accounts, host) = (site.storage.accounts(), router.hosts().id("localhost").unwrap());
+async fn traces_are_deleted_on_account_removal_expiry_and_disabling() {
+    let fixture = Fixture::open().await;
+    let router = fixture.start(1 << 30).await;
+    let (accounts, host) = (fixture.storage.accounts(), router.hosts().id("localhost").unwrap());
     let romeo = accounts.create(host, "romeo", &Credentials::default()).await.unwrap();
     send(&router, ROMEO, JULIET, "of Romeo").await;
     send(&router, JULIET, ROMEO, "for Romeo").await;
     send(&router, REMOTE, JULIET, "of Paris").await;
-    assert_eq!(found(&router, ROMEO).await.0.len(), 2);
+    assert_eq!(search(&router, ROMEO).await.0.len(), 2);
 
     accounts.delete(romeo.unwrap()).await.unwrap();
-    assert_eq!(found(&router, ROMEO).await, (vec![], vec![]));
-    site.set_minute(61);
+    assert_eq!(search(&router, ROMEO).await, (vec![], vec![]));
+    fixture.set_minute(61);
     router.tracer().trim_traces().await.unwrap();
-    let left = stored(&site.storage).await;
-    assert!(left.contains("of Paris") && !left.contains("Romeo"));
+    let remaining = stored(&fixture.storage).await;
+    assert!(remaining.contains("of Paris") && !remaining.contains("Romeo"));
     assert_eq!(
-        site.storage
+        fixture
+            .storage
             .traces()
             .notes(TraceNoteKind::Erased, storage::time(0))
             .await
@@ -298,42 +300,42 @@ async fn traces_go_with_their_account_with_time_and_with_the_setting() {
     );
 
     send(&router, REMOTE, JULIET, "later").await;
-    found(&router, REMOTE).await;
-    site.set_minute(3 * 24 * 60 + 1);
+    search(&router, REMOTE).await;
+    fixture.set_minute(3 * 24 * 60 + 1);
     router.tracer().trim_traces().await.unwrap();
     assert_eq!(
-        found(&router, REMOTE).await,
+        search(&router, REMOTE).await,
         (vec!["later".to_owned()], vec![(GapCause::TooOld, 0, 1)])
     );
-    assert!(!stored(&site.storage).await.contains("of Paris"));
+    assert!(!stored(&fixture.storage).await.contains("of Paris"));
 
-    router.tracer().set_trace(TraceSettings {
+    router.tracer().set_settings(TraceSettings {
         keep_days: 0,
         ..TraceSettings::default()
     });
     router.tracer().trim_traces().await.unwrap();
     send(&router, REMOTE, JULIET, "unrecorded").await;
     router.tracer().end_traces().await.unwrap();
-    assert_eq!(stored(&site.storage).await, "");
+    assert_eq!(stored(&fixture.storage).await, "");
 }
 
 #[tokio::test]
-async fn a_trace_has_each_push_notification_with_the_answer_of_its_service() {
+async fn trace_records_push_notifications_and_service_responses() {
     let harness = Harness::open().await;
-    let (router, others) = (&harness.router, OtherServers::of(&harness.router));
+    let (router, others) = (&harness.router, FakeRemoteServers::attach(&harness.router));
     harness.make_contacts(ROMEO, JULIET).await;
     let mut phone = harness.online("juliet@localhost/phone").await;
     let enable = "<enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/>";
     phone.sends(&format!("<iq type='set' id='e'>{enable}</iq>")).await;
     router.on_disconnected(&phone.session);
 
-    let refusal = "<error type='cancel'><item-not-found xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
+    let rejection = "<error type='cancel'><item-not-found xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
     let before = "from-service archived waiting(phone) pushed(phone)[push.example]";
-    for (kind, inside, answer) in [
+    for (kind, inside, response) in [
         ("result", "", "push-accepted(phone)[push.example]"),
-        ("error", refusal, "push-failed(phone)[item-not-found (push.example)]"),
+        ("error", rejection, "push-failed(phone)[item-not-found (push.example)]"),
     ] {
-        harness.arrives(&chat(ROMEO, JULIET, kind)).await;
+        harness.inject(&chat(ROMEO, JULIET, kind)).await;
         let id = loop {
             match others.take().pop() {
                 Some(request) => break request.id.unwrap(),
@@ -341,26 +343,26 @@ async fn a_trace_has_each_push_notification_with_the_answer_of_its_service() {
             }
         };
         let iq = format!("<iq type='{kind}' id='{id}' from='push.example' to='localhost'>{inside}</iq>");
-        harness.arrives(&iq).await;
-        let way = loop {
-            let way = ways(router, ROMEO, JULIET).await.pop().unwrap();
-            if way != before {
-                break way;
+        harness.inject(&iq).await;
+        let trace = loop {
+            let trace = trace_summaries(router, ROMEO, JULIET).await.pop().unwrap();
+            if trace != before {
+                break trace;
             }
             tokio::task::yield_now().await;
         };
-        assert_eq!(way, format!("{before} {answer}"));
+        assert_eq!(trace, format!("{before} {response}"));
     }
 }
 
 #[tokio::test]
-async fn the_gap_of_a_crash_ends_with_the_next_start() {
-    let site = Site::open().await;
-    found(&site.start(1 << 30).await, ROMEO).await;
+async fn crash_gap_ends_at_next_start() {
+    let fixture = Fixture::open().await;
+    search(&fixture.start(1 << 30).await, ROMEO).await;
     let restart = START + 2_000_000;
-    site.time.0.store(restart, Ordering::SeqCst);
-    let router = site.start(1 << 30).await;
-    site.set_minute(5);
+    fixture.time.0.store(restart, Ordering::SeqCst);
+    let router = fixture.start(1 << 30).await;
+    fixture.set_minute(5);
     let gaps = find_since(&router, [ROMEO, JULIET], storage::time(START)).await.gaps;
     let gaps: Vec<_> = gaps.iter().map(|it| (it.cause, it.since, it.until)).collect();
     assert_eq!(gaps, [(GapCause::Crash, storage::time(START), storage::time(restart))]);

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use protocol::Stanza;
 use router::{IqSenders, Trust, TrustSettings, UNGUESSABLE_RESOURCE};
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_rooms::{RoomHarness, join},
     test_router::{Harness, jid},
 };
@@ -18,17 +18,20 @@ const MUC_USER: &str = "http://jabber.org/protocol/muc#user";
 /// Returns the sender's trust level from Juliet's point of view.
 async fn trust(harness: &Harness, sender: &str) -> Trust {
     let juliet = harness.account("juliet@localhost").await;
-    juliet.profile(harness.router.storage()).await.expect("profile should load");
+    juliet
+        .profile(harness.router.storage())
+        .await
+        .expect("profile should load");
     harness.router.trust_policy().trust(&juliet, &jid(sender))
 }
 
 #[tokio::test]
-async fn only_what_a_user_does_on_purpose_makes_a_contact() {
+async fn only_deliberate_user_actions_create_contacts() {
     let message = |kind: &str, inside: &str| format!("<message type='{kind}' to='TO'>{inside}</message>");
     let omemo = |inside: &str| format!("<encrypted xmlns='eu.siacs.conversations.axolotl'>{inside}</encrypted>");
     let subscribe = "<pubsub xmlns='http://jabber.org/protocol/pubsub'><subscribe node='n'/></pubsub>";
     let harness = Harness::open().await;
-    let _others = OtherServers::of(&harness.router);
+    let _others = FakeRemoteServers::attach(&harness.router);
     let mut juliet = harness.online(JULIET).await;
     let cases = [
         (message("chat", "<body>hi</body>"), true),
@@ -63,7 +66,7 @@ async fn only_what_a_user_does_on_purpose_makes_a_contact() {
     for (number, (xml, is_contact)) in cases.into_iter().enumerate() {
         let other = format!("n{number}@elsewhere.example");
         let request = format!("<presence type='subscribe' from='{other}' to='juliet@localhost'/>");
-        harness.arrives(&request).await;
+        harness.inject(&request).await;
         if !xml.is_empty() {
             juliet.sends(&xml.replace("TO", &other)).await;
         }
@@ -80,11 +83,11 @@ async fn only_what_a_user_does_on_purpose_makes_a_contact() {
 }
 
 #[tokio::test]
-async fn somebody_that_a_user_has_written_to_stays_a_contact_without_memory_and_archive() {
+async fn correspondents_persist_without_cache_or_archive() {
     let mut settings = im::Settings::default();
     settings.archive.is_enabled = false;
     let harness = Harness::with(settings).await;
-    let _others = OtherServers::of(&harness.router);
+    let _others = FakeRemoteServers::attach(&harness.router);
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let mut juliet = harness.online(JULIET).await;
     for to in ["romeo@localhost", "juliet@localhost", "localhost", ROSALINE] {
@@ -104,18 +107,22 @@ async fn somebody_that_a_user_has_written_to_stays_a_contact_without_memory_and_
     while stored().await.is_empty() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert_eq!(stored().await, [ROSALINE], "existing contacts should not be stored as correspondents");
-    harness.router.accounts().forget_account(&jid("juliet@localhost"));
+    assert_eq!(
+        stored().await,
+        [ROSALINE],
+        "existing contacts should not be stored as correspondents"
+    );
+    harness.router.accounts().invalidate_account(&jid("juliet@localhost"));
     assert_eq!(trust(&harness, ROSALINE).await, Trust::Contact);
 }
 
 #[tokio::test]
-async fn the_server_its_components_and_named_senders_are_trusted() {
+async fn server_components_and_configured_senders_are_trusted() {
     let harness = Harness::open().await;
     let services = harness.router.services();
-    let _gateway = services.register("irc.localhost", Arc::new(OtherServers::default()));
+    let _gateway = services.register("irc.localhost", Arc::new(FakeRemoteServers::default()));
     let _guest = harness.guest("guest@localhost/x").await;
-    harness.router.trust_policy().set_trust(TrustSettings {
+    harness.router.trust_policy().set_settings(TrustSettings {
         senders: ["bot@localhost", "partner.example"].map(jid).to_vec(),
         ..TrustSettings::default()
     });
@@ -139,7 +146,7 @@ async fn the_server_its_components_and_named_senders_are_trusted() {
 }
 
 #[tokio::test]
-async fn a_stranger_gains_no_trust_by_way_of_a_local_service() {
+async fn stranger_gains_no_trust_via_local_service() {
     let rooms = RoomHarness::open().await;
     let (harness, ball) = (&rooms.harness, "ball@conference.localhost");
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
@@ -180,9 +187,9 @@ async fn a_stranger_gains_no_trust_by_way_of_a_local_service() {
 }
 
 #[tokio::test]
-async fn a_property_says_whose_requests_reach_a_client() {
+async fn iq_senders_property_controls_who_can_query_client() {
     let harness = Harness::open().await;
-    let _others = OtherServers::of(&harness.router);
+    let _others = FakeRemoteServers::attach(&harness.router);
     let mut balcony = harness.online(JULIET).await;
     let mut random = harness.online("juliet@localhost/random").await;
     random.session.set_flag(UNGUESSABLE_RESOURCE);
@@ -204,30 +211,28 @@ async fn a_property_says_whose_requests_reach_a_client() {
             &mut balcony
         };
         let mut found = String::new();
-        for (letter, iq_senders) in [
+        for (ch, iq_senders) in [
             ('c', IqSenders::Contacts),
             ('u', IqSenders::Usual),
             ('e', IqSenders::Everybody),
         ] {
             let senders = Vec::new();
-            harness.router.trust_policy().set_trust(TrustSettings {
+            harness.router.trust_policy().set_settings(TrustSettings {
                 senders,
                 iq_senders,
                 ..TrustSettings::default()
             });
             client.skips();
             let head = format!("type='get' id='q' from='{from}' to='juliet@localhost/{resource}'");
-            harness
-                .arrives(&format!("<iq {head}><query xmlns='urn:x'/></iq>"))
-                .await;
-            found.extend(client.next_stanza().map(|_| letter));
+            harness.inject(&format!("<iq {head}><query xmlns='urn:x'/></iq>")).await;
+            found.extend(client.next_stanza().map(|_| ch));
         }
         assert_eq!(found, expected, "{from} to {resource}");
     }
 }
 
 #[tokio::test]
-async fn an_administrator_opens_a_bot_or_a_host_to_the_requests_of_guests() {
+async fn iq_recipients_property_lets_guests_query_bot_or_host() {
     let harness = Harness::open().await;
     let mut guest = harness.guest("guest@localhost/x").await;
     let mut bot = harness.online("leader@localhost/bot").await;
@@ -237,7 +242,7 @@ async fn an_administrator_opens_a_bot_or_a_host_to_the_requests_of_guests() {
         ("leader@localhost", [true, false]),
         ("localhost", [true, true]),
     ] {
-        harness.router.trust_policy().set_trust(TrustSettings {
+        harness.router.trust_policy().set_settings(TrustSettings {
             iq_recipients: vec![jid(open)],
             ..TrustSettings::default()
         });

@@ -2,7 +2,7 @@
 
 use im::{PrivateSettings, Settings, VcardAudience, VcardSettings};
 use protocol::Condition;
-use testkit::{refusals::refused, test_router::Harness};
+use testkit::{stanza_errors::send_expecting_error, test_router::Harness};
 
 const ROMEO: &str = "romeo@localhost/orchard";
 const CARD: &str = "<vCard xmlns='vcard-temp'><FN>Romeo &amp; co</FN><N><FAMILY>Montague</FAMILY></N></vCard>";
@@ -12,17 +12,17 @@ fn result(payload: &str, from: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_vcard_is_returned_as_it_was_stored() {
+async fn vcard_round_trips_unchanged() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
     let get = "<iq type='get' id='q'><vCard xmlns='vcard-temp'/></iq>";
-    romeo.asks(get, &result("<vCard xmlns='vcard-temp'/>", "")).await;
+    romeo.requests(get, &result("<vCard xmlns='vcard-temp'/>", "")).await;
     romeo
-        .asks(&format!("<iq type='set' id='q'>{CARD}</iq>"), &result("", ""))
+        .requests(&format!("<iq type='set' id='q'>{CARD}</iq>"), &result("", ""))
         .await;
-    romeo.asks(get, &result(CARD, "")).await;
+    romeo.requests(get, &result(CARD, "")).await;
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='q' to='romeo@localhost'><vCard xmlns='vcard-temp'/></iq>",
             &result(CARD, "from='romeo@localhost'"),
         )
@@ -30,7 +30,7 @@ async fn a_vcard_is_returned_as_it_was_stored() {
 }
 
 #[tokio::test]
-async fn a_vcard_above_the_size_limit_is_refused_and_the_old_one_stays() {
+async fn oversized_vcard_is_rejected_and_old_one_kept() {
     let vcard = VcardSettings {
         max_bytes: 200,
         ..VcardSettings::default()
@@ -42,15 +42,15 @@ async fn a_vcard_above_the_size_limit_is_refused_and_the_old_one_stays() {
     .await;
     let mut romeo = harness.client(ROMEO).await;
     romeo
-        .asks(&format!("<iq type='set' id='q'>{CARD}</iq>"), &result("", ""))
+        .requests(&format!("<iq type='set' id='q'>{CARD}</iq>"), &result("", ""))
         .await;
     let large = format!(
         "<iq type='set' id='q'><vCard xmlns='vcard-temp'><PHOTO>{}</PHOTO></vCard></iq>",
         "A".repeat(200)
     );
-    assert_eq!(refused(&mut romeo, &large).await, Condition::NotAcceptable);
+    assert_eq!(send_expecting_error(&mut romeo, &large).await, Condition::NotAcceptable);
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='q'><vCard xmlns='vcard-temp'/></iq>",
             &result(CARD, ""),
         )
@@ -71,7 +71,7 @@ async fn vcards_are_visible_only_to_contacts_if_configured() {
     let mut juliet = harness.client("juliet@localhost/balcony").await;
     juliet.sends(&format!("<iq type='set' id='q'>{CARD}</iq>")).await;
     let mut romeo = harness.client(ROMEO).await;
-    let ask = |to: &str| format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
+    let get_vcard = |to: &str| format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
     let unavailable = |from: &str| {
         format!(
             "<iq type='error' id='q' from='{from}' to='{ROMEO}'><error type='cancel'>\
@@ -80,9 +80,9 @@ async fn vcards_are_visible_only_to_contacts_if_configured() {
     };
     // The reply does not reveal whether the account exists.
     for to in ["juliet@localhost", "nobody@localhost"] {
-        romeo.asks(&ask(to), &unavailable(to)).await;
+        romeo.requests(&get_vcard(to), &unavailable(to)).await;
         assert_eq!(
-            refused(&mut romeo, &format!("<iq type='set' id='q' to='{to}'>{CARD}</iq>")).await,
+            send_expecting_error(&mut romeo, &format!("<iq type='set' id='q' to='{to}'>{CARD}</iq>")).await,
             Condition::Forbidden
         );
     }
@@ -90,10 +90,10 @@ async fn vcards_are_visible_only_to_contacts_if_configured() {
         .sends("<iq type='set' id='s'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
         .await;
     romeo
-        .asks(&ask("juliet@localhost"), &result(CARD, "from='juliet@localhost'"))
+        .requests(&get_vcard("juliet@localhost"), &result(CARD, "from='juliet@localhost'"))
         .await;
     assert_eq!(
-        refused(
+        send_expecting_error(
             &mut romeo,
             &format!("<iq type='set' id='q' to='juliet@localhost'>{CARD}</iq>")
         )
@@ -106,12 +106,12 @@ async fn vcards_are_visible_only_to_contacts_if_configured() {
         .sends("<iq type='set' id='s'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
         .await;
     romeo
-        .asks(&ask("tybalt@localhost"), &unavailable("tybalt@localhost"))
+        .requests(&get_vcard("tybalt@localhost"), &unavailable("tybalt@localhost"))
         .await;
 }
 
 #[tokio::test]
-async fn vcards_are_visible_to_everybody_and_changed_only_by_their_owner() {
+async fn vcards_are_public_but_writable_only_by_owner() {
     let harness = Harness::open().await;
     let mut juliet = harness.client("juliet@localhost/balcony").await;
     juliet.sends(&format!("<iq type='set' id='q'>{CARD}</iq>")).await;
@@ -120,14 +120,22 @@ async fn vcards_are_visible_to_everybody_and_changed_only_by_their_owner() {
     // An account without a vCard looks as if it did not exist.
     for to in ["paris@localhost", "nobody@localhost"] {
         let get = format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
-        assert_eq!(refused(&mut romeo, &get).await, Condition::ServiceUnavailable, "{get}");
+        assert_eq!(
+            send_expecting_error(&mut romeo, &get).await,
+            Condition::ServiceUnavailable,
+            "{get}"
+        );
     }
     for to in ["juliet@localhost", "paris@localhost", "nobody@localhost"] {
         let set = format!("<iq type='set' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>");
-        assert_eq!(refused(&mut romeo, &set).await, Condition::Forbidden, "{set}");
+        assert_eq!(
+            send_expecting_error(&mut romeo, &set).await,
+            Condition::Forbidden,
+            "{set}"
+        );
     }
     romeo
-        .asks(
+        .requests(
             "<iq type='get' id='q' to='juliet@localhost'><vCard xmlns='vcard-temp'/></iq>",
             &result(CARD, "from='juliet@localhost'"),
         )
@@ -147,21 +155,21 @@ async fn private_xml_is_stored_by_element_name_and_namespace() {
     let stored = "<storage xmlns='storage:bookmarks'><conference jid='a@b' name='&lt;&apos;&gt;'/></storage>";
     let other = "<storage xmlns='urn:other'>text</storage>";
     let nothing = "<storage xmlns='storage:bookmarks'/>";
-    let answer = |inside: &str| result(&format!("<query xmlns='jabber:iq:private'>{inside}</query>"), "");
-    romeo.asks(&private("get", nothing), &answer(nothing)).await;
+    let response = |inside: &str| result(&format!("<query xmlns='jabber:iq:private'>{inside}</query>"), "");
+    romeo.requests(&private("get", nothing), &response(nothing)).await;
     romeo
-        .asks(&private("set", &format!("{stored}{other}")), &result("", ""))
+        .requests(&private("set", &format!("{stored}{other}")), &result("", ""))
         .await;
-    romeo.asks(&private("get", nothing), &answer(stored)).await;
+    romeo.requests(&private("get", nothing), &response(stored)).await;
     romeo
-        .asks(&private("get", "<storage xmlns='urn:other'/>"), &answer(other))
+        .requests(&private("get", "<storage xmlns='urn:other'/>"), &response(other))
         .await;
-    romeo.asks(&private("set", nothing), &result("", "")).await;
-    romeo.asks(&private("get", nothing), &answer(nothing)).await;
+    romeo.requests(&private("set", nothing), &result("", "")).await;
+    romeo.requests(&private("get", nothing), &response(nothing)).await;
 }
 
 #[tokio::test]
-async fn invalid_private_xml_is_refused() {
+async fn invalid_private_xml_is_rejected() {
     let harness = Harness::with(Settings {
         private: PrivateSettings { max_bytes: 100 },
         ..Settings::default()
@@ -177,40 +185,43 @@ async fn invalid_private_xml_is_refused() {
         ("set", "<a xmlns=''/>", "not-acceptable"),
     ] {
         assert_eq!(
-            refused(&mut romeo, &private(kind, inside)).await.as_str(),
+            send_expecting_error(&mut romeo, &private(kind, inside)).await.as_str(),
             condition,
             "{kind} {inside}"
         );
     }
-    let sixty = "x".repeat(40);
+    let filler = "x".repeat(40);
     romeo
-        .asks(
-            &private("set", &format!("<a xmlns='urn:a'>{sixty}</a>")),
+        .requests(
+            &private("set", &format!("<a xmlns='urn:a'>{filler}</a>")),
             &result("", ""),
         )
         .await;
     assert_eq!(
-        refused(&mut romeo, &private("set", &format!("<b xmlns='urn:b'>{sixty}</b>"))).await,
+        send_expecting_error(&mut romeo, &private("set", &format!("<b xmlns='urn:b'>{filler}</b>"))).await,
         Condition::ResourceConstraint
     );
     romeo
-        .asks(
-            &private("set", &format!("<a xmlns='urn:a'>{sixty}!</a>")),
+        .requests(
+            &private("set", &format!("<a xmlns='urn:a'>{filler}!</a>")),
             &result("", ""),
         )
         .await;
     // Storing several elements is atomic.
     assert_eq!(
-        refused(
+        send_expecting_error(
             &mut romeo,
-            &private("set", &format!("<c xmlns='urn:c'>text</c><d xmlns='urn:d'>{sixty}</d>"))
+            &private(
+                "set",
+                &format!("<c xmlns='urn:c'>text</c><d xmlns='urn:d'>{filler}</d>")
+            )
         )
         .await,
         Condition::ResourceConstraint
     );
     let nothing = "<c xmlns='urn:c'/>";
     romeo
-        .asks(
+        .requests(
             &private("get", nothing),
             &result(&format!("<query xmlns='jabber:iq:private'>{nothing}</query>"), ""),
         )
@@ -227,7 +238,11 @@ async fn private_xml_of_other_accounts_is_inaccessible() {
             let request = format!(
                 "<iq type='{kind}' id='q' to='{to}'><query xmlns='jabber:iq:private'><a xmlns='urn:a'/></query></iq>"
             );
-            assert_eq!(refused(&mut romeo, &request).await.as_str(), condition, "{request}");
+            assert_eq!(
+                send_expecting_error(&mut romeo, &request).await.as_str(),
+                condition,
+                "{request}"
+            );
         }
     }
 }
@@ -242,11 +257,15 @@ async fn anonymous_users_cannot_store_data() {
         format!("<iq type='set' id='q'>{CARD}</iq>"),
         "<iq type='set' id='q'><block xmlns='urn:xmpp:blocking'><item jid='a@b'/></block></iq>".to_owned(),
     ] {
-        assert_eq!(refused(&mut guest, &request).await, Condition::NotAllowed, "{request}");
+        assert_eq!(
+            send_expecting_error(&mut guest, &request).await,
+            Condition::NotAllowed,
+            "{request}"
+        );
     }
 }
 
 testkit::across_nodes![
     vcards_are_visible_only_to_contacts_if_configured,
-    vcards_are_visible_to_everybody_and_changed_only_by_their_owner,
+    vcards_are_public_but_writable_only_by_owner,
 ];

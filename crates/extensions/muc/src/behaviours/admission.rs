@@ -14,7 +14,7 @@ pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
             "you are banned from this room",
         ));
     }
-    check_open(request)?;
+    check_unlocked(request)?;
     // §7.2.6.
     if request.room.config.is_members_only && affiliation < Affiliation::Member {
         return Err(StanzaError::with_text(
@@ -27,12 +27,12 @@ pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
 
 /// Unlocks a new room. Some clients never configure the rooms they create, so the first message or invitation counts as
 /// accepting the default configuration.
-pub(super) fn open(request: &mut RoomRequest<'_>) {
+pub(super) fn unlock(request: &mut RoomRequest<'_>) {
     request.room.is_locked = false;
 }
 
 /// Rejects anyone but an owner with `item-not-found` while the room is locked (§7.2.10).
-pub(super) fn check_open(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
+pub(super) fn check_unlocked(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     if !request.room.is_locked || request.may(Right::Configure) {
         return Ok(());
     }

@@ -5,7 +5,7 @@ use protocol::{Condition, Element, PresenceType, Stanza, StanzaError, ns, sasl::
 use crate::{
     notification::{Notification, configuration_message, status},
     rights::Right,
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
     state::RoomState,
 };
 
@@ -13,8 +13,8 @@ use crate::{
 const MAX_BYTES: usize = 128 * 1024;
 
 /// Responds with the room's vCard.
-pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
-    let vcard = request.facts.vcard.clone().map(Answer::Result);
+pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
+    let vcard = request.facts.vcard.clone().map(Reply::Result);
     vcard.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "this room has no vCard"))
 }
 
@@ -40,20 +40,20 @@ pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), S
     request
         .output
         .notifications
-        .push(Notification::to_everybody(presence(request.room)));
+        .push(Notification::broadcast(presence(request.room)));
     Ok(())
 }
 
 /// Sends the avatar hash to an occupant who has just joined.
 pub(super) fn send(request: &mut RoomRequest<'_>) {
     if request.room.avatar_hash.is_some() {
-        request.tell(request.sender, presence(request.room));
+        request.send_to(request.sender, presence(request.room));
     }
 }
 
 /// Builds the room's own presence with the avatar hash (XEP-0153). Many clients discover the avatar only this way.
 fn presence(room: &RoomState) -> Stanza {
-    let mut presence = Stanza::presence(PresenceType::Available).from(room.address.clone());
+    let mut presence = Stanza::presence(PresenceType::Available).from(room.jid.clone());
     avatar::set_id(&mut presence, room.avatar_hash.as_deref().unwrap_or_default());
     presence
 }
@@ -63,6 +63,6 @@ pub(crate) fn hash(vcard: &Element) -> Option<String> {
     let photo = vcard.find("PHOTO", ns::VCARD)?;
     let encoded = photo.find("BINVAL", ns::VCARD)?.own_text();
     let encoded: String = encoded.split_whitespace().collect();
-    let picture = data_encoding::BASE64.decode(encoded.as_bytes()).ok()?;
-    Some(data_encoding::HEXLOWER.encode(&Hash::Sha1.digest(&picture)))
+    let image = data_encoding::BASE64.decode(encoded.as_bytes()).ok()?;
+    Some(data_encoding::HEXLOWER.encode(&Hash::Sha1.digest(&image)))
 }

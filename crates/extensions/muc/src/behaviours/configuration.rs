@@ -19,7 +19,7 @@ use crate::{
     occupants::Occupant,
     request::Destruction,
     rights::Right,
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
 };
 
 /// Form fields that hold an entire affiliation list. Owners are applied first so that no user ends up on both lists.
@@ -33,41 +33,41 @@ const LISTS: [(&str, StaticText, Affiliation); 2] = [
 ];
 
 /// Responds with the configuration form.
-pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
+pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     request.require(Right::Configure)?;
     let lists = LISTS.iter().map(|(var, label, affiliation)| {
         let users = request.room.affiliations.list(*affiliation);
-        let users = users.map(|(address, _)| address.as_str());
+        let users = users.map(|(jid, _)| jid.as_str());
         Field::new(var, FieldKind::JidMulti).label(label.0).values_from(users)
     });
     let mut form = request.room.config.form();
     form.fields.extend(lists);
     let mut form = form.to_element();
     add_validation(&mut form);
-    Ok(Answer::Result(Element::new("query", ns::MUC_OWNER).child(form)))
+    Ok(Reply::Result(Element::new("query", ns::MUC_OWNER).child(form)))
 }
 
 /// Applies a submitted configuration form. The first submission unlocks a new room (§10.1.2).
 pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     request.require(Right::Configure)?;
-    if is_service(request.sender, &request.room.address) {
-        check_names(form)?;
+    if is_service(request.sender, &request.room.jid) {
+        check_field_names(form)?;
     }
 
     let before = Arc::clone(&request.room.config);
-    let changed = before.changed_by(form)?;
+    let changed = before.with_form(form)?;
     request.room.is_locked = false;
-    let codes = codes(&before, &changed);
+    let codes = status_codes(&before, &changed);
     if changed != *before {
         request.room.config = Arc::new(changed);
     }
     change_lists(request, form)?;
 
     if request.room.config.is_members_only && !before.is_members_only {
-        remove_strangers(request);
+        remove_non_members(request);
     }
     if request.room.config.visible_roles != before.visible_roles {
-        show_and_hide(request, &before);
+        update_visibility(request, &before);
     }
     if !codes.is_empty() {
         request
@@ -79,7 +79,7 @@ pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<()
 }
 
 /// Rejects unknown form fields, to catch a server administrator's typos. Clients are allowed to send unknown fields.
-fn check_names(form: &Form) -> Result<(), StanzaError> {
+fn check_field_names(form: &Form) -> Result<(), StanzaError> {
     let is_list = |var: &str| LISTS.iter().any(|(list, ..)| *list == var);
     let is_known = |var: &str| var == "FORM_TYPE" || is_list(var) || Config::has_setting(var);
     let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
@@ -123,9 +123,9 @@ pub(super) fn cancel(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
 }
 
 /// Returns the status codes that announce a configuration change (§10.2.1).
-fn codes(before: &Config, after: &Config) -> Vec<u16> {
+fn status_codes(before: &Config, after: &Config) -> Vec<u16> {
     let mut codes = Vec::new();
-    if before.addresses_for != after.addresses_for {
+    if before.real_jids_visible_to != after.real_jids_visible_to {
         codes.push(match after.is_non_anonymous() {
             true => status::NOW_NON_ANONYMOUS,
             false => status::NOW_SEMI_ANONYMOUS,
@@ -133,7 +133,7 @@ fn codes(before: &Config, after: &Config) -> Vec<u16> {
     }
     let has_other_changes = *before
         != Config {
-            addresses_for: before.addresses_for,
+            real_jids_visible_to: before.real_jids_visible_to,
             ..after.clone()
         };
     if has_other_changes {
@@ -146,40 +146,41 @@ fn change_lists(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), Stanza
     let before = Arc::clone(&request.room.affiliations);
     for (var, _, affiliation) in LISTS {
         let Some(field) = form.find(var) else { continue };
-        let addresses = field.values.iter().filter(|address| !address.trim().is_empty());
-        let addresses = addresses.map(|address| address.trim().parse::<Jid>().map(|address| address.to_bare()));
-        let addresses: Result<BTreeSet<Jid>, _> = addresses.collect();
-        let addresses = addresses
-            .map_err(|_| StanzaError::with_text(Condition::NotAcceptable, "the list contains an invalid JID"))?;
-        if addresses.iter().any(|address| address.local().is_none()) {
+        let jids = field.values.iter().filter(|jid| !jid.trim().is_empty());
+        let jids = jids.map(|jid| jid.trim().parse::<Jid>().map(|jid| jid.to_bare()));
+        let jids: Result<BTreeSet<Jid>, _> = jids.collect();
+        let jids =
+            jids.map_err(|_| StanzaError::with_text(Condition::NotAcceptable, "the list contains an invalid JID"))?;
+        if jids.iter().any(|jid| jid.local().is_none()) {
             return Err(StanzaError::with_text(
                 Condition::NotAcceptable,
                 "a whole domain cannot have this affiliation",
             ));
         }
-        membership::replace_list(request, affiliation, &addresses)?;
+        membership::replace_list(request, affiliation, &jids)?;
     }
     membership::check_owners(request, &before)
 }
 
 /// Removes all non-members from a room that has become members-only (§10.2).
-fn remove_strangers(request: &mut RoomRequest<'_>) {
-    let is_stranger = |occupant: &&Arc<Occupant>| request.room.affiliations.of(&occupant.user) < Affiliation::Member;
-    let strangers: Vec<_> = request.room.occupants.iter().filter(is_stranger).cloned().collect();
-    for stranger in strangers {
+fn remove_non_members(request: &mut RoomRequest<'_>) {
+    let is_non_member =
+        |occupant: &&Arc<Occupant>| request.room.affiliations.effective(&occupant.user) < Affiliation::Member;
+    let non_members: Vec<_> = request.room.occupants.iter().filter(is_non_member).cloned().collect();
+    for stranger in non_members {
         leave::remove(request, &stranger, &Cause::code(status::NOW_MEMBERS_ONLY));
     }
 }
 
 /// Broadcasts available or unavailable presence for occupants whose role has become visible or hidden.
-fn show_and_hide(request: &mut RoomRequest<'_>, before: &Config) {
+fn update_visibility(request: &mut RoomRequest<'_>, before: &Config) {
     let occupants: Vec<_> = request.room.occupants.iter().cloned().collect();
     for occupant in occupants {
         match (
             before.visible_roles.contains(&occupant.role),
             request.room.is_visible(occupant.role),
         ) {
-            (false, true) => request.tell_others(&occupant, PresenceType::Available, &Cause::default()),
+            (false, true) => request.notify_others(&occupant, PresenceType::Available, &Cause::default()),
             (true, false) => request.hide(&occupant, &Cause::default()),
             _ => {}
         }

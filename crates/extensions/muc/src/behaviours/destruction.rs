@@ -8,7 +8,7 @@ use protocol::{
 use crate::{notification::status, request::Destruction, rights::Right, room_request::RoomRequest};
 
 /// Handles an owner's request to destroy the room.
-pub(super) fn request(request: &mut RoomRequest<'_>, destruction: &Destruction) -> Result<(), StanzaError> {
+pub(super) fn handle(request: &mut RoomRequest<'_>, destruction: &Destruction) -> Result<(), StanzaError> {
     request.require(Right::Configure)?;
     destroy(request, destruction);
     Ok(())
@@ -16,18 +16,18 @@ pub(super) fn request(request: &mut RoomRequest<'_>, destruction: &Destruction) 
 
 /// Removes all occupants and destroys the room. Each session receives only its own unavailable presence.
 pub(super) fn destroy(request: &mut RoomRequest<'_>, destruction: &Destruction) {
-    remove_everybody(request, Some(element(destruction)));
+    remove_all_occupants(request, Some(destroy_element(destruction)));
     request.output.destroyed = Some(destruction.clone());
 }
 
 /// Destroys a room whose creator left while it was still locked.
 // COMPAT(Smack, 4.5): `leave()` blocks until it times out if the response contains the `<destroy/>` from §10.1.3.
 pub(super) fn abandon(request: &mut RoomRequest<'_>) {
-    remove_everybody(request, None);
+    remove_all_occupants(request, None);
     request.output.destroyed = Some(Destruction::default());
 }
 
-fn remove_everybody(request: &mut RoomRequest<'_>, notification: Option<Element>) {
+fn remove_all_occupants(request: &mut RoomRequest<'_>, notification: Option<Element>) {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),
@@ -37,14 +37,14 @@ fn remove_everybody(request: &mut RoomRequest<'_>, notification: Option<Element>
     let occupants = std::mem::take(&mut request.room.occupants);
     for occupant in occupants.iter() {
         let mut presence = Stanza::presence(PresenceType::Unavailable)
-            .from(occupant.address.clone())
+            .from(occupant.occupant_jid.clone())
             .child(&x);
-        request.repeat_id(occupant, &mut presence);
-        request.tell_occupant(occupant, presence);
+        request.reflect_id(occupant, &mut presence);
+        request.send_to_occupant(occupant, presence);
     }
 }
 
-fn element(destruction: &Destruction) -> Element {
+fn destroy_element(destruction: &Destruction) -> Element {
     let password = destruction.password.iter();
     let reason = destruction.reason.iter();
     Element::new("destroy", ns::MUC_USER)

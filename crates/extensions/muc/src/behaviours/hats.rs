@@ -16,13 +16,13 @@ use crate::{
     hats::Hat,
     notification::Cause,
     occupants::Occupant,
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
 };
 
 /// Command node for assigning a hat.
-const GIVE: &str = "urn:xmpp:hats:commands:don";
+const ASSIGN: &str = "urn:xmpp:hats:commands:don";
 /// Command node for removing a hat.
-const TAKE: &str = "urn:xmpp:hats:commands:doff";
+const REMOVE: &str = "urn:xmpp:hats:commands:doff";
 const FORM: &str = "urn:xmpp:hats:commands";
 const USER: &str = "accountjid";
 const URI: &str = "hat";
@@ -31,23 +31,27 @@ const TITLE: &str = "hat_title";
 const TEXT_MAX_BYTES: usize = 300;
 
 /// Lists the commands available to the sender.
-pub(super) fn commands(request: &RoomRequest<'_>) -> Answer {
+pub(super) fn commands(request: &RoomRequest<'_>) -> Reply {
     let command = |(node, name): (&str, &str)| Item {
-        jid: request.room.address.clone(),
+        jid: request.room.jid.clone(),
         node: Some(node.to_owned()),
         name: Some(name.to_owned()),
     };
-    let all = [(GIVE, "Assign a hat"), (TAKE, "Remove a hat")];
+    let all = [(ASSIGN, "Assign a hat"), (REMOVE, "Remove a hat")];
     let items = Items {
         node: Some(ns::COMMANDS.to_owned()),
-        items: if may_manage(request) { all.into_iter().map(command).collect() } else { Vec::new() },
+        items: if may_manage(request) {
+            all.into_iter().map(command).collect()
+        } else {
+            Vec::new()
+        },
     };
-    Answer::Result(items.to_element())
+    Reply::Result(items.to_element())
 }
 
 /// Executes a command, or responds with its form if none was submitted.
-pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<Answer, StanzaError> {
-    if ![GIVE, TAKE].contains(&command.node.as_str()) {
+pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<Reply, StanzaError> {
+    if ![ASSIGN, REMOVE].contains(&command.node.as_str()) {
         return Err(Condition::ItemNotFound.into());
     }
     if !may_manage(request) {
@@ -78,7 +82,7 @@ pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<An
         notes: Vec::new(),
         form,
     };
-    Ok(Answer::Result(response.to_element()))
+    Ok(Reply::Result(response.to_element()))
 }
 
 fn may_manage(request: &RoomRequest<'_>) -> bool {
@@ -87,14 +91,14 @@ fn may_manage(request: &RoomRequest<'_>) -> bool {
 
 fn form(node: &str) -> Form {
     let text = |var, label| Field::new(var, FieldKind::TextSingle).label(label);
-    let form = Form::of_type(FormKind::Form, FORM)
+    let form = Form::with_form_type(FormKind::Form, FORM)
         .field(
             Field::new(USER, FieldKind::JidSingle)
                 .label("User's chat address")
                 .required(),
         )
         .field(text(URI, "Hat URI").required());
-    if node == TAKE {
+    if node == REMOVE {
         return form.title("Remove a hat");
     }
     form.title("Assign a hat")
@@ -104,15 +108,15 @@ fn form(node: &str) -> Form {
 fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), StanzaError> {
     let user = form.get(USER).and_then(|user| user.trim().parse::<Jid>().ok());
     let user = user.filter(|user| user.local().is_some()).map(|user| user.to_bare());
-    let user = user.ok_or_else(|| refused("the user's chat address is missing or invalid"))?;
+    let user = user.ok_or_else(|| not_acceptable("the user's chat address is missing or invalid"))?;
     let uri = form.get(URI).unwrap_or_default().trim().to_owned();
     if uri.is_empty() || uri.len() > TEXT_MAX_BYTES || uri.contains(char::is_whitespace) {
-        return Err(refused("the hat URI is missing or invalid"));
+        return Err(not_acceptable("the hat URI is missing or invalid"));
     }
 
     let hats = &mut Arc::make_mut(&mut request.room.config).hats;
-    if node == TAKE {
-        if !hats.take(&user, &uri) {
+    if node == REMOVE {
+        if !hats.remove(&user, &uri) {
             return Err(StanzaError::with_text(
                 Condition::ItemNotFound,
                 "the user does not have this hat",
@@ -122,26 +126,26 @@ fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), 
         let title = form.get(TITLE).map(str::trim).filter(|title| !title.is_empty());
         let title = title.or_else(|| hats.title(&uri)).map(str::to_owned);
         let title = title.filter(|title| title.len() <= TEXT_MAX_BYTES);
-        let title = title.ok_or_else(|| refused("the hat title is missing or too long"))?;
+        let title = title.ok_or_else(|| not_acceptable("the hat title is missing or too long"))?;
         let user = user.clone();
-        if !hats.give(Hat { user, uri, title }) {
-            return Err(refused("too many hats"));
+        if !hats.assign(Hat { user, uri, title }) {
+            return Err(not_acceptable("too many hats"));
         }
     }
-    show(request, &user);
+    broadcast_presence(request, &user);
     Ok(())
 }
 
-fn refused(text: &'static str) -> StanzaError {
+fn not_acceptable(text: &'static str) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text)
 }
 
 /// Rebroadcasts the user's presence so that all occupants see the updated hats.
-fn show(request: &mut RoomRequest<'_>, user: &Jid) {
+fn broadcast_presence(request: &mut RoomRequest<'_>, user: &Jid) {
     let occupants = request.room.occupants.iter().filter(|occupant| occupant.user == *user);
     for occupant in occupants.cloned().collect::<Vec<_>>() {
         let occupant = request.put(Occupant::clone(&occupant));
-        request.tell_others(&occupant, PresenceType::Available, &Cause::default());
-        request.tell_self(&occupant, PresenceType::Available, &Cause::default(), &[]);
+        request.notify_others(&occupant, PresenceType::Available, &Cause::default());
+        request.notify_self(&occupant, PresenceType::Available, &Cause::default(), &[]);
     }
 }

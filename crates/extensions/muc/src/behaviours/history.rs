@@ -8,7 +8,7 @@ use protocol::Stanza;
 use storage::{LogId, ServerClock};
 
 use crate::{
-    logged::{Logged, is_subject_change},
+    logged::{LoggedMessage, is_subject_change},
     request::HistoryLimits,
     room_request::RoomRequest,
     state::RoomState,
@@ -22,7 +22,7 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
     let messages: Vec<Stanza> = newest_first(request.room)
         .take(count)
         .take_while(|message| clock.time_of(message.id) >= earliest)
-        .map(|message| message.old(&request.room.address, clock))
+        .map(|message| message.to_delayed(&request.room.jid, clock))
         .take_while(|message| {
             let rest = bytes_left.checked_sub(message.to_xml().len());
             bytes_left = rest.unwrap_or_default();
@@ -30,7 +30,7 @@ pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
         })
         .collect();
     for message in messages.into_iter().rev() {
-        request.tell(request.sender, message);
+        request.send_to(request.sender, message);
     }
 }
 
@@ -51,12 +51,12 @@ fn range(room: &RoomState, limits: HistoryLimits, now: Timestamp) -> (usize, Tim
     (count, within_secs.max(limits.since).unwrap_or(Timestamp::MIN))
 }
 
-fn newest_first(room: &RoomState) -> impl Iterator<Item = &Arc<Logged>> {
+fn newest_first(room: &RoomState) -> impl Iterator<Item = &Arc<LoggedMessage>> {
     let messages = room.messages.iter().rev();
     messages.filter(|message| !is_subject_change(&message.stanza))
 }
 
 /// Evicts cached messages that a server administrator has deleted. The subject is kept.
-pub(super) fn forget(request: &mut RoomRequest<'_>, before: LogId) {
-    Arc::make_mut(&mut request.room.messages).forget(before);
+pub(super) fn evict_before(request: &mut RoomRequest<'_>, before: LogId) {
+    Arc::make_mut(&mut request.room.messages).evict_before(before);
 }

@@ -13,7 +13,7 @@ use super::hats;
 use crate::{
     directory,
     rights::Right,
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
     state::RoomState,
 };
 
@@ -44,17 +44,17 @@ const FEATURES: [&str; 17] = [
 ];
 
 /// Responds to a `disco#info` query.
-pub(super) fn info(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
+pub(super) fn info(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Reply, StanzaError> {
     let info = match node {
         None => room_info(request),
         Some(OWN_NICKNAME) => own_nickname(request),
         Some(_) => return Err(Condition::ItemNotFound.into()),
     };
-    Ok(Answer::Result(info.to_element()))
+    Ok(Reply::Result(info.to_element()))
 }
 
 /// Responds to a `disco#items` query with the occupants or commands that the sender is allowed to see.
-pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
+pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Reply, StanzaError> {
     match node {
         None => {}
         Some(ns::COMMANDS) => return Ok(hats::commands(request)),
@@ -67,14 +67,14 @@ pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Ans
         node: None,
         items: visible
             .map(|occupant| Item {
-                jid: occupant.address.clone(),
+                jid: occupant.occupant_jid.clone(),
                 node: None,
                 name: None,
             })
             .collect(),
     };
-    directory::shorten(&mut items.items, request.facts.list_bytes_max);
-    Ok(Answer::Result(items.to_element()))
+    directory::truncate_to_size(&mut items.items, request.facts.list_bytes_max);
+    Ok(Reply::Result(items.to_element()))
 }
 
 fn own_nickname(request: &RoomRequest<'_>) -> Info {
@@ -100,11 +100,15 @@ fn room_info(request: &RoomRequest<'_>) -> Info {
         (room.is_password_protected, "muc_passwordprotected", "muc_unsecured"),
         (room.is_non_anonymous(), "muc_nonanonymous", "muc_semianonymous"),
     ];
-    let kinds = kinds.map(|(is_so, yes, no)| if is_so { yes } else { no });
+    let kinds = kinds.map(|(is_enabled, yes, no)| if is_enabled { yes } else { no });
     let registration = room.allows_registration.then_some(ns::REGISTER);
-    let archive: &[&str] = if room.is_archived { request.facts.archive_features } else { &[] };
+    let archive: &[&str] = if room.is_archived {
+        request.facts.archive_features
+    } else {
+        &[]
+    };
     let name = match room.title.as_str() {
-        "" => request.room.address.local().unwrap_or_default(),
+        "" => request.room.jid.local().unwrap_or_default(),
         title => title,
     };
     Info {
@@ -126,15 +130,15 @@ fn form(request: &RoomRequest<'_>) -> Form {
     let room = &request.room.config;
     let subject = request.may(Right::ReadArchive).then(|| subject(request.room)).flatten();
     let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
-    let picture = request.room.avatar_hash.as_deref().map(str::to_owned);
+    let avatar_hash = request.room.avatar_hash.as_deref().map(str::to_owned);
     let fields = [
         ("muc#roominfo_subject", subject),
         ("muc#roominfo_subjectmod", flag(room.participants_may_change_subject)),
         ("muc#roominfo_occupants", Some(request.room.occupants.len().to_string())),
         ("muc#roominfo_lang", Some(room.language.clone())),
-        ("muc#roominfo_avatarhash", picture.clone()),
+        ("muc#roominfo_avatarhash", avatar_hash.clone()),
         // Gajim still expects this field name, which predates XEP-0486.
-        ("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", picture),
+        ("{http://modules.prosody.im/mod_vcard_muc}avatar#sha1", avatar_hash),
         ("muc#roominfo_slow_mode_duration", Some(room.slow_mode_secs.to_string())),
         ("muc#maxhistoryfetch", Some(room.history_max.to_string())),
         ("muc#roomconfig_pubsub", Some(room.pubsub_node.clone())),
@@ -142,19 +146,19 @@ fn form(request: &RoomRequest<'_>) -> Form {
     ];
     // Include the name and description even if empty, so that clients can detect an unnamed room.
     let text = |var, value: &String| Field::new(var, FieldKind::TextSingle).value(value.clone());
-    let mut form = Form::of_type(FormKind::Result, INFO_FORM)
+    let mut form = Form::with_form_type(FormKind::Result, INFO_FORM)
         .field(text("muc#roomconfig_roomname", &room.title))
         .field(text("muc#roominfo_description", &room.description));
-    let known = fields
+    let non_empty = fields
         .into_iter()
         .filter_map(|(var, value)| Some((var, value.filter(|value| !value.is_empty())?)));
     form.fields
-        .extend(known.map(|(var, value)| Field::new(var, kind_of(var)).value(value)));
+        .extend(non_empty.map(|(var, value)| Field::new(var, field_kind(var)).value(value)));
     form
 }
 
 /// Returns a field's registered type (XEP-0045 §15.5, XEP-0486), which client libraries validate.
-fn kind_of(var: &str) -> FieldKind {
+fn field_kind(var: &str) -> FieldKind {
     match var {
         "muc#roominfo_subjectmod" | "muc#roomconfig_allowinvites" => FieldKind::Boolean,
         "muc#roominfo_avatarhash" => FieldKind::TextMulti,

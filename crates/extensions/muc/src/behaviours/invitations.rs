@@ -8,7 +8,7 @@ use crate::{
     request::Invitation,
     rights::Right,
     room_request::{Invitee, RoomRequest},
-    standing::Standing,
+    trust_level::TrustLevel,
 };
 
 /// Forwards the sender's invitations. In a members-only room, the invitees also become members.
@@ -20,10 +20,10 @@ pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) 
             "you may not invite others to this room",
         ));
     }
-    if request.facts.standing == Standing::Stranger && request.privileges().affiliation < Affiliation::Member {
+    if request.facts.trust_level == TrustLevel::Stranger && request.privileges().affiliation < Affiliation::Member {
         check_stranger(request, invitations)?;
     }
-    admission::open(request);
+    admission::unlock(request);
     for invitation in invitations {
         invite_one(request, invitation)?;
     }
@@ -55,7 +55,7 @@ fn invite_one(request: &mut RoomRequest<'_>, invitation: &Invitation) -> Result<
         let text = "account not found";
         return Err(StanzaError::with_text(Condition::ItemNotFound, text));
     }
-    match request.room.affiliations.of(&invitee) {
+    match request.room.affiliations.effective(&invitee) {
         Affiliation::Outcast => {
             let text = "this user is banned from the room";
             return Err(StanzaError::with_text(Condition::NotAllowed, text));
@@ -85,40 +85,40 @@ fn send(request: &mut RoomRequest<'_>, invitation: &Invitation) {
     let password = request.room.config.required_password();
     // Many clients only understand the direct invitation element (XEP-0249).
     let direct = Element::new("x", ns::CONFERENCE)
-        .attr("jid", &request.room.address)
+        .attr("jid", &request.room.jid)
         .maybe_attr("password", password)
         .maybe_attr("reason", invitation.reason.as_ref());
     let password = password.map(|text| Element::new("password", ns::MUC_USER).text(text));
     let x = Element::new("x", ns::MUC_USER).child(invite).children_from(password);
-    let message = from_room(request, &x).child(&direct);
-    request.pass_on(vec![invitation.to.clone()], message);
+    let message = message_from_room(request, &x).child(&direct);
+    request.forward(vec![invitation.to.clone()], message);
 }
 
 /// Forwards a decline to the inviter, if still in the room. Succeeds either way, so that declines cannot be used to
 /// probe who is present.
-pub(super) fn decline(request: &mut RoomRequest<'_>, answer: &Invitation) -> Result<(), StanzaError> {
+pub(super) fn decline(request: &mut RoomRequest<'_>, response: &Invitation) -> Result<(), StanzaError> {
     // Only users who may join can have been invited. Without this check, anyone could message the occupants.
     admission::check(request)?;
     if request.facts.is_blocked {
         return Ok(());
     }
-    let inviters = request.room.occupants.of_user(&answer.to);
-    let reason = answer.reason.iter();
+    let inviters = request.room.occupants.by_user(&response.to);
+    let reason = response.reason.iter();
     let decline = Element::new("decline", ns::MUC_USER)
         .attr("from", request.sender.bare_str())
         .children_from(reason.map(|text| Element::new("reason", ns::MUC_USER).text(text)));
-    let message = from_room(request, &Element::new("x", ns::MUC_USER).child(decline));
+    let message = message_from_room(request, &Element::new("x", ns::MUC_USER).child(decline));
     for inviter in inviters {
-        request.pass_on(inviter.jids(), message.clone());
+        request.forward(inviter.jids(), message.clone());
     }
     Ok(())
 }
 
-fn from_room(request: &RoomRequest<'_>, x: &Element) -> Stanza {
+fn message_from_room(request: &RoomRequest<'_>, x: &Element) -> Stanza {
     Stanza {
         id: request.stanza.id.clone(),
         ..Stanza::message(MessageType::Normal)
-            .from(request.room.address.clone())
+            .from(request.room.jid.clone())
             .child(x)
     }
 }

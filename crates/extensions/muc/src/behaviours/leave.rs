@@ -5,7 +5,7 @@ use protocol::{
     xep::muc::{Affiliation, Item, Role, user_element},
 };
 
-use super::{destruction, enter};
+use super::{destruction, join};
 use crate::{
     notification::{Cause, status},
     occupants::Occupant,
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Maximum payload size of an exit presence. Larger payloads are dropped, because leaving is not rate limited.
-const LAST_WORDS_BYTES_MAX: usize = 1024;
+const EXIT_PAYLOAD_BYTES_MAX: usize = 1024;
 
 /// Removes the sender's session. A room that is still locked is destroyed when its creator's last session leaves
 /// (§10.1.3).
@@ -27,8 +27,8 @@ pub(super) fn leave(request: &mut RoomRequest<'_>) {
         return destruction::abandon(request);
     }
 
-    let (sender, mut presence) = (request.sender, enter::presence(request, request.privileges()));
-    if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > LAST_WORDS_BYTES_MAX {
+    let (sender, mut presence) = (request.sender, join::sanitized_presence(request, request.privileges()));
+    if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > EXIT_PAYLOAD_BYTES_MAX {
         presence.clear();
     }
     remove_session(request, sender, &presence, &Cause::default());
@@ -36,7 +36,7 @@ pub(super) fn leave(request: &mut RoomRequest<'_>) {
 
 /// Removes one session from the room. The occupant remains if it has other sessions.
 pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence: &Children, cause: &Cause) {
-    let Some(occupant) = request.room.occupants.of(jid).cloned() else {
+    let Some(occupant) = request.room.occupants.by_session(jid).cloned() else {
         return;
     };
     let (mut leaving, staying): (Vec<_>, Vec<_>) = occupant
@@ -54,15 +54,15 @@ pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence:
 
     if staying.is_empty() {
         request.remove(&occupant);
-        request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
-        return request.tell_others(&left, PresenceType::Unavailable, cause);
+        request.notify_self(&left, PresenceType::Unavailable, cause, &[]);
+        return request.notify_others(&left, PresenceType::Unavailable, cause);
     }
-    request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
+    request.notify_self(&left, PresenceType::Unavailable, cause, &[]);
     let rest = request.put(Occupant {
         sessions: staying,
         ..Occupant::clone(&occupant)
     });
-    request.tell_others(&rest, PresenceType::Available, &Cause::default());
+    request.notify_others(&rest, PresenceType::Available, &Cause::default());
 }
 
 /// Removes an occupant along with all its sessions, and announces the removal.
@@ -72,26 +72,22 @@ pub(super) fn remove(request: &mut RoomRequest<'_>, occupant: &Occupant, cause: 
         .iter_mut()
         .for_each(|session| session.presence = Children::new());
     request.remove(occupant);
-    request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
-    request.tell_others(&left, PresenceType::Unavailable, cause);
+    request.notify_self(&left, PresenceType::Unavailable, cause, &[]);
+    request.notify_others(&left, PresenceType::Unavailable, cause);
 }
 
 /// Sends a kick presence to a client that wrongly believes it is still in the room (§7.2.18).
-pub(super) fn remove_stranger(request: &mut RoomRequest<'_>) {
+pub(super) fn kick_non_occupant(request: &mut RoomRequest<'_>) {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),
         ..Item::default()
     };
     let codes = [status::SELF, status::KICKED, status::TECHNICAL_PROBLEM];
-    let address = request
-        .stanza
-        .to
-        .clone()
-        .unwrap_or_else(|| request.room.address.clone());
+    let jid = request.stanza.to.clone().unwrap_or_else(|| request.room.jid.clone());
     let mut presence = Stanza::presence(PresenceType::Unavailable)
-        .from(address)
+        .from(jid)
         .child(&user_element(Some(&item), &codes));
     presence.id.clone_from(&request.stanza.id);
-    request.tell(request.sender, presence);
+    request.send_to(request.sender, presence);
 }

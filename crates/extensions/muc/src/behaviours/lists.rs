@@ -9,23 +9,21 @@ use protocol::{
 
 use crate::{
     rights::Right,
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
 };
 
 /// Responds with the list for the requested affiliation or role.
-pub(super) fn read(request: &RoomRequest<'_>, wanted: &Item) -> Result<Answer, StanzaError> {
-    let items = match (wanted.affiliation, wanted.role) {
-        (Some(affiliation), _) => affiliated(request, affiliation)?,
-        (None, Some(role)) => with_role(request, role)?,
+pub(super) fn read(request: &RoomRequest<'_>, requested: &Item) -> Result<Reply, StanzaError> {
+    let items = match (requested.affiliation, requested.role) {
+        (Some(affiliation), _) => list_by_affiliation(request, affiliation)?,
+        (None, Some(role)) => list_by_role(request, role)?,
         (None, None) => return Err(Condition::BadRequest.into()),
     };
     let items = items.iter().map(|item| item.to_element(ns::MUC_ADMIN));
-    Ok(Answer::Result(
-        Element::new("query", ns::MUC_ADMIN).children_from(items),
-    ))
+    Ok(Reply::Result(Element::new("query", ns::MUC_ADMIN).children_from(items)))
 }
 
-fn affiliated(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
+fn list_by_affiliation(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
     match affiliation {
         // Clients that fetch every list also request this one.
         Affiliation::None => return request.require(Right::ReadBans).map(|()| Vec::new()),
@@ -51,13 +49,13 @@ fn affiliated(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec
     Ok(items.collect())
 }
 
-fn with_role(request: &RoomRequest<'_>, role: Role) -> Result<Vec<Item>, StanzaError> {
+fn list_by_role(request: &RoomRequest<'_>, role: Role) -> Result<Vec<Item>, StanzaError> {
     request.require(Right::ReadRoles)?;
     let occupants = request.room.occupants.iter().filter(|occupant| occupant.role == role);
     let items = occupants.map(|occupant| Item {
-        affiliation: Some(request.room.affiliations.of(&occupant.user)),
+        affiliation: Some(request.room.affiliations.effective(&occupant.user)),
         role: Some(role),
-        jid: Some(occupant.shown().jid.clone()),
+        jid: Some(occupant.primary_session().jid.clone()),
         nick: Some(occupant.nick.as_str().to_owned()),
         ..Item::default()
     });

@@ -13,7 +13,7 @@ use storage::RoomAffiliation;
 
 use super::{leave, nicknames, roles};
 use crate::{
-    affiliations::{Affiliated, Affiliations, LISTS},
+    affiliations::{AffiliationEntry, Affiliations, LISTS},
     nickname::Nickname,
     notification::{Cause, Notification, status},
     occupants::Occupant,
@@ -33,7 +33,7 @@ pub(super) fn change_lists(request: &mut RoomRequest<'_>, items: &[Item]) -> Res
     let before = Arc::clone(&request.room.affiliations);
     for item in items {
         match (item.affiliation, item.role) {
-            (Some(affiliation), None) => change(request, item, affiliation)?,
+            (Some(affiliation), None) => change_affiliation(request, item, affiliation)?,
             (Some(affiliation), Some(role)) => change_both(request, item, affiliation, role)?,
             (None, Some(role)) => {
                 let nick = item.nick.as_deref().ok_or(Condition::BadRequest)?;
@@ -51,7 +51,10 @@ pub(super) fn check_owners(request: &RoomRequest<'_>, before: &Affiliations) -> 
     if has_owner(&request.room.affiliations) || !has_owner(before) {
         return Ok(());
     }
-    Err(StanzaError::with_text(Condition::Conflict, "the room must have at least one owner"))
+    Err(StanzaError::with_text(
+        Condition::Conflict,
+        "the room must have at least one owner",
+    ))
 }
 
 /// Applies an item that has both an affiliation and a role.
@@ -69,57 +72,57 @@ fn change_both(
         request
             .room
             .occupants
-            .named(nick)
+            .by_nick(nick)
             .is_some_and(|occupant| role < occupant.role)
     };
     let was_lowered = is_lowered(request);
-    change(request, item, affiliation)?;
+    change_affiliation(request, item, affiliation)?;
     match was_lowered && is_lowered(request) {
         true => roles::change(request, nick, role, item.reason.as_deref()),
         false => Ok(()),
     }
 }
 
-fn change(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
-    let address = address(request, item)?;
-    let before = request.room.affiliations.of(&address);
+fn change_affiliation(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
+    let jid = target_jid(request, item)?;
+    let before = request.room.affiliations.effective(&jid);
     // §9.1.
-    if affiliation == Affiliation::Outcast
-        && before >= Affiliation::Admin
-        && address.as_str() == request.sender.bare_str()
+    if affiliation == Affiliation::Outcast && before >= Affiliation::Admin && jid.as_str() == request.sender.bare_str()
     {
         return Err(StanzaError::with_text(Condition::Conflict, "you cannot ban yourself"));
     }
     check_affiliation_change(request.privileges().affiliation, before, affiliation)?;
-    if address.local().is_none() && affiliation > Affiliation::None {
+    if jid.local().is_none() && affiliation > Affiliation::None {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "a whole domain can only be banned",
         ));
     }
     // There is no direct entry to remove, so the request would appear to succeed without changing anything.
-    if affiliation == Affiliation::None
-        && before > affiliation
-        && request.room.affiliations.own(&address) == affiliation
+    if affiliation == Affiliation::None && before > affiliation && request.room.affiliations.direct(&jid) == affiliation
     {
         return Err(StanzaError::with_text(
             Condition::Conflict,
             "this user's affiliation is inherited from a group",
         ));
     }
-    if affiliation == Affiliation::Outcast && request.room.affiliations.is_owner_by_group(&address) {
+    if affiliation == Affiliation::Outcast && request.room.affiliations.is_owner_by_group(&jid) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "this user is a room owner through a group",
         ));
     }
 
-    let entry = Affiliated {
+    let entry = AffiliationEntry {
         affiliation,
-        nick: reserved_nick(request, &address, item, affiliation)?,
-        reason: if affiliation == Affiliation::None { None } else { item.reason.clone() },
+        nick: reserved_nick(request, &jid, item, affiliation)?,
+        reason: if affiliation == Affiliation::None {
+            None
+        } else {
+            item.reason.clone()
+        },
         is_granted: true,
-        gets_messages: affiliation >= Affiliation::Member && request.room.affiliations.gets_messages(&address),
+        gets_messages: affiliation >= Affiliation::Member && request.room.affiliations.gets_messages(&jid),
     };
     let cause = Cause {
         reason: item.reason.clone(),
@@ -127,16 +130,19 @@ fn change(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) 
         ..Cause::default()
     };
     // §9.3 recommends inviting a new member, but clients such as Gajim and Dino already do, so the room does not.
-    set(request, &address, entry, &cause)
+    set(request, &jid, entry, &cause)
 }
 
 /// Returns the bare JID that `item` refers to. Affiliations are keyed by JID, so a nickname works only for a current
 /// occupant (§9.1).
-fn address(request: &RoomRequest<'_>, item: &Item) -> Result<Jid, StanzaError> {
+fn target_jid(request: &RoomRequest<'_>, item: &Item) -> Result<Jid, StanzaError> {
     if let Some(jid) = &item.jid {
         return Ok(jid.to_bare());
     }
-    let occupant = item.nick.as_deref().and_then(|nick| request.room.occupants.named(nick));
+    let occupant = item
+        .nick
+        .as_deref()
+        .and_then(|nick| request.room.occupants.by_nick(nick));
     let user = occupant.map(|occupant| occupant.user.clone());
     user.ok_or_else(|| {
         let text = "no occupant has this nickname; use the user's chat address instead";
@@ -147,7 +153,7 @@ fn address(request: &RoomRequest<'_>, item: &Item) -> Result<Jid, StanzaError> {
 /// Returns the user's reserved nickname after the change. Only members and above can reserve one.
 fn reserved_nick(
     request: &RoomRequest<'_>,
-    address: &Jid,
+    jid: &Jid,
     item: &Item,
     affiliation: Affiliation,
 ) -> Result<Option<Nickname>, StanzaError> {
@@ -157,12 +163,12 @@ fn reserved_nick(
     // Without a JID, the nickname only identifies the occupant.
     let requested = if item.jid.is_some() { item.nick.as_deref() } else { None };
     match requested {
-        None => Ok(request.room.affiliations.nick_of(address).cloned()),
+        None => Ok(request.room.affiliations.nick_of(jid).cloned()),
         // §9.5: an empty nickname clears the reservation.
         Some("") => Ok(None),
         Some(nick) => {
-            let nick = Nickname::parse(nick, &request.room.address)?;
-            nicknames::check_free(request.room, &nick, address)?;
+            let nick = Nickname::parse(nick, &request.room.jid)?;
+            nicknames::check_available(request.room, &nick, jid)?;
             Ok(Some(nick))
         }
     }
@@ -171,36 +177,36 @@ fn reserved_nick(
 /// Sets the affiliation of a user or domain and updates the affected occupants. Does not check the sender's privileges.
 pub(super) fn set(
     request: &mut RoomRequest<'_>,
-    address: &Jid,
-    entry: Affiliated,
+    jid: &Jid,
+    entry: AffiliationEntry,
     cause: &Cause,
 ) -> Result<(), StanzaError> {
     let affiliations = &request.room.affiliations;
-    if !affiliations.has_space(address, &entry) {
-        LISTS.count_refusal();
+    if !affiliations.has_space(jid, &entry) {
+        LISTS.count_rejection();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "this room's affiliation lists are full",
         ));
     }
 
-    let concerned = request.room.occupants.of_address(address).into_iter();
-    let concerned: Vec<_> = concerned
-        .map(|occupant| (affiliations.of(&occupant.user), occupant))
+    let affected = request.room.occupants.matching(jid).into_iter();
+    let affected: Vec<_> = affected
+        .map(|occupant| (affiliations.effective(&occupant.user), occupant))
         .collect();
-    let before = affiliations.of(address);
-    Arc::make_mut(&mut request.room.affiliations).set(address, entry);
-    if request.room.affiliations.of(address) != before {
-        announce_absent(request, address);
+    let before = affiliations.effective(jid);
+    Arc::make_mut(&mut request.room.affiliations).set(jid, entry);
+    if request.room.affiliations.effective(jid) != before {
+        announce_absent(request, jid);
     }
 
     // A domain ban can hit hundreds of occupants. Remove them all first so that they do not see each other leave.
-    for (_, occupant) in &concerned {
-        if request.room.affiliations.of(&occupant.user) == Affiliation::Outcast {
+    for (_, occupant) in &affected {
+        if request.room.affiliations.effective(&occupant.user) == Affiliation::Outcast {
             request.remove(occupant);
         }
     }
-    for (before, occupant) in concerned {
+    for (before, occupant) in affected {
         apply(request, &occupant, before, cause);
     }
     Ok(())
@@ -212,38 +218,34 @@ pub(super) fn set(
 /// notified.
 fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
     let room = &*request.room;
-    if room.is_locked || !room.occupants.of_user(address).is_empty() {
+    if room.is_locked || !room.occupants.by_user(address).is_empty() {
         return;
     }
     let item = Item {
-        affiliation: Some(room.affiliations.of(address)),
+        affiliation: Some(room.affiliations.effective(address)),
         jid: Some(address.to_bare()),
         ..Item::default()
     };
-    let is_told = |viewer: &&Arc<Occupant>| room.sees_addresses(viewer);
-    let viewers = room.occupants.iter().filter(is_told);
+    let should_notify = |viewer: &&Arc<Occupant>| room.sees_real_jids(viewer);
+    let viewers = room.occupants.iter().filter(should_notify);
     let to: Vec<Jid> = viewers.flat_map(|viewer| viewer.jids()).collect();
     if to.is_empty() {
         return;
     }
     // No need to store the message: clients that join later fetch the lists.
     let message = Stanza::message(MessageType::Normal)
-        .from(room.address.clone())
+        .from(room.jid.clone())
         .child(&user_element(Some(&item), &[]))
         .child(&Hint::NoStore.to_element());
-    request.output.notifications.push(Notification::to_these(message, to));
+    request.output.notifications.push(Notification::directed(message, to));
 }
 
 /// Kicks occupants who are on the server's blocklist, and removes blocked users' affiliations unless an admin granted
 /// them.
 pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(&Jid) -> bool) {
-    let entries = request
-        .room
-        .affiliations
-        .not_granted()
-        .filter(|address| is_blocked(address));
-    for address in entries.cloned().collect::<Vec<_>>() {
-        Arc::make_mut(&mut request.room.affiliations).set(&address, Affiliated::default());
+    let entries = request.room.affiliations.not_granted().filter(|jid| is_blocked(jid));
+    for jid in entries.cloned().collect::<Vec<_>>() {
+        Arc::make_mut(&mut request.room.affiliations).set(&jid, AffiliationEntry::default());
     }
 
     let occupants = request
@@ -268,13 +270,15 @@ pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(
 pub(crate) fn change_groups(request: &mut RoomRequest<'_>, members: &[RoomAffiliation]) {
     let occupants = request.room.occupants.iter().cloned();
     let occupants: Vec<_> = occupants
-        .map(|occupant| (request.room.affiliations.of(&occupant.user), occupant))
+        .map(|occupant| (request.room.affiliations.effective(&occupant.user), occupant))
         .collect();
     let before = Arc::clone(&request.room.affiliations);
     Arc::make_mut(&mut request.room.affiliations).set_group_members(members);
     let after = Arc::clone(&request.room.affiliations);
     let members: BTreeSet<&Jid> = before.group_members().chain(after.group_members()).collect();
-    let changed = members.into_iter().filter(|user| before.of(user) != after.of(user));
+    let changed = members
+        .into_iter()
+        .filter(|user| before.effective(user) != after.effective(user));
     for user in changed.take(CHANGES_MAX) {
         announce_absent(request, user);
     }
@@ -285,7 +289,7 @@ pub(crate) fn change_groups(request: &mut RoomRequest<'_>, members: &[RoomAffili
 
 /// Updates an occupant's role after an affiliation change, or removes the occupant if no longer admitted.
 fn apply(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause) {
-    let new = request.room.affiliations.of(&occupant.user);
+    let new = request.room.affiliations.effective(&occupant.user);
     if old == new {
         return;
     }
@@ -308,28 +312,28 @@ fn apply(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, c
 pub(super) fn replace_list(
     request: &mut RoomRequest<'_>,
     affiliation: Affiliation,
-    addresses: &BTreeSet<Jid>,
+    jids: &BTreeSet<Jid>,
 ) -> Result<(), StanzaError> {
-    let present: Vec<Jid> = request
+    let current: Vec<Jid> = request
         .room
         .affiliations
         .list(affiliation)
-        .map(|(address, _)| address.clone())
+        .map(|(jid, _)| jid.clone())
         .collect();
     // An owner who is also listed as an admin remains an owner.
-    let added = addresses
+    let added = jids
         .iter()
-        .filter(|address| request.room.affiliations.own(address) < affiliation);
-    let added = added.map(|address| (address, affiliation));
-    let removed = present.iter().filter(|address| !addresses.contains(*address));
-    let removed = removed.map(|address| (address, Affiliation::Member));
-    for (address, affiliation) in added.chain(removed).collect::<Vec<_>>() {
-        let entry = Affiliated {
-            nick: request.room.affiliations.nick_of(address).cloned(),
-            gets_messages: request.room.affiliations.gets_messages(address),
-            ..Affiliated::new(affiliation)
+        .filter(|jid| request.room.affiliations.direct(jid) < affiliation);
+    let added = added.map(|jid| (jid, affiliation));
+    let removed = current.iter().filter(|jid| !jids.contains(*jid));
+    let removed = removed.map(|jid| (jid, Affiliation::Member));
+    for (jid, affiliation) in added.chain(removed).collect::<Vec<_>>() {
+        let entry = AffiliationEntry {
+            nick: request.room.affiliations.nick_of(jid).cloned(),
+            gets_messages: request.room.affiliations.gets_messages(jid),
+            ..AffiliationEntry::new(affiliation)
         };
-        set(request, address, entry, &Cause::default())?;
+        set(request, jid, entry, &Cause::default())?;
     }
     Ok(())
 }

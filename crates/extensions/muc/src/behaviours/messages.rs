@@ -6,15 +6,15 @@ use protocol::{Child, Condition, Jid, Kind, Stanza, StanzaError, xep::retraction
 
 use super::{admission, slow_mode};
 use crate::{
-    logged::{Logged, is_kept},
-    notification::{Notification, occupant_id, strip},
+    logged::{LoggedMessage, should_log},
+    notification::{Notification, occupant_id, strip_reserved},
     occupants::Occupant,
     rights::Right,
     room_request::RoomRequest,
 };
 
 /// Checks voice and slow mode, then broadcasts the sender's message. See [`send_to_all`] for `retractions`.
-pub(super) fn speak(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Result<(), StanzaError> {
+pub(super) fn send_groupchat(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
     if !request.may(Right::Speak) {
         return Err(StanzaError::with_text(
@@ -23,7 +23,7 @@ pub(super) fn speak(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Res
         ));
     }
     slow_mode::check(request)?;
-    admission::open(request);
+    admission::unlock(request);
     send_to_all(request, &occupant, retractions);
     Ok(())
 }
@@ -32,41 +32,41 @@ pub(super) fn speak(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Res
 ///
 /// Any retraction elements in the message are replaced by `retractions`, whose authorship the caller has verified.
 pub(super) fn send_to_all(request: &mut RoomRequest<'_>, occupant: &Occupant, retractions: &[Child]) {
-    send_from(request, occupant.address.clone(), &occupant.id, retractions);
+    send_from(request, occupant.occupant_jid.clone(), &occupant.id, retractions);
 }
 
 /// Broadcasts the message like [`send_to_all`], but from an explicit occupant JID and occupant ID.
-pub(super) fn send_from(request: &mut RoomRequest<'_>, address: Jid, id: &str, retractions: &[Child]) {
+pub(super) fn send_from(request: &mut RoomRequest<'_>, jid: Jid, id: &str, retractions: &[Child]) {
     let mut stanza = Stanza {
         to: None,
-        from: Some(address),
+        from: Some(jid),
         ..request.stanza.clone()
     };
     stanza.children.retain(|child| !is_retraction(child));
     stanza.children.extend(retractions.iter().cloned());
-    strip(&mut stanza.children);
+    strip_reserved(&mut stanza.children);
     publish(request, stanza.child(&occupant_id(id)));
 }
 
-/// Broadcasts `stanza`, and adds it to the room's log if it satisfies [`is_kept`].
+/// Broadcasts `stanza`, and adds it to the room's log if it satisfies [`should_log`].
 pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
     let is_message = matches!(request.stanza.kind, Kind::Message(_));
     let origin = if is_message { request.facts.origin } else { None };
-    request.output.public = origin;
-    let logged = |stanza| Logged {
+    request.output.broadcast_origin = origin;
+    let logged = |stanza| LoggedMessage {
         id: request.now,
         stanza,
         sender: request.sender.clone(),
         origin,
     };
-    if !is_kept(&stanza) {
-        request.output.unstored = router::is_news(&stanza).then(|| Box::new(logged(stanza.clone())));
-        return request.output.notifications.push(Notification::to_everybody(stanza));
+    if !should_log(&stanza) {
+        request.output.unstored = router::warrants_event(&stanza).then(|| Box::new(logged(stanza.clone())));
+        return request.output.notifications.push(Notification::broadcast(stanza));
     }
 
     let message = Arc::new(logged(stanza));
-    let stanza = message.live(&request.room.address);
-    request.output.notifications.push(Notification::to_everybody(stanza));
-    request.room.remember(message.clone());
+    let stanza = message.to_live(&request.room.jid);
+    request.output.notifications.push(Notification::broadcast(stanza));
+    request.room.add_message(message.clone());
     request.output.message = Some(message);
 }

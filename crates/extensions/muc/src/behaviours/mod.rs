@@ -5,11 +5,11 @@ mod availability;
 pub(crate) mod avatar;
 mod configuration;
 mod destruction;
-mod enter;
 mod hats;
 mod history;
 mod information;
 mod invitations;
+mod join;
 mod leave;
 mod lists;
 mod membership;
@@ -17,13 +17,13 @@ mod messages;
 mod moderated;
 mod nicknames;
 mod password;
-mod places;
 mod posts;
 mod private_messages;
 mod queries;
 mod registration;
 mod retraction;
 mod roles;
+mod slots;
 mod slow_mode;
 mod subject;
 
@@ -35,13 +35,13 @@ use protocol::{
 pub(crate) use history::needs_older;
 pub(crate) use leave::remove_session;
 pub(crate) use membership::{change_groups, remove_blocked};
-pub(crate) use places::{PLACES, Strangers};
 pub(crate) use retraction::moderate;
-pub(crate) use slow_mode::Pauses;
+pub(crate) use slots::{SLOTS, StrangerSlots};
+pub(crate) use slow_mode::Cooldowns;
 
 use crate::{
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
     screening,
 };
 
@@ -49,20 +49,20 @@ use crate::{
 ///
 /// # Errors
 /// Returns the stanza error to bounce to the sender.
-pub(crate) fn handle(request: &mut RoomRequest<'_>, parsed: Request) -> Result<Answer, StanzaError> {
+pub(crate) fn handle(request: &mut RoomRequest<'_>, parsed: Request) -> Result<Reply, StanzaError> {
     match parsed {
         Request::Ignore | Request::Undelivered => {}
-        Request::Refusal(nick) => private_messages::return_refusal(request, &nick),
-        Request::Presence(parsed) => presence(request, parsed)?,
-        Request::Message(parsed) => message(request, parsed)?,
-        Request::Iq(parsed) => return iq(request, parsed),
+        Request::Rejection(nick) => private_messages::forward_rejection(request, &nick),
+        Request::Presence(parsed) => handle_presence(request, parsed)?,
+        Request::Message(parsed) => handle_message(request, parsed)?,
+        Request::Iq(parsed) => return handle_iq(request, parsed),
     }
-    Ok(Answer::Done)
+    Ok(Reply::Done)
 }
 
-fn presence(request: &mut RoomRequest<'_>, parsed: PresenceRequest) -> Result<(), StanzaError> {
+fn handle_presence(request: &mut RoomRequest<'_>, parsed: PresenceRequest) -> Result<(), StanzaError> {
     match parsed {
-        PresenceRequest::Join(join) => enter::enter(request, &join),
+        PresenceRequest::Join(join) => join::handle(request, &join),
         PresenceRequest::Update(nick) => availability::update(request, &nick),
         PresenceRequest::Leave => {
             leave::leave(request);
@@ -71,29 +71,29 @@ fn presence(request: &mut RoomRequest<'_>, parsed: PresenceRequest) -> Result<()
     }
 }
 
-fn message(request: &mut RoomRequest<'_>, parsed: MessageRequest) -> Result<(), StanzaError> {
+fn handle_message(request: &mut RoomRequest<'_>, parsed: MessageRequest) -> Result<(), StanzaError> {
     match parsed {
-        MessageRequest::Speak => messages::speak(request, &[]),
+        MessageRequest::Groupchat => messages::send_groupchat(request, &[]),
         MessageRequest::Post(nick) => posts::post(request, nick.as_ref()),
         MessageRequest::Retract(id) => retraction::retract(request, &id),
         MessageRequest::ChangeSubject => subject::change(request),
-        MessageRequest::WritePrivately(nick) => private_messages::send(request, &nick),
+        MessageRequest::Private(nick) => private_messages::send(request, &nick),
         MessageRequest::Invite(invitations) => invitations::invite(request, &invitations),
-        MessageRequest::Decline(answer) => invitations::decline(request, &answer),
+        MessageRequest::Decline(response) => invitations::decline(request, &response),
         MessageRequest::SubmitForm(form) => match form.form_type() {
             Some(REQUEST_FORM) => moderated::submit(request, &form),
-            Some(REGISTER_FORM) => registration::decide(request, &form),
+            Some(REGISTER_FORM) => registration::handle_decision(request, &form),
             _ => Err(Condition::BadRequest.into()),
         },
     }
 }
 
-fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, StanzaError> {
+fn handle_iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Reply, StanzaError> {
     match parsed {
-        IqRequest::ToOccupant(nick) => return queries::ask(request, &nick),
-        IqRequest::AnswerToOccupant(nick) => {
-            queries::answer(request, &nick);
-            return Ok(Answer::Forwarded);
+        IqRequest::ToOccupant(nick) => return queries::forward_request(request, &nick),
+        IqRequest::ResponseToOccupant(nick) => {
+            queries::forward_response(request, &nick);
+            return Ok(Reply::Forwarded);
         }
         IqRequest::Ping => {}
         IqRequest::Info(node) => return information::info(request, node.as_deref()),
@@ -104,7 +104,7 @@ fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, Stanza
         IqRequest::ReadConfiguration => return configuration::read(request),
         IqRequest::Configure(form) => configuration::configure(request, &form)?,
         IqRequest::CancelConfiguration => configuration::cancel(request)?,
-        IqRequest::Destroy(destruction) => destruction::request(request, &destruction)?,
+        IqRequest::Destroy(destruction) => destruction::handle(request, &destruction)?,
         IqRequest::ReadRegistration => return registration::read(request),
         IqRequest::Register(form) => registration::register(request, &form)?,
         IqRequest::Unregister => registration::unregister(request)?,
@@ -112,7 +112,7 @@ fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, Stanza
         IqRequest::SetAvatar(vcard) => avatar::set(request, vcard)?,
         IqRequest::Moderate { message, reason } => moderate(request, message, reason.as_deref())?,
         IqRequest::Create { form, .. } => configuration::create(request, &form)?,
-        IqRequest::ForgetMessages(before) => history::forget(request, before),
+        IqRequest::EvictMessages(before) => history::evict_before(request, before),
         IqRequest::SetSubject(text) => subject::set(request, &text),
         IqRequest::Resolve { sender, nick } => return screening::resolve(request.room, &sender, &nick),
         // The room task exits after this request, and its successor loads the room from the database.
@@ -120,5 +120,5 @@ fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, Stanza
         // The room task hands these to the archive before dispatching.
         IqRequest::QueryArchive => return Err(Condition::ServiceUnavailable.into()),
     }
-    Ok(Answer::Done)
+    Ok(Reply::Done)
 }

@@ -21,22 +21,22 @@ const ALLOW: &str = "muc#request_allow";
 pub(super) fn submit(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     let occupant = request.occupant()?;
     match form.find(ALLOW) {
-        Some(_) => decide(request, form),
+        Some(_) => handle_decision(request, form),
         None => request_voice(request, &occupant, form),
     }
 }
 
-fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+fn handle_decision(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     if form.get_bool(ALLOW) != Some(true) {
         return Ok(());
     }
     // Check privileges first, because the other errors would reveal who is in the room.
     request.require(Right::ReadRoles)?;
-    let by_address = || {
+    let nick_by_jid = || {
         let visitor: Jid = form.get("muc#jid")?.parse().ok()?;
-        Some(request.room.occupants.of(&visitor)?.nick.as_str().to_owned())
+        Some(request.room.occupants.by_session(&visitor)?.nick.as_str().to_owned())
     };
-    let nick = form.get("muc#roomnick").map(str::to_owned).or_else(by_address);
+    let nick = form.get("muc#roomnick").map(str::to_owned).or_else(nick_by_jid);
     roles::change(request, &nick.unwrap_or_default(), Role::Participant, None)
 }
 
@@ -52,12 +52,12 @@ fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form)
     }
     request.require(Right::RequestVoice)?;
 
-    let pause_secs = request.room.config.voice_request_interval_secs;
-    let pauses = Arc::make_mut(&mut request.room.voice_request_pauses);
-    if !pauses.begin(request.sender, request.now.timestamp(), pause_secs) {
-        let pause = counted(pause_secs, "second", "seconds");
+    let cooldown_secs = request.room.config.voice_request_interval_secs;
+    let cooldowns = Arc::make_mut(&mut request.room.voice_request_cooldowns);
+    if !cooldowns.try_start(request.sender, request.now.timestamp(), cooldown_secs) {
+        let pause = counted(cooldown_secs, "second", "seconds");
         let text = format!("you can request voice only once every {pause}");
-        return Err(StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Wait));
+        return Err(StanzaError::with_text(Condition::PolicyViolation, text).with_type(ErrorType::Wait));
     }
 
     let moderators = request
@@ -67,15 +67,15 @@ fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form)
         .filter(|other| other.role == Role::Moderator);
     let to: Vec<Jid> = moderators.flat_map(|moderator| moderator.jids()).collect();
     let stanza = Stanza::message(MessageType::Normal)
-        .from(request.room.address.clone())
+        .from(request.room.jid.clone())
         .child(&voice_request_form(request.sender, visitor).to_element());
-    request.output.notifications.push(Notification::to_these(stanza, to));
+    request.output.notifications.push(Notification::directed(stanza, to));
     Ok(())
 }
 
 /// Builds the approval form that is sent to moderators.
 fn voice_request_form(visitor: &Jid, occupant: &Occupant) -> Form {
-    Form::of_type(FormKind::Form, REQUEST_FORM)
+    Form::with_form_type(FormKind::Form, REQUEST_FORM)
         .title("Voice request")
         .instruction("A visitor would like to speak in this room.")
         .field(

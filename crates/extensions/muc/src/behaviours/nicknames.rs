@@ -12,23 +12,27 @@ use crate::{
 };
 
 /// Returns the nickname for a joining user, and whether the room overrode the requested nickname with the reserved one.
-pub(super) fn choose(request: &RoomRequest<'_>, wanted: &Nickname) -> Result<(Nickname, bool), StanzaError> {
-    if let Some(reserved) = demanded(request.room, request.sender)
-        && reserved != wanted
+pub(super) fn choose(request: &RoomRequest<'_>, requested: &Nickname) -> Result<(Nickname, bool), StanzaError> {
+    if let Some(reserved) = required(request.room, request.sender)
+        && reserved != requested
     {
         return Ok((reserved.clone(), true));
     }
-    check_free(request.room, wanted, request.sender)?;
-    Ok((wanted.clone(), false))
+    check_available(request.room, requested, request.sender)?;
+    Ok((requested.clone(), false))
 }
 
 /// Returns the user's reserved nickname if the room requires its use.
-pub(super) fn demanded<'a>(room: &'a RoomState, user: &Jid) -> Option<&'a Nickname> {
-    if room.config.requires_reserved_nickname { room.affiliations.nick_of(user) } else { None }
+pub(super) fn required<'a>(room: &'a RoomState, user: &Jid) -> Option<&'a Nickname> {
+    if room.config.requires_reserved_nickname {
+        room.affiliations.nick_of(user)
+    } else {
+        None
+    }
 }
 
 /// Checks that `nick` is neither in use by nor reserved for anyone other than `user`.
-pub(super) fn check_free(room: &RoomState, nick: &Nickname, user: &Jid) -> Result<(), StanzaError> {
+pub(super) fn check_available(room: &RoomState, nick: &Nickname, user: &Jid) -> Result<(), StanzaError> {
     if room.occupants.is_taken(nick, user) || room.affiliations.is_reserved(nick, user) {
         return Err(StanzaError::with_text(
             Condition::Conflict,
@@ -51,7 +55,7 @@ pub(super) fn change(
         node: request.facts.node,
         presence,
     };
-    let left = Occupant {
+    let remaining = Occupant {
         sessions: old
             .sessions
             .iter()
@@ -64,52 +68,52 @@ pub(super) fn change(
         sessions: vec![session.clone()],
         ..old.clone()
     };
-    let is_gone = left.sessions.is_empty();
-    match is_gone {
+    let is_vacated = remaining.sessions.is_empty();
+    match is_vacated {
         true => request.remove(old),
-        false => _ = request.put(left),
+        false => _ = request.put(remaining),
     }
-    announce_new_nickname(request, &moved, new, is_gone);
+    announce_new_nickname(request, &moved, new, is_vacated);
 
-    let mut renamed = match request.room.occupants.named(new.as_str()) {
+    let mut renamed = match request.room.occupants.by_nick(new.as_str()) {
         Some(present) => Occupant::clone(present),
         None => Occupant {
             nick: new.clone(),
-            address: address(request.room, new)?,
+            occupant_jid: occupant_jid(request.room, new)?,
             sessions: Vec::new(),
             ..old.clone()
         },
     };
     renamed.sessions.push(session);
     let renamed = request.put(renamed);
-    request.tell_others(&renamed, PresenceType::Available, &Cause::default());
-    request.tell_self(&renamed, PresenceType::Available, &Cause::default(), &[]);
+    request.notify_others(&renamed, PresenceType::Available, &Cause::default());
+    request.notify_self(&renamed, PresenceType::Available, &Cause::default(), &[]);
     Ok(())
 }
 
 fn check_change(request: &RoomRequest<'_>, new: &Nickname) -> Result<(), StanzaError> {
-    let is_locked_down = demanded(request.room, request.sender).is_some_and(|reserved| reserved != new);
+    let is_locked_down = required(request.room, request.sender).is_some_and(|reserved| reserved != new);
     if is_locked_down || !request.may(Right::ChangeNickname) {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "you may not change your nickname in this room",
         ));
     }
-    check_free(request.room, new, request.sender)
+    check_available(request.room, new, request.sender)
 }
 
 /// Announces the nickname change to the session itself and, if the old nickname was vacated, to the other occupants.
-fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &Nickname, is_gone: bool) {
+fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &Nickname, is_vacated: bool) {
     let cause = Cause {
         new_nick: Some(new.clone()),
         ..Cause::code(status::NICKNAME_CHANGED)
     };
-    request.tell_self(moved, PresenceType::Unavailable, &cause, &[]);
-    if is_gone {
-        return request.tell_others(moved, PresenceType::Unavailable, &cause);
+    request.notify_self(moved, PresenceType::Unavailable, &cause, &[]);
+    if is_vacated {
+        return request.notify_others(moved, PresenceType::Unavailable, &cause);
     }
     // The user's other sessions keep the old nickname, so this session now sees them as a separate occupant.
-    let Some(rest) = request.room.occupants.named(moved.nick.as_str()).cloned() else {
+    let Some(rest) = request.room.occupants.by_nick(moved.nick.as_str()).cloned() else {
         return;
     };
     let announcement = Announcement {
@@ -119,11 +123,11 @@ fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &
     };
     let notification = announcement.to_one(request.room, moved, request.sender);
     request.output.notifications.extend(notification);
-    request.tell_others(&rest, PresenceType::Available, &Cause::default());
+    request.notify_others(&rest, PresenceType::Available, &Cause::default());
 }
 
 /// Returns the occupant JID (`room@service/nick`) for a nickname.
-pub(super) fn address(room: &RoomState, nick: &Nickname) -> Result<Jid, StanzaError> {
-    let address = room.address.with_resource(nick.as_str());
-    address.map_err(|_| Condition::JidMalformed.into())
+pub(super) fn occupant_jid(room: &RoomState, nick: &Nickname) -> Result<Jid, StanzaError> {
+    let jid = room.jid.with_resource(nick.as_str());
+    jid.map_err(|_| Condition::JidMalformed.into())
 }

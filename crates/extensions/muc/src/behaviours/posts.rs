@@ -16,24 +16,24 @@ pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> 
             "API clients cannot change the subject",
         ));
     }
-    let address = match request.sender.local() {
+    let jid = match request.sender.local() {
         Some(name) => {
             check_rights(request)?;
-            let present = request.room.occupants.of_user(request.sender);
+            let present = request.room.occupants.by_user(request.sender);
             let present = present.first().map(|occupant| &occupant.nick);
             let wanted = match wanted.or(present).or(request.room.affiliations.nick_of(request.sender)) {
                 Some(wanted) => wanted.clone(),
-                None => Nickname::parse(name, &request.room.address)?,
+                None => Nickname::parse(name, &request.room.jid)?,
             };
-            nicknames::address(request.room, &nicknames::choose(request, &wanted)?.0)?
+            nicknames::occupant_jid(request.room, &nicknames::choose(request, &wanted)?.0)?
         }
         // Sent by a webhook that an administrator set up. Taking its nickname must not silence it.
-        None => match wanted.filter(|nick| nicknames::check_free(request.room, nick, request.sender).is_ok()) {
-            Some(nick) => nicknames::address(request.room, nick)?,
-            None => request.room.address.clone(),
+        None => match wanted.filter(|nick| nicknames::check_available(request.room, nick, request.sender).is_ok()) {
+            Some(nick) => nicknames::occupant_jid(request.room, nick)?,
+            None => request.room.jid.clone(),
         },
     };
-    messages::send_from(request, address, &request.occupant_id(request.sender), &[]);
+    messages::send_from(request, jid, &request.occupant_id(request.sender), &[]);
     Ok(())
 }
 
@@ -45,7 +45,7 @@ fn check_rights(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
         let text = "the room is password-protected; make the sender a member";
         return Err(StanzaError::with_text(Condition::NotAuthorized, text));
     }
-    let present = room.occupants.of_user(request.sender).into_iter();
+    let present = room.occupants.by_user(request.sender).into_iter();
     let role = present.map(|occupant| occupant.role).max();
     if role.unwrap_or_else(|| room.default_role(affiliation)) < Role::Participant {
         let text = "visitors may not speak in this room; make the sender a member";

@@ -6,7 +6,7 @@ use protocol::{
 };
 
 use crate::{
-    notification::{occupant_id, strip},
+    notification::{occupant_id, strip_reserved},
     rights::Right,
     room_request::RoomRequest,
 };
@@ -14,11 +14,11 @@ use crate::{
 /// Forwards the sender's message to every session of the occupant named `nick`.
 pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), StanzaError> {
     let sender = request.occupant()?;
-    let recipient = request.room.occupants.named(nick).cloned();
-    let recipient = recipient
-        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
-    let may_visitor = request.room.config.visitors_may_write_to.includes(recipient.role);
-    if !request.may(Right::WritePrivately) || (sender.role == Role::Visitor && !may_visitor) {
+    let recipient = request.room.occupants.by_nick(nick).cloned();
+    let recipient =
+        recipient.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
+    let accepts_visitors = request.room.config.visitors_may_write_to.includes(recipient.role);
+    if !request.may(Right::SendPrivateMessages) || (sender.role == Role::Visitor && !accepts_visitors) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "you may not send private messages to this occupant",
@@ -31,35 +31,40 @@ pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), Stan
 
     let mut message = Stanza {
         to: None,
-        from: Some(sender.address.clone()),
+        from: Some(sender.occupant_jid.clone()),
         ..request.stanza.clone()
     };
-    strip(&mut message.children);
+    strip_reserved(&mut message.children);
     let message = message.child(&user_element(None, &[])).child(&occupant_id(&sender.id));
-    request.pass_on(recipient.jids(), message);
+    request.forward(recipient.jids(), message);
     Ok(())
 }
 
 /// Notifies the occupant named `nick` that a private message was rejected by its recipient's stranger policy or quota.
 ///
 /// The room builds a new error instead of forwarding the original, which a client could forge to smuggle text through.
-pub(super) fn return_refusal(request: &mut RoomRequest<'_>, nick: &str) {
+pub(super) fn forward_rejection(request: &mut RoomRequest<'_>, nick: &str) {
     let occupants = &request.room.occupants;
-    let (Some(refuser), Some(writer)) = (occupants.of(request.sender).cloned(), occupants.named(nick).cloned()) else {
+    let (Some(recipient), Some(author)) = (
+        occupants.by_session(request.sender).cloned(),
+        occupants.by_nick(nick).cloned(),
+    ) else {
         return;
     };
-    let privileges = request.room.privileges(&writer.shown().jid);
+    let privileges = request.room.privileges(&author.primary_session().jid);
     // Each of the recipient's sessions bounces the message, but one error is enough.
-    if refuser.shown().jid != *request.sender || !privileges.may(Right::WritePrivately, &request.room.config) {
+    if recipient.primary_session().jid != *request.sender
+        || !privileges.may(Right::SendPrivateMessages, &request.room.config)
+    {
         return;
     }
 
     let text = "this occupant only accepts private messages from users they have messaged first";
-    let error = match StanzaError::of(request.stanza).is_some_and(|error| router::is_over_quota(&error)) {
+    let error = match StanzaError::from_stanza(request.stanza).is_some_and(|error| router::is_over_quota(&error)) {
         true => router::over_quota(),
-        false => StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Cancel),
+        false => StanzaError::with_text(Condition::PolicyViolation, text).with_type(ErrorType::Cancel),
     };
-    let mut answer = Stanza::message(MessageType::Error).from(refuser.address.clone());
-    answer.id.clone_from(&request.stanza.id);
-    request.tell_occupant(&writer, answer.child(&error.to_element()));
+    let mut response = Stanza::message(MessageType::Error).from(recipient.occupant_jid.clone());
+    response.id.clone_from(&request.stanza.id);
+    request.send_to_occupant(&author, response.child(&error.to_element()));
 }

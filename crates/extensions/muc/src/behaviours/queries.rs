@@ -13,31 +13,31 @@ use protocol::{
 use crate::{
     occupants::Occupant,
     rights::Right,
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
 };
 
 /// Length of the tag before hex encoding.
 const TAG_BYTES: usize = 8;
 
 /// Forwards an IQ request to the occupant named `nick`.
-pub(super) fn ask(request: &mut RoomRequest<'_>, nick: &str) -> Result<Answer, StanzaError> {
+pub(super) fn forward_request(request: &mut RoomRequest<'_>, nick: &str) -> Result<Reply, StanzaError> {
     let is_disco = request
         .stanza
         .children
         .iter()
         .any(|child| matches!(child.ns(), ns::DISCO_INFO | ns::DISCO_ITEMS));
-    if is_disco && request.room.occupants.of(request.sender).is_none() {
+    if is_disco && request.room.occupants.by_session(request.sender).is_none() {
         return Err(Condition::BadRequest.into());
     }
-    let asker = request.occupant()?;
-    if asker.nick.as_str() == nick && request.stanza.has("ping", ns::PING) {
-        return Ok(Answer::Done);
+    let requester = request.occupant()?;
+    if requester.nick.as_str() == nick && request.stanza.has("ping", ns::PING) {
+        return Ok(Reply::Done);
     }
 
-    let target = request.room.occupants.named(nick).cloned();
-    let target = target
-        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
-    if target.nick != asker.nick && !request.may(Right::QueryOccupants) {
+    let target = request.room.occupants.by_nick(nick).cloned();
+    let target =
+        target.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
+    if target.nick != requester.nick && !request.may(Right::QueryOccupants) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "requests to other occupants are not allowed in this room",
@@ -52,31 +52,31 @@ pub(super) fn ask(request: &mut RoomRequest<'_>, nick: &str) -> Result<Answer, S
     let tag = tag(request, request.sender, &target, id);
     let to = match is_for_account(request.stanza) {
         true => target.user.clone(),
-        false => target.shown().jid.clone(),
+        false => target.primary_session().jid.clone(),
     };
     let query = Stanza {
         to: None,
-        from: Some(asker.address.clone()),
+        from: Some(requester.occupant_jid.clone()),
         ..request.stanza.clone()
     };
     let query = query.id(&format!("{tag}{id}"));
-    request.pass_on(vec![to], query);
-    Ok(Answer::Forwarded)
+    request.forward(vec![to], query);
+    Ok(Reply::Forwarded)
 }
 
 /// Returns whether the request is handled by the user's server rather than a client, as is the case for vCards and for
 /// PEP nodes such as avatars and keys (XEP-0163).
 fn is_for_account(request: &Stanza) -> bool {
-    let is_node = request.kind == Kind::Iq(IqType::Get) && request.has("pubsub", ns::PUBSUB);
-    is_node || request.has("vCard", ns::VCARD)
+    let is_pep_query = request.kind == Kind::Iq(IqType::Get) && request.has("pubsub", ns::PUBSUB);
+    is_pep_query || request.has("vCard", ns::VCARD)
 }
 
 /// Routes an IQ response to the requesting session of the occupant named `nick`. Unsolicited responses are dropped.
-pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
-    let Some(asker) = request.room.occupants.named(nick).cloned() else {
+pub(super) fn forward_response(request: &mut RoomRequest<'_>, nick: &str) {
+    let Some(requester) = request.room.occupants.by_nick(nick).cloned() else {
         return;
     };
-    let Some((claimed, id)) = request
+    let Some((claimed_tag, id)) = request
         .stanza
         .id
         .as_deref()
@@ -85,24 +85,24 @@ pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
         return;
     };
 
-    let targets = match request.room.occupants.of(request.sender) {
+    let targets = match request.room.occupants.by_session(request.sender) {
         Some(target) => vec![Arc::clone(target)],
-        None => request.room.occupants.of_user(request.sender),
+        None => request.room.occupants.by_user(request.sender),
     };
     let mut pairs = targets
         .iter()
-        .flat_map(|target| asker.sessions.iter().map(move |session| (target, &session.jid)));
-    let found = pairs.find(|(target, session)| tag(request, session, target, id) == claimed);
+        .flat_map(|target| requester.sessions.iter().map(move |session| (target, &session.jid)));
+    let found = pairs.find(|(target, session)| tag(request, session, target, id) == claimed_tag);
     if let Some((target, session)) = found {
-        let mut answer = Stanza {
+        let mut response = Stanza {
             to: None,
-            from: Some(target.address.clone()),
+            from: Some(target.occupant_jid.clone()),
             ..request.stanza.clone()
         };
-        if !request.room.sees_addresses(&asker) {
-            hide_address(&mut answer, target, request.sender.is_bare());
+        if !request.room.sees_real_jids(&requester) {
+            redact_real_jid(&mut response, target, request.sender.is_bare());
         }
-        request.tell(session, answer.id(id));
+        request.send_to(session, response.id(id));
     }
 }
 
@@ -111,27 +111,28 @@ pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
 ///
 /// Responses echo parts of the request, and matching those against the JID would let the requester test guesses. Only
 /// stored data is therefore matched; other fields that may contain the JID are replaced unconditionally.
-fn hide_address(answer: &mut Stanza, target: &Occupant, is_of_account: bool) {
-    if let Some(error) = StanzaError::of(answer) {
+fn redact_real_jid(response: &mut Stanza, target: &Occupant, is_from_server: bool) {
+    if let Some(error) = StanzaError::from_stanza(response) {
         let plain = StanzaError {
             text: None,
             application: (error.application).map(|detail| Box::new(Element::new(&detail.name, &detail.ns))),
             ..error
         };
-        answer.children.clear();
-        answer.children.push(Child::from_element(&plain.to_element()));
+        response.children.clear();
+        response.children.push(Child::from_element(&plain.to_element()));
         return;
     }
-    for child in &mut answer.children {
+    for child in &mut response.children {
         let mut payload = child.to_element();
         match child.ns() {
-            ns::VCARD if is_of_account => hide_in(&mut payload, target),
-            ns::PUBSUB if is_of_account => {
-                let items = named(&mut payload, "items").flat_map(|items| named(items, "item"));
-                items.for_each(|item| hide_in(item, target));
+            ns::VCARD if is_from_server => redact_element(&mut payload, target),
+            ns::PUBSUB if is_from_server => {
+                let items = children_named(&mut payload, "items").flat_map(|items| children_named(items, "item"));
+                items.for_each(|item| redact_element(item, target));
             }
             ns::DISCO_ITEMS => {
-                named(&mut payload, "item").for_each(|item| item.set_attr("jid", target.address.as_str()));
+                children_named(&mut payload, "item")
+                    .for_each(|item| item.set_attr("jid", target.occupant_jid.as_str()));
             }
             _ => continue,
         }
@@ -139,7 +140,7 @@ fn hide_address(answer: &mut Stanza, target: &Occupant, is_of_account: bool) {
     }
 }
 
-fn named<'a>(element: &'a mut Element, name: &'a str) -> impl Iterator<Item = &'a mut Element> {
+fn children_named<'a>(element: &'a mut Element, name: &'a str) -> impl Iterator<Item = &'a mut Element> {
     element.nodes.iter_mut().filter_map(move |node| match node {
         Node::Element(child) if child.name == name => Some(child),
         _ => None,
@@ -147,29 +148,29 @@ fn named<'a>(element: &'a mut Element, name: &'a str) -> impl Iterator<Item = &'
 }
 
 /// Recursively replaces every attribute value and text node that contains the target's real JID with its occupant JID.
-fn hide_in(element: &mut Element, target: &Occupant) {
-    let shown = target.address.as_str();
-    let is_real = |text: &str| text.to_lowercase().contains(target.user.as_str());
+fn redact_element(element: &mut Element, target: &Occupant) {
+    let replacement = target.occupant_jid.as_str();
+    let contains_real_jid = |text: &str| text.to_lowercase().contains(target.user.as_str());
     for (_, value) in &mut element.attributes {
-        if is_real(value.as_str()) {
-            *value = shown.into();
+        if contains_real_jid(value.as_str()) {
+            *value = replacement.into();
         }
     }
     for node in &mut element.nodes {
         match node {
-            Node::Element(inner) => hide_in(inner, target),
-            Node::Text(text) if is_real(text.as_str()) => *text = shown.into(),
+            Node::Element(inner) => redact_element(inner, target),
+            Node::Text(text) if contains_real_jid(text.as_str()) => *text = replacement.into(),
             Node::Text(_) => {}
         }
     }
 }
 
 /// Computes an HMAC proving that a session sent a request with this `id` to `target`. Only the server has the key.
-fn tag(request: &RoomRequest<'_>, asker: &Jid, target: &Occupant, id: &str) -> String {
+fn tag(request: &RoomRequest<'_>, requester: &Jid, target: &Occupant, id: &str) -> String {
     let parts = [
-        asker.as_str().as_bytes(),
+        requester.as_str().as_bytes(),
         b"\0",
-        target.address.as_str().as_bytes(),
+        target.occupant_jid.as_str().as_bytes(),
         b"\0",
         id.as_bytes(),
     ];

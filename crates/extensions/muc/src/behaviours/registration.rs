@@ -12,26 +12,26 @@ use protocol::{
 
 use super::{admission, membership, nicknames};
 use crate::{
-    affiliations::Affiliated,
+    affiliations::AffiliationEntry,
     nickname::Nickname,
     notification::{Cause, Notification},
     rights::{Right, check_affiliation_change},
-    room_request::{Answer, RoomRequest},
+    room_request::{Reply, RoomRequest},
 };
 
 /// Form field that carries the admin's decision.
 const ALLOW: &str = "muc#register_allow";
 /// Form field that carries the applicant's JID. The XEP does not define one.
-const ADDRESS: &str = "muc#jid";
+const APPLICANT: &str = "muc#jid";
 
 /// Responds with the registration form, prefilled with the sender's reserved nickname.
-pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
-    check(request)?;
+pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
+    check_may_register(request)?;
     let (query, affiliations) = (Element::new("query", ns::REGISTER), &request.room.affiliations);
     let named = |name| Element::new(name, ns::REGISTER);
     let nick = affiliations.nick_of(request.sender).map(Nickname::as_str);
     let nickname = Field::new(NICKNAME, FieldKind::TextSingle).label("Nickname").required();
-    let mut form = Form::of_type(FormKind::Form, REGISTER_FORM)
+    let mut form = Form::with_form_type(FormKind::Form, REGISTER_FORM)
         .title("Room registration")
         .instruction("Choose a nickname to reserve in this room.")
         .field(nickname.values_from(nick));
@@ -49,11 +49,11 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
         Some(nick) => query.child(named("registered")).child(named("username").text(nick)),
         None => query.child(named("instructions").text("Choose a nickname.")),
     };
-    Ok(Answer::Result(query.child(form.to_element())))
+    Ok(Reply::Result(query.child(form.to_element())))
 }
 
-fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
-    admission::check_open(request)?;
+fn check_may_register(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
+    admission::check_unlocked(request)?;
     if request.may(Right::Register) {
         return Ok(());
     }
@@ -68,14 +68,14 @@ fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
 /// Approval is required because membership bypasses defenses that an owner may need later, such as making the room
 /// members-only.
 pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
-    check(request)?;
+    check_may_register(request)?;
     let nick = form.get(NICKNAME).unwrap_or_default();
-    let nick = Nickname::parse(nick, &request.room.address)
+    let nick = Nickname::parse(nick, &request.room.jid)
         .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is required"))?;
     let is_member = request.privileges().affiliation >= Affiliation::Member;
     // A conflict would reveal to an outsider who is in the room.
     if is_member || request.may(Right::ListOccupants) {
-        nicknames::check_free(request.room, &nick, request.sender)?;
+        nicknames::check_available(request.room, &nick, request.sender)?;
     }
     let gets_messages = form.get_bool(REGISTER_OFFLINE);
     if gets_messages == Some(true) && !request.may(Right::ReadWhileAbsent) {
@@ -83,11 +83,11 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
         return Err(StanzaError::with_text(Condition::NotAllowed, text));
     }
     if !is_member {
-        return ask_administrators(request, &nick);
+        return request_approval(request, &nick);
     }
 
     // Leave the direct affiliation unchanged, so that an inherited one still ends with the group membership.
-    let entry = Affiliated {
+    let entry = AffiliationEntry {
         nick: Some(nick),
         gets_messages: gets_messages.unwrap_or(request.room.affiliations.gets_messages(request.sender)),
         ..request
@@ -117,20 +117,20 @@ pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaErro
         Affiliation::Member if !own.gets_messages => Affiliation::None,
         other => other,
     };
-    let entry = Affiliated {
+    let entry = AffiliationEntry {
         is_granted: own.is_granted,
-        ..Affiliated::new(affiliation)
+        ..AffiliationEntry::new(affiliation)
     };
     membership::set(request, request.sender, entry, &Cause::default())
 }
 
 /// Sends an approval form to the admins who are currently in the room (§9.9).
-fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
-    let form = Form::of_type(FormKind::Form, REGISTER_FORM)
+fn request_approval(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
+    let form = Form::with_form_type(FormKind::Form, REGISTER_FORM)
         .title("Registration request")
         .instruction("A user would like to become a member of this room.")
         .field(
-            Field::new(ADDRESS, FieldKind::JidSingle)
+            Field::new(APPLICANT, FieldKind::JidSingle)
                 .label("Chat address")
                 .value(request.sender.bare_str()),
         )
@@ -147,7 +147,7 @@ fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<
 
     let is_admin = |role: Role, affiliation: Affiliation| role == Role::Moderator && affiliation >= Affiliation::Admin;
     let admins = request.room.occupants.iter();
-    let admins = admins.filter(|other| is_admin(other.role, request.room.affiliations.of(&other.user)));
+    let admins = admins.filter(|other| is_admin(other.role, request.room.affiliations.effective(&other.user)));
     let to: Vec<Jid> = admins.flat_map(|admin| admin.jids()).collect();
     if to.is_empty() {
         return Err(StanzaError::with_text(
@@ -156,15 +156,15 @@ fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<
         ));
     }
     let stanza = Stanza::message(MessageType::Normal)
-        .from(request.room.address.clone())
+        .from(request.room.jid.clone())
         .child(&form.to_element());
-    request.output.notifications.push(Notification::to_these(stanza, to));
+    request.output.notifications.push(Notification::directed(stanza, to));
     Ok(())
 }
 
 /// Applies an admin's decision on a registration request.
-pub(super) fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
-    let user: Jid = match form.get(ADDRESS).map(str::parse::<Jid>) {
+pub(super) fn handle_decision(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+    let user: Jid = match form.get(APPLICANT).map(str::parse::<Jid>) {
         Some(Ok(user)) => user.to_bare(),
         _ => {
             return Err(StanzaError::with_text(
@@ -173,17 +173,17 @@ pub(super) fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), S
             ));
         }
     };
-    let before = request.room.affiliations.of(&user);
+    let before = request.room.affiliations.effective(&user);
     check_affiliation_change(request.privileges().affiliation, before, Affiliation::Member)?;
     if form.get_bool(ALLOW) != Some(true) || before != Affiliation::None {
         return Ok(());
     }
 
-    let nick = Nickname::parse(form.get(NICKNAME).unwrap_or_default(), &request.room.address)?;
-    nicknames::check_free(request.room, &nick, &user)?;
-    let entry = Affiliated {
+    let nick = Nickname::parse(form.get(NICKNAME).unwrap_or_default(), &request.room.jid)?;
+    nicknames::check_available(request.room, &nick, &user)?;
+    let entry = AffiliationEntry {
         nick: Some(nick),
-        ..Affiliated::new(Affiliation::Member)
+        ..AffiliationEntry::new(Affiliation::Member)
     };
     membership::set(request, &user, entry, &Cause::default())
 }

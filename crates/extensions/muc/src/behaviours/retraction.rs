@@ -14,7 +14,8 @@ use storage::LogId;
 
 use super::messages;
 use crate::{
-    administration::is_service, logged::Logged, notification::occupant_id, rights::Right, room_request::RoomRequest,
+    administration::is_service, logged::LoggedMessage, notification::occupant_id, rights::Right,
+    room_request::RoomRequest,
 };
 
 /// Fallback body (XEP-0428) for clients that support neither format.
@@ -26,7 +27,7 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
     let Some(message) = by_stanza_id.or_else(|| find_own(request, id)) else {
         // Broadcast anyway: clients may still have a message that the room did not store.
         let unknown = retraction::find(request.stanza).cloned();
-        return messages::speak(request, unknown.as_slice());
+        return messages::send_groupchat(request, unknown.as_slice());
     };
     if message.sender.bare_str() != request.sender.bare_str() {
         return Err(StanzaError::with_text(
@@ -35,11 +36,11 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
         ));
     }
 
-    let notes = [
-        retracted(request).maybe_attr("id", request.stanza.id.as_deref()),
-        retraction::old_note(&message.stanza, request.facts.clock.time_of(request.now)),
+    let tombstones = [
+        tombstone(request).maybe_attr("id", request.stanza.id.as_deref()),
+        retraction::legacy_marker(&message.stanza, request.facts.clock.time_of(request.now)),
     ];
-    replace(request, &message, &notes);
+    replace(request, &message, &tombstones);
 
     let old = request
         .stanza
@@ -49,11 +50,11 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
     // An origin ID that looks like a stanza ID could refer to another user's message.
     let origin_id = retraction::origin_id(&message.stanza).filter(|id| id.parse::<LogId>().is_err());
     let old_id = old.filter(|old| *old == stanza_id).or(origin_id);
-    let forms = [
+    let formats = [
         Element::new("retract", ns::RETRACT).attr("id", &stanza_id),
         apply_to(&old_id.unwrap_or(stanza_id)).child(Element::new("retract", ns::OLD_RETRACT)),
     ];
-    messages::speak(request, &forms.each_ref().map(Child::from_element))
+    messages::send_groupchat(request, &formats.each_ref().map(Child::from_element))
 }
 
 /// Retracts any user's message on behalf of a moderator or server administrator.
@@ -61,35 +62,35 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
     let moderator = moderator(request)?;
     let message = find(request, id).ok_or(Condition::ItemNotFound)?;
     let reason = |namespace| reason.map(|text| Element::new("reason", namespace).text(text));
-    let new = |outer: Element| outer.child(moderator.clone()).children_from(reason(ns::RETRACT));
-    let old = |inner: Element| {
+    let current_format = |outer: Element| outer.child(moderator.clone()).children_from(reason(ns::RETRACT));
+    let legacy_format = |inner: Element| {
         Element::new("moderated", ns::OLD_MODERATE)
             .maybe_attr("by", moderator.get("by"))
             .child(inner)
             .children_from(reason(ns::OLD_MODERATE))
     };
-    let notes = [
-        new(retracted(request)),
-        old(retraction::old_note(
+    let tombstones = [
+        current_format(tombstone(request)),
+        legacy_format(retraction::legacy_marker(
             &message.stanza,
             request.facts.clock.time_of(request.now),
         )),
     ];
-    replace(request, &message, &notes);
+    replace(request, &message, &tombstones);
 
     let id = id.to_string();
     let announcement = Stanza::message(MessageType::Groupchat)
-        .from(request.room.address.clone())
+        .from(request.room.jid.clone())
         .id(&request.now.to_string())
-        .child(&new(Element::new("retract", ns::RETRACT).attr("id", &id)))
-        .child(&apply_to(&id).child(old(Element::new("retract", ns::OLD_RETRACT))))
+        .child(&current_format(Element::new("retract", ns::RETRACT).attr("id", &id)))
+        .child(&apply_to(&id).child(legacy_format(Element::new("retract", ns::OLD_RETRACT))))
         .child(&Element::new("fallback", ns::FALLBACK).attr("for", ns::RETRACT))
         .child(&Element::new("body", ns::CLIENT).text(FALLBACK));
     messages::publish(request, announcement);
     Ok(())
 }
 
-fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<Logged>> {
+fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<LoggedMessage>> {
     let in_memory = request.room.messages.iter().find(|message| message.id == id);
     in_memory
         .or(request.facts.message.as_ref().filter(|message| message.id == id))
@@ -98,7 +99,7 @@ fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<Logged>> {
 
 /// Finds the sender's latest cached message with this client-assigned ID, which older clients use instead of the stanza
 /// ID.
-fn find_own(request: &RoomRequest<'_>, id: &str) -> Option<Arc<Logged>> {
+fn find_own(request: &RoomRequest<'_>, id: &str) -> Option<Arc<LoggedMessage>> {
     let has_id =
         |stanza: &Stanza| stanza.id.as_deref() == Some(id) || retraction::origin_id(stanza).as_deref() == Some(id);
     let mut messages = request.room.messages.iter().rev();
@@ -112,7 +113,7 @@ fn apply_to(id: &str) -> Element {
 }
 
 /// Builds a tombstone stamped with the time of the request.
-fn retracted(request: &RoomRequest<'_>) -> Element {
+fn tombstone(request: &RoomRequest<'_>) -> Element {
     Element::new("retracted", ns::RETRACT).attr("stamp", datetime::format(request.facts.clock.time_of(request.now)))
 }
 
@@ -120,8 +121,8 @@ fn retracted(request: &RoomRequest<'_>) -> Element {
 /// occupant, so the action is attributed to the room.
 fn moderator(request: &RoomRequest<'_>) -> Result<Element, StanzaError> {
     let moderated = Element::new("moderated", ns::MODERATE);
-    if is_service(request.sender, &request.room.address) {
-        return Ok(moderated.attr("by", &request.room.address));
+    if is_service(request.sender, &request.room.jid) {
+        return Ok(moderated.attr("by", &request.room.jid));
     }
     if !request.may(Right::ModerateMessages) {
         return Err(StanzaError::with_text(
@@ -131,16 +132,16 @@ fn moderator(request: &RoomRequest<'_>) -> Result<Element, StanzaError> {
     }
     let moderator = request.occupant()?;
     Ok(moderated
-        .attr("by", &moderator.address)
+        .attr("by", &moderator.occupant_jid)
         .child(occupant_id(&moderator.id)))
 }
 
 /// Replaces a message's content with tombstones in both the cache and the log, keeping the sender's occupant ID.
-fn replace(request: &mut RoomRequest<'_>, message: &Logged, notes: &[Element]) {
+fn replace(request: &mut RoomRequest<'_>, message: &LoggedMessage, tombstones: &[Element]) {
     let mut stanza = message.stanza.clone();
     stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));
-    stanza.children.extend(notes.iter().map(Child::from_element));
-    let replacement = Arc::new(Logged {
+    stanza.children.extend(tombstones.iter().map(Child::from_element));
+    let replacement = Arc::new(LoggedMessage {
         stanza,
         ..message.clone()
     });

@@ -16,9 +16,9 @@ pub(super) fn change(
     role: Role,
     reason: Option<&str>,
 ) -> Result<(), StanzaError> {
-    let target = request.room.occupants.named(nick).cloned();
-    let target = target
-        .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
+    let target = request.room.occupants.by_nick(nick).cloned();
+    let target =
+        target.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "no occupant has this nickname"))?;
     check_role_change(request.privileges(), request.room.privileges_of(&target), role)?;
     if role == Role::None && target.sessions.iter().any(|session| session.jid == *request.sender) {
         return Err(StanzaError::with_text(

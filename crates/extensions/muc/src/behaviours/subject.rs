@@ -27,7 +27,7 @@ pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
 
 /// Sets the subject on behalf of a server administrator, who is not an occupant.
 pub(super) fn set(request: &mut RoomRequest<'_>, text: &str) {
-    let message = Stanza::message(MessageType::Groupchat).from(request.room.address.clone());
+    let message = Stanza::message(MessageType::Groupchat).from(request.room.jid.clone());
     messages::publish(request, message.child(&Element::new("subject", ns::CLIENT).text(text)));
 }
 
@@ -36,13 +36,13 @@ pub(super) fn send(request: &mut RoomRequest<'_>) {
     let message = match &request.room.subject {
         // Strip the IDs, or clients would drop the message as a duplicate or mistake it for the end of the archive.
         Some(subject) => {
-            let mut message = subject.old(&request.room.address, &request.facts.clock);
-            stanza_id::strip(&mut message, &request.room.address);
+            let mut message = subject.to_delayed(&request.room.jid, &request.facts.clock);
+            stanza_id::strip(&mut message, &request.room.jid);
             Stanza { id: None, ..message }
         }
         None => Stanza::message(MessageType::Groupchat)
-            .from(request.room.address.clone())
+            .from(request.room.jid.clone())
             .child(&Element::new("subject", ns::CLIENT)),
     };
-    request.tell(request.sender, message);
+    request.send_to(request.sender, message);
 }

@@ -46,7 +46,7 @@ const PARTICIPANTS: AudienceOption = (
     StaticText("Everyone with voice"),
 );
 const MODERATORS: AudienceOption = (Audience::Moderators, "moderators", StaticText("Moderators"));
-const ADDRESSES_FOR: &[AudienceOption] = &[MODERATORS, ANYONE];
+const REAL_JID_AUDIENCES: &[AudienceOption] = &[MODERATORS, ANYONE];
 const PRIVATE_MESSAGES_FROM: &[AudienceOption] = &[
     ANYONE,
     PARTICIPANTS,
@@ -88,7 +88,7 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "muc#roomconfig_passwordprotectedroom" StaticText("Require a password") => Flag(is_password_protected),
     "muc#roomconfig_roomsecret" StaticText("Password") => Password(password),
     "muc#roomconfig_maxusers" StaticText("Maximum number of occupants") => Limit(occupants_max),
-    "muc#roomconfig_whois" StaticText("Who can see real chat addresses") => Audience(addresses_for, ADDRESSES_FOR),
+    "muc#roomconfig_whois" StaticText("Who can see real chat addresses") => Audience(real_jids_visible_to, REAL_JID_AUDIENCES),
     "muc#roomconfig_presencebroadcast" StaticText("Roles that are visible to other occupants")
         => Roles(visible_roles),
     "muc#roomconfig_getmemberlist" StaticText("Roles that may read the lists of members, administrators and owners")

@@ -27,7 +27,7 @@ const SUGGESTED_LIMITS: [u32; 6] = [10, 20, 50, 100, 200, 500];
 /// Form value meaning unlimited.
 const NO_LIMIT: &str = "none";
 const PASSWORD: &str = "muc#roomconfig_roomsecret";
-const ASKS_FOR_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
+const PASSWORD_PROTECTED: &str = "muc#roomconfig_passwordprotectedroom";
 const ARCHIVE: &str = "muc#roomconfig_enablearchiving";
 /// ejabberd's name for [`ARCHIVE`]. It is accepted in submitted forms, but not offered.
 const ARCHIVE_ALIAS: &str = "mam";
@@ -43,7 +43,7 @@ impl Config {
     /// Builds the configuration form, filled in with the current values.
     pub(crate) fn form(&self) -> Form {
         let mut config = self.clone();
-        let mut form = Form::of_type(FormKind::Form, CONFIG_FORM).title("Room configuration");
+        let mut form = Form::with_form_type(FormKind::Form, CONFIG_FORM).title("Room configuration");
         form.fields
             .extend(SETTINGS.iter().map(|setting| setting.field(&mut config)));
         form
@@ -54,7 +54,7 @@ impl Config {
     ///
     /// # Errors
     /// Returns `not-acceptable` if a value is invalid or a requested protection would have no effect.
-    pub(crate) fn changed_by(&self, form: &Form) -> Result<Self, StanzaError> {
+    pub(crate) fn with_form(&self, form: &Form) -> Result<Self, StanzaError> {
         let mut config = self.clone();
         for setting in SETTINGS {
             if let Some(field) = setting.submitted_in(form) {
@@ -62,7 +62,7 @@ impl Config {
             }
         }
 
-        if form.find(PASSWORD).is_some() && form.find(ASKS_FOR_PASSWORD).is_none() {
+        if form.find(PASSWORD).is_some() && form.find(PASSWORD_PROTECTED).is_none() {
             config.is_password_protected |= !config.password.is_empty();
         }
         // If the two names disagree, the more private choice wins.
@@ -70,13 +70,13 @@ impl Config {
             config.is_archived = false;
         }
         if form.get_bool(CAPTCHA) == Some(true) {
-            return Err(refused(
+            return Err(not_acceptable(
                 "CAPTCHA is not supported; make the room moderated or members-only instead",
             ));
         }
         match (config.is_password_protected, config.password.is_empty()) {
-            (true, true) => Err(refused("a password-protected room must have a password")),
-            (false, false) if config.password != self.password => Err(refused(
+            (true, true) => Err(not_acceptable("a password-protected room must have a password")),
+            (false, false) if config.password != self.password => Err(not_acceptable(
                 "the new password would have no effect; enable \"Require a password\" or leave the password empty",
             )),
             _ => Ok(config),
@@ -89,7 +89,7 @@ impl Config {
     /// Returns `not-acceptable` if the password is too long.
     pub(crate) fn with_password(&self, password: &str) -> Result<Self, StanzaError> {
         let field = Field::new(PASSWORD, FieldKind::TextPrivate).value(password);
-        self.changed_by(&Form::new(FormKind::Submit).field(field))
+        self.with_form(&Form::new(FormKind::Submit).field(field))
     }
 
     /// Serializes the settings as XML for the database. Hats are stored separately.
@@ -172,31 +172,31 @@ impl Setting {
 
     fn set(&self, config: &mut Config, values: &[String]) -> Result<(), StanzaError> {
         let value = values.first().map_or("", String::as_str).trim();
-        let wrong = || refused(&format!("invalid value for \"{}\"", self.label));
+        let invalid = || not_acceptable(&format!("invalid value for \"{}\"", self.label));
         match (self.slot)(config) {
             Slot::Flag(flag) => {
                 *flag = match value {
                     "1" | "true" => true,
                     "0" | "false" => false,
-                    _ => return Err(wrong()),
+                    _ => return Err(invalid()),
                 }
             }
             Slot::Text(text) | Slot::Password(text) if value.len() <= TEXT_MAX_BYTES => value.clone_into(text),
-            Slot::Text(_) | Slot::Password(_) => return Err(wrong()),
+            Slot::Text(_) | Slot::Password(_) => return Err(invalid()),
             Slot::Number(number, max) => {
                 let chosen = value.parse::<u32>().ok().filter(|chosen| *chosen <= max);
-                *number = chosen.ok_or_else(wrong)?;
+                *number = chosen.ok_or_else(invalid)?;
             }
             // Openfire writes 0 for no limit.
             Slot::Limit(limit) if matches!(value, NO_LIMIT | "" | "0") => *limit = None,
-            Slot::Limit(limit) => *limit = Some(value.parse().map_err(|_| wrong())?),
+            Slot::Limit(limit) => *limit = Some(value.parse().map_err(|_| invalid())?),
             Slot::Roles(roles) => {
-                let chosen = values.iter().map(|value| parse_role(value).ok_or_else(wrong));
+                let chosen = values.iter().map(|value| parse_role(value).ok_or_else(invalid));
                 *roles = chosen.collect::<Result<BTreeSet<Role>, _>>()?;
             }
             Slot::Audience(audience, options) => {
                 let chosen = options.iter().find(|(_, option, _)| *option == value);
-                *audience = chosen.ok_or_else(wrong)?.0;
+                *audience = chosen.ok_or_else(invalid)?.0;
             }
         }
         Ok(())
@@ -208,7 +208,7 @@ fn parse_role(text: &str) -> Option<Role> {
     Role::parse(text.trim().trim_end_matches('s')).filter(|role| *role != Role::None)
 }
 
-fn refused(text: &str) -> StanzaError {
+fn not_acceptable(text: &str) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text.to_owned())
 }
 
@@ -232,7 +232,7 @@ mod tests {
     use crate::config::Audience;
 
     /// Returns a configuration in which every setting differs from its default.
-    fn unusual() -> Config {
+    fn non_default_config() -> Config {
         let submitted = SETTINGS.iter().fold(Form::new(FormKind::Submit), |form, setting| {
             let mut config = Config::default();
             let value = match (setting.slot)(&mut config) {
@@ -248,36 +248,36 @@ mod tests {
             };
             form.field(Field::new(setting.var, FieldKind::TextSingle).value(value))
         });
-        Config::default().changed_by(&submitted).unwrap()
+        Config::default().with_form(&submitted).unwrap()
     }
 
     #[test]
-    fn every_setting_survives_the_form_and_the_database() {
-        let (usual, unusual) = (Config::default(), unusual());
+    fn settings_round_trip_through_form_and_storage() {
+        let (usual, unusual) = (Config::default(), non_default_config());
         for setting in SETTINGS {
             let values = |config: &Config| setting.field(&mut config.clone()).values;
             assert_ne!(values(&usual), values(&unusual), "{}", setting.var);
         }
-        assert_eq!(usual.changed_by(&unusual.form()), Ok(unusual.clone()));
+        assert_eq!(usual.with_form(&unusual.form()), Ok(unusual.clone()));
         assert_eq!(Config::from_stored(&unusual.to_stored()), unusual);
         assert_eq!(Config::from_stored(&usual.to_stored()), usual);
     }
 
     #[test]
-    fn settings_that_a_form_does_not_have_stay() {
+    fn settings_omitted_from_form_are_unchanged() {
         let form = Form::new(FormKind::Submit)
             .field(Field::new("muc#roomconfig_whois", FieldKind::ListSingle).value("anyone"))
             .field(Field::new("unknown", FieldKind::Boolean).value("1"));
-        let changed = unusual().changed_by(&form).unwrap();
+        let changed = non_default_config().with_form(&form).unwrap();
         let expected = Config {
-            addresses_for: Audience::Anyone,
-            ..unusual()
+            real_jids_visible_to: Audience::Anyone,
+            ..non_default_config()
         };
         assert_eq!(changed, expected);
     }
 
     #[test]
-    fn invalid_values_are_refused() {
+    fn invalid_values_are_rejected() {
         for (var, value) in [
             ("muc#roomconfig_publicroom", "perhaps"),
             ("muc#roomconfig_whois", "nobody"),
@@ -290,13 +290,13 @@ mod tests {
             ("captcha_protected", "1"),
         ] {
             let form = Form::new(FormKind::Submit).field(Field::new(var, FieldKind::TextSingle).value(value));
-            let error = Config::default().changed_by(&form).unwrap_err();
+            let error = Config::default().with_form(&form).unwrap_err();
             assert_eq!(error.condition, Condition::NotAcceptable, "{var}");
         }
     }
 
     #[test]
-    fn damaged_settings_in_the_database_become_defaults() {
+    fn corrupt_stored_settings_fall_back_to_defaults() {
         assert_eq!(Config::from_stored(b""), Config::default());
         let xml = b"<x xmlns='jabber:x:data' type='submit'><field var='muc#maxhistoryfetch'><value>x</value></field>\
                     <field var='muc#roomconfig_roomname'><value>Coven</value></field></x>";

@@ -9,7 +9,7 @@ use storage::LogId;
 use super::Room;
 use crate::{
     behaviours::{moderate, remove_blocked},
-    logged::Logged,
+    logged::LoggedMessage,
     room_request::{Facts, RoomRequest},
 };
 
@@ -27,14 +27,14 @@ impl Room {
         }
         let before = self.state.occupants.len();
         if let Err(error) = self.try_remove_blocked().await {
-            tracing::warn!(target: "muc", room = %self.state.address, ?error, "failed to remove blocked users");
+            tracing::warn!(target: "muc", room = %self.state.jid, ?error, "failed to remove blocked users");
         }
         (before - self.state.occupants.len()) as u64
     }
 
     async fn try_remove_blocked(&mut self) -> Result<(), StanzaError> {
         let cx = self.cx.clone();
-        let is_blocked = |address: &Jid| cx.blocklist().blocks(address);
+        let is_blocked = |jid: &Jid| cx.blocklist().blocks(jid);
         let has_occupants = self.state.occupants.iter().any(|occupant| is_blocked(&occupant.user));
         if has_occupants || self.state.affiliations.not_granted().any(is_blocked) {
             self.request_as_service(|request| {
@@ -45,7 +45,7 @@ impl Room {
         }
 
         let since = cx.storage().log().next_id().timestamp() - RETRACTED_AGE_MAX;
-        let is_spam = |message: &Logged| {
+        let is_spam = |message: &LoggedMessage| {
             message.id.timestamp() >= since
                 && is_blocked(&message.sender)
                 && !message.stanza.has("retracted", ns::RETRACT)
@@ -65,10 +65,10 @@ impl Room {
         &mut self,
         change: impl FnOnce(&mut RoomRequest<'_>) -> Result<(), StanzaError>,
     ) -> Result<(), StanzaError> {
-        let facts = Facts::of_room(&self.shared, &self.cx);
-        let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.to_domain());
+        let facts = Facts::new(&self.shared, &self.cx);
+        let stanza = Stanza::presence(PresenceType::Available).from(self.state.jid.to_domain());
         let (mut after, now) = (self.state.clone(), self.cx.storage().log().next_id());
-        let mut request = RoomRequest::of_room(&mut after, &stanza, now, &facts);
+        let mut request = RoomRequest::internal(&mut after, &stanza, now, &facts);
         change(&mut request)?;
         let output = request.output;
         self.commit(after, now, output, None).await

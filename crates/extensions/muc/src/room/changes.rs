@@ -11,7 +11,7 @@ use crate::{
     logged::Origin,
     notification::{Cause, Notification, status},
     persist,
-    record::note,
+    record::push_recent,
     relays::RelayEvent,
     room_events,
     room_request::{Facts, Output, RoomRequest},
@@ -33,9 +33,9 @@ impl Room {
     ) -> Result<(), StanzaError> {
         let number = self.number.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
-        let stranger = persist::stranger(&self.cx, &after, &output);
+        let stranger = persist::stranger_origin(&self.cx, &after, &output);
         let saved = persist::save(&self.cx, number, (&self.state, &after), &output, &settings, stranger).await;
-        saved.map_err(|error| self.not_stored(error))?;
+        saved.map_err(|error| self.storage_error(error))?;
         if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {
             archive.message_archived(&self.cx, number, message.stanza.size(), stranger.is_some());
         }
@@ -43,21 +43,21 @@ impl Room {
         let before = std::mem::replace(&mut self.state, after);
         if output.destroyed.is_some() {
             self.number = None;
-            self.clear(number);
+            self.spawn_cleanup(number);
         }
         (self.absent).send(&self.cx, &self.shared.absent, &self.state, &output.notifications);
         self.publish(
             &before,
             sequence,
             output.notifications,
-            output.public.as_slice(),
+            output.broadcast_origin.as_slice(),
             request.as_slice(),
         );
         Ok(())
     }
 
     /// Maps a storage failure to the stanza error returned to the sender.
-    pub(super) fn not_stored(&self, error: StorageError) -> StanzaError {
+    pub(super) fn storage_error(&self, error: StorageError) -> StanzaError {
         match error {
             StorageError::Full | StorageError::Closed => StanzaError::with_text(
                 Condition::ResourceConstraint,
@@ -68,20 +68,20 @@ impl Room {
     }
 
     /// Bounces a request with `error` and acks it.
-    pub(super) fn refuse(&mut self, stanza: &Stanza, error: &StanzaError, request: (u64, i64)) {
-        self.answer(self.refusal(stanza, error), request);
+    pub(super) fn reject(&mut self, stanza: &Stanza, error: &StanzaError, request: (u64, i64)) {
+        self.respond(self.bounce(stanza, error), request);
     }
 
     /// Records a rejection in the delivery trace and builds the bounce for the sender.
-    pub(super) fn refusal(&self, stanza: &Stanza, error: &StanzaError) -> Vec<Notification> {
-        self.cx.tracer().trace_refusal(stanza, error);
-        let answer = stanza.bounce(error).zip(stanza.from.clone());
-        let notifications = answer.map(|(answer, sender)| Notification::to_these(answer, vec![sender]));
+    pub(super) fn bounce(&self, stanza: &Stanza, error: &StanzaError) -> Vec<Notification> {
+        self.cx.tracer().trace_rejection(stanza, error);
+        let response = stanza.bounce(error).zip(stanza.from.clone());
+        let notifications = response.map(|(response, sender)| Notification::directed(response, vec![sender]));
         notifications.into_iter().collect()
     }
 
     /// Deletes a destroyed room's messages in the background, since there may be millions.
-    fn clear(&mut self, number: RoomNumber) {
+    fn spawn_cleanup(&mut self, number: RoomNumber) {
         let (storage, visits_written) = (self.cx.storage().clone(), self.visits.end(&self.cx, number));
         self.cx.spawn(async move {
             // Pending visits must be written while the room's row still exists.
@@ -96,9 +96,9 @@ impl Room {
     }
 
     /// Responds to and acks a request that did not change the room.
-    pub(super) fn answer(&mut self, notifications: Vec<Notification>, request: (u64, i64)) {
-        let (before, room_request) = (self.state.clone(), self.cx.storage().log().next_id());
-        self.publish(&before, room_request, notifications, &[], &[request]);
+    pub(super) fn respond(&mut self, notifications: Vec<Notification>, request: (u64, i64)) {
+        let (before, sequence) = (self.state.clone(), self.cx.storage().log().next_id());
+        self.publish(&before, sequence, notifications, &[], &[request]);
     }
 
     /// Sends the effects of a change to the nodes.
@@ -114,7 +114,7 @@ impl Room {
         done: &[(u64, i64)],
     ) {
         for message in new_messages {
-            note(&mut self.messages, *message);
+            push_recent(&mut self.recent_origins, *message);
         }
         // A destroyed room's leave events were already written when it was destroyed.
         if self.number.is_some() {
@@ -128,9 +128,9 @@ impl Room {
             before,
             after: &self.state,
             sequence: sequence.raw(),
-            messages: &self.messages,
+            messages: &self.recent_origins,
             new_messages,
-            node: done.first().map_or_else(|| self.cx.node(), |(node, _)| *node),
+            fallback_node: done.first().map_or_else(|| self.cx.node(), |(node, _)| *node),
         };
         let mut updates = fan_out.updates(notifications);
         for (node, number) in done.iter().copied() {
@@ -159,13 +159,13 @@ impl Room {
             update.knowledge.room = self.number.map(RoomNumber::get);
         }
 
-        let was_behind = self.lagging_nodes.contains(&node);
+        let was_lagging = self.lagging_nodes.contains(&node);
         let mut updates = updates.into_iter();
-        if was_behind || !updates.all(|update| self.send(node, Content::Update(update))) {
+        if was_lagging || !updates.all(|update| self.send(node, Content::Update(update))) {
             // The node resends all unacked requests after it reports.
             self.last_requests.remove(&node);
             self.up_to_date_nodes.remove(&node);
-            if !was_behind {
+            if !was_lagging {
                 self.lagging_nodes.push(node);
             }
         } else {
@@ -175,16 +175,16 @@ impl Room {
 
     /// Sends `content` to the relay on `node`, which may be this node. Returns `false` if it could not be sent.
     pub(super) fn send(&self, node: u64, content: Content) -> bool {
-        let address = &self.state.address;
+        let jid = &self.state.jid;
         if node != self.cx.node() {
-            return self.shared.send(&self.cx, node, address, content);
+            return self.shared.send(&self.cx, node, jid, content);
         }
         let event = RelayEvent::Packet { node: None, content };
-        self.shared.relays.notify(&self.cx, address, event)
+        self.shared.relays.notify(&self.cx, jid, event)
     }
 
     /// Acks a request that had no effect.
-    pub(super) fn send_done(&mut self, node: u64, number: i64) {
+    pub(super) fn send_ack(&mut self, node: u64, number: i64) {
         let done = self.last_requests.get(&node).map_or(number, |last| number.max(*last));
         let update = Update {
             done: Some(done),
@@ -199,37 +199,37 @@ impl Room {
     /// `request` is the node and number of the request that carried the bounce.
     pub(super) async fn check_ghost(&mut self, client: &Jid, error: &Stanza, request: (u64, i64)) {
         let verdict = match self.cx.hosts().contains(client.domain()) {
-            _ if self.state.occupants.of(client).is_none() => Verdict::Stays,
+            _ if self.state.occupants.by_session(client).is_none() => Verdict::Present,
             true if slow_readers::is_removal(error) => Verdict::Gone,
-            true if self.shared.is_gone(&self.cx, client) && !self.lasting.begin_waiting(client) => Verdict::Gone,
-            true => Verdict::Stays,
-            false => ghosts::judge(&self.shared.key, &self.state.address, client, error),
+            true if self.shared.is_gone(&self.cx, client) && !self.durable.await_adoption(client) => Verdict::Gone,
+            true => Verdict::Present,
+            false => ghosts::classify_bounce(&self.shared.key, &self.state.jid, client, error),
         };
         match verdict {
-            Verdict::Stays => {}
+            Verdict::Present => {}
             Verdict::Gone => self.remove_sessions(std::slice::from_ref(client)).await,
             Verdict::Unknown => {
-                let probe = ghosts::probe(&self.shared.key, &self.state.address, client);
-                return self.answer(vec![Notification::to_these(probe, vec![client.clone()])], request);
+                let probe = ghosts::probe(&self.shared.key, &self.state.jid, client);
+                return self.respond(vec![Notification::directed(probe, vec![client.clone()])], request);
             }
         }
-        self.send_done(request.0, request.1);
+        self.send_ack(request.0, request.1);
     }
 
     /// Removes sessions that disappeared without leaving the room.
     pub(super) async fn remove_sessions(&mut self, sessions: &[Jid]) {
-        let facts = Facts::of_room(&self.shared, &self.cx);
+        let facts = Facts::new(&self.shared, &self.cx);
         for session in sessions {
             self.start_grace_period();
             let sequence = self.cx.storage().log().next_id();
             let stanza = Stanza::presence(PresenceType::Unavailable).from(session.clone());
             let mut after = self.state.clone();
-            let mut removal = RoomRequest::of_room(&mut after, &stanza, sequence, &facts);
+            let mut removal = RoomRequest::internal(&mut after, &stanza, sequence, &facts);
             let cause = Cause::code(status::TECHNICAL_PROBLEM);
             remove_session(&mut removal, session, &Children::new(), &cause);
             let output = removal.output;
             if let Err(error) = self.commit(after, sequence, output, None).await {
-                tracing::warn!(target: "muc", room = %self.state.address, ?error, "failed to remove occupant");
+                tracing::warn!(target: "muc", room = %self.state.jid, ?error, "failed to remove occupant");
             }
         }
     }
@@ -237,25 +237,25 @@ impl Room {
     /// Deletes the room if it is empty and either temporary or still locked. Does nothing during a [grace
     /// period](super::grace).
     pub(super) async fn delete_if_abandoned(&mut self) {
-        let is_lasting = self.state.config.is_persistent && !self.state.is_locked;
-        let is_abandoned = self.state.occupants.is_empty() && !is_lasting && self.grace_since.is_none();
+        let is_persistent = self.state.config.is_persistent && !self.state.is_locked;
+        let is_abandoned = self.state.occupants.is_empty() && !is_persistent && self.grace_since.is_none();
         if !is_abandoned {
             return;
         }
         let Some(number) = self.number else { return };
 
-        let event = room_events::destroyed(&self.cx, &self.state.address);
+        let event = room_events::destroyed(&self.cx, &self.state.jid);
         match self
             .cx
             .storage()
             .rooms()
-            .publishing(event)
+            .with_events(event)
             .destroy(number, false, None)
             .await
         {
             Ok(()) => {
                 self.number = None;
-                self.clear(number);
+                self.spawn_cleanup(number);
             }
             // The deletion is retried the next time the room is loaded.
             Err(error) => tracing::warn!(target: "muc", %error, "failed to delete temporary room"),

@@ -12,11 +12,11 @@ use crate::{
 impl Room {
     /// Applies a group change, using the prefetched `groups` if possible and querying the database otherwise.
     pub(super) async fn on_groups_changed(&mut self, groups: Option<&GroupAffiliations>) {
-        self.must_read_groups = true;
-        if let Some(members) = groups.and_then(|groups| self.members_without_own_groups(groups))
+        self.has_stale_groups = true;
+        if let Some(members) = groups.and_then(|groups| self.prefetched_members(groups))
             && self.apply_groups(members).await.is_ok()
         {
-            self.must_read_groups = false;
+            self.has_stale_groups = false;
             return self.delete_if_abandoned().await;
         }
         self.refresh_groups().await;
@@ -24,23 +24,23 @@ impl Room {
 
     /// Returns the inherited affiliations from the prefetched data, which suffices for a room with no groups of its
     /// own. Returns `None` if they must be read from the database.
-    fn members_without_own_groups<'a>(&self, groups: &'a GroupAffiliations) -> Option<&'a [RoomAffiliation]> {
+    fn prefetched_members<'a>(&self, groups: &'a GroupAffiliations) -> Option<&'a [RoomAffiliation]> {
         let number = self.number?;
         if self.takeover.is_some() || groups.rooms.contains(&number) {
             return None;
         }
-        let host = self.shared.host_of(&self.cx, &self.state.address)?;
+        let host = self.shared.host_of(&self.cx, &self.state.jid)?;
         Some(groups.administrators.get(&host).map(Vec::as_slice).unwrap_or_default())
     }
 
     /// Reloads the inherited affiliations if they are stale. A failed query is retried on the next tick.
     pub(super) async fn refresh_groups(&mut self) {
         // The occupants are unknown until the takeover completes.
-        if !self.must_read_groups || self.takeover.is_some() {
+        if !self.has_stale_groups || self.takeover.is_some() {
             return;
         }
         if self.try_refresh_groups().await.is_ok() {
-            self.must_read_groups = false;
+            self.has_stale_groups = false;
             self.delete_if_abandoned().await;
         }
     }
@@ -53,11 +53,11 @@ impl Room {
     }
 
     async fn apply_groups(&mut self, members: &[RoomAffiliation]) -> Result<(), StanzaError> {
-        let facts = Facts::of_room(&self.shared, &self.cx);
+        let facts = Facts::new(&self.shared, &self.cx);
         let sequence = self.cx.storage().log().next_id();
-        let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.clone());
+        let stanza = Stanza::presence(PresenceType::Available).from(self.state.jid.clone());
         let mut after = self.state.clone();
-        let mut change = RoomRequest::of_room(&mut after, &stanza, sequence, &facts);
+        let mut change = RoomRequest::internal(&mut after, &stanza, sequence, &facts);
         change_groups(&mut change, members);
         let output = change.output;
         if after.affiliations == self.state.affiliations {

@@ -6,26 +6,26 @@ use storage::{ArchiveFilter, LogId};
 
 use super::Room;
 use crate::{
-    logged::Logged,
+    logged::LoggedMessage,
     persist,
     record::{RECENT_MAX, Record},
-    state::Messages,
+    state::HistoryCache,
 };
 
 impl Room {
     /// Evicts the oldest cached messages if the room exceeds its share of the budget.
-    pub(super) fn limit_messages(&mut self) {
+    pub(super) fn trim_history(&mut self) {
         let total = self.shared.settings.load().history_bytes;
         let bytes = self.state.messages.bytes();
         let max = self.memory.reserve(bytes, total);
         if max < bytes {
-            Arc::make_mut(&mut self.state.messages).shorten(max);
+            Arc::make_mut(&mut self.state.messages).trim(max);
         }
     }
 
     /// Loads messages that any of the `records` has missed and that precede the history cache. A busy room can turn
     /// over its entire cache within a second.
-    pub(super) async fn read_missed(&self, records: &[&Record]) -> Vec<Arc<Logged>> {
+    pub(super) async fn read_missed(&self, records: &[&Record]) -> Vec<Arc<LoggedMessage>> {
         let seen = records
             .iter()
             .map(|record| record.last_sequence)
@@ -44,7 +44,7 @@ impl Room {
         let read = persist::newest_messages(self.cx.storage(), number, filter, RECENT_MAX).await;
         if !matches!(read, Ok((_, true))) {
             tracing::warn!(
-                target: "muc", room = %self.state.address, error = read.as_ref().err().map(tracing::field::display),
+                target: "muc", room = %self.state.jid, error = read.as_ref().err().map(tracing::field::display),
                 "failed to replay all missed room messages to a node; they remain in the archive"
             );
         }
@@ -54,18 +54,18 @@ impl Room {
     /// Refills the history cache from the database if it was trimmed.
     pub(super) async fn restore_messages(&mut self) {
         let Some(number) = self.number else { return };
-        if !self.state.messages.is_shortened() {
+        if !self.state.messages.is_trimmed() {
             return;
         }
 
-        match persist::last_messages(self.cx.storage(), number).await {
+        match persist::load_history(self.cx.storage(), number).await {
             Ok(read) => {
-                let mut messages = Messages::default();
+                let mut messages = HistoryCache::default();
                 read.into_iter().for_each(|message| messages.push(message));
                 self.state.messages = Arc::new(messages);
             }
             Err(error) => tracing::warn!(
-                target: "muc", room = %self.state.address, %error,
+                target: "muc", room = %self.state.jid, %error,
                 "failed to load room history; occupants will receive fewer messages"
             ),
         }

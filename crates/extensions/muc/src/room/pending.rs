@@ -3,7 +3,7 @@
 //! **Invariant:** no message is delivered before it is stored, and all occupants receive messages in the order in which
 //! the room accepted them.
 //!
-//! Only plain groupchat messages are pipelined. [`Room::settle`] drains the pipeline before the room does anything
+//! Only plain groupchat messages are pipelined. [`Room::flush_pending`] drains the pipeline before the room does anything
 //! else.
 
 use std::{
@@ -21,7 +21,7 @@ use storage::{Appended, LogId, RoomNumber, StorageError};
 use super::Room;
 use crate::{
     fan_out::UPDATE_BYTES,
-    logged::{Logged, Origin},
+    logged::{LoggedMessage, Origin},
     notification::Notification,
     persist,
     room_request::Output,
@@ -36,7 +36,7 @@ const PENDING_BYTES_MAX: usize = MESSAGES_MAX_BYTES / 8;
 
 /// Maximum size of the messages sent as one batch. A batch must fit in a single update, including the elements that the
 /// room adds, because a node marks the whole batch as seen on the first update.
-const TOGETHER_BYTES_MAX: usize = UPDATE_BYTES / 4;
+const BATCH_BYTES_MAX: usize = UPDATE_BYTES / 4;
 
 /// A room's accepted but not yet delivered messages, oldest first.
 #[derive(Default)]
@@ -55,7 +55,7 @@ struct PendingMessage {
     origin: Option<Origin>,
     notifications: Vec<Notification>,
     /// The logged message, and whether it counts against the archive quota for strangers.
-    stored: Option<(Arc<Logged>, bool)>,
+    stored: Option<(Arc<LoggedMessage>, bool)>,
     work: WorkGuard,
 }
 
@@ -102,8 +102,8 @@ impl Pending {
 impl Room {
     /// Returns whether a request can be handled without draining the pipeline. It must be an occupant's groupchat
     /// message and not a duplicate of a pending one.
-    pub(super) fn may_follow_pending(&self, node: u64, origin: Origin, stanza: &Stanza) -> bool {
-        let is_repeated = |message: &PendingMessage| {
+    pub(super) fn can_pipeline(&self, node: u64, origin: Origin, stanza: &Stanza) -> bool {
+        let is_duplicate = |message: &PendingMessage| {
             message.origin == Some(origin) || message.request.0 == node && message.request.1 >= origin.number
         };
         stanza.kind == Kind::Message(MessageType::Groupchat)
@@ -112,7 +112,7 @@ impl Room {
                 .as_ref()
                 .is_some_and(|sender| self.state.occupants.node_of(sender) == Some(node))
             && !self.pending.is_full()
-            && !self.pending.messages.iter().any(is_repeated)
+            && !self.pending.messages.iter().any(is_duplicate)
     }
 
     /// Queues a message for commit and makes `after` the current state.
@@ -123,7 +123,10 @@ impl Room {
         (stanza, sequence): (&Stanza, LogId),
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
-        let (log, stranger) = (self.cx.storage().log(), persist::stranger(&self.cx, &after, &output));
+        let (log, stranger) = (
+            self.cx.storage().log(),
+            persist::stranger_origin(&self.cx, &after, &output),
+        );
         let appended = persist::append(
             &self.cx,
             number,
@@ -132,7 +135,7 @@ impl Room {
             &self.shared.settings.load(),
             stranger,
         );
-        let appended = appended.map_err(|error| self.not_stored(error))?;
+        let appended = appended.map_err(|error| self.storage_error(error))?;
         let commit = appended.map_or(Commit::Done(Ok(())), Commit::Waiting);
         let is_stranger = stranger.is_some();
 
@@ -143,7 +146,7 @@ impl Room {
             stanza: stanza.clone(),
             sequence,
             request,
-            origin: output.public,
+            origin: output.broadcast_origin,
             notifications: output.notifications,
             stored: output.message.map(|message| (message, is_stranger)),
             work: self.cx.begin_work(),
@@ -155,49 +158,49 @@ impl Room {
     }
 
     /// Waits for all pending commits and sends the messages. Returns the IDs of those that could not be stored.
-    pub(super) async fn settle(&mut self) -> Vec<LogId> {
-        let mut refused = Vec::new();
+    pub(super) async fn flush_pending(&mut self) -> Vec<LogId> {
+        let mut rejected = Vec::new();
         while !self.pending.is_empty() {
             self.pending.ready().await;
-            refused.extend(self.send_finished().await);
+            rejected.extend(self.send_finished().await);
         }
-        refused
+        rejected
     }
 
     /// Sends the committed messages at the front of the queue, in batches. Returns the IDs of those that could not be
     /// stored.
     pub(super) async fn send_finished(&mut self) -> Vec<LogId> {
         self.has_lost_claim |= !self.wait_until_active().await;
-        let (mut stored, mut bytes, mut refused) = (Vec::new(), 0, Vec::new());
+        let (mut stored, mut bytes, mut rejected) = (Vec::new(), 0, Vec::new());
         while let Some(message) = self.pending.take_finished() {
             bytes += message.stanza.size();
-            if bytes > TOGETHER_BYTES_MAX || matches!(message.commit, Commit::Done(Err(_))) {
-                self.send_together(std::mem::take(&mut stored));
+            if bytes > BATCH_BYTES_MAX || matches!(message.commit, Commit::Done(Err(_))) {
+                self.send_batch(std::mem::take(&mut stored));
                 bytes = message.stanza.size();
             }
             if let Commit::Done(Err(error)) = &message.commit {
-                let error = self.not_stored(error.clone());
-                self.take_back(&message, &error);
-                refused.push(message.sequence);
+                let error = self.storage_error(error.clone());
+                self.roll_back(&message, &error);
+                rejected.push(message.sequence);
             } else {
                 stored.push(message);
             }
         }
-        self.send_together(stored);
+        self.send_batch(stored);
         if self.pending.is_empty() {
             // Free the buffer while the room is idle.
             self.pending = Pending::default();
         }
-        refused
+        rejected
     }
 
-    fn send_together(&mut self, messages: Vec<PendingMessage>) {
+    fn send_batch(&mut self, messages: Vec<PendingMessage>) {
         let Some(sequence) = messages.last().map(|last| last.sequence) else {
             return;
         };
         let origins: Vec<_> = messages.iter().filter_map(|message| message.origin).collect();
         let requests: Vec<_> = messages.iter().map(|message| message.request).collect();
-        let (mut notifications, mut works) = (Vec::new(), Vec::new());
+        let (mut notifications, mut work_guards) = (Vec::new(), Vec::new());
         for message in messages {
             if let Some(((stored, is_stranger), number)) = message.stored.as_ref().zip(self.number)
                 && let Some(archive) = self.shared.archive.get()
@@ -209,16 +212,22 @@ impl Room {
                 .tracer()
                 .trace_distribution(&message.stanza, self.state.occupants.len(), message.stored.is_some());
             notifications.extend(message.notifications);
-            works.push(message.work);
+            work_guards.push(message.work);
         }
         self.publish(&self.state.clone(), sequence, notifications, &origins, &requests);
     }
 
     /// Removes a message that could not be stored from the history cache, and bounces it.
-    fn take_back(&mut self, message: &PendingMessage, error: &StanzaError) {
+    fn roll_back(&mut self, message: &PendingMessage, error: &StanzaError) {
         Arc::make_mut(&mut self.state.messages).remove(message.sequence);
         // Reuse the message's sequence number. A newer one would make the nodes mark still pending messages as seen.
-        let refusal = self.refusal(&message.stanza, error);
-        self.publish(&self.state.clone(), message.sequence, refusal, &[], &[message.request]);
+        let rejection = self.bounce(&message.stanza, error);
+        self.publish(
+            &self.state.clone(),
+            message.sequence,
+            rejection,
+            &[],
+            &[message.request],
+        );
     }
 }

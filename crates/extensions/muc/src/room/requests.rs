@@ -6,23 +6,23 @@ use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
 use router::catch_panic;
 use tokio::time::Instant;
 
-use super::{LOCKED_MAX, Room};
+use super::{Room, UNLOCK_TIMEOUT};
 use crate::{
     administration::is_service,
     arrival::{is_arrival, is_departure, is_recorded},
     behaviours::needs_older,
-    creation::{self, Created},
-    lasting::is_remote,
+    creation::{self, NewRoom},
+    durable::is_remote,
     list_quota,
     logged::Origin,
     lookups,
     notification::Recipients,
     persist,
-    rates::{Traffic, Way},
+    rates::{Traffic, TrafficClass},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
     screening,
-    standing::Standing,
+    trust_level::TrustLevel,
     unloaded::is_join,
     wire,
 };
@@ -39,45 +39,45 @@ impl Room {
         if is_node_closing {
             self.start_grace_period();
         }
-        if !self.may_follow_pending(node, origin, &stanza) {
-            self.settle().await;
+        if !self.can_pipeline(node, origin, &stanza) {
+            self.flush_pending().await;
         }
 
-        let is_repeated = self.last_requests.get(&node).is_some_and(|last| origin.number <= *last);
+        let is_duplicate = self.last_requests.get(&node).is_some_and(|last| origin.number <= *last);
         let sender = match &stanza.from {
-            Some(sender) if !is_repeated && !self.messages.contains(&origin) => sender.clone(),
+            Some(sender) if !is_duplicate && !self.recent_origins.contains(&origin) => sender.clone(),
             _ => {
-                self.settle().await;
-                return self.send_done(node, origin.number);
+                self.flush_pending().await;
+                return self.send_ack(node, origin.number);
             }
         };
 
         if is_departure(&stanza) {
-            self.take_session(&sender, node);
-            return self.send_done(node, origin.number);
+            self.adopt_remote_session(&sender, node);
+            return self.send_ack(node, origin.number);
         }
         if is_arrival(&stanza) || is_join(&stanza) {
-            self.lasting.end_waiting(&sender);
+            self.durable.mark_adopted(&sender);
         }
         // Trust an arrival over the local session table: the new node may learn of a move before this node does.
         let is_on_node = is_arrival(&stanza) || self.cx.node_of(&sender) == Some(node);
-        let known = self.state.occupants.node_of(&sender);
-        if is_on_node && known.is_some_and(|known| known != node) {
+        let known_node = self.state.occupants.node_of(&sender);
+        if is_on_node && known_node.is_some_and(|known_node| known_node != node) {
             self.move_session(&sender, node);
         }
         if is_arrival(&stanza) {
-            if known.is_some() && is_recorded(&stanza) && !is_remote(&self.cx, &sender) {
-                self.lasting.add_session(&sender);
+            if known_node.is_some() && is_recorded(&stanza) && !is_remote(&self.cx, &sender) {
+                self.durable.add_session(&sender);
             }
-            return self.send_done(node, origin.number);
+            return self.send_ack(node, origin.number);
         }
 
         // Respond even after a panic, or the relay would resend the same stanza to the next owner node.
         if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza, &screened_recipients)).await {
-            self.settle().await;
+            self.flush_pending().await;
             // Clean up first: the sender may retry immediately and must not find a half-created room.
             self.delete_if_abandoned().await;
-            self.refuse(&stanza, &error, (node, origin.number));
+            self.reject(&stanza, &error, (node, origin.number));
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;
@@ -91,12 +91,14 @@ impl Room {
         stanza: &Stanza,
         screened_recipients: &[Jid],
     ) -> Result<(), StanzaError> {
-        let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.state.address.clone());
+        let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.state.jid.clone());
         let (settings, is_from_service) = (shared.settings.load_full(), is_service(sender, &room));
         let request = Request::decode(stanza, &room);
-        let way = request.as_ref().map(|request| Way::of(request, &self.state, sender));
+        let class = request
+            .as_ref()
+            .map(|request| TrafficClass::classify(request, &self.state, sender));
         let payer = match &request {
-            Ok(request) => screening::accountable(request, sender).clone(),
+            Ok(request) => screening::payer(request, sender).clone(),
             Err(_) => sender.clone(),
         };
         let traffic = Traffic {
@@ -104,23 +106,23 @@ impl Room {
             settings: &settings,
             room: &room,
             sender: &payer,
-            standing: Standing::of(&cx, &self.state, &payer),
-            way: way.unwrap_or(Way::Room),
+            trust_level: TrustLevel::for_sender(&cx, &self.state, &payer),
+            class: class.unwrap_or(TrafficClass::Room),
             is_iq: matches!(stanza.kind, Kind::Iq(_)),
             bytes: stanza.size(),
         };
         if !is_service(&payer, &room) {
-            shared.rates.of_sending(&traffic).pay(&cx, &payer)?;
+            shared.rates.sending_costs(&traffic).charge(&cx, &payer)?;
         }
 
         let request = request?;
         screening::check_recipient(&self.state, stanza, screened_recipients)?;
-        let may_wait = matches!(request, Request::Message(MessageRequest::Speak)) && !self.must_read_groups;
-        if !may_wait {
-            self.settle().await;
+        let may_pipeline = matches!(request, Request::Message(MessageRequest::Groupchat)) && !self.has_stale_groups;
+        if !may_pipeline {
+            self.flush_pending().await;
         }
         // Fail early to avoid wasted work. The tokens are charged only after the permission checks pass.
-        let costs = shared.rates.of_passing_on(&traffic, &request);
+        let costs = shared.rates.forwarding_costs(&traffic, &request);
         costs.check(&cx, sender)?;
         // The sender may have been blocked while the stanza was queued.
         if matches!(request, Request::Presence(PresenceRequest::Join(_))) && cx.blocklist().blocks(sender) {
@@ -133,7 +135,7 @@ impl Room {
         {
             self.restore_messages().await;
         }
-        let mut facts = lookups::facts(
+        let mut facts = lookups::gather_facts(
             &self.cx,
             &self.shared,
             (&self.state, self.number),
@@ -145,40 +147,40 @@ impl Room {
 
         match (&request, self.number) {
             // Only this server is known to use these errors solely for private messages and never for groupchat.
-            (Request::Refusal(_), _) if cx.hosts().contains(sender.domain()) => {}
-            (Request::Undelivered | Request::Refusal(_), _) => {
+            (Request::Rejection(_), _) if cx.hosts().contains(sender.domain()) => {}
+            (Request::Undelivered | Request::Rejection(_), _) => {
                 self.check_ghost(sender, stanza, (node, origin.number)).await;
                 return Ok(());
             }
             (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
-                let answering = lookups::query_archive(&self.cx, &self.shared, &self.state, number, stanza)?;
-                self.cx.spawn(answering);
-                self.send_done(node, origin.number);
+                let query = lookups::query_archive(&self.cx, &self.shared, &self.state, number, stanza)?;
+                self.cx.spawn(query);
+                self.send_ack(node, origin.number);
                 return Ok(());
             }
             (Request::Presence(PresenceRequest::Join(_)), None) => {
-                let created = creation::create(&self.cx, &self.shared, &self.state.address, sender).await?;
-                self.begin(created);
-                self.open_at = Instant::now() + LOCKED_MAX;
+                let created = creation::create(&self.cx, &self.shared, &self.state.jid, sender).await?;
+                self.install(created);
+                self.unlock_at = Instant::now() + UNLOCK_TIMEOUT;
                 facts.is_new_room = true;
             }
             (Request::Iq(IqRequest::Create { owner, .. }), None) => {
-                let created = creation::create_for(&self.cx, &self.shared, &self.state.address, owner).await?;
-                self.begin(created);
+                let created = creation::create_for(&self.cx, &self.shared, &self.state.jid, owner).await?;
+                self.install(created);
             }
             (Request::Iq(IqRequest::Create { .. }), Some(_)) => {
                 return Err(StanzaError::with_text(Condition::Conflict, "the room already exists"));
             }
             // XEP-0410: clients rely on these requests' errors to detect that they are not in the room, so a
             // nonexistent room must return the same errors.
-            (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::AnswerToOccupant(_)), None) => {}
+            (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::ResponseToOccupant(_)), None) => {}
             (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
             _ => {}
         }
 
         let is_reload = matches!(request, Request::Iq(IqRequest::Reload));
         let mut after = self.state.clone();
-        let request_of_sender = RoomRequest {
+        let room_request = RoomRequest {
             room: &mut after,
             sender,
             stanza,
@@ -186,45 +188,45 @@ impl Room {
             facts: &facts,
             output: Output::default(),
         };
-        let output = request_of_sender.run(request);
+        let output = room_request.run(request);
         if let Some(limit) = facts.exceeded.get().copied() {
-            cx.note_excess(sender, limit);
+            cx.record_limit_hit(sender, limit);
         }
         let mut output = output?;
 
         // A stranger's response to a local user counts against the stranger's inbox quota. A response bound for a
         // remote server counts against the requester.
         let is_for_local = recipient(&output).is_some_and(|to| cx.hosts().contains(to.domain()));
-        if traffic.way == Way::Answer && traffic.standing == Standing::Stranger && is_for_local {
+        if traffic.class == TrafficClass::Response && traffic.trust_level == TrustLevel::Stranger && is_for_local {
             for notification in &mut output.notifications {
                 notification.initiator = Some(sender.clone());
             }
         }
-        costs.pay(&cx, sender)?;
-        match (recipient(&output), traffic.way, stanza.kind) {
-            (Some(asker), Way::Answer, _) => shared.rates.pay_answer(&traffic, asker)?,
-            (Some(asked), Way::Individuals, Kind::Iq(_)) => shared.rates.count_query(sender, asked),
+        costs.charge(&cx, sender)?;
+        match (recipient(&output), traffic.class, stanza.kind) {
+            (Some(requester), TrafficClass::Response, _) => shared.rates.charge_response(&traffic, requester)?,
+            (Some(target), TrafficClass::Directed, Kind::Iq(_)) => shared.rates.count_query(sender, target),
             _ => {}
         }
 
         let Some(number) = self.number else {
             // The sender is unaware that the room no longer exists.
-            self.answer(output.notifications, (node, origin.number));
+            self.respond(output.notifications, (node, origin.number));
             return Ok(());
         };
-        if may_wait && output.public.is_some() && persist::is_only_message(&self.state, &after, &output) {
+        if may_pipeline && output.broadcast_origin.is_some() && persist::is_only_message(&self.state, &after, &output) {
             return self.add_pending(number, (after, output), (stanza, sequence), (node, origin.number));
         }
 
-        for refused in self.settle().await {
-            Arc::make_mut(&mut after.messages).remove(refused);
+        for rejected in self.flush_pending().await {
+            Arc::make_mut(&mut after.messages).remove(rejected);
         }
         let _quota = match is_from_service {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
-        let (is_public, is_stored) = (output.public.is_some(), output.message.is_some());
-        let is_passed_on = output
+        let (is_public, is_stored) = (output.broadcast_origin.is_some(), output.message.is_some());
+        let is_forwarded = output
             .notifications
             .iter()
             .any(|notification| notification.initiator.is_some());
@@ -238,17 +240,17 @@ impl Room {
                 .trace_distribution(stanza, self.state.occupants.len(), is_stored);
         } else if facts.is_blocked {
             cx.tracer().trace(stanza, router::Step::BlockedByRecipient);
-        } else if is_passed_on {
-            cx.tracer().trace(stanza, router::Step::PassedOnByRoom);
+        } else if is_forwarded {
+            cx.tracer().trace(stanza, router::Step::RelayedByRoom);
         }
         Ok(())
     }
 
     /// Installs a newly created room. Its state still lacks the groups that administer all rooms, so they are marked
     /// stale.
-    fn begin(&mut self, created: Created) {
+    fn install(&mut self, created: NewRoom) {
         (self.number, self.state) = (Some(created.number), created.state);
-        self.must_read_groups = true;
+        self.has_stale_groups = true;
         self.grace_since = None;
     }
 }
@@ -256,8 +258,8 @@ impl Room {
 /// Returns the recipient of a forwarded request or response.
 fn recipient(output: &Output) -> Option<&Jid> {
     match &output.notifications.first()?.to {
-        Recipients::These(to) => to.first(),
-        Recipients::Everybody => None,
+        Recipients::Only(to) => to.first(),
+        Recipients::All => None,
     }
 }
 

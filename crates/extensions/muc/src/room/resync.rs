@@ -61,9 +61,9 @@ impl Room {
         {
             return;
         }
-        self.settle().await;
+        self.flush_pending().await;
         if let Err(error) = self.stop_if_stale(number).await {
-            tracing::warn!(target: "muc", room = %self.state.address, %error, "failed to resync room; retrying");
+            tracing::warn!(target: "muc", room = %self.state.jid, %error, "failed to resync room; retrying");
             self.cx.resync().request(Changed::Room(number));
         }
     }
@@ -71,19 +71,19 @@ impl Room {
     async fn stop_if_stale(&mut self, number: RoomNumber) -> Result<(), StorageError> {
         let storage = self.cx.storage().clone();
         let shared = Arc::clone(&self.shared);
-        let Some(service) = shared.service_at(&self.cx, self.state.address.domain()) else {
+        let Some(service) = shared.service_at(&self.cx, self.state.jid.domain()) else {
             return Ok(());
         };
-        let _permit = shared.loading.take(self.state.address.to_string(), 1).await;
+        let _permit = shared.loading.take(self.state.jid.to_string(), 1).await;
         // This read covers all notices so far. Discard them, or a room that lagged while waiting for the permit would
         // immediately queue again.
         self.resyncs = self.resyncs.resubscribe();
-        let stored = persist::load_without_messages(&storage, service, &self.state.address).await?;
+        let stored = persist::load_without_messages(&storage, service, &self.state.jid).await?;
 
         if let Some(mut stored) = stored.filter(|room| room.number == number && room.destroyed.is_none()) {
             let hats = storage.rooms().hats(number).await?;
             Arc::make_mut(&mut stored.state.config).hats = Hats::from_rows(hats);
-            if agrees_with(&self.state, &stored.state) {
+            if matches_stored(&self.state, &stored.state) {
                 return Ok(());
             }
             if stored.state.is_locked && !self.state.is_locked {
@@ -93,18 +93,18 @@ impl Room {
                 self.flush_occupants().await;
             }
         }
-        tracing::info!(target: "muc", room = %self.state.address, "room differs from the database; reloading");
+        tracing::info!(target: "muc", room = %self.state.jid, "room differs from the database; reloading");
         self.is_stopped = true;
         Ok(())
     }
 }
 
-fn agrees_with(running: &RoomState, stored: &RoomState) -> bool {
+fn matches_stored(running: &RoomState, stored: &RoomState) -> bool {
     let (changed, removed) = running.affiliations.changes_since(&stored.affiliations);
-    let (with_other_hats, _) = running.config.hats.changes_since(&stored.config.hats);
+    let (changed_hats, _) = running.config.hats.changes_since(&stored.config.hats);
     changed.is_empty()
         && removed.is_empty()
-        && with_other_hats.is_empty()
+        && changed_hats.is_empty()
         && running.is_locked == stored.is_locked
         && running.config.to_stored() == stored.config.to_stored()
 }

@@ -8,7 +8,7 @@
 //! 2. Once all live nodes have reported, it rebuilds the room from their records (`finish_takeover`).
 //! 3. It sends each node whatever its occupants have missed (`synchronize`).
 //! 4. It removes each session of a failed node exactly once, unless the session has moved to another node or is
-//!    [durable](crate::lasting) (`find_sessions`).
+//!    [durable](crate::durable) (`reassign_orphaned_sessions`).
 //!
 //! A node that fell behind, or that was declared dead and has returned, reports later and goes through step 3 again
 //! (`on_late_report`).
@@ -23,10 +23,10 @@ use storage::LogId;
 
 use super::Room;
 use crate::{
+    durable::is_remote,
     fan_out::{FanOut, full_updates},
-    lasting::is_remote,
-    logged::Logged,
-    merge::{add_occupants, differences, new_occupants},
+    logged::LoggedMessage,
+    merge::{add_occupants, announce_new_occupants, catch_up_notifications},
     notification::{Notification, Recipients},
     record::{Record, keep_recent},
     wire::{self, Content, Delivery, Report},
@@ -44,19 +44,19 @@ pub(super) struct Takeover {
 impl Room {
     /// Requests a report from every peer. The local relay reports on its own.
     pub(super) fn begin_takeover(&mut self) {
-        let others = self.cx.nodes();
-        for node in &others {
+        let peers = self.cx.nodes();
+        for node in &peers {
             self.send(*node, Content::Claimed { is_repeated: false });
         }
         self.takeover = Some(Takeover {
-            pending: others.into_iter().chain([self.cx.node()]).collect(),
+            pending: peers.into_iter().chain([self.cx.node()]).collect(),
             records: BTreeMap::new(),
             requests: Vec::new(),
         });
     }
 
     /// Repeats the report request to nodes that have not responded or are lagging.
-    pub(super) async fn ask_again(&mut self) {
+    pub(super) async fn retry_report_requests(&mut self) {
         let nodes = self.cx.nodes();
         self.lagging_nodes.retain(|node| nodes.contains(node));
         let pending = self.takeover.as_ref().map(|takeover| takeover.pending.clone());
@@ -97,23 +97,24 @@ impl Room {
         let older = self.read_missed(&Vec::from_iter(takeover.records.values())).await;
         // Occupants of a room that is no longer in the database are skipped here and notified of their removal below.
         for (node, record) in &takeover.records {
-            if !is_alive(node) || !self.is_described_by(record) {
+            if !is_alive(node) || !self.matches_record(record) {
                 continue;
             }
             add_occupants(&mut self.state, *node, record, &self.shared.key);
             // Keep sequence numbers monotonic even if the previous owner's clock was ahead of this node's.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
-            self.messages.extend(&record.messages);
+            self.recent_origins.extend(&record.recent_origins);
         }
-        self.messages.extend(older.iter().filter_map(|message| message.origin));
-        keep_recent(&mut self.messages);
+        self.recent_origins
+            .extend(older.iter().filter_map(|message| message.origin));
+        keep_recent(&mut self.recent_origins);
 
         self.restore_occupants(&mut takeover.records);
         for (node, record) in &takeover.records {
             self.synchronize(*node, record, &older);
         }
         self.start_grace_period();
-        self.find_sessions().await;
+        self.reassign_orphaned_sessions().await;
         self.remove_blocked().await;
         self.delete_if_abandoned().await;
 
@@ -124,7 +125,7 @@ impl Room {
             }
             self.handle_request(node, request).await;
         }
-        self.settle().await;
+        self.flush_pending().await;
     }
 
     /// Handles a report received outside a takeover, either unsolicited or requested from a lagging node.
@@ -140,57 +141,61 @@ impl Room {
         self.restore_messages().await;
         let older = self.read_missed(&[&record]).await;
         // An unknown node was declared dead and has returned. Its occupants were removed, so add them back.
-        if self.is_described_by(&record)
+        if self.matches_record(&record)
             && !self.last_requests.contains_key(&node)
             && !self.lagging_nodes.contains(&node)
         {
             let before = self.state.clone();
             add_occupants(&mut self.state, node, &record, &self.shared.key);
-            for session in record.sessions.keys().filter(|jid| self.lasting.end_waiting(jid)) {
+            for session in record.sessions.keys().filter(|jid| self.durable.mark_adopted(jid)) {
                 Arc::make_mut(&mut self.state.occupants).set_node(session, node);
             }
-            let notifications = new_occupants(&before, &self.state);
+            let notifications = announce_new_occupants(&before, &self.state);
             self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
         self.synchronize(node, &record, &older);
     }
 
     /// Returns whether `record` belongs to this room rather than to a destroyed or lost room with the same name.
-    fn is_described_by(&self, record: &Record) -> bool {
+    fn matches_record(&self, record: &Record) -> bool {
         self.number.is_some_and(|number| record.room == Some(number.get()))
     }
 
     /// Sends a node a fresh record along with all the stanzas that its occupants have missed.
-    fn synchronize(&mut self, node: u64, record: &Record, older: &[Arc<Logged>]) {
-        self.lagging_nodes.retain(|lagging| *lagging != node);
-        self.up_to_date_nodes.insert(node);
-        self.last_requests.entry(node).or_insert(i64::MIN);
-        let has_sessions = self.state.occupants.sessions().any(|(_, session)| session.node == node);
+    fn synchronize(&mut self, fallback_node: u64, record: &Record, older: &[Arc<LoggedMessage>]) {
+        self.lagging_nodes.retain(|lagging| *lagging != fallback_node);
+        self.up_to_date_nodes.insert(fallback_node);
+        self.last_requests.entry(fallback_node).or_insert(i64::MIN);
+        let has_sessions = self
+            .state
+            .occupants
+            .sessions()
+            .any(|(_, session)| session.node == fallback_node);
         if record.sessions.is_empty() && !has_sessions {
             return;
         }
 
-        let notifications = differences(&self.state, node, record, older);
+        let notifications = catch_up_notifications(&self.state, fallback_node, record, older);
         let deliveries = notifications
             .into_iter()
             .map(|Notification { stanza, to, initiator }| Delivery {
                 stanza,
                 initiator,
                 to: match to {
-                    Recipients::Everybody => Vec::new(),
-                    Recipients::These(to) => to,
+                    Recipients::All => Vec::new(),
+                    Recipients::Only(to) => to,
                 },
             });
         let fan_out = FanOut {
             before: &self.state,
             after: &self.state,
             sequence: self.cx.storage().log().next_id().raw(),
-            messages: &self.messages,
+            messages: &self.recent_origins,
             new_messages: &[],
-            node,
+            fallback_node,
         };
-        let updates = full_updates(&fan_out.record_of(node), deliveries.collect());
-        self.send_updates(node, updates);
+        let updates = full_updates(&fan_out.full_record(fallback_node), deliveries.collect());
+        self.send_updates(fallback_node, updates);
     }
 
     /// Drops the state kept for failed nodes and locates their sessions, which may have moved before the failure.
@@ -201,23 +206,23 @@ impl Room {
         self.late_reports.retain(|node, _| *node == me || nodes.contains(node));
         self.up_to_date_nodes.retain(|node| *node == me || nodes.contains(node));
         self.lagging_nodes.retain(|node| nodes.contains(node));
-        self.find_sessions().await;
+        self.reassign_orphaned_sessions().await;
         self.finish_takeover().await;
     }
 
     /// Moves the sessions of failed nodes to live ones, and removes those that are gone and not durable.
-    async fn find_sessions(&mut self) {
+    async fn reassign_orphaned_sessions(&mut self) {
         if self.takeover.is_some() {
             return;
         }
         let (me, nodes) = (self.cx.node(), self.cx.nodes());
         let sessions = self.state.occupants.sessions();
-        let of_lost_nodes = sessions.filter(|(_, session)| session.node != me && !nodes.contains(&session.node));
-        let of_lost_nodes: Vec<Jid> = of_lost_nodes.map(|(_, session)| session.jid.clone()).collect();
+        let orphaned = sessions.filter(|(_, session)| session.node != me && !nodes.contains(&session.node));
+        let orphaned: Vec<Jid> = orphaned.map(|(_, session)| session.jid.clone()).collect();
         let missed = self.take_missed();
         let mut lost = Vec::new();
-        for session in of_lost_nodes {
-            if self.shared.is_gone(&self.cx, &session) && !self.lasting.begin_waiting(&session) {
+        for session in orphaned {
+            if self.shared.is_gone(&self.cx, &session) && !self.durable.await_adoption(&session) {
                 lost.push(session);
             } else {
                 self.move_session(&session, self.cx.node_of(&session).unwrap_or(me));
@@ -238,7 +243,11 @@ impl Room {
             .occupants
             .sessions()
             .filter(|(_, session)| session.node == me);
-        let peer = if self.shared.is_stopping() { self.cx.nodes().first().copied() } else { None };
+        let peer = if self.shared.is_stopping() {
+            self.cx.nodes().first().copied()
+        } else {
+            None
+        };
         let new_node = |session: &Jid| match is_remote(&self.cx, session) {
             true => peer,
             false => self.cx.node_of(session).filter(|node| *node != me),

@@ -5,35 +5,35 @@ use std::sync::Arc;
 use protocol::{Condition, Kind, MessageType, ns, xep::data_forms::Form};
 use storage::ShownTo;
 use testkit::{
+    fake_remote_servers::{FakeRemoteServers, enable_push},
     groups::TestGroup,
-    other_servers::{OtherServers, enable_push},
-    test_rooms::{RoomHarness, ask_for_messages, join},
+    test_rooms::{RoomHarness, join, offline_delivery_registration},
     test_router::{Client, jid},
 };
 
 use crate::{
-    groups::{GROUP, appoint_group, notice_changes},
-    support::{CRONE, FIRST, ROOM, SECOND, change_lists, configure, refused, says},
+    groups::{GROUP, appoint_group, refresh_groups},
+    support::{CRONE, FIRST, ROOM, SECOND, change_lists, configure, says, send_expecting_error},
 };
 
 const OFFLINE: &str = "{http://tigase.org/protocol/muc}offline";
 const PHONE: &str = "hag66@localhost/phone";
 const DESKTOP: &str = "hag66@localhost/desktop";
 const BODY: &str = "<body>Double, double</body>";
-const FAR_ROOM: &str = "heath@rooms.example";
-const NOBODY: [&str; 0] = [];
+const REMOTE_ROOM: &str = "heath@rooms.example";
+const NO_DEVICES: [&str; 0] = [];
 
 /// A persistent room with its owner present, and a member whose phone has push enabled.
 struct Story {
     server: RoomHarness,
-    others: OtherServers,
+    others: FakeRemoteServers,
     crone: Client,
 }
 
 impl Story {
     async fn open() -> (Self, Client) {
         let server = RoomHarness::open().await;
-        let others = OtherServers::of(&server.harness.router);
+        let others = FakeRemoteServers::attach(&server.harness.router);
         let mut crone = server.owner(CRONE, FIRST).await;
         let mut phone = server.online(PHONE).await;
         crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
@@ -47,7 +47,7 @@ impl Story {
     /// Sets up a phone that has opted in to messages from `room` and then disconnected.
     async fn with_closed_app(room: &str) -> Self {
         let (story, mut phone) = Self::open().await;
-        phone.sends(&ask_for_messages(room, "hag", true)).await;
+        phone.sends(&offline_delivery_registration(room, "hag", true)).await;
         phone.leaves().await;
         story.others.skip();
         story
@@ -61,39 +61,39 @@ impl Story {
     /// Sends a groupchat message from the owner and returns the devices that it wakes.
     async fn wakes(&mut self, inside: &str) -> Vec<String> {
         says(&mut self.crone, inside).await;
-        self.others.woken(&self.server.harness.router).await
+        self.others.accept_pushes(&self.server.harness.router).await
     }
 
     /// Injects a groupchat message from a remote server and returns the devices that it wakes.
     async fn arrives(&self, from: &str, to: &str, inside: &str) -> Vec<String> {
         let message = format!("<message type='groupchat' from='{from}' to='{to}'>{inside}</message>");
-        self.server.harness.arrives(&message).await;
-        self.others.woken(&self.server.harness.router).await
+        self.server.harness.inject(&message).await;
+        self.others.accept_pushes(&self.server.harness.router).await
     }
 
     /// Logs in and returns the client along with the number of offline messages it received.
     async fn logs_in(&self, full: &str) -> (Client, usize) {
         let mut client = self.server.harness.client(full).await.waiting_for_tasks();
         client.sends("<presence/>").await;
-        let count = texts(&mut client);
+        let count = count_bodies(&mut client);
         client.acknowledges();
         (client, count)
     }
 }
 
 /// Drains the client's stanzas and counts those with a body.
-fn texts(client: &mut Client) -> usize {
+fn count_bodies(client: &mut Client) -> usize {
     let stanzas = std::iter::from_fn(|| client.next_stanza());
     stanzas.filter(|stanza| stanza.has("body", ns::CLIENT)).count()
 }
 
 /// Returns the registration form's offline delivery flag, or `None` if the form does not offer it.
-async fn offered(client: &mut Client) -> Option<bool> {
+async fn offline_flag(client: &mut Client) -> Option<bool> {
     client.skips();
     let request = format!("<iq type='get' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'/></iq>");
     client.sends(&request).await;
-    let answer = client.next_stanza().expect("a response");
-    let query = answer.find("query", ns::REGISTER).expect("a result").to_element();
+    let response = client.next_stanza().expect("a response");
+    let query = response.find("query", ns::REGISTER).expect("a result").to_element();
     Form::find_in(&query).expect("a form").get_bool(OFFLINE)
 }
 
@@ -106,42 +106,47 @@ fn archived(room: &str, id: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_member_switches_the_messages_on_and_off_as_siskin_does() {
+async fn member_toggles_offline_delivery_like_siskin() {
     let (mut story, mut phone) = Story::open().await;
-    assert_eq!(offered(&mut phone).await, Some(false));
-    assert_eq!(story.wakes(BODY).await, NOBODY);
-    phone.sends(&ask_for_messages(ROOM, "hag", true)).await;
-    assert_eq!(offered(&mut phone).await, Some(true));
+    assert_eq!(offline_flag(&mut phone).await, Some(false));
+    assert_eq!(story.wakes(BODY).await, NO_DEVICES);
+    phone.sends(&offline_delivery_registration(ROOM, "hag", true)).await;
+    assert_eq!(offline_flag(&mut phone).await, Some(true));
     assert_eq!(story.wakes(BODY).await, ["phone"]);
     phone.sends(&unregister(ROOM)).await;
-    assert_eq!(offered(&mut phone).await, Some(false), "membership should be kept");
-    assert_eq!(story.wakes(BODY).await, NOBODY);
+    assert_eq!(offline_flag(&mut phone).await, Some(false), "membership should be kept");
+    assert_eq!(story.wakes(BODY).await, NO_DEVICES);
     for is_wanted in [true, false] {
-        phone.sends(&ask_for_messages(ROOM, "hag", is_wanted)).await;
-        assert_eq!(offered(&mut phone).await, Some(is_wanted));
+        phone
+            .sends(&offline_delivery_registration(ROOM, "hag", is_wanted))
+            .await;
+        assert_eq!(offline_flag(&mut phone).await, Some(is_wanted));
     }
 }
 
 #[tokio::test]
-async fn only_somebody_who_could_enter_as_a_member_may_ask() {
+async fn only_members_who_can_join_may_opt_in() {
     let (mut story, mut phone) = Story::open().await;
     let mut visitor = story.server.occupant("wiccarocks@localhost/a", SECOND).await;
-    assert_eq!(offered(&mut visitor).await, None);
-    let request = ask_for_messages(ROOM, "other", true);
-    assert_eq!(refused(&mut visitor, &request).await, Condition::NotAllowed);
+    assert_eq!(offline_flag(&mut visitor).await, None);
+    let request = offline_delivery_registration(ROOM, "other", true);
+    assert_eq!(
+        send_expecting_error(&mut visitor, &request).await,
+        Condition::NotAllowed
+    );
 
-    phone.sends(&ask_for_messages(ROOM, "hag", true)).await;
+    phone.sends(&offline_delivery_registration(ROOM, "hag", true)).await;
     let password = [
         ("muc#roomconfig_passwordprotectedroom", "1"),
         ("muc#roomconfig_roomsecret", "cauldron"),
     ];
     story.crone.sends(&configure(&password)).await;
-    assert_eq!(story.wakes(BODY).await, NOBODY);
-    assert_eq!(offered(&mut phone).await, None);
+    assert_eq!(story.wakes(BODY).await, NO_DEVICES);
+    assert_eq!(offline_flag(&mut phone).await, None);
 }
 
 #[tokio::test]
-async fn a_closed_app_is_woken_for_what_people_say_and_reads_it_once_in_the_room() {
+async fn closed_app_is_woken_for_chat_messages_and_receives_them_once() {
     let mut story = Story::with_closed_app(ROOM).await;
     for inside in [
         "<composing xmlns='http://jabber.org/protocol/chatstates'/>",
@@ -149,32 +154,36 @@ async fn a_closed_app_is_woken_for_what_people_say_and_reads_it_once_in_the_room
         "<subject>Toil</subject>",
         "<body>gone</body><no-store xmlns='urn:xmpp:hints'/>",
     ] {
-        assert_eq!(story.wakes(inside).await, NOBODY, "{inside}");
+        assert_eq!(story.wakes(inside).await, NO_DEVICES, "{inside}");
     }
     assert_eq!(story.wakes(BODY).await, ["phone"]);
     let (mut phone, waiting) = story.logs_in(PHONE).await;
     phone.sends(&join(&format!("{ROOM}/hag"))).await;
-    assert_eq!((waiting, texts(&mut phone)), (0, 1));
-    assert_eq!(story.wakes(BODY).await, NOBODY);
-    assert_eq!(texts(&mut phone), 1);
+    assert_eq!((waiting, count_bodies(&mut phone)), (0, 1));
+    assert_eq!(story.wakes(BODY).await, NO_DEVICES);
+    assert_eq!(count_bodies(&mut phone), 1);
 }
 
 #[tokio::test]
-async fn a_desktop_in_the_room_does_not_keep_the_phone_asleep() {
+async fn phone_is_woken_while_desktop_is_in_room() {
     for is_archived in ["1", "0"] {
         let mut story = Story::with_closed_app(ROOM).await;
         let archive = [("muc#roomconfig_enablearchiving", is_archived)];
         story.crone.sends(&configure(&archive)).await;
         let mut desktop = story.server.occupant(DESKTOP, &format!("{ROOM}/hag")).await;
         assert_eq!(story.wakes(BODY).await, ["phone"]);
-        assert_eq!(texts(&mut desktop), 1);
+        assert_eq!(count_bodies(&mut desktop), 1);
         says(&mut desktop, BODY).await;
-        assert_eq!(story.wakes("").await, NOBODY, "own messages should not wake the phone");
+        assert_eq!(
+            story.wakes("").await,
+            NO_DEVICES,
+            "own messages should not wake the phone"
+        );
     }
 }
 
 #[tokio::test]
-async fn messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for_contacts() {
+async fn unarchived_messages_are_queued_without_crowding_out_contacts() {
     let mut story = Story::with_closed_app(ROOM).await;
     let harness = &story.server.harness;
     let mut settings = Arc::unwrap_or_clone(harness.settings.load_full());
@@ -195,13 +204,17 @@ async fn messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for
     let (mut phone, waiting) = story.logs_in(PHONE).await;
     assert_eq!(waiting, 5 + 10);
     phone.sends(&join(&format!("{ROOM}/hag"))).await;
-    assert_eq!(texts(&mut phone), 12 - 5, "history should not repeat offline messages");
+    assert_eq!(
+        count_bodies(&mut phone),
+        12 - 5,
+        "history should not repeat offline messages"
+    );
     phone.leaves().await;
     assert_eq!(story.logs_in(PHONE).await.1, 0);
 }
 
 #[tokio::test]
-async fn the_messages_end_with_the_membership_and_with_a_block() {
+async fn delivery_stops_on_membership_loss_or_block() {
     for (affiliation, expected) in [("admin", 1), ("none", 0), ("outcast", 0)] {
         let mut story = Story::with_closed_app(ROOM).await;
         story.affiliate("hag66@localhost", affiliation).await;
@@ -214,34 +227,34 @@ async fn the_messages_end_with_the_membership_and_with_a_block() {
         let mut desktop = story.server.online(DESKTOP).await;
         let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{blocked}'/></block>");
         desktop.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
-        assert_eq!(story.wakes(BODY).await, NOBODY, "{blocked}");
+        assert_eq!(story.wakes(BODY).await, NO_DEVICES, "{blocked}");
     }
 }
 
 #[tokio::test]
-async fn a_member_of_a_group_gets_the_messages_while_in_the_group() {
+async fn group_member_receives_messages_until_removed_from_group() {
     let (mut story, mut phone) = Story::open().await;
     story.affiliate("hag66@localhost", "none").await;
     let router = story.server.harness.router.clone();
     let group = TestGroup::create(&router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
     group.add(&[&jid("hag66@localhost")]).await;
     appoint_group(&story.server).await;
-    phone.sends(&ask_for_messages(ROOM, "hag", true)).await;
+    phone.sends(&offline_delivery_registration(ROOM, "hag", true)).await;
     assert_eq!(story.wakes(BODY).await, ["phone"]);
     group.remove(&jid("hag66@localhost")).await;
-    notice_changes(&story.server).await;
-    assert_eq!(story.wakes(BODY).await, NOBODY);
+    refresh_groups(&story.server).await;
+    assert_eq!(story.wakes(BODY).await, NO_DEVICES);
 }
 
 #[tokio::test]
-async fn a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_absent() {
-    const FAR: &str = "hecate@far.example";
+async fn remote_member_receives_messages_at_bare_jid_only_while_absent() {
+    const REMOTE: &str = "hecate@far.example";
     let (mut story, _phone) = Story::open().await;
-    story.affiliate(FAR, "member").await;
-    let from_far = |xml: String| xml.replacen(" to=", &format!(" from='{FAR}/phone' to="), 1);
+    story.affiliate(REMOTE, "member").await;
+    let from_remote = |xml: String| xml.replacen(" to=", &format!(" from='{REMOTE}/phone' to="), 1);
     let Story { server, others, crone } = &mut story;
     let mut recipients = async |stanza: String| {
-        server.harness.arrives(&stanza).await;
+        server.harness.inject(&stanza).await;
         server.harness.settled().await;
         others.skip();
         says(crone, BODY).await;
@@ -249,58 +262,61 @@ async fn a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_abs
         let sent = sent.filter(|stanza| stanza.kind == Kind::Message(MessageType::Groupchat));
         Vec::from_iter(sent.filter_map(|stanza| stanza.to))
     };
-    let request = from_far(ask_for_messages(ROOM, "hecate", true));
-    assert_eq!(recipients(request).await, [jid(FAR)]);
+    let request = from_remote(offline_delivery_registration(ROOM, "hecate", true));
+    assert_eq!(recipients(request).await, [jid(REMOTE)]);
     // Prosody wakes the phone but still bounces the message.
     let error = "<error type='cancel'><service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
-    let bounce = format!("<message type='error' from='{FAR}' to='{FIRST}'>{error}</message>");
-    assert_eq!(recipients(bounce).await, [jid(FAR)]);
-    let entry = from_far(join(&format!("{ROOM}/hecate")));
-    assert_eq!(recipients(entry).await, [jid(&format!("{FAR}/phone"))]);
+    let bounce = format!("<message type='error' from='{REMOTE}' to='{FIRST}'>{error}</message>");
+    assert_eq!(recipients(bounce).await, [jid(REMOTE)]);
+    let entry = from_remote(join(&format!("{ROOM}/hecate")));
+    assert_eq!(recipients(entry).await, [jid(&format!("{REMOTE}/phone"))]);
 }
 
 #[tokio::test]
-async fn a_room_of_another_server_wakes_the_phone_only_after_a_registration() {
+async fn remote_room_wakes_phone_only_after_registration() {
     const BARE: &str = "hag66@localhost";
-    let story = Story::with_closed_app(FAR_ROOM).await;
-    let author = format!("{FAR_ROOM}/macbeth");
-    assert_eq!(story.arrives(&author, BARE, &archived(FAR_ROOM, "1")).await, ["phone"]);
+    let story = Story::with_closed_app(REMOTE_ROOM).await;
+    let author = format!("{REMOTE_ROOM}/macbeth");
+    assert_eq!(
+        story.arrives(&author, BARE, &archived(REMOTE_ROOM, "1")).await,
+        ["phone"]
+    );
     assert_eq!(story.arrives(&author, BARE, BODY).await, ["phone"]);
     story.others.receive_nothing();
     let (mut phone, waiting) = story.logs_in(PHONE).await;
     assert_eq!(waiting, 1, "only the unarchived message should be queued");
-    phone.sends(&unregister(FAR_ROOM)).await;
+    phone.sends(&unregister(REMOTE_ROOM)).await;
     phone.leaves().await;
     story.others.skip();
     for stranger in [author.as_str(), "other@rooms.example/macbeth"] {
-        assert_eq!(story.arrives(stranger, BARE, BODY).await, NOBODY);
+        assert_eq!(story.arrives(stranger, BARE, BODY).await, NO_DEVICES);
         let error = story.others.take().pop().expect("an error");
         assert!(error.to_xml().contains("<service-unavailable"), "{stranger}");
     }
 }
 
 #[tokio::test]
-async fn a_phone_is_woken_once_for_what_desktops_get_in_a_room_of_another_server() {
-    let story = Story::with_closed_app(FAR_ROOM).await;
+async fn phone_is_woken_once_when_desktops_receive_remote_room_message() {
+    let story = Story::with_closed_app(REMOTE_ROOM).await;
     let laptop = "hag66@localhost/laptop";
-    let own = format!("{FAR_ROOM}/hag at work");
+    let own = format!("{REMOTE_ROOM}/hag at work");
     let mut desktop = story.server.occupant(DESKTOP, &own).await;
     let _laptop = story.server.occupant(laptop, &own).await;
-    let (author, message) = (format!("{FAR_ROOM}/macbeth"), archived(FAR_ROOM, "1"));
+    let (author, message) = (format!("{REMOTE_ROOM}/macbeth"), archived(REMOTE_ROOM, "1"));
     assert_eq!(story.arrives(&author, DESKTOP, &message).await, ["phone"]);
-    assert_eq!(story.arrives(&author, laptop, &message).await, NOBODY);
-    assert_eq!(texts(&mut desktop), 1);
-    assert_eq!(story.arrives(&own, DESKTOP, BODY).await, NOBODY);
-    let history = format!("{BODY}<delay xmlns='urn:xmpp:delay' from='{FAR_ROOM}' stamp='2002-10-13T23:58:37Z'/>");
-    assert_eq!(story.arrives(&author, DESKTOP, &history).await, NOBODY);
+    assert_eq!(story.arrives(&author, laptop, &message).await, NO_DEVICES);
+    assert_eq!(count_bodies(&mut desktop), 1);
+    assert_eq!(story.arrives(&own, DESKTOP, BODY).await, NO_DEVICES);
+    let history = format!("{BODY}<delay xmlns='urn:xmpp:delay' from='{REMOTE_ROOM}' stamp='2002-10-13T23:58:37Z'/>");
+    assert_eq!(story.arrives(&author, DESKTOP, &history).await, NO_DEVICES);
 }
 
 /// Snikket rooms enable offline delivery by default. The app sees this in the form and never submits it.
 #[tokio::test]
-async fn the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_for_it() {
-    let (enter, remove) = (join(&format!("{FAR_ROOM}/hag")), unregister(FAR_ROOM));
-    let ask = format!("<iq type='get' id='r' to='{FAR_ROOM}'><query xmlns='jabber:iq:register'/></iq>");
-    let chat = format!("<message type='chat' to='{FAR_ROOM}'>{BODY}</message>");
+async fn remote_form_counts_as_registration_only_if_occupant_requested_it() {
+    let (enter, remove) = (join(&format!("{REMOTE_ROOM}/hag")), unregister(REMOTE_ROOM));
+    let ask = format!("<iq type='get' id='r' to='{REMOTE_ROOM}'><query xmlns='jabber:iq:register'/></iq>");
+    let chat = format!("<message type='chat' to='{REMOTE_ROOM}'>{BODY}</message>");
     for (sent, expected) in [
         (&[&enter, &ask][..], 1),
         (&[&enter], 0),
@@ -314,24 +330,24 @@ async fn the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_fo
         let field = format!("<field var='{OFFLINE}' type='boolean'><value>1</value></field>");
         let form = format!("<registered/><username>hag</username><x xmlns='jabber:x:data' type='result'>{field}</x>");
         let query = format!("<query xmlns='jabber:iq:register'>{form}</query>");
-        let answer = format!("<iq type='result' id='r' from='{FAR_ROOM}' to='{PHONE}'>{query}</iq>");
-        story.server.harness.arrives(&answer).await;
+        let response = format!("<iq type='result' id='r' from='{REMOTE_ROOM}' to='{PHONE}'>{query}</iq>");
+        story.server.harness.inject(&response).await;
         phone.leaves().await;
         let woken = story
-            .arrives(&format!("{FAR_ROOM}/macbeth"), "hag66@localhost", BODY)
+            .arrives(&format!("{REMOTE_ROOM}/macbeth"), "hag66@localhost", BODY)
             .await;
         assert_eq!(woken.len(), expected, "{sent:?}");
     }
 }
 
 testkit::across_nodes![
-    a_member_switches_the_messages_on_and_off_as_siskin_does,
-    only_somebody_who_could_enter_as_a_member_may_ask,
-    a_closed_app_is_woken_for_what_people_say_and_reads_it_once_in_the_room,
-    messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for_contacts,
-    the_messages_end_with_the_membership_and_with_a_block,
-    a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_absent,
-    a_room_of_another_server_wakes_the_phone_only_after_a_registration,
-    a_phone_is_woken_once_for_what_desktops_get_in_a_room_of_another_server,
-    the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_for_it,
+    member_toggles_offline_delivery_like_siskin,
+    only_members_who_can_join_may_opt_in,
+    closed_app_is_woken_for_chat_messages_and_receives_them_once,
+    unarchived_messages_are_queued_without_crowding_out_contacts,
+    delivery_stops_on_membership_loss_or_block,
+    remote_member_receives_messages_at_bare_jid_only_while_absent,
+    remote_room_wakes_phone_only_after_registration,
+    phone_is_woken_once_when_desktops_receive_remote_room_message,
+    remote_form_counts_as_registration_only_if_occupant_requested_it,
 ];

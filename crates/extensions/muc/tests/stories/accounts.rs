@@ -4,11 +4,13 @@ use protocol::Condition;
 use storage::RoomList;
 use testkit::test_rooms::join;
 
-use crate::support::{HAG, ROOM, WICCA, change_lists, configure, coven, list, present, read_list, refused};
+use crate::support::{
+    HAG, ROOM, WICCA, change_lists, configure, coven, list, present, read_list, send_expecting_error,
+};
 
 /// A new account must inherit nothing from a deleted account with the same name.
 #[tokio::test]
-async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_taken_over() {
+async fn recreated_account_has_no_affiliation_and_ownerless_room_can_be_reassigned() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let items = "<item affiliation='admin' jid='wiccarocks@localhost'/>\
                  <item affiliation='member' jid='hag66@localhost' nick='hag'/>";
@@ -25,7 +27,7 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
             .delete(account.id)
             .await
             .expect("query succeeds");
-        router.accounts().forget_account(&account.jid);
+        router.accounts().invalidate_account(&account.jid);
     }
     for client in [crone, hag] {
         client.drop_connection().await;
@@ -33,10 +35,14 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
     wicca.skips();
     let admins = "<item affiliation='admin' jid='wiccarocks@localhost' nick='secondwitch'/>";
     wicca
-        .asks(&read_list("affiliation='admin'"), &list(WICCA, admins))
+        .requests(&read_list("affiliation='admin'"), &list(WICCA, admins))
         .await;
-    wicca.asks(&read_list("affiliation='owner'"), &list(WICCA, "")).await;
-    wicca.asks(&read_list("affiliation='member'"), &list(WICCA, "")).await;
+    wicca
+        .requests(&read_list("affiliation='owner'"), &list(WICCA, ""))
+        .await;
+    wicca
+        .requests(&read_list("affiliation='member'"), &list(WICCA, ""))
+        .await;
 
     // The recreated account is unaffiliated.
     hag = server.online(HAG).await;
@@ -65,7 +71,10 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
     assert!(changed.is_ok(), "{changed:?}");
     hag.skips();
     wicca.skips();
-    assert_eq!(refused(&mut hag, &configure(&[])).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut hag, &configure(&[])).await,
+        Condition::Forbidden
+    );
     wicca.sends(&configure(&[("muc#roomconfig_roomname", "Coven")])).await;
     assert!(wicca.next_stanza().is_some_and(|stanza| !stanza.kind.is_error()));
 }

@@ -4,14 +4,14 @@ use protocol::Condition;
 use testkit::test_rooms::join;
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, affiliated, change_lists, configure, coven, done, list, presence, present,
-    read_list, refused, refused_entry,
+    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, affiliated, change_lists, configure, coven, done, join_error, list,
+    presence, present, read_list, send_expecting_error,
 };
 
-const NOBODY: &str = "affiliation='none' role='none'";
+const NO_PRIVILEGES: &str = "affiliation='none' role='none'";
 
 #[tokio::test]
-async fn a_banned_user_leaves_and_cannot_come_back() {
+async fn banned_user_is_removed_and_cannot_rejoin() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let ban = "<item affiliation='outcast' jid='hag66@localhost'><reason>Treason</reason></item>";
     crone.sends(&change_lists(ban)).await;
@@ -28,17 +28,17 @@ async fn a_banned_user_leaves_and_cannot_come_back() {
     };
     hag.receives(&banned(HAG, &format!(" jid='{HAG}'"), &[110, 301]));
     wicca.receives(&banned(WICCA, "", &[301]));
-    assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::Forbidden);
+    assert_eq!(join_error(&mut hag, THIRD).await, Condition::Forbidden);
     crone.skips();
     let bans = "<item affiliation='outcast' jid='hag66@localhost'><reason>Treason</reason></item>";
     crone
-        .asks(&read_list("affiliation='outcast'"), &list(CRONE, bans))
+        .requests(&read_list("affiliation='outcast'"), &list(CRONE, bans))
         .await;
 }
 
 /// Lifting a ban must not affect whoever holds the banned user's former nickname.
 #[tokio::test]
-async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
+async fn ban_is_lifted_by_jid_not_by_nickname() {
     for (ban, is_present) in [
         ("nick='thirdwitch'", true),
         ("jid='hag66@localhost'", true),
@@ -59,10 +59,14 @@ async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
         crone.skips();
         wicca.skips();
         hag.skips();
-        assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::Forbidden, "{ban}");
+        assert_eq!(join_error(&mut hag, THIRD).await, Condition::Forbidden, "{ban}");
 
         let by_nick = change_lists("<item affiliation='none' nick='thirdwitch'/>");
-        assert_eq!(refused(&mut crone, &by_nick).await, Condition::ItemNotFound, "{ban}");
+        assert_eq!(
+            send_expecting_error(&mut crone, &by_nick).await,
+            Condition::ItemNotFound,
+            "{ban}"
+        );
         // Another user takes the nickname.
         let member = "<item affiliation='member' jid='guest@localhost'/>";
         crone.sends(&change_lists(member)).await;
@@ -81,7 +85,7 @@ async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
 }
 
 #[tokio::test]
-async fn bans_have_limits() {
+async fn unauthorized_and_invalid_bans_are_rejected() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&change_lists("<item affiliation='admin' jid='wiccarocks@localhost'/>"))
@@ -90,28 +94,42 @@ async fn bans_have_limits() {
     wicca.skips();
     hag.skips();
     let ban = |user: &str| change_lists(&format!("<item affiliation='outcast' jid='{user}@localhost'/>"));
-    assert_eq!(refused(&mut hag, &ban("crone1")).await, Condition::Forbidden);
-    assert_eq!(refused(&mut wicca, &ban("crone1")).await, Condition::NotAllowed);
-    assert_eq!(refused(&mut crone, &ban("crone1")).await, Condition::Conflict);
     assert_eq!(
-        refused(&mut crone, &change_lists("<item affiliation='king' jid='a@b'/>")).await,
+        send_expecting_error(&mut hag, &ban("crone1")).await,
+        Condition::Forbidden
+    );
+    assert_eq!(
+        send_expecting_error(&mut wicca, &ban("crone1")).await,
+        Condition::NotAllowed
+    );
+    assert_eq!(
+        send_expecting_error(&mut crone, &ban("crone1")).await,
+        Condition::Conflict
+    );
+    assert_eq!(
+        send_expecting_error(&mut crone, &change_lists("<item affiliation='king' jid='a@b'/>")).await,
         Condition::BadRequest
     );
 }
 
 #[tokio::test]
-async fn one_refused_change_refuses_all() {
+async fn list_changes_are_atomic() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let items =
         "<item affiliation='outcast' jid='hag66@localhost'/><item affiliation='outcast' jid='crone1@localhost'/>";
-    assert_eq!(refused(&mut crone, &change_lists(items)).await, Condition::Conflict);
+    assert_eq!(
+        send_expecting_error(&mut crone, &change_lists(items)).await,
+        Condition::Conflict
+    );
     wicca.receives_nothing();
     hag.receives_nothing();
-    crone.asks(&read_list("affiliation='outcast'"), &list(CRONE, "")).await;
+    crone
+        .requests(&read_list("affiliation='outcast'"), &list(CRONE, ""))
+        .await;
 }
 
 #[tokio::test]
-async fn members_come_and_go() {
+async fn affiliation_changes_are_broadcast() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     for (affiliation, role) in [
         ("member", "participant"),
@@ -127,12 +145,12 @@ async fn members_come_and_go() {
     let members = "<item affiliation='admin' jid='hag66@localhost' nick='thirdwitch'/>".to_string();
     crone.skips();
     crone
-        .asks(&read_list("affiliation='admin'"), &list(CRONE, &members))
+        .requests(&read_list("affiliation='admin'"), &list(CRONE, &members))
         .await;
 }
 
 #[tokio::test]
-async fn a_former_member_leaves_a_room_for_members_and_a_new_one_may_enter() {
+async fn members_only_room_removes_former_member_and_admits_new_one() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let both =
         "<item affiliation='member' jid='hag66@localhost'/><item affiliation='member' jid='wiccarocks@localhost'/>";
@@ -144,7 +162,7 @@ async fn a_former_member_leaves_a_room_for_members_and_a_new_one_may_enter() {
     crone
         .sends(&change_lists("<item affiliation='none' jid='hag66@localhost'/>"))
         .await;
-    let item = format!("<item {NOBODY} jid='{HAG}'><actor nick='firstwitch'/></item>");
+    let item = format!("<item {NO_PRIVILEGES} jid='{HAG}'><actor nick='firstwitch'/></item>");
     hag.receives(&presence(
         &format!("type='unavailable' from='{THIRD}' to='{HAG}'"),
         "",
@@ -165,7 +183,7 @@ async fn a_former_member_leaves_a_room_for_members_and_a_new_one_may_enter() {
 
 /// The member, admin and owner lists reveal real JIDs, and the ban list reveals who was banned.
 #[tokio::test]
-async fn lists_are_only_for_those_who_may_know_the_addresses() {
+async fn lists_require_permission_to_see_real_jids() {
     for (is_non_anonymous, expected) in [("moderators", false), ("anyone", true)] {
         let (server, mut crone, _wicca, mut hag) = coven().await;
         crone
@@ -176,15 +194,15 @@ async fn lists_are_only_for_those_who_may_know_the_addresses() {
         for affiliation in ["member", "admin", "owner", "outcast"] {
             let request = read_list(&format!("affiliation='{affiliation}'"));
             hag.sends(&request).await;
-            let answer = hag.next_stanza().expect("a response");
-            let is_shown = !answer.kind.is_error();
+            let response = hag.next_stanza().expect("a response");
+            let is_shown = !response.kind.is_error();
             assert_eq!(
                 is_shown,
                 expected && affiliation != "outcast",
                 "{affiliation} {is_non_anonymous}"
             );
             assert_eq!(
-                refused(&mut guest, &request).await,
+                send_expecting_error(&mut guest, &request).await,
                 Condition::Forbidden,
                 "{affiliation}"
             );
@@ -194,7 +212,7 @@ async fn lists_are_only_for_those_who_may_know_the_addresses() {
 
 /// §9.1.
 #[tokio::test]
-async fn an_administrator_cannot_ban_or_kick_herself() {
+async fn admin_cannot_ban_or_kick_self() {
     let (_server, mut crone, mut wicca, _hag) = coven().await;
     let change = |affiliation| {
         change_lists(&format!(
@@ -203,20 +221,23 @@ async fn an_administrator_cannot_ban_or_kick_herself() {
     };
     crone.sends(&change("admin")).await;
     wicca.skips();
-    assert_eq!(refused(&mut wicca, &change("outcast")).await, Condition::Conflict);
+    assert_eq!(
+        send_expecting_error(&mut wicca, &change("outcast")).await,
+        Condition::Conflict
+    );
     let kick = change_lists("<item nick='secondwitch' role='none'/>");
-    assert_eq!(refused(&mut wicca, &kick).await, Condition::NotAllowed);
-    wicca.asks(&read_list("affiliation='none'"), &list(WICCA, "")).await;
+    assert_eq!(send_expecting_error(&mut wicca, &kick).await, Condition::NotAllowed);
+    wicca.requests(&read_list("affiliation='none'"), &list(WICCA, "")).await;
 }
 
 #[tokio::test]
-async fn occupants_who_see_addresses_learn_of_the_affiliations_of_absent_users() {
+async fn absent_user_affiliation_is_announced_to_occupants_who_see_real_jids() {
     let (_server, mut crone, mut wicca, _hag) = coven().await;
     let change = |affiliation| change_lists(&format!("<item affiliation='{affiliation}' jid='hecate@localhost'/>"));
     crone.sends(&change("member")).await;
     crone.receives(&affiliated(CRONE, "hecate@localhost", "member"));
     crone.receives(&done("change", CRONE));
-    crone.asks(&change("member"), &done("change", CRONE)).await;
+    crone.requests(&change("member"), &done("change", CRONE)).await;
     wicca.receives_nothing();
     crone.sends(&configure(&[("muc#roomconfig_whois", "anyone")])).await;
     wicca.skips();
@@ -227,13 +248,13 @@ async fn occupants_who_see_addresses_learn_of_the_affiliations_of_absent_users()
 }
 
 testkit::across_nodes![
-    a_banned_user_leaves_and_cannot_come_back,
-    a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else,
-    bans_have_limits,
-    one_refused_change_refuses_all,
-    members_come_and_go,
-    a_former_member_leaves_a_room_for_members_and_a_new_one_may_enter,
-    lists_are_only_for_those_who_may_know_the_addresses,
-    an_administrator_cannot_ban_or_kick_herself,
-    occupants_who_see_addresses_learn_of_the_affiliations_of_absent_users,
+    banned_user_is_removed_and_cannot_rejoin,
+    ban_is_lifted_by_jid_not_by_nickname,
+    unauthorized_and_invalid_bans_are_rejected,
+    list_changes_are_atomic,
+    affiliation_changes_are_broadcast,
+    members_only_room_removes_former_member_and_admits_new_one,
+    lists_require_permission_to_see_real_jids,
+    admin_cannot_ban_or_kick_self,
+    absent_user_affiliation_is_announced_to_occupants_who_see_real_jids,
 ];

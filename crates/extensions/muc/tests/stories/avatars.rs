@@ -3,30 +3,33 @@
 use protocol::Condition;
 use testkit::test_rooms::join;
 
-use crate::support::{CRONE, HAG, ROOM, SECOND, WICCA, coven, done, notice, refused};
+use crate::support::{CRONE, HAG, ROOM, SECOND, WICCA, coven, done, notice, send_expecting_error};
 
-const PICTURE: &str = "<PHOTO><TYPE>image/png</TYPE><BINVAL>aGVsbG8=</BINVAL></PHOTO>";
+const PHOTO: &str = "<PHOTO><TYPE>image/png</TYPE><BINVAL>aGVsbG8=</BINVAL></PHOTO>";
 /// SHA-1 of the decoded image.
 const HASH: &str = "aaf4c61ddcc5e8a2dabede0f3b482cd9aea9434d";
 
-fn picture(to: &str, hash: &str) -> String {
+fn avatar_presence(to: &str, hash: &str) -> String {
     format!("<presence from='{ROOM}' to='{to}'><x xmlns='vcard-temp:x:update'><photo>{hash}</photo></x></presence>")
 }
 
-fn set(inside: &str) -> String {
+fn set_vcard(inside: &str) -> String {
     format!("<iq type='set' id='s' to='{ROOM}'><vCard xmlns='vcard-temp'>{inside}</vCard></iq>")
 }
 
 #[tokio::test]
-async fn an_owner_gives_the_room_a_picture_and_everybody_can_see_it() {
+async fn avatar_set_by_owner_is_visible_to_all() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
-    assert_eq!(refused(&mut hag, &set(PICTURE)).await, Condition::Forbidden);
-    crone.sends(&set(PICTURE)).await;
+    assert_eq!(
+        send_expecting_error(&mut hag, &set_vcard(PHOTO)).await,
+        Condition::Forbidden
+    );
+    crone.sends(&set_vcard(PHOTO)).await;
     crone.receives(&notice(CRONE, &[104]));
-    crone.receives(&picture(CRONE, HASH));
+    crone.receives(&avatar_presence(CRONE, HASH));
     crone.receives(&done("s", CRONE));
     wicca.receives(&notice(WICCA, &[104]));
-    wicca.receives(&picture(WICCA, HASH));
+    wicca.receives(&avatar_presence(WICCA, HASH));
     wicca.sends(&join(SECOND)).await;
     let welcome: Vec<_> = std::iter::from_fn(|| wicca.next_stanza()).collect();
     assert!(welcome.iter().any(|stanza| stanza.to_xml().contains(HASH)));
@@ -35,17 +38,17 @@ async fn an_owner_gives_the_room_a_picture_and_everybody_can_see_it() {
     let card = |inside: &str| {
         format!("<iq type='result' id='g' from='{ROOM}' to='{HAG}'><vCard xmlns='vcard-temp'>{inside}</vCard></iq>")
     };
-    hag.asks(&read, &card(PICTURE)).await;
+    hag.requests(&read, &card(PHOTO)).await;
     let mut guest = server.online("guest@localhost/a").await;
     let info = format!("<iq type='get' id='i' to='{ROOM}'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>");
     guest.sends(&info).await;
     let info = guest.next_stanza().expect("a disco#info result").to_xml();
     // The hash appears under both the current and the legacy field name.
     assert_eq!(info.matches(HASH).count(), 2, "{info}");
-    crone.sends(&set("")).await;
+    crone.sends(&set_vcard("")).await;
     hag.receives(&notice(HAG, &[104]));
-    hag.receives(&picture(HAG, ""));
-    assert_eq!(refused(&mut hag, &read).await, Condition::ItemNotFound);
+    hag.receives(&avatar_presence(HAG, ""));
+    assert_eq!(send_expecting_error(&mut hag, &read).await, Condition::ItemNotFound);
 }
 
-testkit::across_nodes![an_owner_gives_the_room_a_picture_and_everybody_can_see_it,];
+testkit::across_nodes![avatar_set_by_owner_is_visible_to_all,];

@@ -34,44 +34,49 @@ fn membership(number: usize) -> String {
 }
 
 /// Sends `COUNT` stanzas back to back. Returns how many bounced and how many the recipient received.
-async fn counts(sender: &mut Client, recipient: &mut Client, stanza: fn(usize) -> String) -> (usize, usize) {
+async fn send_bulk(sender: &mut Client, recipient: &mut Client, stanza: fn(usize) -> String) -> (usize, usize) {
     let mut received = 0;
     for number in 0..COUNT {
         sender.sends(&stanza(number)).await;
         received += iter::from_fn(|| recipient.next_stanza()).count();
         recipient.acknowledges();
     }
-    let answers = iter::from_fn(|| sender.next_stanza());
-    (answers.filter_map(|answer| StanzaError::of(&answer)).count(), received)
+    let responses = iter::from_fn(|| sender.next_stanza());
+    (
+        responses
+            .filter_map(|response| StanzaError::from_stanza(&response))
+            .count(),
+        received,
+    )
 }
 
 #[tokio::test]
-async fn an_owner_writes_to_hundreds_at_once_and_each_stanza_reaches_one_occupant() {
+async fn owner_can_send_directed_stanzas_in_bulk() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     limit_rate(&server);
     for stanza in [query, private_message, invitation] {
         assert_eq!(
-            counts(&mut crone, &mut wicca, stanza).await,
+            send_bulk(&mut crone, &mut wicca, stanza).await,
             (0, COUNT),
             "{}",
             stanza(0)
         );
         hag.receives_nothing();
     }
-    assert_eq!(counts(&mut crone, &mut wicca, membership).await, (0, 0));
+    assert_eq!(send_bulk(&mut crone, &mut wicca, membership).await, (0, 0));
 }
 
 #[tokio::test]
-async fn a_participant_asks_hundreds_at_once_but_writes_to_them_only_if_trusted() {
+async fn participant_can_query_in_bulk_but_message_in_bulk_only_if_trusted() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     limit_rate(&server);
-    assert_eq!(counts(&mut hag, &mut wicca, query).await, (0, COUNT));
-    assert_ne!(counts(&mut hag, &mut wicca, private_message).await.0, 0);
-    server.harness.router.trust_policy().set_trust(TrustSettings {
+    assert_eq!(send_bulk(&mut hag, &mut wicca, query).await, (0, COUNT));
+    assert_ne!(send_bulk(&mut hag, &mut wicca, private_message).await.0, 0);
+    server.harness.router.trust_policy().set_settings(TrustSettings {
         senders: vec![jid("hag66@localhost")],
         ..TrustSettings::default()
     });
-    assert_eq!(counts(&mut hag, &mut wicca, private_message).await, (0, COUNT));
+    assert_eq!(send_bulk(&mut hag, &mut wicca, private_message).await, (0, COUNT));
 }
 
 /// Lowers the per-user rate limit so that the tests exceed it even on a slow machine.
@@ -83,4 +88,4 @@ fn limit_rate(server: &RoomHarness) {
     server.settings.store(settings.into());
 }
 
-testkit::across_nodes![an_owner_writes_to_hundreds_at_once_and_each_stanza_reaches_one_occupant,];
+testkit::across_nodes![owner_can_send_directed_stanzas_in_bulk,];

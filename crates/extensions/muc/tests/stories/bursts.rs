@@ -24,12 +24,12 @@ async fn room_without_limits() -> (RoomHarness, Client, Client) {
 async fn send_burst(client: &mut Client) {
     for number in 0..MESSAGES {
         let message = format!("<message type='groupchat' to='{ROOM}'><body>{number}</body></message>");
-        client.sends_at_once(&message).await;
+        client.sends_without_waiting(&message).await;
     }
 }
 
 async fn next(client: &mut Client) -> Stanza {
-    client.waits().await;
+    client.waits_for_stanza().await;
     client.next_stanza().expect("a stanza")
 }
 
@@ -63,11 +63,11 @@ async fn two_hundred_messages_take_at_most_ten_commits() {
 }
 
 #[tokio::test]
-async fn a_presence_does_not_overtake_the_messages_before_it() {
+async fn presence_does_not_overtake_earlier_messages() {
     let (_server, mut crone, mut wicca) = room_without_limits().await;
     send_burst(&mut crone).await;
     crone
-        .sends_at_once(&format!("<presence type='unavailable' to='{FIRST}'/>"))
+        .sends_without_waiting(&format!("<presence type='unavailable' to='{FIRST}'/>"))
         .await;
     receive_burst(&mut wicca).await;
     assert_eq!(

@@ -15,7 +15,7 @@ fn notices(client: &mut Client) -> usize {
 }
 
 #[tokio::test]
-async fn nothing_that_a_user_does_evades_it() {
+async fn users_cannot_evade_compliance_archive() {
     let (server, _crone, _wicca, mut hag) = coven().await;
     let (router, storage) = (&server.harness.router, server.harness.router.storage());
     let host = router.hosts().id("localhost").unwrap();
@@ -66,7 +66,7 @@ async fn nothing_that_a_user_does_evades_it() {
         ("groupchat", "hall@rooms.far.example/x", "romeo@localhost/orchard", 8),
     ] {
         let message = format!("<message type='{kind}' from='{from}' to='{to}'><body>{body}</body></message>");
-        server.harness.arrives(&message).await;
+        server.harness.inject(&message).await;
     }
     let all = ArchiveFilter::default();
     let rows = storage

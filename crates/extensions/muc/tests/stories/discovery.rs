@@ -14,7 +14,7 @@ use testkit::{
     test_router::Client,
 };
 
-use crate::support::{CRONE, FIRST, HAG, ROOM, SECOND, THIRD, configure, coven, refused, says};
+use crate::support::{CRONE, FIRST, HAG, ROOM, SECOND, THIRD, configure, coven, says, send_expecting_error};
 
 const SERVICE: &str = "conference.localhost";
 
@@ -31,20 +31,20 @@ fn items(from: &str, to: &str, items: &str) -> String {
 
 async fn info(client: &mut Client, to: &str) -> Info {
     client.sends(&query("info", to)).await;
-    let answer: Stanza = client.next_stanza().expect("a response");
-    let payload = answer.children.first().map(protocol::Child::to_element);
+    let response: Stanza = client.next_stanza().expect("a response");
+    let payload = response.children.first().map(protocol::Child::to_element);
     let info = payload.as_ref().and_then(Info::parse);
-    info.unwrap_or_else(|| panic!("not a disco#info result: {}", answer.to_xml()))
+    info.unwrap_or_else(|| panic!("not a disco#info result: {}", response.to_xml()))
 }
 
 #[tokio::test]
-async fn the_server_lists_the_service_and_that_lists_the_public_rooms() {
+async fn host_lists_service_and_service_lists_public_rooms() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
     let services = format!(
         "<item jid='{SERVICE}' name='Chat rooms'/><item jid='pubsub.localhost' name='Publish-subscribe'/>\
          <item jid='search.localhost' name='User search'/>"
     );
-    hag.asks(&query("items", "localhost"), &items("localhost", HAG, &services))
+    hag.requests(&query("items", "localhost"), &items("localhost", HAG, &services))
         .await;
     let features = info(&mut hag, SERVICE).await.features;
     assert!(features.contains(&"http://jabber.org/protocol/muc".to_owned()));
@@ -60,14 +60,15 @@ async fn the_server_lists_the_service_and_that_lists_the_public_rooms() {
     let item = |name: &str, title: &str| format!("<item jid='{name}@{SERVICE}' name='{title}'/>");
     let coven_item = item("coven", "coven");
     let others = item("forres", "The Palace") + &item("heath", "A Lonely Heath");
-    hag.asks(
+    hag.requests(
         &query("items", SERVICE),
         &items(SERVICE, HAG, &format!("{coven_item}{others}")),
     )
     .await;
     crone.sends(&configure(&[("muc#roomconfig_publicroom", "0")])).await;
     hag.skips();
-    hag.asks(&query("items", SERVICE), &items(SERVICE, HAG, &others)).await;
+    hag.requests(&query("items", SERVICE), &items(SERVICE, HAG, &others))
+        .await;
 
     let page = |inside: &str| {
         let request = query("items", SERVICE);
@@ -78,9 +79,9 @@ async fn the_server_lists_the_service_and_that_lists_the_public_rooms() {
         format!("<set xmlns='http://jabber.org/protocol/rsm'><first>{name}</first><last>{name}</last></set>")
     };
     let first = item("forres", "The Palace") + &set("forres");
-    hag.asks(&page("<max>1</max>"), &items(SERVICE, HAG, &first)).await;
+    hag.requests(&page("<max>1</max>"), &items(SERVICE, HAG, &first)).await;
     let second = item("heath", "A Lonely Heath") + &set("heath");
-    hag.asks(
+    hag.requests(
         &page("<max>1</max><after>forres</after>"),
         &items(SERVICE, HAG, &second),
     )
@@ -89,7 +90,7 @@ async fn the_server_lists_the_service_and_that_lists_the_public_rooms() {
 
 /// XEP-0433.
 #[tokio::test]
-async fn users_find_public_rooms_by_words() {
+async fn keyword_search_finds_public_rooms() {
     let (server, _crone, _wicca, mut hag) = coven().await;
     let mut owner = server
         .owner("bard@localhost/heath", &format!("heath@{SERVICE}/bard"))
@@ -118,13 +119,13 @@ async fn users_find_public_rooms_by_words() {
          <anonymity-mode>muc_semianonymous</anonymity-mode></item>\
          <set xmlns='http://jabber.org/protocol/rsm'><first>heath</first><last>heath</last></set>"
     );
-    hag.asks(&search("lonely RAIN"), &result(&heath)).await;
+    hag.requests(&search("lonely RAIN"), &result(&heath)).await;
     let nothing = "<set xmlns='http://jabber.org/protocol/rsm'/>";
-    hag.asks(&search("lonely lightning"), &result(nothing)).await;
+    hag.requests(&search("lonely lightning"), &result(nothing)).await;
 }
 
 #[tokio::test]
-async fn a_room_tells_how_it_is_configured() {
+async fn room_features_reflect_configuration() {
     let (server, mut crone, ..) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
     let kinds = |info: Info| -> BTreeSet<String> {
@@ -133,7 +134,7 @@ async fn a_room_tells_how_it_is_configured() {
             .filter(|feature| feature.starts_with("muc_"))
             .collect()
     };
-    let usual = [
+    let defaults = [
         "muc_open",
         "muc_public",
         "muc_semianonymous",
@@ -143,7 +144,7 @@ async fn a_room_tells_how_it_is_configured() {
     ];
     assert_eq!(
         kinds(info(&mut guest, ROOM).await),
-        BTreeSet::from(usual.map(str::to_owned))
+        BTreeSet::from(defaults.map(str::to_owned))
     );
     let fields = [
         ("muc#roomconfig_membersonly", "1"),
@@ -155,7 +156,7 @@ async fn a_room_tells_how_it_is_configured() {
         ("muc#roomconfig_roomsecret", "x"),
     ];
     crone.sends(&configure(&fields)).await;
-    let unusual = [
+    let changed = [
         "muc_hidden",
         "muc_membersonly",
         "muc_moderated",
@@ -165,12 +166,12 @@ async fn a_room_tells_how_it_is_configured() {
     ];
     assert_eq!(
         kinds(info(&mut guest, ROOM).await),
-        BTreeSet::from(unusual.map(str::to_owned))
+        BTreeSet::from(changed.map(str::to_owned))
     );
 }
 
 #[tokio::test]
-async fn the_subject_is_only_for_those_who_may_read_the_messages() {
+async fn subject_is_disclosed_only_to_users_who_may_read_messages() {
     let (server, mut crone, ..) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
     says(&mut crone, "<subject>Spells</subject>").await;
@@ -184,30 +185,36 @@ async fn the_subject_is_only_for_those_who_may_read_the_messages() {
 }
 
 #[tokio::test]
-async fn occupants_are_listed_for_each_other_and_for_strangers_if_the_owner_wants_it() {
+async fn occupant_list_is_hidden_from_outsiders_unless_enabled() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
     let guest = "guest@localhost/a";
     let mut client = server.online(guest).await;
-    let everybody = [FIRST, SECOND, THIRD]
+    let occupants = [FIRST, SECOND, THIRD]
         .map(|jid| format!("<item jid='{jid}'/>"))
         .concat();
-    hag.asks(&query("items", ROOM), &items(ROOM, HAG, &everybody)).await;
-    client.asks(&query("items", ROOM), &items(ROOM, guest, "")).await;
+    hag.requests(&query("items", ROOM), &items(ROOM, HAG, &occupants)).await;
+    client.requests(&query("items", ROOM), &items(ROOM, guest, "")).await;
     crone.sends(&configure(&[("public_list", "1")])).await;
     client
-        .asks(&query("items", ROOM), &items(ROOM, guest, &everybody))
+        .requests(&query("items", ROOM), &items(ROOM, guest, &occupants))
         .await;
     // §6.6.
-    assert_eq!(refused(&mut client, &query("info", THIRD)).await, Condition::BadRequest);
+    assert_eq!(
+        send_expecting_error(&mut client, &query("info", THIRD)).await,
+        Condition::BadRequest
+    );
 }
 
 #[tokio::test]
-async fn rooms_that_do_not_exist_are_not_found_and_are_not_created_by_queries() {
+async fn querying_nonexistent_room_fails_without_creating_it() {
     let server = RoomHarness::open().await;
     let mut crone = server.online(CRONE).await;
     for _ in 0..2 {
         for kind in ["info", "items"] {
-            assert_eq!(refused(&mut crone, &query(kind, ROOM)).await, Condition::ItemNotFound);
+            assert_eq!(
+                send_expecting_error(&mut crone, &query(kind, ROOM)).await,
+                Condition::ItemNotFound
+            );
         }
     }
     crone.sends(&join(FIRST)).await;
@@ -216,7 +223,7 @@ async fn rooms_that_do_not_exist_are_not_found_and_are_not_created_by_queries() 
 }
 
 #[tokio::test]
-async fn a_room_that_is_not_in_memory_answers_from_the_database() {
+async fn unloaded_room_is_served_from_database() {
     let settings = muc::Settings {
         unload_after_secs: 1,
         ..muc::Settings::default()
@@ -236,7 +243,7 @@ async fn a_room_that_is_not_in_memory_answers_from_the_database() {
 }
 
 #[tokio::test]
-async fn fields_have_their_registered_types_and_lists_offer_their_values() {
+async fn form_fields_have_registered_types_and_offer_current_values() {
     let (_server, mut crone, _wicca, _hag) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_maxusers", "33")])).await;
     crone.skips();
@@ -252,8 +259,8 @@ async fn fields_have_their_registered_types_and_lists_offer_their_values() {
     crone
         .sends(&format!("<iq type='get' id='q' to='{ROOM}'>{query}</iq>"))
         .await;
-    let answer = crone.next_stanza().expect("a response").children[0].to_element();
-    let fields = Form::find_in(&answer).expect("a form").fields;
+    let response = crone.next_stanza().expect("a response").children[0].to_element();
+    let fields = Form::find_in(&response).expect("a form").fields;
     for field in fields.iter().filter(|field| field.kind == Some(FieldKind::ListSingle)) {
         assert!(
             field.options.iter().any(|(_, option)| *option == field.values[0]),
@@ -263,7 +270,7 @@ async fn fields_have_their_registered_types_and_lists_offer_their_values() {
 }
 
 #[tokio::test]
-async fn the_service_has_archives_and_unique_names_and_a_room_tells_its_name() {
+async fn service_offers_mam_and_unique_names_and_room_info_includes_name() {
     let (_server, _crone, _wicca, mut hag) = coven().await;
     let features = info(&mut hag, SERVICE).await.features;
     assert!(features.contains(&"urn:xmpp:mam:2".to_owned()), "{features:?}");
@@ -282,11 +289,11 @@ async fn the_service_has_archives_and_unique_names_and_a_room_tells_its_name() {
 }
 
 testkit::across_nodes![
-    users_find_public_rooms_by_words,
-    a_room_tells_how_it_is_configured,
-    the_subject_is_only_for_those_who_may_read_the_messages,
-    occupants_are_listed_for_each_other_and_for_strangers_if_the_owner_wants_it,
-    a_room_that_is_not_in_memory_answers_from_the_database,
-    fields_have_their_registered_types_and_lists_offer_their_values,
-    the_service_has_archives_and_unique_names_and_a_room_tells_its_name,
+    keyword_search_finds_public_rooms,
+    room_features_reflect_configuration,
+    subject_is_disclosed_only_to_users_who_may_read_messages,
+    occupant_list_is_hidden_from_outsiders_unless_enabled,
+    unloaded_room_is_served_from_database,
+    form_fields_have_registered_types_and_offer_current_values,
+    service_offers_mam_and_unique_names_and_room_info_includes_name,
 ];

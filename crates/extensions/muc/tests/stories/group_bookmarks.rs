@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use protocol::{
     Element, ns,
-    xep::bookmarks::{Bookmark, of_storage},
+    xep::bookmarks::{Bookmark, from_storage},
 };
 use storage::ShownTo;
 use testkit::{
     groups::TestGroup,
-    interests::appears,
+    pep_interests::announce_interests,
     test_rooms::RoomHarness,
     test_router::{Client, jid},
 };
 
 use crate::{
-    groups::{GROUP, appoint_group, give_room, notice_changes},
+    groups::{GROUP, appoint_group, refresh_groups, set_group_affiliation},
     support::{CRONE, FIRST, HAG, ROOM, change_lists, configure},
 };
 
@@ -33,7 +33,7 @@ async fn cave(server: &RoomHarness) -> (Client, TestGroup<'_>) {
     (crone, group)
 }
 
-fn given(name: &str) -> Bookmark {
+fn group_bookmark(name: &str) -> Bookmark {
     Bookmark {
         name: Some(name.to_owned()),
         ..Bookmark::with_autojoin(jid(ROOM))
@@ -43,36 +43,36 @@ fn given(name: &str) -> Bookmark {
 async fn request(client: &mut Client, kind: &str, payload: &str) -> Option<Element> {
     client.skips();
     client.sends(&format!("<iq type='{kind}' id='b'>{payload}</iq>")).await;
-    let answer = client.next_stanza().expect("a response");
-    assert!(!answer.kind.is_error(), "{}", answer.to_xml());
-    answer.children.first().map(protocol::Child::to_element)
+    let response = client.next_stanza().expect("a response");
+    assert!(!response.kind.is_error(), "{}", response.to_xml());
+    response.children.first().map(protocol::Child::to_element)
 }
 
 fn pubsub(inside: &str) -> String {
     format!("<pubsub xmlns='{}'>{inside}</pubsub>", ns::PUBSUB)
 }
 
-fn private(list: &str) -> String {
+fn private_storage(list: &str) -> String {
     format!("<query xmlns='jabber:iq:private'><storage xmlns='storage:bookmarks'>{list}</storage></query>")
 }
 
-fn old_node(list: &str) -> String {
+fn legacy_node(list: &str) -> String {
     let item = format!("<item id='current'><storage xmlns='storage:bookmarks'>{list}</storage></item>");
     pubsub(&format!("<publish node='storage:bookmarks'>{item}</publish>"))
 }
 
 /// Returns the ID and payload of each item in a PubSub node.
 async fn items(client: &mut Client, node: &str) -> Vec<(String, Element)> {
-    let answer = request(client, "get", &pubsub(&format!("<items node='{node}'/>"))).await;
-    let answer = answer.expect("a payload");
-    let items = answer.elements().flat_map(Element::elements);
+    let response = request(client, "get", &pubsub(&format!("<items node='{node}'/>"))).await;
+    let response = response.expect("a payload");
+    let items = response.elements().flat_map(Element::elements);
     let items = items.filter_map(|item| Some((item.get("id")?.to_owned(), item.elements().next()?.clone())));
     items.collect()
 }
 
 async fn private_list(client: &mut Client) -> Element {
-    let answer = request(client, "get", &private("")).await.expect("a payload");
-    answer.elements().next().expect("a list").clone()
+    let response = request(client, "get", &private_storage("")).await.expect("a payload");
+    response.elements().next().expect("a list").clone()
 }
 
 /// Returns the bookmarks sorted by JID, asserting that all three storage formats agree.
@@ -83,7 +83,7 @@ async fn bookmarks(client: &mut Client) -> Vec<Bookmark> {
     };
     let new = items(client, ns::BOOKMARKS).await;
     let new = sorted(Vec::from_iter(
-        new.iter().filter_map(|(id, item)| Bookmark::of_item(id, item)),
+        new.iter().filter_map(|(id, item)| Bookmark::from_item(id, item)),
     ));
     let without_extensions = |room: &Bookmark| Bookmark {
         extensions: None,
@@ -92,10 +92,10 @@ async fn bookmarks(client: &mut Client) -> Vec<Bookmark> {
     let expected: Vec<Bookmark> = new.iter().map(without_extensions).collect();
     let old = items(client, ns::OLD_BOOKMARKS).await;
     assert_eq!(
-        sorted(old.iter().flat_map(|(_, list)| of_storage(list)).collect()),
+        sorted(old.iter().flat_map(|(_, list)| from_storage(list)).collect()),
         expected
     );
-    assert_eq!(sorted(of_storage(&private_list(client).await)), expected);
+    assert_eq!(sorted(from_storage(&private_list(client).await)), expected);
     new
 }
 
@@ -111,27 +111,27 @@ async fn logs_in_again(server: &RoomHarness, client: Client) -> Client {
 }
 
 #[tokio::test]
-async fn a_member_finds_the_room_at_the_first_login_and_loses_it_while_offline() {
+async fn bookmark_is_added_and_removed_while_member_is_offline() {
     let server = RoomHarness::open().await;
     let (mut crone, group) = cave(&server).await;
     appoint_group(&server).await;
     let mut hag = server.online(HAG).await;
-    assert_eq!(bookmarks(&mut hag).await, [given("Cave")]);
+    assert_eq!(bookmarks(&mut hag).await, [group_bookmark("Cave")]);
     assert_eq!(bookmarks(&mut crone).await, []);
     hag.leaves().await;
     group.remove(&jid(MEMBER)).await;
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     assert_eq!(bookmarks(&mut server.online(HAG).await).await, []);
 }
 
 #[tokio::test]
-async fn clients_of_both_nodes_are_notified() {
+async fn current_and_legacy_bookmark_subscribers_are_notified() {
     let server = RoomHarness::open().await;
     let (_crone, group) = cave(&server).await;
     let mut clients = Vec::new();
     for (resource, node) in [("new", ns::BOOKMARKS), ("old", ns::OLD_BOOKMARKS)] {
         let mut client = server.harness.client(&format!("{MEMBER}/{resource}")).await;
-        appears(&server.harness, &mut client, &[node]).await;
+        announce_interests(&server.harness, &mut client, &[node]).await;
         clients.push(client);
     }
     clients.iter_mut().for_each(Client::skips);
@@ -145,12 +145,12 @@ async fn clients_of_both_nodes_are_notified() {
     appoint_group(&server).await;
     expect([&format!("<item id='{ROOM}'"), &format!("<conference jid='{ROOM}'")]);
     group.delete().await;
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     expect([&format!("<retract id='{ROOM}'"), "<storage xmlns='storage:bookmarks'/>"]);
 }
 
 #[tokio::test]
-async fn the_bookmark_follows_the_room() {
+async fn bookmark_tracks_room_changes() {
     let server = RoomHarness::open().await;
     let (mut crone, _group) = cave(&server).await;
     appoint_group(&server).await;
@@ -168,29 +168,33 @@ async fn the_bookmark_follows_the_room() {
         (destroy, None),
     ] {
         crone.sends(&change).await;
-        notice_changes(&server).await;
-        assert_eq!(bookmarks(&mut hag).await, Vec::from_iter(name.map(given)), "{change}");
+        refresh_groups(&server).await;
+        assert_eq!(
+            bookmarks(&mut hag).await,
+            Vec::from_iter(name.map(group_bookmark)),
+            "{change}"
+        );
     }
 }
 
 #[tokio::test]
-async fn the_bookmark_stays_while_any_group_gives_the_room() {
+async fn bookmark_remains_while_any_group_provides_room() {
     let server = RoomHarness::open().await;
     let (_crone, group) = cave(&server).await;
     let other = TestGroup::create(&server.harness.router, "localhost", "elders", ShownTo::Nobody, &[]).await;
     other.add(&[&jid(MEMBER)]).await;
     appoint_group(&server).await;
-    give_room(&server, "elders", Some("member")).await;
+    set_group_affiliation(&server, "elders", Some("member")).await;
     let mut hag = server.online(HAG).await;
     group.remove(&jid(MEMBER)).await;
-    notice_changes(&server).await;
-    assert_eq!(bookmarks(&mut hag).await, [given("Cave")]);
-    give_room(&server, "elders", None).await;
+    refresh_groups(&server).await;
+    assert_eq!(bookmarks(&mut hag).await, [group_bookmark("Cave")]);
+    set_group_affiliation(&server, "elders", None).await;
     assert_eq!(bookmarks(&mut hag).await, []);
 }
 
 #[tokio::test]
-async fn a_bookmark_that_the_user_has_made_is_left_alone() {
+async fn user_created_bookmark_is_not_modified() {
     let server = RoomHarness::open().await;
     let (mut crone, _group) = cave(&server).await;
     let mut hag = server.online(HAG).await;
@@ -199,26 +203,26 @@ async fn a_bookmark_that_the_user_has_made_is_left_alone() {
         nick: Some("hag".to_owned()),
         password: Some("toad".to_owned()),
         extensions: Some(Element::new("extensions", ns::BOOKMARKS).child(Element::new("pinned", "urn:x"))),
-        ..given("Cave")
+        ..group_bookmark("Cave")
     }];
     publishes(&mut hag, &own[0]).await;
     appoint_group(&server).await;
     crone.sends(&configure(&[("muc#roomconfig_roomname", "Cavern")])).await;
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     assert_eq!(bookmarks(&mut hag).await, own);
-    give_room(&server, GROUP, None).await;
+    set_group_affiliation(&server, GROUP, None).await;
     assert_eq!(bookmarks(&mut hag).await, own);
 }
 
 #[tokio::test]
-async fn a_user_who_changes_or_deletes_the_bookmark_is_not_overruled() {
+async fn user_edits_and_deletions_are_preserved() {
     let server = RoomHarness::open().await;
     let (mut crone, _group) = cave(&server).await;
     appoint_group(&server).await;
     let mut hag = server.online(HAG).await;
     let quiet = |name| Bookmark {
         autojoin: false,
-        ..given(name)
+        ..group_bookmark(name)
     };
     for (chosen, title, expected) in [("Cave", "Cavern", "Cavern"), ("Work", "Grotto", "Work")] {
         publishes(&mut hag, &quiet(chosen)).await;
@@ -230,22 +234,22 @@ async fn a_user_who_changes_or_deletes_the_bookmark_is_not_overruled() {
     request(&mut hag, "set", &pubsub(&retract)).await;
     hag = logs_in_again(&server, hag).await;
     assert_eq!(bookmarks(&mut hag).await, []);
-    publishes(&mut hag, &given("Mine")).await;
-    give_room(&server, GROUP, None).await;
-    assert_eq!(bookmarks(&mut hag).await, [given("Mine")]);
+    publishes(&mut hag, &group_bookmark("Mine")).await;
+    set_group_affiliation(&server, GROUP, None).await;
+    assert_eq!(bookmarks(&mut hag).await, [group_bookmark("Mine")]);
 }
 
 /// Spark reads the list at startup and is never notified of changes.
 #[tokio::test]
-async fn a_client_that_writes_back_an_old_list_undoes_no_change() {
-    for write in [private, old_node] {
+async fn writing_back_stale_list_does_not_undo_changes() {
+    for write in [private_storage, legacy_node] {
         let server = RoomHarness::open().await;
         let (_crone, _group) = cave(&server).await;
         let mut spark = server.online(HAG).await;
         let own = format!("<conference jid='{OWN_ROOM}' autojoin='true'><shared_bookmark/></conference><url url='x'/>");
         let both = format!("{own}<conference jid='{ROOM}' name='Cave' autojoin='true'/>");
         let (mine, with_room) = ([Bookmark::with_autojoin(jid(OWN_ROOM))], |mine: &[Bookmark]| {
-            [&[given("Cave")], mine].concat()
+            [&[group_bookmark("Cave")], mine].concat()
         });
         request(&mut spark, "set", &write(&own)).await;
         appoint_group(&server).await;
@@ -256,7 +260,7 @@ async fn a_client_that_writes_back_an_old_list_undoes_no_change() {
         request(&mut spark, "set", &write(&own)).await;
         assert_eq!(bookmarks(&mut spark).await, with_room(&mine));
 
-        give_room(&server, GROUP, None).await;
+        set_group_affiliation(&server, GROUP, None).await;
         request(&mut spark, "set", &write(&both)).await;
         assert_eq!(bookmarks(&mut spark).await, mine);
 
@@ -270,7 +274,7 @@ async fn a_client_that_writes_back_an_old_list_undoes_no_change() {
 }
 
 #[tokio::test]
-async fn a_room_pushes_no_bookmark_out_of_a_full_node() {
+async fn group_bookmark_evicts_nothing_from_full_pubsub_node() {
     let server = RoomHarness::open().await;
     let (_crone, _group) = cave(&server).await;
     let mut settings = Arc::unwrap_or_clone(server.harness.settings.load_full());

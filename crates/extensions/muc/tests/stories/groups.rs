@@ -10,18 +10,18 @@ use testkit::{
 
 use crate::support::{
     CRONE, ROOM, SECOND, WICCA, affiliated, change_lists, configure, coven, done, list, presence, present, read_list,
-    refused, register,
+    register, send_expecting_error,
 };
 
 pub(crate) const GROUP: &str = "witches";
 
 /// Gives `GROUP` the admin affiliation in the room.
 pub(crate) async fn appoint_group(server: &RoomHarness) {
-    give_room(server, GROUP, Some("admin")).await;
+    set_group_affiliation(server, GROUP, Some("admin")).await;
 }
 
 /// Sets or removes a group's affiliation with the room.
-pub(crate) async fn give_room(server: &RoomHarness, group: &str, affiliation: Option<&str>) {
+pub(crate) async fn set_group_affiliation(server: &RoomHarness, group: &str, affiliation: Option<&str>) {
     let router = &server.harness.router;
     let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
     let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
@@ -29,18 +29,18 @@ pub(crate) async fn give_room(server: &RoomHarness, group: &str, affiliation: Op
     let (room, group) = (room.expect("the room exists"), group.expect("the group exists"));
     let set = storage.rooms().set_group(room.number, group.number, affiliation).await;
     set.expect("query succeeds");
-    notice_changes(server).await;
+    refresh_groups(server).await;
 }
 
 /// Makes the server reload its groups, and waits for the rooms to apply the changes.
-pub(crate) async fn notice_changes(server: &RoomHarness) {
+pub(crate) async fn refresh_groups(server: &RoomHarness) {
     let router = &server.harness.router;
     router.refresh_sharing().await.expect("query succeeds");
     router.settled().await;
 }
 
 #[tokio::test]
-async fn members_of_a_group_own_all_rooms_of_their_host() {
+async fn administrator_group_owns_all_rooms_on_host() {
     let (server, mut crone, mut wicca, _hag) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_membersonly", "1")])).await;
     let router = &server.harness.router;
@@ -51,33 +51,33 @@ async fn members_of_a_group_own_all_rooms_of_their_host() {
     let stored = stored.expect("the group exists").number;
     let set = storage.rooms().set_administrators(stored, true).await;
     set.expect("query succeeds");
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     wicca.sends(&join(SECOND)).await;
     wicca.skips();
-    wicca.asks(&configure(&[]), &done("configure", WICCA)).await;
+    wicca.requests(&configure(&[]), &done("configure", WICCA)).await;
     crone.skips();
     let ban = change_lists("<item affiliation='outcast' jid='wiccarocks@localhost'/>");
-    assert_eq!(refused(&mut crone, &ban).await, Condition::NotAllowed);
+    assert_eq!(send_expecting_error(&mut crone, &ban).await, Condition::NotAllowed);
 
     let new_room = "cauldron@conference.localhost";
     crone.sends(&join(&format!("{new_room}/firstwitch"))).await;
     crone.sends(&accept_defaults(new_room)).await;
-    let (request, answer) = (configure(&[]), done("configure", WICCA));
+    let (request, response) = (configure(&[]), done("configure", WICCA));
     wicca
-        .asks(&request.replace(ROOM, new_room), &answer.replace(ROOM, new_room))
+        .requests(&request.replace(ROOM, new_room), &response.replace(ROOM, new_room))
         .await;
 
     group.remove(&jid("wiccarocks@localhost")).await;
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     wicca.skips();
     for room in [ROOM, new_room] {
-        let refused = refused(&mut wicca, &request.replace(ROOM, room)).await;
-        assert_eq!(refused, Condition::Forbidden, "{room}");
+        let rejected = send_expecting_error(&mut wicca, &request.replace(ROOM, room)).await;
+        assert_eq!(rejected, Condition::Forbidden, "{room}");
     }
 }
 
 #[tokio::test]
-async fn people_have_the_affiliation_of_a_group_as_long_as_they_are_members() {
+async fn inherited_affiliation_ends_with_group_membership() {
     let (server, mut crone, mut wicca, _hag) = coven().await;
     let witch = jid("wiccarocks@localhost");
     let group = TestGroup::create(&server.harness.router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
@@ -89,15 +89,15 @@ async fn people_have_the_affiliation_of_a_group_as_long_as_they_are_members() {
     crone.skips();
     let admins = "<item affiliation='admin' jid='wiccarocks@localhost' nick='secondwitch'/>";
     crone
-        .asks(&read_list("affiliation='admin'"), &list(CRONE, admins))
+        .requests(&read_list("affiliation='admin'"), &list(CRONE, admins))
         .await;
     let remove = change_lists("<item affiliation='none' jid='wiccarocks@localhost'/>");
-    assert_eq!(refused(&mut crone, &remove).await, Condition::Conflict);
+    assert_eq!(send_expecting_error(&mut crone, &remove).await, Condition::Conflict);
     crone.sends(&configure(&[("muc#roomconfig_membersonly", "1")])).await;
     wicca.skips();
 
     group.remove(&witch).await;
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     wicca.receives(&presence(
         &format!("type='unavailable' from='{SECOND}' to='{WICCA}'"),
         "",
@@ -107,7 +107,7 @@ async fn people_have_the_affiliation_of_a_group_as_long_as_they_are_members() {
 }
 
 #[tokio::test]
-async fn a_registered_nickname_does_not_make_the_affiliation_of_a_group_last() {
+async fn registering_nickname_does_not_preserve_inherited_affiliation() {
     let (server, mut crone, mut wicca, _hag) = coven().await;
     let member = jid("wiccarocks@localhost");
     let group = TestGroup::create(&server.harness.router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
@@ -115,18 +115,18 @@ async fn a_registered_nickname_does_not_make_the_affiliation_of_a_group_last() {
     appoint_group(&server).await;
     crone.sends(&configure(&[("muc#roomconfig_membersonly", "1")])).await;
     wicca.skips();
-    wicca.asks(&register("wicca"), &done("r", WICCA)).await;
+    wicca.requests(&register("wicca"), &done("r", WICCA)).await;
     group.remove(&member).await;
-    notice_changes(&server).await;
+    refresh_groups(&server).await;
     wicca.skips();
     assert_eq!(
-        refused(&mut wicca, &join(SECOND)).await,
+        send_expecting_error(&mut wicca, &join(SECOND)).await,
         Condition::RegistrationRequired
     );
 }
 
 #[tokio::test]
-async fn moderators_learn_of_absent_members_of_a_group() {
+async fn moderators_are_notified_of_absent_group_members() {
     let (server, mut crone, mut wicca, _hag) = coven().await;
     server.harness.account("hecate@localhost").await;
     let group = TestGroup::create(&server.harness.router, "localhost", GROUP, ShownTo::Nobody, &[]).await;

@@ -4,7 +4,7 @@ use muc::Settings;
 use protocol::Condition;
 use testkit::test_rooms::{RoomHarness, join};
 
-use crate::support::{CRONE, FIRST, HAG, ROOM, SECOND, THIRD, WICCA, configure, coven, presence, refused};
+use crate::support::{CRONE, FIRST, HAG, ROOM, SECOND, THIRD, WICCA, configure, coven, presence, send_expecting_error};
 
 const TEACHER: &str = "<hats xmlns='urn:xmpp:hats:0'><hat uri='urn:x:teacher' title='Teacher'/></hats>";
 
@@ -20,14 +20,17 @@ fn command(node: &str, fields: &[(&str, &str)]) -> String {
 }
 
 #[tokio::test]
-async fn an_administrator_gives_a_hat_that_everybody_sees() {
+async fn hat_assigned_by_admin_is_visible_to_all() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let give = [
         ("accountjid", "hag66@localhost"),
         ("hat", "urn:x:teacher"),
         ("hat_title", "Teacher"),
     ];
-    assert_eq!(refused(&mut hag, &command("don", &give)).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut hag, &command("don", &give)).await,
+        Condition::Forbidden
+    );
     crone.sends(&command("don", &give)).await;
     let item = "<item affiliation='none' role='participant'/>";
     let header = format!("from='{THIRD}' to='{WICCA}'");
@@ -39,8 +42,8 @@ async fn an_administrator_gives_a_hat_that_everybody_sees() {
             .contains("urn:x:teacher")
     );
     crone.next_stanza();
-    let answer = crone.next_stanza().expect("a response").to_xml();
-    assert!(answer.contains("status='completed'"), "{answer}");
+    let response = crone.next_stanza().expect("a response").to_xml();
+    assert!(response.contains("status='completed'"), "{response}");
 
     // Users who join later also see the hat.
     let mut guest = server.online("guest@localhost/a").await;
@@ -57,12 +60,12 @@ async fn an_administrator_gives_a_hat_that_everybody_sees() {
     crone.sends(&command("doff", &give)).await;
     wicca.receives(&presence(&header, "", item, &[]));
     crone.skips();
-    let again = refused(&mut crone, &command("doff", &give)).await;
+    let again = send_expecting_error(&mut crone, &command("doff", &give)).await;
     assert_eq!(again, Condition::ItemNotFound);
 }
 
 #[tokio::test]
-async fn people_cannot_give_hats_to_themselves() {
+async fn users_cannot_assign_hats_to_themselves() {
     let (_server, mut crone, mut wicca, _hag) = coven().await;
     wicca
         .sends(&format!("<presence to='{SECOND}'>{TEACHER}</presence>"))
@@ -93,7 +96,7 @@ async fn people_cannot_give_hats_to_themselves() {
 
 /// A recreated account must inherit nothing, even if the room was unloaded when the old account was deleted.
 #[tokio::test]
-async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
+async fn account_deletion_removes_only_that_users_hats() {
     let unloading = Settings {
         unload_after_secs: 1,
         ..Settings::default()
@@ -111,7 +114,7 @@ async fn a_new_account_does_not_inherit_a_hat_and_others_keep_theirs() {
     let router = &server.harness.router;
     let deleted = router.storage().accounts().delete(old.id).await;
     assert!(deleted.expect("query succeeds"));
-    router.accounts().forget_account(&old.jid);
+    router.accounts().invalidate_account(&old.jid);
     for (user, occupant, has_hat) in [(HAG, THIRD, false), (WICCA, SECOND, true)] {
         let mut client = server.online(user).await;
         client.sends(&join(occupant)).await;
@@ -128,6 +131,6 @@ fn with_hats(header: &str, item: &str, hats: &str) -> String {
 }
 
 testkit::across_nodes![
-    an_administrator_gives_a_hat_that_everybody_sees,
-    people_cannot_give_hats_to_themselves,
+    hat_assigned_by_admin_is_visible_to_all,
+    users_cannot_assign_hats_to_themselves,
 ];

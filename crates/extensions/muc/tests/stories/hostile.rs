@@ -5,17 +5,19 @@ use std::{iter, ops::Range, sync::Arc};
 use muc::Settings;
 use protocol::{Condition, Kind, PresenceType};
 use storage::{Role, RoomAffiliation};
-use testkit::{refusals::response_error, test_rooms::accept_defaults};
+use testkit::{stanza_errors::response_error, test_rooms::accept_defaults};
 
-use crate::support::{ROOM, SECOND, THIRD, change_lists, configure, coven, read_list, refusal, refused_entry, says};
+use crate::support::{
+    ROOM, SECOND, THIRD, change_lists, configure, coven, join_error, next_error_condition, read_list, says,
+};
 
 /// Item 163: the lists reveal real JIDs, and the configuration reveals the password.
 #[tokio::test]
-async fn lists_and_the_configuration_are_for_those_who_need_them() {
+async fn lists_and_configuration_require_privileges() {
     let (server, mut crone, wicca, hag) = coven().await;
-    let people = "<item affiliation='admin' jid='admin@localhost'/><item affiliation='member' jid='member@localhost'/>\
+    let users = "<item affiliation='admin' jid='admin@localhost'/><item affiliation='member' jid='member@localhost'/>\
                   <item affiliation='outcast' jid='outcast@localhost'/>";
-    crone.sends(&change_lists(people)).await;
+    crone.sends(&change_lists(users)).await;
     crone
         .sends(&change_lists("<item nick='thirdwitch' role='visitor'/>"))
         .await;
@@ -24,7 +26,7 @@ async fn lists_and_the_configuration_are_for_those_who_need_them() {
     let guest = server.online("guest@localhost/a").await;
     let outcast = server.online("outcast@localhost/a").await;
     // Ordered by descending privilege. The last two are not in the room.
-    let mut people = [crone, admin, member, wicca, hag, guest, outcast];
+    let mut users = [crone, admin, member, wicca, hag, guest, outcast];
     let configuration =
         format!("<iq type='get' id='c' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#owner'/></iq>");
     // For each request, the number of these users who may make it in a semi-anonymous and in a non-anonymous room.
@@ -37,12 +39,12 @@ async fn lists_and_the_configuration_are_for_those_who_need_them() {
         (configuration, [1, 1]),
     ];
     for (round, whois) in ["moderators", "anyone"].into_iter().enumerate() {
-        people[0].sends(&configure(&[("muc#roomconfig_whois", whois)])).await;
+        users[0].sends(&configure(&[("muc#roomconfig_whois", whois)])).await;
         for (request, readers) in &table {
-            for (index, person) in people.iter_mut().enumerate() {
+            for (index, user) in users.iter_mut().enumerate() {
                 let expected = (index >= readers[round]).then_some(Condition::Forbidden);
-                let found = response_error(person, request).await;
-                assert_eq!(found, expected, "{} {whois} {request}", person.session.jid);
+                let found = response_error(user, request).await;
+                assert_eq!(found, expected, "{} {whois} {request}", user.session.jid);
             }
         }
     }
@@ -50,7 +52,7 @@ async fn lists_and_the_configuration_are_for_those_who_need_them() {
 
 /// Items 162 and 171.
 #[tokio::test]
-async fn invalid_requests_are_refused_with_their_condition() {
+async fn invalid_requests_return_expected_conditions() {
     let (_server, mut crone, _wicca, _hag) = coven().await;
     let owner = |inside: &str| {
         format!(
@@ -86,7 +88,7 @@ async fn invalid_requests_are_refused_with_their_condition() {
 }
 
 #[tokio::test]
-async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
+async fn list_quota_spans_all_rooms_of_creator() {
     const OTHER: &str = "heath@conference.localhost";
     let (server, mut crone, _wicca, _hag) = coven().await;
     // Raise the per-user data rate limit, which is not under test.
@@ -98,7 +100,11 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
     let host = storage.hosts().seed(&["localhost"]).await.expect("a host")[0].id;
     // Use up nearly all of the creator's quota in another room.
     let rooms = storage.rooms();
-    let coven = rooms.find(host, "coven").await.expect("query succeeds").expect("the room");
+    let coven = rooms
+        .find(host, "coven")
+        .await
+        .expect("query succeeds")
+        .expect("the room");
     let full = rooms.create(host, "full", "crone1@localhost", &coven.config).await;
     let bans = (0..103).map(|number| RoomAffiliation {
         reason: Some("x".repeat(60_000)),
@@ -115,9 +121,12 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
     let is_full = Some(Condition::ResourceConstraint);
     assert_eq!(response_error(&mut crone, &ban(0..1000)).await, None);
     assert_eq!(response_error(&mut crone, &ban(1000..2000)).await, is_full);
-    assert_eq!(rooms.affiliations(coven.number).await.expect("query succeeds").len(), 1001);
-    let pardon = change_lists(&items(0..1, "none"));
-    assert_eq!(response_error(&mut crone, &pardon).await, None);
+    assert_eq!(
+        rooms.affiliations(coven.number).await.expect("query succeeds").len(),
+        1001
+    );
+    let unban = change_lists(&items(0..1, "none"));
+    assert_eq!(response_error(&mut crone, &unban).await, None);
 
     let mut other = server.owner("other@localhost/a", &format!("{OTHER}/other")).await;
     let elsewhere = ban(0..1000).replace(ROOM, OTHER);
@@ -132,15 +141,15 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
 }
 
 #[tokio::test]
-async fn somebody_can_leave_a_room_that_another_user_floods() {
+async fn occupant_can_leave_during_flood() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     // The runtime is single-threaded, so the room task runs only if a sender yields.
     let flood = async {
         for _ in 0..=1000 {
-            hag.sends_at_once(&format!("<presence to='{THIRD}'/>")).await;
+            hag.sends_without_waiting(&format!("<presence to='{THIRD}'/>")).await;
         }
         let leave = format!("<presence to='{SECOND}' type='unavailable'><status>Bye</status></presence>");
-        wicca.sends_at_once(&leave).await;
+        wicca.sends_without_waiting(&leave).await;
     };
     tokio::task::unconstrained(flood).await;
     server.harness.settled().await;
@@ -151,18 +160,18 @@ async fn somebody_can_leave_a_room_that_another_user_floods() {
 }
 
 #[tokio::test]
-async fn a_protection_that_an_owner_asks_for_is_given_or_refused() {
+async fn requested_protection_is_never_silently_ignored() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
-    let (password, asks) = ("muc#roomconfig_roomsecret", "muc#roomconfig_passwordprotectedroom");
-    let useless = configure(&[(asks, "0"), (password, "toil")]);
+    let (password, protected) = ("muc#roomconfig_roomsecret", "muc#roomconfig_passwordprotectedroom");
+    let useless = configure(&[(protected, "0"), (password, "toil")]);
     assert_eq!(
         response_error(&mut crone, &useless).await,
         Some(Condition::NotAcceptable)
     );
     crone.sends(&configure(&[(password, "toil")])).await;
     assert_eq!(
-        refused_entry(&mut guest, &format!("{ROOM}/guest")).await,
+        join_error(&mut guest, &format!("{ROOM}/guest")).await,
         Condition::NotAuthorized
     );
     assert_eq!(
@@ -187,7 +196,7 @@ async fn a_protection_that_an_owner_asks_for_is_given_or_refused() {
         .await;
     hag.skips();
     says(&mut hag, "<body>hi</body>").await;
-    assert_eq!(refusal(&mut hag), Condition::Forbidden);
+    assert_eq!(next_error_condition(&mut hag), Condition::Forbidden);
 
     let heath = "heath@conference.localhost";
     let create = format!(
@@ -197,13 +206,13 @@ async fn a_protection_that_an_owner_asks_for_is_given_or_refused() {
     crone.sends(&create).await;
     crone.sends(&accept_defaults(heath)).await;
     assert_eq!(
-        refused_entry(&mut guest, &format!("{heath}/guest")).await,
+        join_error(&mut guest, &format!("{heath}/guest")).await,
         Condition::NotAuthorized
     );
 }
 
 testkit::across_nodes![
-    lists_and_the_configuration_are_for_those_who_need_them,
-    invalid_requests_are_refused_with_their_condition,
-    a_protection_that_an_owner_asks_for_is_given_or_refused,
+    lists_and_configuration_require_privileges,
+    invalid_requests_return_expected_conditions,
+    requested_protection_is_never_silently_ignored,
 ];

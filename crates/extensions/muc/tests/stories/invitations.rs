@@ -3,7 +3,7 @@
 use protocol::Condition;
 use testkit::test_rooms::join;
 
-use crate::support::{FIRST, HAG, ROOM, change_lists, configure, coven, present, refused, refused_entry};
+use crate::support::{FIRST, HAG, ROOM, change_lists, configure, coven, join_error, present, send_expecting_error};
 
 const HECATE: &str = "hecate@localhost/broom";
 
@@ -30,7 +30,7 @@ fn invited(to: &str, from: &str, password: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_invitation_brings_the_password_and_can_be_declined() {
+async fn invitation_includes_password_and_can_be_declined() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let fields = [
         ("muc#roomconfig_passwordprotectedroom", "1"),
@@ -58,15 +58,15 @@ async fn an_invitation_brings_the_password_and_can_be_declined() {
 }
 
 #[tokio::test]
-async fn only_people_in_the_room_invite_and_only_users_who_exist() {
+async fn inviter_must_be_occupant_and_invitee_must_exist() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
     assert_eq!(
-        refused(&mut guest, &invite("hecate@localhost")).await,
+        send_expecting_error(&mut guest, &invite("hecate@localhost")).await,
         Condition::NotAcceptable
     );
     assert_eq!(
-        refused(&mut hag, &invite("nobody@localhost")).await,
+        send_expecting_error(&mut hag, &invite("nobody@localhost")).await,
         Condition::ItemNotFound
     );
     let _hecate = server.online(HECATE).await;
@@ -74,13 +74,13 @@ async fn only_people_in_the_room_invite_and_only_users_who_exist() {
         .sends(&change_lists("<item affiliation='outcast' jid='hecate@localhost'/>"))
         .await;
     assert_eq!(
-        refused(&mut hag, &invite("hecate@localhost")).await,
+        send_expecting_error(&mut hag, &invite("hecate@localhost")).await,
         Condition::NotAllowed
     );
 }
 
 #[tokio::test]
-async fn members_may_invite_to_a_room_for_members_if_the_owner_allows_it() {
+async fn members_may_invite_to_members_only_room_if_enabled() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let members =
         "<item affiliation='member' jid='hag66@localhost'/><item affiliation='member' jid='wiccarocks@localhost'/>";
@@ -92,10 +92,10 @@ async fn members_may_invite_to_a_room_for_members_if_the_owner_allows_it() {
     wicca.skips();
     hag.skips();
     assert_eq!(
-        refused(&mut hag, &invite("hecate@localhost")).await,
+        send_expecting_error(&mut hag, &invite("hecate@localhost")).await,
         Condition::Forbidden
     );
-    assert_eq!(refused_entry(&mut hecate, &nick).await, Condition::RegistrationRequired);
+    assert_eq!(join_error(&mut hecate, &nick).await, Condition::RegistrationRequired);
 
     crone.sends(&configure(&[("muc#roomconfig_allowinvites", "1")])).await;
     hag.sends(&invite("hecate@localhost")).await;
@@ -106,7 +106,7 @@ async fn members_may_invite_to_a_room_for_members_if_the_owner_allows_it() {
 }
 
 #[tokio::test]
-async fn an_invitation_waits_for_a_user_who_is_offline() {
+async fn invitation_is_queued_for_offline_user() {
     let (server, _crone, _wicca, mut hag) = coven().await;
     server.harness.account("hecate@localhost").await;
     hag.sends(&invite("hecate@localhost")).await;
@@ -127,7 +127,7 @@ async fn an_invitation_waits_for_a_user_who_is_offline() {
 }
 
 #[tokio::test]
-async fn an_invitation_does_not_reach_whoever_has_blocked_the_inviter() {
+async fn invitation_from_blocked_user_is_dropped() {
     let (server, _crone, _wicca, mut hag) = coven().await;
     let mut hecate = server.online(HECATE).await;
     hecate
@@ -141,7 +141,7 @@ async fn an_invitation_does_not_reach_whoever_has_blocked_the_inviter() {
 }
 
 #[tokio::test]
-async fn declining_does_not_tell_who_is_in_the_room() {
+async fn decline_does_not_reveal_occupants() {
     let (server, ..) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
     for user in ["hag66@localhost", "hecate@localhost"] {
@@ -152,7 +152,7 @@ async fn declining_does_not_tell_who_is_in_the_room() {
 
 /// A decline can be sent without a prior invitation.
 #[tokio::test]
-async fn a_blocked_user_cannot_write_by_declining() {
+async fn decline_from_blocked_user_is_dropped() {
     let (server, _crone, _wicca, mut hag) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
     guest.sends(&decline("hag66@localhost")).await;
@@ -172,11 +172,11 @@ fn decline(inviter: &str) -> String {
 }
 
 testkit::across_nodes![
-    an_invitation_brings_the_password_and_can_be_declined,
-    only_people_in_the_room_invite_and_only_users_who_exist,
-    members_may_invite_to_a_room_for_members_if_the_owner_allows_it,
-    an_invitation_waits_for_a_user_who_is_offline,
-    an_invitation_does_not_reach_whoever_has_blocked_the_inviter,
-    declining_does_not_tell_who_is_in_the_room,
-    a_blocked_user_cannot_write_by_declining,
+    invitation_includes_password_and_can_be_declined,
+    inviter_must_be_occupant_and_invitee_must_exist,
+    members_may_invite_to_members_only_room_if_enabled,
+    invitation_is_queued_for_offline_user,
+    invitation_from_blocked_user_is_dropped,
+    decline_does_not_reveal_occupants,
+    decline_from_blocked_user_is_dropped,
 ];

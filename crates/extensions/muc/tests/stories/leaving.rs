@@ -7,7 +7,7 @@ use crate::support::{CRONE, FIRST, HAG, ROOM, THIRD, WICCA, coven, done, gone, p
 const LEFT: &str = "affiliation='none' role='none'";
 
 #[tokio::test]
-async fn a_farewell_reaches_everybody() {
+async fn exit_status_is_broadcast() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     hag.sends(&format!(
         "<presence type='unavailable' to='{THIRD}'><status>gone</status></presence>"
@@ -29,10 +29,10 @@ async fn a_farewell_reaches_everybody() {
 }
 
 #[tokio::test]
-async fn whoever_goes_offline_leaves_the_room() {
-    for is_polite in [true, false] {
+async fn disconnecting_leaves_room() {
+    for is_graceful in [true, false] {
         let (_server, _crone, mut wicca, hag) = coven().await;
-        match is_polite {
+        match is_graceful {
             true => hag.leaves().await,
             false => hag.drop_connection().await,
         }
@@ -42,7 +42,7 @@ async fn whoever_goes_offline_leaves_the_room() {
 }
 
 #[tokio::test]
-async fn an_occupant_stays_until_the_last_device_has_left() {
+async fn occupant_stays_until_last_session_leaves() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     let tablet = "hag66@localhost/tablet";
     let mut second = server.online(tablet).await;
@@ -66,7 +66,7 @@ async fn an_occupant_stays_until_the_last_device_has_left() {
 }
 
 #[tokio::test]
-async fn a_temporary_room_ends_with_its_last_occupant_and_a_persistent_one_does_not() {
+async fn only_temporary_room_is_destroyed_when_empty() {
     for is_persistent in ["0", "1"] {
         let (server, mut crone, wicca, hag) = coven().await;
         crone
@@ -87,7 +87,7 @@ async fn a_temporary_room_ends_with_its_last_occupant_and_a_persistent_one_does_
 }
 
 #[tokio::test]
-async fn a_message_that_cannot_be_delivered_removes_nobody_who_is_there() {
+async fn bounce_does_not_remove_connected_occupant() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     let error = format!(
         "<message type='error' to='{FIRST}'><error type='cancel'>\
@@ -100,22 +100,22 @@ async fn a_message_that_cannot_be_delivered_removes_nobody_who_is_there() {
 }
 
 #[tokio::test]
-async fn a_new_room_stays_while_its_creator_configures_it_on_another_device() {
+async fn locked_room_survives_while_creator_has_another_session() {
     let server = RoomHarness::open().await;
     let mut crone = server.occupant(CRONE, FIRST).await;
     let phone = server.occupant("crone1@localhost/phone", FIRST).await;
     phone.leaves().await;
     crone.skips();
-    crone.asks(&accept_defaults(ROOM), &done("open", CRONE)).await;
+    crone.requests(&accept_defaults(ROOM), &done("open", CRONE)).await;
 }
 
 /// Occupants on an unreachable server receive nothing from the room, which makes them ghost users (§18.1.2).
 #[tokio::test]
-async fn people_of_an_unreachable_server_do_not_stay() {
+async fn occupants_on_unreachable_server_are_removed() {
     let (server, _crone, mut wicca, _hag) = coven().await;
     let bard = format!("{ROOM}/bard");
-    let enters = join(&bard).replacen("<presence", "<presence from='bard@elsewhere.example/globe'", 1);
-    server.harness.arrives(&enters).await;
+    let join_presence = join(&bard).replacen("<presence", "<presence from='bard@elsewhere.example/globe'", 1);
+    server.harness.inject(&join_presence).await;
     server.harness.settled().await;
     wicca.receives(&present(&bard, WICCA, "affiliation='none' role='participant'", &[]));
     wicca.receives(&gone(&bard, WICCA, LEFT, &[333]));
@@ -123,11 +123,11 @@ async fn people_of_an_unreachable_server_do_not_stay() {
 }
 
 testkit::across_nodes![
-    a_farewell_reaches_everybody,
-    whoever_goes_offline_leaves_the_room,
-    an_occupant_stays_until_the_last_device_has_left,
-    a_temporary_room_ends_with_its_last_occupant_and_a_persistent_one_does_not,
-    a_message_that_cannot_be_delivered_removes_nobody_who_is_there,
-    a_new_room_stays_while_its_creator_configures_it_on_another_device,
-    people_of_an_unreachable_server_do_not_stay,
+    exit_status_is_broadcast,
+    disconnecting_leaves_room,
+    occupant_stays_until_last_session_leaves,
+    only_temporary_room_is_destroyed_when_empty,
+    bounce_does_not_remove_connected_occupant,
+    locked_room_survives_while_creator_has_another_session,
+    occupants_on_unreachable_server_are_removed,
 ];

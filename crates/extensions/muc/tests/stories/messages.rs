@@ -6,11 +6,11 @@ use testkit::test_rooms::{RoomHarness, join};
 
 use crate::support::{
     CRONE, FIRST, HAG, ROOM, SECOND, THIRD, WICCA, affiliated, change_lists, configure, coven, done, groupchat,
-    read_list, refusal, refused, says,
+    next_error_condition, read_list, says, send_expecting_error,
 };
 
 #[tokio::test]
-async fn everybody_gets_a_message_its_sender_too() {
+async fn message_reaches_all_occupants_including_sender() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let message = "<message type='groupchat' id='m1' to='coven@conference.localhost'><body>hi</body></message>";
     hag.sends(message).await;
@@ -22,7 +22,7 @@ async fn everybody_gets_a_message_its_sender_too() {
 }
 
 #[tokio::test]
-async fn all_devices_of_an_occupant_get_messages_and_may_send_them() {
+async fn all_sessions_of_occupant_can_send_and_receive() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
     let tablet = "hag66@localhost/tablet";
     let mut second = server.occupant(tablet, THIRD).await;
@@ -35,7 +35,7 @@ async fn all_devices_of_an_occupant_get_messages_and_may_send_them() {
 }
 
 #[tokio::test]
-async fn visitors_are_silent_and_strangers_are_not_heard() {
+async fn visitors_and_non_occupants_cannot_speak() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&change_lists("<item nick='thirdwitch' role='visitor'/>"))
@@ -43,16 +43,16 @@ async fn visitors_are_silent_and_strangers_are_not_heard() {
     wicca.skips();
     hag.skips();
     says(&mut hag, "<body>hi</body>").await;
-    assert_eq!(refusal(&mut hag), Condition::Forbidden);
+    assert_eq!(next_error_condition(&mut hag), Condition::Forbidden);
     let mut guest = server.online("guest@localhost/a").await;
     says(&mut guest, "<body>hi</body>").await;
-    assert_eq!(refusal(&mut guest), Condition::NotAcceptable);
+    assert_eq!(next_error_condition(&mut guest), Condition::NotAcceptable);
     wicca.receives_nothing();
 }
 
 /// A message must not be able to reveal or spoof a real JID, or forge its timestamp.
 #[tokio::test]
-async fn a_message_brings_no_addresses_and_no_data_that_only_the_room_may_add() {
+async fn real_jids_and_reserved_elements_are_stripped() {
     const FORGED: &str = "<body>hi</body>\
         <delay xmlns='urn:xmpp:delay' from='hag66@localhost/pda' stamp='2001-01-01T00:00:00Z'/>\
         <addresses xmlns='http://jabber.org/protocol/address'>\
@@ -81,7 +81,7 @@ async fn a_message_brings_no_addresses_and_no_data_that_only_the_room_may_add() 
 }
 
 #[tokio::test]
-async fn chat_states_reach_everybody_and_are_not_in_the_history() {
+async fn chat_states_are_broadcast_but_not_stored() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     let composing = "<composing xmlns='http://jabber.org/protocol/chatstates'/>";
     says(&mut hag, composing).await;
@@ -97,7 +97,7 @@ async fn chat_states_reach_everybody_and_are_not_in_the_history() {
 }
 
 #[tokio::test]
-async fn slow_mode_makes_participants_wait_but_not_administrators() {
+async fn slow_mode_limits_participants_but_not_admins() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&configure(&[("muc#roomconfig_slow_mode_duration", "60")]))
@@ -108,7 +108,7 @@ async fn slow_mode_makes_participants_wait_but_not_administrators() {
     says(&mut hag, "<body>1</body>").await;
     hag.receives(&groupchat(THIRD, HAG, "<body>1</body>"));
     says(&mut hag, "<body>2</body>").await;
-    assert_eq!(refusal(&mut hag), Condition::PolicyViolation);
+    assert_eq!(next_error_condition(&mut hag), Condition::PolicyViolation);
     says(&mut hag, "<active xmlns='http://jabber.org/protocol/chatstates'/>").await;
     wicca.receives(&groupchat(THIRD, WICCA, "<body>1</body>"));
     assert!(
@@ -124,7 +124,7 @@ async fn slow_mode_makes_participants_wait_but_not_administrators() {
 }
 
 #[tokio::test]
-async fn whoever_sends_too_much_is_stopped_and_the_others_are_not() {
+async fn rate_limit_affects_only_flooding_user() {
     let settings = Settings {
         user_rate: 1,
         ..Settings::default()
@@ -136,19 +136,19 @@ async fn whoever_sends_too_much_is_stopped_and_the_others_are_not() {
     for _ in 0..20 {
         says(&mut crone, "<body>hi</body>").await;
     }
-    let mut refused_count = 0;
+    let mut rejected_count = 0;
     while let Some(stanza) = crone.next_stanza() {
-        let error = StanzaError::of(&stanza);
-        refused_count += usize::from(error.is_some_and(|error| error.condition == Condition::ResourceConstraint));
+        let error = StanzaError::from_stanza(&stanza);
+        rejected_count += usize::from(error.is_some_and(|error| error.condition == Condition::ResourceConstraint));
     }
-    assert!(refused_count > 0);
+    assert!(rejected_count > 0);
     wicca.skips();
     says(&mut wicca, "<body>hi</body>").await;
     wicca.receives(&groupchat(SECOND, WICCA, "<body>hi</body>"));
 }
 
 #[tokio::test]
-async fn a_message_is_acknowledged_when_it_is_stored() {
+async fn message_is_acked_once_stored() {
     let server = RoomHarness::open().await;
     let crone = server.owner(CRONE, FIRST).await;
     let mut crone = crone.with_acknowledgements();
@@ -159,7 +159,10 @@ async fn a_message_is_acknowledged_when_it_is_stored() {
     // A bounced message also counts as handled.
     let private = format!("<message type='chat' to='{ROOM}/nobody'><body>hi</body></message>");
     crone.skips();
-    assert_eq!(refused(&mut crone, &private).await, Condition::ItemNotFound);
+    assert_eq!(
+        send_expecting_error(&mut crone, &private).await,
+        Condition::ItemNotFound
+    );
     // Wait for the write to the sender's archive.
     crone.session.pending_acks.all_settled().await;
     assert_eq!(crone.handled(), 4);
@@ -172,10 +175,13 @@ async fn rejected_message_is_not_acknowledged_before_its_bounce() {
     says(&mut crone, "<body>hi</body>").await;
     crone.skips();
     let private = format!("<message type='chat' to='{ROOM}/nobody'><body>hi</body></message>");
-    assert_eq!(refused(&mut crone, &private).await, Condition::ItemNotFound);
+    assert_eq!(
+        send_expecting_error(&mut crone, &private).await,
+        Condition::ItemNotFound
+    );
 
     crone.session.pending_acks.all_settled().await;
-    assert_eq!(crone.session.pending_acks.count_for_answer(2), 1);
+    assert_eq!(crone.session.pending_acks.count_for_ack(2), 1);
     assert_eq!(crone.session.pending_acks.final_count(2), Some(1));
     crone.acknowledges();
     assert_eq!(crone.session.pending_acks.final_count(2), Some(2));
@@ -183,7 +189,7 @@ async fn rejected_message_is_not_acknowledged_before_its_bounce() {
 
 /// Every stanza must fit in a cluster message, or it would be resent forever.
 #[tokio::test]
-async fn stanzas_and_lists_that_are_too_large_are_refused() {
+async fn oversized_stanzas_and_lists_are_rejected() {
     let settings = Settings {
         user_bytes: 100_000_000,
         ..Settings::default()
@@ -192,16 +198,19 @@ async fn stanzas_and_lists_that_are_too_large_are_refused() {
     let mut crone = server.owner(CRONE, FIRST).await;
     let text = |bytes| "x".repeat(bytes);
     let presence = format!("<presence to='{FIRST}'><status>{}</status></presence>", text(20_000));
-    assert_eq!(refused(&mut crone, &presence).await, Condition::PolicyViolation);
+    assert_eq!(
+        send_expecting_error(&mut crone, &presence).await,
+        Condition::PolicyViolation
+    );
     let message = format!(
         "<message type='groupchat' id='m' to='{ROOM}'><body>{}</body></message>",
         text(700_000)
     );
     crone.sends(&message).await;
-    let answer = crone.next_stanza().expect("an error");
-    let error = StanzaError::of(&answer).expect("an error");
+    let response = crone.next_stanza().expect("an error");
+    let error = StanzaError::from_stanza(&response).expect("an error");
     assert_eq!(
-        (answer.id.as_deref(), error.condition),
+        (response.id.as_deref(), error.condition),
         (Some("m"), Condition::PolicyViolation)
     );
     for part in 0..2 {
@@ -216,37 +225,37 @@ async fn stanzas_and_lists_that_are_too_large_are_refused() {
         }
         crone.receives(&done("change", CRONE));
     }
-    let list = refused(&mut crone, &read_list("affiliation='outcast'")).await;
+    let list = send_expecting_error(&mut crone, &read_list("affiliation='outcast'")).await;
     assert_eq!(list, Condition::ResourceConstraint);
 }
 
 #[tokio::test]
-async fn a_message_has_one_trace_however_many_occupants_get_it() {
+async fn broadcast_produces_single_delivery_trace() {
     let (server, _crone, _wicca, mut hag) = coven().await;
     let (router, mut stranger) = (&server.harness.router, server.online("hecate@localhost/broom").await);
     for client in [&mut hag, &mut stranger] {
         says(client, "<body>hi</body>").await;
     }
-    let ways = async |user| testkit::traces::ways(router, user, ROOM).await;
-    assert_eq!(ways(WICCA).await, ["distributed[3]"]);
+    let traces = async |user| testkit::traces::trace_summaries(router, user, ROOM).await;
+    assert_eq!(traces(WICCA).await, ["distributed[3]"]);
     assert!(
-        ways(HAG)
+        traces(HAG)
             .await
             .contains(&"from-client(pda) stored-in-room distributed[3]".to_owned())
     );
     assert!(
-        ways("hecate@localhost")
+        traces("hecate@localhost")
             .await
             .contains(&"from-client(broom) refused[not-acceptable]".to_owned())
     );
 }
 
 testkit::across_nodes![
-    everybody_gets_a_message_its_sender_too,
-    all_devices_of_an_occupant_get_messages_and_may_send_them,
-    visitors_are_silent_and_strangers_are_not_heard,
-    a_message_brings_no_addresses_and_no_data_that_only_the_room_may_add,
-    chat_states_reach_everybody_and_are_not_in_the_history,
-    slow_mode_makes_participants_wait_but_not_administrators,
-    whoever_sends_too_much_is_stopped_and_the_others_are_not,
+    message_reaches_all_occupants_including_sender,
+    all_sessions_of_occupant_can_send_and_receive,
+    visitors_and_non_occupants_cannot_speak,
+    real_jids_and_reserved_elements_are_stripped,
+    chat_states_are_broadcast_but_not_stored,
+    slow_mode_limits_participants_but_not_admins,
+    rate_limit_affects_only_flooding_user,
 ];

@@ -4,14 +4,14 @@ use protocol::Condition;
 
 use crate::support::{
     CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, done, groupchat, list, presence, present,
-    read_list, refused, says,
+    read_list, says, send_expecting_error,
 };
 
 const PARTICIPANT: &str = "affiliation='none' role='participant'";
 const VISITOR: &str = "affiliation='none' role='visitor'";
 
 #[tokio::test]
-async fn a_kicked_occupant_learns_why_and_may_come_back() {
+async fn kicked_occupant_receives_reason_and_can_rejoin() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let kick = "<item nick='thirdwitch' role='none'><reason>Avaunt, you cullion!</reason></item>";
     crone.sends(&change_lists(kick)).await;
@@ -27,29 +27,38 @@ async fn a_kicked_occupant_learns_why_and_may_come_back() {
             codes,
         )
     };
-    let with_address = format!(" jid='{HAG}'");
-    hag.receives(&kicked(HAG, &with_address, &[110, 307]));
+    let with_jid = format!(" jid='{HAG}'");
+    hag.receives(&kicked(HAG, &with_jid, &[110, 307]));
     wicca.receives(&kicked(WICCA, "", &[307]));
-    crone.receives(&kicked(CRONE, &with_address, &[307]));
+    crone.receives(&kicked(CRONE, &with_jid, &[307]));
     crone.receives(&done("change", CRONE));
     says(&mut hag, "<body>hi</body>").await;
-    assert_eq!(crate::support::refusal(&mut hag), Condition::NotAcceptable);
+    assert_eq!(crate::support::next_error_condition(&mut hag), Condition::NotAcceptable);
     hag.sends(&testkit::test_rooms::join(THIRD)).await;
     hag.receives(&present(FIRST, HAG, "affiliation='owner' role='moderator'", &[]));
 }
 
 #[tokio::test]
-async fn only_moderators_kick_and_not_those_above_them() {
+async fn kick_requires_moderator_with_sufficient_affiliation() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let kick = |nick: &str| change_lists(&format!("<item nick='{nick}' role='none'/>"));
-    assert_eq!(refused(&mut hag, &kick("secondwitch")).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut hag, &kick("secondwitch")).await,
+        Condition::Forbidden
+    );
     crone
         .sends(&change_lists("<item nick='thirdwitch' role='moderator'/>"))
         .await;
     hag.skips();
     wicca.skips();
-    assert_eq!(refused(&mut hag, &kick("firstwitch")).await, Condition::NotAllowed);
-    assert_eq!(refused(&mut hag, &kick("nobody")).await, Condition::ItemNotFound);
+    assert_eq!(
+        send_expecting_error(&mut hag, &kick("firstwitch")).await,
+        Condition::NotAllowed
+    );
+    assert_eq!(
+        send_expecting_error(&mut hag, &kick("nobody")).await,
+        Condition::ItemNotFound
+    );
     hag.sends(&kick("secondwitch")).await;
     let item = format!("<item affiliation='none' role='none' jid='{WICCA}'><actor nick='thirdwitch'/></item>");
     let header = format!("type='unavailable' from='{ROOM}/secondwitch' to='{HAG}'");
@@ -57,7 +66,7 @@ async fn only_moderators_kick_and_not_those_above_them() {
 }
 
 #[tokio::test]
-async fn voice_is_given_and_taken() {
+async fn voice_can_be_granted_and_revoked() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_moderatedroom", "1")])).await;
     wicca.skips();
@@ -81,16 +90,16 @@ async fn voice_is_given_and_taken() {
         "<item nick='secondwitch' {PARTICIPANT} jid='{WICCA}'/><item nick='thirdwitch' {PARTICIPANT} jid='{HAG}'/>"
     );
     crone
-        .asks(&read_list("role='participant'"), &list(CRONE, &voices))
+        .requests(&read_list("role='participant'"), &list(CRONE, &voices))
         .await;
     assert_eq!(
-        refused(&mut hag, &read_list("role='participant'")).await,
+        send_expecting_error(&mut hag, &read_list("role='participant'")).await,
         Condition::Forbidden
     );
 }
 
 #[tokio::test]
-async fn nobody_takes_the_voice_of_an_administrator() {
+async fn admin_voice_cannot_be_revoked() {
     let (_server, mut crone, mut wicca, _hag) = coven().await;
     crone
         .sends(&change_lists("<item affiliation='admin' jid='wiccarocks@localhost'/>"))
@@ -98,13 +107,16 @@ async fn nobody_takes_the_voice_of_an_administrator() {
     crone.skips();
     wicca.skips();
     let mute = change_lists("<item nick='secondwitch' role='visitor'/>");
-    assert_eq!(refused(&mut crone, &mute).await, Condition::NotAllowed);
+    assert_eq!(send_expecting_error(&mut crone, &mute).await, Condition::NotAllowed);
     let kick_owner = change_lists("<item nick='firstwitch' role='none'/>");
-    assert_eq!(refused(&mut wicca, &kick_owner).await, Condition::NotAllowed);
+    assert_eq!(
+        send_expecting_error(&mut wicca, &kick_owner).await,
+        Condition::NotAllowed
+    );
 }
 
 #[tokio::test]
-async fn a_visitor_requests_voice_and_a_moderator_decides() {
+async fn moderator_approves_voice_request() {
     let (server, mut crone, mut wicca, _hag) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_moderatedroom", "1")])).await;
     let guest = "guest@localhost/a";
@@ -132,14 +144,17 @@ async fn a_visitor_requests_voice_and_a_moderator_decides() {
         assert!(question.contains(text), "{text} in {question}");
     }
     wicca.receives_nothing();
-    assert_eq!(refused(&mut client, &request).await, Condition::PolicyViolation);
+    assert_eq!(
+        send_expecting_error(&mut client, &request).await,
+        Condition::PolicyViolation
+    );
     let decision = form(&[
         ("muc#role", "participant"),
         ("muc#jid", guest),
         ("muc#roomnick", "guest"),
         ("muc#request_allow", "true"),
     ]);
-    assert_eq!(refused(&mut client, &decision).await, Condition::Forbidden);
+    assert_eq!(send_expecting_error(&mut client, &decision).await, Condition::Forbidden);
     crone.sends(&decision).await;
     let item = format!("<item {PARTICIPANT} jid='{guest}'><actor nick='firstwitch'/></item>");
     client.receives(&presence(
@@ -154,7 +169,7 @@ async fn a_visitor_requests_voice_and_a_moderator_decides() {
 }
 
 #[tokio::test]
-async fn a_decision_on_voice_may_name_the_visitor_by_the_address_alone() {
+async fn voice_approval_can_identify_visitor_by_jid() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&change_lists("<item nick='thirdwitch' role='visitor'/>"))
@@ -171,7 +186,10 @@ async fn a_decision_on_voice_may_name_the_visitor_by_the_address_alone() {
     };
     // A participant cannot use the form to probe who is in the room.
     for guess in [HAG, "hecate@localhost/broom"] {
-        assert_eq!(refused(&mut wicca, &allow(guess)).await, Condition::Forbidden);
+        assert_eq!(
+            send_expecting_error(&mut wicca, &allow(guess)).await,
+            Condition::Forbidden
+        );
     }
     crone.sends(&allow(HAG)).await;
     let item = "<item affiliation='none' role='participant'><actor nick='firstwitch'/></item>";
@@ -179,10 +197,10 @@ async fn a_decision_on_voice_may_name_the_visitor_by_the_address_alone() {
 }
 
 testkit::across_nodes![
-    a_kicked_occupant_learns_why_and_may_come_back,
-    only_moderators_kick_and_not_those_above_them,
-    voice_is_given_and_taken,
-    nobody_takes_the_voice_of_an_administrator,
-    a_visitor_requests_voice_and_a_moderator_decides,
-    a_decision_on_voice_may_name_the_visitor_by_the_address_alone,
+    kicked_occupant_receives_reason_and_can_rejoin,
+    kick_requires_moderator_with_sufficient_affiliation,
+    voice_can_be_granted_and_revoked,
+    admin_voice_cannot_be_revoked,
+    moderator_approves_voice_request,
+    voice_approval_can_identify_visitor_by_jid,
 ];

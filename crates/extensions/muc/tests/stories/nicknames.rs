@@ -3,7 +3,7 @@
 use protocol::Condition;
 use testkit::test_rooms::join;
 
-use crate::support::{CRONE, HAG, ROOM, THIRD, WICCA, configure, coven, gone, presence, present, refused};
+use crate::support::{CRONE, HAG, ROOM, THIRD, WICCA, configure, coven, gone, presence, present, send_expecting_error};
 
 const PARTICIPANT: &str = "affiliation='none' role='participant'";
 
@@ -12,40 +12,46 @@ fn change(nick: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_new_nickname_is_announced_under_the_old_one() {
+async fn nickname_change_is_announced_from_old_nickname() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     hag.sends(&change("oldhag")).await;
     let new = format!("{ROOM}/oldhag");
-    let with_address = format!("{PARTICIPANT} jid='{HAG}'");
+    let with_jid = format!("{PARTICIPANT} jid='{HAG}'");
     let renamed = |item: &str| format!("{item} nick='oldhag'");
-    hag.receives(&gone(THIRD, HAG, &renamed(&with_address), &[110, 303]));
-    hag.receives(&present(&new, HAG, &with_address, &[110]));
+    hag.receives(&gone(THIRD, HAG, &renamed(&with_jid), &[110, 303]));
+    hag.receives(&present(&new, HAG, &with_jid, &[110]));
     hag.receives_nothing();
     wicca.receives(&gone(THIRD, WICCA, &renamed(PARTICIPANT), &[303]));
     wicca.receives(&present(&new, WICCA, PARTICIPANT, &[]));
-    crone.receives(&gone(THIRD, CRONE, &renamed(&with_address), &[303]));
-    crone.receives(&present(&new, CRONE, &with_address, &[]));
+    crone.receives(&gone(THIRD, CRONE, &renamed(&with_jid), &[303]));
+    crone.receives(&present(&new, CRONE, &with_jid, &[]));
 }
 
 #[tokio::test]
-async fn a_nickname_of_somebody_else_is_refused() {
+async fn taken_nickname_is_rejected() {
     let (_server, _crone, _wicca, mut hag) = coven().await;
-    assert_eq!(refused(&mut hag, &change("firstwitch")).await, Condition::Conflict);
+    assert_eq!(
+        send_expecting_error(&mut hag, &change("firstwitch")).await,
+        Condition::Conflict
+    );
     hag.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_room_can_forbid_changes() {
+async fn room_can_forbid_nickname_changes() {
     let (_server, mut crone, _wicca, mut hag) = coven().await;
     crone
         .sends(&configure(&[("x-muc#roomconfig_canchangenick", "0")]))
         .await;
     hag.skips();
-    assert_eq!(refused(&mut hag, &change("oldhag")).await, Condition::NotAcceptable);
+    assert_eq!(
+        send_expecting_error(&mut hag, &change("oldhag")).await,
+        Condition::NotAcceptable
+    );
 }
 
 #[tokio::test]
-async fn availability_is_shown_to_everybody() {
+async fn availability_is_broadcast() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     hag.sends(&format!(
         "<presence to='{THIRD}'><show>xa</show><status>gone where the goblins go</status></presence>"
@@ -65,7 +71,7 @@ async fn availability_is_shown_to_everybody() {
 }
 
 #[tokio::test]
-async fn visitors_can_be_kept_from_showing_a_status() {
+async fn visitor_status_can_be_suppressed() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let fields = [
         ("muc#roomconfig_moderatedroom", "1"),
@@ -92,7 +98,7 @@ async fn visitors_can_be_kept_from_showing_a_status() {
 }
 
 #[tokio::test]
-async fn a_device_can_take_the_nickname_of_the_users_other_device() {
+async fn session_can_switch_to_nickname_held_by_same_user() {
     let (server, _crone, mut bob, _hag) = coven().await;
     let (one, two) = (format!("{ROOM}/nick1"), format!("{ROOM}/nick2"));
     let full = |device: &str| format!("alice@localhost/{device}");
@@ -141,7 +147,7 @@ async fn a_device_can_take_the_nickname_of_the_users_other_device() {
 }
 
 #[tokio::test]
-async fn entering_again_under_another_nickname_is_a_change() {
+async fn rejoining_with_different_nickname_changes_it() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     hag.sends(&join(&format!("{ROOM}/oldhag"))).await;
     wicca.receives(&gone(THIRD, WICCA, &format!("{PARTICIPANT} nick='oldhag'"), &[303]));
@@ -160,11 +166,11 @@ async fn entering_again_under_another_nickname_is_a_change() {
 }
 
 testkit::across_nodes![
-    a_new_nickname_is_announced_under_the_old_one,
-    a_nickname_of_somebody_else_is_refused,
-    a_room_can_forbid_changes,
-    availability_is_shown_to_everybody,
-    visitors_can_be_kept_from_showing_a_status,
-    a_device_can_take_the_nickname_of_the_users_other_device,
-    entering_again_under_another_nickname_is_a_change,
+    nickname_change_is_announced_from_old_nickname,
+    taken_nickname_is_rejected,
+    room_can_forbid_nickname_changes,
+    availability_is_broadcast,
+    visitor_status_can_be_suppressed,
+    session_can_switch_to_nickname_held_by_same_user,
+    rejoining_with_different_nickname_changes_it,
 ];

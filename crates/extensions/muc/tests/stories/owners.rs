@@ -10,8 +10,8 @@ use testkit::{
 };
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, done, list, notice, presence, present,
-    read_list, refused, refused_entry,
+    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, done, join_error, list, notice, presence,
+    present, read_list, send_expecting_error,
 };
 
 fn destroy(inside: &str) -> String {
@@ -25,15 +25,15 @@ async fn configuration(client: &mut Client) -> BTreeMap<String, Vec<String>> {
     let request =
         format!("<iq type='get' id='f' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#owner'/></iq>");
     client.sends(&request).await;
-    let answer = client.next_stanza().expect("a form");
-    let query = answer.children.first().expect("a payload").to_element();
-    let form = Form::find_in(&query).unwrap_or_else(|| panic!("no form: {}", answer.to_xml()));
+    let response = client.next_stanza().expect("a form");
+    let query = response.children.first().expect("a payload").to_element();
+    let form = Form::find_in(&query).unwrap_or_else(|| panic!("no form: {}", response.to_xml()));
     let fields = form.fields.into_iter();
     fields.filter_map(|field| Some((field.var?, field.values))).collect()
 }
 
 #[tokio::test]
-async fn everything_is_as_before_after_the_room_was_unloaded() {
+async fn room_state_survives_unloading() {
     let unloading = Settings {
         unload_after_secs: 1,
         ..Settings::default()
@@ -52,9 +52,9 @@ async fn everything_is_as_before_after_the_room_was_unloaded() {
         ("muc#maxhistoryfetch", "3"),
     ];
     crone.sends(&configure(&fields)).await;
-    let people = "<item affiliation='member' jid='hag66@localhost' nick='hag'/>\
+    let users = "<item affiliation='member' jid='hag66@localhost' nick='hag'/>\
                   <item affiliation='outcast' jid='bob@localhost'><reason>Treason</reason></item>";
-    crone.sends(&change_lists(people)).await;
+    crone.sends(&change_lists(users)).await;
     crone
         .sends(&format!(
             "<message type='groupchat' to='{ROOM}'><subject>Spells</subject></message>"
@@ -74,29 +74,33 @@ async fn everything_is_as_before_after_the_room_was_unloaded() {
     let subject = hag.next_stanza().expect("the subject").to_xml();
     assert!(subject.contains("<subject>Spells</subject>"), "{subject}");
     let owners = "<item affiliation='owner' jid='crone1@localhost'/>";
-    hag.asks(&read_list("affiliation='owner'"), &list(HAG, owners)).await;
+    hag.requests(&read_list("affiliation='owner'"), &list(HAG, owners))
+        .await;
     let bans = "<item affiliation='outcast' jid='bob@localhost'><reason>Treason</reason></item>";
     crone
-        .asks(&read_list("affiliation='outcast'"), &list(CRONE, bans))
+        .requests(&read_list("affiliation='outcast'"), &list(CRONE, bans))
         .await;
 }
 
 #[tokio::test]
-async fn only_owners_configure_and_a_bad_form_changes_nothing() {
+async fn configuration_requires_owner_and_valid_form() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let change = configure(&[("muc#roomconfig_publicroom", "0")]);
-    assert_eq!(refused(&mut hag, &change).await, Condition::Forbidden);
+    assert_eq!(send_expecting_error(&mut hag, &change).await, Condition::Forbidden);
     let bad = [
         ("muc#roomconfig_publicroom", "0"),
         ("muc#roomconfig_whois", "everybody"),
     ];
-    assert_eq!(refused(&mut crone, &configure(&bad)).await, Condition::NotAcceptable);
+    assert_eq!(
+        send_expecting_error(&mut crone, &configure(&bad)).await,
+        Condition::NotAcceptable
+    );
     wicca.receives_nothing();
     assert_eq!(configuration(&mut crone).await["muc#roomconfig_publicroom"], ["1"]);
 }
 
 #[tokio::test]
-async fn occupants_learn_of_changes_that_concern_their_privacy() {
+async fn occupants_are_notified_of_privacy_changes() {
     let (_server, mut crone, mut wicca, _hag) = coven().await;
     for (field, codes) in [
         (("muc#roomconfig_whois", "anyone"), &[172][..]),
@@ -115,7 +119,7 @@ async fn occupants_learn_of_changes_that_concern_their_privacy() {
 }
 
 #[tokio::test]
-async fn occupants_with_an_invisible_role_vanish_and_come_back() {
+async fn changing_broadcast_roles_hides_and_reveals_occupants() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&configure(&[("muc#roomconfig_presencebroadcast", "moderator")]))
@@ -139,10 +143,10 @@ async fn occupants_with_an_invisible_role_vanish_and_come_back() {
 }
 
 #[tokio::test]
-async fn ownership_is_shared_but_never_lost() {
+async fn ownership_can_be_shared_but_last_owner_cannot_resign() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     let revoke = change_lists("<item affiliation='admin' jid='crone1@localhost'/>");
-    assert_eq!(refused(&mut crone, &revoke).await, Condition::Conflict);
+    assert_eq!(send_expecting_error(&mut crone, &revoke).await, Condition::Conflict);
     crone
         .sends(&change_lists("<item affiliation='owner' jid='wiccarocks@localhost'/>"))
         .await;
@@ -158,7 +162,7 @@ async fn ownership_is_shared_but_never_lost() {
     ));
     crone.skips();
     let change = configure(&[("muc#roomconfig_publicroom", "0")]);
-    assert_eq!(refused(&mut crone, &change).await, Condition::Forbidden);
+    assert_eq!(send_expecting_error(&mut crone, &change).await, Condition::Forbidden);
     // The configuration form can also replace the owner and admin lists.
     wicca.skips();
     wicca
@@ -170,21 +174,27 @@ async fn ownership_is_shared_but_never_lost() {
     wicca.skips();
     let admins = "<item affiliation='admin' jid='hag66@localhost' nick='thirdwitch'/>";
     wicca
-        .asks(&read_list("affiliation='admin'"), &list(WICCA, admins))
+        .requests(&read_list("affiliation='admin'"), &list(WICCA, admins))
         .await;
 }
 
 #[tokio::test]
-async fn a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address() {
+async fn destroyed_room_redirects_occupants_and_reserves_jid() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
     crone.skips();
     let destruction = "<destroy jid='heath@conference.localhost'><reason>Macbeth doth come.</reason></destroy>";
-    assert_eq!(refused(&mut crone, &destroy("")).await, Condition::BadRequest);
+    assert_eq!(
+        send_expecting_error(&mut crone, &destroy("")).await,
+        Condition::BadRequest
+    );
     crone.skips();
     wicca.skips();
     hag.skips();
-    assert_eq!(refused(&mut hag, &destroy(destruction)).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut hag, &destroy(destruction)).await,
+        Condition::Forbidden
+    );
     crone.sends(&destroy(destruction)).await;
     for (client, to, nick) in [(&mut crone, CRONE, FIRST), (&mut hag, HAG, THIRD)] {
         client.receives(&format!(
@@ -195,14 +205,14 @@ async fn a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address() {
     crone.receives(&done("d", CRONE));
     hag.receives_nothing();
     // Only the former owner can reuse the room JID.
-    assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::Gone);
+    assert_eq!(join_error(&mut hag, THIRD).await, Condition::Gone);
     crone.sends(&join(FIRST)).await;
     let item = format!("affiliation='owner' role='moderator' jid='{CRONE}'");
     crone.receives(&present(FIRST, CRONE, &item, &[110, 201]));
 }
 
 #[tokio::test]
-async fn administrators_of_the_server_can_do_what_an_owner_can() {
+async fn server_administrator_has_owner_privileges() {
     let (server, _crone, mut wicca, _hag) = coven().await;
     let room = testkit::test_router::jid(ROOM);
     let cx = server.harness.router.context();
@@ -227,10 +237,10 @@ async fn administrators_of_the_server_can_do_what_an_owner_can() {
 }
 
 testkit::across_nodes![
-    everything_is_as_before_after_the_room_was_unloaded,
-    only_owners_configure_and_a_bad_form_changes_nothing,
-    occupants_learn_of_changes_that_concern_their_privacy,
-    occupants_with_an_invisible_role_vanish_and_come_back,
-    ownership_is_shared_but_never_lost,
-    a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address,
+    room_state_survives_unloading,
+    configuration_requires_owner_and_valid_form,
+    occupants_are_notified_of_privacy_changes,
+    changing_broadcast_roles_hides_and_reveals_occupants,
+    ownership_can_be_shared_but_last_owner_cannot_resign,
+    destroyed_room_redirects_occupants_and_reserves_jid,
 ];

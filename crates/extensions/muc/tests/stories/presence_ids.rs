@@ -7,7 +7,7 @@ use testkit::{test_rooms::RoomHarness, test_router::Client};
 
 use crate::support::{CRONE, FIRST, ROOM, THIRD, change_lists, coven};
 
-const ENTERS: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
+const JOIN: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
 
 /// Returns the IDs of the received self-presences (status 110) if `is_own` is set, or of all other presences if not.
 fn ids(client: &mut Client, is_own: bool) -> Vec<String> {
@@ -19,21 +19,21 @@ fn ids(client: &mut Client, is_own: bool) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn each_presence_comes_back_with_its_id() {
+async fn presence_id_is_reflected() {
     let (_server, mut crone, _wicca, mut hag) = coven().await;
     let oldhag = format!("{ROOM}/oldhag");
-    for (id, attributes, inside, own, of_others) in [
+    for (id, attributes, inside, own, broadcast) in [
         ("away", format!("to='{THIRD}'"), "<show>away</show>", 1, 1),
         ("renames", format!("to='{oldhag}'"), "", 2, 2),
         ("leaves", format!("type='unavailable' to='{oldhag}'"), "", 1, 1),
         ("is-not-there", format!("to='{THIRD}'"), "", 1, 0),
-        ("enters", format!("to='{THIRD}'"), ENTERS, 1, 1),
-        ("enters-again", format!("to='{THIRD}'"), ENTERS, 1, 0),
+        ("enters", format!("to='{THIRD}'"), JOIN, 1, 1),
+        ("enters-again", format!("to='{THIRD}'"), JOIN, 1, 0),
     ] {
         hag.sends(&format!("<presence id='{id}' {attributes}>{inside}</presence>"))
             .await;
         assert_eq!(ids(&mut hag, true), vec![id; own]);
-        assert_eq!(ids(&mut crone, false), vec![id; of_others]);
+        assert_eq!(ids(&mut crone, false), vec![id; broadcast]);
     }
     hag.sends(&format!("<presence id='taken' to='{FIRST}'/>")).await;
     assert_eq!(ids(&mut hag, false), ["taken"]);
@@ -45,7 +45,7 @@ async fn each_presence_comes_back_with_its_id() {
 }
 
 #[tokio::test]
-async fn the_creator_who_leaves_a_locked_room_gets_the_id_and_the_own_status() {
+async fn leaving_locked_room_reflects_id_and_status_110() {
     let server = RoomHarness::open().await;
     let mut crone = server.occupant(CRONE, FIRST).await;
     crone
@@ -58,4 +58,4 @@ async fn the_creator_who_leaves_a_locked_room_gets_the_id_and_the_own_status() {
     ));
 }
 
-testkit::across_nodes![each_presence_comes_back_with_its_id,];
+testkit::across_nodes![presence_id_is_reflected,];

@@ -8,7 +8,7 @@ use protocol::Condition;
 use storage::StrangerPolicy;
 use testkit::{test_rooms::RoomHarness, test_router::Client};
 
-use crate::support::{FIRST, HAG, SECOND, THIRD, WICCA, change_lists, configure, coven, refused};
+use crate::support::{FIRST, HAG, SECOND, THIRD, WICCA, change_lists, configure, coven, send_expecting_error};
 
 fn chat(to: &str) -> String {
     format!("<message type='chat' id='p' to='{to}'><body>I'll give thee a wind.</body></message>")
@@ -22,7 +22,7 @@ fn received(to: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_private_message_reaches_all_devices_of_one_occupant() {
+async fn private_message_reaches_all_sessions_of_recipient() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let tablet = "hag66@localhost/tablet";
     let mut second = server.occupant(tablet, THIRD).await;
@@ -37,18 +37,21 @@ async fn a_private_message_reaches_all_devices_of_one_occupant() {
 }
 
 #[tokio::test]
-async fn private_messages_need_two_occupants_and_the_right_type() {
+async fn private_message_requires_two_occupants_and_valid_type() {
     let (server, _crone, mut wicca, _hag) = coven().await;
     let nobody = chat(&format!("{}/nobody", crate::support::ROOM));
-    assert_eq!(refused(&mut wicca, &nobody).await, Condition::ItemNotFound);
+    assert_eq!(send_expecting_error(&mut wicca, &nobody).await, Condition::ItemNotFound);
     let public = chat(THIRD).replace("'chat'", "'groupchat'");
-    assert_eq!(refused(&mut wicca, &public).await, Condition::BadRequest);
+    assert_eq!(send_expecting_error(&mut wicca, &public).await, Condition::BadRequest);
     let mut guest = server.online("guest@localhost/a").await;
-    assert_eq!(refused(&mut guest, &chat(THIRD)).await, Condition::NotAcceptable);
+    assert_eq!(
+        send_expecting_error(&mut guest, &chat(THIRD)).await,
+        Condition::NotAcceptable
+    );
 }
 
 #[tokio::test]
-async fn a_blocked_user_cannot_write_to_those_who_see_the_address() {
+async fn block_applies_only_if_recipient_sees_real_jids() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     for client in [&mut crone, &mut wicca] {
         client
@@ -66,13 +69,16 @@ async fn a_blocked_user_cannot_write_to_those_who_see_the_address() {
 }
 
 #[tokio::test]
-async fn a_room_limits_who_may_write_privately() {
+async fn room_can_restrict_private_messages() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&configure(&[("muc#roomconfig_allowpm", "moderators")]))
         .await;
     wicca.skips();
-    assert_eq!(refused(&mut wicca, &chat(THIRD)).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut wicca, &chat(THIRD)).await,
+        Condition::Forbidden
+    );
 
     let fields = [
         ("muc#roomconfig_allowpm", "anyone"),
@@ -85,14 +91,17 @@ async fn a_room_limits_who_may_write_privately() {
     crone.skips();
     wicca.skips();
     hag.skips();
-    assert_eq!(refused(&mut wicca, &chat(THIRD)).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut wicca, &chat(THIRD)).await,
+        Condition::Forbidden
+    );
     wicca.sends(&chat(FIRST)).await;
     crone.receives(&received(crate::support::CRONE));
     hag.receives_nothing();
 }
 
 #[tokio::test]
-async fn the_sender_learns_that_a_policy_has_refused_a_private_message() {
+async fn stranger_policy_rejection_is_bounced_to_sender() {
     for policy in [StrangerPolicy::Hold, StrangerPolicy::Refuse] {
         let (server, mut crone, mut wicca, mut hag) = coven().await;
         let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
@@ -125,12 +134,14 @@ async fn archived(client: &mut Client) -> usize {
     client
         .sends("<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>")
         .await;
-    let answers = std::iter::from_fn(|| client.next_stanza());
-    answers.filter(|answer| answer.has("result", "urn:xmpp:mam:2")).count()
+    let responses = std::iter::from_fn(|| client.next_stanza());
+    responses
+        .filter(|response| response.has("result", "urn:xmpp:mam:2"))
+        .count()
 }
 
 #[tokio::test]
-async fn a_private_message_for_several_devices_is_archived_once_with_one_id() {
+async fn private_message_to_several_sessions_is_archived_once() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
     // Sending an identical message again must not be treated as a duplicate.
@@ -145,7 +156,7 @@ async fn a_private_message_for_several_devices_is_archived_once_with_one_id() {
 }
 
 #[tokio::test]
-async fn copies_from_another_server_are_one_message_whoever_is_online() {
+async fn copies_from_remote_room_are_deduplicated() {
     let marked = "><body>hi</body><x xmlns='http://jabber.org/protocol/muc#user'/>";
     // Older rooms and gateways do not mark their messages.
     for rest in [marked, " id='1'><body>hi</body>"] {
@@ -161,7 +172,7 @@ async fn copies_from_another_server_are_one_message_whoever_is_online() {
                 let header = format!("type='chat' from='hall@muc.far.example/ben' to='ann@localhost/{resource}'");
                 server
                     .harness
-                    .arrives(&format!("<message {header}{rest}</message>"))
+                    .inject(&format!("<message {header}{rest}</message>"))
                     .await;
             }
             let mut ids = BTreeSet::new();
@@ -182,29 +193,32 @@ async fn copies_from_another_server_are_one_message_whoever_is_online() {
 }
 
 #[tokio::test]
-async fn the_sender_learns_that_a_quota_has_refused_a_private_message() {
+async fn quota_rejection_is_bounced_to_sender() {
     let (server, mut crone, mut wicca, _hag) = coven().await;
     let mut settings = (**server.harness.settings.load()).clone();
     settings.offline.max_messages = 0;
     server.harness.settings.store(settings.into());
-    assert_eq!(refused(&mut wicca, &chat(THIRD)).await, Condition::ResourceConstraint);
+    assert_eq!(
+        send_expecting_error(&mut wicca, &chat(THIRD)).await,
+        Condition::ResourceConstraint
+    );
     // The bounce must not remove any occupant.
     crone.receives_nothing();
 }
 
 #[tokio::test]
-async fn the_trace_of_a_private_message_says_that_the_room_has_passed_it_on() {
+async fn private_message_trace_records_forwarding() {
     let (server, _crone, mut wicca, _hag) = coven().await;
     wicca.sends(&chat(THIRD)).await;
-    let ways = testkit::traces::ways(&server.harness.router, WICCA, crate::support::ROOM).await;
+    let ways = testkit::traces::trace_summaries(&server.harness.router, WICCA, crate::support::ROOM).await;
     assert!(ways.iter().any(|way| way.ends_with(" passed-on-by-room")), "{ways:?}");
 }
 
 testkit::across_nodes![
-    a_private_message_reaches_all_devices_of_one_occupant,
-    private_messages_need_two_occupants_and_the_right_type,
-    a_blocked_user_cannot_write_to_those_who_see_the_address,
-    a_room_limits_who_may_write_privately,
-    a_private_message_for_several_devices_is_archived_once_with_one_id,
-    the_sender_learns_that_a_quota_has_refused_a_private_message,
+    private_message_reaches_all_sessions_of_recipient,
+    private_message_requires_two_occupants_and_valid_type,
+    block_applies_only_if_recipient_sees_real_jids,
+    room_can_restrict_private_messages,
+    private_message_to_several_sessions_is_archived_once,
+    quota_rejection_is_bounced_to_sender,
 ];

@@ -2,14 +2,14 @@
 
 use protocol::{Condition, Jid};
 
-use crate::support::{FIRST, HAG, SECOND, THIRD, WICCA, configure, coven, refused};
+use crate::support::{FIRST, HAG, SECOND, THIRD, WICCA, configure, coven, send_expecting_error};
 
 fn version(to: &str) -> String {
     format!("<iq type='get' id='v1' to='{to}'><query xmlns='jabber:iq:version'/></iq>")
 }
 
 #[tokio::test]
-async fn an_answer_finds_the_device_that_asked_and_nobody_learns_an_address() {
+async fn response_reaches_requesting_session_without_revealing_jids() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     let tablet = "hag66@localhost/tablet";
     let mut second = server.occupant(tablet, THIRD).await;
@@ -20,12 +20,12 @@ async fn an_answer_finds_the_device_that_asked_and_nobody_learns_an_address() {
     assert_eq!(request.from.as_ref().map(Jid::as_str), Some(THIRD));
     let id = request.id.as_deref().expect("a request has an id");
     assert!(!request.to_xml().contains("hag66"), "{}", request.to_xml());
-    let answer = |id: &str| {
+    let response = |id: &str| {
         format!("<iq type='result' id='{id}' to='{THIRD}'><query xmlns='jabber:iq:version'><name>x</name></query></iq>")
     };
     // The first response is unsolicited and must be dropped.
-    wicca.sends(&answer("0123456789abcdefv1")).await;
-    wicca.sends(&answer(id)).await;
+    wicca.sends(&response("0123456789abcdefv1")).await;
+    wicca.sends(&response(id)).await;
     hag.receives(&format!(
         "<iq type='result' id='v1' from='{SECOND}' to='{HAG}'>\
          <query xmlns='jabber:iq:version'><name>x</name></query></iq>"
@@ -36,10 +36,10 @@ async fn an_answer_finds_the_device_that_asked_and_nobody_learns_an_address() {
 
 /// The real JID is kept only for requesters who can already see it.
 #[tokio::test]
-async fn an_answer_names_no_real_address() {
+async fn real_jid_is_redacted_from_response() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
-    for (asker, from, is_shown) in [(&mut hag, THIRD, false), (&mut crone, FIRST, true)] {
-        asker.sends(&version(SECOND)).await;
+    for (requester, from, is_shown) in [(&mut hag, THIRD, false), (&mut crone, FIRST, true)] {
+        requester.sends(&version(SECOND)).await;
         let request = wicca.next_stanza().expect("the request");
         let id = request.id.as_deref().expect("a request has an id");
         wicca
@@ -49,30 +49,36 @@ async fn an_answer_names_no_real_address() {
                  <text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'>xmpp:WiccaRocks@localhost</text></error></iq>"
             ))
             .await;
-        let answer = asker.next_stanza().expect("the response").to_xml();
-        assert_eq!(answer.to_lowercase().contains("wiccarocks"), is_shown, "{answer}");
+        let response = requester.next_stanza().expect("the response").to_xml();
+        assert_eq!(response.to_lowercase().contains("wiccarocks"), is_shown, "{response}");
     }
 }
 
 #[tokio::test]
-async fn requests_need_two_occupants_and_the_owners_consent() {
+async fn iq_requires_two_occupants_and_room_permission() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     let nobody = version(&format!("{}/nobody", crate::support::ROOM));
-    assert_eq!(refused(&mut hag, &nobody).await, Condition::ItemNotFound);
+    assert_eq!(send_expecting_error(&mut hag, &nobody).await, Condition::ItemNotFound);
     let mut guest = server.online("guest@localhost/a").await;
-    assert_eq!(refused(&mut guest, &version(THIRD)).await, Condition::NotAcceptable);
+    assert_eq!(
+        send_expecting_error(&mut guest, &version(THIRD)).await,
+        Condition::NotAcceptable
+    );
     crone.sends(&configure(&[("allow_query_users", "0")])).await;
     hag.skips();
     wicca.skips();
-    assert_eq!(refused(&mut hag, &version(SECOND)).await, Condition::NotAllowed);
+    assert_eq!(
+        send_expecting_error(&mut hag, &version(SECOND)).await,
+        Condition::NotAllowed
+    );
     wicca.receives_nothing();
 }
 
 #[tokio::test]
-async fn the_room_answers_a_ping_to_the_own_nickname() {
+async fn room_responds_to_self_ping() {
     let (_server, _crone, _wicca, mut hag) = coven().await;
     let ping = |to: &str| format!("<iq type='get' id='p' to='{to}'><ping xmlns='urn:xmpp:ping'/></iq>");
-    hag.asks(
+    hag.requests(
         &ping(THIRD),
         &format!("<iq type='result' id='p' from='{THIRD}' to='{HAG}'/>"),
     )
@@ -81,7 +87,7 @@ async fn the_room_answers_a_ping_to_the_own_nickname() {
 
 /// Clients fetch every occupant's vCard. The server stores vCards and controls access to them.
 #[tokio::test]
-async fn a_vcard_request_is_answered_by_the_server_and_not_by_the_client() {
+async fn vcard_request_is_handled_by_server_not_client() {
     let (_server, mut crone, _wicca, mut hag) = coven().await;
     crone.skips();
     hag.sends(&format!(
@@ -89,16 +95,16 @@ async fn a_vcard_request_is_answered_by_the_server_and_not_by_the_client() {
     ))
     .await;
     crone.receives_nothing();
-    let answer = hag.next_stanza().expect("a response");
+    let response = hag.next_stanza().expect("a response");
     assert_eq!(
-        (answer.from.as_ref().map(Jid::as_str), answer.id.as_deref()),
+        (response.from.as_ref().map(Jid::as_str), response.id.as_deref()),
         (Some(FIRST), Some("c"))
     );
 }
 
 /// Like vCards, PEP nodes for avatars and keys are served by the account rather than by a client.
 #[tokio::test]
-async fn a_public_node_of_an_occupant_is_read_through_the_room() {
+async fn public_pep_node_is_readable_through_room() {
     const PUBLISH: &str = "<iq type='set' id='p'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
         <publish node='urn:example:keys'><item id='current'><keys xmlns='urn:example:keys'/></item></publish>\
         <publish-options><x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'>\
@@ -115,17 +121,17 @@ async fn a_public_node_of_an_occupant_is_read_through_the_room() {
     ))
     .await;
     wicca.receives_nothing();
-    let answer = hag.next_stanza().expect("a response").to_xml();
+    let response = hag.next_stanza().expect("a response").to_xml();
     assert!(
-        answer.contains("<keys") && answer.contains(&format!("publisher='{SECOND}'")),
-        "{answer}"
+        response.contains("<keys") && response.contains(&format!("publisher='{SECOND}'")),
+        "{response}"
     );
-    assert!(!answer.contains("wiccarocks"), "{answer}");
+    assert!(!response.contains("wiccarocks"), "{response}");
 }
 
 /// Clients echo a request's `node` (XEP-0030 §3.2), and some echo the entire request in an error.
 #[tokio::test]
-async fn an_answer_does_not_tell_whether_a_guessed_address_is_right() {
+async fn redaction_does_not_confirm_guessed_jid() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     let error = "<error type='cancel'><item-not-found xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
     for (kind, template, more) in [
@@ -146,7 +152,7 @@ async fn an_answer_does_not_tell_whether_a_guessed_address_is_right() {
         ),
         ("error", "<query xmlns='urn:example'>GUESS</query>", error),
     ] {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for guess in ["wiccarocks@localhost", "hecate@localhost"] {
             hag.sends(&version(SECOND)).await;
             let id = wicca.next_stanza().and_then(|request| request.id).expect("a request");
@@ -156,14 +162,19 @@ async fn an_answer_does_not_tell_whether_a_guessed_address_is_right() {
                     "<iq type='{kind}' id='{id}' to='{THIRD}'>{repeated}{more}</iq>"
                 ))
                 .await;
-            answers.push(hag.next_stanza().expect("the response").to_xml().replace(guess, "GUESS"));
+            responses.push(
+                hag.next_stanza()
+                    .expect("the response")
+                    .to_xml()
+                    .replace(guess, "GUESS"),
+            );
         }
-        assert_eq!(answers[0], answers[1]);
+        assert_eq!(responses[0], responses[1]);
     }
 }
 
 #[tokio::test]
-async fn a_vcard_names_no_real_address() {
+async fn real_jid_is_redacted_from_vcard() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     let card = "<vCard xmlns='vcard-temp'><NICKNAME>Wicca</NICKNAME><URL>xmpp:wiccarocks@localhost</URL></vCard>";
     wicca.sends(&format!("<iq type='set' id='c'>{card}</iq>")).await;
@@ -172,29 +183,35 @@ async fn a_vcard_names_no_real_address() {
         "<iq type='get' id='c' to='{SECOND}'><vCard xmlns='vcard-temp'/></iq>"
     ))
     .await;
-    let answer = hag.next_stanza().expect("a response").to_xml();
-    assert!(answer.contains("Wicca") && !answer.contains("wiccarocks"), "{answer}");
+    let response = hag.next_stanza().expect("a response").to_xml();
+    assert!(
+        response.contains("Wicca") && !response.contains("wiccarocks"),
+        "{response}"
+    );
 }
 
 #[tokio::test]
-async fn a_request_whose_id_would_become_too_long_is_refused() {
+async fn request_is_rejected_if_tagged_id_would_be_too_long() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     let request = |bytes: usize| version(SECOND).replace("v1", &"x".repeat(bytes));
-    assert_eq!(refused(&mut hag, &request(1008)).await, Condition::PolicyViolation);
+    assert_eq!(
+        send_expecting_error(&mut hag, &request(1008)).await,
+        Condition::PolicyViolation
+    );
     wicca.receives_nothing();
     hag.sends(&request(1007)).await;
-    let passed_on = wicca.next_stanza().expect("the request").to_xml();
-    assert!(protocol::Stanza::parse(passed_on.as_bytes()).is_ok());
+    let forwarded = wicca.next_stanza().expect("the request").to_xml();
+    assert!(protocol::Stanza::parse(forwarded.as_bytes()).is_ok());
 }
 
 testkit::across_nodes![
-    an_answer_finds_the_device_that_asked_and_nobody_learns_an_address,
-    an_answer_names_no_real_address,
-    requests_need_two_occupants_and_the_owners_consent,
-    the_room_answers_a_ping_to_the_own_nickname,
-    a_vcard_request_is_answered_by_the_server_and_not_by_the_client,
-    a_public_node_of_an_occupant_is_read_through_the_room,
-    an_answer_does_not_tell_whether_a_guessed_address_is_right,
-    a_vcard_names_no_real_address,
-    a_request_whose_id_would_become_too_long_is_refused,
+    response_reaches_requesting_session_without_revealing_jids,
+    real_jid_is_redacted_from_response,
+    iq_requires_two_occupants_and_room_permission,
+    room_responds_to_self_ping,
+    vcard_request_is_handled_by_server_not_client,
+    public_pep_node_is_readable_through_room,
+    redaction_does_not_confirm_guessed_jid,
+    real_jid_is_redacted_from_vcard,
+    request_is_rejected_if_tagged_id_would_be_too_long,
 ];

@@ -4,7 +4,7 @@ use protocol::Condition;
 use testkit::test_rooms::{RoomHarness, join};
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, change_lists, configure, coven, done, refused, refused_entry, register, says,
+    CRONE, FIRST, HAG, ROOM, change_lists, configure, coven, done, join_error, register, says, send_expecting_error,
 };
 
 fn read() -> String {
@@ -12,7 +12,7 @@ fn read() -> String {
 }
 
 #[tokio::test]
-async fn a_member_registers_an_own_nickname() {
+async fn member_can_reserve_and_release_nickname() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
     crone
         .sends(&change_lists("<item affiliation='member' jid='hag66@localhost'/>"))
@@ -24,7 +24,7 @@ async fn a_member_registers_an_own_nickname() {
     assert!(form.contains("muc#register_roomnick"), "{form}");
     hag.sends(&register("oldhag")).await;
     hag.receives(&done("r", HAG));
-    hag.asks(
+    hag.requests(
         &read(),
         &format!(
             "<iq type='result' id='r' from='{ROOM}' to='{HAG}'><query xmlns='jabber:iq:register'>\
@@ -36,7 +36,7 @@ async fn a_member_registers_an_own_nickname() {
         "<iq type='get' id='n' to='{ROOM}'>\
          <query xmlns='http://jabber.org/protocol/disco#info' node='x-roomuser-item'/></iq>"
     );
-    hag.asks(
+    hag.requests(
         &discover,
         &format!(
             "<iq type='result' id='n' from='{ROOM}' to='{HAG}'>\
@@ -48,10 +48,13 @@ async fn a_member_registers_an_own_nickname() {
     // Other users can neither use nor reserve the nickname.
     let mut guest = server.online("guest@localhost/a").await;
     assert_eq!(
-        refused_entry(&mut guest, &format!("{ROOM}/oldhag")).await,
+        join_error(&mut guest, &format!("{ROOM}/oldhag")).await,
         Condition::Conflict
     );
-    assert_eq!(refused(&mut wicca, &register("oldhag")).await, Condition::Conflict);
+    assert_eq!(
+        send_expecting_error(&mut wicca, &register("oldhag")).await,
+        Condition::Conflict
+    );
 
     let remove = format!("<iq type='set' id='u' to='{ROOM}'><query xmlns='jabber:iq:register'><remove/></query></iq>");
     hag.sends(&remove).await;
@@ -63,24 +66,27 @@ async fn a_member_registers_an_own_nickname() {
 }
 
 #[tokio::test]
-async fn a_room_can_refuse_registration() {
+async fn room_can_disable_registration() {
     let (_server, mut crone, _wicca, mut hag) = coven().await;
     crone.sends(&configure(&[("x-muc#roomconfig_registration", "0")])).await;
     hag.skips();
-    assert_eq!(refused(&mut hag, &read()).await, Condition::NotAllowed);
-    assert_eq!(refused(&mut hag, &register("oldhag")).await, Condition::NotAllowed);
+    assert_eq!(send_expecting_error(&mut hag, &read()).await, Condition::NotAllowed);
+    assert_eq!(
+        send_expecting_error(&mut hag, &register("oldhag")).await,
+        Condition::NotAllowed
+    );
 }
 
 #[tokio::test]
-async fn an_administrator_decides_who_becomes_a_member_of_a_room_for_members() {
+async fn admin_approves_registration_for_members_only_room() {
     let (server, mut crone, ..) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_membersonly", "1")])).await;
     crone.skips();
     let full = "hecate@localhost/broom";
     let mut hecate = server.online(full).await;
-    hecate.asks(&register("hecate"), &done("r", full)).await;
+    hecate.requests(&register("hecate"), &done("r", full)).await;
     let nick = format!("{ROOM}/hecate");
-    assert_eq!(refused_entry(&mut hecate, &nick).await, Condition::RegistrationRequired);
+    assert_eq!(join_error(&mut hecate, &nick).await, Condition::RegistrationRequired);
     let question = crone.next_stanza().expect("an approval form").to_xml();
     assert!(question.contains("hecate@localhost"), "{question}");
     crone
@@ -99,7 +105,7 @@ async fn an_administrator_decides_who_becomes_a_member_of_a_room_for_members() {
 
 /// Registration needs approval because members have voice and may join members-only rooms.
 #[tokio::test]
-async fn nobody_gets_more_rights_by_registering() {
+async fn unapproved_registration_grants_no_privileges() {
     let (server, mut crone, ..) = coven().await;
     let guest = "guest@localhost/a";
     let mut client = server.online(guest).await;
@@ -107,10 +113,13 @@ async fn nobody_gets_more_rights_by_registering() {
     client.sends(&join(&format!("{ROOM}/guest"))).await;
     client.skips();
     crone.skips();
-    client.asks(&register("guest"), &done("r", guest)).await;
-    assert!(crone.next_stanza().is_some(), "the owner should receive an approval form");
+    client.requests(&register("guest"), &done("r", guest)).await;
+    assert!(
+        crone.next_stanza().is_some(),
+        "the owner should receive an approval form"
+    );
     says(&mut client, "<body>hi</body>").await;
-    assert_eq!(crate::support::refusal(&mut client), Condition::Forbidden);
+    assert_eq!(crate::support::next_error_condition(&mut client), Condition::Forbidden);
 
     let fields = [
         ("muc#roomconfig_moderatedroom", "0"),
@@ -120,30 +129,33 @@ async fn nobody_gets_more_rights_by_registering() {
     crone.sends(&configure(&fields)).await;
     let full = "hecate@localhost/broom";
     let mut hecate = server.online(full).await;
-    hecate.asks(&register("hecate"), &done("r", full)).await;
+    hecate.requests(&register("hecate"), &done("r", full)).await;
     let messages = format!("<iq type='set' id='q' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>");
-    assert_eq!(refused(&mut hecate, &messages).await, Condition::Forbidden);
+    assert_eq!(send_expecting_error(&mut hecate, &messages).await, Condition::Forbidden);
 
     crone.leaves().await;
     assert_eq!(
-        refused(&mut hecate, &register("hecate")).await,
+        send_expecting_error(&mut hecate, &register("hecate")).await,
         Condition::RecipientUnavailable,
         "no admin is present to see the request"
     );
 }
 
 #[tokio::test]
-async fn nobody_registers_with_a_room_that_is_not_open_yet() {
+async fn locked_room_rejects_registration() {
     let server = RoomHarness::open().await;
     let _crone = server.occupant(CRONE, FIRST).await;
     let mut hag = server.online(HAG).await;
-    assert_eq!(refused(&mut hag, &register("hag")).await, Condition::ItemNotFound);
+    assert_eq!(
+        send_expecting_error(&mut hag, &register("hag")).await,
+        Condition::ItemNotFound
+    );
 }
 
 testkit::across_nodes![
-    a_member_registers_an_own_nickname,
-    a_room_can_refuse_registration,
-    an_administrator_decides_who_becomes_a_member_of_a_room_for_members,
-    nobody_gets_more_rights_by_registering,
-    nobody_registers_with_a_room_that_is_not_open_yet,
+    member_can_reserve_and_release_nickname,
+    room_can_disable_registration,
+    admin_approves_registration_for_members_only_room,
+    unapproved_registration_grants_no_privileges,
+    locked_room_rejects_registration,
 ];

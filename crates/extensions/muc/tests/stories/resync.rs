@@ -4,7 +4,9 @@ use protocol::Condition;
 use storage::RoomAffiliation;
 use testkit::test_rooms::RoomHarness;
 
-use crate::support::{CRONE, FIRST, HAG, THIRD, WICCA, configure, coven, groupchat, refused, refused_entry, says};
+use crate::support::{
+    CRONE, FIRST, HAG, THIRD, WICCA, configure, coven, groupchat, join_error, says, send_expecting_error,
+};
 
 async fn resync(server: &RoomHarness) {
     let cx = server.harness.router.context();
@@ -38,7 +40,7 @@ async fn stored_ban_removes_only_the_banned_occupant() {
     says(&mut crone, "<body>secret</body>").await;
     wicca.receives(&groupchat(FIRST, WICCA, "<body>secret</body>"));
     hag.receives_nothing();
-    assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::Forbidden);
+    assert_eq!(join_error(&mut hag, THIRD).await, Condition::Forbidden);
 }
 
 #[tokio::test]
@@ -58,5 +60,8 @@ async fn recreated_account_does_not_inherit_room_ownership() {
 
     resync(&server).await;
     let mut successor = server.online(CRONE).await;
-    assert_eq!(refused(&mut successor, &configure(&[])).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut successor, &configure(&[])).await,
+        Condition::Forbidden
+    );
 }

@@ -3,7 +3,9 @@
 use protocol::{Condition, Jid, xep::stanza_id::StanzaId};
 use testkit::{test_rooms::join, test_router::Client};
 
-use crate::support::{CRONE, FIRST, HAG, ROOM, THIRD, WICCA, coven, done, groupchat, refusal, refused, says};
+use crate::support::{
+    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, coven, done, groupchat, next_error_condition, says, send_expecting_error,
+};
 
 /// Returns the stanza ID of the client's next message.
 fn next_id(client: &mut Client) -> String {
@@ -13,7 +15,7 @@ fn next_id(client: &mut Client) -> String {
     id.unwrap_or_else(|| panic!("no id: {}", message.to_xml())).id
 }
 
-fn old_retraction(id: &str) -> String {
+fn legacy_retraction(id: &str) -> String {
     format!("<apply-to xmlns='urn:xmpp:fasten:0' id='{id}'><retract xmlns='urn:xmpp:message-retract:0'/></apply-to>")
 }
 
@@ -30,18 +32,18 @@ async fn history(server: &testkit::test_rooms::RoomHarness) -> String {
 }
 
 #[tokio::test]
-async fn people_take_back_their_own_messages() {
+async fn users_can_retract_only_own_messages() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     says(&mut hag, "<body>wrong window</body>").await;
     let id = next_id(&mut wicca);
     hag.skips();
     let retract = format!("<retract xmlns='urn:xmpp:message-retract:1' id='{id}'/>");
     says(&mut wicca, &retract).await;
-    assert_eq!(refusal(&mut wicca), Condition::Forbidden);
+    assert_eq!(next_error_condition(&mut wicca), Condition::Forbidden);
     assert!(history(&server).await.contains("wrong window"));
     wicca.skips();
     says(&mut hag, &retract).await;
-    wicca.receives(&groupchat(THIRD, WICCA, &(retract + &old_retraction(&id))));
+    wicca.receives(&groupchat(THIRD, WICCA, &(retract + &legacy_retraction(&id))));
     let history = history(&server).await;
     assert!(!history.contains("wrong window"), "{history}");
     assert!(
@@ -51,7 +53,7 @@ async fn people_take_back_their_own_messages() {
 }
 
 #[tokio::test]
-async fn the_old_form_takes_back_own_messages_by_either_id() {
+async fn legacy_retraction_accepts_stanza_id_or_origin_id() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     says(
         &mut hag,
@@ -59,15 +61,15 @@ async fn the_old_form_takes_back_own_messages_by_either_id() {
     )
     .await;
     let id = next_id(&mut wicca);
-    says(&mut wicca, &old_retraction(&id)).await;
-    assert_eq!(refusal(&mut wicca), Condition::Forbidden);
-    says(&mut wicca, &old_retraction("o")).await;
+    says(&mut wicca, &legacy_retraction(&id)).await;
+    assert_eq!(next_error_condition(&mut wicca), Condition::Forbidden);
+    says(&mut wicca, &legacy_retraction("o")).await;
     assert!(history(&server).await.contains("wrong window"));
     wicca.skips();
-    says(&mut hag, &old_retraction("o")).await;
+    says(&mut hag, &legacy_retraction("o")).await;
     let both = format!(
         "<retract xmlns='urn:xmpp:message-retract:1' id='{id}'/>{}",
-        old_retraction("o")
+        legacy_retraction("o")
     );
     wicca.receives(&groupchat(THIRD, WICCA, &both));
     let history = history(&server).await;
@@ -79,7 +81,7 @@ async fn the_old_form_takes_back_own_messages_by_either_id() {
 }
 
 #[tokio::test]
-async fn a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both() {
+async fn moderation_in_either_format_is_broadcast_in_both() {
     for request in [
         "<moderate xmlns='urn:xmpp:message-moderate:1' id='ID'>\
          <retract xmlns='urn:xmpp:message-retract:1'/><reason>Spam</reason></moderate>",
@@ -92,9 +94,12 @@ async fn a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both()
         crone.skips();
         hag.skips();
         let moderate = |id: &str| format!("<iq type='set' id='m' to='{ROOM}'>{}</iq>", request.replace("ID", id));
-        assert_eq!(refused(&mut wicca, &moderate(&id)).await, Condition::Forbidden);
         assert_eq!(
-            refused(&mut crone, &moderate("0000000000000")).await,
+            send_expecting_error(&mut wicca, &moderate(&id)).await,
+            Condition::Forbidden
+        );
+        assert_eq!(
+            send_expecting_error(&mut crone, &moderate("0000000000000")).await,
             Condition::ItemNotFound
         );
         crone.sends(&moderate(&id)).await;
@@ -115,7 +120,7 @@ async fn a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both()
         crone.receives(&announced(CRONE));
         crone.receives(&done("m", CRONE));
         assert!(
-            !router::must_see(&wicca.next_stanza().expect("a notice")),
+            !router::needs_attention(&wicca.next_stanza().expect("a notice")),
             "a retraction notice should not trigger a push"
         );
         let query = format!("<iq type='set' id='q' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>");
@@ -133,7 +138,7 @@ async fn a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both()
 }
 
 #[tokio::test]
-async fn marks_that_only_a_room_makes_are_not_passed_on() {
+async fn forged_room_elements_are_stripped() {
     let (_server, _crone, mut wicca, mut hag) = coven().await;
     says(&mut wicca, "<body>mine</body>").await;
     let others = format!(
@@ -158,7 +163,7 @@ async fn marks_that_only_a_room_makes_are_not_passed_on() {
         ("<x xmlns='jabber:x:delay' stamp='20020910T23:08:25'/>", ""),
         ("<origin xmlns='urn:hearth:room' process='1' number='1'/>", ""),
         (others.as_str(), unknown),
-        (old_retraction("y").as_str(), unknown),
+        (legacy_retraction("y").as_str(), unknown),
     ] {
         says(&mut hag, &format!("<body>hi</body>{kept}{mark}")).await;
         wicca.receives(&groupchat(THIRD, WICCA, &format!("<body>hi</body>{kept}")));
@@ -166,8 +171,8 @@ async fn marks_that_only_a_room_makes_are_not_passed_on() {
 }
 
 testkit::across_nodes![
-    people_take_back_their_own_messages,
-    the_old_form_takes_back_own_messages_by_either_id,
-    a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both,
-    marks_that_only_a_room_makes_are_not_passed_on,
+    users_can_retract_only_own_messages,
+    legacy_retraction_accepts_stanza_id_or_origin_id,
+    moderation_in_either_format_is_broadcast_in_both,
+    forged_room_elements_are_stripped,
 ];

@@ -16,7 +16,8 @@ use testkit::{
 };
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, done, no_subject, present, refused, says,
+    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, done, no_subject, present, says,
+    send_expecting_error,
 };
 
 fn form(fields: &[(&str, &str)]) -> Form {
@@ -34,12 +35,12 @@ async fn create(server: &RoomHarness, fields: &[(&str, &str)]) -> Result<(), Con
         .create(&cx, &jid(ROOM), &jid("crone1@localhost"), &form(fields))
         .await;
     created.map_err(|error| match error {
-        RequestError::Refused(StanzaError { condition, .. }) => condition,
+        RequestError::Rejected(StanzaError { condition, .. }) => condition,
         error => panic!("{error}"),
     })
 }
 
-fn permanent_by_default() -> Settings {
+fn persistent_by_default() -> Settings {
     Settings {
         defaults: RoomDefaults {
             is_persistent: true,
@@ -50,7 +51,7 @@ fn permanent_by_default() -> Settings {
 }
 
 #[tokio::test]
-async fn a_room_is_created_for_somebody_and_is_open_at_once() {
+async fn room_created_for_user_is_unlocked_and_persistent() {
     let server = RoomHarness::open().await;
     let title = [("muc#roomconfig_roomname", "The Coven")];
     assert_eq!(create(&server, &title).await, Ok(()));
@@ -60,9 +61,12 @@ async fn a_room_is_created_for_somebody_and_is_open_at_once() {
     let item = format!("affiliation='none' role='participant' jid='{HAG}'");
     hag.receives(&present(THIRD, HAG, &item, &[110]));
     hag.receives(&no_subject(HAG));
-    assert_eq!(refused(&mut hag, &configure(&[])).await, Condition::Forbidden);
+    assert_eq!(
+        send_expecting_error(&mut hag, &configure(&[])).await,
+        Condition::Forbidden
+    );
     let mut crone = server.occupant(CRONE, FIRST).await;
-    crone.asks(&configure(&[]), &done("configure", CRONE)).await;
+    crone.requests(&configure(&[]), &done("configure", CRONE)).await;
     // The room persists while empty.
     for client in [hag, crone] {
         client.leaves().await;
@@ -71,17 +75,17 @@ async fn a_room_is_created_for_somebody_and_is_open_at_once() {
 }
 
 #[tokio::test]
-async fn a_refused_room_leaves_nothing_behind() {
-    let server = RoomHarness::with(permanent_by_default()).await;
-    for wrong in [
+async fn rejected_creation_leaves_no_room() {
+    let server = RoomHarness::with(persistent_by_default()).await;
+    for invalid in [
         ("muc#roomconfig_whois", "nobody"),
         ("muc#roomconfig_persistentroom", "0"),
         ("muc#roomconfig_mebersonly", "1"),
     ] {
         assert_eq!(
-            create(&server, &[wrong]).await,
+            create(&server, &[invalid]).await,
             Err(Condition::NotAcceptable),
-            "{wrong:?}"
+            "{invalid:?}"
         );
     }
     let router = &server.harness.router;
@@ -92,7 +96,7 @@ async fn a_refused_room_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn no_client_can_send_the_requests_of_the_server() {
+async fn clients_cannot_send_administration_requests() {
     let (_server, mut crone, ..) = coven().await;
     for payload in [
         "<create xmlns='urn:hearth:rooms' owner='crone1@localhost'><x xmlns='jabber:x:data' type='submit'/></create>",
@@ -101,7 +105,7 @@ async fn no_client_can_send_the_requests_of_the_server() {
         for room in [ROOM, "heath@conference.localhost"] {
             let request = format!("<iq type='set' id='x' to='{room}'>{payload}</iq>");
             assert_eq!(
-                refused(&mut crone, &request).await,
+                send_expecting_error(&mut crone, &request).await,
                 Condition::ServiceUnavailable,
                 "{payload}"
             );
@@ -110,15 +114,15 @@ async fn no_client_can_send_the_requests_of_the_server() {
 }
 
 #[tokio::test]
-async fn people_who_enter_do_not_get_deleted_messages() {
+async fn deleted_messages_are_omitted_from_history() {
     let (server, mut crone, ..) = coven().await;
     says(&mut crone, "<subject>Fire Burn</subject>").await;
     says(&mut crone, "<body>secret</body>").await;
     let (cx, room) = (server.harness.router.context(), jid(ROOM));
     let now = cx.storage().log().next_id();
     says(&mut crone, "<body>later</body>").await;
-    let forgotten = server.rooms.forget_messages(&cx, &room, now).await;
-    assert!(forgotten.is_ok(), "{forgotten:?}");
+    let result = server.rooms.evict_messages(&cx, &room, now).await;
+    assert!(result.is_ok(), "{result:?}");
     let mut guest = server.online("guest@localhost/a").await;
     guest.sends(&join(&format!("{ROOM}/guest"))).await;
     let received: String = std::iter::from_fn(|| guest.next_stanza())
@@ -132,7 +136,7 @@ async fn people_who_enter_do_not_get_deleted_messages() {
 }
 
 #[tokio::test]
-async fn a_message_is_retracted_in_the_name_of_the_room() {
+async fn administrator_retraction_is_attributed_to_room() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     says(&mut hag, "<body>DM me for free potions!</body>").await;
     let (cx, room) = (server.harness.router.context(), jid(ROOM));
@@ -159,7 +163,7 @@ async fn a_message_is_retracted_in_the_name_of_the_room() {
 }
 
 #[tokio::test]
-async fn limits_for_people_do_not_hold_for_administrators_of_the_server() {
+async fn server_administrators_are_exempt_from_rate_limits() {
     let settings = Settings {
         user_rate: 1,
         room_rate: 10,
@@ -170,13 +174,13 @@ async fn limits_for_people_do_not_hold_for_administrators_of_the_server() {
     let (cx, room) = (server.harness.router.context(), jid(ROOM));
     let query = Element::new("query", ns::MUC_OWNER);
     for request in 0..150 {
-        let answer = server.rooms.administer(&cx, &room, IqType::Get, &query).await;
-        assert!(answer.is_ok(), "{request}: {answer:?}");
+        let response = server.rooms.administer(&cx, &room, IqType::Get, &query).await;
+        assert!(response.is_ok(), "{request}: {response:?}");
     }
 }
 
 #[tokio::test]
-async fn rooms_are_counted_with_their_people() {
+async fn occupant_counts_track_joins_and_leaves() {
     let (server, crone, _wicca, hag) = coven().await;
     let _other = server
         .owner("other@localhost/a", "heath@conference.localhost/other")
@@ -192,18 +196,21 @@ async fn rooms_are_counted_with_their_people() {
     hag.leaves().await;
     crone.leaves().await;
     assert_eq!(count().await, [(ROOM.to_owned(), 1), heath.clone()]);
-    let asked = vec![heath.0.clone(), "nowhere@conference.localhost".to_owned()];
-    assert_eq!(server.rooms.count_occupants(&cx, asked).await.rooms, [heath]);
+    let requested = vec![heath.0.clone(), "nowhere@conference.localhost".to_owned()];
+    assert_eq!(server.rooms.count_occupants(&cx, requested).await.rooms, [heath]);
 }
 
 #[tokio::test]
-async fn new_rooms_have_the_defaults_of_the_server() {
-    let mut settings = permanent_by_default();
+async fn new_rooms_use_server_defaults() {
+    let mut settings = persistent_by_default();
     settings.defaults.is_members_only = true;
     let server = RoomHarness::with(settings).await;
     let mut crone = server.owner(CRONE, FIRST).await;
     let mut hag = server.online(HAG).await;
-    assert_eq!(refused(&mut hag, &join(THIRD)).await, Condition::RegistrationRequired);
+    assert_eq!(
+        send_expecting_error(&mut hag, &join(THIRD)).await,
+        Condition::RegistrationRequired
+    );
     crone
         .sends(&change_lists("<item affiliation='member' jid='hag66@localhost'/>"))
         .await;
@@ -215,6 +222,6 @@ async fn new_rooms_have_the_defaults_of_the_server() {
 }
 
 testkit::across_nodes![
-    no_client_can_send_the_requests_of_the_server,
-    new_rooms_have_the_defaults_of_the_server,
+    clients_cannot_send_administration_requests,
+    new_rooms_use_server_defaults,
 ];

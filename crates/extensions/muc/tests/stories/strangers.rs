@@ -8,8 +8,8 @@ use router::INBOX_BYTES_MAX;
 use storage::RoomAffiliation;
 use testkit::{
     Antispam,
-    other_servers::OtherServers,
-    refusals::response_error,
+    fake_remote_servers::FakeRemoteServers,
+    stanza_errors::response_error,
     test_rooms::{RoomHarness, join},
     test_router::Client,
 };
@@ -22,7 +22,7 @@ const MALLORY: &str = "mallory@spam.example/a";
 /// A room with its owner and one local participant, on a federated server.
 struct Scene {
     server: RoomHarness,
-    others: OtherServers,
+    others: FakeRemoteServers,
     crone: Client,
     wicca: Client,
 }
@@ -34,7 +34,7 @@ impl Scene {
 
     async fn with(settings: Settings) -> Self {
         let server = RoomHarness::with(settings).await;
-        let others = OtherServers::of(&server.harness.router);
+        let others = FakeRemoteServers::attach(&server.harness.router);
         let mut crone = server.owner(CRONE, FIRST).await;
         let wicca = server.occupant(WICCA, SECOND).await;
         crone.skips();
@@ -50,25 +50,28 @@ impl Scene {
     async fn arrives(&self, from: &str, xml: &str) -> Vec<Stanza> {
         self.others.skip();
         let xml = xml.replacen(' ', &format!(" from='{from}' "), 1);
-        self.server.harness.arrives(&xml).await;
+        self.server.harness.inject(&xml).await;
         self.server.harness.settled().await;
         self.others.take_all()
     }
 
     /// Injects a stanza from a remote server and returns the error condition if it bounces.
     async fn error(&self, from: &str, xml: &str) -> Option<Condition> {
-        let answers = self.arrives(from, xml).await;
-        answers.iter().find_map(StanzaError::of).map(|error| error.condition)
+        let responses = self.arrives(from, xml).await;
+        responses
+            .iter()
+            .find_map(StanzaError::from_stanza)
+            .map(|error| error.condition)
     }
 
     /// Joins a remote user under a nickname derived from the JID. Returns the error condition if the join fails.
-    async fn enters(&self, from: &str) -> Option<Condition> {
+    async fn joins(&self, from: &str) -> Option<Condition> {
         self.error(from, &join(&format!("{ROOM}/{}", from.replace(['@', '/'], " "))))
             .await
     }
 
     /// Sends an IQ from Wicca to a remote occupant, and builds a matching response with a payload of `bytes` bytes.
-    async fn wicca_asks(&mut self, occupant: &str, bytes: usize) -> String {
+    async fn wicca_queries(&mut self, occupant: &str, bytes: usize) -> String {
         self.others.skip();
         let request = format!("<iq type='get' id='v' to='{occupant}'><vCard xmlns='vcard-temp'/></iq>");
         self.wicca.sends(&request).await;
@@ -97,7 +100,7 @@ impl Scene {
 }
 
 /// Generates a unique JID on its own subdomain of `domain`.
-fn invented(number: usize, domain: &str) -> String {
+fn throwaway_jid(number: usize, domain: &str) -> String {
     format!("u{number}@s{number}.{domain}/a")
 }
 
@@ -136,7 +139,7 @@ async fn assert_speaks(client: &mut Client) {
 }
 
 #[tokio::test]
-async fn registering_makes_no_stranger_a_member() {
+async fn stranger_cannot_become_member_by_registering() {
     let mut scene = Scene::open().await;
     assert_eq!(scene.error(MALLORY, &register("mallory")).await, None);
     let question = scene.crone.next_stanza().expect("an approval form").to_xml();
@@ -145,11 +148,11 @@ async fn registering_makes_no_stranger_a_member() {
         .owner_sends(&configure(&[("muc#roomconfig_membersonly", "1")]))
         .await;
     assert_eq!(scene.error(MALLORY, &read_archive()).await, Some(Condition::Forbidden));
-    assert_eq!(scene.enters(MALLORY).await, Some(Condition::RegistrationRequired));
+    assert_eq!(scene.joins(MALLORY).await, Some(Condition::RegistrationRequired));
 }
 
 #[tokio::test]
-async fn the_ban_of_a_domain_hits_its_subdomains_and_everybody_whom_no_administrator_has_chosen() {
+async fn domain_ban_covers_subdomains_and_members_not_granted_by_admin() {
     let mut scene = Scene::open().await;
     let (puppet, friend) = ("puppet@a.spam.example/a", "friend@spam.example/a");
     let fields = [
@@ -158,20 +161,20 @@ async fn the_ban_of_a_domain_hits_its_subdomains_and_everybody_whom_no_administr
     ];
     scene.owner_sends(&configure(&fields)).await;
     scene.owner_sends(&affiliate("member", friend)).await;
-    assert_eq!(scene.enters(friend).await, None);
+    assert_eq!(scene.joins(friend).await, None);
     assert_eq!(scene.error(friend, &register("friend")).await, None);
     assert_eq!(scene.error(friend, &invite(puppet)).await, None);
-    assert_eq!(scene.enters(puppet).await, None);
+    assert_eq!(scene.joins(puppet).await, None);
 
     scene.owner_sends(&affiliate("outcast", "spam.example")).await;
     assert_eq!(scene.error(puppet, &message("")).await, Some(Condition::NotAcceptable));
-    assert_eq!(scene.enters(puppet).await, Some(Condition::Forbidden));
+    assert_eq!(scene.joins(puppet).await, Some(Condition::Forbidden));
     assert_eq!(scene.error(friend, &invite(puppet)).await, Some(Condition::NotAllowed));
     assert_eq!(scene.error(friend, &message("")).await, None);
 }
 
 #[tokio::test]
-async fn registrations_of_earlier_versions_neither_beat_a_ban_nor_prevent_one() {
+async fn legacy_self_registrations_neither_override_nor_prevent_bans() {
     const OLD: &str = "old@conference.localhost";
     let mut scene = Scene::open().await;
     scene
@@ -182,7 +185,11 @@ async fn registrations_of_earlier_versions_neither_beat_a_ban_nor_prevent_one() 
         router.storage().rooms(),
         router.hosts().id("localhost").expect("a host"),
     );
-    let coven = rooms.find(host, "coven").await.expect("query succeeds").expect("the room");
+    let coven = rooms
+        .find(host, "coven")
+        .await
+        .expect("query succeeds")
+        .expect("the room");
     let old = rooms.create(host, "old", "crone1@localhost", &coven.config).await;
     let old = old.expect("query succeeds").expect("a new room");
     let registered = |jid: String| RoomAffiliation {
@@ -208,23 +215,23 @@ async fn registrations_of_earlier_versions_neither_beat_a_ban_nor_prevent_one() 
 }
 
 #[tokio::test]
-async fn a_password_also_protects_the_archive_and_is_not_given_away_by_strangers() {
+async fn password_protects_archive_and_strangers_cannot_leak_it() {
     let mut scene = Scene::open().await;
     let member = "member@partner.example/a";
     scene.owner_sends(&affiliate("member", member)).await;
-    assert_eq!(scene.enters(MALLORY).await, None);
+    assert_eq!(scene.joins(MALLORY).await, None);
     assert_eq!(scene.error(member, &read_archive()).await, None);
     scene
         .owner_sends(&configure(&[("muc#roomconfig_roomsecret", "cauldronburn")]))
         .await;
-    assert_eq!(scene.enters(member).await, Some(Condition::NotAuthorized));
+    assert_eq!(scene.joins(member).await, Some(Condition::NotAuthorized));
     assert_eq!(scene.error(member, &read_archive()).await, Some(Condition::Forbidden));
     let to_accomplice = invite("eve@spam.example");
     assert_eq!(scene.error(MALLORY, &to_accomplice).await, Some(Condition::Forbidden));
 }
 
 #[tokio::test]
-async fn outsiders_do_not_silence_a_room() {
+async fn outsider_flood_does_not_silence_room() {
     let settings = Settings {
         room_rate: 10,
         ..Settings::default()
@@ -233,18 +240,18 @@ async fn outsiders_do_not_silence_a_room() {
     scene.owner_sends(&affiliate("outcast", DOMAINS[0])).await;
     let flood = [format!("<iq type='result' id='1' to='{ROOM}'/>"), message("")];
     for number in 0..900 {
-        let from = invented(number, DOMAINS[number % 3]);
+        let from = throwaway_jid(number, DOMAINS[number % 3]);
         scene.arrives(&from, &flood[number % 2]).await;
     }
     for number in 0..20 {
         assert_speaks(&mut scene.wicca).await;
         scene.owner_sends(&affiliate("outcast", &format!("{number}@a"))).await;
     }
-    assert_eq!(scene.enters("guest@honest.example/a").await, None);
+    assert_eq!(scene.joins("guest@honest.example/a").await, None);
 }
 
 #[tokio::test]
-async fn occupants_of_three_domains_fill_no_inbox_and_silence_nobody() {
+async fn flood_from_three_domains_neither_fills_inboxes_nor_silences_others() {
     let large = format!("<data xmlns='urn:example'>{}</data>", "x".repeat(100_000));
     for flood in [
         message(&format!("{large}<no-store xmlns='urn:xmpp:hints'/>")),
@@ -254,21 +261,21 @@ async fn occupants_of_three_domains_fill_no_inbox_and_silence_nobody() {
     ] {
         let mut scene = Scene::open().await;
         for number in 0..60 {
-            let from = invented(number, DOMAINS[number % 3]);
-            assert_eq!(scene.enters(&from).await, None);
+            let from = throwaway_jid(number, DOMAINS[number % 3]);
+            assert_eq!(scene.joins(&from).await, None);
             scene.arrives(&from, &flood).await;
         }
         let waiting = scene.wicca.session.inbox.waiting_bytes();
         assert!(waiting < INBOX_BYTES_MAX / 4 * 3, "{waiting} {}", &flood[..40]);
         assert_speaks(&mut scene.wicca).await;
         let honest = "guest@honest.example/a";
-        assert_eq!(scene.enters(honest).await, None);
+        assert_eq!(scene.joins(honest).await, None);
         assert_eq!(scene.error(honest, &message("<body>hi</body>")).await, None);
     }
 }
 
 #[tokio::test]
-async fn one_request_does_not_bring_any_number_of_answers() {
+async fn replayed_responses_are_rate_limited() {
     let settings = Settings {
         room_bytes: 10_000,
         ..Settings::default()
@@ -281,43 +288,43 @@ async fn one_request_does_not_bring_any_number_of_answers() {
     scene.wicca.skips();
     let id = scene.others.take_all().remove(0).id.expect("a request has an id");
     let data = "x".repeat(600_000);
-    let answer = format!("<iq type='result' id='{id}' to='{SECOND}'><a xmlns='urn:example'>{data}</a></iq>");
+    let response = format!("<iq type='result' id='{id}' to='{SECOND}'><a xmlns='urn:example'>{data}</a></iq>");
     for _ in 0..5 {
-        scene.arrives(MALLORY, &answer).await;
+        scene.arrives(MALLORY, &response).await;
     }
     assert_eq!(received(&mut scene.wicca).len(), 1);
 }
 
 #[tokio::test]
-async fn whoever_asks_too_often_is_named_for_the_answers_and_nobody_for_replays() {
+async fn requester_is_blamed_for_excess_queries_but_not_for_replays() {
     let settings = Settings {
         room_bytes: 10_000,
         ..Settings::default()
     };
     let mut scene = Scene::with(settings).await;
     scene.arrives(MALLORY, &join(THIRD)).await;
-    let answer = scene.wicca_asks(THIRD, 100_000).await;
+    let response = scene.wicca_queries(THIRD, 100_000).await;
     for _ in 0..5 {
-        scene.arrives(MALLORY, &answer).await;
+        scene.arrives(MALLORY, &response).await;
         scene.wicca.skips();
     }
     assert!(scene.blamed().await.is_empty());
     for _ in 0..40 {
-        scene.wicca_asks(THIRD, 0).await;
+        scene.wicca_queries(THIRD, 0).await;
     }
     for _ in 0..5 {
-        scene.arrives(MALLORY, &answer).await;
+        scene.arrives(MALLORY, &response).await;
     }
     assert_eq!(scene.blamed().await, [scene.wicca.session.account.jid.as_str()]);
 }
 
 #[tokio::test]
-async fn a_stranger_does_not_push_a_slow_reader_out_or_drop_the_answers_of_others() {
+async fn stranger_cannot_evict_slow_reader_or_crowd_out_responses() {
     let (mut scene, honest) = (Scene::open().await, "guest@honest.example/a");
     scene.arrives(MALLORY, &join(THIRD)).await;
     scene.arrives(honest, &join(&format!("{ROOM}/guest"))).await;
-    let replayed = scene.wicca_asks(THIRD, 100_000).await;
-    let keys = scene.wicca_asks(&format!("{ROOM}/guest"), 50_000).await;
+    let replayed = scene.wicca_queries(THIRD, 100_000).await;
+    let keys = scene.wicca_queries(&format!("{ROOM}/guest"), 50_000).await;
     let large = format!("<body>{}</body>", "x".repeat(100_000));
     for (times, flood) in [
         (60, format!("<message type='headline' to='{WICCA}'>{large}</message>")),
@@ -339,7 +346,7 @@ async fn a_stranger_does_not_push_a_slow_reader_out_or_drop_the_answers_of_other
 }
 
 #[tokio::test]
-async fn nobody_is_named_for_a_rate_that_others_have_used_up() {
+async fn exhausting_shared_rate_limit_blames_no_sender() {
     let settings = Settings {
         room_bytes: 1_000,
         ..Settings::default()
@@ -348,17 +355,17 @@ async fn nobody_is_named_for_a_rate_that_others_have_used_up() {
     let text = message(&format!("<body>{}</body>", "x".repeat(2_500)));
     let senders: Vec<_> = (0..8).map(|number| format!("a@d{number}.example/a")).collect();
     for sender in &senders {
-        assert_eq!(scene.enters(sender).await, None);
+        assert_eq!(scene.joins(sender).await, None);
     }
-    let mut refused = 0;
+    let mut rejected = 0;
     for sender in &senders {
-        refused += usize::from(scene.error(sender, &text).await.is_some());
+        rejected += usize::from(scene.error(sender, &text).await.is_some());
     }
-    assert!(refused > 0 && scene.blamed().await.is_empty());
+    assert!(rejected > 0 && scene.blamed().await.is_empty());
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_read_leaves_the_room_and_keeps_its_session() {
+async fn slow_reader_is_removed_but_keeps_session() {
     let settings = Settings {
         user_bytes: 100_000_000,
         ..Settings::default()
@@ -378,27 +385,27 @@ async fn a_client_that_does_not_read_leaves_the_room_and_keeps_its_session() {
 }
 
 #[tokio::test]
-async fn three_domains_do_not_take_the_places_of_others() {
+async fn three_domains_cannot_take_all_slots() {
     let settings = Settings {
         occupants: 40,
         ..Settings::default()
     };
     let scene = Scene::with(settings).await;
-    for (domain, places) in DOMAINS.into_iter().zip([15, 8, 4]) {
-        let mut entered = 0;
+    for (domain, slots) in DOMAINS.into_iter().zip([15, 8, 4]) {
+        let mut joined = 0;
         for number in 0..40 {
-            entered += usize::from(scene.enters(&invented(number, domain)).await.is_none());
+            joined += usize::from(scene.joins(&throwaway_jid(number, domain)).await.is_none());
         }
-        assert_eq!(entered, places, "{domain}");
+        assert_eq!(joined, slots, "{domain}");
     }
     // A large presence takes extra slots because every joining user receives it.
     let long = format!(
         "<presence to='{THIRD}'><status>{}</status></presence>",
         "x".repeat(15_000)
     );
-    let refusal = scene.error(&invented(0, DOMAINS[0]), &long).await;
-    assert_eq!(refusal, Some(Condition::ServiceUnavailable));
-    assert_eq!(scene.enters("guest@honest.example/a").await, None);
+    let rejection = scene.error(&throwaway_jid(0, DOMAINS[0]), &long).await;
+    assert_eq!(rejection, Some(Condition::ServiceUnavailable));
+    assert_eq!(scene.joins("guest@honest.example/a").await, None);
     let mut colleagues = Vec::new();
     for number in 0..30 {
         let (full, nick) = (format!("u{number}@localhost/a"), format!("{ROOM}/u{number}"));
@@ -411,9 +418,9 @@ async fn three_domains_do_not_take_the_places_of_others() {
 }
 
 #[tokio::test]
-async fn a_room_relays_few_invitations_and_none_of_a_stranger_to_third_servers() {
+async fn third_party_invitations_are_rate_limited_and_denied_to_strangers() {
     let mut scene = Scene::open().await;
-    assert_eq!(scene.enters(MALLORY).await, None);
+    assert_eq!(scene.joins(MALLORY).await, None);
     let victims = mediated("invite", (0..10).map(|number| format!("{number}@third.example")));
     assert_eq!(scene.error(MALLORY, &victims).await, Some(Condition::Forbidden));
     assert_eq!(scene.error(MALLORY, &invite("eve@chat.spam.example")).await, None);
@@ -428,7 +435,7 @@ async fn a_room_relays_few_invitations_and_none_of_a_stranger_to_third_servers()
 }
 
 #[tokio::test]
-async fn declines_and_requests_of_one_domain_reach_few_people() {
+async fn declines_and_requests_are_rate_limited_per_domain() {
     let mut scene = Scene::open().await;
     let decline = mediated("decline", [CRONE.to_owned()]);
     let voice = format!(
@@ -443,11 +450,11 @@ async fn declines_and_requests_of_one_domain_reach_few_people() {
     scene.owner_sends(&configure(&fields)).await;
     for (domain, request) in DOMAINS.into_iter().zip([&decline, &voice, &register("a")]) {
         for number in 0..10 {
-            assert_eq!(scene.enters(&invented(number, domain)).await, None);
+            assert_eq!(scene.joins(&throwaway_jid(number, domain)).await, None);
         }
         scene.crone.skips();
         for number in 0..300 {
-            scene.arrives(&invented(number % 10, domain), request).await;
+            scene.arrives(&throwaway_jid(number % 10, domain), request).await;
         }
         let count = received(&mut scene.crone).len();
         assert!((100..200).contains(&count), "{count} {request}");
@@ -460,17 +467,17 @@ async fn declines_and_requests_of_one_domain_reach_few_people() {
 }
 
 #[tokio::test]
-async fn an_invitation_does_not_tell_other_servers_which_accounts_exist() {
+async fn invitation_does_not_reveal_account_existence_to_remote_users() {
     let scene = Scene::open().await;
     scene.server.harness.account(HAG.trim_end_matches("/pda")).await;
-    assert_eq!(scene.enters(MALLORY).await, None);
+    assert_eq!(scene.joins(MALLORY).await, None);
     for invitee in ["hag66@localhost", "nobody@localhost"] {
         assert!(scene.arrives(MALLORY, &invite(invitee)).await.is_empty(), "{invitee}");
     }
 }
 
 #[tokio::test]
-async fn errors_do_not_tell_outsiders_who_is_in_the_room() {
+async fn errors_do_not_reveal_occupants_to_outsiders() {
     let scene = Scene::open().await;
     for nick in ["secondwitch", "nobody"] {
         for item in ["role='none'", "affiliation='outcast'"] {
@@ -482,7 +489,7 @@ async fn errors_do_not_tell_outsiders_who_is_in_the_room() {
 }
 
 #[tokio::test]
-async fn one_domain_has_the_rooms_of_one_creator() {
+async fn remote_domain_shares_one_creation_quota() {
     let settings = Settings {
         creation: Creation::Everybody,
         rooms_per_creator: 2,
@@ -492,29 +499,36 @@ async fn one_domain_has_the_rooms_of_one_creator() {
     let is_full = Some(Condition::ResourceConstraint);
     for (number, (domain, expected)) in [(0, None), (0, None), (0, is_full), (1, None)].into_iter().enumerate() {
         let create = join(&format!("room{number}@conference.localhost/a"));
-        assert_eq!(scene.error(&invented(number, DOMAINS[domain]), &create).await, expected);
+        assert_eq!(
+            scene.error(&throwaway_jid(number, DOMAINS[domain]), &create).await,
+            expected
+        );
     }
 }
 
 #[tokio::test]
-async fn one_domain_does_not_start_any_number_of_rooms() {
+async fn room_starts_are_rate_limited_per_domain() {
     let scene = Scene::open().await;
-    let enter = |number| join(&format!("room{number}@conference.localhost/a"));
+    let join_room = |number| join(&format!("room{number}@conference.localhost/a"));
     let mut number = 0;
-    while scene.error(&invented(number, DOMAINS[0]), &enter(number)).await == Some(Condition::NotAllowed) {
+    while scene
+        .error(&throwaway_jid(number, DOMAINS[0]), &join_room(number))
+        .await
+        == Some(Condition::NotAllowed)
+    {
         number += 1;
         assert!(number < 5000);
     }
     assert!(number >= 1000, "{number}");
-    let honest = scene.error("guest@honest.example/a", &enter(number)).await;
+    let honest = scene.error("guest@honest.example/a", &join_room(number)).await;
     assert_eq!(honest, Some(Condition::NotAllowed));
 }
 
 #[tokio::test]
-async fn a_block_of_the_server_removes_occupants_and_what_they_have_written() {
+async fn server_blocklist_removes_occupants_and_their_messages() {
     let mut scene = Scene::open().await;
     for from in [MALLORY, "guest@honest.example/a"] {
-        assert_eq!(scene.enters(from).await, None);
+        assert_eq!(scene.joins(from).await, None);
         scene.arrives(from, &message(&format!("<body>{from}</body>"))).await;
     }
     scene.wicca.skips();
@@ -554,7 +568,7 @@ async fn hall() -> Scene {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_company_of_two_thousand_is_invited_enters_at_once_and_talks() {
+async fn two_thousand_local_users_can_be_invited_join_and_talk() {
     let mut scene = hall().await;
     let mut colleagues = Vec::new();
     for number in 0..1998 {
@@ -566,11 +580,13 @@ async fn a_company_of_two_thousand_is_invited_enters_at_once_and_talks() {
     }
     assert!(received(&mut scene.crone).iter().all(|stanza| !stanza.kind.is_error()));
     for (number, client) in colleagues.iter_mut().enumerate() {
-        client.sends_at_once(&join(&format!("{ROOM}/u{number}"))).await;
+        client.sends_without_waiting(&join(&format!("{ROOM}/u{number}"))).await;
     }
     scene.server.harness.settled().await;
     for client in colleagues.iter_mut().step_by(100) {
-        client.sends_at_once(&message("<body>Good morning</body>")).await;
+        client
+            .sends_without_waiting(&message("<body>Good morning</body>"))
+            .await;
     }
     scene.server.harness.settled().await;
     for client in &mut colleagues {
@@ -583,7 +599,7 @@ async fn a_company_of_two_thousand_is_invited_enters_at_once_and_talks() {
 }
 
 #[tokio::test]
-async fn hundreds_of_one_partner_domain_enter_at_once_and_talk() {
+async fn hundreds_from_partner_domain_can_join_concurrently_and_talk() {
     let mut scene = hall().await;
     scene.wicca.skips();
     let harness = &scene.server.harness;
@@ -598,7 +614,7 @@ async fn hundreds_of_one_partner_domain_enter_at_once_and_talk() {
         };
         for stanza in stanzas {
             let from = format!(" from='u{}@partner.example/a' ", number % 600);
-            harness.arrives(&stanza.replacen(' ', &from, 1)).await;
+            harness.inject(&stanza.replacen(' ', &from, 1)).await;
         }
     }
     harness.settled().await;

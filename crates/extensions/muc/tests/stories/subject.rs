@@ -4,11 +4,11 @@ use muc::Settings;
 use protocol::Condition;
 use testkit::test_rooms::{RoomHarness, join};
 
-use crate::support::{CRONE, FIRST, ROOM, THIRD, WICCA, configure, coven, groupchat, refusal, says};
+use crate::support::{CRONE, FIRST, ROOM, THIRD, WICCA, configure, coven, groupchat, next_error_condition, says};
 
 /// A message with a body or thread is an ordinary message, even if it also has a subject.
 #[tokio::test]
-async fn a_subject_alone_changes_the_subject_and_anything_else_is_a_message() {
+async fn subject_changes_only_without_body_or_thread() {
     for (inside, changes) in [
         ("<subject>Fire Burn</subject>", true),
         ("<subject/>", true),
@@ -21,7 +21,7 @@ async fn a_subject_alone_changes_the_subject_and_anything_else_is_a_message() {
         let (server, mut crone, mut wicca, mut hag) = coven().await;
         says(&mut hag, inside).await;
         match changes {
-            true => assert_eq!(refusal(&mut hag), Condition::Forbidden, "{inside}"),
+            true => assert_eq!(next_error_condition(&mut hag), Condition::Forbidden, "{inside}"),
             false => wicca.receives(&groupchat(THIRD, WICCA, inside)),
         }
         wicca.receives_nothing();
@@ -46,7 +46,7 @@ async fn a_subject_alone_changes_the_subject_and_anything_else_is_a_message() {
 }
 
 #[tokio::test]
-async fn participants_may_change_the_subject_if_the_owner_wants_it() {
+async fn participants_can_change_subject_if_enabled() {
     let (_server, mut crone, mut wicca, mut hag) = coven().await;
     crone.sends(&configure(&[("muc#roomconfig_changesubject", "1")])).await;
     wicca.skips();
@@ -56,7 +56,7 @@ async fn participants_may_change_the_subject_if_the_owner_wants_it() {
 
 /// The node may crash between logging the message and storing the subject.
 #[tokio::test]
-async fn the_last_change_of_the_subject_holds_after_a_crash() {
+async fn latest_subject_survives_crash() {
     let unloading = Settings {
         unload_after_secs: 1,
         ..Settings::default()
@@ -90,7 +90,7 @@ async fn the_last_change_of_the_subject_holds_after_a_crash() {
 
 /// The room keeps the whole message in memory.
 #[tokio::test]
-async fn a_very_large_subject_is_refused() {
+async fn oversized_subject_is_rejected() {
     let (_server, mut crone, mut wicca, _hag) = coven().await;
     let long = "x".repeat(20_000);
     for inside in [
@@ -98,13 +98,13 @@ async fn a_very_large_subject_is_refused() {
         format!("<subject/><x xmlns='urn:x'>{long}</x>"),
     ] {
         says(&mut crone, &inside).await;
-        assert_eq!(refusal(&mut crone), Condition::NotAcceptable);
+        assert_eq!(next_error_condition(&mut crone), Condition::NotAcceptable);
         wicca.receives_nothing();
     }
 }
 
 testkit::across_nodes![
-    a_subject_alone_changes_the_subject_and_anything_else_is_a_message,
-    participants_may_change_the_subject_if_the_owner_wants_it,
-    a_very_large_subject_is_refused,
+    subject_changes_only_without_body_or_thread,
+    participants_can_change_subject_if_enabled,
+    oversized_subject_is_rejected,
 ];

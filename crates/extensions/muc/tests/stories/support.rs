@@ -1,7 +1,7 @@
 //! Fixtures and stanza builders shared by the stories.
 
 use protocol::Condition;
-pub(crate) use testkit::refusals::{refusal, refused};
+pub(crate) use testkit::stanza_errors::{next_error_condition, send_expecting_error};
 use testkit::{
     test_rooms::{RoomHarness, join},
     test_router::Client,
@@ -142,6 +142,6 @@ pub(crate) fn done(id: &str, to: &str) -> String {
 }
 
 /// Attempts a join that must fail, and returns the error condition.
-pub(crate) async fn refused_entry(client: &mut Client, occupant: &str) -> Condition {
-    refused(client, &join(occupant)).await
+pub(crate) async fn join_error(client: &mut Client, occupant: &str) -> Condition {
+    send_expecting_error(client, &join(occupant)).await
 }

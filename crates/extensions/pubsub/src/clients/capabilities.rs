@@ -9,7 +9,7 @@ use protocol::{
 };
 
 /// Maximum length of the client-supplied disco node, including the hash.
-const TEXT_BYTES_MAX: usize = 512;
+const NODE_BYTES_MAX: usize = 512;
 
 /// Hash of a client's features.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -32,16 +32,16 @@ enum Method {
 
 impl Capabilities {
     /// Extracts the capabilities from a presence stanza, preferring XEP-0390.
-    pub(crate) fn of(presence: &Stanza) -> Option<Self> {
-        let of_new = || {
-            let hash = caps2::sha256_of(&presence.find("c", ns::CAPS2)?.to_element())?;
+    pub(crate) fn from_presence(presence: &Stanza) -> Option<Self> {
+        let parse_xep0390 = || {
+            let hash = caps2::find_sha256(&presence.find("c", ns::CAPS2)?.to_element())?;
             Some(Self {
                 method: Method::Sha256,
                 node: caps2::node(&hash),
                 hash,
             })
         };
-        let of_old = || {
+        let parse_xep0115 = || {
             let caps = Caps::parse(&presence.find("c", ns::CAPS)?.to_element())?;
             Some(Self {
                 method: match caps.hash.as_deref() {
@@ -52,8 +52,8 @@ impl Capabilities {
                 hash: caps.ver,
             })
         };
-        let found = of_new().or_else(of_old)?;
-        (found.node.len() <= TEXT_BYTES_MAX).then_some(found)
+        let found = parse_xep0390().or_else(parse_xep0115)?;
+        (found.node.len() <= NODE_BYTES_MAX).then_some(found)
     }
 
     pub(crate) fn node(&self) -> &str {
@@ -66,7 +66,7 @@ impl Capabilities {
     }
 
     /// Returns whether `info` matches the hash. Only then can it be trusted for other clients with the same hash.
-    pub(crate) fn match_hash_of(&self, info: &Info) -> bool {
+    pub(crate) fn verify(&self, info: &Info) -> bool {
         match self.method {
             Method::Sha256 => caps2::hash(info).as_ref() == Some(&self.hash),
             // The hash input is delimited by "<", so a value containing one could pass for two values.
@@ -102,7 +102,7 @@ mod tests {
         }
     }
 
-    fn old(hash: Option<&str>, ver: String) -> Stanza {
+    fn xep0115_presence(hash: Option<&str>, ver: String) -> Stanza {
         let caps = Caps {
             hash: hash.map(str::to_owned),
             node: "https://client.example".to_owned(),
@@ -112,25 +112,31 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_is_checked_against_the_features() {
+    fn hash_is_verified_against_features() {
         let (ours, others) = (info(&["a", "b"]), info(&["a", "c"]));
         let ver = ours.verification().unwrap();
-        let sha1 = Capabilities::of(&old(Some("sha-1"), ver.clone())).unwrap();
-        assert!(sha1.match_hash_of(&ours) && !sha1.match_hash_of(&others));
+        let sha1 = Capabilities::from_presence(&xep0115_presence(Some("sha-1"), ver.clone())).unwrap();
+        assert!(sha1.verify(&ours) && !sha1.verify(&others));
         assert_eq!(sha1.node(), format!("https://client.example#{ver}"));
         // The legacy format has no hash.
-        let legacy = Capabilities::of(&old(None, ver)).unwrap();
-        assert!(!legacy.match_hash_of(&ours));
-        assert_eq!(Capabilities::of(&Stanza::presence(PresenceType::Available)), None);
-        assert_eq!(Capabilities::of(&old(Some("sha-1"), "v".repeat(600))), None);
+        let legacy = Capabilities::from_presence(&xep0115_presence(None, ver)).unwrap();
+        assert!(!legacy.verify(&ours));
+        assert_eq!(
+            Capabilities::from_presence(&Stanza::presence(PresenceType::Available)),
+            None
+        );
+        assert_eq!(
+            Capabilities::from_presence(&xep0115_presence(Some("sha-1"), "v".repeat(600))),
+            None
+        );
     }
 
     /// The feature lists `["a<b"]` and `["a", "b"]` have the same SHA-1 hash and must not be confused.
     #[test]
-    fn features_with_the_separator_do_not_match() {
+    fn features_containing_separator_fail_verification() {
         let (one, two) = (info(&["a<b"]), info(&["a", "b"]));
         assert_eq!(one.verification(), two.verification());
-        let caps = Capabilities::of(&old(Some("sha-1"), two.verification().unwrap())).unwrap();
-        assert!(caps.match_hash_of(&two) && !caps.match_hash_of(&one));
+        let caps = Capabilities::from_presence(&xep0115_presence(Some("sha-1"), two.verification().unwrap())).unwrap();
+        assert!(caps.verify(&two) && !caps.verify(&one));
     }
 }

@@ -18,11 +18,11 @@ const HASHES_MAX: usize = 4_096;
 const BYTES_MAX: usize = 4 << 20;
 
 /// The interests for a hash, set once a client has reported them.
-pub(super) type Meaning = Arc<OnceCell<Arc<Interests>>>;
+pub(super) type InterestsCell = Arc<OnceCell<Arc<Interests>>>;
 
 /// A bounded cache with second-chance eviction: the oldest hash that was not recently used goes first.
 #[derive(Default)]
-pub(super) struct Known(Mutex<Entries>);
+pub(super) struct CapsCache(Mutex<Entries>);
 
 #[derive(Default)]
 struct Entries {
@@ -32,28 +32,28 @@ struct Entries {
 }
 
 struct Entry {
-    meaning: Meaning,
+    cell: InterestsCell,
     /// Size of the hash, plus its interests once they are known.
     bytes: usize,
     /// Whether the entry has been read since it was last considered for eviction.
     is_used: bool,
 }
 
-impl Known {
+impl CapsCache {
     /// Returns the interests for a hash, if it has been resolved.
     pub(super) fn get(&self, capabilities: &Capabilities) -> Option<Arc<Interests>> {
         let mut entries = self.0.lock();
         let entry = entries.by_hash.get_mut(capabilities)?;
         entry.is_used = true;
-        entry.meaning.get().cloned()
+        entry.cell.get().cloned()
     }
 
     /// Returns the cell for a hash, creating it if needed. Filling the cell wakes all waiters, and the caller that
-    /// fills it must call [`Known::add_bytes`].
-    pub(super) fn entry(&self, capabilities: &Capabilities) -> Meaning {
+    /// fills it must call [`CapsCache::add_bytes`].
+    pub(super) fn entry(&self, capabilities: &Capabilities) -> InterestsCell {
         let mut entries = self.0.lock();
         if let Some(entry) = entries.by_hash.get(capabilities) {
-            return entry.meaning.clone();
+            return entry.cell.clone();
         }
         entries.insert(capabilities)
     }
@@ -65,11 +65,11 @@ impl Known {
 }
 
 impl Entries {
-    fn insert(&mut self, capabilities: &Capabilities) -> Meaning {
-        let (meaning, bytes) = (Meaning::default(), capabilities.bytes());
+    fn insert(&mut self, capabilities: &Capabilities) -> InterestsCell {
+        let (cell, bytes) = (InterestsCell::default(), capabilities.bytes());
         self.make_room(1, bytes);
         let entry = Entry {
-            meaning: meaning.clone(),
+            cell: cell.clone(),
             bytes,
             is_used: false,
         };
@@ -77,7 +77,7 @@ impl Entries {
         self.order.push_back(capabilities.clone());
         self.by_hash.insert(capabilities, entry);
         self.bytes += bytes;
-        meaning
+        cell
     }
 
     fn add_bytes(&mut self, capabilities: &Capabilities, bytes: usize) {
@@ -115,32 +115,32 @@ mod tests {
             node: "n".to_owned(),
             ver: number.to_string(),
         };
-        Capabilities::of(&Stanza::presence(PresenceType::Available).child(&caps.to_element())).unwrap()
+        Capabilities::from_presence(&Stanza::presence(PresenceType::Available).child(&caps.to_element())).unwrap()
     }
 
     #[test]
-    fn the_oldest_hash_is_forgotten_first() {
-        let known = Known::default();
+    fn oldest_hash_is_evicted_first() {
+        let cache = CapsCache::default();
         for number in 0..=HASHES_MAX {
-            known.entry(&capabilities(number)).set(Arc::default()).unwrap();
+            cache.entry(&capabilities(number)).set(Arc::default()).unwrap();
         }
-        assert_eq!(known.get(&capabilities(0)), None);
-        assert!(known.get(&capabilities(1)).is_some());
-        assert!(known.get(&capabilities(HASHES_MAX)).is_some());
-        assert_eq!(known.0.lock().order.len(), HASHES_MAX);
+        assert_eq!(cache.get(&capabilities(0)), None);
+        assert!(cache.get(&capabilities(1)).is_some());
+        assert!(cache.get(&capabilities(HASHES_MAX)).is_some());
+        assert_eq!(cache.0.lock().order.len(), HASHES_MAX);
     }
 
     /// A single client can advertise thousands of hashes with large interest lists.
     #[test]
-    fn long_interests_displace_only_hashes_that_nobody_uses() {
+    fn large_interests_evict_only_unused_hashes() {
         let interests = Arc::new(Interests(vec!["n".repeat(256); 16]));
-        let known = Known::default();
+        let cache = CapsCache::default();
         for number in 0..HASHES_MAX {
-            known.entry(&capabilities(number)).set(interests.clone()).unwrap();
-            known.add_bytes(&capabilities(number), &interests);
-            assert!(known.get(&capabilities(0)).is_some(), "{number}");
+            cache.entry(&capabilities(number)).set(interests.clone()).unwrap();
+            cache.add_bytes(&capabilities(number), &interests);
+            assert!(cache.get(&capabilities(0)).is_some(), "{number}");
         }
-        let is_known = |number: &usize| known.get(&capabilities(*number)).is_some();
+        let is_known = |number: &usize| cache.get(&capabilities(*number)).is_some();
         assert!(is_known(&(HASHES_MAX - 1)) && !is_known(&1));
         let kept = (0..HASHES_MAX).filter(is_known).count();
         assert!(kept * interests.bytes() <= BYTES_MAX, "{kept}");

@@ -19,7 +19,7 @@ use router::Context;
 use tokio::time::timeout;
 
 pub(crate) use capabilities::Capabilities;
-use known::Known;
+use known::CapsCache;
 pub(crate) use remote::{REMOTE_CLIENTS, RemoteClients};
 
 /// Maximum number of node names that one client can be interested in.
@@ -29,11 +29,11 @@ const NAME_BYTES_MAX: usize = 256;
 /// Maximum combined length of one client's node names. Typical clients need less than 1 KiB.
 const NAMES_BYTES_MAX: usize = 4 << 10;
 /// How long to wait on another client with the same hash before querying this one directly.
-const SHARED_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const SHARED_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client has to respond to a disco#info query.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of clients tracked individually because their hash could not be verified.
-const ODD_CLIENTS_MAX: usize = 10_000;
+const UNVERIFIED_CLIENTS_MAX: usize = 10_000;
 
 /// Sorted names of the nodes that a client wants notifications for.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(crate) struct Interests(Vec<String>);
 
 impl Interests {
     /// Extracts the `+notify` node names from a client's features, ignoring any beyond the limits.
-    fn of(features: &[String]) -> Self {
+    fn from_features(features: &[String]) -> Self {
         let names = features.iter().filter_map(|feature| feature.strip_suffix("+notify"));
         let mut bytes = 0;
         let names = names
@@ -77,28 +77,28 @@ impl Interests {
 }
 
 /// Interests reported by a client whose hash did not match, or `None` if it did not respond.
-type OwnInterests = Option<Arc<Interests>>;
+type UnverifiedInterests = Option<Arc<Interests>>;
 
 /// Interests of all clients.
 #[derive(Default)]
 pub(crate) struct Clients {
-    known: Known,
+    cache: CapsCache,
     /// Clients that did not respond or whose hash did not match, keyed by full JID.
-    odd: Mutex<HashMap<Jid, (Capabilities, OwnInterests)>>,
+    unverified: Mutex<HashMap<Jid, (Capabilities, UnverifiedInterests)>>,
 }
 
 impl Clients {
     /// Returns a client's cached interests, or `None` if it needs to be queried.
     pub(crate) fn interests(&self, client: &Jid, capabilities: &Capabilities) -> Option<Arc<Interests>> {
-        let own = match self.odd.lock().get(client) {
+        let own = match self.unverified.lock().get(client) {
             Some((known, own)) if known == capabilities => Some(own.clone()),
             _ => None,
         };
         match own {
             Some(Some(interests)) => Some(interests),
             // Another client may have resolved the hash since.
-            Some(None) => Some(self.known.get(capabilities).unwrap_or_default()),
-            None => self.known.get(capabilities),
+            Some(None) => Some(self.cache.get(capabilities).unwrap_or_default()),
+            None => self.cache.get(capabilities),
         }
     }
 
@@ -106,7 +106,7 @@ impl Clients {
     ///
     /// Must not be awaited on the task that processes the client's stanzas, because that task has to receive the
     /// response.
-    pub(crate) async fn learn(
+    pub(crate) async fn resolve(
         &self,
         cx: &Context,
         from: &Jid,
@@ -117,47 +117,47 @@ impl Clients {
             return interests;
         }
 
-        let meaning = self.known.entry(capabilities);
-        let shared = meaning.get_or_try_init(|| async {
+        let cell = self.cache.entry(capabilities);
+        let shared = cell.get_or_try_init(|| async {
             // The client may have responded to another query while we were waiting.
             if let Some(interests) = self.interests(client, capabilities) {
                 return Err(interests);
             }
-            let answer = ask(cx, from, client, capabilities).await;
-            answer
-                .inspect(|interests| self.known.add_bytes(capabilities, interests))
-                .map_err(|own| self.add_odd(client, capabilities, own))
+            let response = query_interests(cx, from, client, capabilities).await;
+            response
+                .inspect(|interests| self.cache.add_bytes(capabilities, interests))
+                .map_err(|own| self.add_unverified(client, capabilities, own))
         });
-        match timeout(SHARED_ANSWER_TIMEOUT, shared).await {
+        match timeout(SHARED_QUERY_TIMEOUT, shared).await {
             Ok(Ok(interests)) => return interests.clone(),
             Ok(Err(interests)) => return interests,
             Err(_) => {}
         }
 
-        match ask(cx, from, client, capabilities).await {
+        match query_interests(cx, from, client, capabilities).await {
             Ok(interests) => {
                 // Another client may have filled the cell by now, necessarily with the same value.
-                if meaning.set(interests.clone()).is_ok() {
-                    self.known.add_bytes(capabilities, &interests);
+                if cell.set(interests.clone()).is_ok() {
+                    self.cache.add_bytes(capabilities, &interests);
                 }
                 interests
             }
-            Err(own) => self.add_odd(client, capabilities, own),
+            Err(own) => self.add_unverified(client, capabilities, own),
         }
     }
 
-    fn add_odd(&self, client: &Jid, capabilities: &Capabilities, own: OwnInterests) -> Arc<Interests> {
-        let mut odd = self.odd.lock();
-        if odd.len() >= ODD_CLIENTS_MAX {
-            odd.clear();
+    fn add_unverified(&self, client: &Jid, capabilities: &Capabilities, own: UnverifiedInterests) -> Arc<Interests> {
+        let mut unverified = self.unverified.lock();
+        if unverified.len() >= UNVERIFIED_CLIENTS_MAX {
+            unverified.clear();
         }
-        odd.insert(client.clone(), (capabilities.clone(), own.clone()));
+        unverified.insert(client.clone(), (capabilities.clone(), own.clone()));
         own.unwrap_or_default()
     }
 
     /// Removes a client that has gone offline.
-    pub(crate) fn forget(&self, client: &Jid) {
-        self.odd.lock().remove(client);
+    pub(crate) fn remove(&self, client: &Jid) {
+        self.unverified.lock().remove(client);
     }
 }
 
@@ -165,21 +165,21 @@ impl Clients {
 ///
 /// # Errors
 /// Returns the unverified interests if the hash does not match, or `None` if there was no valid response.
-async fn ask(
+async fn query_interests(
     cx: &Context,
     from: &Jid,
     client: &Jid,
     capabilities: &Capabilities,
-) -> Result<Arc<Interests>, OwnInterests> {
+) -> Result<Arc<Interests>, UnverifiedInterests> {
     let query = Element::new("query", ns::DISCO_INFO).attr("node", capabilities.node());
     let request = Stanza::iq(IqType::Get).from(from.clone()).to(client.clone());
-    let answer = cx.request(request.child(&query), ANSWER_TIMEOUT).await;
-    let info = answer
+    let response = cx.request(request.child(&query), QUERY_TIMEOUT).await;
+    let info = response
         .ok()
-        .and_then(|answer| Info::parse(&answer.find("query", ns::DISCO_INFO)?.to_element()));
+        .and_then(|response| Info::parse(&response.find("query", ns::DISCO_INFO)?.to_element()));
     let Some(info) = info else { return Err(None) };
-    let interests = Arc::new(Interests::of(&info.features));
-    match capabilities.match_hash_of(&info) {
+    let interests = Arc::new(Interests::from_features(&info.features));
+    match capabilities.verify(&info) {
         true => Ok(interests),
         false => Err(Some(interests)),
     }
@@ -190,19 +190,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn interests_are_the_features_with_notify() {
+    fn interests_are_extracted_from_notify_features() {
         let features = ["b+notify", "a", "a+notify", "+notify", "c"].map(str::to_owned);
-        let interests = Interests::of(&features);
+        let interests = Interests::from_features(&features);
         assert_eq!(interests.names(), ["a", "b"]);
         assert!(interests.contains("a") && !interests.contains("c") && !interests.contains("a+notify"));
-        let before = Interests::of(&["a+notify".to_owned()]);
+        let before = Interests::from_features(&["a+notify".to_owned()]);
         assert_eq!(interests.without(&before), ["b"]);
         let many: Vec<String> = (0..200).map(|number| format!("{number}+notify")).collect();
-        assert_eq!(Interests::of(&many).names().len(), NAMES_MAX);
+        assert_eq!(Interests::from_features(&many).names().len(), NAMES_MAX);
         let long: Vec<String> = (0..NAMES_MAX).map(|number| format!("{number:0256}+notify")).collect();
-        assert_eq!(Interests::of(&long).names().len(), NAMES_BYTES_MAX / NAME_BYTES_MAX);
+        assert_eq!(
+            Interests::from_features(&long).names().len(),
+            NAMES_BYTES_MAX / NAME_BYTES_MAX
+        );
         assert!(
-            Interests::of(&[format!("{}+notify", "n".repeat(300))])
+            Interests::from_features(&[format!("{}+notify", "n".repeat(300))])
                 .names()
                 .is_empty()
         );

@@ -11,7 +11,7 @@ use super::Capabilities;
 /// Maximum number of remote clients tracked per account. Any others receive no notifications.
 const CLIENTS_MAX: usize = 5_000;
 /// Maximum number of clients per contact, since a remote server can fabricate resources.
-const CLIENTS_SHARE: usize = 100;
+const CLIENTS_PER_CONTACT_MAX: usize = 100;
 
 pub(crate) const REMOTE_CLIENTS: Limit = Limit {
     name: "pubsub_remote_clients",
@@ -19,9 +19,9 @@ pub(crate) const REMOTE_CLIENTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("account", Bound::Fixed(CLIENTS_MAX)),
-        ("one of its contacts", Bound::Fixed(CLIENTS_SHARE)),
+        ("one of its contacts", Bound::Fixed(CLIENTS_PER_CONTACT_MAX)),
     ],
-    excess: "The client receives no notifications.",
+    when_exceeded: "The client receives no notifications.",
 };
 
 /// Remote clients, keyed by the local account that receives their presence.
@@ -37,19 +37,20 @@ impl RemoteClients {
         if clients.get(client) == Some(&capabilities) {
             return false;
         }
-        let of_contact = || {
+        let count_for_contact = || {
             clients
                 .keys()
                 .filter(|other| other.bare_str() == client.bare_str())
                 .count()
         };
-        let has_place = clients.contains_key(client) || (clients.len() < CLIENTS_MAX && of_contact() < CLIENTS_SHARE);
-        if has_place {
+        let has_room = clients.contains_key(client)
+            || (clients.len() < CLIENTS_MAX && count_for_contact() < CLIENTS_PER_CONTACT_MAX);
+        if has_room {
             clients.insert(client.clone(), capabilities);
         } else {
-            REMOTE_CLIENTS.count_refusal();
+            REMOTE_CLIENTS.count_rejection();
         }
-        has_place
+        has_room
     }
 
     /// Removes a client that has become unavailable.
@@ -65,7 +66,7 @@ impl RemoteClients {
     }
 
     /// Returns the remote clients visible to `account`.
-    pub(crate) fn of(&self, account: &Jid) -> Vec<(Jid, Capabilities)> {
+    pub(crate) fn visible_to(&self, account: &Jid) -> Vec<(Jid, Capabilities)> {
         let accounts = self.0.lock();
         let clients = accounts.get(account).into_iter().flatten();
         clients
@@ -82,14 +83,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_known_until_it_is_unavailable() {
+    fn client_is_tracked_until_unavailable() {
         let capabilities = |ver: &str| {
             let caps = Caps {
                 hash: Some("sha-1".to_owned()),
                 node: "n".to_owned(),
                 ver: ver.to_owned(),
             };
-            Capabilities::of(&Stanza::presence(PresenceType::Available).child(&caps.to_element())).unwrap()
+            Capabilities::from_presence(&Stanza::presence(PresenceType::Available).child(&caps.to_element())).unwrap()
         };
         let (juliet, romeo): (Jid, Jid) = (
             "juliet@a.example".parse().unwrap(),
@@ -99,14 +100,18 @@ mod tests {
         assert!(clients.add(&juliet, &romeo, capabilities("1")));
         assert!(!clients.add(&juliet, &romeo, capabilities("1")));
         assert!(clients.add(&juliet, &romeo, capabilities("2")));
-        assert_eq!(clients.of(&juliet), [(romeo.clone(), capabilities("2"))]);
+        assert_eq!(clients.visible_to(&juliet), [(romeo.clone(), capabilities("2"))]);
         clients.remove(&juliet, &romeo);
-        assert!(clients.of(&juliet).is_empty());
+        assert!(clients.visible_to(&juliet).is_empty());
         clients.add(&juliet, &romeo, capabilities("1"));
-        let invented = (0..CLIENTS_MAX).map(|number| format!("tybalt@c.example/{number}").parse::<Jid>().unwrap());
-        let added = invented.filter(|client| clients.add(&juliet, client, capabilities("1")));
-        assert_eq!(added.count(), CLIENTS_SHARE, "slots should remain for other contacts");
+        let fabricated = (0..CLIENTS_MAX).map(|number| format!("tybalt@c.example/{number}").parse::<Jid>().unwrap());
+        let added = fabricated.filter(|client| clients.add(&juliet, client, capabilities("1")));
+        assert_eq!(
+            added.count(),
+            CLIENTS_PER_CONTACT_MAX,
+            "slots should remain for other contacts"
+        );
         clients.remove_account(&juliet);
-        assert!(clients.of(&juliet).is_empty());
+        assert!(clients.visible_to(&juliet).is_empty());
     }
 }

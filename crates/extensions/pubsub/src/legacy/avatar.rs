@@ -14,8 +14,8 @@ use protocol::{
 use router::{Account, Context, Holder, Stale, async_trait};
 use storage::{Changed, StorageError};
 
-use super::{card, find, has_expired, itself, last_payload, publish};
-use crate::{call::Call, engine::Engine, notification::Done, owner::Owner, rights::Action};
+use super::{find, has_expired, last_payload, owner_actor, publish, vcard};
+use crate::{call::Call, engine::Engine, notification::Outcome, owner::Owner, rights::Action};
 
 /// Cache of avatar hashes for locally connected accounts, so that stamping presence needs no database query.
 #[derive(Default)]
@@ -32,9 +32,13 @@ impl Avatars {
     /// Caches the hash from the metadata node's last item, provided its stored configuration grants access to all
     /// presence subscribers.
     pub(super) fn set_stored(&self, account: &Jid, config: &str, metadata: Option<&Element>) {
-        let config = NodeConfig::of_stored(config, crate::node::base_config(account.as_str()));
-        let is_shown = config.is_some_and(|config| is_for_presence(config.access));
-        let id = if is_shown { metadata.and_then(avatar::id_in) } else { None };
+        let config = NodeConfig::from_stored(config, crate::node::base_config(account.as_str()));
+        let is_shown = config.is_some_and(|config| allows_presence_subscribers(config.access));
+        let id = if is_shown {
+            metadata.and_then(avatar::current_id)
+        } else {
+            None
+        };
         self.set(account, id);
     }
 
@@ -49,64 +53,70 @@ impl Avatars {
     }
 
     /// Evicts an account that has no local sessions left.
-    pub(crate) fn forget(&self, account: &Jid) {
+    pub(crate) fn evict(&self, account: &Jid) {
         self.0.lock().remove(account);
     }
 }
 
 /// Returns `id` if all of the account's presence subscribers may see the avatar.
-async fn for_presence<'a>(call: &Call<'_>, id: Option<&'a str>) -> Option<&'a str> {
+async fn id_for_presence<'a>(call: &Call<'_>, id: Option<&'a str>) -> Option<&'a str> {
     let id = id?;
     let node = find(call, ns::AVATAR_METADATA).await.ok()??;
-    is_for_presence(node.config.access).then_some(id)
+    allows_presence_subscribers(node.config.access).then_some(id)
 }
 
-fn is_for_presence(access: AccessModel) -> bool {
+fn allows_presence_subscribers(access: AccessModel) -> bool {
     matches!(access, AccessModel::Open | AccessModel::Presence)
 }
 
 /// Updates the vCard and presence after the avatar nodes change. Avatars hosted at an external URL are not copied.
-pub(super) async fn copy(engine: &Engine, call: &Call<'_>, done: &mut Done) -> Result<(), StanzaError> {
+pub(super) async fn sync_to_legacy(engine: &Engine, call: &Call<'_>, done: &mut Outcome) -> Result<(), StanzaError> {
     let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
-    let id = metadata.as_ref().and_then(avatar::id_in);
+    let id = metadata.as_ref().and_then(avatar::current_id);
     let data = last_payload(call, ns::AVATAR_DATA).await?;
-    let picture = metadata
+    let image = metadata
         .as_ref()
         .zip(data.as_ref())
-        .and_then(|(metadata, data)| Avatar::of_items(metadata, data));
-    if id.is_none() || picture.is_some() {
-        let before = card::stored(call).await?;
+        .and_then(|(metadata, data)| Avatar::from_items(metadata, data));
+    if id.is_none() || image.is_some() {
+        let before = vcard::load(call).await?;
         let old = before.clone().unwrap_or_else(|| Element::new("vCard", ns::VCARD));
-        let new = avatar::with_photo(old, picture.as_ref().map(Avatar::to_photo));
-        if before.as_ref() != Some(&new) && (before.is_some() || picture.is_some()) {
-            card::store(call, &new).await?;
+        let new = avatar::with_photo(old, image.as_ref().map(Avatar::to_photo));
+        if before.as_ref() != Some(&new) && (before.is_some() || image.is_some()) {
+            vcard::store(call, &new).await?;
         }
-        done.messages.extend(changed(engine, call, id).await);
+        done.messages.extend(rebroadcast_presence(engine, call, id).await);
     }
     Ok(())
 }
 
-/// Updates the avatar nodes to match a vCard's photo. If `is_whole` is set, a missing photo removes the avatar.
-pub(super) async fn set(engine: &Engine, call: &Call<'_>, card: &Element, is_whole: bool) -> Result<Done, StanzaError> {
+/// Updates the avatar nodes to match a vCard's photo. If `is_complete` is set, a missing photo removes the avatar.
+pub(super) async fn sync_to_pep(
+    engine: &Engine,
+    call: &Call<'_>,
+    card: &Element,
+    is_complete: bool,
+) -> Result<Outcome, StanzaError> {
     let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
-    let before = metadata.as_ref().and_then(avatar::id_in);
-    let picture = Avatar::of_vcard(card);
-    let id = picture.as_ref().map(Avatar::id);
-    if before == id.as_deref() || (id.is_none() && !is_whole) {
-        return Ok(Done::default());
+    let before = metadata.as_ref().and_then(avatar::current_id);
+    let image = Avatar::from_vcard(card);
+    let id = image.as_ref().map(Avatar::id);
+    if before == id.as_deref() || (id.is_none() && !is_complete) {
+        return Ok(Outcome::default());
     }
-    let mut done = match (&picture, &id) {
-        (Some(picture), Some(id)) => {
-            let data = publish(call, ns::AVATAR_DATA, id, picture.to_data()).await?;
-            let metadata = publish(call, ns::AVATAR_METADATA, id, picture.to_metadata()).await?;
-            data.with(metadata.notifications)
+    let mut done = match (&image, &id) {
+        (Some(image), Some(id)) => {
+            let data = publish(call, ns::AVATAR_DATA, id, image.to_data()).await?;
+            let metadata = publish(call, ns::AVATAR_METADATA, id, image.to_metadata()).await?;
+            data.with_notifications(metadata.notifications)
         }
         _ => {
             let none = Element::new("metadata", ns::AVATAR_METADATA);
             publish(call, ns::AVATAR_METADATA, "none", none).await?
         }
     };
-    done.messages.extend(changed(engine, call, id.as_deref()).await);
+    done.messages
+        .extend(rebroadcast_presence(engine, call, id.as_deref()).await);
     Ok(done)
 }
 
@@ -155,10 +165,10 @@ async fn reload(engine: &Engine, cx: &Context, account: &Arc<Account>) {
 
 async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Result<(), StanzaError> {
     let owner = Owner::account(account);
-    let call = engine.call(cx, &owner, itself(account), None).await?;
+    let call = engine.call(cx, &owner, owner_actor(account), None).await?;
     let metadata = last_payload(&call, ns::AVATAR_METADATA).await?;
-    let id = metadata.as_ref().and_then(avatar::id_in);
-    for presence in changed(engine, &call, id).await {
+    let id = metadata.as_ref().and_then(avatar::current_id);
+    for presence in rebroadcast_presence(engine, &call, id).await {
         cx.send(presence).await;
     }
     Ok(())
@@ -166,8 +176,8 @@ async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Re
 
 /// Rebroadcasts the presence of the account's local sessions if the avatar hash has changed. Returns the copies for the
 /// account's own clients.
-async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
-    let (cx, account, id) = (call.cx, &call.owner.jid, for_presence(call, id).await);
+async fn rebroadcast_presence(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
+    let (cx, account, id) = (call.cx, &call.owner.jid, id_for_presence(call, id).await);
     let (sessions, mut own) = (cx.local_sessions(account), Vec::new());
     if sessions.is_empty() || !engine.avatars.set(account, id) {
         return own;

@@ -9,7 +9,9 @@ use protocol::{
     xep::{
         bookmarks::{self, Bookmark},
         data_forms::{Form, FormKind},
-        pubsub::{AccessModel, Event, NewItem, NodeRequest, Problem, PublishedItem, Unknown, known_nodes, unsupported},
+        pubsub::{
+            AccessModel, Event, NewItem, NodeRequest, Problem, PublishedItem, UnknownFields, known_nodes, unsupported,
+        },
     },
 };
 use router::{Account, Context};
@@ -19,7 +21,7 @@ use super::group_bookmarks;
 use crate::{
     call::Call,
     node::Node,
-    notification::{Audience, Done, Notification},
+    notification::{Audience, Notification, Outcome},
     random_id, requests,
 };
 
@@ -36,10 +38,10 @@ const CURRENT: &str = "current";
 type StoredBookmark = (String, Bookmark);
 
 /// Loads the legacy bookmarks from private XML storage.
-pub(super) async fn stored(call: &Call<'_>) -> Result<Option<Element>, StanzaError> {
+pub(super) async fn load(call: &Call<'_>) -> Result<Option<Element>, StanzaError> {
     let account = call.account()?;
     let private = call.cx.storage().private();
-    let xml = call.stored(private.get(account.id, "storage", ns::OLD_BOOKMARKS).await)?;
+    let xml = call.map_db_err(private.get(account.id, "storage", ns::OLD_BOOKMARKS).await)?;
     Ok(xml.and_then(|xml| tree::parse(&xml, "").ok()))
 }
 
@@ -50,7 +52,7 @@ async fn store(call: &Call<'_>, storage: &Element) -> Result<(), StanzaError> {
         return Err(too_many());
     }
     let stored = private.set(account.id, "storage", ns::OLD_BOOKMARKS, xml.as_bytes(), usize::MAX);
-    call.stored(stored.await)
+    call.map_db_err(stored.await)
 }
 
 fn too_many() -> StanzaError {
@@ -59,33 +61,33 @@ fn too_many() -> StanzaError {
 }
 
 /// Loads the XEP-0402 node and its bookmarks.
-pub(super) async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
+pub(super) async fn load_native(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
-    let found = call.stored(pubsub.node(&call.owner.stored.jid, ns::BOOKMARKS, call.bare()).await)?;
+    let found = call.map_db_err(pubsub.node(&call.owner.stored.jid, ns::BOOKMARKS, call.bare()).await)?;
     let Some((node, _)) = found else { return Ok(None) };
     if node.items > u64::from(ROOMS_MAX) || node.bytes > BYTES_MAX as u64 {
         return Err(too_many());
     }
-    let items = call.stored(pubsub.items(&node, ItemStart::After(0), ROOMS_MAX).await)?;
+    let items = call.map_db_err(pubsub.items(&node, ItemStart::After(0), ROOMS_MAX).await)?;
     let memory = items.iter().map(|item| item.id.len() + tree::overhead(&item.payload));
     if memory.sum::<usize>() > TREE_BYTES_MAX {
         return Err(too_many());
     }
     let rooms = items.into_iter().filter_map(|item| {
         let payload = tree::parse(&item.payload, "").ok()?;
-        let room = Bookmark::of_item(&item.id, &payload)?;
+        let room = Bookmark::from_item(&item.id, &payload)?;
         Some((item.id, room))
     });
     Ok(Some((node, rooms.collect())))
 }
 
 /// Updates the legacy copy after the XEP-0402 node changes, and queues a notification for legacy clients.
-pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaError> {
-    let before = stored(call).await?;
-    let now = current(call).await?;
+pub(super) async fn sync_to_legacy(call: &Call<'_>, done: &mut Outcome) -> Result<(), StanzaError> {
+    let before = load(call).await?;
+    let now = load_native(call).await?;
     let kept = now.iter().flat_map(|(_, rooms)| rooms);
     let kept: HashSet<&Jid> = kept.map(|(_, room)| &room.jid).collect();
-    let known = before.as_ref().map(bookmarks::of_storage).unwrap_or_default();
+    let known = before.as_ref().map(bookmarks::from_storage).unwrap_or_default();
     let deleted: Vec<&Jid> = known
         .iter()
         .map(|room| &room.jid)
@@ -110,7 +112,7 @@ pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaE
 fn notification(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Notification {
     node.name = ns::OLD_BOOKMARKS.to_owned();
     Notification {
-        node: Node::read(call.bare(), node, &NodeRelation::default()),
+        node: Node::from_stored(call.bare(), node, &NodeRelation::default()),
         event: published(storage),
         audience: Audience::default().into(),
     }
@@ -140,13 +142,13 @@ fn published(storage: Element) -> Event {
 
 /// Updates the XEP-0402 items to match a legacy bookmark list. Unchanged bookmarks trigger no notification, and
 /// extensions unknown to legacy clients are preserved.
-pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, StanzaError> {
-    let before = current(call).await?.map(|(_, rooms)| rooms).unwrap_or_default();
+pub(super) async fn sync_to_pep(call: &Call<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
+    let before = load_native(call).await?.map(|(_, rooms)| rooms).unwrap_or_default();
     let known: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
     // Legacy clients often list a room twice. The last entry wins.
-    let (mut wanted, mut addresses) = (bookmarks::of_storage(storage), HashSet::new());
+    let (mut wanted, mut jids) = (bookmarks::from_storage(storage), HashSet::new());
     wanted.reverse();
-    wanted.retain(|room| addresses.insert(room.jid.clone()));
+    wanted.retain(|room| jids.insert(room.jid.clone()));
 
     let mut changed = Vec::new();
     for mut room in wanted.into_iter().rev() {
@@ -159,30 +161,34 @@ pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, Stan
             });
         }
     }
-    let removed = before.iter().filter(|(_, room)| !addresses.contains(&room.jid));
+    let removed = before.iter().filter(|(_, room)| !jids.contains(&room.jid));
     let (removed, deleted): (Vec<String>, Vec<&Jid>) = removed.map(|(id, room)| (id.clone(), &room.jid)).unzip();
     if changed.is_empty() && removed.is_empty() {
-        return Ok(Done::default());
+        return Ok(Outcome::default());
     }
 
     group_bookmarks::release(call, &deleted).await?;
-    let done = change(call, &changed, &removed).await?;
-    match current(call).await? {
-        Some((node, _)) => Ok(done.with([notification(call, node, storage.clone())])),
+    let done = apply_changes(call, &changed, &removed).await?;
+    match load_native(call).await? {
+        Some((node, _)) => Ok(done.with_notifications([notification(call, node, storage.clone())])),
         None => Ok(done),
     }
 }
 
 /// Publishes the items in `changed` and retracts the IDs in `removed`.
-pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[String]) -> Result<Done, StanzaError> {
-    let mut done = Done::default();
+pub(super) async fn apply_changes(
+    call: &Call<'_>,
+    changed: &[NewItem],
+    removed: &[String],
+) -> Result<Outcome, StanzaError> {
+    let mut done = Outcome::default();
     for changed in changed.chunks(requests::CHANGES_MAX) {
         let request = NodeRequest::Publish {
             node: ns::BOOKMARKS.to_owned(),
             items: changed.to_vec(),
             options: None,
         };
-        done = done.with(requests::handle(call, request).await?.notifications);
+        done = done.with_notifications(requests::handle(call, request).await?.notifications);
     }
     for removed in removed.chunks(requests::CHANGES_MAX) {
         let request = NodeRequest::Retract {
@@ -190,25 +196,25 @@ pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[Stri
             ids: removed.to_vec(),
             notifies: true,
         };
-        done = done.with(requests::handle(call, request).await?.notifications);
+        done = done.with_notifications(requests::handle(call, request).await?.notifications);
     }
     Ok(done)
 }
 
 /// Builds the response for an account with no bookmarks yet. Some clients will not store their first bookmark unless
 /// reading the list succeeds.
-pub(super) fn none(node: &str) -> Done {
+pub(super) fn empty_list(node: &str) -> Outcome {
     let items = Element::new("items", ns::PUBSUB).attr("node", node);
     Element::new("pubsub", ns::PUBSUB).child(items).into()
 }
 
 /// Handles an account's request for the legacy node, which is emulated on top of private XML.
-pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<Done, StanzaError> {
+pub(super) async fn handle_legacy(call: &Call<'_>, request: NodeRequest) -> Result<Outcome, StanzaError> {
     let empty = || Element::new("storage", ns::OLD_BOOKMARKS);
     match request {
         NodeRequest::Items { node, .. } => {
-            let Some(storage) = stored(call).await? else {
-                return Ok(none(&node));
+            let Some(storage) = load(call).await? else {
+                return Ok(empty_list(&node));
             };
             let item = Element::new("item", ns::PUBSUB).attr("id", CURRENT).child(storage);
             let items = Element::new("items", ns::PUBSUB).attr("node", node).child(item);
@@ -219,14 +225,14 @@ pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<
             let payload = items.into_iter().find_map(|item| item.payload);
             let storage = payload.filter(|payload| payload.is("storage", ns::OLD_BOOKMARKS));
             let storage = storage.ok_or(Problem::InvalidPayload)?;
-            let done = set(call, &storage).await?;
+            let done = sync_to_pep(call, &storage).await?;
             store(call, &storage).await?;
             let item = Element::new("item", ns::PUBSUB).attr("id", CURRENT);
             let publish = Element::new("publish", ns::PUBSUB).attr("node", node).child(item);
-            Ok(Done::from(Element::new("pubsub", ns::PUBSUB).child(publish)).with(done.notifications))
+            Ok(Outcome::from(Element::new("pubsub", ns::PUBSUB).child(publish)).with_notifications(done.notifications))
         }
         NodeRequest::Retract { .. } | NodeRequest::Purge { .. } | NodeRequest::Delete { .. } => {
-            let done = set(call, &empty()).await?;
+            let done = sync_to_pep(call, &empty()).await?;
             store(call, &empty()).await?;
             Ok(done)
         }
@@ -239,7 +245,7 @@ pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<
         // The configuration is fixed, so there is nothing to store.
         NodeRequest::SetConfig { form, .. } | NodeRequest::Create { config: form, .. } => {
             check_access(form.as_ref(), Problem::InvalidOptions)?;
-            Ok(Done::default())
+            Ok(Outcome::default())
         }
         _ => Err(unsupported("subscribe")),
     }
@@ -250,7 +256,7 @@ fn check_access(form: Option<&Form>, problem: Problem) -> Result<(), Problem> {
     let Some(form) = form else { return Ok(()) };
     let mut config = known_nodes::config(ns::OLD_BOOKMARKS);
     config
-        .apply(form, Unknown::Ignored)
+        .apply(form, UnknownFields::Ignore)
         .map_err(|_| Problem::InvalidOptions)?;
     if config.access == AccessModel::Whitelist {
         Ok(())

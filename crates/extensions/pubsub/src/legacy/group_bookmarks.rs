@@ -16,19 +16,19 @@ use parking_lot::Mutex;
 use protocol::{
     Element, Jid, StanzaError, ns,
     xep::{
-        bookmarks::{Bookmark, of_storage},
+        bookmarks::{Bookmark, from_storage},
         pubsub::NewItem,
     },
 };
 use router::{Account, Context, Session};
 use storage::{GroupBookmark, GroupRoom, StorageError};
 
-use super::{bookmarks, find, itself};
+use super::{bookmarks, find, owner_actor};
 use crate::{
     call::{Call, storage_error},
     clients::Capabilities,
     engine::Engine,
-    notification::Done,
+    notification::Outcome,
     owner::Owner,
     writer,
 };
@@ -38,7 +38,7 @@ use crate::{
 pub(crate) struct GroupBookmarks {
     /// Whether an update of all online accounts is already queued, so that further group changes can be coalesced into
     /// it.
-    is_due: AtomicBool,
+    is_update_queued: AtomicBool,
     /// Serializes those updates.
     updating: tokio::sync::Mutex<()>,
     /// The server-managed bookmarks that each legacy client has read, keyed by session generation.
@@ -55,7 +55,7 @@ struct Changes {
     /// Rooms that are new or whose title has changed.
     rooms: Vec<ChangedRoom>,
     /// Records for rooms that no longer belong to any of the account's groups.
-    gone: Vec<GroupBookmark>,
+    stale: Vec<GroupBookmark>,
 }
 
 struct ChangedRoom {
@@ -66,13 +66,13 @@ struct ChangedRoom {
 
 /// Updates online accounts' bookmarks in the background after a group or its rooms have changed.
 pub(crate) fn update_online(engine: &Arc<Engine>, cx: &Context) {
-    if engine.group_bookmarks.is_due.swap(true, Ordering::AcqRel) {
+    if engine.group_bookmarks.is_update_queued.swap(true, Ordering::AcqRel) {
         return;
     }
     let (engine, task_cx) = (engine.clone(), cx.clone());
     cx.spawn(async move {
-        let _one_at_a_time = engine.group_bookmarks.updating.lock().await;
-        engine.group_bookmarks.is_due.store(false, Ordering::Release);
+        let _guard = engine.group_bookmarks.updating.lock().await;
+        engine.group_bookmarks.is_update_queued.store(false, Ordering::Release);
         match outdated_accounts(&task_cx).await {
             Ok(accounts) => {
                 for account in &accounts {
@@ -98,7 +98,7 @@ async fn outdated_accounts(cx: &Context) -> Result<Vec<Arc<Account>>, StorageErr
         .map(|session| session.account.clone());
     let mut accounts: Vec<_> = accounts
         .filter(|account| outdated.binary_search(&account.id).is_ok())
-        .filter(|account| writer::of_account(cx, &account.jid) == cx.node())
+        .filter(|account| writer::for_account(cx, &account.jid) == cx.node())
         .collect();
     accounts.sort_by_key(|account| account.id);
     accounts.dedup_by_key(|account| account.id);
@@ -118,13 +118,13 @@ pub(crate) async fn update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Acc
 
 async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) -> Result<(), StanzaError> {
     let changes = Changes::read(cx, account).await?;
-    if changes.rooms.is_empty() && changes.gone.is_empty() {
+    if changes.rooms.is_empty() && changes.stale.is_empty() {
         return Ok(());
     }
 
     let owner = Owner::account(account);
     let _lock = engine.lock(&owner).await;
-    let call = engine.call(cx, &owner, itself(account), None).await?;
+    let call = engine.call(cx, &owner, owner_actor(account), None).await?;
     // Re-read under the lock, since another of the account's clients may have just logged in.
     let done = Changes::read(cx, account).await?.apply(&call).await?;
     for notification in engine.announce(&call, &done.notifications).await.to_own_clients {
@@ -135,30 +135,37 @@ async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) 
 
 impl Changes {
     async fn read(cx: &Context, account: &Account) -> Result<Self, StanzaError> {
-        let (wanted, mut gone) = rooms_and_records(cx, account).await?;
+        let (wanted, mut stale) = rooms_and_records(cx, account).await?;
         let mut rooms = Vec::new();
         for room in wanted {
-            let jid = address(cx, &room);
+            let jid = room_jid(cx, &room);
             // Leave the records untouched while the host has no MUC service.
-            let is_of_room = |record: &GroupBookmark| {
+            let matches_room = |record: &GroupBookmark| {
                 record.room == room.number && jid.as_ref().is_none_or(|jid| jid.as_str() == record.jid)
             };
-            let record = gone.iter().position(is_of_room).map(|index| gone.swap_remove(index));
+            let record = stale
+                .iter()
+                .position(matches_room)
+                .map(|index| stale.swap_remove(index));
             let title = record.as_ref().and_then(|record| record.title.as_ref());
-            if title != Some(&room.title) && let Some(jid) = jid {
+            if title != Some(&room.title)
+                && let Some(jid) = jid
+            {
                 rooms.push(ChangedRoom { room, jid, record });
             }
         }
-        Ok(Self { rooms, gone })
+        Ok(Self { rooms, stale })
     }
 
-    async fn apply(self, call: &Call<'_>) -> Result<Done, StanzaError> {
+    async fn apply(self, call: &Call<'_>) -> Result<Outcome, StanzaError> {
         let (account, records) = (call.account()?.id, call.cx.storage().rooms());
-        let mut items = items(call).await?;
-        let given = self.gone.iter().filter(|record| !record.is_users);
-        let removed: Vec<String> = given.filter_map(|record| Some(items.remove(&record.jid)?.0)).collect();
-        let mut done = bookmarks::change(call, &[], &removed).await?;
-        let gone: Vec<_> = self.gone.iter().map(|record| record.room).collect();
+        let mut items = load_items(call).await?;
+        let managed = self.stale.iter().filter(|record| !record.is_user_managed);
+        let removed: Vec<String> = managed
+            .filter_map(|record| Some(items.remove(&record.jid)?.0))
+            .collect();
+        let mut done = bookmarks::apply_changes(call, &[], &removed).await?;
+        let stale: Vec<_> = self.stale.iter().map(|record| record.room).collect();
 
         let mut free = capacity(call).await?.saturating_sub(items.len());
         let (mut published, mut changed) = (Vec::new(), Vec::new());
@@ -181,20 +188,20 @@ impl Changes {
                 room: room.room.number,
                 jid: room.jid.to_string(),
                 title: None,
-                is_users: item.is_some(),
+                is_user_managed: item.is_some(),
             }));
         }
 
         // Write the records first: if we are interrupted, a bookmark with no record would be mistaken for the user's
         // own.
-        call.stored(records.set_group_bookmarks(account, &changed, &gone).await)?;
-        done = done.with(bookmarks::change(call, &published, &[]).await?.notifications);
-        bookmarks::copy(call, &mut done).await?;
+        call.map_db_err(records.set_group_bookmarks(account, &changed, &stale).await)?;
+        done = done.with_notifications(bookmarks::apply_changes(call, &published, &[]).await?.notifications);
+        bookmarks::sync_to_legacy(call, &mut done).await?;
         for record in &mut changed {
             let room = self.rooms.iter().find(|room| room.room.number == record.room);
             record.title = room.map(|room| room.room.title.clone());
         }
-        call.stored(records.set_group_bookmarks(account, &changed, &[]).await)?;
+        call.map_db_err(records.set_group_bookmarks(account, &changed, &[]).await)?;
         Ok(done)
     }
 }
@@ -203,7 +210,7 @@ impl ChangedRoom {
     /// Returns the item to publish, if any, given the account's existing `item` for this room.
     fn new_item(&self, item: Option<&(String, Bookmark)>) -> Option<NewItem> {
         let name = |title: &str| Some(if title.is_empty() { &self.room.name } else { title }.to_owned());
-        if self.record.as_ref().is_some_and(|record| record.is_users) {
+        if self.record.as_ref().is_some_and(|record| record.is_user_managed) {
             return None;
         }
         let (id, bookmark) = match (self.record.as_ref().and_then(|record| record.title.as_deref()), item) {
@@ -232,32 +239,35 @@ async fn rooms_and_records(
 }
 
 /// Returns a room's JID, or `None` if its host currently has no MUC service.
-fn address(cx: &Context, room: &GroupRoom) -> Option<Jid> {
+fn room_jid(cx: &Context, room: &GroupRoom) -> Option<Jid> {
     if !room.subdomain.is_empty() {
         return Jid::from_parts(Some(&room.name), &format!("{}.{}", room.subdomain, room.host), None).ok();
     }
     let services = cx.services();
-    let (domain, _) = (services.iter()).find(|(domain, service)| service.has_rooms_of(domain, &room.host))?;
+    let (domain, _) = (services.iter()).find(|(domain, service)| service.is_main_room_service(domain, &room.host))?;
     Jid::from_parts(Some(&room.name), domain, None).ok()
 }
 
 /// Loads the account's bookmarks and their item IDs, keyed by room JID. Legacy-only bookmarks are converted to items
 /// first.
-async fn items(call: &Call<'_>) -> Result<HashMap<String, (String, Bookmark)>, StanzaError> {
+async fn load_items(call: &Call<'_>) -> Result<HashMap<String, (String, Bookmark)>, StanzaError> {
     if find(call, ns::BOOKMARKS).await?.is_none()
-        && let Some(storage) = bookmarks::stored(call).await?
+        && let Some(storage) = bookmarks::load(call).await?
     {
-        bookmarks::set(call, &storage).await?;
+        bookmarks::sync_to_pep(call, &storage).await?;
     }
-    let items = bookmarks::current(call).await?.into_iter().flat_map(|(_, items)| items);
+    let items = bookmarks::load_native(call)
+        .await?
+        .into_iter()
+        .flat_map(|(_, items)| items);
     Ok(items.map(|item| (item.1.jid.to_string(), item)).collect())
 }
 
 /// Returns the maximum number of bookmarks the account can have.
 async fn capacity(call: &Call<'_>) -> Result<usize, StanzaError> {
-    let most = call.settings.max_items;
+    let server_max = call.settings.max_items;
     let node = find(call, ns::BOOKMARKS).await?;
-    Ok(node.map_or(most, |node| node.config.max_items.within(most)) as usize)
+    Ok(node.map_or(server_max, |node| node.config.max_items.capped_at(server_max)) as usize)
 }
 
 /// Records that the user deleted these bookmarks. If the user recreates one, it is kept when the group membership ends.
@@ -266,19 +276,19 @@ pub(super) async fn release(call: &Call<'_>, deleted: &[&Jid]) -> Result<(), Sta
         return Ok(());
     }
     let account = call.account()?;
-    for record in given(call.cx, account).await? {
+    for record in managed_records(call.cx, account).await? {
         if deleted.iter().any(|jid| jid.as_str() == record.jid) {
             let rooms = call.cx.storage().rooms();
-            call.stored(rooms.release_group_bookmark(account.id, record.room).await)?;
+            call.map_db_err(rooms.release_group_bookmark(account.id, record.room).await)?;
         }
     }
     Ok(())
 }
 
 /// Returns the records for bookmarks that the server added and the user has not deleted.
-async fn given(cx: &Context, account: &Account) -> Result<Vec<GroupBookmark>, StanzaError> {
+async fn managed_records(cx: &Context, account: &Account) -> Result<Vec<GroupBookmark>, StanzaError> {
     let (_, mut records) = rooms_and_records(cx, account).await?;
-    records.retain(|record| !record.is_users && record.title.is_some());
+    records.retain(|record| !record.is_user_managed && record.title.is_some());
     Ok(records)
 }
 
@@ -286,9 +296,9 @@ async fn given(cx: &Context, account: &Account) -> Result<Vec<GroupBookmark>, St
 /// miss any changes made in between.
 impl GroupBookmarks {
     /// Records which server-managed bookmarks a client is about to read.
-    pub(crate) async fn note_read(&self, cx: &Context, session: &Arc<Session>) -> Result<(), StanzaError> {
-        let given = given(cx, &session.account).await?;
-        self.set_seen(session, given.into_iter().map(|record| record.jid).collect());
+    pub(crate) async fn record_read(&self, cx: &Context, session: &Arc<Session>) -> Result<(), StanzaError> {
+        let managed = managed_records(cx, &session.account).await?;
+        self.set_seen(session, managed.into_iter().map(|record| record.jid).collect());
         Ok(())
     }
 
@@ -314,7 +324,7 @@ impl GroupBookmarks {
 
 /// Reconciles a list written by a legacy client with group changes it has missed: adds the group rooms it has not seen,
 /// and drops those removed since it read the list.
-pub(crate) async fn complete(
+pub(crate) async fn reconcile(
     engine: &Engine,
     call: &Call<'_>,
     session: &Arc<Session>,
@@ -324,19 +334,19 @@ pub(crate) async fn complete(
     if gets_notifications(engine, session) {
         return Ok(list.clone());
     }
-    let given = given(call.cx, &session.account).await?;
-    let given: HashSet<String> = given.into_iter().map(|record| record.jid).collect();
+    let managed = managed_records(call.cx, &session.account).await?;
+    let managed: HashSet<String> = managed.into_iter().map(|record| record.jid).collect();
     let seen = state.seen_by(session);
-    if given.is_empty() && seen.is_empty() {
+    if managed.is_empty() && seen.is_empty() {
         return Ok(list.clone());
     }
 
-    let stored = bookmarks::stored(call).await?;
-    let addresses = |list: &Element| of_storage(list).into_iter().map(|room| room.jid.to_string());
-    let written: HashSet<String> = addresses(list).collect();
-    let current: HashSet<String> = stored.iter().flat_map(addresses).collect();
+    let stored = bookmarks::load(call).await?;
+    let jids = |list: &Element| from_storage(list).into_iter().map(|room| room.jid.to_string());
+    let written: HashSet<String> = jids(list).collect();
+    let current: HashSet<String> = stored.iter().flat_map(jids).collect();
     let is_gone = |jid: &String| seen.contains(jid) && !current.contains(jid);
-    let is_unseen = |jid: &String| given.contains(jid) && !seen.contains(jid) && !written.contains(jid);
+    let is_unseen = |jid: &String| managed.contains(jid) && !seen.contains(jid) && !written.contains(jid);
 
     let kept = list
         .elements()
@@ -344,7 +354,7 @@ pub(crate) async fn complete(
     let added = stored.iter().flat_map(Element::elements);
     let added = added.filter(|part| room_of(part).is_some_and(|jid| is_unseen(&jid)));
     let parts: Vec<&Element> = kept.chain(added).collect();
-    state.set_seen(session, &(&seen | &given) & &written);
+    state.set_seen(session, &(&seen | &managed) & &written);
     Ok(match parts.iter().copied().eq(list.elements()) {
         true => list.clone(),
         false => Element::new("storage", ns::OLD_BOOKMARKS).children_from(parts.into_iter().cloned()),
@@ -353,7 +363,7 @@ pub(crate) async fn complete(
 
 /// Returns whether a client is notified of changes to the legacy bookmarks.
 fn gets_notifications(engine: &Engine, session: &Session) -> bool {
-    let capabilities = session.presence().as_deref().and_then(Capabilities::of);
+    let capabilities = session.presence().as_deref().and_then(Capabilities::from_presence);
     let interests = capabilities.and_then(|capabilities| engine.clients.interests(&session.jid, &capabilities));
     interests.is_some_and(|interests| interests.contains(ns::OLD_BOOKMARKS))
 }

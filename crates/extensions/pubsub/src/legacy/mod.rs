@@ -11,8 +11,8 @@
 
 mod avatar;
 mod bookmarks;
-mod card;
 pub(crate) mod group_bookmarks;
+mod vcard;
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ use crate::{
     call::{Actor, Call},
     engine::Engine,
     node::Node,
-    notification::Done,
+    notification::Outcome,
     owner::Owner,
     requests,
     rights::Action,
@@ -48,15 +48,15 @@ pub(crate) async fn handle(
     call: &Call<'_>,
     request: NodeRequest,
     is_set: bool,
-) -> Result<Done, StanzaError> {
+) -> Result<Outcome, StanzaError> {
     let name = request.node().unwrap_or_default().to_owned();
     if name == ns::OLD_BOOKMARKS && call.actor.is_owner {
-        return bookmarks::handle_old(call, request).await;
+        return bookmarks::handle_legacy(call, request).await;
     }
     // Clear the copy first, because it has no access control once the node is gone.
     if name == ns::VCARD4_NODE && matches!(request, NodeRequest::Delete { .. }) {
         call.read(&name, Action::Manage).await?;
-        card::replace(call, None).await?;
+        vcard::replace(call, None).await?;
     }
     // Subscription requests, which even strangers can send, never affect a copy.
     let is_set = is_set && !matches!(request, NodeRequest::Subscribe { .. } | NodeRequest::Unsubscribe { .. });
@@ -65,44 +65,45 @@ pub(crate) async fn handle(
         Err(StanzaError {
             condition: Condition::ItemNotFound,
             ..
-        }) if lists_rooms && call.actor.is_owner => return Ok(bookmarks::none(&name)),
+        }) if lists_rooms && call.actor.is_owner => return Ok(bookmarks::empty_list(&name)),
         handled => handled?,
     };
 
-    let copied = match name.as_str() {
-        ns::BOOKMARKS if is_set => bookmarks::copy(call, &mut done).await,
-        ns::AVATAR_METADATA if is_set => avatar::copy(engine, call, &mut done).await,
-        ns::VCARD4_NODE if is_set => card::copy(call).await,
+    let synced = match name.as_str() {
+        ns::BOOKMARKS if is_set => bookmarks::sync_to_legacy(call, &mut done).await,
+        ns::AVATAR_METADATA if is_set => avatar::sync_to_legacy(engine, call, &mut done).await,
+        ns::VCARD4_NODE if is_set => vcard::sync_to_legacy(call).await,
         _ => Ok(()),
     };
     // The node has already changed, so its notifications must still go out. The next write will repair the copy.
-    if let Err(error) = copied {
+    if let Err(error) = synced {
         let condition = error.condition.as_str();
         tracing::debug!(target: "pubsub", node = name, condition, "failed to update legacy copy");
     }
     Ok(done)
 }
 
-/// Updates the PEP nodes to match a vCard that is about to be stored. If `is_whole` is set, a missing photo removes the
+/// Updates the PEP nodes to match a vCard that is about to be stored. If `is_complete` is set, a missing photo removes the
 /// avatar.
-pub(crate) async fn set_card(
+pub(crate) async fn set_vcard(
     engine: &Engine,
     call: &Call<'_>,
     card: &Element,
-    is_whole: bool,
-) -> Result<Done, StanzaError> {
-    let mut done = avatar::set(engine, call, card, is_whole).await?;
-    done.notifications.extend(card::set(call, card).await?.notifications);
+    is_complete: bool,
+) -> Result<Outcome, StanzaError> {
+    let mut done = avatar::sync_to_pep(engine, call, card, is_complete).await?;
+    done.notifications
+        .extend(vcard::sync_to_pep(call, card).await?.notifications);
     Ok(done)
 }
 
 /// Strips a vCard down to the parts whose PEP nodes the sender may read. Returns `None` if nothing is visible.
-pub(crate) async fn visible_card(call: &Call<'_>, card: Element) -> Result<Option<Element>, StanzaError> {
+pub(crate) async fn visible_vcard(call: &Call<'_>, card: Element) -> Result<Option<Element>, StanzaError> {
     let photo = match card.find("PHOTO", ns::VCARD) {
         Some(photo) if avatar::may_read(call).await? => Some(photo.clone()),
         _ => None,
     };
-    Ok(match (shows_names(call).await?, photo) {
+    Ok(match (may_read_profile(call).await?, photo) {
         (true, Some(_)) => Some(card),
         (true, None) => Some(with_photo(card, None)),
         (false, photo) => photo.map(|photo| Element::new("vCard", ns::VCARD).child(photo)),
@@ -110,7 +111,7 @@ pub(crate) async fn visible_card(call: &Call<'_>, card: Element) -> Result<Optio
 }
 
 /// Returns whether the sender may see the vCard fields other than the photo.
-pub(crate) async fn shows_names(call: &Call<'_>) -> Result<bool, StanzaError> {
+pub(crate) async fn may_read_profile(call: &Call<'_>) -> Result<bool, StanzaError> {
     let Some(node) = find(call, ns::VCARD4_NODE).await? else {
         return Ok(true);
     };
@@ -129,13 +130,13 @@ fn has_expired(node: &Node) -> bool {
 /// Looks up a node without checking access.
 async fn find(call: &Call<'_>, name: &str) -> Result<Option<Node>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
-    let found = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
-    Ok(found.map(|(stored, relation)| Node::read(call.bare(), stored, &relation)))
+    let found = call.map_db_err(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
+    Ok(found.map(|(stored, relation)| Node::from_stored(call.bare(), stored, &relation)))
 }
 
 /// Updates the PEP node to match bookmarks that are about to be stored as private XML.
-pub(crate) async fn set_bookmarks(call: &Call<'_>, storage: &Element) -> Result<Done, StanzaError> {
-    bookmarks::set(call, storage).await
+pub(crate) async fn set_bookmarks(call: &Call<'_>, storage: &Element) -> Result<Outcome, StanzaError> {
+    bookmarks::sync_to_pep(call, storage).await
 }
 
 /// Prepares an account at login: caches its avatar hash and creates PEP nodes for data that exists only in legacy form,
@@ -156,30 +157,30 @@ pub(crate) async fn prepare(
         .as_ref()
         .and_then(|xml| tree::parse(xml, "").ok());
     let must_convert_card = card.is_some_and(|card| {
-        let lacks_picture = data.avatar_config.is_none() && Avatar::of_vcard(&card).is_some();
-        lacks_picture || !data.has_vcard_node && !vcard4::to_new(&card, None).nodes.is_empty()
+        let lacks_avatar = data.avatar_config.is_none() && Avatar::from_vcard(&card).is_some();
+        lacks_avatar || !data.has_vcard_node && !vcard4::to_vcard4(&card, None).nodes.is_empty()
     });
     if !must_convert_card && !data.has_only_old_bookmarks {
         return Ok(());
     }
 
     let owner = Owner::account(account);
-    let call = engine.call(cx, &owner, itself(account), None).await?;
+    let call = engine.call(cx, &owner, owner_actor(account), None).await?;
     // Re-read the legacy data under the lock, since another of the account's clients may have just changed it.
     let _lock = engine.lock(&owner).await;
     if data.has_only_old_bookmarks
-        && let Some(storage) = bookmarks::stored(&call).await?
+        && let Some(storage) = bookmarks::load(&call).await?
     {
-        bookmarks::set(&call, &storage).await?;
+        bookmarks::sync_to_pep(&call, &storage).await?;
     }
-    if must_convert_card && let Some(card) = card::stored(&call).await? {
-        set_card(engine, &call, &card, false).await?;
+    if must_convert_card && let Some(card) = vcard::load(&call).await? {
+        set_vcard(engine, &call, &card, false).await?;
     }
     Ok(())
 }
 
 /// Returns the actor for a request made on the account's own behalf.
-pub(crate) fn itself(account: &Account) -> Actor {
+pub(crate) fn owner_actor(account: &Account) -> Actor {
     Actor {
         jid: account.jid.clone(),
         is_account: true,
@@ -191,17 +192,17 @@ pub(crate) fn itself(account: &Account) -> Actor {
 /// Returns the payload of a node's last item, if any.
 async fn last_payload(call: &Call<'_>, name: &str) -> Result<Option<Element>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
-    let Some((node, _)) = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)? else {
+    let Some((node, _)) = call.map_db_err(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)? else {
         return Ok(None);
     };
-    let items = call.stored(pubsub.items(&node, ItemStart::Before(i64::MAX), 1).await)?;
+    let items = call.map_db_err(pubsub.items(&node, ItemStart::Before(i64::MAX), 1).await)?;
     Ok(items.first().and_then(|item| tree::parse(&item.payload, "").ok()))
 }
 
 /// Publishes an item on the account's behalf. A newly created node gets open access if vCards are public.
-async fn publish(call: &Call<'_>, name: &str, id: &str, payload: Element) -> Result<Done, StanzaError> {
+async fn publish(call: &Call<'_>, name: &str, id: &str, payload: Element) -> Result<Outcome, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
-    let existing = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
+    let existing = call.map_db_err(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
     let is_open = existing.is_none() && call.settings.has_public_cards;
     let item = NewItem {
         id: Some(id.to_owned()),

@@ -8,19 +8,19 @@ use protocol::{
 };
 use storage::{PubsubAffiliation, PubsubChange, PubsubSubscription};
 
-use super::{check_address, check_entries, subscribe::about};
-use crate::{call::Call, node::Node, notification::Done, rights::Action};
+use super::{check_entries, check_jid_length, subscribe::subscription_notice};
+use crate::{call::Call, node::Node, notification::Outcome, rights::Action};
 
 /// Maximum number of affiliations per node.
 const AFFILIATIONS_MAX: usize = 10_000;
 
 /// Lists the sender's affiliations, optionally limited to one node (§5.7).
-pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, StanzaError> {
+pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Outcome, StanzaError> {
     let rows = match call.owner.jid.as_str() == call.bare() {
-        true => of_account(call).await?,
+        true => implicit_affiliations(call).await?,
         false => {
             let pubsub = call.cx.storage().pubsub();
-            call.stored(pubsub.affiliations_of(&call.owner.stored.jid, call.bare()).await)?
+            call.map_db_err(pubsub.affiliations_of(&call.owner.stored.jid, call.bare()).await)?
         }
     };
     if rows.is_empty() && call.is_stranger() {
@@ -39,14 +39,14 @@ pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, Sta
 }
 
 /// Synthesizes an account's owner affiliations with its PEP nodes, which are not stored in the database.
-async fn of_account(call: &Call<'_>) -> Result<Vec<PubsubAffiliation>, StanzaError> {
-    const STEP: u32 = 200;
+async fn implicit_affiliations(call: &Call<'_>) -> Result<Vec<PubsubAffiliation>, StanzaError> {
+    const BATCH_SIZE: u32 = 200;
     let (pubsub, mut rows, mut after) = (call.cx.storage().pubsub(), Vec::new(), String::new());
     loop {
-        let nodes = call.stored(pubsub.nodes(call.bare(), call.bare(), &after, STEP).await)?;
+        let nodes = call.map_db_err(pubsub.nodes(call.bare(), call.bare(), &after, BATCH_SIZE).await)?;
         rows.extend(nodes.iter().map(|(node, _)| owner(&node.name, call.bare())));
         match nodes.last() {
-            Some((last, _)) if nodes.len() == STEP as usize => last.name.clone_into(&mut after),
+            Some((last, _)) if nodes.len() == BATCH_SIZE as usize => last.name.clone_into(&mut after),
             _ => return Ok(rows),
         }
     }
@@ -61,10 +61,10 @@ fn owner(node: &str, jid: &str) -> PubsubAffiliation {
 }
 
 /// Lists a node's affiliations, including the implicit owner of a PEP node (§8.9.1).
-pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
+pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Outcome, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
-    let mut rows = call.stored(call.cx.storage().pubsub().affiliations(&node.stored).await)?;
+    let mut rows = call.map_db_err(call.cx.storage().pubsub().affiliations(&node.stored).await)?;
     if !call.owner.is_service() {
         rows.retain(|row| row.jid != call.owner.jid.as_str());
         rows.insert(0, owner(name, call.owner.jid.as_str()));
@@ -81,31 +81,35 @@ pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError
 }
 
 /// Modifies affiliations atomically (§8.9.2). Outcasts also lose their subscriptions.
-pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliation)>) -> Result<Done, StanzaError> {
+pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliation)>) -> Result<Outcome, StanzaError> {
     check_entries(changes.len())?;
-    let mut change = call.change().await?;
+    let mut change = call.begin().await?;
     let node = call.node(&mut change, name, Action::Manage).await?;
     let mut subscriptions: HashMap<String, Vec<Subscription>> = HashMap::new();
-    for row in call.stored(change.subscriptions(&node.stored).await)? {
+    for row in call.map_db_err(change.subscriptions(&node.stored).await)? {
         if let Ok(address) = row.jid.parse::<Jid>() {
             let own = subscriptions.entry(address.bare_str().to_owned()).or_default();
-            own.push(Subscription { address, row });
+            own.push(Subscription { jid: address, row });
         }
     }
 
-    let mut done = Done::default();
+    let mut done = Outcome::default();
     for (jid, affiliation) in changes {
-        let stored = if affiliation == Affiliation::None { None } else { Some(affiliation.as_str()) };
+        let stored = if affiliation == Affiliation::None {
+            None
+        } else {
+            Some(affiliation.as_str())
+        };
         if stored.is_some() {
-            check_address(jid.bare_str())?;
+            check_jid_length(jid.bare_str())?;
         }
-        call.stored(change.affiliate(&node.stored, jid.bare_str(), stored).await)?;
+        call.map_db_err(change.affiliate(&node.stored, jid.bare_str(), stored).await)?;
         let own = subscriptions.get(jid.bare_str()).map(Vec::as_slice);
         done.messages
-            .extend(settle(call, &mut change, &node, own.unwrap_or_default(), affiliation).await?);
+            .extend(update_subscriptions(call, &mut change, &node, own.unwrap_or_default(), affiliation).await?);
     }
 
-    let rows = call.stored(change.affiliations(&node.stored).await)?;
+    let rows = call.map_db_err(change.affiliations(&node.stored).await)?;
     if rows.len() > AFFILIATIONS_MAX {
         let text = format!("a node can have at most {AFFILIATIONS_MAX} affiliations");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text));
@@ -123,14 +127,14 @@ pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliat
 
 /// A stored subscription with its parsed JID.
 struct Subscription {
-    address: Jid,
+    jid: Jid,
     row: PubsubSubscription,
 }
 
 /// Updates an entity's subscriptions to match its new affiliation (§8.7), and returns the notices to send.
 ///
 /// Pending subscriptions are approved if the entity can now read the node, and an outcast loses all of them.
-async fn settle(
+async fn update_subscriptions(
     call: &Call<'_>,
     change: &mut PubsubChange,
     node: &Node,
@@ -143,20 +147,20 @@ async fn settle(
         Affiliation::None | Affiliation::PublishOnly => return Ok(Vec::new()),
     };
     let mut messages = Vec::new();
-    for Subscription { address, row } in own.iter().filter(|own| own.row.state != state.as_str()) {
+    for Subscription { jid, row } in own.iter().filter(|own| own.row.state != state.as_str()) {
         match state {
             SubscriptionState::None => {
-                call.stored(change.unsubscribe(&node.stored, &row.jid).await)?;
+                call.map_db_err(change.unsubscribe(&node.stored, &row.jid).await)?;
             }
             _ => {
                 let row = PubsubSubscription {
                     state: state.as_str().to_owned(),
                     ..row.clone()
                 };
-                call.stored(change.subscribe(&node.stored, address.bare_str(), &row).await)?;
+                call.map_db_err(change.subscribe(&node.stored, jid.bare_str(), &row).await)?;
             }
         }
-        messages.push(about(&call.owner.jid, address, node.name(), address, state));
+        messages.push(subscription_notice(&call.owner.jid, jid, node.name(), jid, state));
     }
     Ok(messages)
 }

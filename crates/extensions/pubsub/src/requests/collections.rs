@@ -26,19 +26,23 @@ const DEPTH_MAX: usize = 8;
 
 /// Looks up a prospective parent collection and checks that the sender may add a child to it. Returns `None` for an
 /// empty name.
-pub(super) async fn find(call: &Call<'_>, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
+pub(super) async fn find_for_new_child(
+    call: &Call<'_>,
+    change: &mut PubsubChange,
+    name: &str,
+) -> Result<Option<Node>, StanzaError> {
     if name.is_empty() {
         return Ok(None);
     }
     let collection = call.find(change, name).await?.ok_or(Condition::ItemNotFound)?;
     if collection.config.kind != NodeKind::Collection {
-        return Err(impossible("this node is not a collection"));
+        return Err(invalid_change("this node is not a collection"));
     }
     if collection.config.children_policy == ChildrenPolicy::Owners {
         call.check(Action::Manage, &collection)?;
     }
-    let children = call.stored(change.count_children(&collection.stored).await)?;
-    if children >= u64::from(collection.config.children_max.within(CHILDREN_MAX)) {
+    let children = call.map_db_err(change.count_children(&collection.stored).await)?;
+    if children >= u64::from(collection.config.children_max.capped_at(CHILDREN_MAX)) {
         return Err(Problem::MaxNodesExceeded.into());
     }
     Ok(Some(collection))
@@ -51,20 +55,20 @@ pub(super) async fn check_is_tree(
     node: &Node,
     collection: &Node,
 ) -> Result<(), StanzaError> {
-    let mut above = Some(collection.stored.clone());
+    let mut ancestor = Some(collection.stored.clone());
     for _ in 0..DEPTH_MAX {
-        let Some(next) = above else { return Ok(()) };
+        let Some(next) = ancestor else { return Ok(()) };
         if next.number() == node.stored.number() {
             break;
         }
-        above = call.stored(change.parent(&next).await)?;
+        ancestor = call.map_db_err(change.parent(&next).await)?;
     }
     let text = "a collection cannot contain itself or exceed the maximum nesting depth";
-    Err(impossible(text))
+    Err(invalid_change(text))
 }
 
 /// Builds the error for an invalid change to a collection.
-pub(super) fn impossible(text: &'static str) -> StanzaError {
+pub(super) fn invalid_change(text: &'static str) -> StanzaError {
     let mut error = StanzaError::from(Problem::ImpossibleCollection);
     error.text = Some(text.into());
     error
@@ -97,12 +101,16 @@ async fn notification(
     event: Event,
 ) -> Result<Option<Notification>, StanzaError> {
     let Some(node) = collection else { return Ok(None) };
-    let audience = call.stored(Audience::read(change, &node).await)?;
+    let audience = call.map_db_err(Audience::read(change, &node).await)?;
     Ok(Some(Notification { node, event, audience }))
 }
 
 /// Looks up a collection without checking access. Returns `None` for an empty name.
-pub(super) async fn named(call: &Call<'_>, change: &mut PubsubChange, name: &str) -> Result<Option<Node>, StanzaError> {
+pub(super) async fn lookup(
+    call: &Call<'_>,
+    change: &mut PubsubChange,
+    name: &str,
+) -> Result<Option<Node>, StanzaError> {
     match name {
         "" => Ok(None),
         name => call.find(change, name).await,
@@ -114,7 +122,7 @@ pub(super) async fn children_field(call: &Call<'_>, node: &Node) -> Result<Optio
     if node.config.kind != NodeKind::Collection {
         return Ok(None);
     }
-    let children = call.stored(call.cx.storage().pubsub().children(&node.stored, CHILDREN_MAX).await)?;
+    let children = call.map_db_err(call.cx.storage().pubsub().children(&node.stored, CHILDREN_MAX).await)?;
     let names = children.into_iter().map(|child| child.name);
     let field = Field::new(CHILDREN, FieldKind::TextMulti).label("Nodes in the collection");
     Ok(Some(field.values_from(names)))
@@ -142,36 +150,36 @@ pub(super) async fn set_children(
         .map(String::as_str)
         .filter(|name| !name.is_empty())
         .collect();
-    let had: BTreeSet<&str> = before.iter().map(|child| child.name.as_str()).collect();
-    let changed = wanted.symmetric_difference(&had).count();
+    let current: BTreeSet<&str> = before.iter().map(|child| child.name.as_str()).collect();
+    let changed = wanted.symmetric_difference(&current).count();
     if changed == 0 {
         return Ok(notifications);
     }
     check_changes(changed)?;
 
-    let audience = call.stored(Audience::read(change, collection).await)?;
+    let audience = call.map_db_err(Audience::read(change, collection).await)?;
     let notification = |event| Notification {
         node: collection.clone(),
         event,
         audience: audience.clone(),
     };
-    for name in had.difference(&wanted) {
+    for name in current.difference(&wanted) {
         let Some(child) = call.find(change, name).await? else {
             continue;
         };
-        call.stored(change.configure(&child.stored, &child.stored.config, None).await)?;
+        call.map_db_err(change.configure(&child.stored, &child.stored.config, None).await)?;
         notifications.push(notification(Event::Dissociated((*name).to_owned())));
     }
-    for name in wanted.difference(&had) {
+    for name in wanted.difference(&current) {
         let child = call.node(change, name, Action::Manage).await?;
         check_is_tree(call, change, &child, collection).await?;
-        find(call, change, collection.name()).await?;
-        let old = named(call, change, &child.config.collection).await?;
+        find_for_new_child(call, change, collection.name()).await?;
+        let old = lookup(call, change, &child.config.collection).await?;
         notifications.extend(dissociated(call, change, old, name).await?);
         let stored = change
             .configure(&child.stored, &child.stored.config, Some(&collection.stored))
             .await;
-        call.stored(stored)?;
+        call.map_db_err(stored)?;
         notifications.push(notification(Event::Associated((*name).to_owned())));
     }
     Ok(notifications)

@@ -15,21 +15,21 @@ use super::{CHANGES_MAX, collections, create};
 use crate::{
     call::Call,
     node::{Node, base_config},
-    notification::{Audience, Done, Notification},
+    notification::{Audience, Notification, Outcome},
     rights::Action,
 };
 
 /// Returns a node's configuration form (§8.2.1).
-pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
+pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Outcome, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let mut form = node.config.to_form(FormKind::Form);
     form.fields.extend(collections::children_field(call, &node).await?);
     let configure = Element::new("configure", ns::PUBSUB_OWNER).attr("node", name);
-    Ok(owner_answer(configure.child(form.to_element())).into())
+    Ok(owner_response(configure.child(form.to_element())).into())
 }
 
 /// Returns the default configuration for new nodes (§8.3).
-pub(super) fn default(call: &Call<'_>, kind: NodeKind) -> Result<Done, StanzaError> {
+pub(super) fn default(call: &Call<'_>, kind: NodeKind) -> Result<Outcome, StanzaError> {
     if call.is_stranger() {
         return Err(Condition::ItemNotFound.into());
     }
@@ -38,41 +38,43 @@ pub(super) fn default(call: &Call<'_>, kind: NodeKind) -> Result<Done, StanzaErr
         ..base_config(&call.owner.stored.jid)
     };
     let form = config.to_form(FormKind::Form).to_element();
-    Ok(owner_answer(Element::new("default", ns::PUBSUB_OWNER).child(form)).into())
+    Ok(owner_response(Element::new("default", ns::PUBSUB_OWNER).child(form)).into())
 }
 
-fn owner_answer(content: Element) -> Element {
+fn owner_response(content: Element) -> Element {
     Element::new("pubsub", ns::PUBSUB_OWNER).child(content)
 }
 
 /// Applies a submitted configuration form (§8.2.4). Does nothing if `form` is `None`.
-pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Result<Done, StanzaError> {
+pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Result<Outcome, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
-    let Some(form) = form else { return Ok(Done::default()) };
+    let Some(form) = form else {
+        return Ok(Outcome::default());
+    };
     let children = match node.config.kind {
         NodeKind::Collection => {
             let pubsub = call.cx.storage().pubsub();
-            call.stored(pubsub.children(&node.stored, u32::MAX).await)?
+            call.map_db_err(pubsub.children(&node.stored, u32::MAX).await)?
         }
         NodeKind::Leaf => Vec::new(),
     };
 
-    let mut change = call.change().await?;
+    let mut change = call.begin().await?;
     let mut node = call.node(&mut change, name, Action::Manage).await?;
     let before = node.config.clone();
     create::apply(&mut node.config, form)?;
     create::check_config(call, name, &node.config)?;
     if node.config.kind != before.kind {
-        return Err(collections::impossible("the node type cannot be changed"));
+        return Err(collections::invalid_change("the node type cannot be changed"));
     }
 
     let mut notifications = Vec::new();
-    let old = collections::named(call, &mut change, &before.collection).await?;
+    let old = collections::lookup(call, &mut change, &before.collection).await?;
     let new = match node.config.collection == before.collection {
         true => old,
         false => {
             notifications.extend(collections::dissociated(call, &mut change, old, name).await?);
-            let new = collections::find(call, &mut change, &node.config.collection).await?;
+            let new = collections::find_for_new_child(call, &mut change, &node.config.collection).await?;
             if let Some(new) = &new {
                 collections::check_is_tree(call, &mut change, &node, new).await?;
             }
@@ -83,14 +85,14 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
 
     let stored = node.config.to_stored(&base_config(&call.owner.stored.jid));
     let parent = new.as_ref().map(|collection| &collection.stored);
-    call.stored(change.configure(&node.stored, &stored, parent).await)?;
+    call.map_db_err(change.configure(&node.stored, &stored, parent).await)?;
     notifications.extend(collections::set_children(call, &mut change, &node, &children, form).await?);
     if node.config.item_expire != before.item_expire {
-        call.stored(change.set_lifetime(&node.stored, lifetime(&node.config)).await)?;
+        call.map_db_err(change.set_lifetime(&node.stored, lifetime(&node.config)).await)?;
     }
-    notifications.extend(remove_surplus(call, &mut change, &node).await?);
+    notifications.extend(trim_items(call, &mut change, &node).await?);
     if node.config.notifies_config {
-        let audience = call.stored(Audience::read(&mut change, &node).await)?;
+        let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
         let form = node
             .config
             .delivers_payloads
@@ -102,23 +104,19 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
         });
     }
     call.commit(change).await?;
-    Ok(Done::default().with(notifications))
+    Ok(Outcome::default().with_notifications(notifications))
 }
 
 /// Removes the oldest items if the node's item limit was lowered. Returns retraction notifications for at most
 /// `CHANGES_MAX` of the newest removed items.
-async fn remove_surplus(
-    call: &Call<'_>,
-    change: &mut PubsubChange,
-    node: &Node,
-) -> Result<Vec<Notification>, StanzaError> {
-    let most = stored_items(&node.config, call.settings.max_items);
-    let removed = call.stored(change.trim(&node.stored, most).await)?;
+async fn trim_items(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<Vec<Notification>, StanzaError> {
+    let capacity = item_capacity(&node.config, call.settings.max_items);
+    let removed = call.map_db_err(change.trim(&node.stored, capacity).await)?;
     let is_silent = !node.config.notifies_retract || node.config.node_full == NodeFull::DiscardOldest;
     if removed.is_empty() || is_silent {
         return Ok(Vec::new());
     }
-    let audience = call.stored(Audience::read(change, node).await)?;
+    let audience = call.map_db_err(Audience::read(change, node).await)?;
     let notifications = removed.into_iter().take(CHANGES_MAX).map(|id| Notification {
         node: node.clone(),
         event: Event::Retracted(id),
@@ -136,9 +134,9 @@ pub(super) fn lifetime(config: &NodeConfig) -> Option<Duration> {
 }
 
 /// Returns how many items a node retains. A non-persistent node still keeps its last item for new subscribers.
-pub(super) fn stored_items(config: &NodeConfig, most: u32) -> u32 {
+pub(super) fn item_capacity(config: &NodeConfig, server_max: u32) -> u32 {
     match config.persists_items {
-        true => config.max_items.within(most),
+        true => config.max_items.capped_at(server_max),
         false => 1,
     }
 }

@@ -5,7 +5,7 @@ use protocol::{
     xep::{
         data_forms::Form,
         pubsub::{
-            AccessModel, Affiliation, NodeConfig, NodeKind, Problem, SubscriptionState, Unknown, known_nodes,
+            AccessModel, Affiliation, NodeConfig, NodeKind, Problem, SubscriptionState, UnknownFields, known_nodes,
             unsupported,
         },
     },
@@ -16,12 +16,12 @@ use super::collections;
 use crate::{
     call::Call,
     node::{Node, base_config},
-    notification::{Done, Notification},
+    notification::{Notification, Outcome},
     random_id,
 };
 
 /// Creates a node, generating a name if none is given (an instant node).
-pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&Form>) -> Result<Done, StanzaError> {
+pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&Form>) -> Result<Outcome, StanzaError> {
     check_may_create(call)?;
     let is_instant = name.is_none();
     let name = name.unwrap_or_else(random_id);
@@ -30,21 +30,21 @@ pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&For
         apply(&mut config, form)?;
     }
 
-    let mut change = call.change().await?;
+    let mut change = call.begin().await?;
     let (node, notifications) = create(call, &mut change, &name, config).await?;
     call.commit(change).await?;
 
     let create = Element::new("create", ns::PUBSUB).attr("node", node.name());
-    let answer = is_instant.then(|| Element::new("pubsub", ns::PUBSUB).child(create));
-    Ok(Done {
-        answer,
-        ..Done::default()
+    let response = is_instant.then(|| Element::new("pubsub", ns::PUBSUB).child(create));
+    Ok(Outcome {
+        response,
+        ..Outcome::default()
     }
-    .with(notifications))
+    .with_notifications(notifications))
 }
 
 /// Auto-creates a PEP node on first publish, using the publish options as its configuration.
-pub(super) async fn automatically(
+pub(super) async fn auto_create(
     call: &Call<'_>,
     change: &mut PubsubChange,
     name: &str,
@@ -55,7 +55,7 @@ pub(super) async fn automatically(
     }
     let mut config = new_config(call, name);
     if let Some(options) = options {
-        let applied = config.apply(options, Unknown::Refused);
+        let applied = config.apply(options, UnknownFields::Reject);
         applied.map_err(|_| Problem::InvalidOptions)?;
     }
     let (node, _) = create(call, change, name, config).await?;
@@ -66,7 +66,7 @@ pub(super) async fn automatically(
 fn check_may_create(call: &Call<'_>) -> Result<(), StanzaError> {
     match call.actor.is_owner || (call.owner.is_service() && call.actor.is_account) {
         true => Ok(()),
-        false => Err(call.refusal(Condition::Forbidden)),
+        false => Err(call.deny(Condition::Forbidden)),
     }
 }
 
@@ -80,7 +80,7 @@ pub(super) fn new_config(call: &Call<'_>, name: &str) -> NodeConfig {
 
 /// Applies a submitted form to `config`, ignoring unknown fields.
 pub(super) fn apply(config: &mut NodeConfig, form: &Form) -> Result<(), StanzaError> {
-    let applied = config.apply(form, Unknown::Ignored);
+    let applied = config.apply(form, UnknownFields::Ignore);
     applied.map_err(|bad| {
         let text = format!("invalid value for field {}", bad.0);
         StanzaError::with_text(Condition::NotAcceptable, text)
@@ -112,7 +112,7 @@ async fn create(
 ) -> Result<(Node, Option<Notification>), StanzaError> {
     check_config(call, name, &config)?;
     let creator = call.bare();
-    let usage = call.stored(change.usage(creator).await)?;
+    let usage = call.map_db_err(change.usage(creator).await)?;
     if usage.nodes >= u64::from(call.settings.max_nodes) {
         return Err(StanzaError::with_text(
             Condition::PolicyViolation,
@@ -120,14 +120,14 @@ async fn create(
         ));
     }
 
-    let collection = collections::find(call, change, &config.collection).await?;
+    let collection = collections::find_for_new_child(call, change, &config.collection).await?;
     let stored = config.to_stored(&base_config(&call.owner.stored.jid));
     let parent = collection.as_ref().map(|collection| &collection.stored);
-    let created = call.stored(change.create(name, creator, &stored, parent).await)?;
+    let created = call.map_db_err(change.create(name, creator, &stored, parent).await)?;
     let stored = created.ok_or(Condition::Conflict)?;
     if call.owner.is_service() {
         let owner = Affiliation::Owner.as_str();
-        call.stored(change.affiliate(&stored, creator, Some(owner)).await)?;
+        call.map_db_err(change.affiliate(&stored, creator, Some(owner)).await)?;
     }
 
     let node = Node {

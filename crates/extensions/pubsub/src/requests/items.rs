@@ -11,9 +11,9 @@ use protocol::{
 use storage::{ItemStart, PubsubItem};
 
 use crate::{
-    call::{ANSWER_BYTES, Call},
+    call::{Call, RESPONSE_BYTES_MAX},
     node::Node,
-    notification::Done,
+    notification::Outcome,
     rights::Action,
 };
 
@@ -21,12 +21,12 @@ use crate::{
 const ITEMS_MAX: u32 = 1_000;
 /// Size of the markup that wraps each item.
 const TAGS_BYTES: usize = 40;
-/// Factor by which a response's parsed payload trees may exceed [`Call::answer_bytes`].
+/// Factor by which a response's parsed payload trees may exceed [`Call::response_bytes_max`].
 const TREE_FACTOR: usize = 6;
 /// Number of items fetched per query when a node is too large to load in full.
-const STEP: u32 = 16;
+const ITEM_BATCH_SIZE: u32 = 16;
 /// Number of IDs looked up per query.
-const IDS_AT_ONCE: usize = 8;
+const ID_BATCH_SIZE: usize = 8;
 /// Maximum number of IDs per request.
 const IDS_MAX: usize = 1_000;
 
@@ -37,7 +37,7 @@ pub(super) async fn run(
     ids: &[String],
     max_items: Option<u32>,
     page: Option<PageRequest>,
-) -> Result<Done, StanzaError> {
+) -> Result<Outcome, StanzaError> {
     let mut node = call.read(name, Action::Read).await?;
     if node.config.kind == NodeKind::Collection {
         return Err(unsupported("retrieve-items"));
@@ -57,20 +57,20 @@ pub(super) async fn run(
 
     // §6.5.4: the response must indicate when the list is truncated.
     let wanted = node.stored.items.min(max_items.map_or(u64::MAX, u64::from));
-    let is_cut = ids.is_empty() && (items.len() as u64) < wanted;
-    let info = (is_paged || is_cut).then(|| page_info(&node, &page, &items));
+    let is_truncated = ids.is_empty() && (items.len() as u64) < wanted;
+    let info = (is_paged || is_truncated).then(|| page_info(&node, &page, &items));
     let elements = items
         .into_iter()
-        .map(|item| published(&node.config, item).to_element(ns::PUBSUB));
+        .map(|item| to_published_item(&node.config, item).to_element(ns::PUBSUB));
     let list = Element::new("items", ns::PUBSUB)
         .attr("node", name)
         .children_from(elements);
-    let answer = Element::new("pubsub", ns::PUBSUB).child(list);
-    Ok(answer.children_from(info.iter().map(PageInfo::to_element)).into())
+    let response = Element::new("pubsub", ns::PUBSUB).child(list);
+    Ok(response.children_from(info.iter().map(PageInfo::to_element)).into())
 }
 
 /// Converts a stored item to its wire representation.
-pub(crate) fn published(config: &NodeConfig, item: PubsubItem) -> PublishedItem {
+pub(crate) fn to_published_item(config: &NodeConfig, item: PubsubItem) -> PublishedItem {
     PublishedItem {
         id: item.id,
         publisher: (config.item_reply == ItemReply::Publisher).then_some(item.publisher),
@@ -99,7 +99,7 @@ async fn find(
 }
 
 async fn position(call: &Call<'_>, node: &Node, id: &str) -> Result<i64, StanzaError> {
-    let found = call.stored(call.cx.storage().pubsub().position(&node.stored, id).await)?;
+    let found = call.map_db_err(call.cx.storage().pubsub().position(&node.stored, id).await)?;
     found.ok_or_else(|| Condition::ItemNotFound.into())
 }
 
@@ -110,10 +110,10 @@ async fn by_ids(call: &Call<'_>, node: &Node, ids: &[String]) -> Result<Vec<Pubs
     }
     let pubsub = call.cx.storage().pubsub();
     let mut items = Vec::new();
-    for ids in ids.chunks(IDS_AT_ONCE) {
-        items.extend(call.stored(pubsub.items_by_id(&node.stored, ids).await)?);
+    for ids in ids.chunks(ID_BATCH_SIZE) {
+        items.extend(call.map_db_err(pubsub.items_by_id(&node.stored, ids).await)?);
         // An explicit list cannot be truncated, so allow twice the usual size.
-        if items.len() > 1 && size(&items) > call.answer_bytes() * 2 {
+        if items.len() > 1 && size(&items) > call.response_bytes_max() * 2 {
             let text = "these items are too large for one response; request fewer at a time";
             return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
         }
@@ -130,13 +130,17 @@ async fn by_position(
     mut start: ItemStart,
     limit: u32,
 ) -> Result<Vec<PubsubItem>, StanzaError> {
-    let is_small = node.stored.bytes <= ANSWER_BYTES as u64;
+    let is_small = node.stored.bytes <= RESPONSE_BYTES_MAX as u64;
     let mut items: Vec<PubsubItem> = Vec::new();
     loop {
-        let rest = limit.saturating_sub(u32::try_from(items.len()).unwrap_or(u32::MAX));
-        let step = if is_small { rest } else { rest.min(STEP) };
-        let found = call.stored(call.cx.storage().pubsub().items(&node.stored, start, step).await)?;
-        let is_last = found.len() < step as usize || step == rest;
+        let remaining = limit.saturating_sub(u32::try_from(items.len()).unwrap_or(u32::MAX));
+        let batch_size = if is_small {
+            remaining
+        } else {
+            remaining.min(ITEM_BATCH_SIZE)
+        };
+        let found = call.map_db_err(call.cx.storage().pubsub().items(&node.stored, start, batch_size).await)?;
+        let is_last = found.len() < batch_size as usize || batch_size == remaining;
         match start {
             ItemStart::Before(_) => drop(items.splice(..0, found)),
             ItemStart::After(_) | ItemStart::Skip(_) => items.extend(found),
@@ -144,10 +148,10 @@ async fn by_position(
         let (Some(first), Some(last)) = (items.first(), items.last()) else {
             return Ok(items);
         };
-        let is_too_large = size(&items) > call.answer_bytes();
+        let is_too_large = size(&items) > call.response_bytes_max();
         if is_last || is_too_large {
             return Ok(if is_too_large {
-                cut(items, start, call.answer_bytes())
+                truncate_page(items, start, call.response_bytes_max())
             } else {
                 items
             });
@@ -160,7 +164,7 @@ async fn by_position(
 }
 
 /// Drops items from the far end of the page until it fits in `max_bytes`, always keeping at least one.
-fn cut(mut items: Vec<PubsubItem>, start: ItemStart, max_bytes: usize) -> Vec<PubsubItem> {
+fn truncate_page(mut items: Vec<PubsubItem>, start: ItemStart, max_bytes: usize) -> Vec<PubsubItem> {
     let mut bytes = 0;
     let mut fits = |item: &&PubsubItem| {
         bytes += size_of_item(item);

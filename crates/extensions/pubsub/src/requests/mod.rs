@@ -17,9 +17,9 @@ mod subscriptions;
 
 use protocol::{Condition, StanzaError, xep::pubsub::NodeRequest};
 
-use crate::{call::Call, notification::Done};
+use crate::{call::Call, notification::Outcome};
 
-pub(crate) use {items::published, subscribe::about};
+pub(crate) use {items::to_published_item, subscribe::subscription_notice};
 
 /// Maximum number of items published or retracted, or nodes moved, in one request. Each one triggers a notification to
 /// every subscriber.
@@ -28,7 +28,7 @@ pub(crate) const CHANGES_MAX: usize = 100;
 /// it runs.
 const ENTRIES_MAX: usize = 1_000;
 /// Maximum length of an affiliated or subscribed JID. Needed because a node's lists are loaded in full.
-const ADDRESS_BYTES_MAX: usize = 256;
+const JID_BYTES_MAX: usize = 256;
 
 /// Checks the number of items or nodes that a request changes.
 fn check_changes(count: usize) -> Result<(), StanzaError> {
@@ -49,7 +49,7 @@ fn check_count(count: usize, max: usize, things: &str) -> Result<(), StanzaError
 }
 
 /// Dispatches a request to its handler.
-pub(crate) async fn handle(call: &Call<'_>, request: NodeRequest) -> Result<Done, StanzaError> {
+pub(crate) async fn handle(call: &Call<'_>, request: NodeRequest) -> Result<Outcome, StanzaError> {
     match request {
         NodeRequest::Items {
             node,
@@ -82,9 +82,9 @@ pub(crate) async fn handle(call: &Call<'_>, request: NodeRequest) -> Result<Done
 }
 
 /// Rejects a JID that is too long for a node's affiliation or subscription list.
-fn check_address(address: &str) -> Result<(), StanzaError> {
-    if address.len() > ADDRESS_BYTES_MAX {
-        let text = format!("an affiliated or subscribed JID must be at most {ADDRESS_BYTES_MAX} bytes");
+fn check_jid_length(jid: &str) -> Result<(), StanzaError> {
+    if jid.len() > JID_BYTES_MAX {
+        let text = format!("an affiliated or subscribed JID must be at most {JID_BYTES_MAX} bytes");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text));
     }
     Ok(())

@@ -11,13 +11,13 @@ use storage::{NewPubsubItem, PubsubChange};
 
 use super::{
     check_changes,
-    configure::{lifetime, stored_items},
+    configure::{item_capacity, lifetime},
     create,
 };
 use crate::{
     call::Call,
     node::Node,
-    notification::{Audience, Done, Notification},
+    notification::{Audience, Notification, Outcome},
     random_id,
     rights::Action,
     strangers::ITEM_BYTES,
@@ -40,17 +40,17 @@ pub(super) async fn run(
     name: &str,
     items: Vec<NewItem>,
     options: Option<&Form>,
-) -> Result<Done, StanzaError> {
+) -> Result<Outcome, StanzaError> {
     let items = items.into_iter().map(|item| check_item(call, item));
     let items: Result<Vec<Item>, StanzaError> = items.collect();
-    let mut change = call.change().await?;
+    let mut change = call.begin().await?;
     let node = match call.find(&mut change, name).await? {
         Some(node) => {
             call.check(Action::Publish, &node)?;
             check_options(&node, options)?;
             node
         }
-        None => create::automatically(call, &mut change, name, options).await?,
+        None => create::auto_create(call, &mut change, name, options).await?,
     };
 
     // Report item errors only after the access check, so unauthorized senders learn nothing about the node.
@@ -58,13 +58,13 @@ pub(super) async fn run(
     check_fits_node(call, &node, &items)?;
     check_changes(items.len())?;
     let removed = store(call, &mut change, &node, &items).await?;
-    let audience = call.stored(Audience::read(&mut change, &node).await)?;
+    let audience = call.map_db_err(Audience::read(&mut change, &node).await)?;
     let bytes: usize = items.iter().map(|item| item.id.len() + item.xml.len()).sum();
     let bytes = bytes + items.len().max(1) * NOTIFICATION_BYTES;
     call.charge_notifications(&node, bytes.saturating_mul(audience.count()))?;
     call.commit(change).await?;
 
-    let answer = answer(&node, &items);
+    let response = build_response(&node, &items);
     let notification = |event| Notification {
         node: node.clone(),
         event,
@@ -72,7 +72,7 @@ pub(super) async fn run(
     };
     let removed = removed.into_iter().map(Event::Retracted);
     let notifications = events(call, &node, items).chain(removed).map(notification);
-    Ok(Done::from(answer).with(notifications))
+    Ok(Outcome::from(response).with_notifications(notifications))
 }
 
 /// Checks an item's size and generates an ID if it has none.
@@ -93,7 +93,7 @@ fn check_item(call: &Call<'_>, item: NewItem) -> Result<Item, StanzaError> {
 
 /// Checks the node's configuration against the publisher's preconditions (§7.1.5).
 fn check_options(node: &Node, options: Option<&Form>) -> Result<(), Problem> {
-    match options.map(|options| node.config.meets(options)) {
+    match options.map(|options| node.config.satisfies(options)) {
         None | Some(Ok(true)) => Ok(()),
         Some(Ok(false)) => Err(Problem::PreconditionNotMet),
         Some(Err(_)) => Err(Problem::InvalidOptions),
@@ -114,9 +114,9 @@ fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), P
             Err(Problem::PayloadRequired)
         }
         (NodeKind::Leaf, _) => {
-            let most = config.max_items.within(call.settings.max_items);
+            let capacity = config.max_items.capped_at(call.settings.max_items);
             let count = u32::try_from(items.len()).unwrap_or(u32::MAX);
-            if count > most {
+            if count > capacity {
                 Err(Problem::MaxItemsExceeded)
             } else {
                 Ok(())
@@ -137,18 +137,18 @@ async fn store(
         return Ok(Vec::new());
     }
 
-    let most = stored_items(config, call.settings.max_items);
-    let manages = call.check(Action::Manage, node).is_ok();
+    let capacity = item_capacity(config, call.settings.max_items);
+    let can_manage = call.check(Action::Manage, node).is_ok();
     let mut count = node.stored.items;
     for item in items {
-        let publisher = call.stored(change.publisher(&node.stored, &item.id).await)?;
+        let publisher = call.map_db_err(change.publisher(&node.stored, &item.id).await)?;
         match publisher {
             // An item kept only for new subscribers can always be replaced.
             _ if !config.persists_items => {}
             // Publishers must not overwrite each other's items and appear as the author.
-            Some(publisher) if !manages && publisher != call.bare() => return Err(Condition::Forbidden.into()),
+            Some(publisher) if !can_manage && publisher != call.bare() => return Err(Condition::Forbidden.into()),
             Some(_) => {}
-            None if config.node_full == NodeFull::Reject && count >= u64::from(most) => {
+            None if config.node_full == NodeFull::Reject && count >= u64::from(capacity) => {
                 return Err(Problem::NodeFull.into());
             }
             None => count += 1,
@@ -159,24 +159,24 @@ async fn store(
             payload: item.xml.as_bytes(),
             lifetime: lifetime(config),
         };
-        call.stored(change.put(&node.stored, &new).await)?;
+        call.map_db_err(change.put(&node.stored, &new).await)?;
     }
 
-    let mut removed = call.remove_own_surplus(change, node, count, most).await?;
-    removed.extend(call.stored(change.trim(&node.stored, most).await)?);
+    let mut removed = call.evict_own_items(change, node, count, capacity).await?;
+    removed.extend(call.map_db_err(change.trim(&node.stored, capacity).await)?);
     check_quota(call, change, node).await?;
     // A single-item node holds a current value, so replacing it is not a retraction.
-    let is_told = config.notifies_retract && config.node_full == NodeFull::RetractOldest && most > 1;
-    Ok(if is_told { removed } else { Vec::new() })
+    let should_notify = config.notifies_retract && config.node_full == NodeFull::RetractOldest && capacity > 1;
+    Ok(if should_notify { removed } else { Vec::new() })
 }
 
 /// Enforces the storage quota across all nodes with the same creator.
 async fn check_quota(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<(), StanzaError> {
-    let usage = call.stored(change.usage(&node.stored.creator).await)?;
+    let usage = call.map_db_err(change.usage(&node.stored.creator).await)?;
     if usage.bytes <= call.settings.max_bytes {
-        return call.check_item_share(change, node, usage.bytes).await;
+        return call.check_item_quota(change, node, usage.bytes).await;
     }
-    ITEM_BYTES.count_refusal();
+    ITEM_BYTES.count_rejection();
     let text = format!(
         "published items would use {} bytes, but the limit is {}; remove old items first",
         usage.bytes, call.settings.max_bytes
@@ -185,7 +185,7 @@ async fn check_quota(call: &Call<'_>, change: &mut PubsubChange, node: &Node) ->
 }
 
 /// Builds the response, which lists the published item IDs (§7.1.2).
-fn answer(node: &Node, items: &[Item]) -> Element {
+fn build_response(node: &Node, items: &[Item]) -> Element {
     let items = items
         .iter()
         .map(|item| Element::new("item", ns::PUBSUB).attr("id", &item.id));
@@ -195,7 +195,7 @@ fn answer(node: &Node, items: &[Item]) -> Element {
 
 /// Returns one event per item, because some clients read only the first item in a notification.
 fn events(call: &Call<'_>, node: &Node, items: Vec<Item>) -> impl Iterator<Item = Event> + use<> {
-    let nothing = items.is_empty().then_some(Event::Published(None));
+    let empty_event = items.is_empty().then_some(Event::Published(None));
     let publisher = (node.config.item_reply == ItemReply::Publisher).then(|| call.bare().to_owned());
     let delivers_payloads = node.config.delivers_payloads;
     let published = items.into_iter().map(move |item| {
@@ -205,5 +205,5 @@ fn events(call: &Call<'_>, node: &Node, items: Vec<Item>) -> impl Iterator<Item 
             payload: if delivers_payloads { item.payload } else { None },
         }))
     });
-    nothing.into_iter().chain(published)
+    empty_event.into_iter().chain(published)
 }

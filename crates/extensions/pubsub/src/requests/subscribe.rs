@@ -14,13 +14,13 @@ use crate::{
     call::Call,
     last_items,
     node::{self, Node},
-    notification::{Audience, Done, ToOwners},
+    notification::{Audience, Outcome, OwnerMessages},
     random_id,
     rights::Action,
 };
 
 /// Maximum number of subscriptions to a node across one entity's resources, so that it cannot take every slot.
-const OWN_MAX: u64 = 20;
+const PER_ENTITY_MAX: u64 = 20;
 
 /// Subscribes one of the sender's JIDs (§6.1), then sends the last item if the node is configured to.
 pub(super) async fn subscribe(
@@ -28,11 +28,11 @@ pub(super) async fn subscribe(
     name: &str,
     jid: &Jid,
     form: Option<&Form>,
-) -> Result<Done, StanzaError> {
-    let mut change = call.change().await?;
+) -> Result<Outcome, StanzaError> {
+    let mut change = call.begin().await?;
     let node = call.node(&mut change, name, Action::Subscribe).await?;
-    call.check_own(&node, jid, Problem::InvalidJid)?;
-    super::check_address(jid.as_str())?;
+    call.check_own_jid(&node, jid, Problem::InvalidJid)?;
+    super::check_jid_length(jid.as_str())?;
     if call.actor.is_guest {
         let text = "guests cannot subscribe because their addresses are temporary";
         return Err(StanzaError::with_text(Condition::Forbidden, text));
@@ -41,14 +41,14 @@ pub(super) async fn subscribe(
         return Err(unsupported("subscribe"));
     }
 
-    let existing = call.stored(change.subscription(&node.stored, jid.as_str()).await)?;
+    let existing = call.map_db_err(change.subscription(&node.stored, jid.as_str()).await)?;
     let (state, mut options) = match &existing {
         Some(row) => (
-            node::subscription(Some(&row.state)),
-            SubscriptionOptions::of_stored(&row.options),
+            node::parse_subscription(Some(&row.state)),
+            SubscriptionOptions::from_stored(&row.options),
         ),
         None => (
-            first_state(call, &mut change, &node).await?,
+            initial_state(call, &mut change, &node).await?,
             SubscriptionOptions::default(),
         ),
     };
@@ -65,14 +65,14 @@ pub(super) async fn subscribe(
         state: state.as_str().to_owned(),
         options: options.to_stored(),
     };
-    call.stored(change.subscribe(&node.stored, call.bare(), &row).await)?;
+    call.map_db_err(change.subscribe(&node.stored, call.bare(), &row).await)?;
     let to_owners = match existing {
         Some(_) => None,
-        None => to_owners(call, &mut change, &node, jid, state).await?,
+        None => owner_messages(call, &mut change, &node, jid, state).await?,
     };
     call.commit(change).await?;
 
-    let mut done = Done::from(Element::new("pubsub", ns::PUBSUB).child(element(ns::PUBSUB, &row)));
+    let mut done = Outcome::from(Element::new("pubsub", ns::PUBSUB).child(subscription_element(ns::PUBSUB, &row)));
     done.to_owners = to_owners;
     if state == SubscriptionState::Subscribed {
         let last = last_item(call, &node).await;
@@ -83,17 +83,17 @@ pub(super) async fn subscribe(
 
 /// Checks the subscription limits and returns a new subscription's state, which is pending unless the sender can
 /// already read the node.
-async fn first_state(
+async fn initial_state(
     call: &Call<'_>,
     change: &mut PubsubChange,
     node: &Node,
 ) -> Result<SubscriptionState, StanzaError> {
-    let count = call.stored(change.count_subscriptions(&node.stored).await)?;
-    let own = call.stored(change.count_subscriptions_of(&node.stored, call.bare()).await)?;
-    if count >= call.settings.max_subscriptions as u64 || own >= OWN_MAX {
+    let count = call.map_db_err(change.count_subscriptions(&node.stored).await)?;
+    let own = call.map_db_err(change.count_subscriptions_of(&node.stored, call.bare()).await)?;
+    if count >= call.settings.max_subscriptions as u64 || own >= PER_ENTITY_MAX {
         return Err(Problem::TooManySubscriptions.into());
     }
-    call.check_subscription_share(change, node, count).await?;
+    call.check_subscription_quota(change, node, count).await?;
     Ok(match call.check(Action::Read, node) {
         Ok(()) => SubscriptionState::Subscribed,
         Err(_) => SubscriptionState::Pending,
@@ -101,31 +101,31 @@ async fn first_state(
 }
 
 /// Removes one of the sender's subscriptions (§6.2).
-pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Done, StanzaError> {
-    let mut change = call.change().await?;
+pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Outcome, StanzaError> {
+    let mut change = call.begin().await?;
     let node = call.find(&mut change, name).await?.ok_or(Condition::ItemNotFound)?;
-    call.check_own(&node, jid, Condition::Forbidden)?;
-    if !call.stored(change.unsubscribe(&node.stored, jid.as_str()).await)? {
+    call.check_own_jid(&node, jid, Condition::Forbidden)?;
+    if !call.map_db_err(change.unsubscribe(&node.stored, jid.as_str()).await)? {
         // Strangers must not learn that the node exists.
         call.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     }
-    let to_owners = to_owners(call, &mut change, &node, jid, SubscriptionState::None).await?;
+    let to_owners = owner_messages(call, &mut change, &node, jid, SubscriptionState::None).await?;
     call.commit(change).await?;
-    Ok(Done {
+    Ok(Outcome {
         to_owners,
-        ..Done::default()
+        ..Outcome::default()
     })
 }
 
 /// Builds the messages for a node's owners: an approval request, or a subscription notice if those are enabled.
-async fn to_owners(
+async fn owner_messages(
     call: &Call<'_>,
     change: &mut PubsubChange,
     node: &Node,
     jid: &Jid,
     state: SubscriptionState,
-) -> Result<Option<ToOwners>, StanzaError> {
+) -> Result<Option<OwnerMessages>, StanzaError> {
     let is_request = state == SubscriptionState::Pending;
     if !is_request && !node.config.notifies_subscriptions {
         return Ok(None);
@@ -139,22 +139,22 @@ async fn to_owners(
         _ => return Ok(None),
     }
 
-    let audience = call.stored(Audience::read(change, node).await)?;
+    let audience = call.map_db_err(Audience::read(change, node).await)?;
     let from = &call.owner.jid;
     let others = audience.owners().filter_map(|owner| owner.parse::<Jid>().ok());
     let own = (!call.owner.is_service()).then(|| from.clone());
     let messages = own.into_iter().chain(others).map(|owner| match is_request {
         true => approval::request(from, &owner, node.name(), jid),
-        false => about(from, &owner, node.name(), jid, state),
+        false => subscription_notice(from, &owner, node.name(), jid, state),
     });
-    Ok(Some(ToOwners {
+    Ok(Some(OwnerMessages {
         responsible: call.owner.responsible_for(node),
         messages: messages.collect(),
     }))
 }
 
 /// Builds a notice that the subscription state of `jid` has changed (§8.8.4).
-pub(crate) fn about(from: &Jid, to: &Jid, node: &str, jid: &Jid, state: SubscriptionState) -> Stanza {
+pub(crate) fn subscription_notice(from: &Jid, to: &Jid, node: &str, jid: &Jid, state: SubscriptionState) -> Stanza {
     let event = Event::Subscription(jid.clone(), state).to_element(node);
     let message = Stanza::message(MessageType::Headline).id(&random_id());
     message.from(from.clone()).to(to.clone()).child(&event)
@@ -168,12 +168,12 @@ pub(super) async fn last_item(call: &Call<'_>, node: &Node) -> Option<Stanza> {
     let pubsub = call.cx.storage().pubsub();
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await;
     // The subscription is already committed, so an error here must not fail the request.
-    let item = call.stored(found).ok()?.into_iter().next()?;
+    let item = call.map_db_err(found).ok()?.into_iter().next()?;
     Some(last_items::message(&call.owner.jid, node, item))
 }
 
 /// Builds a `<subscription/>` element in its parent's namespace `ns`.
-pub(super) fn element(ns: &str, row: &PubsubSubscription) -> Element {
+pub(super) fn subscription_element(ns: &str, row: &PubsubSubscription) -> Element {
     Element::new("subscription", ns)
         .attr("node", &row.node)
         .attr("jid", &row.jid)

@@ -7,28 +7,28 @@ use protocol::{
 use storage::PubsubSubscription;
 
 use super::{
-    check_address, check_entries,
-    subscribe::{about, element, last_item},
+    check_entries, check_jid_length,
+    subscribe::{last_item, subscription_element, subscription_notice},
 };
-use crate::{call::Call, notification::Done, rights::Action};
+use crate::{call::Call, notification::Outcome, rights::Action};
 
 /// Lists the sender's subscriptions, optionally limited to one node (§5.6).
-pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, StanzaError> {
+pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Outcome, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
-    let rows = call.stored(pubsub.subscriptions_of(&call.owner.stored.jid, call.bare(), node).await)?;
+    let rows = call.map_db_err(pubsub.subscriptions_of(&call.owner.stored.jid, call.bare(), node).await)?;
     if rows.is_empty() && call.is_stranger() {
         return Err(Condition::ItemNotFound.into());
     }
     let list = Element::new("subscriptions", ns::PUBSUB).maybe_attr("node", node);
-    let list = list.children_from(rows.iter().map(|row| element(ns::PUBSUB, row)));
+    let list = list.children_from(rows.iter().map(|row| subscription_element(ns::PUBSUB, row)));
     Ok(Element::new("pubsub", ns::PUBSUB).child(list).into())
 }
 
 /// Lists a node's subscriptions (§8.8.1). Pending ones are omitted, since they are retrieved separately.
-pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
+pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Outcome, StanzaError> {
     let node = call.read(name, Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
-    let rows = call.stored(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
+    let rows = call.map_db_err(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let approved = rows
         .iter()
         .filter(|row| row.state != SubscriptionState::Pending.as_str());
@@ -49,17 +49,17 @@ pub(super) async fn set(
     call: &Call<'_>,
     name: &str,
     changes: Vec<(Jid, SubscriptionState)>,
-) -> Result<Done, StanzaError> {
+) -> Result<Outcome, StanzaError> {
     check_entries(changes.len())?;
     call.read(name, Action::Manage).await?;
     let changes = without_blocked(call, changes).await?;
 
-    let mut change = call.change().await?;
+    let mut change = call.begin().await?;
     let node = call.node(&mut change, name, Action::Manage).await?;
-    let mut count = call.stored(change.count_subscriptions(&node.stored).await)?;
-    let (mut done, mut approved) = (Done::default(), Vec::new());
+    let mut count = call.map_db_err(change.count_subscriptions(&node.stored).await)?;
+    let (mut done, mut approved) = (Outcome::default(), Vec::new());
     for (jid, state) in changes {
-        let existing = call.stored(change.subscription(&node.stored, jid.as_str()).await)?;
+        let existing = call.map_db_err(change.subscription(&node.stored, jid.as_str()).await)?;
         let before = existing
             .as_ref()
             .map_or(SubscriptionState::None.as_str(), |row| row.state.as_str());
@@ -67,14 +67,14 @@ pub(super) async fn set(
             continue;
         }
         if state == SubscriptionState::None {
-            call.stored(change.unsubscribe(&node.stored, jid.as_str()).await)?;
+            call.map_db_err(change.unsubscribe(&node.stored, jid.as_str()).await)?;
             count = count.saturating_sub(1);
         } else {
             if before == SubscriptionState::Pending.as_str() {
                 approved.push(jid.clone());
             }
             if existing.is_none() {
-                check_address(jid.as_str())?;
+                check_jid_length(jid.as_str())?;
                 if count >= call.settings.max_subscriptions as u64 {
                     return Err(Problem::TooManySubscriptions.into());
                 }
@@ -91,9 +91,10 @@ pub(super) async fn set(
                 state: state.as_str().to_owned(),
                 options,
             };
-            call.stored(change.subscribe(&node.stored, jid.bare_str(), &row).await)?;
+            call.map_db_err(change.subscribe(&node.stored, jid.bare_str(), &row).await)?;
         }
-        done.messages.push(about(&call.owner.jid, &jid, name, &jid, state));
+        done.messages
+            .push(subscription_notice(&call.owner.jid, &jid, name, &jid, state));
     }
     call.commit(change).await?;
 
@@ -114,7 +115,7 @@ async fn without_blocked(
 ) -> Result<Vec<(Jid, SubscriptionState)>, StanzaError> {
     let subscribers = changes.iter().filter(|(_, state)| *state != SubscriptionState::None);
     let subscribers: Vec<Jid> = subscribers.map(|(jid, _)| jid.to_bare()).collect();
-    let blocking = call.stored(call.cx.find_blocking(&subscribers, &call.actor.jid).await)?;
+    let blocking = call.map_db_err(call.cx.find_blocking(&subscribers, &call.actor.jid).await)?;
     changes.retain(|(jid, state)| *state == SubscriptionState::None || !blocking.contains(&jid.to_bare()));
     Ok(changes)
 }

@@ -7,23 +7,26 @@ use protocol::{
 };
 use testkit::test_router::{Client, Harness};
 
-use crate::{JULIET, ROMEO, ask, does, form, get, interested, owner_get, owner_set, set};
+use crate::{JULIET, ROMEO, assert_succeeds, form, get, interested_client, owner_get, owner_set, send_iq, set};
 
-const HERS: &str = "juliet@localhost";
+const JULIET_BARE: &str = "juliet@localhost";
 const DEVICES: &str = "eu.siacs.conversations.axolotl.devicelist";
 
 /// Builds a publish request with options, as sent by Conversations, Gajim, Dino and Movim.
 fn publish_with(node: &str, id: &str, payload: &str, options: &[(&str, &str)]) -> String {
     let options = form("publish-options", options);
     let publish = format!("<publish node='{node}'><item id='{id}'>{payload}</item></publish>");
-    set(HERS, &format!("{publish}<publish-options>{options}</publish-options>"))
+    set(
+        JULIET_BARE,
+        &format!("{publish}<publish-options>{options}</publish-options>"),
+    )
 }
 
 /// Reconfigures a node the way these clients do, by fetching the form and submitting all of it back.
 async fn reconfigure(client: &mut Client, node: &str, changes: &[(&str, &str)]) {
-    let answer = ask(client, &owner_get(HERS, &format!("<configure node='{node}'/>"))).await;
-    let answer = tree::parse(answer.as_bytes(), "").unwrap();
-    let configure = answer.find("configure", ns::PUBSUB_OWNER).unwrap();
+    let response = send_iq(client, &owner_get(JULIET_BARE, &format!("<configure node='{node}'/>"))).await;
+    let response = tree::parse(response.as_bytes(), "").unwrap();
+    let configure = response.find("configure", ns::PUBSUB_OWNER).unwrap();
     let mut form = Form::find_in(configure).unwrap();
     form.kind = FormKind::Submit;
     for field in &mut form.fields {
@@ -36,9 +39,9 @@ async fn reconfigure(client: &mut Client, node: &str, changes: &[(&str, &str)]) 
         }
     }
     let form = form.to_element().to_xml();
-    does(
+    assert_succeeds(
         client,
-        &owner_set(HERS, &format!("<configure node='{node}'>{form}</configure>")),
+        &owner_set(JULIET_BARE, &format!("<configure node='{node}'>{form}</configure>")),
     )
     .await;
 }
@@ -49,30 +52,30 @@ fn devices(id: &str) -> String {
 
 /// Anyone sending an OMEMO message needs the recipient's keys, even without a presence subscription.
 #[tokio::test]
-async fn omemo_keys_are_for_everybody() {
+async fn omemo_keys_are_public() {
     let harness = Harness::open().await;
-    harness.make_contacts(HERS, "romeo@localhost").await;
-    let mut juliet = interested(&harness, JULIET, &[DEVICES]).await;
-    let mut romeo = interested(&harness, ROMEO, &[DEVICES]).await;
+    harness.make_contacts(JULIET_BARE, "romeo@localhost").await;
+    let mut juliet = interested_client(&harness, JULIET, &[DEVICES]).await;
+    let mut romeo = interested_client(&harness, ROMEO, &[DEVICES]).await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     juliet.skips();
     let open = [("persist_items", "true"), ("access_model", "open")];
     let bundle = "<bundle xmlns='eu.siacs.conversations.axolotl'><identityKey>a2V5</identityKey></bundle>";
-    does(&mut juliet, &publish_with(DEVICES, "current", &devices("42"), &open)).await;
+    assert_succeeds(&mut juliet, &publish_with(DEVICES, "current", &devices("42"), &open)).await;
     juliet.skips();
-    does(
+    assert_succeeds(
         &mut juliet,
         &publish_with("eu.siacs.conversations.axolotl.bundles:42", "current", bundle, &open),
     )
     .await;
-    let told = romeo.next_stanza().unwrap().to_xml();
-    assert!(told.contains("<device id='42'/>"), "{told}");
+    let notification = romeo.next_stanza().unwrap().to_xml();
+    assert!(notification.contains("<device id='42'/>"), "{notification}");
     for client in [&mut romeo, &mut tybalt] {
         for (node, part) in [
             (DEVICES, "device id='42'"),
             ("eu.siacs.conversations.axolotl.bundles:42", "a2V5"),
         ] {
-            let items = ask(client, &get(HERS, &format!("<items node='{node}'/>"))).await;
+            let items = send_iq(client, &get(JULIET_BARE, &format!("<items node='{node}'/>"))).await;
             assert!(items.contains(part), "{items}");
         }
     }
@@ -80,7 +83,7 @@ async fn omemo_keys_are_for_everybody() {
 
 /// Non-contacts can fetch the keys regardless of which client published first, even while all clients are offline.
 #[tokio::test]
-async fn clients_share_a_list_of_keys_in_each_order() {
+async fn device_list_is_public_whichever_client_publishes_first() {
     let options = [
         ("access_model", "open"),
         ("persist_items", "true"),
@@ -88,7 +91,7 @@ async fn clients_share_a_list_of_keys_in_each_order() {
     ];
     let list = devices("1");
     let plain = set(
-        HERS,
+        JULIET_BARE,
         &format!("<publish node='{DEVICES}'><item id='current'>{list}</item></publish>"),
     );
     let with_options = publish_with(DEVICES, "current", &devices("2"), &options);
@@ -97,24 +100,24 @@ async fn clients_share_a_list_of_keys_in_each_order() {
         let mut dino = harness.client(JULIET).await;
         let mut conversations = harness.client("juliet@localhost/phone").await;
         if is_plain_first {
-            does(&mut dino, &plain).await;
-            let refused = ask(&mut conversations, &with_options).await;
-            assert_eq!(refused, "conflict precondition-not-met");
+            assert_succeeds(&mut dino, &plain).await;
+            let rejected = send_iq(&mut conversations, &with_options).await;
+            assert_eq!(rejected, "conflict precondition-not-met");
             reconfigure(&mut conversations, DEVICES, &options).await;
         }
-        does(&mut conversations, &with_options).await;
-        does(&mut dino, &plain).await;
+        assert_succeeds(&mut conversations, &with_options).await;
+        assert_succeeds(&mut dino, &plain).await;
         dino.leaves().await;
         conversations.leaves().await;
         let mut eve = harness.online("eve@localhost/street").await;
-        let items = ask(&mut eve, &get(HERS, &format!("<items node='{DEVICES}'/>"))).await;
+        let items = send_iq(&mut eve, &get(JULIET_BARE, &format!("<items node='{DEVICES}'/>"))).await;
         assert!(items.contains("<device id='1'/>"), "{items}");
     }
 }
 
 /// Dino publishes its device list without options and then switches the node to open access.
 #[tokio::test]
-async fn a_node_can_be_opened_after_the_first_publication() {
+async fn node_can_be_opened_after_first_publish() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut tybalt = harness.online("tybalt@localhost/street").await;
@@ -122,20 +125,20 @@ async fn a_node_can_be_opened_after_the_first_publication() {
         "<publish node='urn:x:keys'><item id='current'>{}</item></publish>",
         devices("1")
     );
-    does(&mut juliet, &set(HERS, &publish)).await;
-    let items = get(HERS, "<items node='urn:x:keys'/>");
-    assert_eq!(ask(&mut tybalt, &items).await, "item-not-found");
+    assert_succeeds(&mut juliet, &set(JULIET_BARE, &publish)).await;
+    let items = get(JULIET_BARE, "<items node='urn:x:keys'/>");
+    assert_eq!(send_iq(&mut tybalt, &items).await, "item-not-found");
     reconfigure(&mut juliet, "urn:x:keys", &[("access_model", "open")]).await;
-    assert!(ask(&mut tybalt, &items).await.contains("device id='1'"));
+    assert!(send_iq(&mut tybalt, &items).await.contains("device id='1'"));
 }
 
 /// When the publish options do not match, clients reconfigure the node and retry.
 #[tokio::test]
-async fn a_client_corrects_the_configuration_and_publishes_again() {
+async fn client_reconfigures_node_and_republishes() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let first = "<publish node='urn:x:list'><item id='1'><p xmlns='urn:p'/></item></publish>";
-    does(&mut juliet, &set(HERS, first)).await;
+    assert_succeeds(&mut juliet, &set(JULIET_BARE, first)).await;
     let options = [
         ("persist_items", "true"),
         ("max_items", "max"),
@@ -145,21 +148,21 @@ async fn a_client_corrects_the_configuration_and_publishes_again() {
         ("notify_retract", "true"),
     ];
     let request = publish_with("urn:x:list", "2", "<p xmlns='urn:p'/>", &options);
-    assert_eq!(ask(&mut juliet, &request).await, "conflict precondition-not-met");
+    assert_eq!(send_iq(&mut juliet, &request).await, "conflict precondition-not-met");
     reconfigure(&mut juliet, "urn:x:list", &options).await;
-    does(&mut juliet, &request).await;
-    let items = ask(&mut juliet, &get(HERS, "<items node='urn:x:list'/>")).await;
+    assert_succeeds(&mut juliet, &request).await;
+    let items = send_iq(&mut juliet, &get(JULIET_BARE, "<items node='urn:x:list'/>")).await;
     assert!(items.contains("id='1'") && items.contains("id='2'"), "{items}");
 }
 
 /// The options that Gajim, Dino and Movim use for bookmarks and read markers must match a node created by another
 /// client.
 #[tokio::test]
-async fn clients_agree_about_private_nodes() {
+async fn client_options_match_private_node_defaults() {
     let harness = Harness::open().await;
-    harness.make_contacts(HERS, "romeo@localhost").await;
-    let mut juliet = interested(&harness, JULIET, &[]).await;
-    let mut romeo = interested(&harness, ROMEO, &["urn:xmpp:mds:displayed:0"]).await;
+    harness.make_contacts(JULIET_BARE, "romeo@localhost").await;
+    let mut juliet = interested_client(&harness, JULIET, &[]).await;
+    let mut romeo = interested_client(&harness, ROMEO, &["urn:xmpp:mds:displayed:0"]).await;
     juliet.skips();
     let displayed = "<displayed xmlns='urn:xmpp:mds:displayed:0'/>";
     let gajim = [
@@ -175,18 +178,18 @@ async fn clients_agree_about_private_nodes() {
     ];
     let without_options =
         format!("<publish node='urn:xmpp:mds:displayed:0'><item id='a@b'>{displayed}</item></publish>");
-    does(&mut juliet, &set(HERS, &without_options)).await;
+    assert_succeeds(&mut juliet, &set(JULIET_BARE, &without_options)).await;
     for (id, options) in [("c@d", &gajim[..]), ("e@f", &dino[..])] {
-        does(
+        assert_succeeds(
             &mut juliet,
             &publish_with("urn:xmpp:mds:displayed:0", id, displayed, options),
         )
         .await;
     }
     romeo.receives_nothing();
-    let items = get(HERS, "<items node='urn:xmpp:mds:displayed:0'/>");
-    assert_eq!(ask(&mut romeo, &items).await, "not-allowed closed-node");
-    assert_eq!(ask(&mut juliet, &items).await.matches("<item ").count(), 3);
+    let items = get(JULIET_BARE, "<items node='urn:xmpp:mds:displayed:0'/>");
+    assert_eq!(send_iq(&mut romeo, &items).await, "not-allowed closed-node");
+    assert_eq!(send_iq(&mut juliet, &items).await.matches("<item ").count(), 3);
     // A client cannot expose this node, even by mistake.
     let open = publish_with(
         "urn:xmpp:mds:displayed:0",
@@ -194,22 +197,22 @@ async fn clients_agree_about_private_nodes() {
         displayed,
         &[("access_model", "open")],
     );
-    assert_eq!(ask(&mut juliet, &open).await, "conflict precondition-not-met");
+    assert_eq!(send_iq(&mut juliet, &open).await, "conflict precondition-not-met");
     let config = form("node_config", &[("access_model", "open")]);
     let configure = format!("<configure node='urn:xmpp:mds:displayed:0'>{config}</configure>");
     assert_eq!(
-        ask(&mut juliet, &owner_set(HERS, &configure)).await,
+        send_iq(&mut juliet, &owner_set(JULIET_BARE, &configure)).await,
         "not-acceptable text"
     );
 }
 
 /// Movim stores comments on a blog post in a node on the author's account, which friends publish to.
 #[tokio::test]
-async fn friends_comment_on_a_post() {
+async fn contacts_can_comment_on_post() {
     let harness = Harness::open().await;
-    harness.make_contacts(HERS, "romeo@localhost").await;
-    let mut juliet = interested(&harness, JULIET, &[]).await;
-    let mut romeo = interested(&harness, ROMEO, &["urn:xmpp:microblog:0"]).await;
+    harness.make_contacts(JULIET_BARE, "romeo@localhost").await;
+    let mut juliet = interested_client(&harness, JULIET, &[]).await;
+    let mut romeo = interested_client(&harness, ROMEO, &["urn:xmpp:microblog:0"]).await;
     juliet.skips();
     let entry = "<entry xmlns='http://www.w3.org/2005/Atom'><title>On names</title></entry>";
     let options = [
@@ -218,15 +221,15 @@ async fn friends_comment_on_a_post() {
         ("itemreply", "publisher"),
         ("notify_sub", "true"),
     ];
-    does(
+    assert_succeeds(
         &mut juliet,
         &publish_with("urn:xmpp:microblog:0", "post", entry, &options),
     )
     .await;
-    let told = romeo.next_stanza().unwrap().to_xml();
+    let notification = romeo.next_stanza().unwrap().to_xml();
     assert!(
-        told.contains("publisher='juliet@localhost'") && told.contains("On names"),
-        "{told}"
+        notification.contains("publisher='juliet@localhost'") && notification.contains("On names"),
+        "{notification}"
     );
     let comments = "urn:xmpp:microblog:0:comments/post";
     let config = form(
@@ -242,22 +245,22 @@ async fn friends_comment_on_a_post() {
             ("notify_retract", "true"),
         ],
     );
-    does(
+    assert_succeeds(
         &mut juliet,
         &set(
-            HERS,
+            JULIET_BARE,
             &format!("<create node='{comments}'/><configure>{config}</configure>"),
         ),
     )
     .await;
     let comment = format!("<publish node='{comments}'><item id='c1'>{entry}</item></publish>");
-    does(&mut romeo, &set(HERS, &comment)).await;
-    let items = ask(&mut juliet, &get(HERS, &format!("<items node='{comments}'/>"))).await;
+    assert_succeeds(&mut romeo, &set(JULIET_BARE, &comment)).await;
+    let items = send_iq(&mut juliet, &get(JULIET_BARE, &format!("<items node='{comments}'/>"))).await;
     assert!(items.contains("publisher='romeo@localhost'"), "{items}");
-    does(
+    assert_succeeds(
         &mut romeo,
         &set(
-            HERS,
+            JULIET_BARE,
             &format!("<retract node='{comments}' notify='true'><item id='c1'/></retract>"),
         ),
     )
@@ -265,9 +268,9 @@ async fn friends_comment_on_a_post() {
 }
 
 testkit::across_nodes![
-    omemo_keys_are_for_everybody,
-    clients_share_a_list_of_keys_in_each_order,
-    a_node_can_be_opened_after_the_first_publication,
-    clients_agree_about_private_nodes,
-    friends_comment_on_a_post,
+    omemo_keys_are_public,
+    device_list_is_public_whichever_client_publishes_first,
+    node_can_be_opened_after_first_publish,
+    client_options_match_private_node_defaults,
+    contacts_can_comment_on_post,
 ];

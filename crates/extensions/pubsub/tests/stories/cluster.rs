@@ -1,14 +1,14 @@
 //! PubSub in a cluster, where each cluster node notifies its own clients.
 
 use protocol::{ns, xep::avatar::Avatar};
-use testkit::{interests::appears, test_cluster::ClusterHarness, test_router::Client};
+use testkit::{pep_interests::announce_interests, test_cluster::ClusterHarness, test_router::Client};
 
 const MOOD: &str = "http://jabber.org/protocol/mood";
-const HERS: &str = "juliet@localhost";
+const JULIET_BARE: &str = "juliet@localhost";
 
-async fn interested(cluster: &ClusterHarness, node: u64, full: &str, nodes: &[&str]) -> Client {
+async fn interested_client(cluster: &ClusterHarness, node: u64, full: &str, nodes: &[&str]) -> Client {
     let mut client = cluster.harness(node).client(full).await;
-    appears(cluster.harness(node), &mut client, nodes).await;
+    announce_interests(cluster.harness(node), &mut client, nodes).await;
     cluster.settle().await;
     client.skips();
     client
@@ -21,7 +21,7 @@ fn publish(to: &str, node: &str, id: &str) -> String {
     )
 }
 
-fn notice(from: &str, to: &str, node: &str, id: &str) -> String {
+fn item_notification(from: &str, to: &str, node: &str, id: &str) -> String {
     format!(
         "<message type='headline' id='*' from='{from}' to='{to}'><event xmlns='http://jabber.org/protocol/pubsub#event'>\
          <items node='{node}'><item id='{id}'><p xmlns='urn:p'/></item></items></event></message>"
@@ -29,34 +29,39 @@ fn notice(from: &str, to: &str, node: &str, id: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_notice_is_sent_to_each_server_once() {
+async fn notification_is_sent_once_per_peer() {
     let cluster = ClusterHarness::open(2).await;
     let friends = ["romeo", "nurse", "peter"];
     for friend in friends {
         cluster
             .harness(1)
-            .make_contacts(HERS, &format!("{friend}@localhost"))
+            .make_contacts(JULIET_BARE, &format!("{friend}@localhost"))
             .await;
     }
-    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
-    let mut phone = interested(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut phone = interested_client(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
     let mut others = Vec::new();
     for friend in friends {
-        others.push(interested(&cluster, 2, &format!("{friend}@localhost/x"), &[MOOD]).await);
+        others.push(interested_client(&cluster, 2, &format!("{friend}@localhost/x"), &[MOOD]).await);
     }
-    let mut uninterested = interested(&cluster, 2, "romeo@localhost/old", &["urn:x:other"]).await;
-    let mut stranger = interested(&cluster, 2, "tybalt@localhost/street", &[MOOD]).await;
+    let mut uninterested = interested_client(&cluster, 2, "romeo@localhost/old", &["urn:x:other"]).await;
+    let mut stranger = interested_client(&cluster, 2, "tybalt@localhost/street", &[MOOD]).await;
     cluster.settle().await;
     for client in others.iter_mut().chain([&mut juliet, &mut phone]) {
         client.skips();
     }
-    let before = cluster.frames();
-    juliet.sends(&publish(HERS, MOOD, "1")).await;
+    let before = cluster.frames_sent();
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
     cluster.settle().await;
-    assert_eq!(cluster.frames(), before + 1);
-    phone.receives(&notice(HERS, "juliet@localhost/phone", MOOD, "1"));
+    assert_eq!(cluster.frames_sent(), before + 1);
+    phone.receives(&item_notification(JULIET_BARE, "juliet@localhost/phone", MOOD, "1"));
     for (friend, client) in friends.iter().zip(&mut others) {
-        client.receives(&notice(HERS, &format!("{friend}@localhost/x"), MOOD, "1"));
+        client.receives(&item_notification(
+            JULIET_BARE,
+            &format!("{friend}@localhost/x"),
+            MOOD,
+            "1",
+        ));
         client.receives_nothing();
     }
     uninterested.receives_nothing();
@@ -64,11 +69,11 @@ async fn a_notice_is_sent_to_each_server_once() {
 }
 
 #[tokio::test]
-async fn a_new_contact_on_another_server_gets_the_last_items() {
+async fn new_contact_on_peer_receives_last_items() {
     let cluster = ClusterHarness::open(2).await;
-    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
-    let mut romeo = interested(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
-    juliet.sends(&publish(HERS, MOOD, "1")).await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut romeo = interested_client(&cluster, 2, "romeo@localhost/orchard", &[MOOD]).await;
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
     romeo.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
     cluster.settle().await;
     juliet.sends("<presence type='subscribed' to='romeo@localhost'/>").await;
@@ -84,7 +89,7 @@ async fn a_new_contact_on_another_server_gets_the_last_items() {
 
 /// A service's PubSub nodes are shared across the cluster.
 #[tokio::test]
-async fn subscribers_on_every_server_get_the_items_of_a_service() {
+async fn service_items_reach_subscribers_across_cluster() {
     let cluster = ClusterHarness::open(2).await;
     let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
     let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
@@ -103,12 +108,12 @@ async fn subscribers_on_every_server_get_the_items_of_a_service() {
     romeo.skips();
     juliet.sends(&publish("pubsub.localhost", "news", "1")).await;
     cluster.settle().await;
-    romeo.receives(&notice("pubsub.localhost", "romeo@localhost", "news", "1"));
+    romeo.receives(&item_notification("pubsub.localhost", "romeo@localhost", "news", "1"));
     romeo.receives_nothing();
 }
 
 #[tokio::test]
-async fn subscribers_get_the_items_of_a_service_in_one_order() {
+async fn subscribers_receive_service_items_in_order() {
     let cluster = ClusterHarness::open(3).await;
     let mut juliet = cluster.harness(1).online("juliet@localhost/balcony").await;
     let mut nurse = cluster.harness(2).online("nurse@localhost/kitchen").await;
@@ -138,46 +143,46 @@ async fn subscribers_get_the_items_of_a_service_in_one_order() {
     cluster.heal(1, 3);
     cluster.settle().await;
     for id in ["1", "2"] {
-        romeo.receives(&notice("pubsub.localhost", "romeo@localhost", "news", id));
+        romeo.receives(&item_notification("pubsub.localhost", "romeo@localhost", "news", id));
     }
 }
 
 #[tokio::test]
-async fn contacts_get_the_items_of_an_account_in_one_order() {
+async fn contacts_receive_pep_items_in_order() {
     let cluster = ClusterHarness::open(3).await;
-    cluster.harness(1).make_contacts(HERS, "romeo@localhost").await;
-    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
-    let mut phone = interested(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
-    let mut romeo = interested(&cluster, 3, "romeo@localhost/orchard", &[MOOD]).await;
+    cluster.harness(1).make_contacts(JULIET_BARE, "romeo@localhost").await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let mut phone = interested_client(&cluster, 2, "juliet@localhost/phone", &[MOOD]).await;
+    let mut romeo = interested_client(&cluster, 3, "romeo@localhost/orchard", &[MOOD]).await;
     phone.skips();
     // Temporarily partition the first client's cluster node from the contact's.
     cluster.cut(1, 3);
-    juliet.sends(&publish(HERS, MOOD, "1")).await;
+    juliet.sends(&publish(JULIET_BARE, MOOD, "1")).await;
     cluster.settle().await;
-    phone.receives(&notice(HERS, "juliet@localhost/phone", MOOD, "1"));
-    phone.sends(&publish(HERS, MOOD, "2")).await;
+    phone.receives(&item_notification(JULIET_BARE, "juliet@localhost/phone", MOOD, "1"));
+    phone.sends(&publish(JULIET_BARE, MOOD, "2")).await;
     cluster.settle().await;
     phone.receives(&format!(
-        "<iq type='result' id='q' from='{HERS}' to='juliet@localhost/phone'>\
+        "<iq type='result' id='q' from='{JULIET_BARE}' to='juliet@localhost/phone'>\
          <pubsub xmlns='http://jabber.org/protocol/pubsub'><publish node='{MOOD}'><item id='2'/></publish>\
          </pubsub></iq>"
     ));
-    phone.receives(&notice(HERS, "juliet@localhost/phone", MOOD, "2"));
+    phone.receives(&item_notification(JULIET_BARE, "juliet@localhost/phone", MOOD, "2"));
     phone.receives_nothing();
     cluster.heal(1, 3);
     cluster.settle().await;
     for id in ["1", "2"] {
-        romeo.receives(&notice(HERS, "romeo@localhost/orchard", MOOD, id));
+        romeo.receives(&item_notification(JULIET_BARE, "romeo@localhost/orchard", MOOD, id));
     }
     romeo.receives_nothing();
 }
 
 /// The newest avatar wins, even when publishing it also evicts the oldest one.
 #[tokio::test]
-async fn a_new_picture_is_in_the_presence_of_clients_on_every_server() {
+async fn new_avatar_appears_in_presence_across_cluster() {
     let cluster = ClusterHarness::open(2).await;
-    let mut juliet = interested(&cluster, 1, "juliet@localhost/balcony", &[]).await;
-    let phone = interested(&cluster, 2, "juliet@localhost/phone", &[]).await;
+    let mut juliet = interested_client(&cluster, 1, "juliet@localhost/balcony", &[]).await;
+    let phone = interested_client(&cluster, 2, "juliet@localhost/phone", &[]).await;
     let options = "<publish-options><x xmlns='jabber:x:data' type='submit'>\
                    <field var='pubsub#max_items'><value>2</value></field></x></publish-options>";
     for last in 1..=3 {
@@ -192,7 +197,7 @@ async fn a_new_picture_is_in_the_presence_of_clients_on_every_server() {
             let item = format!("<item id='{}'>{}</item>", avatar.id(), payload.to_xml());
             juliet
                 .sends(&format!(
-                    "<iq type='set' id='q' to='{HERS}'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
+                    "<iq type='set' id='q' to='{JULIET_BARE}'><pubsub xmlns='http://jabber.org/protocol/pubsub'>\
                      <publish node='{node}'>{item}</publish>{options}</pubsub></iq>"
                 ))
                 .await;

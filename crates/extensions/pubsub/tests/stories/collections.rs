@@ -2,21 +2,24 @@
 
 use testkit::test_router::Harness;
 
-use crate::{JULIET, ROMEO, SERVICE, ask, create, does, event, form, owner_get, owner_set, publish, set, subscribe};
+use crate::{
+    JULIET, ROMEO, SERVICE, assert_succeeds, create, event, form, owner_get, owner_set, publish, send_iq, set,
+    subscribe,
+};
 
-const HERS: &str = "juliet@localhost";
+const JULIET_BARE: &str = "juliet@localhost";
 
-fn collection_notice(node: &str, by: &str, id: &str) -> String {
+fn collection_notification(node: &str, collection: &str, id: &str) -> String {
     format!(
-        "<message type='headline' id='*' from='{SERVICE}' to='{HERS}'>\
+        "<message type='headline' id='*' from='{SERVICE}' to='{JULIET_BARE}'>\
          <event xmlns='http://jabber.org/protocol/pubsub#event'><items node='{node}'><item id='{id}'>\
          <p xmlns='urn:p'/></item></items></event>\
-         <headers xmlns='http://jabber.org/protocol/shim'><header name='Collection'>{by}</header></headers></message>"
+         <headers xmlns='http://jabber.org/protocol/shim'><header name='Collection'>{collection}</header></headers></message>"
     )
 }
 
 #[tokio::test]
-async fn subscribers_of_a_collection_are_told_of_items_in_its_nodes() {
+async fn collection_subscribers_receive_items_from_child_nodes() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "all", &[("node_type", "collection")]).await;
@@ -33,13 +36,13 @@ async fn subscribers_of_a_collection_are_told_of_items_in_its_nodes() {
             "subscribe_options",
             &[("subscription_type", "items"), ("subscription_depth", depth)],
         );
-        let content = format!("<subscribe node='{node}' jid='{HERS}'/><options>{options}</options>");
-        does(&mut juliet, &set(SERVICE, &content)).await;
+        let content = format!("<subscribe node='{node}' jid='{JULIET_BARE}'/><options>{options}</options>");
+        assert_succeeds(&mut juliet, &set(SERVICE, &content)).await;
     }
     for node in ["hers", "other"] {
-        does(&mut juliet, &publish(SERVICE, node, "1")).await;
+        assert_succeeds(&mut juliet, &publish(SERVICE, node, "1")).await;
         if node == "hers" {
-            juliet.receives(&collection_notice("hers", "blogs", "1"));
+            juliet.receives(&collection_notification("hers", "blogs", "1"));
         }
         juliet.receives_nothing();
     }
@@ -47,15 +50,15 @@ async fn subscribers_of_a_collection_are_told_of_items_in_its_nodes() {
         "subscribe_options",
         &[("subscription_type", "items"), ("subscription_depth", "all")],
     );
-    let options = format!("<options node='all' jid='{HERS}'>{deep}</options>");
-    does(&mut juliet, &set(SERVICE, &options)).await;
-    does(&mut juliet, &publish(SERVICE, "hers", "2")).await;
-    juliet.receives(&collection_notice("hers", "blogs", "2"));
-    juliet.receives(&collection_notice("hers", "all", "2"));
+    let options = format!("<options node='all' jid='{JULIET_BARE}'>{deep}</options>");
+    assert_succeeds(&mut juliet, &set(SERVICE, &options)).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "hers", "2")).await;
+    juliet.receives(&collection_notification("hers", "blogs", "2"));
+    juliet.receives(&collection_notification("hers", "all", "2"));
 }
 
 #[tokio::test]
-async fn nodes_come_to_collections_and_leave_them() {
+async fn adding_and_removing_children_notifies_subscribers() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "blogs", &[("node_type", "collection")]).await;
@@ -65,29 +68,29 @@ async fn nodes_come_to_collections_and_leave_them() {
         let form = form("node_config", &[(field, value)]);
         owner_set(SERVICE, &format!("<configure node='{node}'>{form}</configure>"))
     };
-    let told = |what: &str| {
+    let notification = |what: &str| {
         event(
             SERVICE,
-            HERS,
+            JULIET_BARE,
             &format!("<collection node='blogs'><{what} node='hers'/></collection>"),
         )
     };
-    does(&mut juliet, &configure("hers", "collection", "blogs")).await;
-    juliet.receives(&told("associate"));
-    let config = ask(&mut juliet, &owner_get(SERVICE, "<configure node='blogs'/>")).await;
+    assert_succeeds(&mut juliet, &configure("hers", "collection", "blogs")).await;
+    juliet.receives(&notification("associate"));
+    let config = send_iq(&mut juliet, &owner_get(SERVICE, "<configure node='blogs'/>")).await;
     assert!(config.contains("<value>hers</value>"), "{config}");
     // The owner can also make the change through the collection's own configuration.
-    does(&mut juliet, &configure("blogs", "children", "")).await;
-    juliet.receives(&told("dissociate"));
-    does(&mut juliet, &configure("blogs", "children", "hers")).await;
-    juliet.receives(&told("associate"));
-    does(&mut juliet, &owner_set(SERVICE, "<delete node='hers'/>")).await;
-    juliet.receives(&told("dissociate"));
+    assert_succeeds(&mut juliet, &configure("blogs", "children", "")).await;
+    juliet.receives(&notification("dissociate"));
+    assert_succeeds(&mut juliet, &configure("blogs", "children", "hers")).await;
+    juliet.receives(&notification("associate"));
+    assert_succeeds(&mut juliet, &owner_set(SERVICE, "<delete node='hers'/>")).await;
+    juliet.receives(&notification("dissociate"));
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn impossible_collections_are_refused() {
+async fn invalid_collection_changes_are_rejected() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -116,20 +119,26 @@ async fn impossible_collections_are_refused() {
         ("leaf", "none", "item-not-found"),
     ] {
         assert_eq!(
-            ask(&mut juliet, &into(node, collection)).await,
+            send_iq(&mut juliet, &into(node, collection)).await,
             expected,
             "{node} in {collection}"
         );
     }
     let config = form("node_config", &[("node_type", "collection")]);
     let other_kind = owner_set(SERVICE, &format!("<configure node='leaf'>{config}</configure>"));
-    assert_eq!(ask(&mut juliet, &other_kind).await, "not-allowed text invalid-options");
+    assert_eq!(
+        send_iq(&mut juliet, &other_kind).await,
+        "not-allowed text invalid-options"
+    );
     // Other users need the collection owner's permission.
     create(&mut romeo, "his", &[]).await;
-    assert_eq!(ask(&mut romeo, &into("his", "inner")).await, "forbidden");
+    assert_eq!(send_iq(&mut romeo, &into("his", "inner")).await, "forbidden");
     let config = form("node_config", &[("node_type", "collection")]);
-    let own = set(HERS, &format!("<create node='x'/><configure>{config}</configure>"));
-    assert_eq!(ask(&mut juliet, &own).await, "feature-not-implemented unsupported");
+    let own = set(
+        JULIET_BARE,
+        &format!("<create node='x'/><configure>{config}</configure>"),
+    );
+    assert_eq!(send_iq(&mut juliet, &own).await, "feature-not-implemented unsupported");
 }
 
-testkit::across_nodes![impossible_collections_are_refused,];
+testkit::across_nodes![invalid_collection_changes_are_rejected,];

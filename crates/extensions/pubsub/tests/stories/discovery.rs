@@ -7,7 +7,8 @@ use protocol::{
 use testkit::test_router::{Client, Harness};
 
 use crate::{
-    JULIET, ROMEO, SERVICE, ask, change_settings, create, does, form, owner_get, owner_set, publish, set, subscribe,
+    JULIET, ROMEO, SERVICE, assert_succeeds, change_settings, create, form, owner_get, owner_set, publish, send_iq,
+    set, subscribe,
 };
 
 async fn discover(client: &mut Client, kind: &str, to: &str, node: &str) -> String {
@@ -17,11 +18,11 @@ async fn discover(client: &mut Client, kind: &str, to: &str, node: &str) -> Stri
         format!("node='{node}'")
     };
     let query = format!("<query xmlns='http://jabber.org/protocol/disco#{kind}' {node}/>");
-    ask(client, &format!("<iq type='get' id='d' to='{to}'>{query}</iq>")).await
+    send_iq(client, &format!("<iq type='get' id='d' to='{to}'>{query}</iq>")).await
 }
 
 #[tokio::test]
-async fn the_host_lists_its_service_and_the_service_what_it_can_do() {
+async fn host_lists_service_and_service_lists_features() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let items = discover(&mut juliet, "items", "localhost", "").await;
@@ -55,10 +56,10 @@ async fn the_host_lists_its_service_and_the_service_what_it_can_do() {
 }
 
 #[tokio::test]
-async fn a_property_names_the_service_or_switches_it_off() {
+async fn property_renames_or_disables_service() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
-    for (service, domain, others) in [("news", "news.localhost", SERVICE), ("", "", "news.localhost")] {
+    for (service, domain, old_domain) in [("news", "news.localhost", SERVICE), ("", "", "news.localhost")] {
         let settings = pubsub::Settings {
             service: service.to_owned(),
             ..pubsub::Settings::default()
@@ -68,14 +69,14 @@ async fn a_property_names_the_service_or_switches_it_off() {
             assert!(discover(&mut juliet, "info", domain, "").await.contains("pubsub"));
         }
         assert_eq!(
-            discover(&mut juliet, "info", others, "").await,
+            discover(&mut juliet, "info", old_domain, "").await,
             "remote-server-not-found text"
         );
     }
 }
 
 #[tokio::test]
-async fn nodes_are_listed_to_those_who_may_read_them() {
+async fn nodes_are_listed_only_to_authorized_readers() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -89,7 +90,7 @@ async fn nodes_are_listed_to_those_who_may_read_them() {
     create(&mut juliet, "folder", &[("node_type", "collection")]).await;
     create(&mut juliet, "inside", &[("collection", "folder")]).await;
     subscribe(&mut romeo, "news").await;
-    does(&mut juliet, &publish(SERVICE, "news", "first")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "first")).await;
     romeo.skips();
     let hers = discover(&mut juliet, "items", SERVICE, "").await;
     let his = discover(&mut romeo, "items", SERVICE, "").await;
@@ -129,18 +130,18 @@ async fn nodes_are_listed_to_those_who_may_read_them() {
         let query = format!("<query xmlns='http://jabber.org/protocol/disco#items'>{set}</query>");
         format!("<iq type='get' id='d' to='{SERVICE}'>{query}</iq>")
     };
-    let second = ask(&mut juliet, &page("<max>1</max><after>folder</after>")).await;
+    let second = send_iq(&mut juliet, &page("<max>1</max><after>folder</after>")).await;
     assert!(
         second.contains("node='news'") && !second.contains("node='secret'"),
         "{second}"
     );
-    let last = ask(&mut juliet, &page("<max>1</max><before/>")).await;
+    let last = send_iq(&mut juliet, &page("<max>1</max><before/>")).await;
     assert_eq!(last, "feature-not-implemented text");
 }
 
 /// A stranger sees only an account's open nodes, or an empty list if there are none.
 #[tokio::test]
-async fn the_nodes_of_an_account_are_for_its_contacts() {
+async fn pep_nodes_are_visible_only_to_contacts() {
     let harness = Harness::open().await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let mut juliet = harness.online(JULIET).await;
@@ -148,30 +149,41 @@ async fn the_nodes_of_an_account_are_for_its_contacts() {
     let mut tybalt = harness.online("tybalt@localhost/street").await;
     juliet.skips();
     romeo.skips();
-    let hers = "juliet@localhost";
-    does(&mut juliet, &publish(hers, "urn:x:mood", "1")).await;
-    assert!(discover(&mut romeo, "items", hers, "").await.contains("urn:x:mood"));
+    let juliet_bare = "juliet@localhost";
+    assert_succeeds(&mut juliet, &publish(juliet_bare, "urn:x:mood", "1")).await;
     assert!(
-        discover(&mut romeo, "info", hers, "urn:x:mood")
+        discover(&mut romeo, "items", juliet_bare, "")
+            .await
+            .contains("urn:x:mood")
+    );
+    assert!(
+        discover(&mut romeo, "info", juliet_bare, "urn:x:mood")
             .await
             .contains("type='leaf'")
     );
-    let nobody = discover(&mut tybalt, "items", "nobody@localhost", "").await;
-    assert_eq!(discover(&mut tybalt, "items", hers, "").await, nobody);
+    let missing_account = discover(&mut tybalt, "items", "nobody@localhost", "").await;
+    assert_eq!(discover(&mut tybalt, "items", juliet_bare, "").await, missing_account);
     for kind in ["info", "items"] {
-        let nobody = discover(&mut tybalt, kind, "nobody@localhost", "urn:x:mood").await;
-        assert_eq!(discover(&mut tybalt, kind, hers, "urn:x:mood").await, nobody);
+        let missing_account = discover(&mut tybalt, kind, "nobody@localhost", "urn:x:mood").await;
+        assert_eq!(
+            discover(&mut tybalt, kind, juliet_bare, "urn:x:mood").await,
+            missing_account
+        );
     }
     let open = form("node_config", &[("access_model", "open")]);
-    does(
+    assert_succeeds(
         &mut juliet,
-        &owner_set(hers, &format!("<configure node='urn:x:mood'>{open}</configure>")),
+        &owner_set(juliet_bare, &format!("<configure node='urn:x:mood'>{open}</configure>")),
     )
     .await;
-    assert!(discover(&mut tybalt, "items", hers, "").await.contains("urn:x:mood"));
-    does(
+    assert!(
+        discover(&mut tybalt, "items", juliet_bare, "")
+            .await
+            .contains("urn:x:mood")
+    );
+    assert_succeeds(
         &mut juliet,
-        &set(hers, "<retract node='urn:x:mood'><item id='1'/></retract>"),
+        &set(juliet_bare, "<retract node='urn:x:mood'><item id='1'/></retract>"),
     )
     .await;
 }
@@ -200,7 +212,7 @@ fn registered_kind(var: &str) -> FieldKind {
 }
 
 #[tokio::test]
-async fn fields_have_their_registered_types_and_lists_offer_their_values() {
+async fn form_fields_have_registered_types_and_valid_options() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "n", &[("language", "eo"), ("node_type", "collection")]).await;
@@ -210,8 +222,8 @@ async fn fields_have_their_registered_types_and_lists_offer_their_values() {
         assert_eq!(field.kind, field.var.as_deref().map(registered_kind), "{field:?}");
     }
     for request in ["<configure node='n'/>", "<default/>"] {
-        let answer = parse(ask(&mut juliet, &owner_get(SERVICE, request)).await);
-        for field in Form::find_in(answer.elements().next().unwrap()).unwrap().fields {
+        let response = parse(send_iq(&mut juliet, &owner_get(SERVICE, request)).await);
+        for field in Form::find_in(response.elements().next().unwrap()).unwrap().fields {
             assert_eq!(field.kind, field.var.as_deref().map(registered_kind), "{field:?}");
             let is_offered = |value| field.options.iter().any(|(_, option)| option == value);
             let is_valid = field.kind != Some(FieldKind::ListSingle) || field.values.iter().all(is_offered);
@@ -221,18 +233,18 @@ async fn fields_have_their_registered_types_and_lists_offer_their_values() {
 }
 
 #[tokio::test]
-async fn nodes_are_not_called_missing_while_the_database_does_not_answer() {
+async fn database_outage_is_not_reported_as_missing_node() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
-    does(&mut juliet, &publish("juliet@localhost", "n", "1")).await;
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", "n", "1")).await;
     harness.router.storage().close().await.unwrap();
     for (kind, node) in [("items", ""), ("items", "n"), ("info", "n")] {
-        let answer = discover(&mut juliet, kind, "juliet@localhost", node).await;
-        assert_eq!(answer, "internal-server-error text", "{kind} of '{node}'");
+        let response = discover(&mut juliet, kind, "juliet@localhost", node).await;
+        assert_eq!(response, "internal-server-error text", "{kind} of '{node}'");
     }
 }
 
 testkit::across_nodes![
-    nodes_are_listed_to_those_who_may_read_them,
-    the_nodes_of_an_account_are_for_its_contacts,
+    nodes_are_listed_only_to_authorized_readers,
+    pep_nodes_are_visible_only_to_contacts,
 ];

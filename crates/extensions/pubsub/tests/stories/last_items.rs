@@ -2,16 +2,19 @@
 
 use protocol::{Stanza, ns};
 use testkit::{
-    interests::{appears, works},
+    pep_interests::{announce_interests, yield_and_settle},
     test_router::{Client, Harness},
 };
 
-use crate::{JULIET, ROMEO, SERVICE, create, does, form, interested, notice, publish, set, subscribe};
+use crate::{
+    JULIET, ROMEO, SERVICE, assert_succeeds, create, form, interested_client, item_notification, publish, set,
+    subscribe,
+};
 
 const MOOD: &str = "http://jabber.org/protocol/mood";
 
 /// Returns the sorted senders of the notifications in `received`, asserting that each has a delay stamp.
-fn notices(received: &[Stanza]) -> Vec<String> {
+fn notification_senders(received: &[Stanza]) -> Vec<String> {
     let notices = received.iter().filter(|stanza| stanza.has("event", ns::PUBSUB_EVENT));
     let mut from: Vec<String> = notices
         .map(|stanza| {
@@ -24,7 +27,7 @@ fn notices(received: &[Stanza]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_client_that_comes_online_gets_the_last_items_of_everybody_it_sees() {
+async fn initial_presence_delivers_own_and_contacts_last_items() {
     let harness = Harness::open().await;
     for name in ["nurse", "peter", "tybalt", "juliet"] {
         let own = format!("{name}@localhost");
@@ -47,8 +50,8 @@ async fn a_client_that_comes_online_gets_the_last_items_of_everybody_it_sees() {
         client.leaves().await;
     }
     let mut juliet = harness.client(JULIET).await;
-    let received = appears(&harness, &mut juliet, &[MOOD]).await;
-    assert_eq!(notices(&received), ["juliet@localhost", "nurse@localhost"]);
+    let received = announce_interests(&harness, &mut juliet, &[MOOD]).await;
+    assert_eq!(notification_senders(&received), ["juliet@localhost", "nurse@localhost"]);
     let is_last = |stanza: &Stanza| stanza.to_xml().contains("<item id='2'>");
     assert!(
         received
@@ -60,7 +63,7 @@ async fn a_client_that_comes_online_gets_the_last_items_of_everybody_it_sees() {
 
 /// On a service, the node's owner has to opt in to this.
 #[tokio::test]
-async fn subscribers_get_the_last_item_when_they_come_online() {
+async fn subscribers_receive_last_item_on_initial_presence() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -73,53 +76,58 @@ async fn subscribers_get_the_last_item_when_they_come_online() {
     .await;
     for node in ["rarely", "often"] {
         subscribe(&mut romeo, node).await;
-        does(&mut juliet, &publish(SERVICE, node, "1")).await;
+        assert_succeeds(&mut juliet, &publish(SERVICE, node, "1")).await;
         romeo.skips();
     }
     romeo.leaves().await;
     let mut romeo = harness.client(ROMEO).await;
     romeo.sends("<presence/>").await;
     let received: Vec<Stanza> = std::iter::from_fn(|| romeo.next_stanza()).collect();
-    assert_eq!(notices(&received), [SERVICE]);
+    assert_eq!(notification_senders(&received), [SERVICE]);
     assert!(received.iter().any(|stanza| stanza.to_xml().contains("node='often'")));
 }
 
 #[tokio::test]
-async fn a_new_contact_gets_the_last_items() {
+async fn new_contact_receives_last_items() {
     let harness = Harness::open().await;
-    let mut juliet = interested(&harness, JULIET, &[MOOD]).await;
-    let mut romeo = interested(&harness, ROMEO, &[MOOD]).await;
-    does(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
+    let mut juliet = interested_client(&harness, JULIET, &[MOOD]).await;
+    let mut romeo = interested_client(&harness, ROMEO, &[MOOD]).await;
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
     romeo.receives_nothing();
     romeo.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
     juliet.sends("<presence type='subscribed' to='romeo@localhost'/>").await;
-    works(&harness).await;
+    yield_and_settle(&harness).await;
     let received: Vec<Stanza> = std::iter::from_fn(|| romeo.next_stanza()).collect();
-    assert_eq!(notices(&received), ["juliet@localhost"]);
+    assert_eq!(notification_senders(&received), ["juliet@localhost"]);
 }
 
 /// Clients running the same software share a hash, so the server queries only the first one.
 #[tokio::test]
-async fn a_hash_is_asked_for_once() {
+async fn caps_hash_is_queried_once() {
     let harness = Harness::open().await;
-    let mut juliet = interested(&harness, JULIET, &[MOOD]).await;
+    let mut juliet = interested_client(&harness, JULIET, &[MOOD]).await;
     let presence = juliet.session.presence().unwrap();
     let caps = presence.find("c", ns::CAPS).unwrap().to_element().to_xml();
     let mut phone = harness.client("juliet@localhost/phone").await;
     phone.sends(&format!("<presence>{caps}</presence>")).await;
-    works(&harness).await;
+    yield_and_settle(&harness).await;
     let requests = std::iter::from_fn(|| phone.next_stanza()).filter(|stanza| stanza.has("query", ns::DISCO_INFO));
     assert_eq!(requests.count(), 0);
     juliet.skips();
-    does(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
-    phone.receives(&notice("juliet@localhost", "juliet@localhost/phone", MOOD, "1"));
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
+    phone.receives(&item_notification(
+        "juliet@localhost",
+        "juliet@localhost/phone",
+        MOOD,
+        "1",
+    ));
 }
 
 /// Otherwise one client could poison the cache for every client with the same hash.
 #[tokio::test]
-async fn a_wrong_answer_counts_for_its_sender_alone() {
+async fn mismatched_caps_response_affects_only_its_sender() {
     let harness = Harness::open().await;
-    let honest = interested(&harness, "nurse@localhost/x", &[MOOD]).await;
+    let honest = interested_client(&harness, "nurse@localhost/x", &[MOOD]).await;
     let presence = honest.session.presence().unwrap().to_element().to_xml();
     let harness = Harness::open().await;
     let mut tybalt = harness.client("tybalt@localhost/street").await;
@@ -127,20 +135,20 @@ async fn a_wrong_answer_counts_for_its_sender_alone() {
     for _ in 0..20 {
         while let Some(stanza) = tybalt.next_stanza() {
             if let (true, Some(id)) = (stanza.has("query", ns::DISCO_INFO), &stanza.id) {
-                let answer =
+                let response =
                     "<query xmlns='http://jabber.org/protocol/disco#info'><feature var='urn:x:other+notify'/></query>";
                 tybalt
-                    .sends(&format!("<iq type='result' id='{id}' to='localhost'>{answer}</iq>"))
+                    .sends(&format!("<iq type='result' id='{id}' to='localhost'>{response}</iq>"))
                     .await;
             }
         }
-        works(&harness).await;
+        yield_and_settle(&harness).await;
     }
-    let mut juliet = interested(&harness, JULIET, &[MOOD]).await;
-    does(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
-    juliet.receives(&notice("juliet@localhost", JULIET, MOOD, "1"));
-    does(&mut tybalt, &publish("tybalt@localhost", "urn:x:other", "1")).await;
-    tybalt.receives(&notice(
+    let mut juliet = interested_client(&harness, JULIET, &[MOOD]).await;
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
+    juliet.receives(&item_notification("juliet@localhost", JULIET, MOOD, "1"));
+    assert_succeeds(&mut tybalt, &publish("tybalt@localhost", "urn:x:other", "1")).await;
+    tybalt.receives(&item_notification(
         "tybalt@localhost",
         "tybalt@localhost/street",
         "urn:x:other",
@@ -149,9 +157,9 @@ async fn a_wrong_answer_counts_for_its_sender_alone() {
 }
 
 #[tokio::test]
-async fn a_notice_waits_until_the_client_has_answered() {
+async fn notification_is_deferred_until_caps_response() {
     let harness = Harness::open().await;
-    let mut juliet = interested(&harness, JULIET, &[]).await;
+    let mut juliet = interested_client(&harness, JULIET, &[]).await;
     let mut phone = harness.client("juliet@localhost/phone").await;
     // The node never resends its last item, so the live notification is the only chance to receive it.
     let options = form("publish-options", &[("send_last_published_item", "never")]);
@@ -159,8 +167,8 @@ async fn a_notice_waits_until_the_client_has_answered() {
     let request = format!("<publish node='{MOOD}'>{item}</publish><publish-options>{options}</publish-options>");
     phone.sends(&presence_with(0)).await;
     juliet.skips();
-    does(&mut juliet, &set("juliet@localhost", &request)).await;
-    let (_, received) = answers(&harness, &mut phone).await;
+    assert_succeeds(&mut juliet, &set("juliet@localhost", &request)).await;
+    let (_, received) = respond_to_disco(&harness, &mut phone).await;
     assert_eq!(
         received
             .iter()
@@ -172,29 +180,29 @@ async fn a_notice_waits_until_the_client_has_answered() {
 
 /// Otherwise a slow client's session would be closed after every login.
 #[tokio::test]
-async fn more_last_items_than_the_inbox_takes_arrive_bit_by_bit() {
+async fn last_items_exceeding_inbox_arrive_gradually() {
     let bounds = router::Settings {
         inbox_stanzas: 10,
         ..router::Settings::default()
     };
-    let harness = Harness::bounded(Default::default(), bounds).await;
-    let mut juliet = interested(&harness, JULIET, &[]).await;
+    let harness = Harness::with_router_settings(Default::default(), bounds).await;
+    let mut juliet = interested_client(&harness, JULIET, &[]).await;
     let names: Vec<String> = (0..30).map(|number| format!("urn:x:{number}")).collect();
     let text = "x".repeat(5_000);
     for name in &names {
         let item = format!("<item id='1'><p xmlns='urn:p'>{text}</p></item>");
         let content = format!("<publish node='{name}'>{item}</publish>");
-        does(&mut juliet, &set("juliet@localhost", &content)).await;
+        assert_succeeds(&mut juliet, &set("juliet@localhost", &content)).await;
     }
     let mut phone = harness.client("juliet@localhost/phone").await;
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let mut received = appears(&harness, &mut phone, &names).await;
-    while notices(&received).len() < names.len() && phone.close_error().is_none() {
+    let mut received = announce_interests(&harness, &mut phone, &names).await;
+    while notification_senders(&received).len() < names.len() && phone.close_error().is_none() {
         tokio::task::yield_now().await;
         received.extend(std::iter::from_fn(|| phone.next_stanza()));
     }
     assert_eq!(phone.close_error(), None);
-    assert_eq!(notices(&received).len(), names.len());
+    assert_eq!(notification_senders(&received).len(), names.len());
     assert!(
         received
             .iter()
@@ -204,21 +212,21 @@ async fn more_last_items_than_the_inbox_takes_arrive_bit_by_bit() {
 
 /// Otherwise a client that never reads could make the server queue the same items repeatedly.
 #[tokio::test]
-async fn last_items_that_wait_for_a_slow_client_wait_once() {
+async fn deferred_last_items_are_deduplicated() {
     let bounds = router::Settings {
         inbox_stanzas: 100,
         ..router::Settings::default()
     };
-    let harness = Harness::bounded(Default::default(), bounds).await;
-    let mut juliet = interested(&harness, JULIET, &[]).await;
+    let harness = Harness::with_router_settings(Default::default(), bounds).await;
+    let mut juliet = interested_client(&harness, JULIET, &[]).await;
     let names: Vec<String> = (0..80).map(|number| format!("urn:x:{number}")).collect();
     for name in &names {
-        does(&mut juliet, &publish("juliet@localhost", name, "1")).await;
+        assert_succeeds(&mut juliet, &publish("juliet@localhost", name, "1")).await;
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut phone = harness.client("juliet@localhost/phone").await;
-    let mut received = appears(&harness, &mut phone, &names).await;
-    while notices(&received).len() < names.len() {
+    let mut received = announce_interests(&harness, &mut phone, &names).await;
+    while notification_senders(&received).len() < names.len() {
         tokio::task::yield_now().await;
         received.extend(std::iter::from_fn(|| phone.next_stanza()));
     }
@@ -234,11 +242,11 @@ async fn last_items_that_wait_for_a_slow_client_wait_once() {
         received.extend(std::iter::from_fn(|| phone.next_stanza()));
     }
     for _ in 0..20 {
-        works(&harness).await;
+        yield_and_settle(&harness).await;
         received.extend(std::iter::from_fn(|| phone.next_stanza()));
     }
     assert_eq!(phone.close_error(), None);
-    let count = notices(&received).len();
+    let count = notification_senders(&received).len();
     assert!((names.len()..2 * names.len()).contains(&count), "{count}");
 }
 
@@ -252,7 +260,7 @@ fn presence_with(version: usize) -> String {
 
 /// Responds to every disco#info query with an interest in moods. Returns the number of queries and all other stanzas
 /// received.
-async fn answers(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>) {
+async fn respond_to_disco(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>) {
     let (mut requests, mut received) = (0, Vec::new());
     let features = format!(
         "<query xmlns='{}'><feature var='{MOOD}+notify'/></query>",
@@ -270,38 +278,38 @@ async fn answers(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>)
                 _ => received.push(stanza),
             }
         }
-        works(harness).await;
+        yield_and_settle(harness).await;
     }
     (requests, received)
 }
 
 /// Otherwise every presence update could leave a task behind.
 #[tokio::test]
-async fn a_client_that_changes_its_features_again_and_again_gets_last_items_once() {
+async fn repeated_caps_changes_deliver_last_items_once() {
     let harness = Harness::open().await;
-    let mut juliet = interested(&harness, JULIET, &[]).await;
-    does(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
+    let mut juliet = interested_client(&harness, JULIET, &[]).await;
+    assert_succeeds(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
     let mut phone = harness.client("juliet@localhost/phone").await;
     for version in 0..50 {
         phone.sends(&presence_with(version)).await;
-        works(&harness).await;
+        yield_and_settle(&harness).await;
     }
-    let (requests, received) = answers(&harness, &mut phone).await;
+    let (requests, received) = respond_to_disco(&harness, &mut phone).await;
     assert_eq!(requests, 50, "a pending query should not delay the next one");
-    assert_eq!(notices(&received), ["juliet@localhost"]);
+    assert_eq!(notification_senders(&received), ["juliet@localhost"]);
     phone.sends(&presence_with(50)).await;
-    let (requests, received) = answers(&harness, &mut phone).await;
+    let (requests, received) = respond_to_disco(&harness, &mut phone).await;
     assert!(
-        requests == 1 && notices(&received).is_empty(),
+        requests == 1 && notification_senders(&received).is_empty(),
         "unchanged interests should trigger no notifications"
     );
 }
 
-// Not `a_hash_is_asked_for_once`: each node has its own capabilities cache.
+// Not `caps_hash_is_queried_once`: each node has its own capabilities cache.
 testkit::across_nodes![
-    subscribers_get_the_last_item_when_they_come_online,
-    a_new_contact_gets_the_last_items,
-    a_wrong_answer_counts_for_its_sender_alone,
-    a_notice_waits_until_the_client_has_answered,
-    a_client_that_changes_its_features_again_and_again_gets_last_items_once,
+    subscribers_receive_last_item_on_initial_presence,
+    new_contact_receives_last_items,
+    mismatched_caps_response_affects_only_its_sender,
+    notification_is_deferred_until_caps_response,
+    repeated_caps_changes_deliver_last_items_once,
 ];

@@ -5,13 +5,13 @@
 mod client_software;
 mod cluster;
 mod collections;
-mod copies;
 mod discovery;
 mod hostile;
 mod last_items;
+mod legacy;
 mod limits;
 mod owners;
-mod personal;
+mod pep;
 mod publishing;
 mod reading;
 mod removal;
@@ -20,7 +20,7 @@ mod subscriptions;
 
 use protocol::{IqType, Kind, ns};
 use testkit::{
-    interests::appears,
+    pep_interests::announce_interests,
     test_router::{Client, Harness},
 };
 
@@ -29,9 +29,9 @@ pub(crate) const ROMEO: &str = "romeo@localhost/orchard";
 pub(crate) const SERVICE: &str = "pubsub.localhost";
 
 /// Connects a client that advertises interest in `nodes`, and drains its inbox.
-pub(crate) async fn interested(harness: &Harness, full: &str, nodes: &[&str]) -> Client {
+pub(crate) async fn interested_client(harness: &Harness, full: &str, nodes: &[&str]) -> Client {
     let mut client = harness.client(full).await;
-    appears(harness, &mut client, nodes).await;
+    announce_interests(harness, &mut client, nodes).await;
     client
 }
 
@@ -76,7 +76,7 @@ fn iq(kind: &str, to: &str, suffix: &str, content: &str) -> String {
 }
 
 /// Builds the expected notification for an item sent with [`publish`].
-pub(crate) fn notice(from: &str, to: &str, node: &str, id: &str) -> String {
+pub(crate) fn item_notification(from: &str, to: &str, node: &str, id: &str) -> String {
     event(
         from,
         to,
@@ -93,7 +93,7 @@ pub(crate) fn event(from: &str, to: &str, content: &str) -> String {
 }
 
 /// Sends a request and returns the response payload or, for an error, the space-separated names of its child elements.
-pub(crate) async fn ask(client: &mut Client, request: &str) -> String {
+pub(crate) async fn send_iq(client: &mut Client, request: &str) -> String {
     client.sends(request).await;
     loop {
         let stanza = client.next_stanza().expect("request should get a response");
@@ -117,14 +117,14 @@ pub(crate) async fn ask(client: &mut Client, request: &str) -> String {
 }
 
 /// Asserts that a request succeeds and that only presence arrives before the response.
-pub(crate) async fn does(client: &mut Client, request: &str) {
+pub(crate) async fn assert_succeeds(client: &mut Client, request: &str) {
     client.sends(request).await;
-    let answer = std::iter::from_fn(|| client.next_stanza()).find(|stanza| !matches!(stanza.kind, Kind::Presence(_)));
-    let answer = answer.expect("request should get a response");
+    let response = std::iter::from_fn(|| client.next_stanza()).find(|stanza| !matches!(stanza.kind, Kind::Presence(_)));
+    let response = response.expect("request should get a response");
     assert!(
-        answer.kind == Kind::Iq(IqType::Result),
+        response.kind == Kind::Iq(IqType::Result),
         "{request}\n{}",
-        answer.to_xml()
+        response.to_xml()
     );
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn form(kind: &str, fields: &[(&str, &str)]) -> String {
 /// Creates a service node with the given configuration.
 pub(crate) async fn create(client: &mut Client, node: &str, fields: &[(&str, &str)]) {
     let form = form("node_config", fields);
-    does(
+    assert_succeeds(
         client,
         &set(
             SERVICE,
@@ -156,7 +156,7 @@ pub(crate) async fn create(client: &mut Client, node: &str, fields: &[(&str, &st
 /// Subscribes a client's bare JID to a service node.
 pub(crate) async fn subscribe(client: &mut Client, node: &str) {
     let jid = client.session.account.jid.clone();
-    does(
+    assert_succeeds(
         client,
         &set(SERVICE, &format!("<subscribe node='{node}' jid='{jid}'/>")),
     )

@@ -3,19 +3,20 @@
 use testkit::test_router::Harness;
 
 use crate::{
-    JULIET, ROMEO, SERVICE, ask, create, does, event, form, get, owner_get, owner_set, publish, set, subscribe,
+    JULIET, ROMEO, SERVICE, assert_succeeds, create, event, form, get, owner_get, owner_set, publish, send_iq, set,
+    subscribe,
 };
 
 const ROMEO_BARE: &str = "romeo@localhost";
 
 #[tokio::test]
-async fn only_owners_manage_a_node() {
+async fn only_owners_can_manage_node() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     create(&mut juliet, "news", &[("title", "News")]).await;
     assert_eq!(
-        ask(&mut romeo, &set(SERVICE, "<create node='news'/>")).await,
+        send_iq(&mut romeo, &set(SERVICE, "<create node='news'/>")).await,
         "conflict"
     );
     let config = form("node_config", &[("title", "Gossip")]);
@@ -33,60 +34,60 @@ async fn only_owners_manage_a_node() {
         (owner_set(SERVICE, "<purge node='news'/>"), ""),
         (owner_set(SERVICE, "<delete node='news'/>"), ""),
     ] {
-        assert_eq!(ask(&mut romeo, &request).await, "forbidden", "{request}");
-        let answer = ask(&mut juliet, &request).await;
+        assert_eq!(send_iq(&mut romeo, &request).await, "forbidden", "{request}");
+        let response = send_iq(&mut juliet, &request).await;
         assert!(
             if expected.is_empty() {
-                answer.is_empty()
+                response.is_empty()
             } else {
-                answer.contains(expected)
+                response.contains(expected)
             },
-            "{request}: {answer}"
+            "{request}: {response}"
         );
     }
     assert_eq!(
-        ask(&mut juliet, &owner_get(SERVICE, "<configure node='news'/>")).await,
+        send_iq(&mut juliet, &owner_get(SERVICE, "<configure node='news'/>")).await,
         "item-not-found"
     );
 }
 
 #[tokio::test]
-async fn a_cancelled_or_wrong_form_changes_nothing() {
+async fn canceled_or_invalid_form_changes_nothing() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "news", &[("title", "News")]).await;
-    let wrong = form("node_config", &[("title", "Gossip"), ("access_model", "friends")]);
+    let invalid = form("node_config", &[("title", "Gossip"), ("access_model", "friends")]);
     let configure = |form: &str| owner_set(SERVICE, &format!("<configure node='news'>{form}</configure>"));
-    assert_eq!(ask(&mut juliet, &configure(&wrong)).await, "not-acceptable text");
-    does(&mut juliet, &configure("<x xmlns='jabber:x:data' type='cancel'/>")).await;
-    let config = ask(&mut juliet, &owner_get(SERVICE, "<configure node='news'/>")).await;
+    assert_eq!(send_iq(&mut juliet, &configure(&invalid)).await, "not-acceptable text");
+    assert_succeeds(&mut juliet, &configure("<x xmlns='jabber:x:data' type='cancel'/>")).await;
+    let config = send_iq(&mut juliet, &owner_get(SERVICE, "<configure node='news'/>")).await;
     assert!(config.contains("<value>News</value>"), "{config}");
-    let default = ask(&mut juliet, &owner_get(SERVICE, "<default/>")).await;
+    let default = send_iq(&mut juliet, &owner_get(SERVICE, "<default/>")).await;
     assert!(default.contains("pubsub#access_model"), "{default}");
 }
 
 #[tokio::test]
-async fn subscribers_are_told_what_owners_do() {
+async fn subscribers_are_notified_of_owner_actions() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     create(&mut juliet, "news", &[("notify_config", "1")]).await;
     subscribe(&mut romeo, "news").await;
     let config = form("node_config", &[("title", "Gossip")]);
-    does(
+    assert_succeeds(
         &mut juliet,
         &owner_set(SERVICE, &format!("<configure node='news'>{config}</configure>")),
     )
     .await;
-    let told = romeo.next_stanza().unwrap().to_xml();
+    let notification = romeo.next_stanza().unwrap().to_xml();
     assert!(
-        told.contains("<configuration node='news'>") && told.contains("Gossip"),
-        "{told}"
+        notification.contains("<configuration node='news'>") && notification.contains("Gossip"),
+        "{notification}"
     );
-    does(&mut juliet, &owner_set(SERVICE, "<purge node='news'/>")).await;
+    assert_succeeds(&mut juliet, &owner_set(SERVICE, "<purge node='news'/>")).await;
     romeo.receives(&event(SERVICE, ROMEO_BARE, "<purge node='news'/>"));
     let successor = "<redirect uri='xmpp:pubsub.localhost?;node=new'/>";
-    does(
+    assert_succeeds(
         &mut juliet,
         &owner_set(SERVICE, &format!("<delete node='news'>{successor}</delete>")),
     )
@@ -98,12 +99,12 @@ async fn subscribers_are_told_what_owners_do() {
     ));
     // A new node with the same name does not inherit the old subscribers.
     create(&mut juliet, "news", &[]).await;
-    does(&mut juliet, &publish(SERVICE, "news", "1")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "1")).await;
     romeo.receives_nothing();
 }
 
 #[tokio::test]
-async fn affiliations_give_and_take_rights() {
+async fn affiliations_grant_and_revoke_rights() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -121,59 +122,62 @@ async fn affiliations_give_and_take_rights() {
         ("outcast", false, false),
         ("owner", true, true),
     ] {
-        does(&mut juliet, &affiliate(ROMEO_BARE, affiliation)).await;
+        assert_succeeds(&mut juliet, &affiliate(ROMEO_BARE, affiliation)).await;
         romeo.skips();
-        let published = ask(&mut romeo, &publish(SERVICE, "news", affiliation)).await;
+        let published = send_iq(&mut romeo, &publish(SERVICE, "news", affiliation)).await;
         assert_eq!(published != "forbidden", may_publish, "{affiliation}: {published}");
-        let read = ask(&mut romeo, &items).await;
+        let read = send_iq(&mut romeo, &items).await;
         assert_eq!(read != "forbidden", may_read, "{affiliation}: {read}");
     }
-    let own = ask(&mut romeo, &get(SERVICE, "<affiliations/>")).await;
+    let own = send_iq(&mut romeo, &get(SERVICE, "<affiliations/>")).await;
     assert!(own.contains("node='news' affiliation='owner'"), "{own}");
     // At least one owner must remain.
-    does(&mut romeo, &affiliate("juliet@localhost", "none")).await;
+    assert_succeeds(&mut romeo, &affiliate("juliet@localhost", "none")).await;
     assert_eq!(
-        ask(&mut romeo, &affiliate(ROMEO_BARE, "member")).await,
+        send_iq(&mut romeo, &affiliate(ROMEO_BARE, "member")).await,
         "not-acceptable text"
     );
 }
 
 #[tokio::test]
-async fn an_outcast_loses_the_subscription() {
+async fn outcast_loses_subscription() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     create(&mut juliet, "news", &[]).await;
     subscribe(&mut romeo, "news").await;
     let outcast = "<affiliations node='news'><affiliation jid='romeo@localhost' affiliation='outcast'/></affiliations>";
-    does(&mut juliet, &owner_set(SERVICE, outcast)).await;
+    assert_succeeds(&mut juliet, &owner_set(SERVICE, outcast)).await;
     let ended = "<subscription node='news' jid='romeo@localhost' subscription='none'/>";
     romeo.receives(&event(SERVICE, ROMEO_BARE, ended));
     let again = set(SERVICE, "<subscribe node='news' jid='romeo@localhost'/>");
-    assert_eq!(ask(&mut romeo, &again).await, "forbidden");
-    does(&mut juliet, &publish(SERVICE, "news", "1")).await;
+    assert_eq!(send_iq(&mut romeo, &again).await, "forbidden");
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "1")).await;
     romeo.receives_nothing();
 }
 
 /// Remote strangers must not be able to fill the database.
 #[tokio::test]
-async fn only_users_of_this_server_create_nodes() {
+async fn only_local_users_can_create_nodes() {
     let harness = Harness::open().await;
     let mut guest = harness.guest("guest@localhost/x").await;
-    assert_eq!(ask(&mut guest, &set(SERVICE, "<create node='x'/>")).await, "forbidden");
+    assert_eq!(
+        send_iq(&mut guest, &set(SERVICE, "<create node='x'/>")).await,
+        "forbidden"
+    );
     let create = set(SERVICE, "<create node='x'/>").replace("<iq ", "<iq from='eve@evil.example/x' ");
-    harness.arrives(&create).await;
+    harness.inject(&create).await;
     let mut juliet = harness.online(JULIET).await;
     assert_eq!(
-        ask(&mut juliet, &get(SERVICE, "<items node='x'/>")).await,
+        send_iq(&mut juliet, &get(SERVICE, "<items node='x'/>")).await,
         "item-not-found"
     );
 }
 
 testkit::across_nodes![
-    only_owners_manage_a_node,
-    subscribers_are_told_what_owners_do,
-    affiliations_give_and_take_rights,
-    an_outcast_loses_the_subscription,
-    only_users_of_this_server_create_nodes,
+    only_owners_can_manage_node,
+    subscribers_are_notified_of_owner_actions,
+    affiliations_grant_and_revoke_rights,
+    outcast_loses_subscription,
+    only_local_users_can_create_nodes,
 ];

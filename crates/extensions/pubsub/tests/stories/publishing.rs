@@ -2,19 +2,22 @@
 
 use testkit::test_router::Harness;
 
-use crate::{JULIET, ROMEO, SERVICE, ask, create, does, event, form, get, notice, publish, set, subscribe};
+use crate::{
+    JULIET, ROMEO, SERVICE, assert_succeeds, create, event, form, get, item_notification, publish, send_iq, set,
+    subscribe,
+};
 
 #[tokio::test]
-async fn subscribers_are_told_of_new_and_removed_items() {
+async fn subscribers_are_notified_of_publish_and_retract() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     create(&mut juliet, "news", &[]).await;
     subscribe(&mut romeo, "news").await;
     let to = "romeo@localhost";
-    does(&mut juliet, &publish(SERVICE, "news", "1")).await;
-    romeo.receives(&notice(SERVICE, to, "news", "1"));
-    does(
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "1")).await;
+    romeo.receives(&item_notification(SERVICE, to, "news", "1"));
+    assert_succeeds(
         &mut juliet,
         &set(SERVICE, "<retract node='news'><item id='1'/></retract>"),
     )
@@ -25,7 +28,7 @@ async fn subscribers_are_told_of_new_and_removed_items() {
 }
 
 #[tokio::test]
-async fn each_item_of_a_batch_has_its_own_notice() {
+async fn each_item_in_batch_gets_own_notification() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "news", &[]).await;
@@ -34,28 +37,28 @@ async fn each_item_of_a_batch_has_its_own_notice() {
         .iter()
         .map(|id| format!("<item id='{id}'><p xmlns='urn:p'/></item>"))
         .collect();
-    does(
+    assert_succeeds(
         &mut juliet,
         &set(SERVICE, &format!("<publish node='news'>{items}</publish>")),
     )
     .await;
-    juliet.receives(&notice(SERVICE, "juliet@localhost", "news", "a"));
-    juliet.receives(&notice(SERVICE, "juliet@localhost", "news", "b"));
+    juliet.receives(&item_notification(SERVICE, "juliet@localhost", "news", "a"));
+    juliet.receives(&item_notification(SERVICE, "juliet@localhost", "news", "b"));
 }
 
 #[tokio::test]
-async fn the_service_chooses_missing_ids() {
+async fn service_generates_missing_ids() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "news", &[]).await;
     let content = "<publish node='news'><item><p xmlns='urn:p'/></item></publish>";
     let (one, two) = (
-        ask(&mut juliet, &set(SERVICE, content)).await,
-        ask(&mut juliet, &set(SERVICE, content)).await,
+        send_iq(&mut juliet, &set(SERVICE, content)).await,
+        send_iq(&mut juliet, &set(SERVICE, content)).await,
     );
     assert!(one.contains("<item id='") && one != two, "{one} {two}");
     // XEP-0060 §8.1.2: instant nodes also get a generated name.
-    let instant = ask(&mut juliet, &set(SERVICE, "<create/>")).await;
+    let instant = send_iq(&mut juliet, &set(SERVICE, "<create/>")).await;
     assert!(instant.contains("<create node='"), "{instant}");
 }
 
@@ -71,18 +74,18 @@ async fn publishers_change_only_their_own_items() {
         &[("publish_model", "open"), ("itemreply", "publisher")],
     )
     .await;
-    does(&mut romeo, &publish(SERVICE, "wall", "1")).await;
-    assert_eq!(ask(&mut tybalt, &publish(SERVICE, "wall", "1")).await, "forbidden");
+    assert_succeeds(&mut romeo, &publish(SERVICE, "wall", "1")).await;
+    assert_eq!(send_iq(&mut tybalt, &publish(SERVICE, "wall", "1")).await, "forbidden");
     let retract = set(SERVICE, "<retract node='wall'><item id='1'/></retract>");
-    assert_eq!(ask(&mut tybalt, &retract).await, "forbidden");
-    let items = ask(&mut tybalt, &get(SERVICE, "<items node='wall'/>")).await;
+    assert_eq!(send_iq(&mut tybalt, &retract).await, "forbidden");
+    let items = send_iq(&mut tybalt, &get(SERVICE, "<items node='wall'/>")).await;
     assert!(items.contains("publisher='romeo@localhost'"), "{items}");
-    does(&mut romeo, &publish(SERVICE, "wall", "1")).await;
-    does(&mut juliet, &retract).await;
+    assert_succeeds(&mut romeo, &publish(SERVICE, "wall", "1")).await;
+    assert_succeeds(&mut juliet, &retract).await;
 }
 
 #[tokio::test]
-async fn unsuitable_items_are_refused_with_the_reason() {
+async fn invalid_items_are_rejected_with_specific_errors() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "one", &[("max_items", "1")]).await;
@@ -99,7 +102,7 @@ async fn unsuitable_items_are_refused_with_the_reason() {
     )
     .await;
     create(&mut juliet, "folder", &[("node_type", "collection")]).await;
-    does(&mut juliet, &publish(SERVICE, "full", "1")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "full", "1")).await;
     let item = |id: &str| format!("<item id='{id}'><p xmlns='urn:p'/></item>");
     for (content, expected) in [
         (
@@ -145,15 +148,19 @@ async fn unsuitable_items_are_refused_with_the_reason() {
             "feature-not-implemented unsupported",
         ),
     ] {
-        assert_eq!(ask(&mut juliet, &set(SERVICE, &content)).await, expected, "{content}");
+        assert_eq!(
+            send_iq(&mut juliet, &set(SERVICE, &content)).await,
+            expected,
+            "{content}"
+        );
     }
     // An existing item in a full node can still be replaced.
-    does(&mut juliet, &publish(SERVICE, "full", "1")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "full", "1")).await;
 }
 
 /// The last item is kept only for new subscribers and must not block the next publish.
 #[tokio::test]
-async fn a_node_that_keeps_no_items_is_never_full() {
+async fn non_persistent_node_is_never_full() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -164,14 +171,14 @@ async fn a_node_that_keeps_no_items_is_never_full() {
     ];
     create(&mut juliet, "wind", &config).await;
     for id in ["1", "2"] {
-        does(&mut juliet, &publish(SERVICE, "wind", id)).await;
-        does(&mut romeo, &publish(SERVICE, "wind", id)).await;
+        assert_succeeds(&mut juliet, &publish(SERVICE, "wind", id)).await;
+        assert_succeeds(&mut romeo, &publish(SERVICE, "wind", id)).await;
     }
 }
 
 /// Each item triggers a notification to every subscriber.
 #[tokio::test]
-async fn one_request_changes_a_limited_number_of_items() {
+async fn items_per_request_are_limited() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "news", &[]).await;
@@ -182,21 +189,21 @@ async fn one_request_changes_a_limited_number_of_items() {
     };
     for (count, expected) in [(101, "policy-violation text"), (100, "")] {
         let publish = format!("<publish node='news'>{}</publish>", items(count, "<p xmlns='urn:p'/>"));
-        let answer = ask(&mut juliet, &set(SERVICE, &publish)).await;
+        let response = send_iq(&mut juliet, &set(SERVICE, &publish)).await;
         assert!(
-            answer == expected || (expected.is_empty() && answer.contains("id='99'")),
-            "{answer}"
+            response == expected || (expected.is_empty() && response.contains("id='99'")),
+            "{response}"
         );
     }
     for (count, expected) in [(101, "policy-violation text"), (100, "")] {
         let retract = format!("<retract node='news'>{}</retract>", items(count, ""));
-        assert_eq!(ask(&mut juliet, &set(SERVICE, &retract)).await, expected);
+        assert_eq!(send_iq(&mut juliet, &set(SERVICE, &retract)).await, expected);
     }
 }
 
 /// XEP-0060 §4.3: a transient, notification-only node signals an event without an item.
 #[tokio::test]
-async fn a_node_can_notify_without_items() {
+async fn node_can_notify_without_items() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(
@@ -206,11 +213,11 @@ async fn a_node_can_notify_without_items() {
     )
     .await;
     subscribe(&mut juliet, "bell").await;
-    does(&mut juliet, &set(SERVICE, "<publish node='bell'/>")).await;
+    assert_succeeds(&mut juliet, &set(SERVICE, "<publish node='bell'/>")).await;
     juliet.receives(&event(SERVICE, "juliet@localhost", "<items node='bell'/>"));
     create(&mut juliet, "hint", &[("deliver_payloads", "0")]).await;
     subscribe(&mut juliet, "hint").await;
-    does(&mut juliet, &publish(SERVICE, "hint", "1")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "hint", "1")).await;
     juliet.receives(&event(
         SERVICE,
         "juliet@localhost",
@@ -219,28 +226,28 @@ async fn a_node_can_notify_without_items() {
 }
 
 #[tokio::test]
-async fn a_full_node_drops_its_oldest_items() {
+async fn full_node_evicts_oldest_items() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
-    for (node, rule, is_told) in [("told", "retract-oldest", true), ("silent", "discard-oldest", false)] {
+    for (node, rule, is_notified) in [("told", "retract-oldest", true), ("silent", "discard-oldest", false)] {
         create(&mut juliet, node, &[("max_items", "2"), ("publish_node_full", rule)]).await;
         for id in ["1", "2"] {
-            does(&mut juliet, &publish(SERVICE, node, id)).await;
+            assert_succeeds(&mut juliet, &publish(SERVICE, node, id)).await;
         }
-        does(
+        assert_succeeds(
             &mut juliet,
             &set(SERVICE, &format!("<subscribe node='{node}' jid='juliet@localhost'/>")),
         )
         .await;
         juliet.skips();
-        does(&mut juliet, &publish(SERVICE, node, "3")).await;
-        juliet.receives(&notice(SERVICE, "juliet@localhost", node, "3"));
-        if is_told {
+        assert_succeeds(&mut juliet, &publish(SERVICE, node, "3")).await;
+        juliet.receives(&item_notification(SERVICE, "juliet@localhost", node, "3"));
+        if is_notified {
             let retracted = format!("<items node='{node}'><retract id='1'/></items>");
             juliet.receives(&event(SERVICE, "juliet@localhost", &retracted));
         }
         juliet.receives_nothing();
-        let items = ask(&mut juliet, &get(SERVICE, &format!("<items node='{node}'/>"))).await;
+        let items = send_iq(&mut juliet, &get(SERVICE, &format!("<items node='{node}'/>"))).await;
         assert!(!items.contains("id='1'") && items.contains("id='2'"), "{items}");
     }
 }
@@ -258,19 +265,19 @@ async fn publish_options_are_checked() {
         );
         set("juliet@localhost", &content)
     };
-    let strange = with(&[("colour", "red")]);
-    assert_eq!(ask(&mut juliet, &strange).await, "bad-request invalid-options");
+    let unknown = with(&[("colour", "red")]);
+    assert_eq!(send_iq(&mut juliet, &unknown).await, "bad-request invalid-options");
     let private = with(&[
         ("access_model", "whitelist"),
         ("persist_items", "true"),
         ("max_items", "max"),
     ]);
-    does(&mut juliet, &private).await;
-    does(&mut juliet, &private).await;
+    assert_succeeds(&mut juliet, &private).await;
+    assert_succeeds(&mut juliet, &private).await;
     let open = with(&[("access_model", "open")]);
-    assert_eq!(ask(&mut juliet, &open).await, "conflict precondition-not-met");
-    assert_eq!(ask(&mut juliet, &strange).await, "bad-request invalid-options");
-    let config = ask(
+    assert_eq!(send_iq(&mut juliet, &open).await, "conflict precondition-not-met");
+    assert_eq!(send_iq(&mut juliet, &unknown).await, "bad-request invalid-options");
+    let config = send_iq(
         &mut juliet,
         &crate::owner_get("juliet@localhost", "<configure node='urn:x:a'/>"),
     )
@@ -279,7 +286,7 @@ async fn publish_options_are_checked() {
 }
 
 testkit::across_nodes![
-    subscribers_are_told_of_new_and_removed_items,
+    subscribers_are_notified_of_publish_and_retract,
     publishers_change_only_their_own_items,
-    a_node_that_keeps_no_items_is_never_full,
+    non_persistent_node_is_never_full,
 ];

@@ -4,40 +4,44 @@ use protocol::ns;
 use testkit::test_router::Harness;
 
 use crate::{
-    JULIET, ROMEO, SERVICE, ask, create, does, event, form, get, notice, owner_get, owner_set, publish, set, subscribe,
+    JULIET, ROMEO, SERVICE, assert_succeeds, create, event, form, get, item_notification, owner_get, owner_set,
+    publish, send_iq, set, subscribe,
 };
 
 const ROMEO_BARE: &str = "romeo@localhost";
 
 #[tokio::test]
-async fn a_subscription_lasts_until_it_is_ended() {
+async fn subscription_persists_until_unsubscribe() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     create(&mut juliet, "news", &[]).await;
-    let answer = ask(
+    let response = send_iq(
         &mut romeo,
         &set(SERVICE, "<subscribe node='news' jid='romeo@localhost'/>"),
     )
     .await;
     let expected = "<subscription node='news' jid='romeo@localhost' subscription='subscribed'/>";
-    assert!(answer.contains(expected), "{answer}");
-    let list = ask(&mut romeo, &get(SERVICE, "<subscriptions/>")).await;
+    assert!(response.contains(expected), "{response}");
+    let list = send_iq(&mut romeo, &get(SERVICE, "<subscriptions/>")).await;
     assert!(list.contains(expected), "{list}");
-    let list = ask(&mut juliet, &owner_get(SERVICE, "<subscriptions node='news'/>")).await;
+    let list = send_iq(&mut juliet, &owner_get(SERVICE, "<subscriptions node='news'/>")).await;
     assert!(
         list.contains("<subscription jid='romeo@localhost' subscription='subscribed'/>"),
         "{list}"
     );
     let unsubscribe = set(SERVICE, "<unsubscribe node='news' jid='romeo@localhost'/>");
-    does(&mut romeo, &unsubscribe).await;
-    assert_eq!(ask(&mut romeo, &unsubscribe).await, "unexpected-request not-subscribed");
-    does(&mut juliet, &publish(SERVICE, "news", "1")).await;
+    assert_succeeds(&mut romeo, &unsubscribe).await;
+    assert_eq!(
+        send_iq(&mut romeo, &unsubscribe).await,
+        "unexpected-request not-subscribed"
+    );
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "1")).await;
     romeo.receives_nothing();
 }
 
 #[tokio::test]
-async fn wrong_subscriptions_are_refused_with_the_reason() {
+async fn invalid_subscriptions_are_rejected_with_specific_errors() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -73,12 +77,16 @@ async fn wrong_subscriptions_are_refused_with_the_reason() {
             "forbidden",
         ),
     ] {
-        assert_eq!(ask(&mut romeo, &set(SERVICE, &content)).await, expected, "{content}");
+        assert_eq!(
+            send_iq(&mut romeo, &set(SERVICE, &content)).await,
+            expected,
+            "{content}"
+        );
     }
 }
 
 #[tokio::test]
-async fn a_new_subscriber_gets_the_last_item() {
+async fn new_subscriber_receives_last_item() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -86,7 +94,7 @@ async fn a_new_subscriber_gets_the_last_item() {
     create(&mut juliet, "quiet", &[("send_last_published_item", "never")]).await;
     for node in ["quiet", "news"] {
         for id in ["1", "2"] {
-            does(&mut juliet, &publish(SERVICE, node, id)).await;
+            assert_succeeds(&mut juliet, &publish(SERVICE, node, id)).await;
         }
         subscribe(&mut romeo, node).await;
     }
@@ -100,7 +108,7 @@ async fn a_new_subscriber_gets_the_last_item() {
 }
 
 #[tokio::test]
-async fn an_owner_approves_subscriptions() {
+async fn owner_approves_or_denies_subscriptions() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -108,16 +116,16 @@ async fn an_owner_approves_subscriptions() {
     create(&mut juliet, "diary", &[("access_model", "authorize")]).await;
     for (client, jid) in [(&mut romeo, ROMEO_BARE), (&mut tybalt, "tybalt@localhost")] {
         let request = set(SERVICE, &format!("<subscribe node='diary' jid='{jid}'/>"));
-        let answer = ask(client, &request).await;
-        assert!(answer.contains("subscription='pending'"), "{answer}");
-        assert_eq!(ask(client, &request).await, "not-authorized pending-subscription");
+        let response = send_iq(client, &request).await;
+        assert!(response.contains("subscription='pending'"), "{response}");
+        assert_eq!(send_iq(client, &request).await, "not-authorized pending-subscription");
         let request = juliet.next_stanza().unwrap().to_xml();
         assert!(
             request.contains("pubsub#subscribe_authorization") && request.contains(jid),
             "{request}"
         );
     }
-    does(&mut juliet, &publish(SERVICE, "diary", "1")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "diary", "1")).await;
     romeo.receives_nothing();
 
     // The owner retrieves the pending requests (§8.7).
@@ -127,9 +135,9 @@ async fn an_owner_approves_subscriptions() {
              node='http://jabber.org/protocol/pubsub#get-pending'>{form}</command></iq>"
         )
     };
-    let nodes = ask(&mut juliet, &command("")).await;
+    let nodes = send_iq(&mut juliet, &command("")).await;
     assert!(nodes.contains("<value>diary</value>"), "{nodes}");
-    does(
+    assert_succeeds(
         &mut juliet,
         &command(&form("subscribe_authorization", &[("node", "diary")])),
     )
@@ -138,12 +146,12 @@ async fn an_owner_approves_subscriptions() {
     juliet.receives_nothing();
 
     for (jid, allow) in [(ROMEO_BARE, "1"), ("tybalt@localhost", "0")] {
-        let answer = form(
+        let response = form(
             "subscribe_authorization",
             &[("node", "diary"), ("subscriber_jid", jid), ("allow", allow)],
         );
         juliet
-            .sends(&format!("<message to='{SERVICE}'>{answer}</message>"))
+            .sends(&format!("<message to='{SERVICE}'>{response}</message>"))
             .await;
     }
     let approved = "<subscription node='diary' jid='romeo@localhost' subscription='subscribed'/>";
@@ -154,46 +162,46 @@ async fn an_owner_approves_subscriptions() {
         "{}",
         last.to_xml()
     );
-    let refused = "<subscription node='diary' jid='tybalt@localhost' subscription='none'/>";
-    tybalt.receives(&event(SERVICE, "tybalt@localhost", refused));
-    does(&mut juliet, &publish(SERVICE, "diary", "2")).await;
-    romeo.receives(&notice(SERVICE, ROMEO_BARE, "diary", "2"));
+    let rejected = "<subscription node='diary' jid='tybalt@localhost' subscription='none'/>";
+    tybalt.receives(&event(SERVICE, "tybalt@localhost", rejected));
+    assert_succeeds(&mut juliet, &publish(SERVICE, "diary", "2")).await;
+    romeo.receives(&item_notification(SERVICE, ROMEO_BARE, "diary", "2"));
     tybalt.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_subscriber_cannot_approve_himself() {
+async fn subscriber_cannot_approve_own_request() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     create(&mut juliet, "diary", &[("access_model", "authorize")]).await;
-    does(
+    assert_succeeds(
         &mut romeo,
         &set(SERVICE, "<subscribe node='diary' jid='romeo@localhost'/>"),
     )
     .await;
     let fields = [("node", "diary"), ("subscriber_jid", ROMEO_BARE), ("allow", "1")];
-    let answer = form("subscribe_authorization", &fields);
+    let response = form("subscribe_authorization", &fields);
     romeo
-        .sends(&format!("<message to='{SERVICE}'>{answer}</message>"))
+        .sends(&format!("<message to='{SERVICE}'>{response}</message>"))
         .await;
     let error = romeo.next_stanza().unwrap().to_xml();
     assert!(error.contains("forbidden"), "{error}");
     let request = juliet.next_stanza().unwrap().to_xml();
     assert!(request.contains("pubsub#allow"), "{request}");
-    does(&mut juliet, &publish(SERVICE, "diary", "1")).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "diary", "1")).await;
     romeo.receives_nothing();
 }
 
 #[tokio::test]
-async fn an_account_approves_subscriptions_to_its_own_nodes() {
+async fn account_approves_subscriptions_to_own_nodes() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
     let config = form("node_config", &[("access_model", "authorize")]);
     let create = format!("<create node='diary'/><configure>{config}</configure>");
-    does(&mut juliet, &set("juliet@localhost", &create)).await;
-    does(
+    assert_succeeds(&mut juliet, &set("juliet@localhost", &create)).await;
+    assert_succeeds(
         &mut romeo,
         &set("juliet@localhost", "<subscribe node='diary' jid='romeo@localhost'/>"),
     )
@@ -201,9 +209,9 @@ async fn an_account_approves_subscriptions_to_its_own_nodes() {
     let request = juliet.next_stanza().unwrap().to_xml();
     assert!(request.contains("pubsub#allow"), "{request}");
     let fields = [("node", "diary"), ("subscriber_jid", ROMEO_BARE), ("allow", "1")];
-    let answer = form("subscribe_authorization", &fields);
+    let response = form("subscribe_authorization", &fields);
     juliet
-        .sends(&format!("<message to='juliet@localhost'>{answer}</message>"))
+        .sends(&format!("<message to='juliet@localhost'>{response}</message>"))
         .await;
     let approved = "<subscription node='diary' jid='romeo@localhost' subscription='subscribed'/>";
     romeo.receives(&event("juliet@localhost", ROMEO_BARE, approved));
@@ -211,32 +219,32 @@ async fn an_account_approves_subscriptions_to_its_own_nodes() {
 }
 
 #[tokio::test]
-async fn options_can_silence_a_subscription() {
+async fn options_can_mute_subscription() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "news", &[]).await;
     subscribe(&mut juliet, "news").await;
     let options = "<options node='news' jid='juliet@localhost'";
-    let shown = ask(&mut juliet, &get(SERVICE, &format!("{options}/>"))).await;
+    let shown = send_iq(&mut juliet, &get(SERVICE, &format!("{options}/>"))).await;
     assert!(shown.contains("pubsub#deliver"), "{shown}");
     let silent = form("subscribe_options", &[("deliver", "0")]);
-    does(&mut juliet, &set(SERVICE, &format!("{options}>{silent}</options>"))).await;
-    does(&mut juliet, &publish(SERVICE, "news", "1")).await;
+    assert_succeeds(&mut juliet, &set(SERVICE, &format!("{options}>{silent}</options>"))).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "1")).await;
     juliet.receives_nothing();
     let other = "<options node='news' jid='juliet@localhost/balcony'/>";
     assert_eq!(
-        ask(&mut juliet, &get(SERVICE, other)).await,
+        send_iq(&mut juliet, &get(SERVICE, other)).await,
         "unexpected-request not-subscribed"
     );
     assert!(
-        ask(&mut juliet, &get(SERVICE, "<default/>"))
+        send_iq(&mut juliet, &get(SERVICE, "<default/>"))
             .await
             .contains("pubsub#deliver")
     );
 }
 
 #[tokio::test]
-async fn owners_change_the_subscriptions_of_others() {
+async fn owner_manages_other_users_subscriptions() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -246,15 +254,15 @@ async fn owners_change_the_subscriptions_of_others() {
         owner_set(SERVICE, &format!("<subscriptions node='news'>{entry}</subscriptions>"))
     };
     for state in ["subscribed", "none"] {
-        does(&mut juliet, &change(state)).await;
+        assert_succeeds(&mut juliet, &change(state)).await;
         let content = format!("<subscription node='news' jid='romeo@localhost' subscription='{state}'/>");
         romeo.receives(&event(SERVICE, ROMEO_BARE, &content));
     }
     assert_eq!(
-        ask(&mut juliet, &change("often")).await,
+        send_iq(&mut juliet, &change("often")).await,
         "feature-not-implemented unsupported"
     );
-    assert_eq!(ask(&mut romeo, &change("subscribed")).await, "forbidden");
+    assert_eq!(send_iq(&mut romeo, &change("subscribed")).await, "forbidden");
     // With `notify_sub` enabled, the owner is notified of new subscriptions.
     subscribe(&mut romeo, "news").await;
     let content = "<subscription node='news' jid='romeo@localhost' subscription='subscribed'/>";
@@ -262,7 +270,7 @@ async fn owners_change_the_subscriptions_of_others() {
 }
 
 #[tokio::test]
-async fn nobody_is_subscribed_by_a_user_whom_they_have_blocked() {
+async fn blocked_owner_cannot_subscribe_user() {
     let harness = Harness::open().await;
     let mut juliet = harness.online(JULIET).await;
     let mut romeo = harness.online(ROMEO).await;
@@ -273,14 +281,14 @@ async fn nobody_is_subscribed_by_a_user_whom_they_have_blocked() {
     romeo.skips();
     let subscribed = "<subscriptions node='news'><subscription jid='romeo@localhost' subscription='subscribed'/>\
                       </subscriptions>";
-    does(&mut juliet, &owner_set(SERVICE, subscribed)).await;
-    does(&mut juliet, &publish(SERVICE, "news", "1")).await;
+    assert_succeeds(&mut juliet, &owner_set(SERVICE, subscribed)).await;
+    assert_succeeds(&mut juliet, &publish(SERVICE, "news", "1")).await;
     romeo.receives_nothing();
 }
 
 /// The creator's roster applies immediately, even though the node was still open when the request began.
 #[tokio::test]
-async fn contacts_stay_subscribed_when_a_node_becomes_theirs() {
+async fn contacts_stay_subscribed_after_switch_to_presence_access() {
     let harness = Harness::open().await;
     harness.make_contacts("juliet@localhost", ROMEO_BARE).await;
     let mut juliet = harness.online(JULIET).await;
@@ -292,24 +300,24 @@ async fn contacts_stay_subscribed_when_a_node_becomes_theirs() {
     romeo.skips();
     let config = form("node_config", &[("access_model", "presence")]);
     let configure = format!("<configure node='diary'>{config}</configure>");
-    does(&mut juliet, &owner_set(SERVICE, &configure)).await;
-    let told = romeo.next_stanza().unwrap().to_xml();
-    assert!(told.contains("<configuration node='diary'>"), "{told}");
+    assert_succeeds(&mut juliet, &owner_set(SERVICE, &configure)).await;
+    let notification = romeo.next_stanza().unwrap().to_xml();
+    assert!(notification.contains("<configuration node='diary'>"), "{notification}");
     let ended = "<subscription node='diary' jid='tybalt@localhost' subscription='none'/>";
     tybalt.receives(&event(SERVICE, "tybalt@localhost", ended));
-    does(&mut juliet, &publish(SERVICE, "diary", "1")).await;
-    romeo.receives(&notice(SERVICE, ROMEO_BARE, "diary", "1"));
+    assert_succeeds(&mut juliet, &publish(SERVICE, "diary", "1")).await;
+    romeo.receives(&item_notification(SERVICE, ROMEO_BARE, "diary", "1"));
     tybalt.receives_nothing();
 }
 
 testkit::across_nodes![
-    a_subscription_lasts_until_it_is_ended,
-    wrong_subscriptions_are_refused_with_the_reason,
-    a_new_subscriber_gets_the_last_item,
-    an_owner_approves_subscriptions,
-    a_subscriber_cannot_approve_himself,
-    an_account_approves_subscriptions_to_its_own_nodes,
-    owners_change_the_subscriptions_of_others,
-    nobody_is_subscribed_by_a_user_whom_they_have_blocked,
-    contacts_stay_subscribed_when_a_node_becomes_theirs,
+    subscription_persists_until_unsubscribe,
+    invalid_subscriptions_are_rejected_with_specific_errors,
+    new_subscriber_receives_last_item,
+    owner_approves_or_denies_subscriptions,
+    subscriber_cannot_approve_own_request,
+    account_approves_subscriptions_to_own_nodes,
+    owner_manages_other_users_subscriptions,
+    blocked_owner_cannot_subscribe_user,
+    contacts_stay_subscribed_after_switch_to_presence_access,
 ];

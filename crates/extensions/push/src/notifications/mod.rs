@@ -1,9 +1,9 @@
 //! XEP-0357: Push Notifications. Stores clients' registrations and notifies their push services. The `wake` module
 //! decides which devices to notify.
 
-mod jobs;
 mod notify;
 mod strangers;
+mod tasks;
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use protocol::{
     xep::push_notifications::{PRIORITY, PushRequest, Summary},
 };
 use router::{
-    Account, Alert, Answer, Context, Disco, Feature, IqPayload, Ports, Request, Session, Step, To, Xep, async_trait,
+    Account, Alert, Context, Disco, Feature, IqPayload, IqResult, Ports, Request, Session, Step, To, Xep, async_trait,
     errors,
 };
 use storage::{PushDevice, PushService, PushServiceId, StorageError};
 
 use crate::{Devices, PushSettings, PushText};
-use jobs::Jobs;
-pub(crate) use jobs::TASKS;
-pub(crate) use strangers::OF_STRANGERS;
+pub(crate) use strangers::FROM_STRANGERS;
 use strangers::StrangerRates;
+pub(crate) use tasks::TASKS;
+use tasks::Tasks;
 
 /// Feature name, also used to route messages between nodes.
 pub(crate) const NAME: &str = "push";
@@ -32,7 +32,7 @@ const PLACEHOLDER: &str = "New message";
 /// The feature that handles `<enable/>` and `<disable/>` requests and sends push notifications.
 pub struct Notifications {
     settings: Box<dyn Fn() -> PushSettings + Send + Sync>,
-    notifications: Arc<Jobs<PushServiceId>>,
+    tasks: Arc<Tasks<PushServiceId>>,
     successes: Arc<notify::Successes>,
     strangers: StrangerRates,
 }
@@ -43,7 +43,7 @@ impl Notifications {
     pub fn new(settings: impl Fn() -> PushSettings + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
             settings: Box::new(settings),
-            notifications: Arc::default(),
+            tasks: Arc::default(),
             successes: Arc::default(),
             strangers: StrangerRates::default(),
         })
@@ -54,16 +54,16 @@ impl Notifications {
         if !alert.trust.is_stranger() {
             return true;
         }
-        if self.notifications.is_half_full() {
-            TASKS.count_refusal();
+        if self.tasks.is_half_full() {
+            TASKS.count_rejection();
             return false;
         }
-        let (is_young, origin) = (
-            cx.is_young_sender(&alert.author),
+        let (is_new_account, origin) = (
+            cx.is_new_account_sender(&alert.author),
             cx.trust_policy().origin(&alert.author),
         );
         self.strangers
-            .try_spend(account.id, device, alert.trust, is_young, origin)
+            .try_spend(account.id, device, alert.trust, is_new_account, origin)
     }
 }
 
@@ -77,7 +77,7 @@ impl Feature for Notifications {
         &[Xep(357, "0.4.1")]
     }
 
-    fn answers(&self) -> &'static [IqPayload] {
+    fn iq_payloads(&self) -> &'static [IqPayload] {
         &[
             (To::OwnAccount, "enable", ns::PUSH),
             (To::OwnAccount, "disable", ns::PUSH),
@@ -91,7 +91,7 @@ impl Feature for Notifications {
         }
     }
 
-    async fn answer(&self, request: &Request) -> Answer {
+    async fn handle_iq(&self, request: &Request) -> IqResult {
         if !request.is_set() {
             return Err(errors::wrong_type());
         }
@@ -104,7 +104,7 @@ impl Feature for Notifications {
 
         let changed = Devices::of(request.cx.router())
             .registrations
-            .change_push(request.cx.router(), account, change(request, account, &parsed))
+            .change_push(request.cx.router(), account, apply_request(request, account, &parsed))
             .await;
         changed.map_err(|error| {
             errors::storage(&request.cx, "changing push services", &error, Condition::NotAcceptable)
@@ -125,7 +125,7 @@ impl Feature for Notifications {
     }
 
     async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
-        find_registrations(cx, session).await;
+        assign_registrations(cx, session).await;
     }
 
     async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
@@ -153,8 +153,8 @@ impl router::Push for Notifications {
                 continue;
             }
 
-            let first = self.notifications.begin(account.id, device.id, summary.clone());
-            match self.notifications.add_trace(account.id, device.id, alert.trace) {
+            let first = self.tasks.submit(account.id, device.id, summary.clone());
+            match self.tasks.add_trace(account.id, device.id, alert.trace) {
                 true => trace(Step::Pushed),
                 false => trace(Step::NoPushAtLimit),
             }
@@ -165,19 +165,19 @@ impl router::Push for Notifications {
                     device: device.clone(),
                     successes: self.successes.clone(),
                 };
-                tokio::spawn(notifier.run(self.notifications.clone(), summary));
+                tokio::spawn(notifier.run(self.tasks.clone(), summary));
             }
         }
     }
 }
 
-/// Returns whether `address` may receive notifications. They are sent from the host's JID, which all local entities
+/// Returns whether `jid` may receive notifications. They are sent from the host's JID, which all local entities
 /// trust, so they must never reach a client, either directly or through a room.
-fn can_be_service(cx: &Context, address: &Jid) -> bool {
-    address.is_bare() && !cx.hosts().contains(address.domain()) && !cx.trust_policy().is_relay(address)
+fn can_be_service(cx: &Context, jid: &Jid) -> bool {
+    jid.is_bare() && !cx.hosts().contains(jid.domain()) && !cx.trust_policy().is_relay(jid)
 }
 
-async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> Result<(), StorageError> {
+async fn apply_request(request: &Request, account: &Account, parsed: &PushRequest) -> Result<(), StorageError> {
     let services = request.cx.storage().push_services();
     match parsed {
         PushRequest::Enable { service, node, options } => {
@@ -209,7 +209,7 @@ async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> R
 }
 
 /// Associates a new session with its device's registrations. On failure, the device is woken as if it had no session.
-async fn find_registrations(cx: &Context, session: &Session) {
+async fn assign_registrations(cx: &Context, session: &Session) {
     if let Err(error) = Devices::of(cx.router())
         .registrations
         .assign_push(cx.router(), session, None)

@@ -10,11 +10,11 @@ use router::{Account, Context, RequestError, Step, Trace, WorkGuard};
 use storage::{PushService, PushServiceId};
 use tokio::time::{Instant, timeout};
 
-use super::{can_be_service, jobs::Jobs};
+use super::{can_be_service, tasks::Tasks};
 use crate::Devices;
 
 /// Time allowed for a push service to respond.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time a notification waits for the previous one's response, and then again for that response to be stored.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 /// A registration's success is stored at most once per period, so that most notifications need no database write.
@@ -35,24 +35,24 @@ pub(super) struct Notifier {
 
 impl Notifier {
     /// Sends `first`, then keeps sending until no summary is pending.
-    pub(super) async fn run(self, jobs: Arc<Jobs<PushServiceId>>, first: Summary) {
+    pub(super) async fn run(self, tasks: Arc<Tasks<PushServiceId>>, first: Summary) {
         let (account, id) = (self.account.id, self.device.id);
         let (mut next, mut traces) = (Some(first), Vec::new());
         while let Some(summary) = next {
             // Refresh the profile in case the device was just logged out. This cannot fail once the profile is loaded.
             let _ = self.account.profile(self.cx.storage()).await;
             if self.registration().is_none() {
-                return jobs.stop(account, &id);
+                return tasks.stop(account, &id);
             }
 
-            jobs.take_traces(account, id, &mut traces);
-            if let Some(result) = self.send(&summary, || jobs.has_next(account, &id)).await {
+            tasks.take_traces(account, id, &mut traces);
+            if let Some(result) = self.send(&summary, || tasks.has_next(account, &id)).await {
                 traces.drain(..).for_each(|trace| self.trace(trace, &result));
                 // Spawn the write so that it completes even if this task stops waiting for it.
                 let recording = self.clone().record(result, self.cx.begin_work());
                 let _ = timeout(WAIT_MAX, tokio::spawn(recording)).await;
             }
-            next = jobs.next(account, &id);
+            next = tasks.next(account, &id);
         }
     }
 
@@ -78,12 +78,12 @@ impl Notifier {
     /// waiting.
     async fn send(&self, summary: &Summary, is_next_due: impl Fn() -> bool) -> Option<Result<(), RequestError>> {
         let Some(notification) = self.notification(summary) else {
-            return Some(Err(RequestError::Refused(Condition::JidMalformed.into())));
+            return Some(Err(RequestError::Rejected(Condition::JidMalformed.into())));
         };
-        let mut request = pin!(self.cx.request(notification, ANSWER_TIMEOUT));
+        let mut request = pin!(self.cx.request(notification, RESPONSE_TIMEOUT));
         loop {
             match timeout(WAIT_MAX, &mut request).await {
-                Ok(answer) => return Some(answer.map(|_| ())),
+                Ok(response) => return Some(response.map(|_| ())),
                 Err(_) if is_next_due() => return None,
                 Err(_) => {}
             }
@@ -108,10 +108,10 @@ impl Notifier {
             device,
             successes,
         } = &self;
-        let is_refusal = matches!(&result, Err(RequestError::Refused(error)) if !may_pass(error));
+        let is_rejection = matches!(&result, Err(RequestError::Rejected(error)) if !is_temporary(error));
         let label = match &result {
             Ok(()) => "accepted",
-            Err(_) if is_refusal => "refused",
+            Err(_) if is_rejection => "refused",
             Err(_) => "failed",
         };
         base::metrics::PUSH_NOTIFICATIONS.with(label).increment();
@@ -123,12 +123,12 @@ impl Notifier {
                     return;
                 }
                 // The registration's state is unchanged, so there is no need to notify peers.
-                services.succeeded(device.id).await
+                services.record_success(device.id).await
             }
             Ok(()) => {
                 Devices::of(cx.router())
                     .registrations
-                    .change_push(cx.router(), account, services.succeeded(device.id))
+                    .change_push(cx.router(), account, services.record_success(device.id))
                     .await
             }
             Err(error) => {
@@ -138,7 +138,7 @@ impl Notifier {
                     .change_push(
                         cx.router(),
                         account,
-                        services.failed(device.id, is_refusal, &reason(error)),
+                        services.record_failure(device.id, is_rejection, &reason(error)),
                     )
                     .await
             }
@@ -164,14 +164,14 @@ impl Successes {
 /// Describes a failure, omitting the service's error text because it may quote the notification.
 fn reason(error: &RequestError) -> String {
     match error {
-        RequestError::Refused(error) => error.condition.as_str().to_owned(),
+        RequestError::Rejected(error) => error.condition.as_str().to_owned(),
         error => error.to_string(),
     }
 }
 
 /// Returns whether `error` means that the service is unreachable or temporarily unavailable. Any other error means that
 /// it does not want notifications for this client.
-fn may_pass(error: &StanzaError) -> bool {
+fn is_temporary(error: &StanzaError) -> bool {
     let is_outage = matches!(
         error.condition,
         Condition::InternalServerError

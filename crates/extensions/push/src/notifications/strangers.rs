@@ -12,7 +12,7 @@ const REMOTE_STRANGERS: Rate = Rate::per(1, 120, 40);
 const LOCAL_SENDER: Rate = Rate::per(1, 30, 100);
 const LOCAL_STRANGERS: Rate = Rate::per(1, 10, 300);
 
-pub(crate) const OF_STRANGERS: Limit = Limit {
+pub(crate) const FROM_STRANGERS: Limit = Limit {
     name: "push_strangers",
     subject: "Push notifications triggered by strangers, per device",
     unit: Unit::Count,
@@ -25,26 +25,26 @@ pub(crate) const OF_STRANGERS: Limit = Limit {
         ),
         ("remote domain or new account", Bound::Rate(REMOTE_DOMAIN)),
     ],
-    excess: "The message is queued without a notification.",
+    when_exceeded: "The message is queued without a notification.",
 };
 
 /// Hash of the account, push service and push node, which stays the same when the client re-enables push.
-type Device = u64;
+type DeviceKey = u64;
 
 /// Rate limiter state for all devices.
 pub(super) struct StrangerRates {
     hasher: RandomState,
-    by_origin: KeyedRate<(Device, String)>,
+    by_origin: KeyedRate<(DeviceKey, String)>,
     /// Aggregate limits, keyed by the sender's trust level and whether its account is new.
-    together: KeyedRate<(Device, Trust, bool)>,
+    by_class: KeyedRate<(DeviceKey, Trust, bool)>,
 }
 
 impl Default for StrangerRates {
     fn default() -> Self {
         Self {
             hasher: RandomState::new(),
-            by_origin: KeyedRate::new(&OF_STRANGERS),
-            together: KeyedRate::new(&OF_STRANGERS),
+            by_origin: KeyedRate::new(&FROM_STRANGERS),
+            by_class: KeyedRate::new(&FROM_STRANGERS),
         }
     }
 }
@@ -56,19 +56,19 @@ impl StrangerRates {
         account: AccountId,
         device: &PushService,
         trust: Trust,
-        is_young: bool,
+        is_new_account: bool,
         origin: &str,
     ) -> bool {
-        let (of_origin, of_all) = match is_young || trust == Trust::RemoteStranger {
+        let (origin_rate, class_rate) = match is_new_account || trust == Trust::RemoteStranger {
             true => (REMOTE_DOMAIN, REMOTE_STRANGERS),
             false => (LOCAL_SENDER, LOCAL_STRANGERS),
         };
         let device = self.hasher.hash_one((account, &device.service, &device.node));
         let (key, now) = ((device, origin.to_owned()), Instant::now().into_std());
-        self.by_origin.try_spend(&key, of_origin, now, 1).is_ok()
+        self.by_origin.try_spend(&key, origin_rate, now, 1).is_ok()
             && self
-                .together
-                .try_spend(&(device, trust, is_young), of_all, now, 1)
+                .by_class
+                .try_spend(&(device, trust, is_new_account), class_rate, now, 1)
                 .is_ok()
     }
 }

@@ -1,7 +1,7 @@
 //! Decides whether a stanza wakes each device that has a push registration (XEP-0357). The `notifications` module then
 //! contacts the device's push service.
 //!
-//! A device is woken for a user-visible stanza (see [`must_see`]) unless it receives and acks that stanza in time. The
+//! A device is woken for a user-visible stanza (see [`needs_attention`]) unless it receives and acks that stanza in time. The
 //! `registrations` module maps sessions to devices.
 //!
 //! Invariant: this is decided once per stanza and device, in one of two places:
@@ -23,11 +23,11 @@ use protocol::{
 };
 use router::{
     Account, Accounts, Alert, ClusterState, Core, Router, Session, SessionTable, Tracer, TrustPolicy, is_history,
-    must_see,
+    needs_attention,
 };
 use storage::{PushService, Storage};
 
-use crate::sleep::is_author_of;
+use crate::hibernation::is_author_of;
 
 pub(crate) use unconfirmed::Unconfirmed;
 
@@ -64,21 +64,21 @@ impl Waker {
             .as_ref()
             .filter(|from| from.bare_str() == account.jid.as_str())
         else {
-            return self.alert_of_other(account, session, stanza);
+            return self.alert_for_inbound(account, session, stanza);
         };
         // Never alert users to their own messages. Of the stanzas from their account, only received carbons qualify.
-        match carbons::copied(stanza) {
+        match carbons::unwrap_carbon(stanza) {
             Some((Carbon::Received, message)) if from.is_bare() => self.alert(account, session, &message),
             _ => None,
         }
     }
 
-    fn alert_of_other(&self, account: &Account, session: Option<&Session>, stanza: &Stanza) -> Option<Alert> {
-        if !must_see(stanza) {
+    fn alert_for_inbound(&self, account: &Account, session: Option<&Session>, stanza: &Stanza) -> Option<Alert> {
+        if !needs_attention(stanza) {
             return None;
         }
-        let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat);
-        if is_of_room && session.is_some_and(|session| is_author_of(session, stanza)) {
+        let is_groupchat = stanza.kind == Kind::Message(MessageType::Groupchat);
+        if is_groupchat && session.is_some_and(|session| is_author_of(session, stanza)) {
             return None;
         }
         let sender = self.trust_policy.sender_of(account, stanza);
@@ -116,16 +116,16 @@ impl Waker {
         }
     }
 
-    /// Wakes the account's devices for a user-visible stanza. `is_left_out` takes a device's resource and returns
+    /// Wakes the account's devices for a user-visible stanza. `is_excluded` takes a device's resource and returns
     /// `true` to skip it, typically because its session receives the stanza.
     pub fn wake_devices(
         &self,
         router: &Arc<Router>,
         account: &Arc<Account>,
         stanza: &Stanza,
-        is_left_out: impl Fn(&str) -> bool,
+        is_excluded: impl Fn(&str) -> bool,
     ) {
-        let devices = account.push_devices(|resource| !is_left_out(resource));
+        let devices = account.push_devices(|resource| !is_excluded(resource));
         if !devices.is_empty()
             && let Some(alert) = self.alert(account, None, stanza)
         {

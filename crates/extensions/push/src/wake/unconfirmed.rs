@@ -10,12 +10,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use router::{Delivery, Refused, Router, Session, Step, is_history};
+use router::{Delivery, EnqueueError, Router, Session, Step, is_history};
 use storage::LogId;
 use tokio::time::Instant;
 
 use super::{Alert, Waker};
-use crate::{Devices, sleep::unconfirmed};
+use crate::{Devices, hibernation::unconfirmed};
 
 /// Time allowed for a connected client to ack a stanza. Needed because a phone may suspend the app yet keep its socket
 /// open.
@@ -32,7 +32,7 @@ struct State {
     entries: VecDeque<Entry>,
     /// Whether the client has missed a deadline and acked nothing since. If so, new stanzas wake the device
     /// immediately.
-    is_late: bool,
+    is_overdue: bool,
     has_timer: bool,
 }
 
@@ -52,8 +52,8 @@ impl Waker {
         router: &Arc<Router>,
         session: &Arc<Session>,
         delivery: Delivery,
-        put: &dyn Fn(Delivery) -> Result<(), Refused>,
-    ) -> Result<(), Refused> {
+        put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
+    ) -> Result<(), EnqueueError> {
         let has_push = session.has_push();
         // Room history is left to the hibernation task, which knows whether the session missed it.
         if has_push && is_history(&delivery.stanza) {
@@ -76,7 +76,7 @@ impl Waker {
         let id = delivery.sent_id;
         unconfirmed(session).add(id, alert);
         put(delivery).inspect_err(|_| unconfirmed(session).remove(id))?;
-        if !session.stats.is_connected() || unconfirmed(session).is_late() {
+        if !session.stats.is_connected() || unconfirmed(session).is_overdue() {
             self.wake_unconfirmed(router, session);
         } else if unconfirmed(session).start_timer() {
             tokio::spawn(wait_for_acks(Arc::downgrade(router), Arc::downgrade(session)));
@@ -88,14 +88,14 @@ impl Waker {
     /// node.
     pub(crate) fn give_up_on_acks(&self, router: &Arc<Router>, session: &Session) {
         if session.has_push() {
-            unconfirmed(session).0.lock().get_or_insert_default().is_late = true;
+            unconfirmed(session).0.lock().get_or_insert_default().is_overdue = true;
         }
         self.wake_unconfirmed(router, session);
     }
 
     /// Wakes the session's device for all of its unacked stanzas.
     pub(crate) fn wake_unconfirmed(&self, router: &Arc<Router>, session: &Session) {
-        for entry in unconfirmed(session).change(|state| std::mem::take(&mut state.entries)) {
+        for entry in unconfirmed(session).update(|state| std::mem::take(&mut state.entries)) {
             self.wake(router, &session.account, &session.push_devices(), &entry.alert);
         }
     }
@@ -121,7 +121,7 @@ async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
 impl Unconfirmed {
     /// Clears the overdue flag, giving a reconnected client the full ack timeout again.
     pub(crate) fn reconnect(&self) {
-        self.change(|state| state.is_late = false);
+        self.update(|state| state.is_overdue = false);
     }
 
     fn add(&self, id: LogId, alert: Alert) {
@@ -146,37 +146,37 @@ impl Unconfirmed {
     }
 
     fn remove(&self, id: LogId) {
-        self.change(|state| state.remove(id));
+        self.update(|state| state.remove(id));
     }
 
-    fn is_late(&self) -> bool {
-        self.0.lock().as_ref().is_some_and(|state| state.is_late)
+    fn is_overdue(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|state| state.is_overdue)
     }
 
     /// Marks the timer as running. Returns `true` if the caller must spawn it.
     fn start_timer(&self) -> bool {
-        self.change(|state| !std::mem::replace(&mut state.has_timer, true))
+        self.update(|state| !std::mem::replace(&mut state.has_timer, true))
     }
 
     /// Returns the oldest entry's deadline. On `None`, the timer task must exit.
     fn next_deadline(&self) -> Option<Instant> {
-        self.change(|state| {
+        self.update(|state| {
             state.has_timer = !state.entries.is_empty();
             state.entries.front().map(|entry| entry.deadline)
         })
     }
 
     /// Applies `change` to the state if it exists, then frees the state if it is idle.
-    fn change<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.0.lock();
         let result = state.as_deref_mut().map(change).unwrap_or_default();
-        state.take_if(|state| state.entries.is_empty() && !state.is_late && !state.has_timer);
+        state.take_if(|state| state.entries.is_empty() && !state.is_overdue && !state.has_timer);
         result
     }
 
     pub(crate) fn confirm(&self, delivery: &Delivery) {
-        self.change(|state| {
-            state.is_late = false;
+        self.update(|state| {
+            state.is_overdue = false;
             state.remove(delivery.sent_id);
         });
     }
@@ -189,8 +189,8 @@ impl Unconfirmed {
 
 impl State {
     fn remove(&mut self, id: LogId) {
-        if let Some(place) = self.entries.iter().position(|entry| entry.id == id) {
-            self.entries.remove(place);
+        if let Some(index) = self.entries.iter().position(|entry| entry.id == id) {
+            self.entries.remove(index);
         }
     }
 }

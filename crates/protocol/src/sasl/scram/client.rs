@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::message::{escaped, server_first};
+use super::message::{escape_name, parse_server_first};
 use super::{DerivedKeys, Hash};
 use crate::sasl::ChannelBinding;
 
@@ -36,14 +36,14 @@ impl Client {
             hash,
             gs2_header: "n,,".to_owned(),
             channel_data: Vec::new(),
-            first_bare: format!("n={},r={nonce}", escaped(username)),
+            first_bare: format!("n={},r={nonce}", escape_name(username)),
             nonce: nonce.to_owned(),
         }
     }
 
     /// Adds channel binding, for the `-PLUS` mechanisms.
     #[must_use]
-    pub fn bound(mut self, binding: ChannelBinding, data: &[u8]) -> Self {
+    pub fn with_channel_binding(mut self, binding: ChannelBinding, data: &[u8]) -> Self {
         self.gs2_header = format!("p={binding},,");
         self.channel_data = data.to_vec();
         self
@@ -67,8 +67,8 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the challenge is malformed or belongs to a different exchange.
-    pub fn answer(&self, challenge: &str, password: &str) -> Result<(String, String), ClientError> {
-        let (nonce, salt, iterations) = server_first(challenge).map_err(|_| ClientError::Malformed)?;
+    pub fn respond(&self, challenge: &str, password: &str) -> Result<(String, String), ClientError> {
+        let (nonce, salt, iterations) = parse_server_first(challenge).map_err(|_| ClientError::Malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err(ClientError::Nonce);
         }

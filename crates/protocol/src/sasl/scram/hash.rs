@@ -46,7 +46,7 @@ impl Output {
         self
     }
 
-    pub(crate) fn is(&self, other: &[u8]) -> bool {
+    pub(crate) fn constant_time_eq(&self, other: &[u8]) -> bool {
         self.ct_eq(other).into()
     }
 }

@@ -39,7 +39,7 @@ impl<'a> First<'a> {
         let mut attributes = bare.split(',');
         let username = attribute(attributes.next(), "n=")?;
         let nonce = attribute(attributes.next(), "r=")?;
-        extensions(attributes)?;
+        check_extensions(attributes)?;
         Ok(Self {
             flag: parse_flag(flag)?,
             authzid: parse_authzid(authzid)?,
@@ -89,7 +89,7 @@ impl<'a> Final<'a> {
         let mut attributes = without_proof.split(',');
         let binding = attribute(attributes.next(), "c=")?;
         let nonce = attribute(attributes.next(), "r=")?;
-        extensions(attributes)?;
+        check_extensions(attributes)?;
         Ok(Self {
             binding,
             nonce,
@@ -100,12 +100,12 @@ impl<'a> Final<'a> {
 }
 
 /// Parses a `server-first-message` into its nonce, base64 salt and iteration count.
-pub(super) fn server_first(message: &str) -> Result<(&str, &str, &str), Failure> {
+pub(super) fn parse_server_first(message: &str) -> Result<(&str, &str, &str), Failure> {
     let mut attributes = message.split(',');
     let nonce = attribute(attributes.next(), "r=")?;
     let salt = attribute(attributes.next(), "s=")?;
     let iterations = attribute(attributes.next(), "i=")?;
-    extensions(attributes)?;
+    check_extensions(attributes)?;
     Ok((nonce, salt, iterations))
 }
 
@@ -119,11 +119,11 @@ fn attribute<'a>(field: Option<&'a str>, name: &str) -> Result<&'a str, Failure>
 }
 
 /// Validates extension attributes (RFC 5802 §5.1), ignoring optional ones and rejecting mandatory ones.
-fn extensions<'a>(fields: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
+fn check_extensions<'a>(fields: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
     for field in fields {
         match field.as_bytes() {
             [b'm', b'=', ..] => return Err(mandatory_extension()),
-            [letter, b'=', _, ..] if letter.is_ascii_alphabetic() => {}
+            [ch, b'=', _, ..] if ch.is_ascii_alphabetic() => {}
             _ => return Err(Failure::malformed("extension must have the form x=value")),
         }
     }
@@ -169,7 +169,7 @@ fn parse_name(text: &str) -> Result<Cow<'_, str>, Failure> {
 }
 
 /// Escapes a name; the inverse of [`parse_name`].
-pub(super) fn escaped(name: &str) -> String {
+pub(super) fn escape_name(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }
 
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn first_message_has_a_header_a_name_and_a_nonce() {
+    fn parses_valid_first_messages() {
         use Gs2Flag::{Bound, NotOffered, Unsupported};
         check_first("n,,n=user,r=abc", Some((Unsupported, None, "user", "abc")));
         check_first("y,,n=user,r=abc", Some((NotOffered, None, "user", "abc")));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn other_first_messages_are_malformed() {
+    fn rejects_malformed_first_messages() {
         let long_nonce = format!("n,,n=user,r={}", "x".repeat(GS2_NONCE_MAX_BYTES + 1));
         for message in [
             "",
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn final_message_has_a_binding_a_nonce_and_a_proof_at_its_end() {
+    fn final_message_requires_binding_nonce_and_trailing_proof() {
         check_final("c=biws,r=abc,p=AA==", Some(("biws", "abc", "AA==", "c=biws,r=abc")));
         check_final("c=biws,r=abc,x=y,p=", Some(("biws", "abc", "", "c=biws,r=abc,x=y")));
         for message in [
@@ -269,9 +269,9 @@ mod tests {
     }
 
     #[test]
-    fn escaped_names_parse_to_the_same_name() {
+    fn name_escaping_round_trips() {
         for text in ["user", "a,b", "a=b", "=2C", ",,=="] {
-            assert_eq!(parse_name(&escaped(text)).as_deref(), Ok(text));
+            assert_eq!(parse_name(&escape_name(text)).as_deref(), Ok(text));
         }
     }
 }

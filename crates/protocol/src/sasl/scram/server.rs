@@ -37,10 +37,10 @@ impl ClientFirst {
     /// # Errors
     /// Returns `malformed-request` if the message violates the grammar, or `not-authorized` if its channel binding flag
     /// reveals a downgrade attack.
-    pub fn parse(message: &[u8], terms: ChannelContext<'_>) -> Result<Self, Failure> {
+    pub fn parse(message: &[u8], context: ChannelContext<'_>) -> Result<Self, Failure> {
         let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
         let first = First::parse(message)?;
-        let data = terms.data(first.flag)?;
+        let data = context.data(first.flag)?;
         let (header, bare) = message.split_at(first.header_bytes);
         Ok(Self {
             username: first.username.into_owned(),
@@ -128,14 +128,14 @@ impl Exchange {
     /// channel binding is wrong.
     pub fn finish(&self, message: &[u8]) -> Result<String, Failure> {
         let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("message is not valid UTF-8"))?;
-        let last = Final::parse(message)?;
+        let client_final = Final::parse(message)?;
         let binding = STANDARD
-            .decode(last.binding)
+            .decode(client_final.binding)
             .map_err(|_| Failure::malformed("channel binding is not valid base64"))?;
 
-        let auth_message: [&[u8]; 2] = [self.messages.as_bytes(), last.without_proof.as_bytes()];
-        let is_valid_proof = self.is_valid_proof(last.proof, &auth_message);
-        if !is_valid_proof || last.nonce != self.nonce || binding != self.binding {
+        let auth_message: [&[u8]; 2] = [self.messages.as_bytes(), client_final.without_proof.as_bytes()];
+        let is_valid_proof = self.is_valid_proof(client_final.proof, &auth_message);
+        if !is_valid_proof || client_final.nonce != self.nonce || binding != self.binding {
             return Err(Failure::not_authorized());
         }
 
@@ -152,7 +152,7 @@ impl Exchange {
             return false;
         }
         let client_key: Output = self.hash.hmac(&self.stored_key, auth_message).xor(&proof);
-        self.hash.digest(&client_key).is(&self.stored_key)
+        self.hash.digest(&client_key).constant_time_eq(&self.stored_key)
     }
 }
 

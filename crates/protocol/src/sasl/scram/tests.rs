@@ -56,13 +56,13 @@ impl Login {
     }
 
     fn run(&self) -> Result<(), FailureCondition> {
-        let terms = ChannelContext {
+        let context = ChannelContext {
             plus: self.plus,
             plus_offered: self.plus_offered,
             channel: self.channel,
         };
         let condition = |failure: Failure| failure.condition;
-        let first = ClientFirst::parse(self.first.as_bytes(), terms).map_err(condition)?;
+        let first = ClientFirst::parse(self.first.as_bytes(), context).map_err(condition)?;
         let derived = DerivedKeys::from_password(self.hash, "pencil", SALT, 1);
         let keys = Keys {
             salt: SALT,
@@ -71,7 +71,7 @@ impl Login {
             server_key: &derived.server_key,
         };
         let (challenge, exchange) = first.challenge(self.hash, &keys, "xyz", ",h=AAAA");
-        let (last, expected) = self.client().answer(&challenge, "pencil").unwrap();
+        let (last, expected) = self.client().respond(&challenge, "pencil").unwrap();
         let server_final = exchange.finish((self.tamper)(last).as_bytes()).map_err(condition)?;
         assert_eq!(server_final, expected, "incorrect server signature");
         Ok(())
@@ -83,8 +83,10 @@ impl Login {
         let client = Client::new(self.hash, "user", "abc");
         let data = |binding| self.channel.data(binding).unwrap_or_default();
         match header {
-            "p=tls-exporter,," => client.bound(ChannelBinding::TlsExporter, data(ChannelBinding::TlsExporter)),
-            "p=tls-server-end-point,," => client.bound(
+            "p=tls-exporter,," => {
+                client.with_channel_binding(ChannelBinding::TlsExporter, data(ChannelBinding::TlsExporter))
+            }
+            "p=tls-server-end-point,," => client.with_channel_binding(
                 ChannelBinding::TlsServerEndPoint,
                 data(ChannelBinding::TlsServerEndPoint),
             ),
@@ -111,12 +113,12 @@ fn check_vector(hash: Hash, salt: &str, nonce: &str, messages: [&str; 4]) {
         stored_key: &derived.stored_key,
         server_key: &derived.server_key,
     };
-    let terms = ChannelContext {
+    let context = ChannelContext {
         plus: false,
         plus_offered: false,
         channel: Channel::default(),
     };
-    let parsed = ClientFirst::parse(first.as_bytes(), terms).unwrap();
+    let parsed = ClientFirst::parse(first.as_bytes(), context).unwrap();
     assert_eq!(parsed.username, "user");
     let client_nonce = first.rsplit_once("r=").unwrap().1;
     let (sent, exchange) = parsed.challenge(hash, &keys, nonce, "");
@@ -125,13 +127,13 @@ fn check_vector(hash: Hash, salt: &str, nonce: &str, messages: [&str; 4]) {
     let client = Client::new(hash, "user", client_nonce);
     assert_eq!(client.first(), first);
     assert_eq!(
-        client.answer(challenge, "pencil").unwrap(),
+        client.respond(challenge, "pencil").unwrap(),
         (last.to_owned(), server_final.to_owned())
     );
 }
 
 #[test]
-fn conversation_matches_the_example_of_rfc_5802() {
+fn exchange_matches_rfc_5802_example() {
     check_vector(
         Hash::Sha1,
         "QSXCR+Q6sek8bf92",
@@ -146,7 +148,7 @@ fn conversation_matches_the_example_of_rfc_5802() {
 }
 
 #[test]
-fn conversation_matches_the_example_of_rfc_7677() {
+fn exchange_matches_rfc_7677_example() {
     check_vector(
         Hash::Sha256,
         "W22ZaJ0SNY7soEsUEjb6gQ==",
@@ -162,7 +164,7 @@ fn conversation_matches_the_example_of_rfc_7677() {
 
 /// Covers channel binding, the `h` (XEP-0474) and `t` (XEP-0515) attributes, and a client extension.
 #[test]
-fn conversation_matches_the_examples_of_xep_0474_and_xep_0515() {
+fn exchange_matches_xep_0474_and_xep_0515_examples() {
     const NONCE: &str = "12C4CD5C-E38E-4A98-8F6D-15C38F51CCC6";
     const SERVER_NONCE: &str = "a09117a6-ac50-4f2f-93f1-93799c2bddf6";
     let salt = STANDARD.decode("QSXCR+Q6sek8bf92").unwrap();
@@ -191,13 +193,13 @@ fn conversation_matches_the_examples_of_xep_0474_and_xep_0515() {
             "v=3w34ZIMVRkx2f2Ozb3/ecRPVdv4=",
         ),
     ] {
-        let terms = ChannelContext {
+        let context = ChannelContext {
             plus: true,
             plus_offered: true,
             channel,
         };
         let first = format!("p=tls-exporter,,n=user,r={NONCE}");
-        let first = ClientFirst::parse(first.as_bytes(), terms).unwrap();
+        let first = ClientFirst::parse(first.as_bytes(), context).unwrap();
         let (_, exchange) = first.challenge(Hash::Sha1, &keys, SERVER_NONCE, attributes);
         let binding = STANDARD.encode(b"p=tls-exporter,,THIS IS FAKE CB DATA");
         let last = format!("c={binding},r={NONCE}{SERVER_NONCE}{extension},p={proof}");
@@ -255,7 +257,7 @@ fn correct_password_works_with_all_hashes_and_bindings() {
 }
 
 #[test]
-fn removing_channel_binding_from_the_offer_is_detected() {
+fn detects_channel_binding_downgrade() {
     // The client supports channel binding, but did not see that it was offered.
     check(
         &Login {
@@ -297,8 +299,8 @@ fn removing_channel_binding_from_the_offer_is_detected() {
 }
 
 #[test]
-fn channel_data_of_another_connection_is_refused() {
-    let terms = ChannelContext {
+fn rejects_channel_data_from_another_connection() {
+    let context = ChannelContext {
         plus: true,
         plus_offered: true,
         channel: CHANNEL,
@@ -311,10 +313,10 @@ fn channel_data_of_another_connection_is_refused() {
         server_key: &derived.server_key,
     };
     let client = Client::new(Hash::Sha256, "user", "abc");
-    let client = client.bound(ChannelBinding::TlsExporter, b"keying material of another one..");
-    let first = ClientFirst::parse(client.first().as_bytes(), terms).unwrap();
+    let client = client.with_channel_binding(ChannelBinding::TlsExporter, b"keying material of another one..");
+    let first = ClientFirst::parse(client.first().as_bytes(), context).unwrap();
     let (challenge, exchange) = first.challenge(Hash::Sha256, &keys, "xyz", "");
-    let (last, _) = client.answer(&challenge, "pencil").unwrap();
+    let (last, _) = client.respond(&challenge, "pencil").unwrap();
     assert_eq!(exchange.finish(last.as_bytes()), Err(Failure::not_authorized()));
 }
 
@@ -331,7 +333,7 @@ fn signed(without_proof: &str) -> String {
 }
 
 #[test]
-fn signed_message_must_have_the_right_nonce_and_binding() {
+fn signed_message_requires_matching_nonce_and_binding() {
     check(&Login::tampered(|_| signed("c=biws,r=abcxyz")), Ok(()));
     check(&Login::tampered(|_| signed("c=biws,r=abcxyw")), NOT_AUTHORIZED);
     check(&Login::tampered(|_| signed("c=biws,r=abc")), NOT_AUTHORIZED);
@@ -347,7 +349,7 @@ fn signed_message_must_have_the_right_nonce_and_binding() {
 }
 
 #[test]
-fn proof_with_any_changed_bit_is_refused() {
+fn rejects_tampered_proof() {
     fn with_proof(message: &str, change: impl FnOnce(&mut Vec<u8>)) -> String {
         let (rest, proof) = message.rsplit_once(",p=").unwrap();
         let mut proof = STANDARD.decode(proof).unwrap();
@@ -386,7 +388,7 @@ fn proof_with_any_changed_bit_is_refused() {
 }
 
 #[test]
-fn replayed_final_message_is_refused() {
+fn rejects_replayed_final_message() {
     let derived = DerivedKeys::from_password(Hash::Sha256, "pencil", SALT, 1);
     let keys = Keys {
         salt: SALT,
@@ -394,25 +396,25 @@ fn replayed_final_message_is_refused() {
         stored_key: &derived.stored_key,
         server_key: &derived.server_key,
     };
-    let terms = ChannelContext {
+    let context = ChannelContext {
         plus: false,
         plus_offered: false,
         channel: Channel::default(),
     };
     let client = Client::new(Hash::Sha256, "user", "abc");
     let begin = |nonce| {
-        let first = ClientFirst::parse(client.first().as_bytes(), terms).unwrap();
+        let first = ClientFirst::parse(client.first().as_bytes(), context).unwrap();
         first.challenge(Hash::Sha256, &keys, nonce, "")
     };
     let (challenge, exchange) = begin("nonce1");
-    let (last, _) = client.answer(&challenge, "pencil").unwrap();
+    let (last, _) = client.respond(&challenge, "pencil").unwrap();
     assert!(exchange.finish(last.as_bytes()).is_ok());
     let (_, exchange) = begin("nonce2");
     assert_eq!(exchange.finish(last.as_bytes()), Err(Failure::not_authorized()));
 }
 
 #[test]
-fn client_refuses_challenges_of_other_logins() {
+fn client_rejects_malformed_or_mismatched_challenges() {
     let client = Client::new(Hash::Sha256, "user", "abc");
     for (challenge, expected) in [
         ("r=xyz,s=QQ==,i=1", ClientError::Nonce),
@@ -422,7 +424,7 @@ fn client_refuses_challenges_of_other_logins() {
         ("s=QQ==,i=1", ClientError::Malformed),
         ("", ClientError::Malformed),
     ] {
-        assert_eq!(client.answer(challenge, "pencil"), Err(expected), "{challenge}");
+        assert_eq!(client.respond(challenge, "pencil"), Err(expected), "{challenge}");
     }
 }
 

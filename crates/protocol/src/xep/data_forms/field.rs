@@ -1,6 +1,6 @@
 //! Data form fields.
 
-use super::{children, kind, leaf, name, text_of, texts_of};
+use super::{child_text, child_texts, children, kind_name, leaf, parse_kind};
 use crate::{Element, ns};
 
 /// A `<field/>` in a data form.
@@ -125,7 +125,7 @@ impl Field {
     #[must_use]
     pub fn with_values_as_options(mut self) -> Self {
         if !matches!(self.kind, Some(FieldKind::ListSingle | FieldKind::ListMulti)) {
-        return self;
+            return self;
         }
         for value in &self.values {
             if self.options.iter().all(|(_, option)| option != value) {
@@ -138,7 +138,7 @@ impl Field {
     pub(super) fn to_element(&self) -> Element {
         let mut field = Element::new("field", ns::DATA_FORMS)
             .maybe_attr("var", self.var.as_ref())
-            .maybe_attr("type", self.kind.map(|kind| name(&FIELD_KINDS, kind)))
+            .maybe_attr("type", self.kind.map(|kind| kind_name(&FIELD_KINDS, kind)))
             .maybe_attr("label", self.label.as_ref());
         field = field.children_from(self.description.iter().map(|text| leaf("desc", text)));
         if self.is_required {
@@ -156,13 +156,13 @@ impl Field {
     pub(super) fn parse(element: &Element) -> Self {
         Self {
             var: element.get("var").map(str::to_owned),
-            kind: element.get("type").and_then(|text| kind(&FIELD_KINDS, text)),
+            kind: element.get("type").and_then(|text| parse_kind(&FIELD_KINDS, text)),
             label: element.get("label").map(str::to_owned),
-            description: text_of(element, "desc"),
+            description: child_text(element, "desc"),
             is_required: element.find("required", ns::DATA_FORMS).is_some(),
-            values: texts_of(element, "value"),
+            values: child_texts(element, "value"),
             options: children(element, "option")
-                .filter_map(|option| Some((option.get("label").map(str::to_owned), text_of(option, "value")?)))
+                .filter_map(|option| Some((option.get("label").map(str::to_owned), child_text(option, "value")?)))
                 .collect(),
         }
     }

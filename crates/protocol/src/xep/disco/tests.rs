@@ -22,9 +22,9 @@ fn info(inside: &str) -> Info {
 }
 
 #[test]
-fn verification_string_matches_the_examples_of_xep_0115() {
+fn verification_string_matches_xep_0115_examples() {
     let exodus = "<identity category='client' name='Exodus 0.9.1' type='pc'/>";
-    let twice = "<feature var='http://jabber.org/protocol/muc'/>";
+    let duplicate = "<feature var='http://jabber.org/protocol/muc'/>";
     let two_types = FORM.replace(
         "<field var='os'>",
         "<field var='FORM_TYPE'><value>x</value></field><field var='os'>",
@@ -39,7 +39,7 @@ fn verification_string_matches_the_examples_of_xep_0115() {
             Some("q07IKJEyjvHSyhy//CH0CxmKi8w="),
         ),
         (format!("{exodus}{exodus}{FEATURES}"), None),
-        (format!("{exodus}{FEATURES}{twice}"), None),
+        (format!("{exodus}{FEATURES}{duplicate}"), None),
         (format!("{exodus}{FEATURES}{FORM}{FORM}"), None),
         (format!("{PSI}{FEATURES}{two_values}"), None),
         (format!("{PSI}{FEATURES}{two_types}"), None),
@@ -49,7 +49,7 @@ fn verification_string_matches_the_examples_of_xep_0115() {
 }
 
 #[test]
-fn written_payloads_parse_to_the_same_value() {
+fn payloads_round_trip() {
     let full = info(&format!("{PSI}{FEATURES}{FORM}"));
     for info in [
         full,
@@ -78,7 +78,7 @@ fn written_payloads_parse_to_the_same_value() {
 }
 
 #[test]
-fn incomplete_entries_are_left_out() {
+fn skips_incomplete_entries() {
     let xml = "<query xmlns='http://jabber.org/protocol/disco#items'><item/><item jid='@'/><item jid='a'/></query>";
     assert_eq!(
         Items::parse(&tree::parse(xml.as_bytes(), "").unwrap())

@@ -104,10 +104,10 @@ pub enum Limit {
 impl Limit {
     /// Returns the effective limit, capped at the server's maximum.
     #[must_use]
-    pub fn within(self, most: u32) -> u32 {
+    pub fn capped_at(self, max: u32) -> u32 {
         match self {
-            Self::Max => most,
-            Self::Count(count) => count.min(most),
+            Self::Max => max,
+            Self::Count(count) => count.min(max),
         }
     }
 }
@@ -174,7 +174,7 @@ impl NodeConfig {
     ///
     /// Configurations are stored as a diff against these defaults, so changing them also affects existing PEP nodes.
     #[must_use]
-    pub fn of_account() -> Self {
+    pub fn pep_default() -> Self {
         Self {
             kind: NodeKind::Leaf,
             title: String::new(),
@@ -205,15 +205,15 @@ impl NodeConfig {
         }
     }
 
-    /// Returns the default configuration on a PubSub service. The caveat on [`NodeConfig::of_account`] also applies
+    /// Returns the default configuration on a PubSub service. The caveat on [`NodeConfig::pep_default`] also applies
     /// here.
     #[must_use]
-    pub fn of_service() -> Self {
+    pub fn service_default() -> Self {
         Self {
             access: AccessModel::Open,
             max_items: Limit::Max,
             last_item: LastItem::OnSubscription,
-            ..Self::of_account()
+            ..Self::pep_default()
         }
     }
 }

@@ -68,7 +68,7 @@ impl From<Problem> for StanzaError {
     fn from(problem: Problem) -> Self {
         let (condition, kind, text) = problem.parts();
         Self::new(condition)
-            .of_type(kind)
+            .with_type(kind)
             .with_application(Element::new(text, ns::PUBSUB_ERRORS))
     }
 }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_the_form_of_the_xep() {
+    fn errors_match_xep_format() {
         let xml = |error: StanzaError| error.to_element().to_xml();
         assert_eq!(
             xml(Problem::ClosedNode.into()),

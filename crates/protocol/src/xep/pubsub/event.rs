@@ -50,23 +50,23 @@ impl Event {
     /// Builds the `<event/>` element for the given PubSub node.
     #[must_use]
     pub fn to_element(&self, node: &str) -> Element {
-        let about = |name: &str| Element::new(name, ns::PUBSUB_EVENT).attr("node", node);
-        let part = |name: &str| Element::new(name, ns::PUBSUB_EVENT);
+        let with_node = |name: &str| Element::new(name, ns::PUBSUB_EVENT).attr("node", node);
+        let element = |name: &str| Element::new(name, ns::PUBSUB_EVENT);
         let content = match self {
             Self::Published(item) => {
-                about("items").children_from(item.iter().map(|item| item.to_element(ns::PUBSUB_EVENT)))
+                with_node("items").children_from(item.iter().map(|item| item.to_element(ns::PUBSUB_EVENT)))
             }
-            Self::Retracted(id) => about("items").child(part("retract").attr("id", id)),
-            Self::Purged => about("purge"),
+            Self::Retracted(id) => with_node("items").child(element("retract").attr("id", id)),
+            Self::Purged => with_node("purge"),
             Self::Deleted(successor) => {
-                about("delete").children_from(successor.iter().map(|uri| part("redirect").attr("uri", uri)))
+                with_node("delete").children_from(successor.iter().map(|uri| element("redirect").attr("uri", uri)))
             }
-            Self::Configured(form) => about("configuration").children_from(form.iter().map(Form::to_element)),
-            Self::Subscription(jid, state) => about("subscription")
+            Self::Configured(form) => with_node("configuration").children_from(form.iter().map(Form::to_element)),
+            Self::Subscription(jid, state) => with_node("subscription")
                 .attr("jid", jid)
                 .attr("subscription", state.as_str()),
-            Self::Associated(child) => about("collection").child(part("associate").attr("node", child)),
-            Self::Dissociated(child) => about("collection").child(part("dissociate").attr("node", child)),
+            Self::Associated(child) => with_node("collection").child(element("associate").attr("node", child)),
+            Self::Dissociated(child) => with_node("collection").child(element("dissociate").attr("node", child)),
         };
         Element::new("event", ns::PUBSUB_EVENT).child(content)
     }
@@ -85,7 +85,7 @@ mod tests {
     use crate::MessageType;
 
     #[test]
-    fn events_have_the_form_of_the_xep() {
+    fn events_match_xep_format() {
         let item = PublishedItem {
             id: "1".to_owned(),
             publisher: Some("hamlet@denmark.lit".to_owned()),

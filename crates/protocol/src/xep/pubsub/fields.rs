@@ -28,11 +28,11 @@ pub struct BadField(pub String);
 
 /// How to handle unknown form fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unknown {
+pub enum UnknownFields {
     /// Ignore them (XEP-0004 §3.2), unless they request a restriction that we would not enforce.
-    Ignored,
+    Ignore,
     /// Reject the form (XEP-0060 §7.1.5).
-    Refused,
+    Reject,
 }
 
 /// A configuration value that converts to and from form field values.
@@ -73,12 +73,9 @@ const fn row(
 }
 
 static FIELDS: &[FormField] = &[
-    row(
-        "pubsub#node_type",
-        "Node type",
-        FieldKind::ListSingle,
-        |config| &mut config.kind,
-    ),
+    row("pubsub#node_type", "Node type", FieldKind::ListSingle, |config| {
+        &mut config.kind
+    }),
     row("pubsub#title", "Title", FieldKind::TextSingle, |config| {
         &mut config.title
     }),
@@ -91,18 +88,12 @@ static FIELDS: &[FormField] = &[
     row(LANGUAGE, "Item language", FieldKind::ListSingle, |config| {
         &mut config.language
     }),
-    row(
-        "pubsub#contact",
-        "Contact JIDs",
-        FieldKind::JidMulti,
-        |config| &mut config.contacts,
-    ),
-    row(
-        COLLECTION,
-        "Parent collection",
-        FieldKind::TextMulti,
-        |config| &mut config.collection,
-    ),
+    row("pubsub#contact", "Contact JIDs", FieldKind::JidMulti, |config| {
+        &mut config.contacts
+    }),
+    row(COLLECTION, "Parent collection", FieldKind::TextMulti, |config| {
+        &mut config.collection
+    }),
     row(
         "pubsub#children_association_policy",
         "Who may add nodes to the collection",
@@ -222,7 +213,7 @@ impl NodeConfig {
     pub fn to_form(&self, kind: FormKind) -> Form {
         let mut config = self.clone();
         let fields = FIELDS.iter().map(|row| row.field(&mut config, kind));
-        let mut form = Form::of_type(kind, form_types::NODE_CONFIG);
+        let mut form = Form::with_form_type(kind, form_types::NODE_CONFIG);
         form.fields.extend(fields);
         form
     }
@@ -231,16 +222,16 @@ impl NodeConfig {
     ///
     /// # Errors
     /// Fails on the first invalid field. The update is not atomic: earlier fields remain applied.
-    pub fn apply(&mut self, form: &Form, unknown: Unknown) -> Result<(), BadField> {
+    pub fn apply(&mut self, form: &Form, unknown: UnknownFields) -> Result<(), BadField> {
         for field in &form.fields {
             let Some(var) = field.var.as_deref().filter(|var| *var != "FORM_TYPE") else {
                 continue;
             };
             let changed = match FIELDS.iter().find(|row| row.var == var) {
-                Some(_) if is_model(var) && !has_one_value(field, form.values(var)) => None,
+                Some(_) if is_model(var) && !is_unambiguous(field, form.values(var)) => None,
                 Some(_) if var == COLLECTION && field.values.len() > 1 => None,
                 Some(row) => (row.value)(self).set(&field.values),
-                None => (unknown == Unknown::Ignored && !asks_for_protection(var, &field.values)).then_some(()),
+                None => (unknown == UnknownFields::Ignore && !requests_restriction(var, &field.values)).then_some(()),
             };
             changed.ok_or_else(|| BadField(var.to_owned()))?;
         }
@@ -251,9 +242,9 @@ impl NodeConfig {
     ///
     /// # Errors
     /// Fails if a field is unknown or has an invalid value.
-    pub fn meets(&self, conditions: &Form) -> Result<bool, BadField> {
+    pub fn satisfies(&self, conditions: &Form) -> Result<bool, BadField> {
         let mut wanted = self.clone();
-        wanted.apply(conditions, Unknown::Refused)?;
+        wanted.apply(conditions, UnknownFields::Reject)?;
         Ok(wanted == *self)
     }
 
@@ -279,10 +270,10 @@ impl NodeConfig {
     /// Applies a stored configuration on top of `base`. Returns `None` if it is corrupt, since falling back to the
     /// defaults could expose private items.
     #[must_use]
-    pub fn of_stored(xml: &str, base: Self) -> Option<Self> {
+    pub fn from_stored(xml: &str, base: Self) -> Option<Self> {
         let form = Form::parse(&tree::parse(xml.as_bytes(), "").ok()?)?;
         let mut config = base;
-        config.apply(&form, Unknown::Ignored).ok()?;
+        config.apply(&form, UnknownFields::Ignore).ok()?;
         Some(config)
     }
 }
@@ -340,9 +331,9 @@ impl Value for Vec<String> {
         self.clone()
     }
 
-    fn set(&mut self, texts: &[String]) -> Option<()> {
-        let is_small = texts.len() <= VALUES_MAX && texts.iter().all(|text| text.len() <= VALUE_BYTES_MAX);
-        is_small.then(|| *self = texts.iter().filter(|text| !text.is_empty()).cloned().collect())
+    fn set(&mut self, values: &[String]) -> Option<()> {
+        let is_small = values.len() <= VALUES_MAX && values.iter().all(|text| text.len() <= VALUE_BYTES_MAX);
+        is_small.then(|| *self = values.iter().filter(|text| !text.is_empty()).cloned().collect())
     }
 }
 
@@ -405,24 +396,24 @@ choices!(
 
 /// Returns whether `var` names the access or publish model, ignoring case, punctuation and any prefix.
 fn is_model(var: &str) -> bool {
-    let letters: String = var.chars().filter(char::is_ascii_alphabetic).collect();
-    let letters = letters.to_ascii_lowercase();
-    letters.ends_with("accessmodel") || letters.ends_with("publishmodel")
+    let normalized: String = var.chars().filter(char::is_ascii_alphabetic).collect();
+    let normalized = normalized.to_ascii_lowercase();
+    normalized.ends_with("accessmodel") || normalized.ends_with("publishmodel")
 }
 
 /// Returns whether `field` has a single non-empty value that agrees with the first field of the same name.
-fn has_one_value(field: &Field, of_first: &[String]) -> bool {
-    matches!(&field.values[..], [value] if !value.is_empty()) && field.values == of_first
+fn is_unambiguous(field: &Field, first_values: &[String]) -> bool {
+    matches!(&field.values[..], [value] if !value.is_empty()) && field.values == first_values
 }
 
 /// Returns whether an unknown field requests a restriction that we do not enforce, which makes it unsafe to ignore.
-fn asks_for_protection(var: &str, texts: &[String]) -> bool {
-    let protects = is_model(var) || matches!(var, "pubsub#purge_offline" | "pubsub#children_association_whitelist");
-    protects && !matches!(first(texts), "" | "0" | "false")
+fn requests_restriction(var: &str, values: &[String]) -> bool {
+    let restricts = is_model(var) || matches!(var, "pubsub#purge_offline" | "pubsub#children_association_whitelist");
+    restricts && !matches!(first(values), "" | "0" | "false")
 }
 
-fn first(texts: &[String]) -> &str {
-    texts.first().map_or("", String::as_str)
+fn first(values: &[String]) -> &str {
+    values.first().map_or("", String::as_str)
 }
 
 #[cfg(test)]

@@ -5,14 +5,14 @@ use super::{AccessModel, LastItem, Limit, NodeConfig};
 use crate::ns;
 
 /// A pattern that matches PEP node names.
-enum Name {
+enum NamePattern {
     Exact(&'static str),
     Prefix(&'static str),
 }
 
 /// How a well-known PEP node differs from the defaults.
-struct Known {
-    name: Name,
+struct KnownNode {
+    name: NamePattern,
     access: AccessModel,
     /// Whether the PEP node holds multiple items rather than just the latest.
     has_many: bool,
@@ -20,8 +20,8 @@ struct Known {
     is_private: bool,
 }
 
-const fn public(name: Name, has_many: bool) -> Known {
-    Known {
+const fn public(name: NamePattern, has_many: bool) -> KnownNode {
+    KnownNode {
         name,
         access: AccessModel::Open,
         has_many,
@@ -29,22 +29,22 @@ const fn public(name: Name, has_many: bool) -> Known {
     }
 }
 
-const fn private(name: &'static str, has_many: bool) -> Known {
-    Known {
-        name: Name::Exact(name),
+const fn private(name: &'static str, has_many: bool) -> KnownNode {
+    KnownNode {
+        name: NamePattern::Exact(name),
         access: AccessModel::Whitelist,
         has_many,
         is_private: true,
     }
 }
 
-const KNOWN: &[Known] = &[
+const KNOWN: &[KnownNode] = &[
     // OMEMO (XEP-0384): anyone must be able to fetch the keys to encrypt to the account.
-    public(Name::Prefix("eu.siacs.conversations.axolotl."), false),
-    public(Name::Exact("urn:xmpp:omemo:2:devices"), false),
-    public(Name::Exact("urn:xmpp:omemo:2:bundles"), true),
+    public(NamePattern::Prefix("eu.siacs.conversations.axolotl."), false),
+    public(NamePattern::Exact("urn:xmpp:omemo:2:devices"), false),
+    public(NamePattern::Exact("urn:xmpp:omemo:2:bundles"), true),
     // OpenPGP (XEP-0373).
-    public(Name::Prefix("urn:xmpp:openpgp:0:public-keys"), false),
+    public(NamePattern::Prefix("urn:xmpp:openpgp:0:public-keys"), false),
     private("urn:xmpp:openpgp:0:secret-key", false),
     // Bookmarks (XEP-0402, XEP-0048), which may contain room passwords.
     private(ns::BOOKMARKS, true),
@@ -53,17 +53,17 @@ const KNOWN: &[Known] = &[
     private(ns::DISPLAYED, true),
 ];
 
-fn find(name: &str) -> Option<&'static Known> {
+fn find(name: &str) -> Option<&'static KnownNode> {
     KNOWN.iter().find(|known| match known.name {
-        Name::Exact(exact) => name == exact,
-        Name::Prefix(prefix) => name.starts_with(prefix),
+        NamePattern::Exact(exact) => name == exact,
+        NamePattern::Prefix(prefix) => name.starts_with(prefix),
     })
 }
 
 /// Returns the initial configuration for the PEP node `name`.
 #[must_use]
 pub fn config(name: &str) -> NodeConfig {
-    let default = NodeConfig::of_account();
+    let default = NodeConfig::pep_default();
     let Some(known) = find(name) else { return default };
     let config = NodeConfig {
         access: known.access,
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_nodes_have_the_access_that_their_protocols_demand() {
+    fn known_nodes_default_to_protocol_requirements() {
         for (name, access, max_items) in [
             (
                 "http://jabber.org/protocol/mood",

@@ -52,7 +52,7 @@ impl SubscriptionOptions {
             let field = Field::new(var, FieldKind::ListSingle).label(label);
             options.iter().fold(field, |field, option| field.option(option, option))
         };
-        Form::of_type(kind, form_types::SUBSCRIBE_OPTIONS)
+        Form::with_form_type(kind, form_types::SUBSCRIBE_OPTIONS)
             .field(
                 Field::new(DELIVER, FieldKind::Boolean)
                     .label("Send notifications")
@@ -103,7 +103,7 @@ impl SubscriptionOptions {
 
     /// Parses stored options, using the default for any missing or unrecognized value.
     #[must_use]
-    pub fn of_stored(text: &str) -> Self {
+    pub fn from_stored(text: &str) -> Self {
         let mut words = text.split(' ');
         let mut next = || words.next().unwrap_or_default();
         Self {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_survive_forms_and_the_database() {
+    fn options_round_trip_through_form_and_storage() {
         for delivers in [true, false] {
             for (kind, is_deep) in [
                 (SubscriptionKind::Items, false),
@@ -133,7 +133,7 @@ mod tests {
                     is_deep,
                     is_unrequested: delivers,
                 };
-                assert_eq!(SubscriptionOptions::of_stored(&options.to_stored()), options);
+                assert_eq!(SubscriptionOptions::from_stored(&options.to_stored()), options);
                 let mut applied = SubscriptionOptions {
                     is_unrequested: options.is_unrequested,
                     ..SubscriptionOptions::default()
@@ -142,11 +142,11 @@ mod tests {
                 assert_eq!(applied, options);
             }
         }
-        assert_eq!(SubscriptionOptions::of_stored(""), SubscriptionOptions::default());
+        assert_eq!(SubscriptionOptions::from_stored(""), SubscriptionOptions::default());
     }
 
     #[test]
-    fn options_that_the_server_cannot_keep_are_refused() {
+    fn rejects_invalid_and_unsupported_options() {
         for (var, value, expected) in [
             ("pubsub#digest", "0", Ok(())),
             ("pubsub#digest", "1", Err(Problem::InvalidOptions)),

@@ -95,13 +95,13 @@ impl NodeRequest {
     /// # Errors
     /// Returns the error that the XEP specifies for the missing or invalid part.
     pub fn parse(payload: &Element, is_set: bool) -> Result<Self, StanzaError> {
-        let part = payload.elements().find(|part| part.ns == payload.ns);
-        let part = part.ok_or(Condition::BadRequest)?;
+        let action = payload.elements().find(|action| action.ns == payload.ns);
+        let action = action.ok_or(Condition::BadRequest)?;
         match (payload.ns == ns::PUBSUB_OWNER, is_set) {
-            (false, false) => parse_get(payload, part),
-            (false, true) => parse_set(payload, part),
-            (true, false) => parse_owner_get(part),
-            (true, true) => parse_owner_set(payload, part),
+            (false, false) => parse_get(payload, action),
+            (false, true) => parse_set(payload, action),
+            (true, false) => parse_owner_get(action),
+            (true, true) => parse_owner_set(payload, action),
         }
     }
 
@@ -133,13 +133,13 @@ impl NodeRequest {
     }
 }
 
-fn parse_get(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaError> {
-    let optional_node = || part.get("node").map(str::to_owned);
-    Ok(match part.name.as_str() {
+fn parse_get(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaError> {
+    let optional_node = || action.get("node").map(str::to_owned);
+    Ok(match action.name.as_str() {
         "items" => NodeRequest::Items {
-            node: node(part)?,
-            ids: ids(part, false)?,
-            max_items: match part.get("max_items") {
+            node: node(action)?,
+            ids: ids(action, false)?,
+            max_items: match action.get("max_items") {
                 Some(number) => Some(number.parse().map_err(|_| Condition::BadRequest)?),
                 None => None,
             },
@@ -148,100 +148,101 @@ fn parse_get(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaErr
         "subscriptions" => NodeRequest::OwnSubscriptions { node: optional_node() },
         "affiliations" => NodeRequest::OwnAffiliations { node: optional_node() },
         "options" => NodeRequest::GetOptions {
-            node: node(part)?,
-            jid: jid(part, Problem::JidRequired)?,
+            node: node(action)?,
+            jid: jid(action, Problem::JidRequired)?,
         },
         "default" => NodeRequest::DefaultOptions,
         _ => return Err(Condition::BadRequest.into()),
     })
 }
 
-fn parse_set(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaError> {
-    let submitted = |name, form_type| match form(payload, name, form_type)? {
+fn parse_set(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaError> {
+    let submitted = |name, form_type| match parse_form(payload, name, form_type)? {
         Some(form) if form.kind == FormKind::Cancel => Err(bad_form(name)),
         form => Ok(form),
     };
-    Ok(match part.name.as_str() {
+    Ok(match action.name.as_str() {
         "create" => NodeRequest::Create {
-            node: part.get("node").filter(|node| !node.is_empty()).map(str::to_owned),
+            node: action.get("node").filter(|node| !node.is_empty()).map(str::to_owned),
             config: submitted("configure", form_types::NODE_CONFIG)?,
         },
         "subscribe" => NodeRequest::Subscribe {
-            node: node(part)?,
-            jid: jid(part, Problem::InvalidJid)?,
+            node: node(action)?,
+            jid: jid(action, Problem::InvalidJid)?,
             options: submitted("options", form_types::SUBSCRIBE_OPTIONS)?,
         },
         "unsubscribe" => NodeRequest::Unsubscribe {
-            node: node(part)?,
-            jid: jid(part, Problem::JidRequired)?,
+            node: node(action)?,
+            jid: jid(action, Problem::JidRequired)?,
         },
         "options" => NodeRequest::SetOptions {
-            node: node(part)?,
-            jid: jid(part, Problem::JidRequired)?,
+            node: node(action)?,
+            jid: jid(action, Problem::JidRequired)?,
             form: submitted("options", form_types::SUBSCRIBE_OPTIONS)?.ok_or(Problem::InvalidOptions)?,
         },
         "publish" => NodeRequest::Publish {
-            node: node(part)?,
-            items: new_items(part)?,
+            node: node(action)?,
+            items: new_items(action)?,
             options: submitted("publish-options", form_types::PUBLISH_OPTIONS)?,
         },
         "retract" => NodeRequest::Retract {
-            node: node(part)?,
-            ids: ids(part, true)?,
-            notifies: matches!(part.get("notify"), Some("1" | "true")),
+            node: node(action)?,
+            ids: ids(action, true)?,
+            notifies: matches!(action.get("notify"), Some("1" | "true")),
         },
         _ => return Err(Condition::BadRequest.into()),
     })
 }
 
-fn parse_owner_get(part: &Element) -> Result<NodeRequest, StanzaError> {
-    Ok(match part.name.as_str() {
-        "configure" => NodeRequest::GetConfig { node: node(part)? },
+fn parse_owner_get(action: &Element) -> Result<NodeRequest, StanzaError> {
+    Ok(match action.name.as_str() {
+        "configure" => NodeRequest::GetConfig { node: node(action)? },
         "default" => NodeRequest::DefaultConfig {
-            kind: match part.get("type") {
+            kind: match action.get("type") {
                 Some(kind) => NodeKind::parse(kind).ok_or(Condition::BadRequest)?,
                 None => NodeKind::Leaf,
             },
         },
-        "subscriptions" => NodeRequest::GetSubscriptions { node: node(part)? },
-        "affiliations" => NodeRequest::GetAffiliations { node: node(part)? },
+        "subscriptions" => NodeRequest::GetSubscriptions { node: node(action)? },
+        "affiliations" => NodeRequest::GetAffiliations { node: node(action)? },
         _ => return Err(Condition::BadRequest.into()),
     })
 }
 
-fn parse_owner_set(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaError> {
-    Ok(match part.name.as_str() {
+fn parse_owner_set(payload: &Element, action: &Element) -> Result<NodeRequest, StanzaError> {
+    Ok(match action.name.as_str() {
         "configure" => NodeRequest::SetConfig {
-            node: node(part)?,
-            form: form(payload, "configure", form_types::NODE_CONFIG)?.filter(|form| form.kind != FormKind::Cancel),
+            node: node(action)?,
+            form: parse_form(payload, "configure", form_types::NODE_CONFIG)?
+                .filter(|form| form.kind != FormKind::Cancel),
         },
         "delete" => NodeRequest::Delete {
-            node: node(part)?,
-            successor: part
+            node: node(action)?,
+            successor: action
                 .find("redirect", ns::PUBSUB_OWNER)
                 .and_then(|redirect| redirect.get("uri"))
                 .map(str::to_owned),
         },
-        "purge" => NodeRequest::Purge { node: node(part)? },
+        "purge" => NodeRequest::Purge { node: node(action)? },
         "subscriptions" => NodeRequest::SetSubscriptions {
-            node: node(part)?,
-            changes: changes(part, "subscription", SubscriptionState::parse)?,
+            node: node(action)?,
+            changes: changes(action, "subscription", SubscriptionState::parse)?,
         },
         "affiliations" => NodeRequest::SetAffiliations {
-            node: node(part)?,
-            changes: changes(part, "affiliation", Affiliation::parse)?,
+            node: node(action)?,
+            changes: changes(action, "affiliation", Affiliation::parse)?,
         },
         _ => return Err(Condition::BadRequest.into()),
     })
 }
 
-fn node(part: &Element) -> Result<String, Problem> {
-    let node = part.get("node").filter(|node| !node.is_empty());
+fn node(action: &Element) -> Result<String, Problem> {
+    let node = action.get("node").filter(|node| !node.is_empty());
     node.map(str::to_owned).ok_or(Problem::NodeRequired)
 }
 
-fn jid(part: &Element, missing: Problem) -> Result<Jid, Problem> {
-    let jid = part.get("jid").ok_or(missing)?;
+fn jid(element: &Element, missing: Problem) -> Result<Jid, Problem> {
+    let jid = element.get("jid").ok_or(missing)?;
     jid.parse().map_err(|_| Problem::InvalidJid)
 }
 
@@ -250,18 +251,18 @@ fn jid(part: &Element, missing: Problem) -> Result<Jid, Problem> {
 ///
 /// A malformed or misplaced form is an error rather than being ignored, because it may have been meant to restrict
 /// access (§7.1.5).
-fn form(payload: &Element, name: &str, form_type: &str) -> Result<Option<Form>, StanzaError> {
+fn parse_form(payload: &Element, name: &str, form_type: &str) -> Result<Option<Form>, StanzaError> {
     let is_form = |element: &Element| matches!(element.name.as_str(), "x" | "field");
     let has_form = |element: &Element| is_form(element) || element.elements().any(is_form);
     let mut contents = Vec::new();
-    for part in payload.elements() {
+    for child in payload.elements() {
         // Early versions of the XEP had the access model in this attribute.
-        let mut is_misplaced = part.get("access").is_some();
-        if part.is(name, &payload.ns) {
-            contents.extend(part.elements());
+        let mut is_misplaced = child.get("access").is_some();
+        if child.is(name, &payload.ns) {
+            contents.extend(child.elements());
         } else {
-            let mut inside = part.elements().filter(|inner| inner.name != "item");
-            is_misplaced |= is_form(part) || inside.any(has_form);
+            let mut inside = child.elements().filter(|inner| inner.name != "item");
+            is_misplaced |= is_form(child) || inside.any(has_form);
         }
         if is_misplaced {
             return Err(bad_form(name));
@@ -286,19 +287,19 @@ fn bad_form(name: &str) -> StanzaError {
     error
 }
 
-fn items(part: &Element) -> impl Iterator<Item = &Element> {
-    part.elements().filter(move |item| item.is("item", &part.ns))
+fn items(action: &Element) -> impl Iterator<Item = &Element> {
+    action.elements().filter(move |item| item.is("item", &action.ns))
 }
 
 /// Collects the IDs of the `<item/>` children. Fails if one has no ID, or if there are none and `is_required` is set.
-fn ids(part: &Element, is_required: bool) -> Result<Vec<String>, Problem> {
-    let ids = items(part).map(|item| item.get("id").filter(|id| !id.is_empty()).map(str::to_owned));
+fn ids(action: &Element, is_required: bool) -> Result<Vec<String>, Problem> {
+    let ids = items(action).map(|item| item.get("id").filter(|id| !id.is_empty()).map(str::to_owned));
     let ids: Option<Vec<String>> = ids.collect();
     ids.filter(|ids| !is_required || !ids.is_empty())
         .ok_or(Problem::ItemRequired)
 }
 
-fn new_items(part: &Element) -> Result<Vec<NewItem>, Problem> {
+fn new_items(action: &Element) -> Result<Vec<NewItem>, Problem> {
     let new_item = |item: &Element| {
         let mut payloads = item.elements();
         let payload = payloads.next().cloned();
@@ -310,18 +311,18 @@ fn new_items(part: &Element) -> Result<Vec<NewItem>, Problem> {
             }),
         }
     };
-    items(part).map(new_item).collect()
+    items(action).map(new_item).collect()
 }
 
 /// Parses subscription or affiliation changes, skipping entries that specify no new value (§8.8.2, §8.9.2).
-fn changes<T>(part: &Element, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<(Jid, T)>, StanzaError> {
+fn changes<T>(action: &Element, name: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<(Jid, T)>, StanzaError> {
     let mut changes = Vec::new();
-    let mut known = HashSet::new();
-    for entry in part.elements().filter(|entry| entry.is(name, &part.ns)) {
+    let mut seen = HashSet::new();
+    for entry in action.elements().filter(|entry| entry.is(name, &action.ns)) {
         let jid = jid(entry, Problem::JidRequired)?;
         let Some(value) = entry.get(name) else { continue };
         let value = parse(value).ok_or_else(|| unsupported(&format!("{value}-{name}")))?;
-        if !known.insert(jid.clone()) {
+        if !seen.insert(jid.clone()) {
             return Err(Condition::BadRequest.into());
         }
         changes.push((jid, value));

@@ -24,7 +24,9 @@ use transport::{Network, client_network};
 
 pub use table::{Barrier, EntryPoint};
 
-use crate::{Authenticated, Authenticator, ConnectionInfo, LoginAttempt, LoginSource, Refusal, lockout::is_exempt};
+use crate::{
+    Authenticated, Authenticator, ConnectionInfo, LoginAttempt, LoginSource, PolicyRejection, lockout::is_exempt,
+};
 
 pub(crate) const PENDING_MAX: usize = 128;
 
@@ -33,7 +35,7 @@ pub(crate) const PENDING: Limit = Limit {
     subject: "HTTP requests whose credentials are being checked",
     unit: Unit::Count,
     bounds: &[("IP address, per entry point", Bound::Fixed(PENDING_MAX))],
-    excess: "The request is rejected, and the IP address is reported in the admin console.",
+    when_exceeded: "The request is rejected, and the IP address is reported in the admin console.",
 };
 
 /// Proof that the holder of credential `C` has passed every barrier of an entry point. Dereferences to the credential,
@@ -77,7 +79,7 @@ pub enum Denial {
     /// The host is disabled.
     DisabledHost,
     /// A rule or hook rejected the login.
-    Policy(Refusal),
+    Policy(PolicyRejection),
 }
 
 /// Network allowlists. An empty list allows every IP address.
@@ -114,7 +116,7 @@ impl Authenticator {
         let mut permit = None;
         if entry.has(Barrier::AddressBudget) && !is_exempt(source, &self.settings()) {
             let Ok(taken) = self.inner.pending.try_take((entry, client_network(address)), 1) else {
-                self.inner.lockout.note_flood(source, self.inner.clock.now());
+                self.inner.lockout.record_flood(source, self.inner.clock.now());
                 return Err(Denial::Busy);
             };
             permit = Some(taken);
@@ -299,7 +301,7 @@ impl Denial {
         match self {
             Self::Busy | Self::Blocked => true,
             Self::Network | Self::Locked | Self::DisabledHost => false,
-            Self::Policy(refusal) => refusal.is_temporary,
+            Self::Policy(rejection) => rejection.is_temporary,
         }
     }
 }
@@ -311,7 +313,7 @@ impl Translatable for Denial {
             Self::Network => text!("access from your network is not allowed"),
             Self::Locked => text!("the account is locked"),
             Self::DisabledHost => text!("this domain is disabled"),
-            Self::Policy(refusal) => Text::untranslated(&refusal.text),
+            Self::Policy(rejection) => Text::untranslated(&rejection.text),
         }
     }
 }

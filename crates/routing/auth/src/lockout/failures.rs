@@ -116,13 +116,13 @@ impl SourceFailures {
             return;
         }
         if self.accounts.len() >= ACCOUNTS_MAX {
-            self.forget_one();
+            self.evict_one();
         }
         self.accounts.push(new);
     }
 
     /// Evicts the account with the fewest guesses. It still counts toward the total.
-    fn forget_one(&mut self) {
+    fn evict_one(&mut self) {
         let by_guesses = self
             .accounts
             .iter()
@@ -142,29 +142,29 @@ impl SourceFailures {
 
     /// Returns the total number of guesses across all tracked accounts.
     pub(super) fn all_guesses(&self) -> u64 {
-        self.remembered().map(|failures| u64::from(failures.guesses)).sum()
+        self.tracked().map(|failures| u64::from(failures.guesses)).sum()
     }
 
-    fn remembered(&self) -> impl Iterator<Item = &AccountFailures> {
+    fn tracked(&self) -> impl Iterator<Item = &AccountFailures> {
         self.accounts.iter().chain(&self.excused)
     }
 
     /// Returns the number of distinct accounts with failures, excluding excused accounts.
     #[must_use]
     pub fn accounts(&self) -> u32 {
-        let remembered = u32::try_from(self.accounts.len()).unwrap_or(u32::MAX);
-        self.others.saturating_add(remembered)
+        let tracked = u32::try_from(self.accounts.len()).unwrap_or(u32::MAX);
+        self.others.saturating_add(tracked)
     }
 
     /// Returns the number of distinct guesses for the account whose name hashes to `target`.
     pub(super) fn guesses(&self, target: u64) -> u32 {
-        let found = self.remembered().find(|failures| failures.target == target);
+        let found = self.tracked().find(|failures| failures.target == target);
         found.map_or(0, |failures| failures.guesses)
     }
 
     /// Returns the ID and guess count of each existing account with at least `min` distinct guesses.
     pub(super) fn guessed(&self, min: u32) -> impl Iterator<Item = (i64, u32)> {
-        let guessed = self.remembered().filter(move |failures| failures.guesses >= min);
+        let guessed = self.tracked().filter(move |failures| failures.guesses >= min);
         guessed.filter_map(|failures| Some((failures.account?, failures.guesses)))
     }
 }

@@ -19,18 +19,18 @@ const FLOOD_TIME: Duration = Duration::from_secs(600);
 impl Lockout {
     /// Counts a wrong secret, whether or not it was tried before.
     pub(crate) fn charge_failure(&self, attempt: Attempt, now: Timestamp, settings: &Settings) {
-        let mut memory = self.memory.lock();
-        let failures = memory.recent.entry(attempt, now, now + WINDOW);
+        let mut state = self.state.lock();
+        let failures = state.recent.entry(attempt, now, now + WINDOW);
         *failures = failures.saturating_add(1);
         if *failures != threshold(settings) {
             return;
         }
-        memory
+        state
             .recent
             .replace(attempt, threshold(settings), now, now + FLOOD_TIME);
-        drop(memory);
+        drop(state);
         if !is_exempt(attempt.source, settings) {
-            self.note_flood(attempt.source, now);
+            self.record_flood(attempt.source, now);
         }
     }
 
@@ -45,19 +45,19 @@ impl Lockout {
     }
 
     pub(super) fn is_flooded(&self, attempt: Attempt, now: Timestamp, settings: &Settings) -> bool {
-        let memory = self.memory.lock();
-        memory
+        let state = self.state.lock();
+        state
             .recent
             .get(&attempt, now)
             .is_some_and(|failures| *failures >= threshold(settings))
     }
 
     /// Marks `source` as flooding so that it is reported to administrators.
-    pub(crate) fn note_flood(&self, source: LoginSource, now: Timestamp) {
-        let mut memory = self.memory.lock();
-        let is_new = memory.floods.get(&source, now).is_none();
-        memory.floods.replace(source, (), now, now + FLOOD_TIME);
-        drop(memory);
+    pub(crate) fn record_flood(&self, source: LoginSource, now: Timestamp) {
+        let mut state = self.state.lock();
+        let is_new = state.floods.get(&source, now).is_none();
+        state.floods.replace(source, (), now, now + FLOOD_TIME);
+        drop(state);
         if is_new {
             tracing::warn!(target: "auth", address = %source.network, login = %source.kind, "login flood detected; throttling attempts from this IP address");
         }
@@ -65,7 +65,7 @@ impl Lockout {
 
     /// Returns the IP address that flooded most recently.
     pub(crate) fn flooding_address(&self, now: Timestamp) -> Option<IpAddr> {
-        let floods = self.memory.lock().floods.to_vec(now);
+        let floods = self.state.lock().floods.to_vec(now);
         let (source, (), _) = floods.into_iter().max_by_key(|(_, (), until)| *until)?;
         Some(source.network)
     }

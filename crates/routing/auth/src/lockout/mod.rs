@@ -70,7 +70,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Multiple of `failures_per_account` at which an IP address is blocked for the account.
 const BLOCK_FACTOR: u32 = 10;
 /// Number of migrating accounts that are excused, as a multiple of `failures_per_address`.
-const MOVING_IN_FACTOR: u32 = 4;
+const MIGRATION_FACTOR: u32 = 4;
 /// Number of known users required for each additional excused account.
 const USERS_PER_EXCUSE: u32 = 4;
 
@@ -79,7 +79,7 @@ pub(crate) const FAILED_ACCOUNTS: Limit = Limit {
     subject: "Accounts with failed logins, not counting excused accounts",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Property("lockout.failures_per_ip"))],
-    excess: "Accounts with no previous login from the IP address are rejected until the time window expires.",
+    when_exceeded: "Accounts with no previous login from the IP address are rejected until the time window expires.",
 };
 
 pub(crate) const GUESSES: Limit = Limit {
@@ -90,7 +90,7 @@ pub(crate) const GUESSES: Limit = Limit {
         "account, from one IP address",
         Bound::Property("lockout.failures_per_account"),
     )],
-    excess: "Further attempts are delayed, and are rejected at ten times the limit. Repeats of the same password are \
+    when_exceeded: "Further attempts are delayed, and are rejected at ten times the limit. Repeats of the same password are \
          delayed once they reach three times the limit within a minute.",
 };
 
@@ -117,11 +117,11 @@ pub(crate) enum Guess<'a> {
 /// Tracks failed logins and each account's known IP addresses.
 pub(crate) struct Lockout {
     secret: Vec<u8>,
-    memory: Mutex<Memory>,
+    state: Mutex<State>,
     shared: OnceLock<Arc<dyn SharedFailures>>,
 }
 
-struct Memory {
+struct State {
     sources: Table<LoginSource, SourceFailures>,
     /// When the last queued attempt's delay ends.
     turns: Table<Attempt, Timestamp>,
@@ -168,11 +168,11 @@ struct Counts {
 }
 
 impl Counts {
-    fn of(failures: [&SourceFailures; 2], target: Target) -> Self {
-        let [here, shared] = failures;
+    fn max_of(failures: [&SourceFailures; 2], target: Target) -> Self {
+        let [local, shared] = failures;
         Self {
-            accounts: here.accounts().max(shared.accounts()),
-            guesses: here.guesses(target.0).max(shared.guesses(target.0)),
+            accounts: local.accounts().max(shared.accounts()),
+            guesses: local.guesses(target.0).max(shared.guesses(target.0)),
         }
     }
 }
@@ -183,7 +183,7 @@ impl Lockout {
         Self {
             secret,
             shared: OnceLock::new(),
-            memory: Mutex::new(Memory {
+            state: Mutex::new(State {
                 sources: Table::new(SOURCES_MAX),
                 turns: Table::new(SOURCES_MAX),
                 recent: Table::new(SOURCES_MAX),
@@ -208,13 +208,13 @@ impl Lockout {
 
     /// Returns `true` if `source` has failed logins against too many accounts.
     pub(crate) fn is_address_blocked(&self, source: LoginSource, now: Timestamp, settings: &Settings) -> bool {
-        let here = self
-            .memory
+        let local = self
+            .state
             .lock()
             .sources
             .get(&source, now)
             .map_or(0, SourceFailures::accounts);
-        let accounts = here.max(self.shared(source).accounts());
+        let accounts = local.max(self.shared(source).accounts());
         accounts >= settings.failures_per_address && !is_exempt(source, settings)
     }
 
@@ -231,7 +231,7 @@ impl Lockout {
     /// Returns `true` if the account has logged in from `address` before.
     pub(crate) fn is_known_address(&self, target: Target, address: IpAddr, now: Timestamp) -> bool {
         let known = (target, client_network(address));
-        self.memory.lock().known_addresses.get(&known, now).is_some()
+        self.state.lock().known_addresses.get(&known, now).is_some()
     }
 
     /// Queues an attempt and returns how long it must wait, which is zero unless the IP address is throttled for the
@@ -245,13 +245,13 @@ impl Lockout {
             return Some(delay);
         }
 
-        let mut memory = self.memory.lock();
-        let begins = memory.turns.get(&attempt, now).copied().unwrap_or(now);
-        if begins >= now + delay * TURNS_MAX {
+        let mut state = self.state.lock();
+        let start = state.turns.get(&attempt, now).copied().unwrap_or(now);
+        if start >= now + delay * TURNS_MAX {
             return None;
         }
-        let turn = begins + delay;
-        memory.turns.replace(attempt, turn, now, turn);
+        let turn = start + delay;
+        state.turns.replace(attempt, turn, now, turn);
         Some(Duration::try_from(turn.duration_since(now)).unwrap_or_default())
     }
 
@@ -271,22 +271,22 @@ impl Lockout {
     pub(crate) fn record_failed_login(
         &self,
         attempt: Attempt,
-        (account, is_moving_in): (Option<AccountId>, bool),
+        (account, is_migrating): (Option<AccountId>, bool),
         guess: Guess<'_>,
         now: Timestamp,
         settings: &Settings,
     ) -> Alarm {
-        let users = self.memory.lock().known_users.get(&attempt.source, now).copied();
+        let users = self.state.lock().known_users.get(&attempt.source, now).copied();
         let mut excuses = users.unwrap_or(0) / USERS_PER_EXCUSE;
-        if is_moving_in && attempt.source.kind == LoginKind::Xmpp {
-            excuses = excuses.saturating_add(settings.failures_per_address.saturating_mul(MOVING_IN_FACTOR));
+        if is_migrating && attempt.source.kind == LoginKind::Xmpp {
+            excuses = excuses.saturating_add(settings.failures_per_address.saturating_mul(MIGRATION_FACTOR));
         }
         let login = CountedLogin {
             source: attempt.source,
             target: attempt.target.0,
             outcome: Outcome::Failure {
                 account: account.map(AccountId::get),
-                guess: self.hash_of_guess(attempt.target, guess),
+                guess: self.hash_guess(attempt.target, guess),
                 excuses,
             },
             until: storage::later(now, settings.failure_window),
@@ -294,14 +294,14 @@ impl Lockout {
 
         let mut shared = self.shared(attempt.source);
         let (before, after) = {
-            let mut memory = self.memory.lock();
-            let here = memory.sources.entry(attempt.source, now, login.until);
-            let before = Counts::of([here, &shared], attempt.target);
-            here.count(&login);
+            let mut state = self.state.lock();
+            let local = state.sources.entry(attempt.source, now, login.until);
+            let before = Counts::max_of([local, &shared], attempt.target);
+            local.count(&login);
             shared.count(&login);
-            (before, Counts::of([here, &shared], attempt.target))
+            (before, Counts::max_of([local, &shared], attempt.target))
         };
-        self.record(login);
+        self.record_shared(login);
 
         let has_reached = |before: u32, after: u32, limit: u32| before < limit && after >= limit;
         Alarm {
@@ -317,11 +317,11 @@ impl Lockout {
         if source.kind != LoginKind::Xmpp {
             return;
         }
-        let mut memory = self.memory.lock();
-        let is_new = memory.known_addresses.get(&(target, source.network), now).is_none();
-        let users = memory.known_users.get(&source, now).copied().unwrap_or(0);
+        let mut state = self.state.lock();
+        let is_new = state.known_addresses.get(&(target, source.network), now).is_none();
+        let users = state.known_users.get(&source, now).copied().unwrap_or(0);
         let until = storage::later(now, KNOWN_ADDRESS_LIFETIME);
-        memory
+        state
             .known_users
             .replace(source, users.saturating_add(is_new.into()), now, until);
     }
@@ -337,20 +337,20 @@ impl Lockout {
             outcome: Outcome::Success,
             until: now,
         };
-        let mut memory = self.memory.lock();
-        if let Some(failures) = memory.sources.get_mut(&source, now) {
+        let mut state = self.state.lock();
+        if let Some(failures) = state.sources.get_mut(&source, now) {
             failures.count(&login);
         }
-        memory.known_addresses.replace(
+        state.known_addresses.replace(
             (target, source.network),
             (),
             now,
             storage::later(now, KNOWN_ADDRESS_LIFETIME),
         );
-        drop(memory);
+        drop(state);
         // Only notify peers if the shared counts have failures to clear.
         if self.shared(source).guesses(target.0) > 0 {
-            self.record(login);
+            self.record_shared(login);
         }
     }
 
@@ -358,15 +358,15 @@ impl Lockout {
     pub(crate) fn limited_sources(&self, now: Timestamp, settings: &Settings) -> Vec<LimitedSource> {
         let mut all: BTreeMap<LoginSource, (SourceFailures, Timestamp)> = BTreeMap::new();
         let shared = self.shared.get().map(|shared| shared.all()).unwrap_or_default();
-        let here = self.memory.lock().sources.to_vec(now);
-        for (source, failures, until) in shared.into_iter().chain(here) {
+        let local = self.state.lock().sources.to_vec(now);
+        for (source, failures, until) in shared.into_iter().chain(local) {
             let kept = all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
             if (failures.accounts(), failures.all_guesses()) > (kept.0.accounts(), kept.0.all_guesses()) {
                 *kept = (failures, until);
             }
         }
 
-        let floods = self.memory.lock().floods.to_vec(now);
+        let floods = self.state.lock().floods.to_vec(now);
         let mut flooding = BTreeSet::new();
         for (source, (), until) in floods {
             all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
@@ -391,32 +391,32 @@ impl Lockout {
 
     /// Rate-limits failure logging. Returns `true` if this failure should be logged.
     pub(crate) fn mark_logged(&self, attempt: Attempt, now: Timestamp) -> bool {
-        let mut memory = self.memory.lock();
-        let is_new = memory.logged.get(&attempt, now).is_none();
+        let mut state = self.state.lock();
+        let is_new = state.logged.get(&attempt, now).is_none();
         if is_new {
             let until = storage::later(now, LOG_INTERVAL);
-            memory.logged.replace(attempt, (), now, until);
+            state.logged.replace(attempt, (), now, until);
         }
         is_new
     }
 
     /// Clears this node's failure counts for `address`, or all of them if it is `None`.
-    pub(crate) fn forget(&self, address: Option<IpAddr>) {
+    pub(crate) fn clear(&self, address: Option<IpAddr>) {
         let network = address.map(client_network);
         let is_kept = |source: &LoginSource| network.is_some_and(|network| source.network != network);
-        let mut memory = self.memory.lock();
-        memory.sources.retain(is_kept);
-        memory.floods.retain(is_kept);
-        memory.recent.retain(|attempt| is_kept(&attempt.source));
-        memory.turns.retain(|attempt| is_kept(&attempt.source));
+        let mut state = self.state.lock();
+        state.sources.retain(is_kept);
+        state.floods.retain(is_kept);
+        state.recent.retain(|attempt| is_kept(&attempt.source));
+        state.turns.retain(|attempt| is_kept(&attempt.source));
     }
 
     fn counts(&self, attempt: Attempt, now: Timestamp) -> Counts {
         let shared = self.shared(attempt.source);
         let none = SourceFailures::default();
-        let memory = self.memory.lock();
-        let here = memory.sources.get(&attempt.source, now).unwrap_or(&none);
-        Counts::of([here, &shared], attempt.target)
+        let state = self.state.lock();
+        let local = state.sources.get(&attempt.source, now).unwrap_or(&none);
+        Counts::max_of([local, &shared], attempt.target)
     }
 
     fn shared(&self, source: LoginSource) -> SourceFailures {
@@ -424,20 +424,22 @@ impl Lockout {
         shared.map(|shared| shared.failures(source)).unwrap_or_default()
     }
 
-    fn record(&self, login: CountedLogin) {
+    fn record_shared(&self, login: CountedLogin) {
         if let Some(shared) = self.shared.get() {
             shared.record(login);
         }
     }
 
     /// Returns a short hash of a guess. The result is never 0, which marks an empty slot.
-    fn hash_of_guess(&self, Target(target): Target, guess: Guess<'_>) -> u32 {
+    fn hash_guess(&self, Target(target): Target, guess: Guess<'_>) -> u32 {
         let target = target.to_be_bytes();
         let hash = match guess {
             Guess::Secret(secret) => self.hash(&[b"guess\0", &target, secret.as_bytes()]),
             Guess::Stream(client) => self.hash(&[b"stream\0", &target, client.to_string().as_bytes()]),
         };
-        u32::try_from(hash >> 32).expect("the upper half of a u64 fits in a u32").max(1)
+        u32::try_from(hash >> 32)
+            .expect("the upper half of a u64 fits in a u32")
+            .max(1)
     }
 
     fn hash(&self, parts: &[&[u8]]) -> u64 {

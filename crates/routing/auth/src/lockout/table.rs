@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_table_removes_expired_entries_first_and_never_grows() {
+    fn full_table_evicts_expired_entries_first_and_stays_bounded() {
         let mut table: Table<u32, u32> = Table::new(100);
         for key in 0..100 {
             table.replace(key, key, time(0), time(if key < 50 { 10 } else { 1_000_000_000 }));

@@ -67,7 +67,7 @@ impl World {
 
 /// Each case runs a scenario, then checks whether 192.0.2.1 is blocked for Juliet, who has never logged in from it.
 #[test]
-fn an_address_is_blocked_after_failures_at_many_accounts() {
+fn ip_is_blocked_after_failures_on_many_accounts() {
     type Story = fn(&World);
     let stories: [(&str, Story, bool); 9] = [
         ("nothing", |_| {}, false),
@@ -110,17 +110,20 @@ fn an_address_is_blocked_after_failures_at_many_accounts() {
         ),
         ("1,000 accounts", |world| world.guess_accounts(1_000, "192.0.2.1"), true),
     ];
-    for (story, happens, expected) in stories {
+    for (story, run, expected) in stories {
         let world = World::new();
-        happens(&world);
+        run(&world);
         assert_eq!(world.is_blocked("juliet", "192.0.2.1"), expected, "{story}");
-        let alone = world.is_blocked("juliet", "203.0.113.1");
-        assert!(!alone, "{story}: an IP address without failures must not be blocked");
+        let is_other_ip_blocked = world.is_blocked("juliet", "203.0.113.1");
+        assert!(
+            !is_other_ip_blocked,
+            "{story}: an IP address without failures must not be blocked"
+        );
     }
 }
 
 #[test]
-fn the_twentieth_account_raises_one_alarm_and_the_block_ends_with_the_hour() {
+fn twentieth_account_raises_one_alarm_and_block_expires_after_one_hour() {
     let mut world = World::new();
     for account in 1..=25 {
         let alarm = world.guess(&format!("user{account}"), "192.0.2.1", "guess");
@@ -133,18 +136,21 @@ fn the_twentieth_account_raises_one_alarm_and_the_block_ends_with_the_hour() {
 }
 
 #[test]
-fn accounts_that_have_logged_in_from_an_address_are_not_blocked_there() {
+fn account_is_not_blocked_from_known_ip() {
     let world = World::new();
     world.succeed("juliet", "192.0.2.1");
     world.guess_accounts(1_000, "192.0.2.1");
     world.guess_passwords(1_000, "juliet", "192.0.2.1");
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     assert!(world.is_blocked("romeo", "192.0.2.1"));
-    assert!(world.turn("juliet", "192.0.2.1").unwrap() > 0, "attempts should still be delayed");
+    assert!(
+        world.turn("juliet", "192.0.2.1").unwrap() > 0,
+        "attempts should still be delayed"
+    );
 }
 
 #[test]
-fn an_account_is_delayed_and_then_blocked_only_where_it_is_guessed_at() {
+fn account_is_delayed_then_blocked_only_for_guessing_ip() {
     let mut world = World::new();
     world.guess_passwords(9, "juliet", "192.0.2.1");
     assert_eq!(world.turn("juliet", "192.0.2.1"), Some(0));
@@ -161,7 +167,11 @@ fn an_account_is_delayed_and_then_blocked_only_where_it_is_guessed_at() {
     world.guess_passwords(89, "juliet", "192.0.2.1");
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
     world.now += Duration::from_secs(60);
-    assert_eq!(world.turn("juliet", "192.0.2.1"), Some(5_000), "the delay should be capped");
+    assert_eq!(
+        world.turn("juliet", "192.0.2.1"),
+        Some(5_000),
+        "the delay should be capped"
+    );
     world.guess_passwords(100, "juliet", "192.0.2.1");
     assert!(world.is_blocked("juliet", "192.0.2.1"));
     assert!(!world.is_blocked("juliet", "192.0.2.2") && !world.is_blocked("romeo", "192.0.2.1"));
@@ -196,7 +206,7 @@ fn repeated_guesses_count_once() {
 }
 
 #[test]
-fn all_addresses_of_an_ipv6_network_count_together() {
+fn ipv6_failures_are_counted_per_prefix() {
     let world = World::new();
     for account in 0..20 {
         world.guess(&format!("user{account}"), &format!("2001:db8::{account:x}"), "guess");
@@ -206,7 +216,7 @@ fn all_addresses_of_an_ipv6_network_count_together() {
 }
 
 #[test]
-fn each_kind_of_login_has_its_own_counts() {
+fn login_kinds_are_counted_separately() {
     let world = World::new();
     world.guess_accounts(20, "192.0.2.1");
     for kind in LoginKind::ALL {
@@ -217,7 +227,7 @@ fn each_kind_of_login_has_its_own_counts() {
 }
 
 #[test]
-fn an_exemption_takes_effect_at_once() {
+fn exemption_takes_effect_immediately() {
     for (from, exempt) in [("127.0.0.1", "127.0.0.1"), ("2001:db8::2", "2001:db8::1")] {
         let mut world = World::new();
         world.guess_accounts(20, from);
@@ -226,12 +236,15 @@ fn an_exemption_takes_effect_at_once() {
         assert!(!world.is_blocked("juliet", from));
         assert_eq!(world.lockout.limited_sources(world.now, &world.settings), []);
         world.settings.exempt_addresses.clear();
-        assert!(world.is_blocked("juliet", from), "removing the exemption should restore the block");
+        assert!(
+            world.is_blocked("juliet", from),
+            "removing the exemption should restore the block"
+        );
     }
 }
 
 #[test]
-fn limited_addresses_are_listed_until_they_are_forgotten() {
+fn limited_ips_are_listed_until_cleared() {
     let world = World::new();
     world.guess_accounts(20, "192.0.2.1");
     world.guess_accounts(19, "192.0.2.2");
@@ -257,10 +270,10 @@ fn limited_addresses_are_listed_until_they_are_forgotten() {
     let delayed = expected("192.0.2.3", false, 1, &[(juliet, 12)]);
     let also_blocked = expected("192.0.2.2", true, 20, &[]);
     assert_eq!(listed(), [blocked, also_blocked.clone(), delayed.clone()]);
-    world.lockout.forget(Some("192.0.2.1".parse().unwrap()));
+    world.lockout.clear(Some("192.0.2.1".parse().unwrap()));
     assert_eq!(listed(), [also_blocked, delayed]);
     assert!(!world.is_blocked("juliet", "192.0.2.1"));
-    world.lockout.forget(None);
+    world.lockout.clear(None);
     assert_eq!(listed(), []);
     assert_eq!(world.turn("juliet", "192.0.2.3"), Some(0));
 }
@@ -273,8 +286,8 @@ fn tables_never_exceed_their_maximum_size() {
         world.guess("juliet", &from, "guess");
         world.succeed("romeo", &from);
     }
-    let memory = world.lockout.memory.lock();
-    let sizes = [memory.sources.len(), memory.known_addresses.len()];
+    let state = world.lockout.state.lock();
+    let sizes = [state.sources.len(), state.known_addresses.len()];
     assert_eq!(sizes, [SOURCES_MAX, KNOWN_ADDRESSES_MAX]);
 }
 
@@ -289,10 +302,10 @@ impl SharedFailures for SharedCounts {
 
     fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)> {
         let sources = self.0.lock();
-        let with_end = sources
+        let with_expiry = sources
             .iter()
             .map(|(source, failures)| (*source, failures.clone(), Timestamp::UNIX_EPOCH + HOUR));
-        with_end.collect()
+        with_expiry.collect()
     }
 
     fn record(&self, login: CountedLogin) {
@@ -301,7 +314,7 @@ impl SharedFailures for SharedCounts {
 }
 
 #[test]
-fn failures_at_several_nodes_are_counted_together() {
+fn failures_are_aggregated_across_nodes() {
     let (one, other) = (World::new(), World::new());
     let shared = Arc::new(SharedCounts::default());
     one.lockout.share(Arc::clone(&shared) as _);

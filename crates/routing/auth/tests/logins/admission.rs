@@ -4,8 +4,8 @@ use std::{net::IpAddr, sync::Arc};
 
 use async_trait::async_trait;
 use auth::{
-    AccountChange, ConnectionInfo, Decision, LoginAttempt, LoginKind, Proof, Refusal, Screening, Settings, SourceNeeds,
-    Sources, Step, TokenRequest, TokenUse,
+    AccountChange, AuthBackends, BackendRequirements, ConnectionInfo, Decision, LoginAttempt, LoginCredential,
+    LoginKind, PolicyRejection, Screening, Settings, Step, TokenRequest, TokenUse,
     admission::{AllowedNetworks, Arrival, Barrier, EntryPoint},
 };
 use protocol::{
@@ -14,14 +14,14 @@ use protocol::{
 };
 use storage::{Lock, Login};
 
-use crate::world::{END_POINT, EXPORTER, HOST, PASSWORD, World, address, certified, fast_settings, outcome};
+use crate::world::{END_POINT, EXPORTER, HOST, PASSWORD, World, address, fast_settings, outcome, with_certificate};
 
 const JULIET: &str = "juliet@example.org";
 /// Control logins use a separate IP address, because a successful login exempts the account from lockout there.
 const OFFICE: &str = "10.0.0.1";
 const OUTSIDE: &str = "192.0.2.1";
 
-fn must_refuse(mechanism: Mechanism, barrier: Barrier) -> bool {
+fn must_reject(mechanism: Mechanism, barrier: Barrier) -> bool {
     let is_guessable = match mechanism {
         Mechanism::Scram { .. } | Mechanism::Plain | Mechanism::OAuthBearer => true,
         Mechanism::External | Mechanism::Anonymous | Mechanism::HashedToken(_) => false,
@@ -44,7 +44,7 @@ async fn every_mechanism_enforces_exactly_its_barriers() {
             ..fast_settings()
         })
         .await;
-        world.authenticator.use_sources(Arc::new(Issuer));
+        world.authenticator.set_backends(Arc::new(Issuer));
         let mut probes = Vec::new();
         for mechanism in Mechanism::ALL {
             let secret = secret_for(&world, mechanism).await;
@@ -56,10 +56,10 @@ async fn every_mechanism_enforces_exactly_its_barriers() {
 
         let _pending = raise(&world, barrier).await;
         // Run expected rejections first, before a successful login can exempt the account from the lockout.
-        probes.sort_by_key(|(mechanism, _)| !must_refuse(*mechanism, barrier));
+        probes.sort_by_key(|(mechanism, _)| !must_reject(*mechanism, barrier));
         for (mechanism, secret) in probes {
             let admitted = is_admitted(&world, mechanism, &secret, OUTSIDE).await;
-            if admitted == must_refuse(mechanism, barrier) {
+            if admitted == must_reject(mechanism, barrier) {
                 wrong.push(format!("{mechanism} × {barrier:?}: admitted = {admitted}"));
             }
         }
@@ -123,7 +123,7 @@ async fn is_admitted(world: &World, mechanism: Mechanism, secret: &str, from: &s
 fn connect(from: &str) -> ConnectionInfo {
     ConnectionInfo {
         address: address(from),
-        ..certified(&[JULIET])
+        ..with_certificate(&[JULIET])
     }
 }
 
@@ -158,7 +158,7 @@ async fn raise(world: &World, barrier: Barrier) -> Vec<Arrival> {
             }
             authenticator.replace_hosts(&hosts);
         }
-        Barrier::Rules | Barrier::Hooks => authenticator.use_screening(Arc::new(RefuseLogins(barrier))),
+        Barrier::Rules | Barrier::Hooks => authenticator.set_screening(Arc::new(RejectLogins(barrier))),
     }
     authenticator.set_allowed_networks(networks);
     pending
@@ -168,15 +168,15 @@ async fn raise(world: &World, barrier: Barrier) -> Vec<Arrival> {
 struct Issuer;
 
 #[async_trait]
-impl Sources for Issuer {
-    fn needs(&self, _: &str) -> Option<SourceNeeds> {
-        Some(SourceNeeds {
-            sees_passwords: false,
-            takes_tokens: true,
+impl AuthBackends for Issuer {
+    fn requirements(&self, _: &str) -> Option<BackendRequirements> {
+        Some(BackendRequirements {
+            needs_plaintext: false,
+            accepts_tokens: true,
         })
     }
 
-    fn has(&self, _: &str, _: &str) -> bool {
+    fn has_backend(&self, _: &str, _: &str) -> bool {
         false
     }
 
@@ -184,38 +184,38 @@ impl Sources for Issuer {
         "{}".to_owned()
     }
 
-    fn name_in_token(&self, _: &str, _: &str) -> Result<Jid, Failure> {
+    fn jid_from_token(&self, _: &str, _: &str) -> Result<Jid, Failure> {
         Ok(JULIET.parse().unwrap())
     }
 
-    async fn decide(&self, _: &Jid, _: Option<&Login>, proof: Proof<'_>) -> Decision {
+    async fn decide(&self, _: &Jid, _: Option<&Login>, proof: LoginCredential<'_>) -> Decision {
         match proof {
-            Proof::Token(_) => Decision::Accepted(AccountChange::SameCredentials),
-            Proof::Password(..) | Proof::Checked => Decision::Local,
+            LoginCredential::Token(_) => Decision::Accepted(AccountChange::SameCredentials),
+            LoginCredential::Password(..) | LoginCredential::Verified => Decision::Local,
         }
     }
 
-    async fn knows(&self, _: &Jid) -> Option<bool> {
+    async fn has_user(&self, _: &Jid) -> Option<bool> {
         Some(false)
     }
 }
 
 /// A rule or hook that rejects every login.
-struct RefuseLogins(Barrier);
+struct RejectLogins(Barrier);
 
 #[async_trait]
-impl Screening for RefuseLogins {
-    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), Refusal> {
+impl Screening for RejectLogins {
+    async fn screen_login(&self, attempt: LoginAttempt<'_>) -> Result<(), PolicyRejection> {
         if self.0 == Barrier::Hooks && !attempt.calls_hooks {
             return Ok(());
         }
-        Err(Refusal {
+        Err(PolicyRejection {
             text: "refused".to_owned(),
             is_temporary: false,
         })
     }
 
-    async fn screen_registration(&self, _: &Jid, _: IpAddr) -> Result<(), Refusal> {
+    async fn screen_registration(&self, _: &Jid, _: IpAddr) -> Result<(), PolicyRejection> {
         Ok(())
     }
 }

@@ -32,7 +32,7 @@ async fn check(authzid: &str, is_accepted: bool) {
 }
 
 #[tokio::test]
-async fn own_address_is_accepted_in_any_spelling() {
+async fn own_jid_is_accepted_in_any_spelling() {
     for authzid in [
         "juliet@example.org",
         "JULIET@example.org",
@@ -46,7 +46,7 @@ async fn own_address_is_accepted_in_any_spelling() {
 }
 
 #[tokio::test]
-async fn other_addresses_are_refused() {
+async fn other_jids_are_rejected() {
     for authzid in [
         "romeo@example.org",
         "admin@example.org",

@@ -30,7 +30,7 @@ fn shape(challenge: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_missing_account_gets_a_challenge_like_an_existing_one() {
+async fn missing_account_gets_realistic_challenge() {
     let world = World::new().await;
     for mechanism in ["SCRAM-SHA-1", "SCRAM-SHA-256"] {
         let real = challenge(&world, mechanism, "juliet").await;
@@ -52,7 +52,7 @@ async fn a_missing_account_gets_a_challenge_like_an_existing_one() {
 }
 
 #[tokio::test]
-async fn all_spellings_of_a_name_get_the_same_salt() {
+async fn salt_is_independent_of_name_case() {
     let world = World::new().await;
     for name in ["juliet", "nobody"] {
         let salt = challenge(&world, "SCRAM-SHA-256", name).await;
@@ -65,7 +65,7 @@ async fn all_spellings_of_a_name_get_the_same_salt() {
 }
 
 #[tokio::test]
-async fn fake_salts_survive_a_restart() {
+async fn fake_salts_survive_restart() {
     let world = World::new().await;
     let before = challenge(&world, "SCRAM-SHA-256", "nobody").await;
     let settings = (*world.authenticator.settings()).clone();
@@ -75,9 +75,9 @@ async fn fake_salts_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn missing_accounts_look_like_imported_and_other_accounts_on_every_node() {
+async fn fake_challenges_imitate_all_key_shapes_on_every_node() {
     let world = World::new().await;
-    let mut imported = world.authenticator.make_credentials(PASSWORD).await.unwrap();
+    let mut imported = world.authenticator.derive_credentials(PASSWORD).await.unwrap();
     for keys in [&mut imported.sha1, &mut imported.sha256].into_iter().flatten() {
         keys.salt = vec![1; 24];
         keys.iterations = 12_345;
@@ -92,7 +92,7 @@ async fn missing_accounts_look_like_imported_and_other_accounts_on_every_node() 
         shape(&challenge(&world, "SCRAM-SHA-1", "juliet").await),
         shape(&challenge(&world, "SCRAM-SHA-1", "imported0").await),
     ];
-    let here = missing(&world).await;
+    let here = fake_challenges(&world).await;
     let shapes: BTreeSet<_> = here.iter().map(|challenge| shape(challenge)).collect();
     assert_eq!(shapes, BTreeSet::from(existing));
 
@@ -100,11 +100,11 @@ async fn missing_accounts_look_like_imported_and_other_accounts_on_every_node() 
     let authenticator = crate::world::authenticator(&world.storage, settings, b"", world.clock.clone()).await;
     authenticator.refresh_fake_credentials().await.unwrap();
     let elsewhere = World { authenticator, ..world };
-    assert_eq!(missing(&elsewhere).await, here);
+    assert_eq!(fake_challenges(&elsewhere).await, here);
 }
 
 #[tokio::test]
-async fn accounts_made_just_before_the_iteration_count_changes_look_like_missing_ones() {
+async fn fake_challenges_cover_accounts_created_just_before_iteration_change() {
     let world = World::new().await;
     world.authenticator.refresh_fake_credentials().await.unwrap();
     let set_iterations = |iterations| {
@@ -117,15 +117,18 @@ async fn accounts_made_just_before_the_iteration_count_changes_look_like_missing
     }
     set_iterations(40);
     let is_due = timeout(Duration::from_secs(20), world.authenticator.iterations_changed()).await;
-    assert!(is_due.is_ok(), "changing the iteration count should trigger an immediate refresh");
+    assert!(
+        is_due.is_ok(),
+        "changing the iteration count should trigger an immediate refresh"
+    );
     world.authenticator.refresh_fake_credentials().await.unwrap();
     let real = shape(&challenge(&world, "SCRAM-SHA-1", "tybalt").await);
-    let missing = missing(&world).await;
+    let missing = fake_challenges(&world).await;
     assert!(missing.iter().any(|challenge| shape(challenge) == real), "{missing:?}");
 }
 
 /// Returns the challenges for 50 nonexistent accounts.
-async fn missing(world: &World) -> Vec<String> {
+async fn fake_challenges(world: &World) -> Vec<String> {
     let mut challenges = Vec::new();
     for number in 0..50 {
         challenges.push(challenge(world, "SCRAM-SHA-1", &format!("missing{number}")).await);
@@ -134,9 +137,9 @@ async fn missing(world: &World) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn an_account_without_keys_looks_like_a_missing_one() {
+async fn account_without_keys_looks_nonexistent() {
     let world = World::new().await;
-    let mut credentials = world.authenticator.make_credentials(PASSWORD).await.unwrap();
+    let mut credentials = world.authenticator.derive_credentials(PASSWORD).await.unwrap();
     credentials.sha256 = None;
     world
         .storage
@@ -160,7 +163,7 @@ async fn an_account_without_keys_looks_like_a_missing_one() {
 }
 
 #[tokio::test]
-async fn every_mechanism_returns_the_same_failure_for_existing_and_missing_accounts() {
+async fn existing_and_missing_accounts_fail_identically() {
     let world = World::new().await;
     let token = |name: &str| hashed_token::initiator(name, "secret-token:guessed", b"");
     let by_token = async |name| {

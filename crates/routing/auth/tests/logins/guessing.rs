@@ -34,7 +34,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn guesses_at_twenty_accounts_block_their_address_and_nobody_else() {
+async fn guessing_twenty_accounts_blocks_only_that_ip() {
     let world = World::new().await;
     let office = from("203.0.113.6");
     let login = world.scram(&office, "SCRAM-SHA-256", "romeo", ROMEOS_PASSWORD).await;
@@ -70,7 +70,7 @@ async fn guesses_at_twenty_accounts_block_their_address_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn an_old_password_saved_in_a_client_keeps_nobody_out() {
+async fn stale_saved_password_causes_no_lockout() {
     let without_delay = Settings {
         account_delay: Duration::ZERO,
         ..fast_settings()
@@ -95,7 +95,7 @@ async fn an_old_password_saved_in_a_client_keeps_nobody_out() {
 }
 
 #[tokio::test]
-async fn a_login_that_started_before_its_address_was_blocked_is_refused() {
+async fn login_in_progress_is_rejected_once_ip_is_blocked() {
     let settings = Settings {
         failures_per_address: 1,
         ..fast_settings()
@@ -114,7 +114,7 @@ async fn a_login_that_started_before_its_address_was_blocked_is_refused() {
         NOT_AUTHORIZED
     );
     let (last, _) = client
-        .answer(std::str::from_utf8(&challenge).unwrap(), PASSWORD)
+        .respond(std::str::from_utf8(&challenge).unwrap(), PASSWORD)
         .unwrap();
     assert_eq!(
         summary(&crate::world::outcome(exchange.respond(last.as_bytes()).await)),
@@ -133,7 +133,7 @@ async fn duration_of_login(world: &World, from: &ConnectionInfo, password: &str)
         panic!("expected a challenge")
     };
     let (last, _) = client
-        .answer(std::str::from_utf8(&challenge).unwrap(), password)
+        .respond(std::str::from_utf8(&challenge).unwrap(), password)
         .unwrap();
     tokio::time::pause();
     let start = tokio::time::Instant::now();
@@ -149,7 +149,7 @@ fn millis(duration: Duration) -> u128 {
 }
 
 #[tokio::test]
-async fn guesses_at_one_account_are_delayed_but_its_owner_elsewhere_is_not() {
+async fn guessing_delays_attacker_but_not_owner() {
     let world = World::new().await;
     let attacker = from("198.51.100.1");
     for port in 0..10 {
@@ -175,7 +175,7 @@ async fn guesses_at_one_account_are_delayed_but_its_owner_elsewhere_is_not() {
 }
 
 #[tokio::test]
-async fn a_flood_of_plain_logins_does_not_stop_scram() {
+async fn plain_flood_does_not_block_scram() {
     // With this many iterations, all requests arrive before the first one is finished.
     let world = World::with(Settings {
         iterations: 20_000,
@@ -201,7 +201,7 @@ async fn a_flood_of_plain_logins_does_not_stop_scram() {
     assert!(world.scram(&tls(), "SCRAM-SHA-256", "juliet", PASSWORD).await.is_ok());
     let outcomes = flood.join_all().await;
     let count = |expected| outcomes.iter().filter(|outcome| summary(outcome) == expected).count();
-    let (served, refused) = (count(Ok("juliet@example.org")), count(TEMPORARY));
-    assert_eq!(served + refused, 200);
-    assert!(served >= 1 && refused >= 1, "{served} served, {refused} rejected");
+    let (served, rejected) = (count(Ok("juliet@example.org")), count(TEMPORARY));
+    assert_eq!(served + rejected, 200);
+    assert!(served >= 1 && rejected >= 1, "{served} served, {rejected} rejected");
 }

@@ -3,10 +3,10 @@
 use protocol::sasl::FailureCondition;
 use storage::{Clock as _, Lock};
 
-use crate::world::{HOUR, PASSWORD, World, certified, summary, tls};
+use crate::world::{HOUR, PASSWORD, World, summary, tls, with_certificate};
 
 #[tokio::test]
-async fn a_lock_is_reported_only_after_the_correct_password() {
+async fn lock_is_disclosed_only_after_correct_password() {
     let world = World::new().await;
     world
         .storage
@@ -27,7 +27,7 @@ async fn a_lock_is_reported_only_after_the_correct_password() {
             Err(expected)
         );
     }
-    let certified = certified(&["juliet@example.org"]);
+    let certified = with_certificate(&["juliet@example.org"]);
     let external = world.one_message(&certified, "EXTERNAL", b"").await;
     assert_eq!(summary(&external), Err(FailureCondition::AccountDisabled));
     world.storage.accounts().set_lock(world.juliet, None).await.unwrap();
@@ -38,7 +38,7 @@ async fn a_lock_is_reported_only_after_the_correct_password() {
 }
 
 #[tokio::test]
-async fn a_lock_with_an_expiry_time_ends_by_itself() {
+async fn temporary_lock_expires() {
     let world = World::new().await;
     let until = Some(world.clock.now().as_microsecond() + HOUR);
     world
@@ -60,13 +60,13 @@ async fn a_lock_with_an_expiry_time_ends_by_itself() {
 }
 
 #[tokio::test]
-async fn a_deleted_account_looks_like_a_missing_one() {
+async fn deleted_account_looks_nonexistent() {
     let world = World::new().await;
     world.storage.accounts().delete(world.juliet).await.unwrap();
     let login = world.scram(&tls(), "SCRAM-SHA-256", "juliet", PASSWORD).await;
     assert_eq!(summary(&login), Err(FailureCondition::NotAuthorized));
-    let again = world.account(world.host, "juliet", PASSWORD).await;
+    let recreated = world.account(world.host, "juliet", PASSWORD).await;
     let login = world.scram(&tls(), "SCRAM-SHA-256", "juliet", PASSWORD).await.unwrap();
-    assert_eq!(login.account_id, Some(again));
-    assert_ne!(again, world.juliet, "a recreated account should get a new ID");
+    assert_eq!(login.account_id, Some(recreated));
+    assert_ne!(recreated, world.juliet, "a recreated account should get a new ID");
 }

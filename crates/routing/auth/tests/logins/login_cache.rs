@@ -17,7 +17,7 @@ async fn log_in(world: &World, from: &str, name: &str, password: &str) -> Result
 }
 
 #[tokio::test]
-async fn cached_logins_work_without_the_database_only_from_known_addresses() {
+async fn cache_serves_only_known_ips() {
     let world = World::new().await;
     log_in(&world, "192.0.2.1", "juliet", PASSWORD).await.unwrap();
     world.storage.close().await.unwrap();
@@ -43,45 +43,45 @@ async fn cached_logins_work_without_the_database_only_from_known_addresses() {
 }
 
 #[tokio::test]
-async fn locks_password_changes_and_deletions_take_effect_at_once() {
+async fn locks_password_changes_and_deletions_apply_immediately() {
     let world = World::new().await;
     let accounts = world.storage.accounts();
-    let here = async |password| log_in(&world, "192.0.2.1", "juliet", password).await;
+    let try_login = async |password| log_in(&world, "192.0.2.1", "juliet", password).await;
     for _ in 0..2 {
-        here(PASSWORD).await.unwrap();
+        try_login(PASSWORD).await.unwrap();
     }
     accounts.set_lock(world.juliet, Some(&Lock::default())).await.unwrap();
-    assert_eq!(here(PASSWORD).await, Err(FailureCondition::AccountDisabled));
+    assert_eq!(try_login(PASSWORD).await, Err(FailureCondition::AccountDisabled));
     accounts.set_lock(world.juliet, None).await.unwrap();
-    here(PASSWORD).await.unwrap();
+    try_login(PASSWORD).await.unwrap();
 
     world
         .authenticator
         .change_password(world.juliet, "another")
         .await
         .unwrap();
-    assert_eq!(here(PASSWORD).await, Err(FailureCondition::NotAuthorized));
-    here("another").await.unwrap();
+    assert_eq!(try_login(PASSWORD).await, Err(FailureCondition::NotAuthorized));
+    try_login("another").await.unwrap();
 
     accounts.delete(world.juliet).await.unwrap();
-    assert_eq!(here("another").await, Err(FailureCondition::NotAuthorized));
-    let again = world.account(world.host, "juliet", "third").await;
-    assert_ne!(again, world.juliet);
-    here("third").await.unwrap();
-    assert_eq!(here("another").await, Err(FailureCondition::NotAuthorized));
+    assert_eq!(try_login("another").await, Err(FailureCondition::NotAuthorized));
+    let recreated = world.account(world.host, "juliet", "third").await;
+    assert_ne!(recreated, world.juliet);
+    try_login("third").await.unwrap();
+    assert_eq!(try_login("another").await, Err(FailureCondition::NotAuthorized));
 }
 
 #[tokio::test]
-async fn a_host_that_was_deleted_and_added_again_has_only_its_new_accounts() {
+async fn recreated_host_has_only_new_accounts() {
     let world = World::new().await;
-    let here = async |password| log_in(&world, "192.0.2.1", "juliet", password).await;
-    here(PASSWORD).await.unwrap();
+    let try_login = async |password| log_in(&world, "192.0.2.1", "juliet", password).await;
+    try_login(PASSWORD).await.unwrap();
     let hosts = world.storage.hosts();
     hosts.delete(HOST).await.unwrap();
-    assert_eq!(here(PASSWORD).await, Err(FailureCondition::NotAuthorized));
+    assert_eq!(try_login(PASSWORD).await, Err(FailureCondition::NotAuthorized));
     let host = hosts.add(HOST).await.unwrap();
     world.authenticator.replace_hosts(&hosts.list().await.unwrap());
     world.account(host, "juliet", "another").await;
-    here("another").await.unwrap();
-    assert_eq!(here(PASSWORD).await, Err(FailureCondition::NotAuthorized));
+    try_login("another").await.unwrap();
+    assert_eq!(try_login(PASSWORD).await, Err(FailureCondition::NotAuthorized));
 }

@@ -3,14 +3,16 @@
 use auth::{ConnectionInfo, Settings, Step};
 use protocol::sasl::{FailureCondition, Mechanism, scram::Hash};
 
-use crate::world::{HOST, OTHER_HOST, PASSWORD, World, certified, clear, fast_settings, outcome, summary, tls};
+use crate::world::{
+    HOST, OTHER_HOST, PASSWORD, World, cleartext, fast_settings, outcome, summary, tls, with_certificate,
+};
 
 const NOT_AUTHORIZED: Result<&str, FailureCondition> = Err(FailureCondition::NotAuthorized);
 const MALFORMED: Result<&str, FailureCondition> = Err(FailureCondition::MalformedRequest);
 const INVALID_AUTHZID: Result<&str, FailureCondition> = Err(FailureCondition::InvalidAuthzid);
 
 #[tokio::test]
-async fn scram_accepts_only_the_correct_password() {
+async fn scram_accepts_only_correct_password() {
     let world = World::new().await;
     for mechanism in ["SCRAM-SHA-1", "SCRAM-SHA-256", "SCRAM-SHA-1-PLUS", "SCRAM-SHA-256-PLUS"] {
         for (user, password, expected) in [
@@ -69,12 +71,12 @@ async fn hosts_do_not_share_accounts() {
 }
 
 #[tokio::test]
-async fn scram_detects_a_removed_channel_binding() {
+async fn scram_detects_stripped_channel_binding() {
     let world = World::new().await;
     for (connection, mechanism, header, expected) in [
         (tls(), "SCRAM-SHA-256", "n,,", Ok("juliet@example.org")),
         (tls(), "SCRAM-SHA-256", "y,,", NOT_AUTHORIZED),
-        (clear(), "SCRAM-SHA-256", "y,,", Ok("juliet@example.org")),
+        (cleartext(), "SCRAM-SHA-256", "y,,", Ok("juliet@example.org")),
         (tls(), "SCRAM-SHA-256-PLUS", "n,,", MALFORMED),
         (tls(), "SCRAM-SHA-256", "p=tls-exporter,,", MALFORMED),
         // The type is valid, but the client's data belongs to another channel.
@@ -89,7 +91,7 @@ async fn scram_detects_a_removed_channel_binding() {
 }
 
 #[tokio::test]
-async fn scram_challenge_contains_the_hash_of_the_offered_mechanisms() {
+async fn scram_challenge_includes_hash_of_offered_mechanisms() {
     let world = World::new().await;
     let message = b"n,,n=juliet,r=abc";
     for (connection, mechanism, list, version) in [
@@ -100,7 +102,7 @@ async fn scram_challenge_contains_the_hash_of_the_offered_mechanisms() {
              tls-exporter\x1etls-server-end-point",
             ",t=0304",
         ),
-        (clear(), "SCRAM-SHA-1", "SCRAM-SHA-1\x1eSCRAM-SHA-256", ""),
+        (cleartext(), "SCRAM-SHA-1", "SCRAM-SHA-1\x1eSCRAM-SHA-256", ""),
     ] {
         let step = world.authenticator.start(&connection, mechanism, Some(message)).await;
         let Step::Challenge(challenge, _) = step else {
@@ -118,7 +120,7 @@ async fn scram_challenge_contains_the_hash_of_the_offered_mechanisms() {
 }
 
 #[tokio::test]
-async fn every_challenge_has_a_new_nonce() {
+async fn every_challenge_has_fresh_nonce() {
     let world = World::new().await;
     let mut seen = std::collections::HashSet::new();
     for _ in 0..100 {
@@ -143,7 +145,7 @@ async fn every_challenge_has_a_new_nonce() {
 }
 
 #[tokio::test]
-async fn plain_accepts_only_the_correct_password() {
+async fn plain_accepts_only_correct_password() {
     let world = World::new().await;
     for (user, password, expected) in [
         ("juliet", PASSWORD, Ok("juliet@example.org")),
@@ -171,7 +173,7 @@ async fn plain_accepts_only_the_correct_password() {
 #[tokio::test]
 async fn plain_works_with_sha_1_keys_only() {
     let world = World::new().await;
-    let mut credentials = world.authenticator.make_credentials("old password").await.unwrap();
+    let mut credentials = world.authenticator.derive_credentials("old password").await.unwrap();
     credentials.sha256 = None;
     world
         .storage
@@ -191,7 +193,7 @@ async fn plain_works_with_sha_1_keys_only() {
 }
 
 #[tokio::test]
-async fn an_account_without_keys_accepts_no_password() {
+async fn account_without_keys_rejects_every_password() {
     let world = World::new().await;
     world
         .storage
@@ -207,7 +209,7 @@ async fn an_account_without_keys_accepts_no_password() {
 }
 
 #[tokio::test]
-async fn external_accepts_only_accounts_of_the_certificate() {
+async fn external_accepts_only_accounts_in_certificate() {
     let world = World::new().await;
     let two = ["juliet@example.org", "romeo@example.org", "juliet@example.net"];
     for (addresses, authzid, expected) in [
@@ -232,14 +234,14 @@ async fn external_accepts_only_accounts_of_the_certificate() {
         (&["juliet@example.org"], "\0", MALFORMED),
     ] {
         let outcome = world
-            .one_message(&certified(addresses), "EXTERNAL", authzid.as_bytes())
+            .one_message(&with_certificate(addresses), "EXTERNAL", authzid.as_bytes())
             .await;
         assert_eq!(summary(&outcome), expected, "{addresses:?} {authzid:?}");
     }
 }
 
 #[tokio::test]
-async fn external_uses_the_configured_account_of_a_certificate() {
+async fn external_uses_configured_certificate_mapping() {
     let mapped = format!("{} = romeo@example.org", "03".repeat(32)).parse().unwrap();
     let world = World::with(Settings {
         certificate_accounts: vec![mapped],
@@ -247,13 +249,13 @@ async fn external_uses_the_configured_account_of_a_certificate() {
     })
     .await;
     assert_eq!(
-        summary(&world.one_message(&certified(&[]), "EXTERNAL", b"").await),
+        summary(&world.one_message(&with_certificate(&[]), "EXTERNAL", b"").await),
         Ok("romeo@example.org")
     );
 }
 
 #[tokio::test]
-async fn each_guest_has_a_new_address_and_no_account() {
+async fn guest_gets_unique_jid_and_no_account() {
     let world = World::with(Settings {
         anonymous_hosts: vec![HOST.to_owned()],
         ..fast_settings()
@@ -273,15 +275,19 @@ async fn each_guest_has_a_new_address_and_no_account() {
 }
 
 #[tokio::test]
-async fn without_initial_response_the_server_sends_an_empty_challenge() {
+async fn missing_initial_response_triggers_empty_challenge() {
     let world = World::with(Settings {
         anonymous_hosts: vec![HOST.to_owned()],
         ..fast_settings()
     })
     .await;
-    let connection = certified(&["juliet@example.org"]);
+    let connection = with_certificate(&["juliet@example.org"]);
     let guest = outcome(world.authenticator.start(&connection, "ANONYMOUS", None).await);
-    assert_eq!(guest.unwrap().account_id, None, "ANONYMOUS should succeed without a challenge (XEP-0175 §3)");
+    assert_eq!(
+        guest.unwrap().account_id,
+        None,
+        "ANONYMOUS should succeed without a challenge (XEP-0175 §3)"
+    );
     for (mechanism, message) in [("PLAIN", format!("\0juliet\0{PASSWORD}")), ("EXTERNAL", String::new())] {
         let step = world.authenticator.start(&connection, mechanism, None).await;
         let Step::Challenge(challenge, exchange) = step else {
@@ -300,7 +306,7 @@ async fn without_initial_response_the_server_sends_an_empty_challenge() {
 }
 
 #[tokio::test]
-async fn an_empty_initial_response_is_malformed_and_not_a_missing_one() {
+async fn empty_initial_response_is_malformed() {
     let world = World::new().await;
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-1-PLUS", "PLAIN"] {
         assert_eq!(

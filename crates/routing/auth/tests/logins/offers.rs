@@ -3,7 +3,7 @@
 use auth::{ConnectionInfo, Settings, TokenUse};
 use protocol::sasl::{FailureCondition, Mechanism};
 
-use crate::world::{World, certified, clear, fast_settings, outcome, tls};
+use crate::world::{World, cleartext, fast_settings, outcome, tls, with_certificate};
 
 /// Formats the offered mechanisms, with token mechanisms in brackets.
 fn offered(world: &World, connection: &ConnectionInfo) -> String {
@@ -54,17 +54,17 @@ const TOKENS: &str = "[HT-SHA-256-EXPR HT-SHA-256-ENDP HT-SHA-256-NONE]";
 const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS SCRAM-SHA-1-PLUS SCRAM-SHA-256 SCRAM-SHA-1";
 
 #[tokio::test]
-async fn without_tls_neither_plain_nor_tokens_are_offered() {
-    check(fast_settings(), &clear(), "SCRAM-SHA-256 SCRAM-SHA-1 []").await;
+async fn plain_and_tokens_require_tls() {
+    check(fast_settings(), &cleartext(), "SCRAM-SHA-256 SCRAM-SHA-1 []").await;
 }
 
 #[tokio::test]
-async fn without_encryption_there_is_no_channel_binding() {
+async fn channel_binding_requires_tls() {
     check(
         fast_settings(),
         &ConnectionInfo {
             encrypted: false,
-            ..certified(&["juliet@example.org"])
+            ..with_certificate(&["juliet@example.org"])
         },
         "SCRAM-SHA-256 SCRAM-SHA-1 []",
     )
@@ -72,7 +72,7 @@ async fn without_encryption_there_is_no_channel_binding() {
 }
 
 #[tokio::test]
-async fn with_tls_scram_plus_is_offered() {
+async fn scram_plus_is_offered_over_tls() {
     check(fast_settings(), &tls(), &format!("{SCRAM_PLUS} PLAIN {TOKENS}")).await;
 }
 
@@ -88,20 +88,20 @@ async fn mechanisms_without_their_channel_binding_are_not_offered() {
         &format!("{SCRAM_PLUS} PLAIN [HT-SHA-256-ENDP HT-SHA-256-NONE]"),
     )
     .await;
-    let nothing = ConnectionInfo {
+    let no_binding = ConnectionInfo {
         tls_server_end_point: None,
         ..no_exporter
     };
     check(
         fast_settings(),
-        &nothing,
+        &no_binding,
         "SCRAM-SHA-256 SCRAM-SHA-1 PLAIN [HT-SHA-256-NONE]",
     )
     .await;
 }
 
 #[tokio::test]
-async fn external_is_offered_if_the_certificate_names_an_account_of_the_host() {
+async fn external_is_offered_if_certificate_names_account_on_host() {
     let with = format!("EXTERNAL {SCRAM_PLUS} PLAIN {TOKENS}");
     let without = format!("{SCRAM_PLUS} PLAIN {TOKENS}");
     for (addresses, expected) in [
@@ -114,7 +114,7 @@ async fn external_is_offered_if_the_certificate_names_an_account_of_the_host() {
         (&["@"], &without),
         (&[], &without),
     ] {
-        check(fast_settings(), &certified(addresses), expected).await;
+        check(fast_settings(), &with_certificate(addresses), expected).await;
     }
     let mapped = format!("{} = juliet@example.org", "03".repeat(32)).parse().unwrap();
     check(
@@ -122,14 +122,14 @@ async fn external_is_offered_if_the_certificate_names_an_account_of_the_host() {
             certificate_accounts: vec![mapped],
             ..fast_settings()
         },
-        &certified(&[]),
+        &with_certificate(&[]),
         &with,
     )
     .await;
 }
 
 #[tokio::test]
-async fn settings_switch_mechanisms_on_and_off() {
+async fn settings_enable_and_disable_mechanisms() {
     let settings = Settings {
         scram_sha_1: false,
         plain: false,
@@ -139,7 +139,7 @@ async fn settings_switch_mechanisms_on_and_off() {
     };
     check(
         settings,
-        &certified(&["juliet@example.org"]),
+        &with_certificate(&["juliet@example.org"]),
         "SCRAM-SHA-256-PLUS SCRAM-SHA-256 []",
     )
     .await;
@@ -157,7 +157,7 @@ async fn settings_switch_mechanisms_on_and_off() {
 
 /// Accounts imported from Prosody only have SCRAM-SHA-1 keys, and some clients never fall back to a second mechanism.
 #[tokio::test]
-async fn a_host_with_old_keys_offers_no_sha_256() {
+async fn sha_1_only_host_does_not_offer_sha_256() {
     for scram_sha_1 in [true, false] {
         let settings = Settings {
             scram_sha_1,
@@ -175,7 +175,7 @@ async fn a_host_with_old_keys_offers_no_sha_256() {
 }
 
 #[tokio::test]
-async fn channel_binding_types_depend_on_the_connection() {
+async fn channel_binding_types_depend_on_connection() {
     let world = World::new().await;
     let types = |connection: &ConnectionInfo| {
         world
@@ -193,7 +193,7 @@ async fn channel_binding_types_depend_on_the_connection() {
         }),
         ["tls-server-end-point"]
     );
-    assert!(types(&clear()).is_empty());
+    assert!(types(&cleartext()).is_empty());
     assert!(
         types(&ConnectionInfo {
             encrypted: false,
@@ -204,7 +204,7 @@ async fn channel_binding_types_depend_on_the_connection() {
 }
 
 #[tokio::test]
-async fn new_settings_apply_to_the_next_login() {
+async fn new_settings_apply_to_next_login() {
     let world = World::new().await;
     world.authenticator.set_settings(Settings {
         plain: false,

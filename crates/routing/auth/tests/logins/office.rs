@@ -9,11 +9,11 @@ use crate::world::{HOUR, PASSWORD, World, address, fast_settings, summary, tls};
 
 impl World {
     /// Creates the accounts `user0`, `user1`, and so on.
-    async fn add_accounts(&self, count: u16, source: OriginKind) {
-        let keys = self.authenticator.make_credentials(PASSWORD).await.unwrap();
+    async fn add_accounts(&self, count: u16, origin: OriginKind) {
+        let keys = self.authenticator.derive_credentials(PASSWORD).await.unwrap();
         let names: Vec<String> = (0..count).map(|number| format!("user{number}")).collect();
         let new = names.iter().map(|name| NewAccount {
-            source,
+            source: origin,
             ..NewAccount::open(self.host, name, &keys)
         });
         let ids = self.storage.accounts().add_many(&new.collect::<Vec<_>>()).await;
@@ -36,7 +36,7 @@ impl World {
 }
 
 #[tokio::test]
-async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
+async fn office_of_2000_logs_in_despite_200_stale_passwords() {
     let world = World::new().await;
     world.add_accounts(2_000, OriginKind::Import).await;
     // The first 50 clients fail before any login has succeeded.
@@ -44,8 +44,8 @@ async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
     for number in 0..2_000 {
         if has_old_password(&number) {
             for port in 1..=3 {
-                let refused = world.log_in_user(number, "old", port).await;
-                assert_eq!(refused, Err(FailureCondition::NotAuthorized), "{number}");
+                let rejected = world.log_in_user(number, "old", port).await;
+                assert_eq!(rejected, Err(FailureCondition::NotAuthorized), "{number}");
             }
         } else {
             assert_eq!(world.log_in_user(number, PASSWORD, 1).await, Ok(()), "{number}");
@@ -57,21 +57,21 @@ async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
 }
 
 #[tokio::test]
-async fn an_attacker_gets_more_tries_only_at_accounts_that_are_moving_in() {
-    for (source, age, expected) in [
+async fn only_migrating_accounts_allow_extra_attempts() {
+    for (origin, age, expected) in [
         (OriginKind::Administrator, 0, 20),
         (OriginKind::Import, 31 * 24 * HOUR, 20),
         (OriginKind::Import, 0, 100),
     ] {
         let world = World::new().await;
-        world.add_accounts(150, source).await;
+        world.add_accounts(150, origin).await;
         world.clock.advance(age);
-        assert_eq!(world.spray(0).await, expected, "{source:?} {age}");
+        assert_eq!(world.spray(0).await, expected, "{origin:?} {age}");
     }
 }
 
 #[tokio::test]
-async fn guesses_at_an_excused_account_are_limited_as_ever() {
+async fn per_account_limit_applies_to_excused_accounts() {
     let without_delay = Settings {
         account_delay: std::time::Duration::ZERO,
         ..fast_settings()
@@ -91,7 +91,7 @@ async fn guesses_at_an_excused_account_are_limited_as_ever() {
 }
 
 #[tokio::test]
-async fn only_different_users_for_whom_an_administrator_answers_earn_more_tries() {
+async fn only_distinct_known_users_raise_ip_allowance() {
     let world = World::new().await;
     world.add_accounts(50, OriginKind::Administrator).await;
     for round in 0..5 {
@@ -106,7 +106,7 @@ async fn only_different_users_for_whom_an_administrator_answers_earn_more_tries(
 }
 
 #[tokio::test]
-async fn a_whole_network_can_be_exempt() {
+async fn whole_network_can_be_exempt() {
     let network = || vec!["192.0.2.0/24".parse().unwrap()];
     let exempt = Settings {
         exempt_addresses: network(),

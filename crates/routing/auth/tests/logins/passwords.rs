@@ -10,8 +10,8 @@ use crate::world::{ITERATIONS, PASSWORD, World, fast_settings, summary, tls};
 async fn each_key_has_its_own_random_salt() {
     let world = World::new().await;
     let [first, second] = [
-        world.authenticator.make_credentials(PASSWORD).await.unwrap(),
-        world.authenticator.make_credentials(PASSWORD).await.unwrap(),
+        world.authenticator.derive_credentials(PASSWORD).await.unwrap(),
+        world.authenticator.derive_credentials(PASSWORD).await.unwrap(),
     ];
     let salts: Vec<_> = [&first, &second]
         .iter()
@@ -28,20 +28,20 @@ async fn each_key_has_its_own_random_salt() {
 }
 
 #[tokio::test]
-async fn new_keys_use_the_configured_iteration_count() {
+async fn new_keys_use_configured_iteration_count() {
     let world = World::with(Settings {
         iterations: 50,
         ..fast_settings()
     })
     .await;
-    let credentials = world.authenticator.make_credentials(PASSWORD).await.unwrap();
+    let credentials = world.authenticator.derive_credentials(PASSWORD).await.unwrap();
     assert_eq!(credentials.sha256.unwrap().iterations, 50);
     // At 100,000 iterations, JavaScript clients take 18 s to log in.
     assert!(Settings::default().iterations <= 10_000);
 }
 
 #[tokio::test]
-async fn an_invalid_password_is_rejected_with_its_reason() {
+async fn invalid_password_is_rejected_with_reason() {
     let world = World::new().await;
     for (password, expected) in [
         ("", BadPassword::Empty),
@@ -49,14 +49,14 @@ async fn an_invalid_password_is_rejected_with_its_reason() {
         ("a\0b", BadPassword::Character),
         (&"x".repeat(1_025), BadPassword::TooLong),
     ] {
-        let made = world.authenticator.make_credentials(password).await;
+        let created = world.authenticator.derive_credentials(password).await;
         assert!(
-            matches!(made, Err(PasswordError::Bad(bad)) if bad == expected),
+            matches!(created, Err(PasswordError::Invalid(bad)) if bad == expected),
             "{password:?}"
         );
         let changed = world.authenticator.change_password(world.juliet, password).await;
         assert!(
-            matches!(changed, Err(PasswordError::Bad(bad)) if bad == expected),
+            matches!(changed, Err(PasswordError::Invalid(bad)) if bad == expected),
             "{password:?}"
         );
     }
@@ -67,7 +67,7 @@ async fn an_invalid_password_is_rejected_with_its_reason() {
 }
 
 #[tokio::test]
-async fn a_changed_password_replaces_the_old_one() {
+async fn changed_password_replaces_old_one() {
     let world = World::new().await;
     world
         .authenticator
@@ -80,6 +80,6 @@ async fn a_changed_password_replaces_the_old_one() {
         assert!(world.scram(&tls(), mechanism, "juliet", PASSWORD).await.is_err());
     }
     assert!(world.plain(&tls(), "", "juliet", "new \u{1f511}").await.is_ok());
-    let nobody = world.authenticator.change_password(AccountId::new(999), "new").await;
-    assert!(matches!(nobody, Err(PasswordError::NoAccount)));
+    let missing = world.authenticator.change_password(AccountId::new(999), "new").await;
+    assert!(matches!(missing, Err(PasswordError::NoAccount)));
 }

@@ -21,7 +21,9 @@ async fn stored(world: &World) -> (FailedLogin, u64) {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, read).await.expect("timed out waiting for the failure to be stored")
+    tokio::time::timeout(TIMEOUT, read)
+        .await
+        .expect("timed out waiting for the failure to be stored")
 }
 
 async fn check(world: &World, mechanism: &str, password: &str, expected: LoginFailure) {
@@ -45,14 +47,14 @@ async fn check(world: &World, mechanism: &str, password: &str, expected: LoginFa
 }
 
 #[tokio::test]
-async fn a_wrong_password_is_the_reason_with_every_mechanism() {
+async fn wrong_password_is_reported_for_every_mechanism() {
     for mechanism in ["PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"] {
         check(&World::new().await, mechanism, "wrong", LoginFailure::WrongPassword).await;
     }
 }
 
 #[tokio::test]
-async fn a_lock_is_the_reason_after_the_correct_password() {
+async fn lock_is_reported_after_correct_password() {
     let world = World::new().await;
     let accounts = world.storage.accounts();
     accounts.set_lock(world.juliet, Some(&Lock::default())).await.unwrap();
@@ -60,15 +62,15 @@ async fn a_lock_is_the_reason_after_the_correct_password() {
 }
 
 #[tokio::test]
-async fn an_account_that_waits_for_approval_is_not_called_locked() {
-    let (world, lock) = (World::new().await, Lock::until_approval());
+async fn pending_approval_is_not_reported_as_lock() {
+    let (world, lock) = (World::new().await, Lock::pending_approval());
     let accounts = world.storage.accounts();
     accounts.set_lock(world.juliet, Some(&lock)).await.unwrap();
     check(&world, "PLAIN", PASSWORD, LoginFailure::NotApproved).await;
 }
 
 #[tokio::test]
-async fn mechanisms_that_are_not_offered_or_have_no_key_are_the_reason() {
+async fn unoffered_mechanism_and_missing_key_are_reported() {
     let without_plain = Settings {
         plain: false,
         ..fast_settings()
@@ -82,7 +84,7 @@ async fn mechanisms_that_are_not_offered_or_have_no_key_are_the_reason() {
     .await;
 
     let world = World::new().await;
-    let credentials = world.authenticator.make_credentials(PASSWORD).await.unwrap();
+    let credentials = world.authenticator.derive_credentials(PASSWORD).await.unwrap();
     let imported = Credentials {
         sha256: None,
         ..credentials
@@ -93,18 +95,18 @@ async fn mechanisms_that_are_not_offered_or_have_no_key_are_the_reason() {
 }
 
 #[tokio::test]
-async fn an_account_without_a_password_is_the_reason_with_every_mechanism() {
+async fn missing_password_is_reported_for_every_mechanism() {
     for mechanism in ["PLAIN", "SCRAM-SHA-256"] {
         let world = World::new().await;
         let accounts = world.storage.accounts();
-        let nothing = Credentials::default();
-        assert!(accounts.change_credentials(world.juliet, &nothing).await.unwrap());
+        let empty = Credentials::default();
+        assert!(accounts.change_credentials(world.juliet, &empty).await.unwrap());
         check(&world, mechanism, PASSWORD, LoginFailure::NoPassword).await;
     }
 }
 
 #[tokio::test]
-async fn a_blocked_address_is_the_reason() {
+async fn blocked_ip_is_reported() {
     let settings = Settings {
         failures_per_address: 1,
         ..fast_settings()

@@ -36,7 +36,7 @@ impl World {
         let new = NewInvitation {
             token_hash: [1; 32],
             host: self.host,
-            made_by: made_by.to_owned(),
+            created_by: made_by.to_owned(),
             parent: storage::Parent::SERVER,
             purpose: InvitationPurpose::Account,
             localpart: None,
@@ -54,9 +54,9 @@ impl World {
 /// Each case gives the inviter, whether Juliet is an owner and the client's IP address, followed by the expected origin
 /// and whether quotas and new account limits apply.
 #[tokio::test]
-async fn only_an_administrators_invitation_or_a_trusted_network_passes_the_limits() {
+async fn only_admin_invitation_or_trusted_network_bypasses_limits() {
     use OriginKind::{Invitation, OpenRegistration, UserInvitation};
-    for (made_by, is_owner, from, source, is_limited) in [
+    for (made_by, is_owner, from, origin_kind, is_limited) in [
         (None, false, "192.0.2.1", OpenRegistration, true),
         (None, false, "127.0.0.1", OpenRegistration, true),
         (None, false, "10.1.2.3", OpenRegistration, false),
@@ -80,23 +80,23 @@ async fn only_an_administrators_invitation_or_a_trusted_network_passes_the_limit
         };
         for name in ["ann", "ben", "cat"] {
             let new = world.register(name, from, hash.as_ref()).await.unwrap();
-            assert_eq!(new.is_waiting, source != Invitation, "{row}");
+            assert_eq!(new.is_waiting, origin_kind != Invitation, "{row}");
             let origin = world.storage.accounts().origin(new.account).await.unwrap().unwrap();
             assert_eq!(
                 (origin.source, origin.invited_by.as_deref()),
-                (source, made_by),
+                (origin_kind, made_by),
                 "{row}"
             );
-            assert_eq!(origin.young_until.is_some(), is_limited, "{row}");
+            assert_eq!(origin.new_until.is_some(), is_limited, "{row}");
         }
         let fourth = world.register("dan", from, hash.as_ref()).await;
-        let is_refused = matches!(fourth, Err(RegistrationError::TooMany(RegistrationLimit::Address)));
-        assert_eq!((is_refused, fourth.is_ok()), (is_limited, !is_limited), "{row}");
+        let is_rejected = matches!(fourth, Err(RegistrationError::TooMany(RegistrationLimit::Address)));
+        assert_eq!((is_rejected, fourth.is_ok()), (is_limited, !is_limited), "{row}");
     }
 }
 
 #[tokio::test]
-async fn a_registration_over_the_limit_is_refused_before_its_password_is_hashed() {
+async fn over_quota_registration_is_rejected_before_hashing() {
     let world = World::new().await;
     for name in ["ann", "ben", "cat"] {
         world.register(name, "192.0.2.1", None).await.unwrap();
@@ -109,24 +109,28 @@ async fn a_registration_over_the_limit_is_refused_before_its_password_is_hashed(
         invitation: None,
     };
     let grant = world.authenticator.admit_applicant(applicant).await.unwrap();
-    let refused = world.authenticator.prepare_registration(grant).await.err();
+    let rejected = world.authenticator.prepare_registration(grant).await.err();
     assert!(
-        matches!(refused, Some(RegistrationError::TooMany(_))),
-        "the error must not reveal that the name is taken: {refused:?}"
+        matches!(rejected, Some(RegistrationError::TooMany(_))),
+        "the error must not reveal that the name is taken: {rejected:?}"
     );
 }
 
 #[tokio::test]
-async fn the_user_of_an_account_that_waits_is_told_why() {
+async fn pending_approval_is_disclosed_only_after_correct_password() {
     let mut settings = fast_settings();
     settings.registration.needs_approval = true;
     let world = World::with(settings).await;
     let new = world.register("ann", "192.0.2.1", None).await.unwrap();
-    let refused = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap_err();
-    assert_eq!(refused.condition, FailureCondition::AccountDisabled);
-    assert!(refused.to_string().contains("waits for approval"), "{refused}");
+    let rejected = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap_err();
+    assert_eq!(rejected.condition, FailureCondition::AccountDisabled);
+    assert!(rejected.to_string().contains("waits for approval"), "{rejected}");
     let guess = world.plain(&tls(), "", "ann", "guess").await.unwrap_err();
-    assert_eq!(guess.condition, FailureCondition::NotAuthorized, "a wrong password must not reveal the pending approval");
+    assert_eq!(
+        guess.condition,
+        FailureCondition::NotAuthorized,
+        "a wrong password must not reveal the pending approval"
+    );
 
     world
         .storage
@@ -135,5 +139,5 @@ async fn the_user_of_an_account_that_waits_is_told_why() {
         .await
         .unwrap();
     let login = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap();
-    assert_eq!(login.young_until, Some(storage::time(77)));
+    assert_eq!(login.new_until, Some(storage::time(77)));
 }

@@ -56,9 +56,9 @@ impl<'a> Login<'a> {
                 .await,
         );
         if let Ok(authenticated) = &outcome {
-            let answer = authenticated.additional_data.as_deref().unwrap();
+            let response = authenticated.additional_data.as_deref().unwrap();
             assert_eq!(
-                answer,
+                response,
                 &*hashed_token::responder(self.token, self.channel),
                 "the server should prove that it knows the token"
             );
@@ -95,7 +95,7 @@ async fn update_tokens(world: &World, authenticated: &Authenticated, request: To
 }
 
 #[tokio::test]
-async fn a_token_works_only_for_its_client_account_and_mechanism() {
+async fn token_is_bound_to_client_account_and_mechanism() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     assert!(
@@ -195,7 +195,7 @@ async fn tokens_work_with_every_channel_binding() {
 }
 
 #[tokio::test]
-async fn no_token_is_issued_without_a_valid_request() {
+async fn no_token_is_issued_without_valid_request() {
     let world = World::new().await;
     let authenticated = log_in_with_password(&world).await;
     for request in [
@@ -245,7 +245,7 @@ async fn guests_get_no_token() {
 }
 
 #[tokio::test]
-async fn a_counter_must_increase() {
+async fn counter_must_increase() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     for (counter, expected) in [
@@ -268,7 +268,7 @@ async fn a_counter_must_increase() {
 }
 
 #[tokio::test]
-async fn a_token_expires_after_21_days() {
+async fn token_expires_after_21_days() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     world.clock.advance(21 * DAY - 1);
@@ -278,7 +278,7 @@ async fn a_token_expires_after_21_days() {
 }
 
 #[tokio::test]
-async fn a_token_is_replaced_daily_and_the_old_one_works_until_the_new_one_is_used() {
+async fn token_rotates_daily_and_stays_valid_until_replacement_is_used() {
     let world = World::new().await;
     let old = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     let login = Login::new(&old).run(&world).await.unwrap();
@@ -312,7 +312,7 @@ async fn a_token_is_replaced_daily_and_the_old_one_works_until_the_new_one_is_us
 }
 
 #[tokio::test]
-async fn a_client_can_invalidate_its_token() {
+async fn client_can_invalidate_its_token() {
     let world = World::new().await;
     let phone = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     let laptop = issue_token(&world, LAPTOP, "HT-SHA-256-EXPR").await;
@@ -354,7 +354,7 @@ async fn a_client_can_invalidate_its_token() {
 }
 
 #[tokio::test]
-async fn a_password_change_revokes_all_tokens() {
+async fn password_change_revokes_all_tokens() {
     let world = World::new().await;
     let phone = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     let laptop = issue_token(&world, LAPTOP, "HT-SHA-256-EXPR").await;
@@ -372,18 +372,18 @@ async fn a_password_change_revokes_all_tokens() {
 }
 
 #[tokio::test]
-async fn a_login_before_a_password_change_gets_no_token() {
+async fn login_predating_password_change_gets_no_token() {
     let world = World::new().await;
     let authenticated = log_in_with_password(&world).await;
     let changed = world.authenticator.change_password(world.juliet, "changed").await;
     changed.unwrap();
     let request = token_request(PHONE, "HT-SHA-256-EXPR");
-    let refused = world.authenticator.update_tokens(&authenticated, request).await;
-    assert_eq!(refused.unwrap_err(), Failure::not_authorized());
+    let rejected = world.authenticator.update_tokens(&authenticated, request).await;
+    assert_eq!(rejected.unwrap_err(), Failure::not_authorized());
 }
 
 #[tokio::test]
-async fn the_token_of_a_deleted_account_does_not_work_for_a_new_account_with_the_same_name() {
+async fn token_does_not_survive_account_recreation() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     world.storage.accounts().delete(world.juliet).await.unwrap();
@@ -393,7 +393,7 @@ async fn the_token_of_a_deleted_account_does_not_work_for_a_new_account_with_the
 }
 
 #[tokio::test]
-async fn a_locked_account_refuses_tokens() {
+async fn locked_account_rejects_tokens() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     world
@@ -409,7 +409,7 @@ async fn a_locked_account_refuses_tokens() {
 }
 
 #[tokio::test]
-async fn stored_tokens_are_useless_without_the_key() {
+async fn stored_seeds_are_useless_without_key() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-NONE").await;
     let stored = world.storage.tokens().find(world.juliet, PHONE).await.unwrap();
@@ -441,7 +441,7 @@ async fn stored_tokens_are_useless_without_the_key() {
 }
 
 #[tokio::test]
-async fn without_the_pepper_clients_use_their_passwords_and_keep_their_tokens() {
+async fn missing_pepper_falls_back_to_passwords_and_preserves_tokens() {
     let world = World::new().await;
     let token = issue_token(&world, PHONE, "HT-SHA-256-EXPR").await;
     for (is_available, expected) in [

@@ -10,7 +10,7 @@ use crate::world::{ITERATIONS, PASSWORD, World, fast_settings, summary, tls};
 /// Creates an account with SHA-1 keys only, like an imported one.
 async fn imported() -> World {
     let world = World::new().await;
-    let credentials = world.authenticator.make_credentials(PASSWORD).await.unwrap();
+    let credentials = world.authenticator.derive_credentials(PASSWORD).await.unwrap();
     let old = Credentials {
         sha256: None,
         ..credentials
@@ -26,7 +26,7 @@ async fn imported() -> World {
 }
 
 #[tokio::test]
-async fn an_account_without_sha_256_keys_can_use_sha_256_after_the_upgrade() {
+async fn upgrade_enables_sha_256() {
     let world = imported().await;
     assert!(
         world
@@ -54,7 +54,7 @@ async fn an_account_without_sha_256_keys_can_use_sha_256_after_the_upgrade() {
 }
 
 #[tokio::test]
-async fn keys_with_too_few_iterations_are_due_for_an_upgrade() {
+async fn low_iteration_count_triggers_upgrade() {
     let world = World::new().await;
     assert_eq!(
         world
@@ -73,7 +73,7 @@ async fn keys_with_too_few_iterations_are_due_for_an_upgrade() {
 }
 
 #[tokio::test]
-async fn an_upgrade_is_refused_after_a_password_change() {
+async fn upgrade_is_rejected_after_password_change() {
     let world = imported().await;
     let authenticated = world.scram(&tls(), "SCRAM-SHA-1", "imported", PASSWORD).await.unwrap();
     let task = world.authenticator.begin_upgrade(Upgrade::ScramSha256);
@@ -83,12 +83,12 @@ async fn an_upgrade_is_refused_after_a_password_change() {
         .change_password(authenticated.account_id.unwrap(), "changed")
         .await
         .unwrap();
-    let refused = world
+    let rejected = world
         .authenticator
         .finish_upgrade(&authenticated, task, &salted)
         .await
         .unwrap_err();
-    assert_eq!(refused.condition, FailureCondition::NotAuthorized);
+    assert_eq!(rejected.condition, FailureCondition::NotAuthorized);
     assert!(
         world
             .scram(&tls(), "SCRAM-SHA-256", "imported", PASSWORD)
@@ -104,22 +104,22 @@ async fn an_upgrade_is_refused_after_a_password_change() {
 }
 
 #[tokio::test]
-async fn a_salted_password_of_the_wrong_length_is_malformed() {
+async fn salted_password_with_wrong_length_is_malformed() {
     let world = imported().await;
     let authenticated = world.scram(&tls(), "SCRAM-SHA-1", "imported", PASSWORD).await.unwrap();
     for length in [0, 20, 31, 33, 1_000] {
         let task = world.authenticator.begin_upgrade(Upgrade::ScramSha256);
-        let refused = world
+        let rejected = world
             .authenticator
             .finish_upgrade(&authenticated, task, &vec![0; length])
             .await
             .unwrap_err();
-        assert_eq!(refused.condition, FailureCondition::MalformedRequest, "{length}");
+        assert_eq!(rejected.condition, FailureCondition::MalformedRequest, "{length}");
     }
 }
 
 #[tokio::test]
-async fn a_plain_login_upgrades_the_keys() {
+async fn plain_login_upgrades_keys() {
     let world = imported().await;
     assert_eq!(
         summary(&world.plain(&tls(), "", "imported", "wrong").await),
@@ -151,7 +151,7 @@ async fn a_plain_login_upgrades_the_keys() {
 }
 
 #[test]
-fn task_names_are_those_of_the_xep() {
+fn task_names_match_xep() {
     assert_eq!("UPGR-SCRAM-SHA-256".parse(), Ok(Upgrade::ScramSha256));
     assert!("UPGR-SCRAM-SHA-256-PLUS".parse::<Upgrade>().is_err());
 }

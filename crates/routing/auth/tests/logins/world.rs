@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use auth::{
-    Authenticated, Authenticator, ClientIdentity, ConnectionInfo, LoginKind, PepperReply, Random, Settings, Step,
+    Authenticated, Authenticator, ClientIdentity, ConnectionInfo, LoginKind, PepperFuture, Random, Settings, Step,
     TokenPepper,
 };
 use protocol::sasl::scram::{Client, Hash};
@@ -70,7 +70,7 @@ impl TokenPepper for TestPepper {
         self.is_available
     }
 
-    fn get(&self) -> PepperReply<'_> {
+    fn get(&self) -> PepperFuture<'_> {
         Box::pin(std::future::ready(self.pepper))
     }
 }
@@ -117,7 +117,7 @@ impl World {
     }
 
     pub(crate) async fn account(&self, host: HostId, name: &str, password: &str) -> AccountId {
-        let credentials = self.authenticator.make_credentials(password).await.unwrap();
+        let credentials = self.authenticator.derive_credentials(password).await.unwrap();
         self.storage
             .accounts()
             .create(host, name, &credentials)
@@ -154,7 +154,7 @@ impl World {
             return outcome(step);
         };
         let (last, expected) = client
-            .answer(std::str::from_utf8(&challenge).unwrap(), password)
+            .respond(std::str::from_utf8(&challenge).unwrap(), password)
             .unwrap();
         let outcome = outcome(exchange.respond(last.as_bytes()).await);
         if let Ok(authenticated) = &outcome {
@@ -216,7 +216,7 @@ fn client(mechanism: &str, header: Option<&str>, user: &str) -> Client {
     };
     let client = Client::new(hash, user, "fyko+d2lbbFgONRv9qkxdawL");
     let client = if mechanism.ends_with("-PLUS") {
-        client.bound(ChannelBinding::TlsExporter, &EXPORTER)
+        client.with_channel_binding(ChannelBinding::TlsExporter, &EXPORTER)
     } else {
         client
     };
@@ -260,7 +260,7 @@ pub(crate) fn tls() -> ConnectionInfo {
 }
 
 /// Returns a connection without TLS.
-pub(crate) fn clear() -> ConnectionInfo {
+pub(crate) fn cleartext() -> ConnectionInfo {
     ConnectionInfo {
         encrypted: false,
         tls_version: None,
@@ -271,7 +271,7 @@ pub(crate) fn clear() -> ConnectionInfo {
 }
 
 /// Returns a TLS connection with a verified client certificate for the given JIDs.
-pub(crate) fn certified(addresses: &[&str]) -> ConnectionInfo {
+pub(crate) fn with_certificate(addresses: &[&str]) -> ConnectionInfo {
     let xmpp_addresses = addresses.iter().map(|address| (*address).to_owned()).collect();
     let certificate = ClientIdentity {
         xmpp_addresses,

@@ -9,12 +9,12 @@ use i18n::{StaticText, Text, text};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use super::{Kind, Network, Opened, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
 use crate::{
-    AccountSource, Answer, Listing, Person, Profile, SourceError,
-    account_source::ENTRIES_MAX,
+    AuthBackend, BackendError, BackendUser, Listing, LookupResult, Profile,
     accounts::digest,
-    json_client::{Encryption, JsonClient, URL, identity_in},
+    interface::ENTRIES_MAX,
+    json_client::{Encryption, JsonClient, URL, identity_from_json},
     password_hash,
 };
 
@@ -79,51 +79,51 @@ struct Page {
     next: Option<Value>,
 }
 
-fn open(values: &Values, network: Network) -> Opened {
+fn open(values: &Values, network: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
     required("url", &settings.url)?;
     let client = JsonClient::new(network, settings.encryption);
-    client.checked(&settings.url)?;
+    client.validate_url(&settings.url)?;
     Ok(Box::new(Http { settings, client }))
 }
 
 #[async_trait]
-impl AccountSource for Http {
-    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
-        let question = match password {
+impl AuthBackend for Http {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<LookupResult, BackendError> {
+        let payload = match password {
             Some(password) => json!({"action": "login", "name": name, "password": password}),
             None => json!({"action": "lookup", "name": name}),
         };
-        let user: User = self.ask(question).await?;
+        let user: User = self.post(payload).await?;
         Ok(match user.result {
-            Verdict::Accepted => Answer::Accepted(Box::new(user.into_person(name))),
+            Verdict::Accepted => LookupResult::Accepted(Box::new(user.into_backend_user(name))),
             Verdict::Wrong if password.is_none() => {
                 return Err(
                     text!("the service returned \"wrong\" for a lookup request, which contains no password").into(),
                 );
             }
-            Verdict::Wrong => Answer::Wrong,
-            Verdict::Disabled => Answer::Disabled(Box::new(user.into_person(name))),
-            Verdict::Unknown => Answer::Unknown,
+            Verdict::Wrong => LookupResult::WrongPassword,
+            Verdict::Disabled => LookupResult::Disabled(Box::new(user.into_backend_user(name))),
+            Verdict::Unknown => LookupResult::Unknown,
         })
     }
 
-    async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
+    async fn list(&self, listing: &mut Listing) -> Result<(), BackendError> {
         let (mut after, mut seen) = (None, HashSet::new());
         while self.settings.lists_users && !listing.is_complete {
-            let page: Page = self.ask(json!({"action": "list", "after": after})).await?;
+            let page: Page = self.post(json!({"action": "list", "after": after})).await?;
             let is_stuck = |next: &Value| page.users.is_empty() || !seen.insert(digest(&next.to_string()));
             if page.next.as_ref().is_some_and(is_stuck) {
                 return Err(text!("the service returned the same page of its user list twice").into());
             }
             for user in page.users {
                 match user.result {
-                    Verdict::Accepted => listing.people.push(user.into_person("")),
+                    Verdict::Accepted => listing.users.push(user.into_backend_user("")),
                     _ => listing.disabled.push(user.name.unwrap_or_default()),
                 }
             }
-            if listing.people.len() + listing.disabled.len() > ENTRIES_MAX {
-                return Err(SourceError::too_many());
+            if listing.users.len() + listing.disabled.len() > ENTRIES_MAX {
+                return Err(BackendError::too_many());
             }
             (listing.is_complete, after) = (page.next.is_none(), page.next);
         }
@@ -132,28 +132,28 @@ impl AccountSource for Http {
 }
 
 impl Http {
-    async fn ask<T: DeserializeOwned>(&self, question: Value) -> Result<T, Text> {
+    async fn post<T: DeserializeOwned>(&self, payload: Value) -> Result<T, Text> {
         let Settings { url, token, .. } = &self.settings;
         let authorization = (!token.is_empty()).then(|| format!("Bearer {token}"));
-        let body = Some(("application/json", question.to_string()));
+        let body = Some(("application/json", payload.to_string()));
         self.client.send(url, authorization.as_deref(), body).await?.success()
     }
 }
 
 impl User {
-    fn into_person(self, asked_for: &str) -> Person {
-        Person {
-            name: self.name.unwrap_or_else(|| asked_for.to_owned()),
+    fn into_backend_user(self, requested_name: &str) -> BackendUser {
+        BackendUser {
+            name: self.name.unwrap_or_else(|| requested_name.to_owned()),
             profile: Profile {
                 full_name: self.full_name.unwrap_or_default(),
                 given_name: self.given_name.unwrap_or_default(),
                 family_name: self.family_name.unwrap_or_default(),
                 email: self.email.unwrap_or_default(),
             },
-            identity: identity_in(self.id.as_ref()),
+            identity: identity_from_json(self.id.as_ref()),
             groups: self.groups,
             password_version: self.password_version.map(|it| password_hash::version(&it.to_string())),
-            ..Person::default()
+            ..BackendUser::default()
         }
     }
 }

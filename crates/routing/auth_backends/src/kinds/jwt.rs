@@ -5,9 +5,9 @@ use base::settings::{Catalogue, Check, Properties, Values};
 use i18n::{StaticText, Text, text};
 use jsonwebtoken::DecodingKey;
 
-use super::{Kind, Network, Opened, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
 use crate::{
-    AccountSource, SourceError,
+    AuthBackend, BackendError,
     issuer::{ClaimSettings, Issuer, KeySource},
     json_client::URL,
 };
@@ -35,7 +35,7 @@ struct Settings {
     audience: String,
     /// Only needed if the issuer does not support discovery.
     #[property("jwks_url", "JWKS URL", text = URL)]
-    keys_url: String,
+    jwks_url: String,
     /// Only needed if the issuer signs tokens with HS256, HS384 or HS512 instead of publishing keys.
     #[property("secret", "Shared secret", text = SECRET)]
     secret: String,
@@ -63,11 +63,11 @@ pub(crate) struct Jwt {
     pub(crate) hides_scram: bool,
 }
 
-fn open(values: &Values, network: Network) -> Opened {
+fn open(values: &Values, network: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
     required("issuer", &settings.issuer)?;
     required("audience", &settings.audience)?;
-    let keys = match (settings.keys_url.as_str(), settings.secret.as_str()) {
+    let keys = match (settings.jwks_url.as_str(), settings.secret.as_str()) {
         ("", "") => KeySource::Discovery,
         (url, "") => KeySource::Url(url.to_owned()),
         ("", secret) => KeySource::Secret(DecodingKey::from_secret(secret.as_bytes()).map_err(Text::untranslated)?),
@@ -81,9 +81,9 @@ fn open(values: &Values, network: Network) -> Opened {
 }
 
 #[async_trait]
-impl AccountSource for Jwt {
+impl AuthBackend for Jwt {
     /// Refetches the issuer's keys, which also drops any that have been withdrawn.
-    async fn probe(&self) -> Result<(), SourceError> {
+    async fn probe(&self) -> Result<(), BackendError> {
         Ok(self.issuer.fetch().await.map(drop)?)
     }
 }

@@ -16,7 +16,7 @@ use i18n::{StaticText, Text, text};
 use transport::http_client::TlsSource;
 use url::Url;
 
-use crate::{AccountSource, source::CommonSettings};
+use crate::{AuthBackend, backend::CommonSettings};
 
 /// The backend kinds that an administrator can configure.
 pub const KINDS: &[Kind] = &[ldap::KIND, sql::KIND, http::KIND, jwt::KIND, oidc::KIND];
@@ -36,15 +36,15 @@ pub struct Kind {
     pub main_settings: usize,
     settings: fn(Catalogue) -> Catalogue,
     /// Validates the settings and creates the backend, without connecting to it.
-    pub(crate) open: fn(&Values, Network) -> Opened,
+    pub(crate) open: fn(&Values, ConnectOptions) -> OpenResult,
 }
 
 /// A backend, or a description of what is wrong with its settings.
-pub(crate) type Opened = Result<Box<dyn AccountSource>, Text>;
+pub(crate) type OpenResult = Result<Box<dyn AuthBackend>, Text>;
 
 /// Network options for connecting to a backend.
 #[derive(Clone)]
-pub(crate) struct Network {
+pub(crate) struct ConnectOptions {
     pub(crate) tls: TlsSource,
     /// Per-request timeout.
     pub(crate) timeout: Duration,
@@ -67,7 +67,7 @@ impl Kind {
     pub fn settings(&self) -> Vec<Definition> {
         let catalogue = (self.settings)(Catalogue::default()).with::<CommonSettings>();
         let mut settings: Vec<Definition> = catalogue.iter().cloned().collect();
-        settings.sort_by_key(|setting| setting.place);
+        settings.sort_by_key(|setting| setting.position);
         settings
     }
 }
@@ -86,7 +86,7 @@ pub(crate) fn required(name: &str, value: &str) -> Result<(), Text> {
 }
 
 /// Returns whether `url` points to localhost, where traffic cannot be intercepted.
-pub(crate) fn is_this_machine(url: &Url) -> bool {
+pub(crate) fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())

@@ -10,9 +10,9 @@ use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use storage::{HostId, Role};
 
-use super::{Kind, Network, Opened, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
 use crate::{
-    AccountSource, Attempt, SourceError,
+    AuthBackend, BackendError, SsoAttempt,
     issuer::{ClaimSettings, Claims, Issuer, KeySource},
     json_client::{Reply, URL},
 };
@@ -100,7 +100,7 @@ struct Rejection {
 
 impl Rejection {
     /// Parses an error response. Returns `None` for a success, an outage or rate limiting.
-    fn of(reply: &Reply) -> Option<Self> {
+    fn from_reply(reply: &Reply) -> Option<Self> {
         let is_busy = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&reply.status);
         if !reply.status.is_client_error() || is_busy {
             return None;
@@ -108,7 +108,7 @@ impl Rejection {
         let body: Claims = reply.json().ok()?;
         let code = body.text("error");
         let details = body.text("error_description");
-        let error = crate::vcard::clean(if details.is_empty() { code } else { details });
+        let error = crate::vcard::sanitize(if details.is_empty() { code } else { details });
         (!code.is_empty()).then(|| Self {
             code: code.to_owned(),
             message: text!("the provider returned an error: {error}"),
@@ -145,7 +145,7 @@ impl Rejection {
     }
 }
 
-fn open(values: &Values, network: Network) -> Opened {
+fn open(values: &Values, network: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
     required("issuer", &settings.issuer)?;
     required("client_id", &settings.client_id)?;
@@ -154,7 +154,7 @@ fn open(values: &Values, network: Network) -> Opened {
     let label = match settings.label.as_str() {
         "" => issuer
             .client
-            .checked(&issuer.id)?
+            .validate_url(&issuer.id)?
             .host_str()
             .unwrap_or_default()
             .to_owned(),
@@ -168,8 +168,8 @@ fn open(values: &Values, network: Network) -> Opened {
 }
 
 #[async_trait]
-impl AccountSource for Provider {
-    async fn probe(&self) -> Result<(), SourceError> {
+impl AuthBackend for Provider {
+    async fn probe(&self) -> Result<(), BackendError> {
         Ok(self.issuer.fetch().await.map(drop)?)
     }
 }
@@ -177,20 +177,20 @@ impl AccountSource for Provider {
 impl Provider {
     /// Builds the authorization request URL (§3.1.2.1). An existing login at the provider is accepted if it is at most
     /// `max_age_secs` old.
-    pub(crate) async fn login_url(&self, attempt: &Attempt, max_age_secs: Option<u64>) -> Result<String, Text> {
-        let published = self.issuer.published().await?;
-        let mut url = self.issuer.client.checked(&published.metadata.authorization_endpoint)?;
+    pub(crate) async fn login_url(&self, attempt: &SsoAttempt, max_age_secs: Option<u64>) -> Result<String, Text> {
+        let info = self.issuer.info().await?;
+        let mut url = self.issuer.client.validate_url(&info.metadata.authorization_endpoint)?;
         url.query_pairs_mut()
             .extend_pairs([
                 ("response_type", "code"),
                 ("client_id", &self.settings.client_id),
                 ("redirect_uri", &attempt.redirect_uri),
                 ("scope", &self.settings.scopes),
-                ("state", &attempt.derived("state")),
-                ("nonce", &attempt.derived("nonce")),
+                ("state", &attempt.derive("state")),
+                ("nonce", &attempt.derive("nonce")),
                 (
                     "code_challenge",
-                    &BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derived("verifier"))),
+                    &BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derive("verifier"))),
                 ),
                 ("code_challenge_method", "S256"),
             ])
@@ -200,26 +200,26 @@ impl Provider {
     }
 
     /// Exchanges an authorization code for tokens and claims (§3.1.3).
-    pub(crate) async fn redeem(&self, attempt: &Attempt, code: &str) -> Result<(Claims, Tokens), SourceError> {
-        let verifier = attempt.derived("verifier");
+    pub(crate) async fn redeem(&self, attempt: &SsoAttempt, code: &str) -> Result<(Claims, Tokens), BackendError> {
+        let verifier = attempt.derive("verifier");
         let form = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", &attempt.redirect_uri),
             ("code_verifier", &verifier),
         ];
-        let rejected = || SourceError::Entry(text!("the provider rejected the code for this login"));
+        let rejected = || BackendError::Entry(text!("the provider rejected the code for this login"));
         let tokens = match self.request_tokens(&form).await? {
             Ok(tokens) => tokens,
             Err(rejection) if rejection.code == "invalid_grant" => return Err(rejected()),
-            Err(rejection) => return Err(SourceError::Entry(rejection.message)),
+            Err(rejection) => return Err(BackendError::Entry(rejection.message)),
         };
         let Some(id_token) = &tokens.id_token else {
             return Err(text!("the provider sent no ID token; check that the scopes include openid").into());
         };
         let claims = self.claims(&tokens).await?.ok_or_else(rejected)?;
-        if Claims::unverified(id_token).text("nonce") != attempt.derived("nonce") {
-            return Err(SourceError::Entry(text!(
+        if Claims::unverified(id_token).text("nonce") != attempt.derive("nonce") {
+            return Err(BackendError::Entry(text!(
                 "the provider's response belongs to a different login"
             )));
         }
@@ -227,50 +227,53 @@ impl Provider {
     }
 
     /// Redeems a refresh token (§12). Returns `None` if the provider has revoked the user's access.
-    pub(crate) async fn refresh(&self, refresh_token: &str) -> Result<Option<Tokens>, SourceError> {
+    pub(crate) async fn refresh(&self, refresh_token: &str) -> Result<Option<Tokens>, BackendError> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
         match self.request_tokens(&form).await? {
             Ok(tokens) => Ok(Some(tokens)),
             Err(rejection) if rejection.is_definitive() => Ok(None),
-            Err(rejection) if rejection.is_malfunction() => Err(SourceError::Failed(rejection.message)),
-            Err(rejection) => Err(SourceError::Entry(rejection.message)),
+            Err(rejection) if rejection.is_malfunction() => Err(BackendError::Failed(rejection.message)),
+            Err(rejection) => Err(BackendError::Entry(rejection.message)),
         }
     }
 
     /// Checks the client ID and secret by sending a dummy refresh token. Providers authenticate the client first.
-    pub(crate) async fn check_client(&self) -> Result<(), SourceError> {
+    pub(crate) async fn check_client(&self) -> Result<(), BackendError> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", "hearth-probe")];
         self.request_tokens(&form).await.map(drop)
     }
 
     /// Merges the claims from the access token, userinfo endpoint and ID token. Returns `None` if the provider rejects
     /// the tokens.
-    pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Option<Claims>, SourceError> {
+    pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Option<Claims>, BackendError> {
         let client_id = &self.settings.client_id;
         let identity = match &tokens.id_token {
             Some(token) => Some(self.issuer.verify(token, client_id).await?),
             None => None,
         };
-        let mut details: Option<Claims> = None;
-        if let Some(url) = &self.issuer.published().await?.metadata.userinfo_endpoint {
+        let mut userinfo: Option<Claims> = None;
+        if let Some(url) = &self.issuer.info().await?.metadata.userinfo_endpoint {
             let bearer = format!("Bearer {}", tokens.access_token);
             let reply = self.issuer.client.send(url, Some(&bearer), None).await?;
-            if Rejection::of(&reply).as_ref().is_some_and(Rejection::is_definitive) {
+            if Rejection::from_reply(&reply)
+                .as_ref()
+                .is_some_and(Rejection::is_definitive)
+            {
                 return Ok(None);
             }
-            details = Some(reply.success()?);
+            userinfo = Some(reply.success()?);
         }
 
         // §3.1.3.7, §5.3.2: the ID token must be for this client, and its subject must match the userinfo response.
-        let is_foreign = identity.as_ref().is_some_and(|identity| {
+        let is_mismatch = identity.as_ref().is_some_and(|identity| {
             identity.text("sub").is_empty()
                 || !["", client_id].contains(&identity.text("azp"))
-                || details
+                || userinfo
                     .as_ref()
-                    .is_some_and(|details| details.text("sub") != identity.text("sub"))
+                    .is_some_and(|userinfo| userinfo.text("sub") != identity.text("sub"))
         });
-        if is_foreign {
-            return Err(SourceError::Entry(text!(
+        if is_mismatch {
+            return Err(BackendError::Entry(text!(
                 "the provider's response belongs to a different login"
             )));
         }
@@ -281,7 +284,7 @@ impl Provider {
         // §8: the access token's subject may differ from the one issued to this client.
         all.0.remove("sub");
         all.0
-            .extend(details.into_iter().chain(identity).flat_map(|claims| claims.0));
+            .extend(userinfo.into_iter().chain(identity).flat_map(|claims| claims.0));
         Ok(Some(all))
     }
 
@@ -300,9 +303,9 @@ impl Provider {
     }
 
     /// Calls the token endpoint. The outer error is an outage, or wrong client credentials.
-    async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Result<Tokens, Rejection>, SourceError> {
+    async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Result<Tokens, Rejection>, BackendError> {
         let (id, secret) = (&*self.settings.client_id, &*self.settings.client_secret);
-        let metadata = &self.issuer.published().await?.metadata;
+        let metadata = &self.issuer.info().await?.metadata;
         let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
         let (mut form, mut basic) = (form.to_vec(), None);
         if secret.is_empty() {
@@ -325,7 +328,7 @@ impl Provider {
             .send(&metadata.token_endpoint, basic.as_deref(), body)
             .await?;
 
-        let Some(rejection) = Rejection::of(&reply) else {
+        let Some(rejection) = Rejection::from_reply(&reply) else {
             return Ok(Ok(reply.success()?));
         };
         match rejection.code.as_str() {

@@ -7,10 +7,10 @@ use futures_util::{StreamExt, stream};
 use i18n::{StaticText, Translatable, text};
 use storage::{ForeignDatabase, ForeignRow};
 
-use super::{Kind, Network, Opened, TEXT, required};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
 use crate::{
-    AccountSource, Answer, Identity, LeftOut, Listing, Person, Profile, SourceError,
-    account_source::ENTRIES_MAX,
+    AuthBackend, BackendError, BackendUser, Identity, LeftOut, Listing, LookupResult, Profile,
+    interface::ENTRIES_MAX,
     password_hash::{self, PasswordChecker},
     report::EXAMPLES_MAX,
 };
@@ -66,7 +66,7 @@ const URL: Check = Check {
 };
 
 /// Maximum concurrent user lookups during a sync.
-const READ_AT_ONCE: usize = 2;
+const LIST_CONCURRENCY: usize = 2;
 
 struct Sql {
     settings: Settings,
@@ -74,7 +74,7 @@ struct Sql {
     passwords: PasswordChecker,
 }
 
-fn open(values: &Values, _: Network) -> Opened {
+fn open(values: &Values, _: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
     required("url", &settings.url)?;
     required("password_query", &settings.password_query)?;
@@ -95,36 +95,38 @@ fn open(values: &Values, _: Network) -> Opened {
 }
 
 #[async_trait]
-impl AccountSource for Sql {
-    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
+impl AuthBackend for Sql {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<LookupResult, BackendError> {
         let rows = self
             .rows("password_query", &self.settings.password_query, name, 2)
             .await?
             .unwrap_or_default();
         let row = match &rows[..] {
-            [] => return Ok(Answer::Unknown),
+            [] => return Ok(LookupResult::Unknown),
             [row] => row,
-            _ => return Err(SourceError::ambiguous(name)),
+            _ => return Err(BackendError::ambiguous(name)),
         };
         let name = named_column(row, "login").unwrap_or(name);
         let identity = Identity::from_id(named_column(row, "id").unwrap_or_default());
         if is_disabled(row) {
-            return Ok(Answer::Disabled(Box::new(Person {
+            return Ok(LookupResult::Disabled(Box::new(BackendUser {
                 name: name.to_owned(),
                 identity,
-                ..Person::default()
+                ..BackendUser::default()
             })));
         }
         let stored = column(row, 0);
         if let Some(password) = password
             && !self.passwords.is_correct(password, &stored).await?
         {
-            return Ok(Answer::Wrong);
+            return Ok(LookupResult::WrongPassword);
         }
-        Ok(Answer::Accepted(Box::new(self.person(name, identity, &stored).await?)))
+        Ok(LookupResult::Accepted(Box::new(
+            self.load_user(name, identity, &stored).await?,
+        )))
     }
 
-    async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
+    async fn list(&self, listing: &mut Listing) -> Result<(), BackendError> {
         let Some(rows) = self
             .rows("users_query", &self.settings.users_query, "", ENTRIES_MAX + 1)
             .await?
@@ -132,47 +134,50 @@ impl AccountSource for Sql {
             return Ok(());
         };
         if rows.len() > ENTRIES_MAX {
-            return Err(SourceError::too_many());
+            return Err(BackendError::too_many());
         }
-        let answers = stream::iter(rows).map(|row| async move {
+        let responses = stream::iter(rows).map(|row| async move {
             let name = column(&row, 0);
             (self.find(&name, None).await, name)
         });
-        let mut answers = answers.buffered(READ_AT_ONCE);
-        while let Some((answer, name)) = answers.next().await {
-            match answer {
-                Ok(Answer::Accepted(person)) => listing.people.push(*person),
-                Ok(Answer::Unknown) => listing
-                    .left_out
-                    .push(LeftOut::new(&name, text!("password_query returned no row for this name"))),
+        let mut responses = responses.buffered(LIST_CONCURRENCY);
+        while let Some((response, name)) = responses.next().await {
+            match response {
+                Ok(LookupResult::Accepted(user)) => listing.users.push(*user),
+                Ok(LookupResult::Unknown) => listing.skipped.push(LeftOut::new(
+                    &name,
+                    text!("password_query returned no row for this name"),
+                )),
                 Ok(_) => listing.disabled.push(name),
-                Err(error @ SourceError::Entry(_)) => listing.left_out.push(LeftOut::new(&name, error.text())),
+                Err(error @ BackendError::Entry(_)) => listing.skipped.push(LeftOut::new(&name, error.text())),
                 Err(error) => return Err(error),
             }
         }
         listing.is_complete = true;
-        self.check_examples(&listing.people).await
+        self.check_sample_hashes(&listing.users).await
     }
 }
 
 impl Sql {
     /// Samples the first few users, and fails if they have passwords but none is in a supported format.
-    async fn check_examples(&self, people: &[Person]) -> Result<(), SourceError> {
+    async fn check_sample_hashes(&self, users: &[BackendUser]) -> Result<(), BackendError> {
         let mut stored = Vec::new();
-        for person in people.iter().take(EXAMPLES_MAX) {
-            let rows = self
-                .database
-                .rows(&self.settings.password_query, &person.name, 2)
-                .await?;
+        for user in users.iter().take(EXAMPLES_MAX) {
+            let rows = self.database.rows(&self.settings.password_query, &user.name, 2).await?;
             stored.extend(rows.iter().map(|row| column(row, 0)).filter(|it| !it.is_empty()));
         }
         let is_usable = stored.is_empty() || stored.iter().any(|it| self.passwords.is_plausible(it));
         is_usable
             .then_some(())
-            .ok_or_else(|| SourceError::Entry(password_hash::unknown_form()))
+            .ok_or_else(|| BackendError::Entry(password_hash::unknown_format()))
     }
 
-    async fn person(&self, name: &str, identity: Identity, stored_password: &str) -> Result<Person, SourceError> {
+    async fn load_user(
+        &self,
+        name: &str,
+        identity: Identity,
+        stored_password: &str,
+    ) -> Result<BackendUser, BackendError> {
         let profile = self
             .rows("profile_query", &self.settings.profile_query, name, 2)
             .await?;
@@ -185,7 +190,7 @@ impl Sql {
                 storage::Groups::MAX_PER_HOST,
             )
             .await?;
-        Ok(Person {
+        Ok(BackendUser {
             name: name.to_owned(),
             identity,
             profile: Profile {
@@ -195,7 +200,7 @@ impl Sql {
             },
             groups: Some(groups.iter().flatten().map(|row| column(row, 0)).collect()),
             password_version: Some(password_hash::version(stored_password)),
-            ..Person::default()
+            ..BackendUser::default()
         })
     }
 
@@ -206,7 +211,7 @@ impl Sql {
         query: &str,
         name: &str,
         max: usize,
-    ) -> Result<Option<Vec<ForeignRow>>, SourceError> {
+    ) -> Result<Option<Vec<ForeignRow>>, BackendError> {
         match query {
             "" => Ok(None),
             _ => match self.database.rows(query, name, max).await {

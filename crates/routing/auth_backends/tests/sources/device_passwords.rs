@@ -7,8 +7,8 @@ use serde_json::json;
 use storage::Account;
 
 use crate::{
-    sign_on::start,
-    world::{HOST, PASSWORD, REFUSED, World, connection, expect},
+    sso::start,
+    world::{HOST, NOT_AUTHORIZED, PASSWORD, World, connection, expect},
 };
 
 async fn add_device(world: &World, account: &Account, number: u8) -> DeviceSecret {
@@ -30,7 +30,7 @@ async fn check(world: &World, name: &str, password: &str, expected: Result<&str,
 }
 
 #[tokio::test]
-async fn each_device_logs_in_until_it_is_revoked() {
+async fn device_password_works_until_revoked() {
     let (world, provider) = start(&[]).await;
     let juliet = provider.sign_on(&world).await.unwrap().account;
     let (phone, tablet) = (
@@ -39,10 +39,16 @@ async fn each_device_logs_in_until_it_is_revoked() {
     );
     for device in [&phone, &tablet] {
         check(&world, "juliet", device.reveal(), Ok("juliet")).await;
-        check(&world, "romeo", device.reveal(), Err(REFUSED)).await;
+        check(&world, "romeo", device.reveal(), Err(NOT_AUTHORIZED)).await;
     }
-    check(&world, "juliet", DeviceSecret::new(&[3; 32]).reveal(), Err(REFUSED)).await;
-    check(&world, "juliet", PASSWORD, Err(REFUSED)).await;
+    check(
+        &world,
+        "juliet",
+        DeviceSecret::new(&[3; 32]).reveal(),
+        Err(NOT_AUTHORIZED),
+    )
+    .await;
+    check(&world, "juliet", PASSWORD, Err(NOT_AUTHORIZED)).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
 
     let login = world.scram("SCRAM-SHA-256", "juliet", phone.reveal()).await.unwrap();
@@ -52,54 +58,58 @@ async fn each_device_logs_in_until_it_is_revoked() {
     let device = devices.iter().find(|device| device.client == phone.client()).unwrap();
     world.storage.devices().revoke(juliet.id, device.id).await.unwrap();
     assert!(world.authenticator.is_device_revoked(&login).await.unwrap());
-    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;
     check(&world, "juliet", tablet.reveal(), Ok("juliet")).await;
 }
 
 #[tokio::test]
-async fn a_device_password_opens_only_the_chat_and_ends_with_its_source() {
+async fn device_password_is_chat_only_and_revoked_with_its_backend() {
     let (world, provider) = start(&[]).await;
     let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
     let login = world.plain("juliet", phone.reveal()).await.unwrap();
-    assert_eq!(world.fast_token(&login).await, None, "a FAST token would outlive the device password");
+    assert_eq!(
+        world.fast_token(&login).await,
+        None,
+        "a FAST token would outlive the device password"
+    );
     let at_console = world
         .authenticator
         .check_password(HOST, "juliet", phone.reveal(), connection().address);
     assert!(at_console.await.is_err());
 
     world.configure(&[provider.jwt(&[("hide_scram", "false")])]);
-    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
-    world.sources.forget(&provider.oidc(&[])).await.unwrap();
+    check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;
+    world.backends.revoke_backend_access(&provider.oidc(&[])).await.unwrap();
     world.configure(&[provider.oidc(&[])]);
-    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;
 }
 
 #[tokio::test]
-async fn device_passwords_end_for_good_when_the_provider_drops_the_person() {
+async fn deprovisioning_permanently_revokes_device_passwords() {
     let (world, provider) = start(&[]).await;
     let juliet = provider.sign_on(&world).await.unwrap().account;
     let phone = add_device(&world, &juliet, 1).await;
-    world.compare("oidc").await;
+    world.sync("oidc").await;
     check(&world, "juliet", phone.reveal(), Ok("juliet")).await;
 
-    let person = provider.state.lock().person.take();
-    world.compare("oidc").await;
-    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    let user = provider.state.lock().user.take();
+    world.sync("oidc").await;
+    check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;
     let late = world
         .authenticator
         .add_device_password(&juliet, "oidc", "Late", &phone, None)
         .await;
     assert!(matches!(late, Err(PasswordError::OutdatedLogin)), "{late:?}");
 
-    provider.state.lock().person = person;
+    provider.state.lock().user = user;
     provider.sign_on(&world).await.unwrap();
-    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    check(&world, "juliet", phone.reveal(), Err(NOT_AUTHORIZED)).await;
 }
 
 #[tokio::test]
-async fn an_own_account_keeps_its_password_beside_those_of_its_devices() {
+async fn local_password_works_alongside_device_passwords() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
-    provider.change_person(json!({"preferred_username": "romeo"}));
+    provider.update_user(json!({"preferred_username": "romeo"}));
     let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
     check(&world, "romeo", phone.reveal(), Ok("romeo")).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
@@ -108,43 +118,43 @@ async fn an_own_account_keeps_its_password_beside_those_of_its_devices() {
         .fast_token(&world.plain("romeo", PASSWORD).await.unwrap())
         .await
         .unwrap();
-    provider.state.lock().person = None;
-    world.compare("oidc").await;
+    provider.state.lock().user = None;
+    world.sync("oidc").await;
     expect(
         &world.fast("romeo", &token).await,
         Ok("romeo"),
         "device that used the local password",
     );
-    check(&world, "romeo", phone.reveal(), Err(REFUSED)).await;
+    check(&world, "romeo", phone.reveal(), Err(NOT_AUTHORIZED)).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
 }
 
 #[tokio::test]
-async fn the_password_of_a_browser_expires() {
+async fn browser_password_expires() {
     let (world, provider) = start(&[]).await;
     let (juliet, secret) = (
         provider.sign_on(&world).await.unwrap().account,
         DeviceSecret::new(&[1; 32]),
     );
-    let end = storage::later(world.storage.now(), Duration::from_hours(1));
+    let expires_at = storage::later(world.storage.now(), Duration::from_hours(1));
     world
         .authenticator
-        .add_device_password(&juliet, "oidc", "Browser", &secret, Some(end))
+        .add_device_password(&juliet, "oidc", "Browser", &secret, Some(expires_at))
         .await
         .unwrap();
     world.check("juliet", secret.reveal(), Ok("juliet")).await;
-    world.skip(Duration::from_hours(1));
-    world.check("juliet", secret.reveal(), Err(REFUSED)).await;
+    world.advance_clock(Duration::from_hours(1));
+    world.check("juliet", secret.reveal(), Err(NOT_AUTHORIZED)).await;
 }
 
 #[tokio::test]
-async fn no_source_sees_a_device_password() {
+async fn device_password_is_never_sent_to_backend() {
     let world = World::new().await;
     let [directory] = world.fakes(["directory"]);
     directory.set("juliet", Some("capulet"));
     world.check("juliet", "capulet", Ok("juliet")).await;
     world
-        .check("juliet", DeviceSecret::new(&[1; 32]).reveal(), Err(REFUSED))
+        .check("juliet", DeviceSecret::new(&[1; 32]).reveal(), Err(NOT_AUTHORIZED))
         .await;
     assert_eq!(directory.state.lock().seen_passwords, ["capulet"]);
 }

@@ -25,19 +25,19 @@ pub(crate) enum Reply {
 }
 
 /// Starts the server and returns its URL.
-pub(crate) async fn start(answer: impl Fn(Request<'_>) -> Reply + Send + Sync + 'static) -> String {
-    let (listener, answer) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answer));
+pub(crate) async fn start(handler: impl Fn(Request<'_>) -> Reply + Send + Sync + 'static) -> String {
+    let (listener, handler) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(handler));
     let url = format!("ldap://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
-            let answer = Arc::clone(&answer);
-            tokio::spawn(async move { serve(socket, &*answer).await });
+            let handler = Arc::clone(&handler);
+            tokio::spawn(async move { serve(socket, &*handler).await });
         }
     });
     url
 }
 
-async fn serve(mut socket: TcpStream, answer: &impl Fn(Request<'_>) -> Reply) -> std::io::Result<()> {
+async fn serve(mut socket: TcpStream, handler: &impl Fn(Request<'_>) -> Reply) -> std::io::Result<()> {
     let mut received = Vec::new();
     while socket.read_buf(&mut received).await? > 0 {
         let Some((message, _)) = first_value(&received) else {
@@ -52,7 +52,7 @@ async fn serve(mut socket: TcpStream, answer: &impl Fn(Request<'_>) -> Reply) ->
         } else {
             Request::Search(contents)
         };
-        let bytes = match answer(request) {
+        let bytes = match handler(request) {
             Reply::Operations(all) => all
                 .into_iter()
                 .flat_map(|it| value(0x30, [value(2, id), it].concat()))
@@ -66,12 +66,12 @@ async fn serve(mut socket: TcpStream, answer: &impl Fn(Request<'_>) -> Reply) ->
 }
 
 /// Builds a bind response with the given result code.
-pub(crate) fn bound(code: u8) -> Reply {
+pub(crate) fn bind_reply(code: u8) -> Reply {
     Reply::Operations(vec![result(0x61, code)])
 }
 
 /// Builds a search response with the given entries and result code.
-pub(crate) fn found(mut entries: Vec<Vec<u8>>, code: u8) -> Reply {
+pub(crate) fn search_reply(mut entries: Vec<Vec<u8>>, code: u8) -> Reply {
     entries.push(result(0x65, code));
     Reply::Operations(entries)
 }

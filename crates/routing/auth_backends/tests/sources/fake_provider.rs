@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use auth_backends::{Attempt, SignedOn, SourceConfig};
+use auth_backends::{BackendConfig, SsoAttempt, SsoLogin};
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::{
     fake_web::{FakeWeb, Request},
-    world::{HOST, World, source},
+    world::{HOST, World, backend_config},
 };
 
 /// Used as both the token audience and the client ID.
@@ -32,7 +32,7 @@ pub(crate) struct State {
     /// The published keys.
     pub(crate) keys: Vec<Value>,
     /// Claims for the provider's only user, or `None` once the user has been removed.
-    pub(crate) person: Option<Value>,
+    pub(crate) user: Option<Value>,
     /// Serial number of the only valid refresh token. `None` disables refresh tokens.
     pub(crate) refresh: Option<u32>,
     /// A path that fails, with its HTTP status and OAuth error code.
@@ -158,29 +158,29 @@ impl FakeProvider {
         let secret = json!({"kty": "oct", "k": BASE64URL_NOPAD.encode(PUBLISHED_SECRET)});
         let state = Arc::new(Mutex::new(State {
             keys: vec![json!({"kty": "unknown"}), secret, key.public()],
-            person: Some(json!({"sub": "id-1", "preferred_username": "juliet", "name": "Juliet Capulet"})),
+            user: Some(json!({"sub": "id-1", "preferred_username": "juliet", "name": "Juliet Capulet"})),
             refresh: Some(0),
             ..State::default()
         }));
         let shared = Arc::clone(&state);
-        let web = FakeWeb::start(move |url, request| shared.lock().answer(url, request)).await;
+        let web = FakeWeb::start(move |url, request| shared.lock().respond(url, request)).await;
         Self { web, key, state }
     }
 
-    pub(crate) fn jwt(&self, more: &[(&str, &str)]) -> SourceConfig {
-        source(
+    pub(crate) fn jwt(&self, overrides: &[(&str, &str)]) -> BackendConfig {
+        backend_config(
             "jwt",
-            &[&[("issuer", &*self.web.url), ("audience", AUDIENCE)], more].concat(),
+            &[&[("issuer", &*self.web.url), ("audience", AUDIENCE)], overrides].concat(),
         )
     }
 
-    pub(crate) fn oidc(&self, more: &[(&str, &str)]) -> SourceConfig {
+    pub(crate) fn oidc(&self, overrides: &[(&str, &str)]) -> BackendConfig {
         let client = [
             ("issuer", &*self.web.url),
             ("client_id", AUDIENCE),
             ("client_secret", "top secret"),
         ];
-        source("oidc", &[&client, more].concat())
+        backend_config("oidc", &[&client, overrides].concat())
     }
 
     /// Returns valid token claims for `subject`.
@@ -188,19 +188,19 @@ impl FakeProvider {
         json!({"iss": self.web.url, "aud": AUDIENCE, "sub": subject, "iat": now(), "exp": now() + 600})
     }
 
-    pub(crate) fn token(&self, subject: &str, more: Value) -> String {
-        self.key.sign(&with(self.claims(subject), more))
+    pub(crate) fn token(&self, subject: &str, overrides: Value) -> String {
+        self.key.sign(&with(self.claims(subject), overrides))
     }
 
-    pub(crate) fn change_person(&self, changes: Value) {
+    pub(crate) fn update_user(&self, changes: Value) {
         let mut state = self.state.lock();
-        state.person = Some(with(state.person.take().unwrap_or_default(), changes));
+        state.user = Some(with(state.user.take().unwrap_or_default(), changes));
     }
 
     /// Simulates a browser visiting the login page, and returns the callback query string.
-    pub(crate) async fn authorize(&self, world: &World, attempt: &Attempt, forge: Forge) -> String {
+    pub(crate) async fn authorize(&self, world: &World, attempt: &SsoAttempt, forge: Forge) -> String {
         let url: url::Url = world
-            .sources
+            .backends
             .begin_sign_on(attempt, None)
             .await
             .unwrap()
@@ -209,20 +209,20 @@ impl FakeProvider {
         assert_eq!(url.path(), "/login");
         let query: HashMap<String, String> = url.query_pairs().into_owned().collect();
         let mut state = self.state.lock();
-        let subject = state.person.as_ref().unwrap()["sub"].as_str().unwrap();
+        let subject = state.user.as_ref().unwrap()["sub"].as_str().unwrap();
         let id_token = forge(&self.key, with(self.claims(subject), json!({"nonce": query["nonce"]})));
         let code = format!(
             "{}-{}",
             BASE64URL_NOPAD.encode(self.web.url.as_bytes()),
             state.codes.len()
         );
-        let back = format!("code={code}&state={}", query["state"]);
+        let callback_query = format!("code={code}&state={}", query["state"]);
         state.codes.insert(code, (query, id_token));
-        back
+        callback_query
     }
 
     /// Performs a complete login with a valid ID token.
-    pub(crate) async fn sign_on(&self, world: &World) -> Result<SignedOn, String> {
+    pub(crate) async fn sign_on(&self, world: &World) -> Result<SsoLogin, String> {
         let query = self.authorize(world, &attempt("browser"), HONEST).await;
         world.finish(&attempt("browser"), &query).await
     }
@@ -231,25 +231,25 @@ impl FakeProvider {
 pub(crate) const HONEST: Forge = |key, claims| key.sign(&claims);
 
 impl World {
-    pub(crate) async fn finish(&self, attempt: &Attempt, query: &str) -> Result<SignedOn, String> {
-        self.sources
+    pub(crate) async fn finish(&self, attempt: &SsoAttempt, query: &str) -> Result<SsoLogin, String> {
+        self.backends
             .finish_sign_on(attempt, query)
             .await
             .map_err(|error| error.to_string())
     }
 }
 
-pub(crate) fn attempt(secret: &str) -> Attempt {
-    Attempt {
+pub(crate) fn attempt(secret: &str) -> SsoAttempt {
+    SsoAttempt {
         host: HOST.to_owned(),
-        source: "oidc".to_owned(),
+        backend: "oidc".to_owned(),
         redirect_uri: "https://hearth.test/back".to_owned(),
         secret: secret.to_owned(),
     }
 }
 
 impl State {
-    fn answer(&mut self, url: &str, request: &Request) -> (u16, Value) {
+    fn respond(&mut self, url: &str, request: &Request) -> (u16, Value) {
         if let Some((path, status, code)) = self.error
             && path == request.path
         {
@@ -273,13 +273,13 @@ impl State {
             "/token" => self
                 .tokens(request)
                 .map_or((400, json!({"error": "invalid_grant"})), |it| (200, it)),
-            "/userinfo" if request.authorization == "Bearer access" => (200, json!(self.person)),
+            "/userinfo" if request.authorization == "Bearer access" => (200, json!(self.user)),
             _ => (404, json!({})),
         }
     }
 
     fn tokens(&mut self, request: &Request) -> Option<Value> {
-        self.person.as_ref()?;
+        self.user.as_ref()?;
         let form: HashMap<String, String> = form_urlencoded::parse(request.body.as_bytes()).into_owned().collect();
         let id_token = if form["grant_type"] == "refresh_token" {
             (form["refresh_token"] == self.refresh?.to_string()).then_some(None)?

@@ -53,14 +53,14 @@ pub(crate) const FAULTS: [(Fault, &str); 8] = [
 
 impl FakeWeb {
     /// Starts the server. `handler` receives the base URL and the request, and returns the status and body.
-    pub(crate) async fn start(answer: impl Fn(&str, &Request) -> (u16, Value) + Send + Sync + 'static) -> Self {
+    pub(crate) async fn start(handler: impl Fn(&str, &Request) -> (u16, Value) + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let web = Self {
             url: format!("http://{}", listener.local_addr().unwrap()),
             requests: Arc::default(),
             fault: Arc::default(),
         };
-        let shared = Arc::new((web.clone(), answer));
+        let shared = Arc::new((web.clone(), handler));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let shared = Arc::clone(&shared);
@@ -77,14 +77,14 @@ impl FakeWeb {
     async fn serve(
         &self,
         mut socket: BufReader<TcpStream>,
-        answer: &impl Fn(&str, &Request) -> (u16, Value),
+        handler: &impl Fn(&str, &Request) -> (u16, Value),
     ) -> Option<()> {
         let mut request = Request::read(&mut socket).await?;
         self.requests.lock().push(request.clone());
         let fault = self.fault.lock().clone().filter(|(path, _)| *path == request.path);
         let fault = fault.map(|(_, fault)| fault);
         request.path = request.path.replace("/moved", "");
-        let (status, body) = answer(&self.url, &request);
+        let (status, body) = handler(&self.url, &request);
         let response = |status: u16, body: String| {
             format!(
                 "HTTP/1.1 {status} X\r\nConnection: close\r\nLocation: /moved{}\r\nContent-Length: {}\r\n\r\n{body}",

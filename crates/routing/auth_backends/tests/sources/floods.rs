@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use crate::world::{PASSWORD, World, connection, expect};
 
 #[tokio::test]
-async fn concurrent_guesses_do_not_exceed_the_guess_limit() {
+async fn concurrent_guesses_do_not_exceed_guess_limit() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     staff.set("juliet", Some("capulet"));
@@ -38,23 +38,20 @@ async fn lookups_of_unknown_names_leave_backend_capacity_for_others() {
     let flood = join_all(names.iter().map(|name| world.plain_at(&attacker, name, "guess")));
     let observe = async {
         world.check("romeo", PASSWORD, Ok("romeo")).await;
-        let questions = staff.state.lock().questions;
-        assert!(
-            (2..16).contains(&questions),
-            "{questions} of 16 request slots are in use"
-        );
+        let lookups = staff.state.lock().lookups;
+        assert!((2..16).contains(&lookups), "{lookups} of 16 request slots are in use");
         drop(gate);
     };
     tokio::join!(flood, observe);
 }
 
 #[tokio::test]
-async fn repeated_wrong_password_is_throttled_without_affecting_the_office() {
+async fn repeated_wrong_password_is_throttled_without_affecting_other_users() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     let names: Vec<_> = (0..150).map(|number| format!("p{number}")).collect();
     names.iter().for_each(|name| staff.set(name, Some("secret")));
-    world.compare("staff").await;
+    world.sync("staff").await;
 
     let office = connection();
     join_all((0..200).map(|_| world.plain_at(&office, "p0", "stale"))).await;
@@ -69,7 +66,7 @@ async fn repeated_wrong_password_is_throttled_without_affecting_the_office() {
 }
 
 #[tokio::test]
-async fn guess_at_an_account_awaiting_takeover_costs_one_lookup() {
+async fn guess_at_account_awaiting_adoption_costs_one_lookup() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     staff.set("romeo", Some("montague"));
@@ -77,5 +74,5 @@ async fn guess_at_an_account_awaiting_takeover_costs_one_lookup() {
     assert!(world.plain("romeo", "guess").await.is_err());
     let state = staff.state.lock();
     assert_eq!(state.seen_passwords, ["guess"]);
-    assert_eq!(state.questions, 2, "expected one lookup and one password check");
+    assert_eq!(state.lookups, 2, "expected one lookup and one password check");
 }

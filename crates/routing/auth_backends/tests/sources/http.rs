@@ -2,18 +2,21 @@
 
 use std::sync::Arc;
 
-use auth_backends::SourceConfig;
+use auth_backends::BackendConfig;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::{
     fake_web::{FAULTS, FakeWeb},
-    world::{HOST, MALFORMED, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, left_out, problems, source},
+    world::{
+        HOST, MALFORMED, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, backend_config, expect,
+        problems, skip_reason,
+    },
 };
 
-async fn start(answer: impl Fn(Value) -> Value + Send + Sync + 'static) -> (World, FakeWeb) {
+async fn start(handler: impl Fn(Value) -> Value + Send + Sync + 'static) -> (World, FakeWeb) {
     let web = FakeWeb::start(move |_, request| match &*request.authorization {
-        "Bearer hush" => (200, answer(serde_json::from_str(&request.body).unwrap())),
+        "Bearer hush" => (200, handler(serde_json::from_str(&request.body).unwrap())),
         _ => (401, json!({})),
     });
     let (world, web) = (World::new().await, web.await);
@@ -21,15 +24,18 @@ async fn start(answer: impl Fn(Value) -> Value + Send + Sync + 'static) -> (Worl
     (world, web)
 }
 
-fn config(web: &FakeWeb, more: &[(&str, &str)]) -> [SourceConfig; 2] {
-    let own = [("url", &*format!("{}/chat?key=private", web.url)), ("token", "hush")];
-    [SourceConfig::local(HOST), source("http", &[&own, more].concat())]
+fn config(web: &FakeWeb, overrides: &[(&str, &str)]) -> [BackendConfig; 2] {
+    let defaults = [("url", &*format!("{}/chat?key=private", web.url)), ("token", "hush")];
+    [
+        BackendConfig::local(HOST),
+        backend_config("http", &[&defaults, overrides].concat()),
+    ]
 }
 
 /// Simulates a service that accepts both `secret` and the empty password.
-fn service(question: &Value) -> Value {
-    let is_correct = ["secret", ""].contains(&question["password"].as_str().unwrap_or_default());
-    match question["name"].as_str().unwrap_or_default() {
+fn service(payload: &Value) -> Value {
+    let is_correct = ["secret", ""].contains(&payload["password"].as_str().unwrap_or_default());
+    match payload["name"].as_str().unwrap_or_default() {
         "juliet" | "romeo" if !is_correct => json!({"result": "wrong"}),
         "juliet" | "romeo" => json!({
             "result": "accepted", "given_name": "Juliet", "family_name": "Capulet", "email": "j@verona.example",
@@ -45,52 +51,52 @@ fn service(question: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_login_brings_profile_and_groups() {
-    let (world, web) = start(|question| service(&question)).await;
+async fn login_imports_profile_and_groups() {
+    let (world, web) = start(|payload| service(&payload)).await;
     world.check("Juliet", "secret", Ok("juliet")).await;
     let requests = web.requests.lock().clone();
-    let questions: Vec<Value> = requests
+    let payloads: Vec<Value> = requests
         .iter()
         .map(|it| serde_json::from_str(&it.body).unwrap())
         .collect();
     let login = json!({"action": "login", "name": "juliet", "password": "secret"});
-    assert_eq!(questions, [json!({"action": "lookup", "name": "juliet"}), login]);
+    assert_eq!(payloads, [json!({"action": "lookup", "name": "juliet"}), login]);
     let card = world.vcard("juliet").await;
-    assert_has(&card, "<FN>Juliet Capulet</FN>");
-    assert_has(&card, "j@verona.example");
+    assert_contains(&card, "<FN>Juliet Capulet</FN>");
+    assert_contains(&card, "j@verona.example");
     assert_eq!(world.groups_of("juliet").await, ["verona"]);
     assert_eq!(
-        world.compare("http").await.people_count,
+        world.sync("http").await.people_count,
         1,
         "without a listing, each account should be looked up"
     );
 }
 
 #[tokio::test]
-async fn bad_inputs_log_nobody_in() {
-    let (world, web) = start(|question| service(&question)).await;
-    let nobody = "this name was not found in the source";
-    for (name, password, condition, for_operator) in [
-        ("juliet", "wrong", REFUSED, "wrong password"),
+async fn invalid_credentials_are_rejected() {
+    let (world, web) = start(|payload| service(&payload)).await;
+    let not_found = "this name was not found in the source";
+    for (name, password, condition, admin_error) in [
+        ("juliet", "wrong", NOT_AUTHORIZED, "wrong password"),
         ("juliet", "", MALFORMED, "wrong password"),
-        ("juliet", &"x".repeat(2000), REFUSED, "wrong password"),
-        ("juliet", r#"x","password":"secret"#, REFUSED, "wrong password"),
-        (r#"x","name":"juliet"#, "secret", REFUSED, nobody),
-        ("tybalt", "secret", REFUSED, "disabled"),
-        ("alias", "secret", REFUSED, nobody),
-        ("romeo", "secret", REFUSED, "belongs to the source local"),
-        ("empty", "secret", NO_ANSWER, "is not the expected JSON"),
-        ("boolean", "secret", NO_ANSWER, "is not the expected JSON"),
-        ("lookup", "secret", NO_ANSWER, "wrong password"),
+        ("juliet", &"x".repeat(2000), NOT_AUTHORIZED, "wrong password"),
+        ("juliet", r#"x","password":"secret"#, NOT_AUTHORIZED, "wrong password"),
+        (r#"x","name":"juliet"#, "secret", NOT_AUTHORIZED, not_found),
+        ("tybalt", "secret", NOT_AUTHORIZED, "disabled"),
+        ("alias", "secret", NOT_AUTHORIZED, not_found),
+        ("romeo", "secret", NOT_AUTHORIZED, "belongs to the source local"),
+        ("empty", "secret", TEMPORARY_FAILURE, "is not the expected JSON"),
+        ("boolean", "secret", TEMPORARY_FAILURE, "is not the expected JSON"),
+        ("lookup", "secret", TEMPORARY_FAILURE, "wrong password"),
     ] {
         world.check(name, password, Err(condition)).await;
         let report = world
-            .sources
+            .backends
             .test(&config(&web, &[]), "http", name, Some(password))
             .await;
-        assert_has(&problems(&report), for_operator);
+        assert_contains(&problems(&report), admin_error);
     }
-    assert!(world.people_of("http").await.is_empty());
+    assert!(world.active_users("http").await.is_empty());
     world.check("romeo", PASSWORD, Ok("romeo")).await;
     assert!(
         web.requests
@@ -101,13 +107,13 @@ async fn bad_inputs_log_nobody_in() {
 }
 
 #[tokio::test]
-async fn bad_answers_log_nobody_in() {
-    let (world, web) = start(|question| service(&question)).await;
+async fn faulty_responses_fail_login() {
+    let (world, web) = start(|payload| service(&payload)).await;
     for (fault, error) in FAULTS {
         world.configure(&config(&web, &[fault.timeout()]));
         web.set_fault("/chat?key=private", Some(fault));
-        expect(&world.plain("juliet", "secret").await, Err(NO_ANSWER), error);
-        assert_has(&world.outage("http"), error);
+        expect(&world.plain("juliet", "secret").await, Err(TEMPORARY_FAILURE), error);
+        assert_contains(&world.outage("http"), error);
         assert!(!world.outage("http").contains("private"));
     }
     assert!(
@@ -116,44 +122,47 @@ async fn bad_answers_log_nobody_in() {
             .iter()
             .all(|request| !request.path.starts_with("/moved"))
     );
-    assert!(world.people_of("http").await.is_empty());
+    assert!(world.active_users("http").await.is_empty());
 
-    let unencrypted = world.sources.check(&source("http", &[("url", "http://app.example/")]));
-    assert_has(&unencrypted.unwrap_err().to_string(), "must begin with https://");
+    let unencrypted = world
+        .backends
+        .check(&backend_config("http", &[("url", "http://app.example/")]));
+    assert_contains(&unencrypted.unwrap_err().to_string(), "must begin with https://");
 }
 
 #[tokio::test]
-async fn the_list_comes_in_pages() {
+async fn user_list_is_paginated() {
     let last_next = Arc::new(Mutex::new(Value::Null));
     let next = Arc::clone(&last_next);
     let user = |name: &str, result: &str| json!({"name": name, "result": result, "groups": ["verona"]});
-    let (world, web) = start(
-        move |question| match (question["action"].as_str(), &question["after"]) {
-            (Some("list"), Value::Null) => {
-                json!({"users": [user("ann", "accepted"), user("ben", "disabled")], "next": 2})
-            }
-            (Some("list"), after) if *after == 2 => {
-                json!({"users": [user("o'brien", "accepted")], "next": *next.lock()})
-            }
-            (Some("list"), _) => json!({"users": [user("ann", "accepted")], "next": 2}),
-            _ => json!({"result": "unknown"}),
-        },
-    )
+    let (world, web) = start(move |payload| match (payload["action"].as_str(), &payload["after"]) {
+        (Some("list"), Value::Null) => {
+            json!({"users": [user("ann", "accepted"), user("ben", "disabled")], "next": 2})
+        }
+        (Some("list"), after) if *after == 2 => {
+            json!({"users": [user("o'brien", "accepted")], "next": *next.lock()})
+        }
+        (Some("list"), _) => json!({"users": [user("ann", "accepted")], "next": 2}),
+        _ => json!({"result": "unknown"}),
+    })
     .await;
     let config = config(&web, &[("lists_users", "true")]);
     world.configure(&config);
-    let tested = world.sources.test(&config, "http", "", None).await;
+    let tested = world.backends.test(&config, "http", "", None).await;
     assert_eq!((tested.people_count, tested.is_complete), (2, true));
-    assert!(world.people_of("http").await.is_empty(), "a dry run must not create accounts");
+    assert!(
+        world.active_users("http").await.is_empty(),
+        "a dry run must not create accounts"
+    );
 
-    let report = world.compare("http").await;
-    assert_eq!(world.people_of("http").await, ["ann", r"o\27brien"]);
+    let report = world.sync("http").await;
+    assert_eq!(world.active_users("http").await, ["ann", r"o\27brien"]);
     assert_eq!(report.groups, ["verona (2)"]);
-    assert_has(&left_out(&report, "ben"), "disabled");
+    assert_contains(&skip_reason(&report, "ben"), "disabled");
 
     // A page that points to itself, and a two-page cycle.
     for next in [2, 3] {
         *last_next.lock() = json!(next);
-        assert_has(&problems(&world.sources.compare(HOST, "http").await), "the same page");
+        assert_contains(&problems(&world.backends.sync(HOST, "http").await), "the same page");
     }
 }

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use auth_backends::SourceConfig;
+use auth_backends::BackendConfig;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use storage::{Credentials, Role, SourceLink};
+use storage::{BackendLink, Credentials, Role};
 use testkit::databases::{Kind, fresh};
 
 use crate::{
-    fake_directory::{self, Request, bound, entry, found},
+    fake_directory::{self, Request, bind_reply, entry, search_reply},
     fake_web::FakeWeb,
-    sign_on::start,
-    world::{HOST, PASSWORD, REFUSED, World, assert_has, expect, left_out, problems, source},
+    sso::start,
+    world::{HOST, NOT_AUTHORIZED, PASSWORD, World, assert_contains, backend_config, expect, problems, skip_reason},
 };
 
 /// Names that map to the same JID as `kim`. The last one starts with a Kelvin sign.
@@ -31,7 +31,7 @@ impl World {
         let accounts = self.storage.accounts();
         accounts.create(self.host, name, &Credentials::default()).await.unwrap();
         let account = self.account(name).await;
-        let link = SourceLink {
+        let link = BackendLink {
             source: Some("staff".to_owned()),
             data: data.to_owned(),
             left_at: has_left.then(|| self.storage.now()),
@@ -42,25 +42,25 @@ impl World {
 }
 
 #[tokio::test]
-async fn sso_twin_cannot_link_a_local_account() {
+async fn sso_twin_cannot_link_local_account() {
     let (world, provider) = start(&[("linked_backends", "local"), ("owners", "bosses")]).await;
     world.add_account("kim").await;
-    provider.change_person(json!({"preferred_username": "romeo"}));
+    provider.update_user(json!({"preferred_username": "romeo"}));
     provider.sign_on(&world).await.unwrap();
 
     for twin in TWINS {
-        provider.change_person(json!({"sub": twin, "preferred_username": twin, "groups": ["bosses"]}));
+        provider.update_user(json!({"sub": twin, "preferred_username": twin, "groups": ["bosses"]}));
         provider.sign_on(&world).await.expect_err(twin);
     }
 
-    provider.change_person(json!({"sub": "real", "preferred_username": "kim", "groups": []}));
+    provider.update_user(json!({"sub": "real", "preferred_username": "kim", "groups": []}));
     assert!(!provider.sign_on(&world).await.unwrap().has_role);
 }
 
 #[tokio::test]
-async fn sso_cannot_link_an_administrator_by_name() {
+async fn sso_cannot_link_administrator_by_name() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
-    provider.change_person(json!({"preferred_username": "romeo"}));
+    provider.update_user(json!({"preferred_username": "romeo"}));
     provider.sign_on(&world).await.unwrap();
     world.make_owner("romeo").await;
     assert!(provider.sign_on(&world).await.unwrap().has_role, "already linked");
@@ -68,14 +68,14 @@ async fn sso_cannot_link_an_administrator_by_name() {
     world.add_account("boss").await;
     world.make_owner("boss").await;
     for name in ["boss@hearth.test", "boss"] {
-        provider.change_person(json!({"sub": name, "preferred_username": name}));
+        provider.update_user(json!({"sub": name, "preferred_username": name}));
         provider.sign_on(&world).await.expect_err(name);
     }
     world.check("boss", PASSWORD, Ok("boss")).await;
 }
 
 #[tokio::test]
-async fn token_without_a_subject_cannot_bypass_the_link() {
+async fn token_without_subject_cannot_bypass_link() {
     let (world, issuer) = start(&[]).await;
     world.configure(&[issuer.jwt(&[("name_claim", "login")])]);
     let log_in =
@@ -89,7 +89,7 @@ async fn token_without_a_subject_cannot_bypass_the_link() {
 }
 
 #[tokio::test]
-async fn twin_does_not_inherit_a_disabled_account() {
+async fn twin_does_not_inherit_disabled_account() {
     let world = World::new().await;
     let [shop] = world.fakes(["shop"]);
     for twin in TWINS {
@@ -97,36 +97,36 @@ async fn twin_does_not_inherit_a_disabled_account() {
         world.check("kim", "secret", Ok("kim")).await;
 
         shop.set(twin, Some("evil"));
-        shop.edit(twin, |person| person.groups = Some(vec!["twins".to_owned()]));
+        shop.edit(twin, |user| user.groups = Some(vec!["twins".to_owned()]));
         shop.set("kim", None);
-        world.compare("shop").await;
-        world.check("kim", "evil", Err(REFUSED)).await;
-        assert!(world.people_of("shop").await.is_empty(), "{twin}");
+        world.sync("shop").await;
+        world.check("kim", "evil", Err(NOT_AUTHORIZED)).await;
+        assert!(world.active_users("shop").await.is_empty(), "{twin}");
         assert!(world.groups_of("kim").await.is_empty(), "{twin}");
 
         shop.set("kim", Some("secret"));
-        world.compare("shop").await;
-        assert_eq!(world.people_of("shop").await, ["kim"], "{twin}");
+        world.sync("shop").await;
+        assert_eq!(world.active_users("shop").await, ["kim"], "{twin}");
         shop.remove(twin);
     }
 }
 
 #[tokio::test]
-async fn twin_neither_takes_nor_blocks_a_local_account() {
+async fn twin_neither_adopts_nor_blocks_local_account() {
     let world = World::new().await;
     let [shop] = world.fakes(["shop"]);
     world.check("romeo", PASSWORD, Ok("romeo")).await;
     for password in [Some("evil"), None] {
         shop.set("romeo@hearth.test", password);
-        world.check("romeo", "evil", Err(REFUSED)).await;
-        world.compare("shop").await;
+        world.check("romeo", "evil", Err(NOT_AUTHORIZED)).await;
+        world.sync("shop").await;
         world.check("romeo", PASSWORD, Ok("romeo")).await;
     }
     assert!(shop.state.lock().seen_passwords.is_empty());
 }
 
 #[tokio::test]
-async fn twin_cannot_claim_an_imported_account() {
+async fn twin_cannot_claim_imported_account() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     for name in ["ann", "kim"] {
@@ -137,56 +137,56 @@ async fn twin_cannot_claim_an_imported_account() {
     world.check("ann", "secret", Ok("ann")).await;
 
     staff.set("kim@hearth.test", Some("evil"));
-    world.check("kim", "evil", Err(REFUSED)).await;
+    world.check("kim", "evil", Err(NOT_AUTHORIZED)).await;
     staff.set("kim", None);
     staff.set("Kim", Some("evil"));
-    world.compare("staff").await;
-    world.check("kim", "evil", Err(REFUSED)).await;
+    world.sync("staff").await;
+    world.check("kim", "evil", Err(NOT_AUTHORIZED)).await;
 }
 
 /// Asserts that `smith` is rejected once `replace` has reassigned the name to an entry with a different ID.
-async fn assert_successor_is_refused(config: SourceConfig, replace: impl AsyncFnOnce()) {
+async fn assert_successor_is_rejected(config: BackendConfig, replace: impl AsyncFnOnce()) {
     let world = World::new().await;
     world.configure(std::slice::from_ref(&config));
     let login = world.plain("smith", "secret").await.unwrap();
     let token = world.fast_token(&login).await.unwrap();
     world.make_owner("smith").await;
-    world.compare(&config.name).await;
+    world.sync(&config.name).await;
     expect(&world.fast("smith", &token).await, Ok("smith"), "same entry");
 
     replace().await;
-    world.check("smith", "secret", Err(REFUSED)).await;
+    world.check("smith", "secret", Err(NOT_AUTHORIZED)).await;
     world.fast("smith", &token).await.unwrap_err();
     for _ in 0..2 {
-        let report = world.compare(&config.name).await;
-        assert_has(&left_out(&report, "smith"), "hearth auth-backend relink");
-        assert!(world.people_of(&config.name).await.is_empty());
-        world.check("smith", "secret", Err(REFUSED)).await;
+        let report = world.sync(&config.name).await;
+        assert_contains(&skip_reason(&report, "smith"), "hearth auth-backend relink");
+        assert!(world.active_users(&config.name).await.is_empty());
+        world.check("smith", "secret", Err(NOT_AUTHORIZED)).await;
     }
 }
 
 #[tokio::test]
-async fn new_ldap_entry_does_not_inherit_a_leavers_account() {
+async fn new_ldap_entry_does_not_inherit_former_users_account() {
     for attribute in ["entryUUID", "objectGUID"] {
         let id = Arc::new(Mutex::new("first"));
         let served = Arc::clone(&id);
         let url = fake_directory::start(move |request| match request {
-            Request::Bind { .. } => bound(0),
+            Request::Bind { .. } => bind_reply(0),
             // Directories return operational attributes only on request.
             Request::Search(search) if fake_directory::contains(search, attribute) => {
                 let id = *served.lock();
-                found(vec![entry("uid=smith", &[("uid", &["smith"]), (attribute, &[id])])], 0)
+                search_reply(vec![entry("uid=smith", &[("uid", &["smith"]), (attribute, &[id])])], 0)
             }
-            Request::Search(_) => found(vec![entry("uid=smith", &[("uid", &["smith"])])], 0),
+            Request::Search(_) => search_reply(vec![entry("uid=smith", &[("uid", &["smith"])])], 0),
         })
         .await;
         let settings = [("url", url.as_str()), ("base_dn", "ou=people"), ("photo_attribute", "")];
-        assert_successor_is_refused(source("ldap", &settings), async || *id.lock() = "second").await;
+        assert_successor_is_rejected(backend_config("ldap", &settings), async || *id.lock() = "second").await;
     }
 }
 
 #[tokio::test]
-async fn new_sql_row_does_not_inherit_a_leavers_account() {
+async fn new_sql_row_does_not_inherit_former_users_account() {
     let database = fresh(Kind::Sqlite).await.unwrap();
     let path = std::path::Path::new(database.url().strip_prefix("sqlite:").unwrap());
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -199,19 +199,19 @@ async fn new_sql_row_does_not_inherit_a_leavers_account() {
         ("password_query", "SELECT password, id FROM users WHERE name = ?"),
         ("password_type", "plain"),
     ];
-    assert_successor_is_refused(source("sql", &settings), async || {
+    assert_successor_is_rejected(backend_config("sql", &settings), async || {
         database.execute("UPDATE users SET id = 2").await.unwrap();
     })
     .await;
 }
 
 #[tokio::test]
-async fn new_http_user_does_not_inherit_a_leavers_account() {
+async fn new_http_user_does_not_inherit_former_users_account() {
     let id = Arc::new(Mutex::new(1));
     let served = Arc::clone(&id);
     let web = FakeWeb::start(move |_, request| {
-        let question: Value = serde_json::from_str(&request.body).unwrap();
-        let result = if question["name"] == "smith" {
+        let payload: Value = serde_json::from_str(&request.body).unwrap();
+        let result = if payload["name"] == "smith" {
             "accepted"
         } else {
             "unknown"
@@ -219,11 +219,14 @@ async fn new_http_user_does_not_inherit_a_leavers_account() {
         (200, json!({"result": result, "id": *served.lock()}))
     })
     .await;
-    assert_successor_is_refused(source("http", &[("url", web.url.as_str())]), async || *id.lock() = 2).await;
+    assert_successor_is_rejected(backend_config("http", &[("url", web.url.as_str())]), async || {
+        *id.lock() = 2
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn only_definitive_provider_refusals_end_access() {
+async fn only_definitive_provider_errors_revoke_access() {
     let (world, provider) = start(&[]).await;
     let mut wrong = Vec::new();
     for (path, status, code, ends_access) in [
@@ -238,14 +241,14 @@ async fn only_definitive_provider_refusals_end_access() {
     ] {
         provider.state.lock().error = None;
         provider.sign_on(&world).await.unwrap();
-        assert_eq!(world.people_of("oidc").await, ["juliet"]);
+        assert_eq!(world.active_users("oidc").await, ["juliet"]);
 
         provider.state.lock().error = Some((path, status, code));
         if !ends_access {
-            world.skip(storage::days(8));
+            world.advance_clock(storage::days(8));
         }
-        let report = world.sources.compare(HOST, "oidc").await;
-        if world.people_of("oidc").await.is_empty() != ends_access {
+        let report = world.backends.sync(HOST, "oidc").await;
+        if world.active_users("oidc").await.is_empty() != ends_access {
             wrong.push(format!("{path} {status} {code}: {}", problems(&report)));
         }
     }
@@ -258,7 +261,7 @@ async fn reserved_and_lookalike_names_get_no_account() {
     let (world, provider) = start(&[]).await;
     provider.sign_on(&world).await.unwrap();
     for name in NAMES {
-        provider.change_person(json!({"sub": name, "preferred_username": name}));
+        provider.update_user(json!({"sub": name, "preferred_username": name}));
         provider.sign_on(&world).await.expect_err(name);
     }
 
@@ -268,8 +271,8 @@ async fn reserved_and_lookalike_names_get_no_account() {
     world.check("sales", "secret", Ok("sales")).await;
     for name in NAMES {
         staff.set(name, Some("secret"));
-        world.check(name, "secret", Err(REFUSED)).await;
+        world.check(name, "secret", Err(NOT_AUTHORIZED)).await;
     }
-    assert_eq!(world.compare("staff").await.left_out_count, 4);
-    assert_eq!(world.people_of("staff").await, ["sales"]);
+    assert_eq!(world.sync("staff").await.left_out_count, 4);
+    assert_eq!(world.active_users("staff").await, ["sales"]);
 }

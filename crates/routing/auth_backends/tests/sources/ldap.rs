@@ -2,43 +2,48 @@
 
 use std::sync::Arc;
 
-use auth_backends::SourceConfig;
+use auth_backends::BackendConfig;
 use parking_lot::Mutex;
 
 use crate::{
-    fake_directory::{Reply, Request, bound, contains, entry, found, start, value},
-    world::{HOST, MALFORMED, NO_ANSWER, REFUSED, World, assert_has, expect, problems, source},
+    fake_directory::{Reply, Request, bind_reply, contains, entry, search_reply, start, value},
+    world::{
+        HOST, MALFORMED, NOT_AUTHORIZED, TEMPORARY_FAILURE, World, assert_contains, backend_config, expect, problems,
+    },
 };
 
 const INVALID_CREDENTIALS: u8 = 49;
 
-fn config(url: &str, more: &[(&str, &str)]) -> [SourceConfig; 2] {
-    let own = [("url", url), ("base_dn", "ou=people"), ("photo_attribute", "")];
-    [SourceConfig::local(HOST), source("ldap", &[&own, more].concat())]
+fn config(url: &str, overrides: &[(&str, &str)]) -> [BackendConfig; 2] {
+    let defaults = [("url", url), ("base_dn", "ou=people"), ("photo_attribute", "")];
+    [
+        BackendConfig::local(HOST),
+        backend_config("ldap", &[&defaults, overrides].concat()),
+    ]
 }
 
-fn person(name: &str) -> Vec<u8> {
+fn user_entry(name: &str) -> Vec<u8> {
     entry(&format!("uid={name}"), &[("uid", &[name])])
 }
 
 /// Simulates a directory that returns every entry for any filter and accepts empty passwords, as RFC 4513 §5.1.2
 /// allows.
-fn careless(request: Request<'_>) -> Reply {
+fn permissive(request: Request<'_>) -> Reply {
     match request {
         Request::Bind {
             password: b"" | b"secret",
             ..
-        } => bound(0),
-        Request::Bind { .. } => bound(INVALID_CREDENTIALS),
+        } => bind_reply(0),
+        Request::Bind { .. } => bind_reply(INVALID_CREDENTIALS),
         Request::Search(_) => {
             let disabled = entry("uid=gone", &[("uid", &["gone"]), ("userAccountControl", &["514"])]);
             let computer = entry("cn=pc", &[("sAMAccountName", &["pc$"]), ("objectClass", &["computer"])]);
-            found(
+            search_reply(
                 vec![
-                    person("ann"),
-                    person("romeo"),
-                    person("twin"),
-                    person("Twin"),
+                    user_entry("ann"),
+                    user_entry("romeo"),
+                    user_entry("twin"),
+                    user_entry("Twin"),
                     disabled,
                     computer,
                 ],
@@ -49,49 +54,52 @@ fn careless(request: Request<'_>) -> Reply {
 }
 
 #[tokio::test]
-async fn bad_inputs_log_nobody_in() {
+async fn invalid_credentials_are_rejected() {
     let searches = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&searches);
     let url = start(move |request| {
         if let Request::Search(bytes) = request {
             seen.lock().extend_from_slice(bytes);
         }
-        careless(request)
+        permissive(request)
     });
-    let (world, config, nobody) = (
+    let (world, config, not_found) = (
         World::new().await,
         config(&url.await, &[]),
         "this name was not found in the source",
     );
     world.configure(&config);
-    for (name, password, condition, for_operator) in [
-        ("ann", "wrong", REFUSED, "wrong password"),
+    for (name, password, condition, admin_error) in [
+        ("ann", "wrong", NOT_AUTHORIZED, "wrong password"),
         ("ann", "", MALFORMED, "wrong password"),
-        ("ann", "*", REFUSED, "wrong password"),
-        ("*", "secret", REFUSED, nobody),
-        ("an*", "secret", REFUSED, nobody),
-        ("x)(uid=ann", "secret", REFUSED, nobody),
-        (r"\61nn", "secret", REFUSED, nobody),
-        ("gone", "secret", REFUSED, "disabled"),
-        ("pc$", "secret", REFUSED, nobody),
-        ("romeo", "secret", REFUSED, "belongs to the source local"),
-        ("twin", "secret", NO_ANSWER, "several entries"),
+        ("ann", "*", NOT_AUTHORIZED, "wrong password"),
+        ("*", "secret", NOT_AUTHORIZED, not_found),
+        ("an*", "secret", NOT_AUTHORIZED, not_found),
+        ("x)(uid=ann", "secret", NOT_AUTHORIZED, not_found),
+        (r"\61nn", "secret", NOT_AUTHORIZED, not_found),
+        ("gone", "secret", NOT_AUTHORIZED, "disabled"),
+        ("pc$", "secret", NOT_AUTHORIZED, not_found),
+        ("romeo", "secret", NOT_AUTHORIZED, "belongs to the source local"),
+        ("twin", "secret", TEMPORARY_FAILURE, "several entries"),
     ] {
         world.check(name, password, Err(condition)).await;
-        assert_has(
-            &problems(&world.sources.test(&config, "ldap", name, Some(password)).await),
-            for_operator,
+        assert_contains(
+            &problems(&world.backends.test(&config, "ldap", name, Some(password)).await),
+            admin_error,
         );
     }
     for name in ["an*", "x)(uid=ann", r"\61nn"] {
-        assert!(contains(&searches.lock(), name), "{name} should appear as a literal value in the filter");
+        assert!(
+            contains(&searches.lock(), name),
+            "{name} should appear as a literal value in the filter"
+        );
     }
-    assert!(world.people_of("ldap").await.is_empty());
+    assert!(world.active_users("ldap").await.is_empty());
     world.check("ann", "secret", Ok("ann")).await;
 }
 
 #[tokio::test]
-async fn bad_answers_log_nobody_in() {
+async fn faulty_responses_fail_login() {
     const NOT_LDAP: &str = "is not LDAP, or is too large";
     type Row = (&'static str, fn() -> Reply, [&'static str; 2]);
     // Each row lists the errors expected when the reply is sent for the search and for the user's bind.
@@ -118,9 +126,13 @@ async fn bad_answers_log_nobody_in() {
             || Reply::Operations(vec![value(0x65, "")]),
             ["cannot be read"; 2],
         ),
-        ("empty entry", || found(vec![value(0x64, "")], 0), ["cannot be read"; 2]),
-        ("referral", || found(Vec::new(), 10), ["referral"; 2]),
-        ("busy", || found(Vec::new(), 51), ["busy"; 2]),
+        (
+            "empty entry",
+            || search_reply(vec![value(0x64, "")], 0),
+            ["cannot be read"; 2],
+        ),
+        ("referral", || search_reply(Vec::new(), 10), ["referral"; 2]),
+        ("busy", || search_reply(Vec::new(), 51), ["busy"; 2]),
     ];
     let world = World::new().await;
     for (case, reply, errors) in rows {
@@ -128,44 +140,44 @@ async fn bad_answers_log_nobody_in() {
             let url = start(move |request| match request {
                 Request::Search(_) if !is_for_bind => reply(),
                 Request::Bind { dn: b"uid=ann", .. } => reply(),
-                _ => careless(request),
+                _ => permissive(request),
             });
             world.configure(&config(
                 &url.await,
                 &[("timeout_secs", if case == "slow" { "1" } else { "15" })],
             ));
-            expect(&world.plain("ann", "secret").await, Err(NO_ANSWER), case);
+            expect(&world.plain("ann", "secret").await, Err(TEMPORARY_FAILURE), case);
             let outage = world.outage("ldap");
             assert!(outage.contains(error), "{case} (during bind: {is_for_bind}): {outage}");
         }
     }
-    assert!(world.people_of("ldap").await.is_empty());
+    assert!(world.active_users("ldap").await.is_empty());
 }
 
 #[tokio::test]
-async fn the_next_server_answers_if_the_first_one_does_not() {
+async fn connection_fails_over_to_next_server() {
     let (world, broken) = (World::new().await, start(|_| Reply::Raw(b"garbage".to_vec())).await);
-    world.configure(&config(&format!("{broken},{}", start(careless).await), &[]));
+    world.configure(&config(&format!("{broken},{}", start(permissive).await), &[]));
     world.check("ann", "secret", Ok("ann")).await;
 
     world.configure(&config(
-        &start(careless).await,
+        &start(permissive).await,
         &[("bind_dn", "cn=reader"), ("bind_password", "old")],
     ));
-    world.check("ann", "secret", Err(NO_ANSWER)).await;
-    assert_has(&world.outage("ldap"), "the directory refuses cn=reader");
+    world.check("ann", "secret", Err(TEMPORARY_FAILURE)).await;
+    assert_contains(&world.outage("ldap"), "the directory refuses cn=reader");
 }
 
 /// Active Directory uses ranged retrieval above 1,500 members, but Samba does not.
 #[tokio::test]
-async fn the_members_of_a_large_group_come_in_ranges() {
+async fn large_group_members_are_read_in_ranges() {
     let url = start(|request| {
         let Request::Search(search) = request else {
-            return bound(0);
+            return bind_reply(0);
         };
         let group = |range, members| vec![entry("cn=all,ou=groups", &[("cn", &["all"]), (range, members)])];
         let entries = if contains(search, "ou=people") {
-            ["a", "b", "c", "d", "e", "outside"].map(person).into()
+            ["a", "b", "c", "d", "e", "outside"].map(user_entry).into()
         } else if contains(search, "member;range=2-*") {
             group("member;range=2-3", &["uid=c", "uid=d"])
         } else if contains(search, "member;range=4-*") {
@@ -173,25 +185,25 @@ async fn the_members_of_a_large_group_come_in_ranges() {
         } else {
             group("member;range=0-1", &["uid=a", "uid=b"])
         };
-        found(entries, 0)
+        search_reply(entries, 0)
     });
     let world = World::new().await;
     world.configure(&config(&url.await, &[("group_base_dn", "ou=groups")]));
-    assert_eq!(world.compare("ldap").await.groups, ["all (5)"]);
+    assert_eq!(world.sync("ldap").await.groups, ["all (5)"]);
 }
 
 #[tokio::test]
-async fn a_size_limit_that_cannot_be_avoided_is_a_problem() {
+async fn unavoidable_size_limit_is_reported() {
     const SIZE_LIMIT_EXCEEDED: u8 = 4;
     let url = start(|request| match request {
-        Request::Search(_) => found(vec![person("ann")], SIZE_LIMIT_EXCEEDED),
-        Request::Bind { .. } => bound(0),
+        Request::Search(_) => search_reply(vec![user_entry("ann")], SIZE_LIMIT_EXCEEDED),
+        Request::Bind { .. } => bind_reply(0),
     });
     let world = World::new().await;
     world.configure(&config(&url.await, &[]));
-    assert_has(
-        &problems(&world.sources.compare(HOST, "ldap").await),
+    assert_contains(
+        &problems(&world.backends.sync(HOST, "ldap").await),
         "raise its size limit",
     );
-    assert_eq!(world.people_of("ldap").await, ["ann"]);
+    assert_eq!(world.active_users("ldap").await, ["ann"]);
 }

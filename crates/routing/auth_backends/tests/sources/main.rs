@@ -2,22 +2,22 @@
 //! `tests/servers`.
 #![allow(clippy::unwrap_used)]
 
-mod comparison;
 mod device_passwords;
+mod fake_backend;
 mod fake_directory;
 mod fake_provider;
-mod fake_source;
 mod fake_web;
 mod floods;
 mod http;
 mod identity;
 mod ldap;
-mod order;
 mod outages;
+mod precedence;
 mod relink;
 mod revocation;
-mod sign_on;
 mod sql;
+mod sso;
 mod statements;
+mod sync;
 mod tokens;
 mod world;

@@ -3,18 +3,20 @@
 use base::settings::{Value, Values};
 use futures_util::future::join_all;
 
-use crate::world::{HOST, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, connection, expect, problems};
+use crate::world::{
+    HOST, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, connection, expect, problems,
+};
 
 #[tokio::test]
-async fn no_answer_never_counts_as_a_wrong_password() {
+async fn outage_never_counts_as_wrong_password() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     let names: Vec<String> = (0..120).map(|number| format!("p{number}")).collect();
     names.iter().for_each(|name| staff.set(name, Some("secret")));
-    world.compare("staff").await;
+    world.sync("staff").await;
 
     let office = connection();
-    staff.state.lock().is_away = true;
+    staff.state.lock().is_unavailable = true;
     for name in names.iter().map(String::as_str).chain(["p0"; 20]).chain(["nobody"]) {
         expect(
             &world.plain_at(&office, name, "secret").await,
@@ -28,15 +30,19 @@ async fn no_answer_never_counts_as_a_wrong_password() {
         Ok("romeo"),
         "local account",
     );
-    let warnings = world.sources.warnings().await;
-    assert_has(
+    let warnings = world.backends.warnings().await;
+    assert_contains(
         &warnings[0].0.to_string(),
         "the source staff of hearth.test is not responding: the cable is cut",
     );
 
-    staff.state.lock().is_away = false;
-    expect(&world.plain_at(&office, "p0", "secret").await, Ok("p0"), "after recovery");
-    assert_eq!(world.sources.warnings().await, []);
+    staff.state.lock().is_unavailable = false;
+    expect(
+        &world.plain_at(&office, "p0", "secret").await,
+        Ok("p0"),
+        "after recovery",
+    );
+    assert_eq!(world.backends.warnings().await, []);
 
     // The same number of wrong passwords does trigger the lockout.
     for name in &names {
@@ -46,19 +52,19 @@ async fn no_answer_never_counts_as_a_wrong_password() {
 }
 
 #[tokio::test]
-async fn a_slow_source_delays_only_its_own_logins() {
+async fn slow_backend_delays_only_its_own_logins() {
     let world = World::new().await;
     let [slow, quick] = world.fakes(["slow", "quick"]);
     slow.set("juliet", Some("capulet"));
     quick.set("nurse", Some("angelica"));
-    world.compare("slow").await;
-    world.compare("quick").await;
+    world.sync("slow").await;
+    world.sync("quick").await;
 
-    let (gate, before) = (slow.gate.write().await, slow.state.lock().questions);
+    let (gate, before) = (slow.gate.write().await, slow.state.lock().lookups);
     // Exceed the backend's limit on concurrent password checks.
     let waiting = join_all((0..20).map(|_| world.check("juliet", "capulet", Ok("juliet"))));
     let others = async {
-        while slow.state.lock().questions < before + 12 {
+        while slow.state.lock().lookups < before + 12 {
             tokio::task::yield_now().await;
         }
         world.check("nurse", "angelica", Ok("nurse")).await;
@@ -71,49 +77,49 @@ async fn a_slow_source_delays_only_its_own_logins() {
 }
 
 #[tokio::test]
-async fn a_later_source_cannot_take_names_while_an_earlier_one_is_away() {
+async fn later_backend_cannot_claim_names_during_earlier_backend_outage() {
     let world = World::new().await;
     let [staff, shop] = world.fakes(["staff", "shop"]);
     staff.set("boss", Some("secret"));
     shop.set("boss", Some("shopping"));
-    staff.state.lock().is_away = true;
-    world.check("boss", "shopping", Err(NO_ANSWER)).await;
-    assert_has(
-        &problems(&world.sources.compare(HOST, "shop").await),
+    staff.state.lock().is_unavailable = true;
+    world.check("boss", "shopping", Err(TEMPORARY_FAILURE)).await;
+    assert_contains(
+        &problems(&world.backends.sync(HOST, "shop").await),
         "must wait until the source staff answers",
     );
-    staff.state.lock().is_away = false;
-    world.check("boss", "shopping", Err(REFUSED)).await;
-    assert!(world.people_of("shop").await.is_empty());
+    staff.state.lock().is_unavailable = false;
+    world.check("boss", "shopping", Err(NOT_AUTHORIZED)).await;
+    assert!(world.active_users("shop").await.is_empty());
 }
 
 #[tokio::test]
-async fn a_source_with_unusable_settings_keeps_its_accounts() {
+async fn misconfigured_backend_keeps_its_accounts() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     staff.set("romeo", Some("montague"));
-    world.compare("staff").await;
+    world.sync("staff").await;
     let list = format!(r#"[{{"host": "{HOST}", "name": "staff", "kind": "ldap"}}]"#);
     world
-        .sources
+        .backends
         .configure(&Values([("auth_backends.list", Value::Text(list))].into()).read());
-    world.check("romeo", PASSWORD, Err(NO_ANSWER)).await;
+    world.check("romeo", PASSWORD, Err(TEMPORARY_FAILURE)).await;
     assert_eq!(world.outage("staff"), "the setting url is missing");
 }
 
 #[tokio::test]
-async fn one_address_cannot_take_all_requests_to_a_source() {
+async fn one_ip_cannot_exhaust_backend_request_slots() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     staff.set("juliet", Some("capulet"));
-    world.compare("staff").await;
-    let (gate, before, stranger) = (staff.gate.write().await, staff.state.lock().questions, connection());
-    let guesses = join_all((0..6).map(|_| world.plain_at(&stranger, "juliet", "guess")));
+    world.sync("staff").await;
+    let (gate, before, attacker) = (staff.gate.write().await, staff.state.lock().lookups, connection());
+    let guesses = join_all((0..6).map(|_| world.plain_at(&attacker, "juliet", "guess")));
     let others = async {
         // This login takes long enough for all the guesses to arrive.
         world.check("romeo", PASSWORD, Ok("romeo")).await;
         // The extra lookup is for Romeo.
-        assert_eq!(staff.state.lock().questions, before + 4 + 1);
+        assert_eq!(staff.state.lock().lookups, before + 4 + 1);
         drop(gate);
     };
     tokio::join!(guesses, others);

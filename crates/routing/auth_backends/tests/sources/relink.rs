@@ -6,10 +6,10 @@ use serde_json::json;
 use storage::Role;
 
 use crate::{
+    fake_backend::FakeBackend,
     fake_provider::FakeProvider,
-    fake_source::FakeSource,
-    sign_on::start,
-    world::{HOST, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, problems},
+    sso::start,
+    world::{HOST, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, expect, problems},
 };
 
 fn jid(name: &str) -> Jid {
@@ -21,9 +21,9 @@ async fn role(world: &World, name: &str) -> Option<Role> {
     world.storage.administrators().role(account).await.unwrap()
 }
 
-fn set_user(source: &FakeSource, name: &str, id: &str) {
-    source.set(name, Some("secret"));
-    source.edit(name, |person| person.identity = Identity::from_id(id));
+fn set_user(backend: &FakeBackend, name: &str, id: &str) {
+    backend.set(name, Some("secret"));
+    backend.edit(name, |user| user.identity = Identity::from_id(id));
 }
 
 #[tokio::test]
@@ -47,20 +47,20 @@ async fn upgrade_links_existing_users_but_not_successors() {
     // Only an entry that exists at the first sync is treated as the former user.
     for name in ["resting", "gone"] {
         staff.set(name, None);
-        staff.edit(name, |person| person.identity = Identity::from_id(name));
-        world.compare("staff").await;
+        staff.edit(name, |user| user.identity = Identity::from_id(name));
+        world.sync("staff").await;
         set_user(&staff, name, name);
     }
     world.check("imported", "secret", Ok("imported")).await;
     world.check("resting", "secret", Ok("resting")).await;
-    world.check("gone", "secret", Err(REFUSED)).await;
+    world.check("gone", "secret", Err(NOT_AUTHORIZED)).await;
 
     set_user(&staff, "Admin@hearth.test", "3");
-    world.check("admin", "secret", Err(REFUSED)).await;
+    world.check("admin", "secret", Err(NOT_AUTHORIZED)).await;
 }
 
 #[tokio::test]
-async fn relink_accepts_one_new_identity_and_ends_old_tokens() {
+async fn relink_accepts_one_new_identity_and_revokes_old_tokens() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     set_user(&staff, "kim", "1");
@@ -69,65 +69,65 @@ async fn relink_accepts_one_new_identity_and_ends_old_tokens() {
     expect(&world.fast("kim", &token).await, Ok("kim"), "before");
 
     set_user(&staff, "kim", "2");
-    world.sources.relink("staff", &jid("kim"), None).await.unwrap();
+    world.backends.relink("staff", &jid("kim"), None).await.unwrap();
     world.check("kim", "secret", Ok("kim")).await;
-    expect(&world.fast("kim", &token).await, Err(REFUSED), "after");
+    expect(&world.fast("kim", &token).await, Err(NOT_AUTHORIZED), "after");
     set_user(&staff, "kim", "3");
-    world.check("kim", "secret", Err(REFUSED)).await;
+    world.check("kim", "secret", Err(NOT_AUTHORIZED)).await;
 }
 
 #[tokio::test]
-async fn relink_survives_a_concurrent_change_to_the_account() {
+async fn relink_survives_concurrent_account_change() {
     let (world, _provider) = start(&[("linked_backends", "local")]).await;
     world.make_owner("romeo").await;
     let romeo = jid("romeo");
 
-    let relink = |name| world.sources.relink("oidc", &romeo, Some(name));
+    let relink = |name| world.backends.relink("oidc", &romeo, Some(name));
     let results = tokio::join!(relink("romeo"), relink("Romeo"), relink("ROMEO"));
     assert_eq!(results, (Ok(()), Ok(()), Ok(())));
 }
 
 #[tokio::test]
-async fn relink_needs_the_exact_name_of_a_twin() {
+async fn relink_to_twin_requires_exact_name() {
     const TWIN: &str = "romeo@hearth.test";
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     world.make_owner("romeo").await;
     set_user(&staff, TWIN, "1");
-    world.sources.relink("staff", &jid("romeo"), None).await.unwrap_err();
+    world.backends.relink("staff", &jid("romeo"), None).await.unwrap_err();
     world.check("romeo", PASSWORD, Ok("romeo")).await;
 
-    world.sources.relink("staff", &jid("romeo"), Some(TWIN)).await.unwrap();
+    world.backends.relink("staff", &jid("romeo"), Some(TWIN)).await.unwrap();
     world.check("romeo", "secret", Ok("romeo")).await;
 }
 
 #[tokio::test]
-async fn approval_links_an_administrator_to_sso_once_and_expires() {
+async fn approval_links_administrator_to_sso_once_and_expires() {
     let (world, provider) = start(&[("linked_backends", "local")]).await;
     let sign_on = async |subject: &str, name: &str| {
-        provider.change_person(json!({"sub": subject, "preferred_username": name}));
+        provider.update_user(json!({"sub": subject, "preferred_username": name}));
         provider.sign_on(&world).await
     };
     world.make_owner("romeo").await;
-    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
-    world.skip(storage::days(8));
-    assert_eq!(world.sources.relink_all(HOST, "oidc", true).await, Ok(0));
-    assert_has(&sign_on("1", "romeo").await.unwrap_err(), "belongs to an administrator");
+    world.backends.relink("oidc", &jid("romeo"), None).await.unwrap();
+    world.advance_clock(storage::days(8));
+    assert_eq!(world.backends.relink_all(HOST, "oidc", true).await, Ok(0));
+    assert_contains(&sign_on("1", "romeo").await.unwrap_err(), "belongs to an administrator");
 
-    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
+    world.backends.relink("oidc", &jid("romeo"), None).await.unwrap();
     sign_on("2", "Romeo").await.unwrap_err();
     assert!(sign_on("1", "romeo").await.unwrap().has_role);
     sign_on("3", "romeo").await.unwrap_err();
 
     let before = world.account("romeo").await.credentials_version;
-    world.sources.relink("oidc", &jid("romeo"), None).await.unwrap();
+    world.backends.relink("oidc", &jid("romeo"), None).await.unwrap();
     let relinked = sign_on("3", "romeo").await.unwrap();
     assert!(relinked.has_role);
     assert!(relinked.account.credentials_version > before);
 }
 
 #[tokio::test]
-async fn rebuilt_directory_drops_nobody_and_can_be_relinked() {
+async fn rebuilt_directory_keeps_users_and_can_be_relinked() {
     const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
@@ -137,50 +137,50 @@ async fn rebuilt_directory_drops_nobody_and_can_be_relinked() {
         }
     };
     build(1);
-    world.compare("staff").await;
+    world.sync("staff").await;
     staff.remove("leaver");
-    world.compare("staff").await;
+    world.sync("staff").await;
 
     world.make_owner("a").await;
     build(2);
-    assert_has(&problems(&world.sources.compare(HOST, "staff").await), "--all");
-    assert_eq!(world.people_of("staff").await, NAMES);
-    world.check("a", "secret", Err(REFUSED)).await;
+    assert_contains(&problems(&world.backends.sync(HOST, "staff").await), "--all");
+    assert_eq!(world.active_users("staff").await, NAMES);
+    world.check("a", "secret", Err(NOT_AUTHORIZED)).await;
 
-    assert_eq!(world.sources.relink_all(HOST, "staff", false).await, Ok(6));
-    assert_eq!(world.compare("staff").await.people_count, 6);
+    assert_eq!(world.backends.relink_all(HOST, "staff", false).await, Ok(6));
+    assert_eq!(world.sync("staff").await.people_count, 6);
     world.check("a", "secret", Ok("a")).await;
     assert_eq!(role(&world, "a").await, Some(Role::Owner));
-    world.check("leaver", "secret", Err(REFUSED)).await;
+    world.check("leaver", "secret", Err(NOT_AUTHORIZED)).await;
 
-    assert_eq!(world.sources.relink_all(HOST, "staff", true).await, Ok(7));
+    assert_eq!(world.backends.relink_all(HOST, "staff", true).await, Ok(7));
     world.check("leaver", "secret", Ok("leaver")).await;
 }
 
 #[tokio::test]
-async fn missing_ids_admit_nobody_and_drop_nobody() {
+async fn missing_ids_fail_logins_without_deprovisioning() {
     let world = World::new().await;
     let [staff] = world.fakes(["staff"]);
     set_user(&staff, "kim", "1");
     world.check("kim", "secret", Ok("kim")).await;
 
     set_user(&staff, "kim", "");
-    world.check("kim", "secret", Err(NO_ANSWER)).await;
-    assert_has(
-        &problems(&world.sources.compare(HOST, "staff").await),
+    world.check("kim", "secret", Err(TEMPORARY_FAILURE)).await;
+    assert_contains(
+        &problems(&world.backends.sync(HOST, "staff").await),
         "no longer sends user IDs",
     );
-    assert_eq!(world.people_of("staff").await, ["kim"]);
+    assert_eq!(world.active_users("staff").await, ["kim"]);
 }
 
 #[tokio::test]
-async fn reconfirmation_takes_no_role_from_another_subject() {
+async fn revalidation_ignores_role_from_different_subject() {
     let (world, provider) = start(&[("readers", "audit")]).await;
     let juliet = provider.sign_on(&world).await.unwrap().account.id;
-    provider.change_person(json!({"sub": "id-2", "groups": ["audit"]}));
-    world.compare("oidc").await;
+    provider.update_user(json!({"sub": "id-2", "groups": ["audit"]}));
+    world.sync("oidc").await;
     assert_eq!(world.storage.administrators().role(juliet).await.unwrap(), None);
-    assert!(world.people_of("oidc").await.is_empty());
+    assert!(world.active_users("oidc").await.is_empty());
 }
 
 #[tokio::test]
@@ -194,24 +194,24 @@ async fn trusted_names_relax_spelling_but_not_identity_or_roles() {
         ("romeo", false),
         ("boss", false),
     ] {
-        provider.change_person(json!({"sub": name, "preferred_username": name}));
+        provider.update_user(json!({"sub": name, "preferred_username": name}));
         assert_eq!(provider.sign_on(&world).await.is_ok(), is_accepted, "{name}");
     }
 }
 
 #[tokio::test]
-async fn last_owner_returns_with_the_role_only_under_a_stable_id() {
+async fn returning_last_owner_keeps_role_only_with_stable_id() {
     for (id, expected) in [("1", Some(Role::Owner)), ("", None)] {
         let world = World::new().await;
         let [staff] = world.fakes(["staff"]);
         set_user(&staff, "kim", id);
         set_user(&staff, "lee", "2");
-        world.compare("staff").await;
+        world.sync("staff").await;
         world.make_owner("kim").await;
 
         staff.remove("kim");
-        world.compare("staff").await;
-        assert_eq!(world.people_of("staff").await, ["lee"]);
+        world.sync("staff").await;
+        assert_eq!(world.active_users("staff").await, ["lee"]);
 
         set_user(&staff, "kim", id);
         world.check("kim", "secret", Ok("kim")).await;
@@ -220,7 +220,7 @@ async fn last_owner_returns_with_the_role_only_under_a_stable_id() {
 }
 
 #[tokio::test]
-async fn expired_refresh_token_suspends_a_manually_granted_role() {
+async fn expired_refresh_token_suspends_manually_granted_role() {
     let (world, provider) = start(&[]).await;
     provider.sign_on(&world).await.unwrap();
     world.make_owner("juliet").await;
@@ -230,8 +230,8 @@ async fn expired_refresh_token_suspends_a_manually_granted_role() {
     assert!(!administrators.is_last_owner(romeo).await.unwrap());
 
     provider.state.lock().refresh = Some(100);
-    world.compare("oidc").await;
-    assert!(world.people_of("oidc").await.is_empty());
+    world.sync("oidc").await;
+    assert!(world.active_users("oidc").await.is_empty());
     assert!(administrators.is_last_owner(romeo).await.unwrap());
 
     assert!(provider.sign_on(&world).await.unwrap().has_role);
@@ -246,12 +246,12 @@ async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
 
     let new = FakeProvider::start().await;
     world.configure(&[new.oidc(&[])]);
-    assert_has(
-        &problems(&world.sources.compare(HOST, "oidc").await),
+    assert_contains(
+        &problems(&world.backends.sync(HOST, "oidc").await),
         "a refresh token cannot be read",
     );
-    assert_has(&new.sign_on(&world).await.unwrap_err(), "belongs to an administrator");
+    assert_contains(&new.sign_on(&world).await.unwrap_err(), "belongs to an administrator");
 
-    world.sources.relink("oidc", &jid("juliet"), None).await.unwrap();
+    world.backends.relink("oidc", &jid("juliet"), None).await.unwrap();
     assert!(new.sign_on(&world).await.unwrap().has_role);
 }

@@ -1,11 +1,12 @@
 //! The SQL backend on SQLite, PostgreSQL and MariaDB.
 
-use auth_backends::SourceConfig;
+use auth_backends::BackendConfig;
 use testkit::databases::{Kind, TestDatabase, fresh};
 use tokio::net::TcpListener;
 
 use crate::world::{
-    HOST, MALFORMED, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, expect, left_out, problems, source,
+    HOST, MALFORMED, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, backend_config, expect,
+    problems, skip_reason,
 };
 
 /// A bcrypt hash of [`SECRET`].
@@ -81,8 +82,8 @@ impl Shop {
         shop
     }
 
-    fn config(&self, more: &[(&str, &str)]) -> [SourceConfig; 2] {
-        let own = [
+    fn config(&self, overrides: &[(&str, &str)]) -> [BackendConfig; 2] {
+        let defaults = [
             ("url", self.database.url()),
             (
                 "password_query",
@@ -95,7 +96,10 @@ impl Shop {
             ),
             ("groups_query", "SELECT team FROM teams WHERE name = ? AND team <> '?'"),
         ];
-        [SourceConfig::local(HOST), source("sql", &[&own, more].concat())]
+        [
+            BackendConfig::local(HOST),
+            backend_config("sql", &[&defaults, overrides].concat()),
+        ]
     }
 }
 
@@ -103,13 +107,13 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
     let world = &shop.world;
     let ann = world.plain("Ann", SECRET).await.unwrap();
     let card = world.vcard("ann").await;
-    assert_has(&card, "<FN>Ann Archer</FN>");
-    assert_has(&card, "ann@shop.example");
+    assert_contains(&card, "<FN>Ann Archer</FN>");
+    assert_contains(&card, "ann@shop.example");
     assert_eq!(world.groups_of("ann").await, ["sales", "staff"]);
 
-    let report = world.compare("sql").await;
+    let report = world.sync("sql").await;
     assert_eq!(
-        world.people_of("sql").await,
+        world.active_users("sql").await,
         ["ann", "damaged", r"o\27brien", "unset", "zoë"]
     );
     assert_eq!(report.groups, ["sales (1)", "staff (2)"]);
@@ -118,19 +122,19 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
         ("banned", "disabled"),
         ("romeo", "the source local"),
     ] {
-        assert_has(&left_out(&report, name), why);
+        assert_contains(&skip_reason(&report, name), why);
     }
     world.check("o'brien", SECRET, Ok(r"o\27brien")).await;
     world.check("zoë", SECRET, Ok("zoë")).await;
 
     let wrong = shop.config(&[("password_query", "SELECT hash FROM users WHERE mail = ?")]);
-    let report = world.sources.test(&wrong, "sql", "", None).await;
-    assert_has(&left_out(&report, "ann"), "password_query does not find");
-    assert_has(&problems(&report), "the source lists nobody who may log in");
+    let report = world.backends.test(&wrong, "sql", "", None).await;
+    assert_contains(&skip_reason(&report, "ann"), "password_query does not find");
+    assert_contains(&problems(&report), "the source lists nobody who may log in");
 
     let wrong = shop.config(&[("password_query", "SELECT name, hash FROM users WHERE name = ?")]);
-    assert_has(
-        &problems(&world.sources.test(&wrong, "sql", "", None).await),
+    assert_contains(
+        &problems(&world.backends.test(&wrong, "sql", "", None).await),
         "it is in the first column",
     );
 
@@ -142,38 +146,41 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
         HASH.replace("$2a$", "$2y$")
     );
     shop.database.execute(&changes).await.unwrap();
-    assert_eq!(world.compare("sql").await.groups, ["staff (1)"]);
-    assert_eq!(world.people_of("sql").await, ["ann", "damaged", "unset"]);
+    assert_eq!(world.sync("sql").await.groups, ["staff (1)"]);
+    assert_eq!(world.active_users("sql").await, ["ann", "damaged", "unset"]);
     assert_eq!(world.groups_of("ann").await, ["staff"]);
-    expect(&world.fast("ann", &token).await, Err(REFUSED), "other hash");
+    expect(&world.fast("ann", &token).await, Err(NOT_AUTHORIZED), "other hash");
 }
 
 async fn invalid_credentials_are_rejected(shop: Shop) {
-    let (world, nobody) = (&shop.world, "this name was not found in the source");
-    for (name, password, condition, for_operator) in [
-        ("ann", "wrong", REFUSED, "wrong password"),
+    let (world, not_found) = (&shop.world, "this name was not found in the source");
+    for (name, password, condition, admin_error) in [
+        ("ann", "wrong", NOT_AUTHORIZED, "wrong password"),
         ("ann", "", MALFORMED, "wrong password"),
-        ("ann", HASH, REFUSED, "wrong password"),
-        ("ann", "' OR '1'='1", REFUSED, "wrong password"),
-        ("ann' --", SECRET, REFUSED, nobody),
-        ("x' OR name = 'ann", SECRET, REFUSED, nobody),
-        (r"x\' OR 1=1 LIMIT 1 #", SECRET, REFUSED, nobody),
-        ("x'; DROP TABLE users; --", SECRET, REFUSED, nobody),
-        ("a%", SECRET, REFUSED, nobody),
-        ("änn", SECRET, REFUSED, nobody),
-        ("zoe", SECRET, REFUSED, nobody),
-        ("ann ", SECRET, REFUSED, "cannot be used in a chat address"),
-        ("banned", SECRET, REFUSED, "disabled"),
-        ("unset", "null", REFUSED, "wrong password"),
-        ("romeo", SECRET, REFUSED, "belongs to the source local"),
-        ("twin", SECRET, NO_ANSWER, "several entries"),
-        ("damaged", "secret", NO_ANSWER, "password_type is correct"),
+        ("ann", HASH, NOT_AUTHORIZED, "wrong password"),
+        ("ann", "' OR '1'='1", NOT_AUTHORIZED, "wrong password"),
+        ("ann' --", SECRET, NOT_AUTHORIZED, not_found),
+        ("x' OR name = 'ann", SECRET, NOT_AUTHORIZED, not_found),
+        (r"x\' OR 1=1 LIMIT 1 #", SECRET, NOT_AUTHORIZED, not_found),
+        ("x'; DROP TABLE users; --", SECRET, NOT_AUTHORIZED, not_found),
+        ("a%", SECRET, NOT_AUTHORIZED, not_found),
+        ("änn", SECRET, NOT_AUTHORIZED, not_found),
+        ("zoe", SECRET, NOT_AUTHORIZED, not_found),
+        ("ann ", SECRET, NOT_AUTHORIZED, "cannot be used in a chat address"),
+        ("banned", SECRET, NOT_AUTHORIZED, "disabled"),
+        ("unset", "null", NOT_AUTHORIZED, "wrong password"),
+        ("romeo", SECRET, NOT_AUTHORIZED, "belongs to the source local"),
+        ("twin", SECRET, TEMPORARY_FAILURE, "several entries"),
+        ("damaged", "secret", TEMPORARY_FAILURE, "password_type is correct"),
     ] {
         world.check(name, password, Err(condition)).await;
-        let report = world.sources.test(&shop.config(&[]), "sql", name, Some(password)).await;
-        assert_has(&problems(&report), for_operator);
+        let report = world
+            .backends
+            .test(&shop.config(&[]), "sql", name, Some(password))
+            .await;
+        assert_contains(&problems(&report), admin_error);
     }
-    assert!(world.people_of("sql").await.is_empty());
+    assert!(world.active_users("sql").await.is_empty());
     assert_eq!(world.outage("sql"), "");
     world.check("ann", SECRET, Ok("ann")).await;
 }
@@ -201,8 +208,8 @@ async fn faulty_queries_fail_login(shop: Shop) {
     ] {
         shop.world
             .configure(&shop.config(&[("password_query", &query), ("timeout_secs", timeout)]));
-        expect(&shop.world.plain("ann", SECRET).await, Err(NO_ANSWER), &query);
-        assert_has(&shop.world.outage("sql"), error);
+        expect(&shop.world.plain("ann", SECRET).await, Err(TEMPORARY_FAILURE), &query);
+        assert_contains(&shop.world.outage("sql"), error);
         shop.world.check("romeo", PASSWORD, Ok("romeo")).await;
     }
     shop.world.configure(&shop.config(&[]));
@@ -210,7 +217,7 @@ async fn faulty_queries_fail_login(shop: Shop) {
 }
 
 #[tokio::test]
-async fn a_server_that_is_no_database_logs_nobody_in() {
+async fn non_database_server_fails_login() {
     use tokio::io::AsyncWriteExt;
     let (world, listener) = (World::new().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
     let address = listener.local_addr().unwrap();
@@ -226,14 +233,14 @@ async fn a_server_that_is_no_database_logs_nobody_in() {
         format!("postgres://me@{address}/shop"),
         format!("mysql://me@{address}/shop"),
     ] {
-        world.configure(&[source("sql", &[("url", &url), ("password_query", "SELECT ?")])]);
-        world.check("ann", SECRET, Err(NO_ANSWER)).await;
+        world.configure(&[backend_config("sql", &[("url", &url), ("password_query", "SELECT ?")])]);
+        world.check("ann", SECRET, Err(TEMPORARY_FAILURE)).await;
         assert_ne!(world.outage("sql"), "");
     }
 }
 
 #[tokio::test]
-async fn dangerous_settings_are_refused() {
+async fn dangerous_settings_are_rejected() {
     let world = World::new().await;
     for (url, query, error) in [
         ("sqlite:shop.db", "SELECT hash FROM users", "needs an unquoted ?"),
@@ -245,9 +252,9 @@ async fn dangerous_settings_are_refused() {
         ("postgres://me:hush@db/shop", "SELECT ?", "without a password"),
     ] {
         let checked = world
-            .sources
-            .check(&source("sql", &[("url", url), ("password_query", query)]));
-        assert_has(&checked.unwrap_err().to_string(), error);
+            .backends
+            .check(&backend_config("sql", &[("url", url), ("password_query", query)]));
+        assert_contains(&checked.unwrap_err().to_string(), error);
     }
 }
 
@@ -264,39 +271,39 @@ async fn sqlite_queries_cannot_write_or_attach_files() {
         format!("ATTACH '{file}' AS other; SELECT name FROM other.users"),
     ] {
         let config = shop.config(&[("users_query", &query)]);
-        let report = shop.world.sources.test(&config, "sql", "", None).await;
+        let report = shop.world.backends.test(&config, "sql", "", None).await;
         assert!(!std::path::Path::new(&copy).exists(), "{query}");
-        assert_has(&problems(&report), "ATTACH, VACUUM or PRAGMA");
+        assert_contains(&problems(&report), "ATTACH, VACUUM or PRAGMA");
     }
 }
 
 #[tokio::test]
-async fn backend_cannot_read_a_hearth_sqlite_database() {
+async fn backend_cannot_read_hearth_sqlite_database() {
     let shop = Shop::new(Kind::Sqlite).await;
     let own = testkit::databases::migrated(Kind::Sqlite).await.unwrap();
     let _storage = storage::Storage::open(&storage::Options::new(own.url())).await.unwrap();
     shop.world.check("ann", SECRET, Ok("ann")).await;
 
     let config = shop.config(&[("url", own.url()), ("users_query", "SELECT localpart FROM accounts")]);
-    let report = shop.world.sources.test(&config, "sql", "", None).await;
-    assert_has(&problems(&report), "is a Hearth database");
+    let report = shop.world.backends.test(&config, "sql", "", None).await;
+    assert_contains(&problems(&report), "is a Hearth database");
 }
 
 #[tokio::test]
 async fn existing_backend_keeps_its_unlisted_file() {
     let world = World::new().await;
-    let config = |url, query| source("sql", &[("url", url), ("password_query", query)]);
+    let config = |url, query| backend_config("sql", &[("url", url), ("password_query", query)]);
     let before = config("sqlite:/srv/old.db", "SELECT ?");
     let is_allowed = |url| {
         world
-            .sources
+            .backends
             .check_change(&before, &config(url, "SELECT lower(?)"))
             .is_ok()
     };
     assert!(is_allowed("sqlite:/srv/old.db"));
     assert!(!is_allowed("sqlite:/srv/new.db"));
 
-    world.sources.allow_sqlite_files(&["/srv/new.db".into()]);
+    world.backends.allow_sqlite_files(&["/srv/new.db".into()]);
     assert!(is_allowed("sqlite:/srv/new.db"));
     assert!(!is_allowed("sqlite:/srv/new.db/../other.db"));
 }

@@ -1,13 +1,13 @@
 //! The number of SQL statements per login through an authentication backend.
 
-use auth_backends::SourceConfig;
+use auth_backends::BackendConfig;
 use serde_json::json;
 use storage::{Clock as _, SystemClock};
 
 use crate::{
     fake_provider::FakeProvider,
     fake_web::FakeWeb,
-    world::{HOST, World, source},
+    world::{HOST, World, backend_config},
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +32,7 @@ async fn count_statements(method: Method, earlier: usize) -> u64 {
     })
     .await;
     let backend = match method {
-        Method::Password => source("http", &[("url", web.url.as_str())]),
+        Method::Password => backend_config("http", &[("url", web.url.as_str())]),
         Method::BearerToken => provider.jwt(&[]),
         Method::SingleSignOn => provider.oidc(&[]),
         Method::SharedSingleSignOn => {
@@ -40,7 +40,7 @@ async fn count_statements(method: Method, earlier: usize) -> u64 {
             provider.oidc(&[("linked_backends", "local")])
         }
     };
-    world.configure(&[SourceConfig::local(HOST), backend]);
+    world.configure(&[BackendConfig::local(HOST), backend]);
     let log_in = async || match method {
         Method::Password => world.check("juliet", "secret", Ok("juliet")).await,
         Method::BearerToken => _ = world.bearer("", &provider.token("juliet", json!({}))).await.unwrap(),

@@ -1,18 +1,21 @@
 //! JWT bearer tokens, sent as a password or via OAUTHBEARER (XEP-0493).
 
-use auth_backends::SourceConfig;
+use auth_backends::BackendConfig;
 use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::{
     fake_provider::{BAD_TOKENS, DISCOVERY, FakeProvider, Forge, Key, hmac_token, with},
     fake_web::{FAULTS, Fault},
-    world::{HOST, MALFORMED, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, connection, expect, problems},
+    world::{
+        HOST, MALFORMED, NOT_AUTHORIZED, PASSWORD, TEMPORARY_FAILURE, World, assert_contains, connection, expect,
+        problems,
+    },
 };
 
 async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
     let (world, issuer) = (World::new().await, FakeProvider::start().await);
-    world.configure(&[SourceConfig::local(HOST), issuer.jwt(settings)]);
+    world.configure(&[BackendConfig::local(HOST), issuer.jwt(settings)]);
     (world, issuer)
 }
 
@@ -21,17 +24,17 @@ async fn check(world: &World, name: &str, token: &str, expected: Result<&str, &s
     let (plain, bearer) = tokio::join!(world.plain(name, token), world.bearer("", token));
     for outcome in [plain, bearer] {
         expect(&outcome, expected, case);
-        expect(&outcome, expected.map_err(|_| REFUSED), case);
+        expect(&outcome, expected.map_err(|_| NOT_AUTHORIZED), case);
     }
 }
 
 #[tokio::test]
-async fn a_token_creates_the_account_and_opens_only_the_chat() {
+async fn token_creates_account_and_grants_only_chat_access() {
     let (world, issuer) = start(&[("groups_claim", "groups")]).await;
     assert_eq!(world.mechanisms(), ["PLAIN", "OAUTHBEARER"]);
     let token = issuer.token("Juliet", json!({"name": "Juliet Capulet", "groups": ["/verona"]}));
     check(&world, "juliet", &token, Ok("juliet"), "first login").await;
-    assert_has(&world.vcard("juliet").await, "<FN>Juliet Capulet</FN>");
+    assert_contains(&world.vcard("juliet").await, "<FN>Juliet Capulet</FN>");
     assert_eq!(world.groups_of("juliet").await, ["verona"]);
 
     let login = world.bearer(&format!("juliet@{HOST}"), &token).await.unwrap();
@@ -53,7 +56,7 @@ async fn a_token_creates_the_account_and_opens_only_the_chat() {
 }
 
 #[tokio::test]
-async fn bad_tokens_log_nobody_in() {
+async fn invalid_tokens_are_rejected() {
     const ONLY_FOR_CHAT: &[(&str, Forge, &str)] = &[
         (
             "no name",
@@ -104,7 +107,14 @@ async fn bad_tokens_log_nobody_in() {
         "name owned by another backend",
     )
     .await;
-    check(&world, "x", &token(" romeo"), Err(REFUSED), "space before a name").await;
+    check(
+        &world,
+        "x",
+        &token(" romeo"),
+        Err(NOT_AUTHORIZED),
+        "space before a name",
+    )
+    .await;
     world
         .check("romeo", &token("juliet"), Err("the token is for another account"))
         .await;
@@ -113,7 +123,7 @@ async fn bad_tokens_log_nobody_in() {
         expect(&world.bearer("", garbage).await, Err("not from an issuer"), garbage);
     }
     expect(&world.bearer("", &"x".repeat(10_000)).await, Err(MALFORMED), "huge");
-    assert!(world.people_of("jwt").await.is_empty());
+    assert!(world.active_users("jwt").await.is_empty());
 
     expect(
         &world.bearer(&format!("romeo@{HOST}"), &token("juliet")).await,
@@ -121,41 +131,41 @@ async fn bad_tokens_log_nobody_in() {
         "authzid",
     );
     check(&world, "juliet", &token("juliet"), Ok("juliet"), "correct").await;
-    world.check("juliet", PASSWORD, Err(REFUSED)).await;
+    world.check("juliet", PASSWORD, Err(NOT_AUTHORIZED)).await;
 }
 
 #[tokio::test]
-async fn a_client_without_a_token_learns_where_to_get_one() {
+async fn error_challenge_includes_discovery_url() {
     let (world, issuer) = start(&[]).await;
-    let refusal = world.bearer("", "").await.unwrap_err();
-    assert_has(&refusal, r#""status":"invalid_token""#);
-    assert_has(
-        &refusal,
+    let rejection = world.bearer("", "").await.unwrap_err();
+    assert_contains(&rejection, r#""status":"invalid_token""#);
+    assert_contains(
+        &rejection,
         &format!(r#""openid-configuration":"{}{DISCOVERY}""#, issuer.web.url),
     );
 }
 
 #[tokio::test]
-async fn bad_answers_of_the_issuer_log_nobody_in() {
+async fn faulty_issuer_responses_fail_login() {
     let (world, issuer) = start(&[]).await;
     for path in [DISCOVERY, "/keys"] {
         for (fault, error) in FAULTS {
             world.configure(&[issuer.jwt(&[fault.timeout()])]);
             issuer.web.set_fault(path, Some(fault));
             let login = world.bearer("", &issuer.token("juliet", json!({}))).await;
-            expect(&login, Err(NO_ANSWER), &format!("{fault:?} at {path}"));
-            assert_has(&world.outage("jwt"), error);
+            expect(&login, Err(TEMPORARY_FAILURE), &format!("{fault:?} at {path}"));
+            assert_contains(&world.outage("jwt"), error);
         }
     }
     issuer.web.set_fault("", None);
     let other_name = issuer.jwt(&[("issuer", &format!("{}/", issuer.web.url))]);
-    let report = world.sources.test(&[other_name], "jwt", "", None).await;
-    assert_has(&problems(&report), "the issuer identifies itself");
-    assert!(world.people_of("jwt").await.is_empty());
+    let report = world.backends.test(&[other_name], "jwt", "", None).await;
+    assert_contains(&problems(&report), "the issuer identifies itself");
+    assert!(world.active_users("jwt").await.is_empty());
 }
 
 #[tokio::test]
-async fn a_new_key_works_at_once_and_a_withdrawn_one_ends() {
+async fn new_key_works_immediately_and_withdrawn_key_is_dropped() {
     let (world, issuer) = start(&[]).await;
     let (old, next) = (issuer.token("juliet", json!({})), Key::new("second"));
     let new = next.sign(&issuer.claims("juliet"));
@@ -165,19 +175,19 @@ async fn a_new_key_works_at_once_and_a_withdrawn_one_ends() {
     world.check("juliet", &old, Ok("juliet")).await;
 
     issuer.state.lock().keys = vec![next.public()];
-    world.compare("jwt").await;
+    world.sync("jwt").await;
     world.check("juliet", &old, Err("not signed by its issuer")).await;
 
     issuer.web.set_fault(DISCOVERY, Some(Fault::Closed));
-    assert_has(
-        &problems(&world.sources.compare(HOST, "jwt").await),
+    assert_contains(
+        &problems(&world.backends.sync(HOST, "jwt").await),
         "no complete response",
     );
     world.check("juliet", &new, Ok("juliet")).await;
 }
 
 #[tokio::test]
-async fn a_shared_secret_needs_no_server() {
+async fn shared_secret_needs_no_http_requests() {
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
     let (world, issuer) = start(&[("secret", SECRET)]).await;
     let claims = issuer.claims("juliet");
@@ -190,11 +200,11 @@ async fn a_shared_secret_needs_no_server() {
         check(&world, "juliet", &token, expected, case).await;
     }
     assert!(issuer.web.requests.lock().is_empty());
-    assert!(world.sources.check(&issuer.jwt(&[("secret", "short")])).is_err());
+    assert!(world.backends.check(&issuer.jwt(&[("secret", "short")])).is_err());
 }
 
 #[tokio::test]
-async fn an_email_address_is_a_name_only_if_it_is_verified_and_stays_with_its_person() {
+async fn email_name_claim_must_be_verified_and_is_bound_to_subject() {
     let (world, issuer) = start(&[("name_claim", "email"), ("strip_domains", "corp.example")]).await;
     for (subject, email, is_verified, name, expected) in [
         ("1", "kim@corp.example", false, "kim", Err("has not verified")),
@@ -220,7 +230,7 @@ async fn an_email_address_is_a_name_only_if_it_is_verified_and_stays_with_its_pe
 }
 
 #[tokio::test]
-async fn two_subjects_never_share_an_account() {
+async fn distinct_subjects_never_share_account() {
     let (world, provider) = start(&[]).await;
     check(&world, "kim", &provider.token("kim", json!({})), Ok("kim"), "first").await;
     for subject in ["KIM", "ｋｉｍ", "kim@hearth.test"] {

@@ -11,10 +11,10 @@ use std::{
 };
 
 use auth::{
-    Authenticated, Authenticator, ConnectionInfo, LoginKind, PepperReply, Step, SystemRandom, TokenPepper,
+    Authenticated, Authenticator, ConnectionInfo, LoginKind, PepperFuture, Step, SystemRandom, TokenPepper,
     TokenRequest, TokenUse,
 };
-use auth_backends::{SourceConfig, SourceReport, Sources};
+use auth_backends::{BackendConfig, BackendRegistry, SourceReport};
 use base::settings::{Value, Values};
 use cluster::secrets::{KeyFile, KeyPepper, Sealing};
 use protocol::sasl::{hashed_token, scram};
@@ -23,8 +23,8 @@ use testkit::server::Server;
 
 pub(crate) use testkit::server::{HOST, PASSWORD};
 
-pub(crate) const REFUSED: &str = "not-authorized";
-pub(crate) const NO_ANSWER: &str = "temporary-auth-failure";
+pub(crate) const NOT_AUTHORIZED: &str = "not-authorized";
+pub(crate) const TEMPORARY_FAILURE: &str = "temporary-auth-failure";
 pub(crate) const DISABLED: &str = "account-disabled";
 pub(crate) const MALFORMED: &str = "malformed-request";
 
@@ -36,7 +36,7 @@ pub(crate) type Outcome = Result<Authenticated, String>;
 
 pub(crate) struct World {
     pub(crate) authenticator: Authenticator,
-    pub(crate) sources: Arc<Sources>,
+    pub(crate) backends: Arc<BackendRegistry>,
     pub(crate) storage: Storage,
     pub(crate) host: HostId,
     clock: Arc<ShiftedClock>,
@@ -74,26 +74,26 @@ impl World {
             clock.clone(),
             Arc::new(SystemRandom),
         );
-        Self::over(authenticator.await.unwrap(), storage, clock).await
+        Self::from_parts(authenticator.await.unwrap(), storage, clock).await
     }
 
     /// Creates a fixture with a running server for clients to connect to. Its clock cannot be advanced.
     pub(crate) async fn with_server() -> (Self, Server) {
         let server = Server::start().await;
         let storage = server.router.storage().clone();
-        let world = Self::over(server.authenticator.clone(), storage, Arc::default()).await;
-        world.sources.connect(&server.router);
+        let world = Self::from_parts(server.authenticator.clone(), storage, Arc::default()).await;
+        world.backends.connect(&server.router);
         (world, server)
     }
 
-    async fn over(authenticator: Authenticator, storage: Storage, clock: Arc<ShiftedClock>) -> Self {
+    async fn from_parts(authenticator: Authenticator, storage: Storage, clock: Arc<ShiftedClock>) -> Self {
         let no_tls = Arc::new(|| Err("no trusted CAs".to_owned()));
-        let sources = Sources::new(storage.clone(), sealing(&storage), no_tls, "node".to_owned());
-        authenticator.use_sources(sources.clone());
+        let backends = BackendRegistry::new(storage.clone(), sealing(&storage), no_tls, "node".to_owned());
+        authenticator.set_backends(backends.clone());
         let world = Self {
             host: storage.hosts().find(HOST).await.unwrap().unwrap(),
             authenticator,
-            sources,
+            backends,
             storage,
             clock,
         };
@@ -102,17 +102,17 @@ impl World {
     }
 
     /// Replaces all backends with fresh instances from `list`. Local accounts come last unless listed explicitly.
-    pub(crate) fn configure(&self, list: &[SourceConfig]) {
-        for source in list {
-            assert_eq!(self.sources.check(source), Ok(()));
+    pub(crate) fn configure(&self, list: &[BackendConfig]) {
+        for backend in list {
+            assert_eq!(self.backends.check(backend), Ok(()));
         }
         let list = Value::Text(serde_json::to_string(list).unwrap());
-        self.sources.configure(&auth_backends::Settings::default());
-        self.sources
+        self.backends.configure(&auth_backends::Settings::default());
+        self.backends
             .configure(&Values([("auth_backends.list", list)].into()).read());
     }
 
-    pub(crate) fn skip(&self, time: Duration) {
+    pub(crate) fn advance_clock(&self, time: Duration) {
         self.clock
             .0
             .fetch_add(time.as_micros().try_into().unwrap(), Ordering::Relaxed);
@@ -120,7 +120,7 @@ impl World {
 
     /// Adds a local account with [`PASSWORD`].
     pub(crate) async fn add_account(&self, name: &str) {
-        let keys = self.authenticator.make_credentials(PASSWORD).await.unwrap();
+        let keys = self.authenticator.derive_credentials(PASSWORD).await.unwrap();
         self.storage
             .accounts()
             .create(self.host, name, &keys)
@@ -139,20 +139,15 @@ impl World {
     }
 
     /// Returns the localparts of a backend's active accounts.
-    pub(crate) async fn people_of(&self, source: &str) -> Vec<String> {
-        let all = self
-            .storage
-            .accounts()
-            .for_comparison(self.host, "", 1000)
-            .await
-            .unwrap();
+    pub(crate) async fn active_users(&self, backend: &str) -> Vec<String> {
+        let all = self.storage.accounts().for_sync(self.host, "", 1000).await.unwrap();
         let accounts = all.into_iter().map(|it| it.account);
-        let own = accounts.filter(|it| it.link.source.as_deref() == Some(source) && it.link.left_at.is_none());
-        own.map(|it| it.localpart).collect()
+        let active = accounts.filter(|it| it.link.source.as_deref() == Some(backend) && it.link.left_at.is_none());
+        active.map(|it| it.localpart).collect()
     }
 
     pub(crate) async fn groups_of(&self, name: &str) -> Vec<String> {
-        let groups = self.storage.groups().of_account(self.account(name).await.id).await;
+        let groups = self.storage.groups().memberships(self.account(name).await.id).await;
         groups.unwrap().into_iter().map(|it| it.group).collect()
     }
 
@@ -162,15 +157,15 @@ impl World {
     }
 
     /// Runs a sync and asserts that it reports no problems.
-    pub(crate) async fn compare(&self, source: &str) -> SourceReport {
-        let report = self.sources.compare(HOST, source).await;
+    pub(crate) async fn sync(&self, backend: &str) -> SourceReport {
+        let report = self.backends.sync(HOST, backend).await;
         assert_eq!(problems(&report), "");
         report
     }
 
     /// Returns a backend's outage error, or an empty string if it is healthy.
-    pub(crate) fn outage(&self, source: &str) -> String {
-        self.sources.outage(HOST, source).unwrap_or_default().to_string()
+    pub(crate) fn outage(&self, backend: &str) -> String {
+        self.backends.outage(HOST, backend).unwrap_or_default().to_string()
     }
 
     pub(crate) async fn plain(&self, name: &str, password: &str) -> Outcome {
@@ -224,7 +219,7 @@ impl World {
             return outcome(step);
         };
         let (last, signature) = client
-            .answer(std::str::from_utf8(&challenge).unwrap(), password)
+            .respond(std::str::from_utf8(&challenge).unwrap(), password)
             .unwrap();
         let login = outcome(exchange.respond(last.as_bytes()).await)?;
         assert_eq!(login.additional_data, Some(signature.into_bytes()));
@@ -269,9 +264,9 @@ fn sealing(storage: &Storage) -> Sealing {
 }
 
 /// Builds a configuration for a backend named after its kind. The timeout defaults to the maximum.
-pub(crate) fn source(kind: &str, settings: &[(&str, &str)]) -> SourceConfig {
+pub(crate) fn backend_config(kind: &str, settings: &[(&str, &str)]) -> BackendConfig {
     let settings = [("timeout_secs", "15")].iter().chain(settings);
-    SourceConfig {
+    BackendConfig {
         host: HOST.to_owned(),
         name: kind.to_owned(),
         kind: kind.to_owned(),
@@ -321,7 +316,7 @@ pub(crate) fn expect(outcome: &Outcome, expected: Result<&str, &str>, case: &str
 }
 
 #[track_caller]
-pub(crate) fn assert_has(text: &str, part: &str) {
+pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
 }
 
@@ -335,7 +330,7 @@ pub(crate) fn problems(report: &SourceReport) -> String {
 }
 
 /// Returns the reason the report gives for skipping `name`.
-pub(crate) fn left_out(report: &SourceReport, name: &str) -> String {
+pub(crate) fn skip_reason(report: &SourceReport, name: &str) -> String {
     let entry = report.left_out.iter().find(|entry| entry.name == name);
     entry
         .unwrap_or_else(|| panic!("{name} was not skipped: {report:?}"))
@@ -351,7 +346,7 @@ impl TokenPepper for LoginPepper {
         self.0.is_available()
     }
 
-    fn get(&self) -> PepperReply<'_> {
+    fn get(&self) -> PepperFuture<'_> {
         self.0.get()
     }
 }

@@ -11,14 +11,14 @@ use stream::{ConnectionError, random_id};
 use super::{LoginStep, Negotiation, Step, not_authorized};
 use crate::{
     bound_stream::BoundStream,
-    resume::{ResumeError, Resumed, outdated_login, take_over, unacked},
+    resume::{ResumeError, Resumed, outdated_login, resume_stream, unacked},
 };
 
 impl Negotiation {
     /// Handles the first stanza of an authenticated client, which must bind a resource.
     pub(super) async fn bind(&mut self, request: &Stanza) -> Result<Step, ConnectionError> {
         if request.kind != Kind::Iq(IqType::Set) {
-        return Err(not_authorized());
+            return Err(not_authorized());
         }
         let bind = request.find("bind", ns::BIND).ok_or_else(not_authorized)?;
         let resource = bind.to_element().find("resource", ns::BIND).map(Element::own_text);
@@ -26,13 +26,13 @@ impl Negotiation {
         match self.bind_resource(resource.as_deref(), false).await? {
             Ok(session) => {
                 let jid = Element::new("jid", ns::BIND).text(session.jid.as_str());
-                let answer = request.result(Some(&Element::new("bind", ns::BIND).child(jid)));
-                self.connection().write_stanza(&answer);
+                let response = request.result(Some(&Element::new("bind", ns::BIND).child(jid)));
+                self.connection().write_stanza(&response);
                 let bound = BoundStream::new(&self.server, session);
-                Ok(self.bound(bound))
+                Ok(self.complete(bound))
             }
             Err(error) => {
-                self.connection().refuse(request, &error);
+                self.connection().reject(request, &error);
                 Ok(Step::Continue)
             }
         }
@@ -82,7 +82,7 @@ impl Negotiation {
         };
         let policy = self.settings.conflict_policy;
         let binding = self.server.router.bind(&account, full, client, policy);
-        match self.in_turn(LoginStep::Bind, binding).await {
+        match self.with_admission(LoginStep::Bind, binding).await {
             Err(error) if error.condition == Condition::NotAuthorized => Err(outdated_login().into()),
             Ok(session) if requested.is_none() => {
                 session.set_flag(router::UNGUESSABLE_RESOURCE);
@@ -111,8 +111,8 @@ impl Negotiation {
             software: self.user_agent.software.clone(),
             // A device with its own password keeps its user-assigned name.
             device: match authenticated.device {
-            Some(_) => None,
-            None => self.user_agent.device.clone(),
+                Some(_) => None,
+                None => self.user_agent.device.clone(),
             },
             bound_at: SystemClock.now(),
             credentials_version: authenticated.credentials_version,
@@ -122,7 +122,7 @@ impl Negotiation {
     }
 
     /// Moves the stream identified by `<resume/>` to this connection.
-    pub(super) fn take_over<'request>(
+    pub(super) fn resume_stream<'request>(
         &self,
         authenticated: &Grant<Authenticated>,
         request: &'request Element,
@@ -130,8 +130,8 @@ impl Negotiation {
         let server = self.server.clone();
         let account = self.find_account(authenticated);
         let client = self.client_info(authenticated);
-        self.in_turn(LoginStep::Resume, async move {
-            take_over(&server, &account, client, request).await
+        self.with_admission(LoginStep::Resume, async move {
+            resume_stream(&server, &account, client, request).await
         })
     }
 
@@ -140,19 +140,19 @@ impl Negotiation {
         let Some(authenticated) = &self.authenticated else {
             return Err(not_authorized());
         };
-        match self.take_over(authenticated, request).await {
+        match self.resume_stream(authenticated, request).await {
             Ok(resumed) => {
                 self.connection().write_element(&resumed.reply);
                 for delivery in unacked(&resumed.bound) {
                     self.connection().write_stanza(&delivery.stanza);
                 }
-                Ok(self.bound(resumed.bound))
+                Ok(self.complete(resumed.bound))
             }
             Err(ResumeError::Failed(failed)) => {
                 self.connection().write_element(&failed);
                 Ok(Step::Continue)
             }
-            Err(ResumeError::Asleep { failed, resource }) => {
+            Err(ResumeError::Hibernating { failed, resource }) => {
                 self.former_resource = Some(resource);
                 self.connection().write_element(&failed);
                 Ok(Step::Continue)
@@ -162,7 +162,7 @@ impl Negotiation {
     }
 
     /// Completes the negotiation.
-    pub(super) fn bound(&mut self, bound: BoundStream) -> Step {
+    pub(super) fn complete(&mut self, bound: BoundStream) -> Step {
         if let Some(former) = self.former_resource.take() {
             // Moving the push registration to the new session ends the hibernating one.
             let (router, session) = (self.server.router.clone(), bound.session.clone());

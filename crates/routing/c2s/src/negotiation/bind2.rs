@@ -28,7 +28,7 @@ impl Negotiation {
             .find("tag", ns::BIND2)
             .map(Element::own_text)
             .unwrap_or_default();
-        let session = match self.bind_resource(Some(&resource(&tag, client)), true).await? {
+        let session = match self.bind_resource(Some(&derive_resource(&tag, client)), true).await? {
             Ok(session) => session,
             Err(error) => return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None)),
         };
@@ -56,7 +56,7 @@ impl Negotiation {
 /// Derives a resource from the client's tag and ID, omitting the tag if it is unusable.
 ///
 /// The result is stable for a given ID, so a new stream replaces the old one, but it does not reveal the ID.
-fn resource(tag: &str, client: Option<&str>) -> String {
+fn derive_resource(tag: &str, client: Option<&str>) -> String {
     let suffix = match client {
         Some(client) => URL_SAFE_NO_PAD.encode(&Sha256::digest(client.as_bytes())[..SUFFIX_BYTES]),
         None => random_id(),
@@ -65,10 +65,10 @@ fn resource(tag: &str, client: Option<&str>) -> String {
         return suffix;
     }
     let resource = format!("{tag}~{suffix}");
-    if is_resource(&resource) { resource } else { suffix }
+    if is_valid_resource(&resource) { resource } else { suffix }
 }
 
 /// Returns whether `text` is a valid resourcepart (RFC 7622 §3.4).
-fn is_resource(text: &str) -> bool {
+fn is_valid_resource(text: &str) -> bool {
     Jid::from_parts(None, "localhost", Some(text)).is_ok()
 }

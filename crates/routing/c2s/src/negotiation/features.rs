@@ -70,7 +70,7 @@ impl Negotiation {
             Some(_) => settings.limits,
             None => Limits::before_authentication(),
         };
-        let max_silence = Duration::from_secs(settings.idle_timeout_secs + settings.ping_timeout_secs);
-        features::limits(limits.stanza_bytes, max_silence)
+        let max_idle = Duration::from_secs(settings.idle_timeout_secs + settings.ping_timeout_secs);
+        features::limits(limits.stanza_bytes, max_idle)
     }
 }

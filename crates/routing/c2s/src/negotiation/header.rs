@@ -52,7 +52,7 @@ impl Negotiation {
     fn check_header(&mut self, header: &StreamHeader, from: Option<&Jid>) -> Result<(), StreamError> {
         header::check_version(header)?;
         let host = header::requested_host(header, |domain| self.server.router.hosts().contains(domain))?;
-        if self.host.as_ref().is_some_and(|before| *before != host) {
+        if self.host.as_ref().is_some_and(|previous| *previous != host) {
             let text = "the host must not change on stream restart";
             return Err(StreamError::with_text(StreamCondition::HostUnknown, text));
         }
@@ -73,6 +73,6 @@ impl Negotiation {
             None => self.server.router.hosts().list().into_iter().next().unwrap_or_default(),
         };
         self.connection().write_header(&header::response(from, to));
-        self.has_header = true;
+        self.has_sent_header = true;
     }
 }

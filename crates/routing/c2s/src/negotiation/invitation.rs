@@ -8,12 +8,12 @@ use storage::{Invitation, InvitationPurpose, within_login_timeout};
 
 use super::{
     Negotiation,
-    register::{Answer, unavailable},
+    register::{Response, unavailable},
 };
 
 /// An invitation whose token has been verified.
 #[derive(Debug, Clone)]
-pub(super) struct Invited {
+pub(super) struct VerifiedInvitation {
     pub(super) token_hash: [u8; 32],
     /// Snapshot taken when the client presented the token.
     pub(super) invitation: Invitation,
@@ -21,13 +21,13 @@ pub(super) struct Invited {
 
 impl Negotiation {
     /// Returns whether the client may present an invitation token.
-    pub(super) fn may_be_invited(&self) -> bool {
+    pub(super) fn accepts_invitations(&self) -> bool {
         self.settings.accepts_invitations && self.peer.is_encrypted()
     }
 
     /// Verifies an invitation token. Expiry is checked only here, and not again when the form is submitted (§5).
-    pub(super) async fn accept_invitation(&mut self, token: &str) -> Answer {
-        if let Some(text) = self.registration_obstacle() {
+    pub(super) async fn accept_invitation(&mut self, token: &str) -> Response {
+        if let Some(text) = self.registration_limit_error() {
             return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
         }
         let found = match InvitationToken::parse(token) {
@@ -41,7 +41,7 @@ impl Negotiation {
         let domain = self.host().domain();
         let found = found.filter(|(_, found)| found.purpose == InvitationPurpose::Account && found.domain == domain);
         let Some((token_hash, invitation)) = found else {
-            self.refused_registrations += 1;
+            self.rejected_registrations += 1;
             let address = self.peer.address.ip();
             let authenticator = &self.server.authenticator;
             authenticator.count_wrong_secret(LoginKind::Xmpp, address, token);
@@ -49,7 +49,7 @@ impl Negotiation {
             return Err(StanzaError::with_text(Condition::ItemNotFound, text));
         };
         self.allow_time_for_form();
-        self.invitation = Some(Invited { token_hash, invitation });
+        self.invitation = Some(VerifiedInvitation { token_hash, invitation });
         Ok(None)
     }
 }

@@ -10,6 +10,7 @@
 
 mod bind;
 mod bind2;
+mod deadline;
 mod features;
 mod header;
 mod invitation;
@@ -17,30 +18,29 @@ mod register;
 mod sasl;
 mod sasl2;
 mod starttls;
-mod time_limit;
 mod user_agent;
 
 use std::{io, sync::Arc, time::Duration};
 
 use auth::{Authenticated, admission::Grant};
 use protocol::{Condition, Element, Jid, StreamCondition, StreamError, ns, stream::Frame};
-use router::{Account, YoungLimits};
+use router::{Account, NewAccountLimits};
 use stream::{Connection, ConnectionError, stream_management::failed};
 use tokio::time::{Instant, timeout};
 use transport::client_network;
 
 use crate::{
-    Begin, Peer, PendingLogin, Server, Settings, admission::LoginStep, bound_stream::BoundStream, close,
+    Peer, PendingLogin, Server, Settings, TlsMode, admission::LoginStep, bound_stream::BoundStream, close,
     resume::outdated_login, shutdown::shutting_down,
 };
-use invitation::Invited;
-use time_limit::TimeLimit;
+use deadline::Deadline;
+use invitation::VerifiedInvitation;
 use user_agent::UserAgent;
 
 /// Maximum total size of the responses sent before resource binding. A normal login needs a few kilobytes.
 ///
 /// Anyone can open a stream, and responses stay in memory until the client reads them.
-const ANSWER_BYTES_MAX: usize = 16 * 1024;
+const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
 /// A client stream that has not yet bound a resource.
 pub(crate) struct Negotiation {
@@ -50,7 +50,7 @@ pub(crate) struct Negotiation {
     connection: Option<Box<dyn Connection>>,
     peer: Peer,
     /// Whether our stream header has been sent, which must happen before any stream error.
-    has_header: bool,
+    has_sent_header: bool,
     /// The virtual host requested in the first stream header.
     host: Option<Jid>,
     login: PendingLogin,
@@ -64,11 +64,11 @@ pub(crate) struct Negotiation {
     has_requested_form: bool,
     has_registered: bool,
     /// The invitation that the client presented in order to register.
-    invitation: Option<Invited>,
-    refused_registrations: u32,
+    invitation: Option<VerifiedInvitation>,
+    rejected_registrations: u32,
     /// Total size of the responses sent so far.
-    answer_bytes: usize,
-    time_limit: TimeLimit,
+    response_bytes: usize,
+    deadline: Deadline,
 }
 
 /// Outcome of one negotiation step.
@@ -85,12 +85,12 @@ impl Negotiation {
     pub(crate) fn new(server: Arc<Server>, connection: Box<dyn Connection>, peer: Peer, login: PendingLogin) -> Self {
         let settings = server.settings();
         Self {
-            time_limit: TimeLimit::new(Duration::from_secs(settings.negotiation_secs)),
+            deadline: Deadline::new(Duration::from_secs(settings.negotiation_secs)),
             settings,
             server,
             connection: Some(connection),
             peer,
-            has_header: false,
+            has_sent_header: false,
             host: None,
             login,
             authenticated: None,
@@ -101,21 +101,21 @@ impl Negotiation {
             has_requested_form: false,
             has_registered: false,
             invitation: None,
-            refused_registrations: 0,
-            answer_bytes: 0,
+            rejected_registrations: 0,
+            response_bytes: 0,
         }
     }
 
     /// Runs the negotiation. If it fails or times out, closes the connection and returns `None`.
-    pub(crate) async fn run(mut self, begin: Begin) -> Option<(BoundStream, Box<dyn Connection>)> {
-        let (stopping, time_limit) = (self.server.stopping.clone(), self.time_limit.clone());
+    pub(crate) async fn run(mut self, tls_mode: TlsMode) -> Option<(BoundStream, Box<dyn Connection>)> {
+        let (stopping, deadline) = (self.server.stopping.clone(), self.deadline.clone());
         let login = self.login.clone();
         let outcome = tokio::select! {
-            outcome = self.negotiate(begin) => outcome,
+            outcome = self.negotiate(tls_mode) => outcome,
             () = stopping.cancelled() => Err(shutting_down().into()),
-            () = time_limit.over() => Err(self.timed_out()),
+            () = deadline.expired() => Err(self.timed_out()),
             () = login.evicted() => {
-                self.make_room().await;
+                self.close_evicted().await;
                 return None;
             }
         };
@@ -138,7 +138,7 @@ impl Negotiation {
     /// Builds the timeout error (RFC 6120 §4.9.3.4). A client that never sent a stream header is disconnected without a
     /// stream error, to avoid spending more time on it.
     fn timed_out(&self) -> ConnectionError {
-        if self.has_header {
+        if self.has_sent_header {
             let text = "login timed out";
             return StreamError::with_text(StreamCondition::ConnectionTimeout, text).into();
         }
@@ -150,7 +150,7 @@ impl Negotiation {
 
     /// Closes an evicted stream. Does not wait for the client to read the error, as that would delay freeing the
     /// memory.
-    async fn make_room(self) {
+    async fn close_evicted(self) {
         let text = "too many clients are logging in; try again later";
         let error = StreamError::with_text(StreamCondition::ResourceConstraint, text);
         base::metrics::C2S_NEGOTIATIONS_FAILED
@@ -161,7 +161,7 @@ impl Negotiation {
     }
 
     async fn close(mut self, error: &StreamError) {
-        if !self.has_header && self.connection.is_some() {
+        if !self.has_sent_header && self.connection.is_some() {
             self.write_header(None);
         }
         if let Some(connection) = self.connection {
@@ -169,8 +169,8 @@ impl Negotiation {
         }
     }
 
-    async fn negotiate(&mut self, begin: Begin) -> Result<BoundStream, ConnectionError> {
-        if begin == Begin::DirectTls {
+    async fn negotiate(&mut self, tls_mode: TlsMode) -> Result<BoundStream, ConnectionError> {
+        if tls_mode == TlsMode::DirectTls {
             self.encrypt().await?;
         }
         loop {
@@ -179,7 +179,7 @@ impl Negotiation {
                 Some(bound) => return Ok(bound),
                 None => {
                     self.connection().restart();
-                    self.has_header = false;
+                    self.has_sent_header = false;
                 }
             }
         }
@@ -189,7 +189,7 @@ impl Negotiation {
         loop {
             let frame = self.next_frame().await?;
             match self.step(frame).await? {
-                Step::Continue => self.count_answers()?,
+                Step::Continue => self.check_response_limit()?,
                 Step::Restart => return Ok(None),
                 Step::Bound(bound) => return Ok(Some(*bound)),
             }
@@ -198,9 +198,9 @@ impl Negotiation {
 
     /// Accounts for newly written responses, and fails if the client has sent too many requests without completing its
     /// login.
-    fn count_answers(&mut self) -> Result<(), ConnectionError> {
-        self.answer_bytes += self.connection().take_bytes_written();
-        if self.answer_bytes > ANSWER_BYTES_MAX {
+    fn check_response_limit(&mut self) -> Result<(), ConnectionError> {
+        self.response_bytes += self.connection().take_bytes_written();
+        if self.response_bytes > RESPONSE_BYTES_MAX {
             let text = "too many requests before resource binding";
             return Err(ConnectionError::policy_violation(text));
         }
@@ -225,21 +225,21 @@ impl Negotiation {
         match frame {
             Frame::Open(_) => Err(ConnectionError::policy_violation("unexpected stream header")),
             Frame::Close => Err(self.on_closed().await),
-            Frame::Element(element) => self.element(&element).await,
+            Frame::Element(element) => self.handle_element(&element).await,
             Frame::Stanza(stanza) if self.authenticated.is_some() => self.bind(&stanza).await,
             Frame::Stanza(stanza) => self.register(&stanza).await,
             Frame::Malformed(_) => Err(not_authorized()),
         }
     }
 
-    async fn element(&mut self, element: &Element) -> Result<Step, ConnectionError> {
+    async fn handle_element(&mut self, element: &Element) -> Result<Step, ConnectionError> {
         let is_encrypted = self.peer.is_encrypted();
         let may_authenticate = self.authenticated.is_none() && (is_encrypted || !self.settings.is_tls_required);
         match (element.ns.as_str(), element.name.as_str()) {
             (ns::TLS, "starttls") if self.can_start_tls() && self.authenticated.is_none() => self.starttls().await,
             (ns::TLS, _) => Err(ConnectionError::policy_violation("the stream is already encrypted")),
             (ns::SASL, "auth") if !may_authenticate && self.authenticated.is_none() => {
-                self.refuse_unencrypted();
+                self.reject_unencrypted();
                 Ok(Step::Continue)
             }
             (ns::SASL, "auth") if may_authenticate => self.sasl(element).await,
@@ -268,14 +268,18 @@ impl Negotiation {
     ///
     /// Time spent queuing is added to the deadline. Otherwise, a long queue would admit every login just before it
     /// times out.
-    fn in_turn<T, F: Future<Output = T>>(&self, step: LoginStep, work: F) -> impl Future<Output = T> + use<T, F> {
-        let (login, time_limit, asked) = (self.login.clone(), self.time_limit.clone(), Instant::now());
+    fn with_admission<T, F: Future<Output = T>>(
+        &self,
+        step: LoginStep,
+        work: F,
+    ) -> impl Future<Output = T> + use<T, F> {
+        let (login, deadline, queued_at) = (self.login.clone(), self.deadline.clone(), Instant::now());
         let work = Box::pin(work);
         login.begin_wait();
         Arc::clone(&self.server.admission).run(self.peer.address.ip(), step, async move {
-            let waited = asked.elapsed();
+            let waited = queued_at.elapsed();
             login.end_wait(waited);
-            time_limit.extend(waited);
+            deadline.extend(waited);
             work.await
         })
     }
@@ -287,9 +291,7 @@ impl Negotiation {
     }
 
     fn host(&self) -> &Jid {
-        self.host
-            .as_ref()
-            .expect("host is set by the first stream header")
+        self.host.as_ref().expect("host is set by the first stream header")
     }
 
     /// Records a successful authentication and releases the pending login slot.
@@ -305,16 +307,16 @@ impl Negotiation {
             return Arc::new(Account::self_test(authenticated.jid.clone()));
         }
         let (settings, address) = (self.server.authenticator.settings(), self.peer.address.ip());
-        let recipients = settings.registration.young_recipients;
+        let recipients = settings.registration.new_account_max_recipients;
         let Some(id) = authenticated.account_id else {
             let guest = Account::anonymous(authenticated.jid.clone());
-            let limits = || YoungLimits::of_guest(client_network(address), recipients);
-            guest.set_young_limits((!settings.is_trusted(address)).then(limits));
+            let limits = || NewAccountLimits::for_guest(client_network(address), recipients);
+            guest.set_new_account_limits((!settings.is_trusted(address)).then(limits));
             return Arc::new(guest);
         };
         let account = self.server.router.accounts().get_or_insert(id, &authenticated.jid);
-        let limits = |until| YoungLimits::of_account(until, recipients);
-        account.set_young_limits(authenticated.young_until.map(limits));
+        let limits = |until| NewAccountLimits::for_account(until, recipients);
+        account.set_new_account_limits(authenticated.new_until.map(limits));
         account
     }
 }

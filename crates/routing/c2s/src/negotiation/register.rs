@@ -17,10 +17,10 @@ use super::{Negotiation, Step, not_authorized};
 
 /// Maximum number of rejected registrations per stream. Each attempt reveals whether a username is taken or spends CPU
 /// time on the password.
-const REFUSED_MAX: u32 = 3;
+const REJECTIONS_MAX: u32 = 3;
 
 /// The optional result payload, or the error, for a registration request.
-pub(super) type Answer = Result<Option<Element>, StanzaError>;
+pub(super) type Response = Result<Option<Element>, StanzaError>;
 
 impl Negotiation {
     fn can_register(&self) -> bool {
@@ -34,7 +34,7 @@ impl Negotiation {
         if self.peer.is_encrypted() && (self.settings.is_registration_open || self.settings.accepts_invitations) {
             names.push(ns::REGISTER_FEATURE);
         }
-        if self.may_be_invited() {
+        if self.accepts_invitations() {
             // COMPAT: older clients look for the draft namespace.
             names.extend([ns::REGISTER_TOKEN, ns::REGISTER_TOKEN_DRAFT]);
         }
@@ -44,32 +44,32 @@ impl Negotiation {
     /// Handles a stanza before authentication. Only registration is allowed.
     pub(super) async fn register(&mut self, request: &Stanza) -> Result<Step, ConnectionError> {
         if request.kind == Kind::Iq(IqType::Set)
-            && self.may_be_invited()
+            && self.accepts_invitations()
             && let Some(token) = pre_auth::token(request)
         {
-            let answer = self.accept_invitation(&token).await;
-            return Ok(self.answer_registration(request, answer));
+            let response = self.accept_invitation(&token).await;
+            return Ok(self.send_registration_response(request, response));
         }
         if !self.can_register() {
-        return Err(not_authorized());
+            return Err(not_authorized());
         }
 
         let query = request.find("query", ns::REGISTER);
         let (Some(query), Kind::Iq(kind @ (IqType::Get | IqType::Set))) = (query, request.kind) else {
             return Err(not_authorized());
         };
-        let answer = match Register::parse(&query.to_element(), kind == IqType::Set) {
+        let response = match Register::parse(&query.to_element(), kind == IqType::Set) {
             Ok(Register::GetForm) => {
                 if !mem::replace(&mut self.has_requested_form, true) {
                     self.allow_time_for_form();
                 }
                 Ok(Some(registration_form(self.instructions(), None)))
             }
-            Ok(Register::Submit(filled)) => self.submit(&filled).await?,
+            Ok(Register::Submit(form)) => self.submit(&form).await?,
             Ok(Register::Remove) => Err(Condition::RegistrationRequired.into()),
             Err(error) => Err(error),
         };
-        Ok(self.answer_registration(request, answer))
+        Ok(self.send_registration_response(request, response))
     }
 
     fn instructions(&self) -> &'static str {
@@ -80,10 +80,10 @@ impl Negotiation {
         }
     }
 
-    fn answer_registration(&mut self, request: &Stanza, answer: Answer) -> Step {
-        match answer {
+    fn send_registration_response(&mut self, request: &Stanza, response: Response) -> Step {
+        match response {
             Ok(payload) => self.connection().write_stanza(&request.result(payload.as_ref())),
-            Err(error) => self.connection().refuse(request, &error),
+            Err(error) => self.connection().reject(request, &error),
         }
         Step::Continue
     }
@@ -91,29 +91,29 @@ impl Negotiation {
     /// Pushes back the deadline, because clients keep the stream open while the user fills in the form.
     pub(super) fn allow_time_for_form(&self) {
         let duration = Duration::from_secs(self.settings.registration_secs);
-        self.time_limit.restart(duration);
+        self.deadline.restart(duration);
     }
 
     /// Handles a submitted form, counting a rejection toward the per-stream limit.
-    async fn submit(&mut self, filled: &SubmittedForm) -> Result<Answer, ConnectionError> {
-        if let Some(text) = self.registration_obstacle() {
+    async fn submit(&mut self, form: &SubmittedForm) -> Result<Response, ConnectionError> {
+        if let Some(text) = self.registration_limit_error() {
             return Ok(Err(StanzaError::with_text(Condition::ResourceConstraint, text)));
         }
         self.allow_time_for_form();
-        let answer = self.create_account(filled).await?;
-        if answer.as_ref().is_err_and(|error| error.kind != ErrorType::Wait) {
-            self.refused_registrations += 1;
+        let response = self.create_account(form).await?;
+        if response.as_ref().is_err_and(|error| error.kind != ErrorType::Wait) {
+            self.rejected_registrations += 1;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns an error message if the client has hit a registration limit, regardless of the form's contents.
     ///
     /// The per-stream limits force a client to reconnect, which subjects it to the connection limits.
-    pub(super) fn registration_obstacle(&self) -> Option<&'static str> {
+    pub(super) fn registration_limit_error(&self) -> Option<&'static str> {
         if self.has_registered {
             Some("only one account can be registered per connection; reconnect to register another")
-        } else if self.refused_registrations >= REFUSED_MAX {
+        } else if self.rejected_registrations >= REJECTIONS_MAX {
             Some("too many rejected registrations on this connection; reconnect and try again")
         } else if self
             .server
@@ -126,8 +126,8 @@ impl Negotiation {
         }
     }
 
-    async fn create_account(&mut self, filled: &SubmittedForm) -> Result<Answer, ConnectionError> {
-        let jid = match Jid::from_parts(Some(&filled.username), self.host().domain(), None) {
+    async fn create_account(&mut self, form: &SubmittedForm) -> Result<Response, ConnectionError> {
+        let jid = match Jid::from_parts(Some(&form.username), self.host().domain(), None) {
             Ok(jid) => jid,
             Err(error) => return Ok(Err(not_acceptable(error.to_string()))),
         };
@@ -139,7 +139,7 @@ impl Negotiation {
         let applicant = Applicant {
             host,
             jid: &jid,
-            password: &filled.password,
+            password: &form.password,
             address: self.peer.address.ip(),
             invitation: invited.as_ref().map(|it| (&it.token_hash, &it.invitation)),
         };
@@ -154,10 +154,10 @@ impl Negotiation {
         };
         let registered = match Box::pin(async { prepared?.complete().await }).await {
             Ok(registered) => registered,
-            Err(error) => return Ok(Err(refusal(&error))),
+            Err(error) => return Ok(Err(to_stanza_error(&error))),
         };
 
-        self.server.router.accounts().forget_account(&jid);
+        self.server.router.accounts().invalidate_account(&jid);
         self.has_registered = true;
         if let Some((inviter, address)) = invited.and_then(|it| it.invitation.account)
             && let Ok(address) = address.parse::<Jid>()
@@ -169,17 +169,17 @@ impl Negotiation {
     }
 }
 
-fn refusal(error: &RegistrationError) -> StanzaError {
+fn to_stanza_error(error: &RegistrationError) -> StanzaError {
     let with_text = |condition| StanzaError::with_text(condition, error.to_string());
     match error {
-        RegistrationError::Taken | RegistrationError::LooksLike => with_text(Condition::Conflict),
+        RegistrationError::Taken | RegistrationError::Lookalike => with_text(Condition::Conflict),
         RegistrationError::TooMany(_) | RegistrationError::Password(PasswordError::Busy) => {
             with_text(Condition::ResourceConstraint)
         }
         RegistrationError::NotInvited | RegistrationError::Password(_) => with_text(Condition::NotAcceptable),
-        RegistrationError::Refused(refusal) if !refusal.is_temporary => with_text(Condition::NotAllowed),
-        RegistrationError::NoSource | RegistrationError::Refused(_) => {
-            with_text(Condition::InternalServerError).of_type(ErrorType::Wait)
+        RegistrationError::Rejected(rejection) if !rejection.is_temporary => with_text(Condition::NotAllowed),
+        RegistrationError::BackendUnavailable | RegistrationError::Rejected(_) => {
+            with_text(Condition::InternalServerError).with_type(ErrorType::Wait)
         }
         RegistrationError::Storage(error) => unavailable(error),
     }
@@ -192,5 +192,5 @@ fn not_acceptable(text: String) -> StanzaError {
 pub(super) fn unavailable(error: &StorageError) -> StanzaError {
     tracing::warn!(target: "registration", %error, "failed to create account");
     let text = "the server's database is unavailable; try again later";
-    StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait)
+    StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait)
 }

@@ -51,7 +51,7 @@ impl Negotiation {
                 .server
                 .authenticator
                 .start(&connection, mechanism, initial.as_deref());
-            let first = self.in_turn(LoginStep::Authenticate, start).await;
+            let first = self.with_admission(LoginStep::Authenticate, start).await;
             self.exchange(first, ns::SASL).await?
         };
         match outcome {
@@ -100,7 +100,8 @@ impl Negotiation {
                 Exchange::Challenge(data, exchange) => match challenge(self.connection(), ns, &data).await? {
                     // The client sent no initial response, so the expensive account lookup happens in this step.
                     Ok(response) if data.is_empty() => {
-                        self.in_turn(LoginStep::Authenticate, exchange.respond(&response)).await
+                        self.with_admission(LoginStep::Authenticate, exchange.respond(&response))
+                            .await
                     }
                     Ok(response) => exchange.respond(&response).await,
                     Err(failure) => return Ok(Err(failure)),
@@ -119,7 +120,7 @@ impl Negotiation {
     pub(super) fn count_failure(&mut self) -> Result<(), StreamError> {
         base::metrics::C2S_SASL_FAILURES.increment();
         self.sasl_failures += 1;
-        if self.sasl_failures < self.settings.sasl_tries {
+        if self.sasl_failures < self.settings.max_auth_attempts {
             return Ok(());
         }
         let text = "too many failed authentication attempts on this stream";
@@ -174,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_certificate_that_is_trusted_for_clients_tells_who_somebody_is() {
+    fn only_trusted_client_certificate_yields_identity() {
         for (verdict, is_accepted) in [
             (Verdict::Client, true),
             (Verdict::ServerOnly, false),

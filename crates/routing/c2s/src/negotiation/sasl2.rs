@@ -136,7 +136,7 @@ impl Negotiation {
             Some(id) if self.server.resumptions.contains(id) => LoginStep::Resume,
             _ => LoginStep::Authenticate,
         };
-        let first = self.in_turn(step, start).await;
+        let first = self.with_admission(step, start).await;
         let mut authenticated = match self.exchange(first, ns::SASL2).await? {
             Ok(authenticated) => authenticated,
             Err(failure) => return self.sasl2_failed(&failure),
@@ -174,7 +174,7 @@ impl Negotiation {
         }
         let bare = authenticated.jid.clone();
         self.set_authenticated(authenticated);
-        let (replies, inline) = self.inline(request).await?;
+        let (replies, inline) = self.process_inline(request).await?;
         let identifier = match &inline {
             Inline::Nothing => &bare,
             Inline::Bound(bound) | Inline::Resumed(bound) => &bound.session.jid,
@@ -191,14 +191,14 @@ impl Negotiation {
             }
             Inline::Bound(bound) => {
                 self.write_features_after_bind(&bound);
-                Ok(self.bound(*bound))
+                Ok(self.complete(*bound))
             }
             // XEP-0198 §9.2: no stream features.
             Inline::Resumed(bound) => {
                 for delivery in unacked(&bound) {
                     self.connection().write_stanza(&delivery.stanza);
                 }
-                Ok(self.bound(*bound))
+                Ok(self.complete(*bound))
             }
         }
     }
@@ -206,16 +206,19 @@ impl Negotiation {
     /// Processes the inline requests, trying resumption first and falling back to resource binding.
     ///
     /// Returns the elements to include in `<success/>`, and the outcome.
-    async fn inline(&mut self, request: &AuthenticateRequest<'_>) -> Result<(Vec<Element>, Inline), ConnectionError> {
+    async fn process_inline(
+        &mut self,
+        request: &AuthenticateRequest<'_>,
+    ) -> Result<(Vec<Element>, Inline), ConnectionError> {
         let mut replies = Vec::new();
         if let (Some(resume), Some(authenticated)) = (request.resume, &self.authenticated) {
-            match self.take_over(authenticated, resume).await {
+            match self.resume_stream(authenticated, resume).await {
                 Ok(resumed) => {
                     replies.push(resumed.reply);
                     return Ok((replies, Inline::Resumed(Box::new(resumed.bound))));
                 }
                 Err(ResumeError::Failed(failed)) => replies.push(failed),
-                Err(ResumeError::Asleep { failed, resource }) => {
+                Err(ResumeError::Hibernating { failed, resource }) => {
                     self.former_resource = Some(resource);
                     replies.push(failed);
                 }

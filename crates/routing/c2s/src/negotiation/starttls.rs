@@ -28,17 +28,20 @@ impl Negotiation {
         let connection = connection.map_err(io::Error::from)?;
         let host = self.host.as_ref().map(Jid::domain);
         let handshake = starttls::encrypt(connection, &self.server.tls, host, ns::CLIENT);
-        let (connection, info) = self.in_turn(LoginStep::Handshake, handshake).await.map_err(|error| {
-            tracing::debug!(target: "c2s", %error, "TLS handshake failed");
-            io::Error::from(io::ErrorKind::ConnectionAborted)
-        })?;
+        let (connection, info) = self
+            .with_admission(LoginStep::Handshake, handshake)
+            .await
+            .map_err(|error| {
+                tracing::debug!(target: "c2s", %error, "TLS handshake failed");
+                io::Error::from(io::ErrorKind::ConnectionAborted)
+            })?;
         self.peer.encryption = Encryption::Tls(Box::new(info));
         self.connection = Some(connection);
         Ok(())
     }
 
     /// Rejects `<auth/>` on a stream that must be encrypted first (RFC 6120 §6.5.4).
-    pub(super) fn refuse_unencrypted(&mut self) {
+    pub(super) fn reject_unencrypted(&mut self) {
         let failure = Element::new("failure", ns::SASL).child(Element::new("encryption-required", ns::SASL));
         self.connection().write_element(&failure);
     }

@@ -25,16 +25,16 @@ impl UserAgent {
             return Self::default();
         };
         Self {
-            id: agent.get("id").and_then(id),
+            id: agent.get("id").and_then(parse_id),
             resource: None,
-            software: name(agent, "software"),
-            device: name(agent, "device"),
+            software: parse_name(agent, "software"),
+            device: parse_name(agent, "device"),
         }
     }
 
     /// Records the resource that the client requested.
     pub(super) fn set_resource(&mut self, resource: Option<&str>) {
-        self.resource = resource.and_then(id);
+        self.resource = resource.and_then(parse_id);
     }
 
     /// Returns the client's stable ID, falling back to the requested resource.
@@ -43,12 +43,12 @@ impl UserAgent {
     }
 }
 
-fn id(text: &str) -> Option<Box<str>> {
+fn parse_id(text: &str) -> Option<Box<str>> {
     let is_reserved = text.starts_with(storage::DevicePassword::CLIENT_PREFIX);
     ((1..=ID_MAX_BYTES).contains(&text.len()) && !is_reserved).then(|| text.into())
 }
 
-fn name(agent: &Element, element: &str) -> Option<Box<str>> {
+fn parse_name(agent: &Element, element: &str) -> Option<Box<str>> {
     let text = agent.find(element, ns::SASL2)?.own_text();
     let text: String = text.trim().chars().take(NAME_MAX_CHARS).collect();
     (!text.is_empty()).then(|| text.into())
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn only_usable_texts_are_read() {
+    fn parse_sanitizes_empty_and_oversized_values() {
         let agent = |id: Option<&str>, software: Option<&str>, device: Option<&str>| UserAgent {
             id: id.map(Into::into),
             resource: None,
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_without_a_user_agent_is_known_by_its_resource() {
+    fn id_falls_back_to_requested_resource() {
         for (agent, expected) in [("", "orchard"), ("<user-agent id='a'/>", "a")] {
             let mut agent = parse(agent);
             agent.set_resource(Some("taken"));

@@ -43,11 +43,11 @@ impl ConnectedStream {
     /// Writes the stanzas taken from the inbox. There may be none if the task was woken by a commit, a resume request
     /// or shutdown.
     pub(super) fn deliver(&mut self) -> Result<Option<Disconnect>, StreamError> {
-        self.answers
+        self.responses
             .record_taken(self.bound.due.iter().map(|delivery| delivery.stanza.size()));
         let management = self.bound.management.as_ref();
         if let Some(resume_request) = management.and_then(StreamManagement::take_resume_request) {
-            self.bound.keep_due(self.settings.held_presences);
+            self.bound.buffer_due(self.settings.held_presences);
             return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
 
@@ -59,11 +59,11 @@ impl ConnectedStream {
         let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
         self.write_due();
         self.send_late_ack();
-        let must_ask = |outbox: &Outbox<Delivery>| {
+        let needs_ack_request = |outbox: &Outbox<Delivery>| {
             // A few large stanzas can fill the outbox before the count threshold is reached.
             outbox.should_request() || outbox.needs_request() && self.is_outbox_full()
         };
-        if is_urgent || self.outbox().is_some_and(must_ask) {
+        if is_urgent || self.outbox().is_some_and(needs_ack_request) {
             self.request_ack();
         }
         self.check_shutdown()
@@ -130,7 +130,7 @@ impl ConnectedStream {
             let acks = &self.bound.session.pending_acks;
             management
                 .outbox
-                .send_late_ack(&mut *self.connection, |received| acks.count_for_answer(received));
+                .send_late_ack(&mut *self.connection, |received| acks.count_for_ack(received));
         }
     }
 }

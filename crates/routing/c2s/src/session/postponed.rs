@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_back_in_order_and_are_limited_by_size() {
+    fn buffer_is_fifo_and_bounded_by_size() {
         let mut postponed = PostponedFrames::default();
         let mut count = 0;
         while !postponed.is_full() {
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_the_stream_is_noticed() {
+    fn detects_end_of_stream() {
         let mut postponed = PostponedFrames::default();
         postponed.push(stanza(1));
         assert!(!postponed.has_end());

@@ -41,18 +41,18 @@ struct Gateway(Box<dyn Connection>);
 
 impl TestServer {
     async fn start() -> Self {
-        Self::on(Harness::open().await)
+        Self::with_harness(Harness::open().await)
     }
 
-    fn on(harness: Harness) -> Self {
-        Self::sharing(harness, LiveSettings::default())
+    fn with_harness(harness: Harness) -> Self {
+        Self::with_shared_settings(harness, LiveSettings::default())
     }
 
     /// Starts the server with a settings handle that the caller can share with a feature.
-    fn sharing(harness: Harness, live: LiveSettings) -> Self {
+    fn with_shared_settings(harness: Harness, live: LiveSettings) -> Self {
         let settings = Settings {
             components: vec![format!("{GATEWAY}={SECRET}").parse().unwrap()],
-            answer_limit: Duration::from_secs(1),
+            ping_timeout: Duration::from_secs(1),
             ..Settings::default()
         };
         live.store(Arc::new(settings));
@@ -137,7 +137,7 @@ impl Gateway {
 }
 
 #[tokio::test]
-async fn a_component_and_a_user_send_each_other_stanzas() {
+async fn component_and_user_exchange_stanzas() {
     let server = TestServer::start().await;
     let (mut gateway, mut juliet) = server.connected().await;
     juliet
@@ -158,7 +158,7 @@ async fn a_component_and_a_user_send_each_other_stanzas() {
                 "<message{from} to='juliet@localhost' type='chat'><body>Neither.</body></message>"
             ))
             .await;
-        juliet.waits().await;
+        juliet.waits_for_stanza().await;
         let sender = if from.is_empty() {
             GATEWAY
         } else {
@@ -172,7 +172,7 @@ async fn a_component_and_a_user_send_each_other_stanzas() {
 }
 
 #[tokio::test]
-async fn only_known_components_with_their_secret_connect() {
+async fn handshake_requires_known_domain_and_correct_secret() {
     let server = TestServer::start().await;
     for (domain, secret, expected) in [
         (GATEWAY, "Swordfish", StreamCondition::NotAuthorized),
@@ -180,13 +180,13 @@ async fn only_known_components_with_their_secret_connect() {
         ("other.localhost", SECRET, StreamCondition::HostUnknown),
         ("localhost", SECRET, StreamCondition::HostUnknown),
     ] {
-        let refused = server.connect(domain, secret).await.err();
-        assert_eq!(refused, Some(expected), "{domain} {secret:?}");
+        let rejected = server.connect(domain, secret).await.err();
+        assert_eq!(rejected, Some(expected), "{domain} {secret:?}");
     }
 }
 
 #[tokio::test]
-async fn a_component_cannot_send_from_another_domain() {
+async fn component_cannot_send_from_another_domain() {
     let server = TestServer::start().await;
     for from in [
         "juliet@localhost",
@@ -207,7 +207,7 @@ async fn a_component_cannot_send_from_another_domain() {
 }
 
 #[tokio::test]
-async fn messages_return_while_the_component_is_not_connected() {
+async fn messages_bounce_while_component_is_disconnected() {
     let server = TestServer::start().await;
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
     // These stanzas expect no response, so they are dropped without a bounce.
@@ -228,20 +228,20 @@ async fn messages_return_while_the_component_is_not_connected() {
     juliet
         .sends("<message to='romeo@gateway.localhost' type='chat'><body>Romeo?</body></message>")
         .await;
-    let error = StanzaError::of(&juliet.next_stanza().unwrap()).unwrap();
+    let error = StanzaError::from_stanza(&juliet.next_stanza().unwrap()).unwrap();
     assert_eq!(error.condition, Condition::RemoteServerTimeout);
 }
 
 #[tokio::test]
-async fn a_second_connection_is_refused_while_the_first_one_answers() {
+async fn second_connection_is_rejected_while_first_is_responsive() {
     let server = TestServer::start().await;
     let (mut first, _juliet) = server.connected().await;
-    let answering = async {
+    let respond_to_ping = async {
         let ping = first.stanza().await;
-        let answer = ping.bounce(&Condition::ServiceUnavailable.into()).unwrap();
-        first.send(&answer.to_xml()).await;
+        let response = ping.bounce(&Condition::ServiceUnavailable.into()).unwrap();
+        first.send(&response.to_xml()).await;
     };
-    let (second, ()) = tokio::join!(server.connect(GATEWAY, SECRET), answering);
+    let (second, ()) = tokio::join!(server.connect(GATEWAY, SECRET), respond_to_ping);
     assert_eq!(second.err(), Some(StreamCondition::Conflict));
 
     // This time, the first connection ignores the ping.
@@ -250,7 +250,7 @@ async fn a_second_connection_is_refused_while_the_first_one_answers() {
 }
 
 #[tokio::test]
-async fn a_removed_component_is_disconnected_and_its_domain_is_free() {
+async fn removed_component_is_disconnected_and_domain_released() {
     let server = TestServer::start().await;
     let (mut gateway, _juliet) = server.connected().await;
     assert!(server.harness.router.services().is_local(GATEWAY));
@@ -258,12 +258,12 @@ async fn a_removed_component_is_disconnected_and_its_domain_is_free() {
     server.server.register();
     assert_eq!(gateway.stream_error().await, StreamCondition::Conflict);
     assert!(!server.harness.router.services().is_local(GATEWAY));
-    let refused = server.connect(GATEWAY, SECRET).await.err();
-    assert_eq!(refused, Some(StreamCondition::HostUnknown));
+    let rejected = server.connect(GATEWAY, SECRET).await.err();
+    assert_eq!(rejected, Some(StreamCondition::HostUnknown));
 }
 
 #[tokio::test]
-async fn an_address_that_guesses_secrets_is_refused_even_with_the_right_one() {
+async fn locked_out_ip_is_rejected_even_with_correct_secret() {
     let server = TestServer::start().await;
     server.harness.authenticator.set_settings(auth::Settings {
         failures_per_account: 1,
@@ -275,14 +275,14 @@ async fn an_address_that_guesses_secrets_is_refused_even_with_the_right_one() {
         guesses += 1;
         assert!(guesses < 100);
     }
-    let refused = server.connect(GATEWAY, SECRET).await.err();
-    assert_eq!(refused, Some(StreamCondition::PolicyViolation));
-    server.harness.authenticator.forget_failures(None);
+    let rejected = server.connect(GATEWAY, SECRET).await.err();
+    assert_eq!(rejected, Some(StreamCondition::PolicyViolation));
+    server.harness.authenticator.clear_failures(None);
     assert!(server.connect(GATEWAY, SECRET).await.is_ok());
 }
 
 #[tokio::test]
-async fn a_stanza_that_is_too_large_gets_an_error_and_the_component_stays() {
+async fn oversized_stanza_is_rejected_without_disconnecting() {
     let server = TestServer::start().await;
     let (mut gateway, mut juliet) = server.connected().await;
     for text in ["x".repeat(600_000), "Neither.".to_owned()] {
@@ -292,18 +292,18 @@ async fn a_stanza_that_is_too_large_gets_an_error_and_the_component_stays() {
             ))
             .await;
     }
-    assert!(StanzaError::of(&gateway.stanza().await).is_some());
-    juliet.waits().await;
+    assert!(StanzaError::from_stanza(&gateway.stanza().await).is_some());
+    juliet.waits_for_stanza().await;
     assert!(juliet.next_stanza().unwrap().to_xml().contains("Neither."));
 }
 
 #[tokio::test]
-async fn guests_write_only_to_components_that_are_listed_for_them() {
+async fn guests_can_only_reach_allowlisted_components() {
     let server = TestServer::start().await;
     let (mut gateway, _juliet) = server.connected().await;
     let mut guest = server.harness.guest("guest@localhost/web").await;
     guest.sends("<message to='romeo@gateway.localhost' id='a'/>").await;
-    let error = StanzaError::of(&guest.next_stanza().unwrap()).unwrap();
+    let error = StanzaError::from_stanza(&guest.next_stanza().unwrap()).unwrap();
     assert_eq!(error.condition, Condition::NotAllowed);
     server.settings.store(Arc::new(Settings {
         for_guests: vec![GATEWAY.to_owned()],
@@ -314,13 +314,13 @@ async fn guests_write_only_to_components_that_are_listed_for_them() {
 }
 
 #[tokio::test]
-async fn a_remote_domain_does_not_fill_the_queue_of_a_slow_component() {
+async fn remote_domain_cannot_fill_slow_component_queue() {
     let server = TestServer::start().await;
-    let (_not_read, mut juliet) = server.connected().await;
+    let (_stalled, mut juliet) = server.connected().await;
     let body = format!("<body>{}</body>", "x".repeat(100_000));
     for number in 0..400 {
         let spam = format!("<message from='a@n{number}.spam.example' to='a@{GATEWAY}'>{body}</message>");
-        server.harness.arrives(&spam).await;
+        server.harness.inject(&spam).await;
     }
     juliet
         .sends(&format!("<message to='romeo@{GATEWAY}'>{body}{body}</message>"))
@@ -329,11 +329,11 @@ async fn a_remote_domain_does_not_fill_the_queue_of_a_slow_component() {
 }
 
 #[tokio::test]
-async fn a_user_of_a_gateway_stays_in_a_room_while_it_connects_again() {
+async fn gateway_user_stays_in_room_during_reconnect() {
     const ROOM: &str = "team@conference.localhost";
     let rooms = RoomHarness::open().await;
     let mut ann = rooms.owner("ann@localhost/a", &format!("{ROOM}/ann")).await;
-    let server = TestServer::on(rooms.harness);
+    let server = TestServer::with_harness(rooms.harness);
     let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
     let from = format!(" from='remy@{GATEWAY}/a' ");
     gateway
@@ -353,7 +353,7 @@ async fn a_user_of_a_gateway_stays_in_a_room_while_it_connects_again() {
     for id in ["one", "two", "private", "three"] {
         assert_eq!(gateway.stanza().await.id.as_deref(), Some(id));
     }
-    let ways = testkit::traces::ways(&server.harness.router, ROOM, &format!("remy@{GATEWAY}")).await;
+    let traces = testkit::traces::trace_summaries(&server.harness.router, ROOM, &format!("remy@{GATEWAY}")).await;
     let expected = "from-service queued-for-component sent-to-component".to_owned();
-    assert!(ways.contains(&expected), "{ways:?}");
+    assert!(traces.contains(&expected), "{traces:?}");
 }

@@ -18,7 +18,7 @@ impl TestServer {
 }
 
 impl Gateway {
-    async fn ask(&mut self, xml: &str) -> String {
+    async fn round_trip(&mut self, xml: &str) -> String {
         self.send(xml).await;
         self.stanza().await.to_xml()
     }
@@ -56,7 +56,7 @@ fn request(kind: &str, inner_attributes: &str, payload: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_component_may_do_only_what_it_was_granted() {
+async fn component_is_limited_to_granted_privileges() {
     let server = TestServer::start().await;
     let (mut gateway, mut juliet) = server.connected().await;
     let (item, private) = (
@@ -70,13 +70,13 @@ async fn a_component_may_do_only_what_it_was_granted() {
         roster("get", ""),
         request("get", "", private),
     ];
-    for (words, refused) in [
+    for (words, rejected) in [
         ("", 5),
         ("gateway host:elsewhere.example", 5),
         ("roster-get iq-get:jabber:iq:private", 3),
     ] {
         server.grant(words);
-        if refused < 5 {
+        if rejected < 5 {
             gateway
                 .expect(&[
                     "from='localhost'",
@@ -88,11 +88,11 @@ async fn a_component_may_do_only_what_it_was_granted() {
             gateway.expect(&["<privilege xmlns='urn:xmpp:privilege:2'/>"]).await;
         }
         for (number, stanza) in all.iter().enumerate() {
-            let answer = gateway.ask(stanza).await;
+            let response = gateway.round_trip(stanza).await;
             assert_eq!(
-                answer.contains("<forbidden"),
-                number < refused,
-                "{words}: {stanza}: {answer}"
+                response.contains("<forbidden"),
+                number < rejected,
+                "{words}: {stanza}: {response}"
             );
         }
     }
@@ -109,13 +109,13 @@ async fn a_component_may_do_only_what_it_was_granted() {
         ),
         request("set", "", "<query xmlns='jabber:iq:register'><remove/></query>"),
     ] {
-        assert!(gateway.ask(&forged).await.contains("type='error'"), "{forged}");
+        assert!(gateway.round_trip(&forged).await.contains("type='error'"), "{forged}");
     }
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_privileged_request_gets_its_answer_from_anywhere() {
+async fn privileged_iq_relays_response_from_any_recipient() {
     let server = TestServer::start().await;
     server.grant("roster iq:urn:xmpp:ping");
     let (mut gateway, mut juliet) = server.connected().await;
@@ -126,9 +126,9 @@ async fn a_privileged_request_gets_its_answer_from_anywhere() {
     gateway
         .send(&(roster("set", &format!("<item jid='{GATEWAY}' subscription='both'/>")) + probe))
         .await;
-    let answers = [gateway.stanza().await.to_xml(), gateway.stanza().await.to_xml()].concat();
-    assert!(answers.contains("from='juliet@localhost/balcony'"), "{answers}");
-    assert!(gateway.ask(&roster("set", two)).await.contains("type='result'"));
+    let responses = [gateway.stanza().await.to_xml(), gateway.stanza().await.to_xml()].concat();
+    assert!(responses.contains("from='juliet@localhost/balcony'"), "{responses}");
+    assert!(gateway.round_trip(&roster("set", two)).await.contains("type='result'"));
     assert!(juliet.next_stanza().unwrap().to_xml().contains("subscription='both'"));
     gateway.send(&roster("get", "")).await;
     gateway
@@ -141,25 +141,25 @@ async fn a_privileged_request_gets_its_answer_from_anywhere() {
         .expect(&["id='outer'", "<forwarded", "id='inner'", "type='result'"])
         .await;
     gateway.send(&ping("a@gateway.localhost")).await;
-    let asked = gateway.stanza().await;
-    assert_eq!(asked.from.as_ref().unwrap().as_str(), "juliet@localhost");
+    let relayed = gateway.stanza().await;
+    assert_eq!(relayed.from.as_ref().unwrap().as_str(), "juliet@localhost");
     gateway
-        .send(&asked.bounce(&protocol::Condition::Gone.into()).unwrap().to_xml())
+        .send(&relayed.bounce(&protocol::Condition::Gone.into()).unwrap().to_xml())
         .await;
-    let answer = gateway.stanza().await;
+    let response = gateway.stanza().await;
     assert!(
-        answer.kind.is_error() && answer.has("privilege", ns::PRIVILEGE),
+        response.kind.is_error() && response.has("privilege", ns::PRIVILEGE),
         "{}",
-        answer.to_xml()
+        response.to_xml()
     );
 }
 
 #[tokio::test]
-async fn a_component_sees_the_presence_of_all_users_if_it_may() {
+async fn presence_privilege_reveals_all_users() {
     let settings = Settings::default().live();
-    let harness = Harness::adding(PrivilegedPresence::new(&settings)).await;
+    let harness = Harness::with_feature(PrivilegedPresence::new(&settings)).await;
     harness.router.announce_settings().await;
-    let server = TestServer::sharing(harness, settings);
+    let server = TestServer::with_shared_settings(harness, settings);
     let _early = server.harness.online("romeo@localhost/orchard").await;
     server.grant("presence");
     let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
@@ -174,13 +174,13 @@ async fn a_component_sees_the_presence_of_all_users_if_it_may() {
 }
 
 #[tokio::test]
-async fn a_gateway_without_a_resource_gets_the_avatars_of_its_contacts() {
+async fn gateway_without_resource_receives_contact_avatars() {
     let server = TestServer::start().await;
     server.grant("roster");
     let (mut gateway, mut juliet) = server.connected().await;
     gateway.expect(&["access='roster'"]).await;
     gateway
-        .ask(&roster("set", &format!("<item jid='{GATEWAY}' subscription='both'/>")))
+        .round_trip(&roster("set", &format!("<item jid='{GATEWAY}' subscription='both'/>")))
         .await;
     let publish = |id| {
         let item = format!("<item id='{id}'><metadata xmlns='urn:xmpp:avatar:metadata'/></item>");

@@ -55,7 +55,7 @@ pub(super) struct Agreement {
     /// Highest BOSH version that both sides support.
     pub(super) version: (u32, u32),
     /// Whether the client understands terminal conditions. Legacy clients receive HTTP errors instead (§17).
-    pub(super) knows_conditions: bool,
+    pub(super) supports_conditions: bool,
     /// Media type of the responses.
     pub(super) content_type: &'static str,
 }
@@ -70,8 +70,8 @@ impl Agreement {
         let hold = requested.hold.unwrap_or(1).min(HOLD_MAX);
         let wait = Duration::from_secs(requested.wait.unwrap_or(u64::MAX).min(settings.max_wait_secs));
         let is_polling = hold == 0 || wait.is_zero();
-        let within = |secs: u64| Duration::from_secs(secs).min(write_timeout);
-        let inactivity = within(settings.inactivity_secs);
+        let capped = |secs: u64| Duration::from_secs(secs).min(write_timeout);
+        let inactivity = capped(settings.inactivity_secs);
         Self {
             wait: if is_polling { Duration::ZERO } else { wait },
             hold: if is_polling {
@@ -85,11 +85,11 @@ impl Agreement {
             } else {
                 inactivity
             },
-            max_pause: within(settings.max_pause_secs),
+            max_pause: capped(settings.max_pause_secs),
             polling: POLLING_INTERVAL,
             has_acks: request.ack.is_some(),
             version: requested.version.unwrap_or(VERSION).min(VERSION),
-            knows_conditions: requested.version.is_some(),
+            supports_conditions: requested.version.is_some(),
             content_type: content_type(requested.content.as_deref()),
         }
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_granted_within_the_settings() {
+    fn requested_parameters_are_clamped_to_settings() {
         let secs = Duration::from_secs;
         for (attributes, wait, hold, requests) in [
             ("", secs(60), 1, 2),

@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_accepted_in_their_order_only() {
+    fn keys_are_only_accepted_in_order() {
         let first = hash("seed");
         let (second, third) = (hash(&first), hash(&hash(&first)));
         let other = hash("other seed");

@@ -49,11 +49,11 @@ const BYTES_BEFORE_BINDING: usize = Limits::before_authentication().stanza_bytes
 /// Number of leading bytes searched for a session ID when a body fails to parse.
 const HEAD_BYTES: usize = 2048;
 /// Capacity of a session's request channel, which exceeds the number of requests that a client may have in flight.
-const REQUESTS_QUEUED: usize = 8;
+const REQUEST_QUEUE_CAPACITY: usize = 8;
 /// Buffer size between a session and its stream, per direction. Further data stays queued in the stream.
 const STREAM_BYTES: usize = 64 * 1024;
 /// Margin that keeps the inactivity timeout below the stream's write timeout.
-const SILENCE_MARGIN: Duration = Duration::from_secs(5);
+const INACTIVITY_MARGIN: Duration = Duration::from_secs(5);
 
 /// Parser limits for the whole `<body/>`. The stream's own limits then apply to each payload.
 const BODY_LIMITS: Limits = Limits {
@@ -69,9 +69,9 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Forwards BOSH requests to other cluster nodes.
 pub trait BoshNodes: Send + Sync {
     /// Returns this node's ID.
-    fn me(&self) -> u64;
+    fn local_node_id(&self) -> u64;
 
-    /// Sends a request body to `node`, which passes it to [`Bosh::answer_here`].
+    /// Sends a request body to `node`, which passes it to [`Bosh::handle_forwarded`].
     ///
     /// Returns `None` if the node, and therefore its sessions, are known to be gone. If its state is uncertain, returns
     /// [`BoshResponse::try_again`].
@@ -83,19 +83,19 @@ pub struct Bosh {
     clients: Arc<c2s::Server>,
     limiter: Arc<ConnectionLimiter>,
     nodes: OnceLock<Arc<dyn BoshNodes>>,
-    sessions: Mutex<HashMap<String, OpenSession>>,
+    sessions: Mutex<HashMap<String, SessionHandle>>,
 }
 
 /// Handle to a session's task.
-struct OpenSession {
+struct SessionHandle {
     requests: mpsc::Sender<QueuedRequest>,
     /// Terminates the session when a request is rejected before reaching its task.
-    refusal: oneshot::Sender<BoshCondition>,
+    abort: oneshot::Sender<BoshCondition>,
     login: PendingLogin,
 }
 
 /// Unregisters a session when its task ends, even by panicking.
-struct Listed {
+struct SessionGuard {
     bosh: Arc<Bosh>,
     sid: String,
 }
@@ -141,7 +141,7 @@ impl Bosh {
     }
 
     /// Handles a client's request. Completes when the session has data to send or the long poll times out.
-    pub(crate) async fn answer(
+    pub(crate) async fn handle_request(
         self: &Arc<Self>,
         body: Bytes,
         client: &BoshClient,
@@ -149,7 +149,7 @@ impl Bosh {
     ) -> BoshResponse {
         let parsed = parse(&body);
         let sid = (parsed.as_ref()).map_or_else(|_| find_sid(&body), |(request, _)| request.sid.as_deref());
-        if let Some((nodes, node)) = sid.and_then(|sid| self.other_node(sid)) {
+        if let Some((nodes, node)) = sid.and_then(|sid| self.remote_owner(sid)) {
             drop(parsed);
             let forwarded = nodes.forward(node, body).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
@@ -167,25 +167,25 @@ impl Bosh {
             None => self.open(&request, client, settings),
         };
         match sid {
-            Ok(sid) => self.ask_session(&sid, request, bytes).await,
+            Ok(sid) => self.dispatch(&sid, request, bytes).await,
             Err(condition) => BoshResponse::terminated(condition),
         }
     }
 
     /// Handles a request forwarded by another node.
-    pub async fn answer_here(&self, body: Bytes) -> BoshResponse {
+    pub async fn handle_forwarded(&self, body: Bytes) -> BoshResponse {
         match parse(&body) {
             Ok((request, bytes)) => {
                 drop(body);
                 let sid = request.sid.clone().unwrap_or_default();
-                self.ask_session(&sid, request, bytes).await
+                self.dispatch(&sid, request, bytes).await
             }
             Err(condition) => self.terminate(find_sid(&body), condition),
         }
     }
 
     /// Sends a request of size `bytes` to its session's task and waits for the response.
-    async fn ask_session(&self, sid: &str, request: Request, bytes: usize) -> BoshResponse {
+    async fn dispatch(&self, sid: &str, request: Request, bytes: usize) -> BoshResponse {
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         let session = (self.lock().get(sid)).map(|session| (session.requests.clone(), session.login.is_bound()));
         let Some((requests, is_bound)) = session else {
@@ -208,20 +208,20 @@ impl Bosh {
     fn terminate(&self, sid: Option<&str>, condition: BoshCondition) -> BoshResponse {
         if let Some(session) = sid.and_then(|sid| self.lock().remove(sid)) {
             // Sending fails only if the session has already ended.
-            let _ = session.refusal.send(condition);
+            let _ = session.abort.send(condition);
         }
         BoshResponse::terminated(condition)
     }
 
     /// Returns the peer that owns a session according to its ID prefix, or `None` if the request should be handled
     /// locally.
-    fn other_node(&self, sid: &str) -> Option<(&Arc<dyn BoshNodes>, u64)> {
+    fn remote_owner(&self, sid: &str) -> Option<(&Arc<dyn BoshNodes>, u64)> {
         if self.lock().contains_key(sid) {
             return None;
         }
         let nodes = self.nodes.get()?;
         let node = sid.split_once('-')?.0.parse().ok()?;
-        (node != nodes.me()).then_some((nodes, node))
+        (node != nodes.local_node_id()).then_some((nodes, node))
     }
 
     /// Creates a session and its XMPP stream, and returns the session ID.
@@ -240,7 +240,7 @@ impl Bosh {
         let permit = Arc::new(permit.map_err(|_| BoshCondition::PolicyViolation)?);
 
         let write_timeout = Duration::from_secs(self.clients.settings().write_timeout_secs);
-        let agreement = Agreement::new(first, settings, write_timeout.saturating_sub(SILENCE_MARGIN));
+        let agreement = Agreement::new(first, settings, write_timeout.saturating_sub(INACTIVITY_MARGIN));
         let window = Window::new(first.rid, agreement, Instant::now());
         let (server_end, client_end) = memory_pair(STREAM_BYTES);
         let connection = MessageConnection::new(server_end.waiting_for_receiver(), Limits::before_authentication());
@@ -251,35 +251,35 @@ impl Bosh {
             return Err(BoshCondition::PolicyViolation);
         }
 
-        let (requests, received) = mpsc::channel(REQUESTS_QUEUED);
-        let node = self.nodes.get().map_or(0, |nodes| nodes.me());
+        let (requests, received) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+        let node = self.nodes.get().map_or(0, |nodes| nodes.local_node_id());
         let sid = format!("{node}-{}", random_id());
         let session = Session::new(sid.clone(), first, window, received, client_end);
-        let (refusal, refused) = oneshot::channel();
-        let open = OpenSession {
+        let (abort, aborted) = oneshot::channel();
+        let handle = SessionHandle {
             requests,
-            refusal,
+            abort,
             login: login.clone(),
         };
-        self.lock().insert(sid.clone(), open);
+        self.lock().insert(sid.clone(), handle);
         base::metrics::BOSH_SESSIONS.increment();
-        let listed = Listed {
+        let guard = SessionGuard {
             bosh: Arc::clone(self),
             sid: sid.clone(),
         };
         tokio::spawn(async move {
-            session.run(login, refused).await;
-            drop((listed, permit));
+            session.run(login, aborted).await;
+            drop((guard, permit));
         });
         Ok(sid)
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, OpenSession>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, SessionHandle>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Listed {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
         self.bosh.lock().remove(&self.sid);
         base::metrics::BOSH_SESSIONS.decrement();

@@ -56,7 +56,7 @@ impl BoshCondition {
     }
 
     /// Returns the equivalent HTTP status for legacy clients that do not understand conditions.
-    fn old_status(self) -> u16 {
+    fn legacy_status(self) -> u16 {
         match self {
             Self::BadRequest => 400,
             Self::PolicyViolation => 403,
@@ -77,7 +77,7 @@ impl BoshResponse {
         Self {
             status: OK,
             content_type: DEFAULT_CONTENT_TYPE.to_owned(),
-            body: write_response(&attributes, NONE).into(),
+            body: write_response(&attributes, NO_PAYLOADS).into(),
         }
     }
 
@@ -90,7 +90,7 @@ impl BoshResponse {
         Self {
             status: UNAVAILABLE,
             content_type: DEFAULT_CONTENT_TYPE.to_owned(),
-            body: write_response(&[("type", "error")], NONE).into(),
+            body: write_response(&[("type", "error")], NO_PAYLOADS).into(),
         }
     }
 
@@ -108,9 +108,13 @@ impl BoshResponse {
         let mut attributes = vec![("type", "terminate")];
         attributes.extend(condition.map(|condition| ("condition", condition.as_str())));
         let response = Self::new(agreement, &attributes, payloads);
-        let old_status = condition.map_or(OK, BoshCondition::old_status);
+        let legacy_status = condition.map_or(OK, BoshCondition::legacy_status);
         Self {
-            status: if agreement.knows_conditions { OK } else { old_status },
+            status: if agreement.supports_conditions {
+                OK
+            } else {
+                legacy_status
+            },
             ..response
         }
     }
@@ -121,4 +125,4 @@ impl BoshResponse {
     }
 }
 
-const NONE: &[Bytes] = &[];
+const NO_PAYLOADS: &[Bytes] = &[];

@@ -32,11 +32,11 @@ use super::{
 };
 
 /// Channel to the HTTP handler that is waiting for a response.
-pub(super) type Reply = oneshot::Sender<(BoshResponse, Taken)>;
+pub(super) type Reply = oneshot::Sender<(BoshResponse, Receipt)>;
 /// A request queued for the session. Boxed because the channel preallocates space for 32 entries.
 pub(super) type QueuedRequest = Box<(Request, Reply)>;
 /// Accompanies a response. The HTTP handler drops it to signal that it has picked up the response.
-pub(super) type Taken = oneshot::Sender<()>;
+pub(super) type Receipt = oneshot::Sender<()>;
 
 /// Size at which no more payloads are added to a response.
 const RESPONSE_BYTES: usize = 64 * 1024;
@@ -59,7 +59,7 @@ pub(super) struct Session {
     header: StreamHeader,
     server_header: StreamHeader,
     /// Receipts for responses that their HTTP handlers have not yet picked up.
-    on_way: Vec<oneshot::Receiver<()>>,
+    in_flight: Vec<oneshot::Receiver<()>>,
     /// Whether the terminal response has been issued.
     is_ended: bool,
     timer: Pin<Box<Sleep>>,
@@ -97,7 +97,7 @@ impl Session {
             has_input: false,
             header,
             server_header: StreamHeader::default(),
-            on_way: Vec::new(),
+            in_flight: Vec::new(),
             is_ended: false,
         }
     }
@@ -105,10 +105,10 @@ impl Session {
     /// Serves the client until the session ends. The stream then sees a lost connection and can be resumed (XEP-0198).
     ///
     /// The session ends immediately if it is aborted because of a rejected request, or evicted before authentication.
-    pub(super) async fn run(mut self, login: PendingLogin, refused: oneshot::Receiver<BoshCondition>) {
+    pub(super) async fn run(mut self, login: PendingLogin, aborted: oneshot::Receiver<BoshCondition>) {
         let ended = async {
             tokio::select! {
-                Ok(condition) = refused => condition,
+                Ok(condition) = aborted => condition,
                 () = login.evicted() => BoshCondition::PolicyViolation,
             }
         };
@@ -146,10 +146,10 @@ impl Session {
             self.receive(cx, now);
             self.handle_requests(cx, now);
             // Do this after adding new requests, so that a waker is registered for each of them.
-            self.window.forget_closed(now, |reply| reply.poll_closed(cx).is_ready());
+            self.window.prune_closed(now, |reply| reply.poll_closed(cx).is_ready());
             self.deliver(cx, now);
-            while self.window.is_answer_due(now) {
-                self.answer(&[], now);
+            while self.window.is_response_due(now) {
+                self.respond(&[], now);
                 // The next request may still be connected even if this one was not.
                 self.deliver(cx, now);
             }
@@ -188,7 +188,7 @@ impl Session {
                 return;
             }
             match self.window.next_request(now) {
-                Ok(Some(request)) => self.pass_on(request),
+                Ok(Some(request)) => self.write_to_stream(request),
                 Ok(None) => return,
                 Err(condition) => self.end(Some(condition), &[]),
             }
@@ -205,7 +205,7 @@ impl Session {
         !self.has_input
     }
 
-    fn pass_on(&mut self, request: Request) {
+    fn write_to_stream(&mut self, request: Request) {
         self.has_input = true;
         let is_first = request.sid.is_none();
         if is_first || request.action == Action::Restart {
@@ -234,13 +234,13 @@ impl Session {
         let due = self.window.take_due();
         let has_sent = !due.is_empty();
         // Prune old receipts, since a client can retransmit a request indefinitely.
-        self.on_way
-            .retain_mut(|taken| taken.try_recv() == Err(TryRecvError::Empty));
+        self.in_flight
+            .retain_mut(|receipt| receipt.try_recv() == Err(TryRecvError::Empty));
         for (reply, response) in due {
-            let (taken, is_taken) = oneshot::channel();
+            let (receipt, picked_up) = oneshot::channel();
             // A client that has disconnected will retransmit the request.
-            let _ = reply.send((response, taken));
-            self.on_way.push(is_taken);
+            let _ = reply.send((response, receipt));
+            self.in_flight.push(picked_up);
         }
         has_sent
     }
@@ -249,15 +249,15 @@ impl Session {
     ///
     /// Each response travels on its own connection, and clients such as Strophe.js and stanza.js process them in
     /// arrival order. Waiting here prevents payloads from being reordered.
-    fn is_way_free(&mut self, cx: &mut Context<'_>) -> bool {
-        self.on_way.retain_mut(|taken| Pin::new(taken).poll(cx).is_pending());
-        self.on_way.is_empty() && !self.window.has_due()
+    fn is_clear_to_send(&mut self, cx: &mut Context<'_>) -> bool {
+        self.in_flight.retain_mut(|taken| Pin::new(taken).poll(cx).is_pending());
+        self.in_flight.is_empty() && !self.window.has_due()
     }
 
     /// Sends stream output for as long as there are requests to carry it. The rest stays in the stream, which treats it
     /// as undelivered.
     fn deliver(&mut self, cx: &mut Context<'_>, now: Instant) {
-        while !self.is_ended && self.window.can_answer() && self.is_way_free(cx) {
+        while !self.is_ended && self.window.can_respond() && self.is_clear_to_send(cx) {
             let output = self.read_output(cx);
             if let Some(header) = output.header {
                 self.server_header = header;
@@ -265,7 +265,7 @@ impl Session {
             match output.end {
                 Some(StreamEnd(condition)) => self.end(condition, &output.payloads),
                 None if output.payloads.is_empty() => return,
-                None => self.answer(&output.payloads, now),
+                None => self.respond(&output.payloads, now),
             }
         }
     }
@@ -297,9 +297,9 @@ impl Session {
     }
 
     /// Responds to the oldest held request. The first response includes the session parameters (XEP-0124 §7.2).
-    fn answer(&mut self, payloads: &[Bytes], now: Instant) {
+    fn respond(&mut self, payloads: &[Bytes], now: Instant) {
         if !self.window.is_first_due() {
-            return self.window.answer(payloads, now);
+            return self.window.respond(payloads, now);
         }
         let agreement = &self.window.agreement;
         let numbers = [
@@ -323,7 +323,7 @@ impl Session {
         attributes.extend(numbers.iter().map(|(name, value)| (*name, value.as_str())));
         attributes.extend(self.server_header.from.as_deref().map(|host| ("from", host)));
         attributes.extend(self.server_header.id.as_deref().map(|id| ("authid", id)));
-        self.window.answer_with(&attributes, payloads, now);
+        self.window.respond_with(&attributes, payloads, now);
     }
 
     /// Ends the session after its stream has been dropped. Returns the terminal response if no request is available to
@@ -352,7 +352,7 @@ impl Session {
 
 /// Parses the server's `<open/>` message.
 fn parse_open(message: &[u8]) -> Option<StreamHeader> {
-    match document(message, ns::CLIENT, Limits::own()) {
+    match document(message, ns::CLIENT, Limits::trusted()) {
         Ok(Frame::Element(open)) => Some(StreamHeader::from_open(&open)),
         _ => None,
     }
@@ -374,7 +374,7 @@ mod tests {
     }
 
     /// Drains the server's input, then writes a payload from the server.
-    fn say(server: &mut MemoryTransport, payload: &str) {
+    fn server_sends(server: &mut MemoryTransport, payload: &str) {
         let mut cx = Context::from_waker(Waker::noop());
         while server.poll_receive(&mut cx).is_ready() {}
         server.queue(payload.as_bytes().to_vec());
@@ -389,14 +389,14 @@ mod tests {
         let (mut server, client) = memory_pair(1024);
         let (requests, received) = mpsc::channel(8);
         let mut session = Session::new("1-x".to_owned(), &first, window, received, client);
-        say(&mut server, "<features/>");
+        server_sends(&mut server, "<features/>");
         let mut opened = send(&requests, first);
         poll(&mut session);
         opened.try_recv().unwrap();
         (session, requests, server)
     }
 
-    fn send(requests: &mpsc::Sender<QueuedRequest>, request: Request) -> oneshot::Receiver<(BoshResponse, Taken)> {
+    fn send(requests: &mpsc::Sender<QueuedRequest>, request: Request) -> oneshot::Receiver<(BoshResponse, Receipt)> {
         let (reply, response) = oneshot::channel();
         requests.try_send(Box::new((request, reply))).unwrap();
         response
@@ -407,17 +407,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn payloads_go_to_the_next_request_if_the_connection_of_the_oldest_is_lost() {
+    async fn payloads_use_next_request_when_oldest_disconnects() {
         let (mut session, requests, mut server) = open();
-        say(&mut server, "<a/>");
-        let mut answered = send(&requests, request(2, "sid='1-x'"));
+        server_sends(&mut server, "<a/>");
+        let mut completed = send(&requests, request(2, "sid='1-x'"));
         poll(&mut session);
-        answered.try_recv().unwrap();
+        completed.try_recv().unwrap();
 
         let lost = send(&requests, request(3, "sid='1-x'"));
         poll(&mut session);
         drop(lost);
-        say(&mut server, "<b/>");
+        server_sends(&mut server, "<b/>");
         poll(&mut session);
         let mut next = send(&requests, request(4, "sid='1-x'"));
         poll(&mut session);
@@ -426,18 +426,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn payloads_do_not_overtake_those_on_another_connection() {
+    async fn payloads_stay_ordered_across_connections() {
         let (mut session, requests, mut server) = open();
-        say(&mut server, "<a/>");
+        server_sends(&mut server, "<a/>");
         let mut slow = send(&requests, request(2, "sid='1-x'"));
         poll(&mut session);
-        say(&mut server, "<b/>");
+        server_sends(&mut server, "<b/>");
         let mut fast = send(&requests, request(3, "sid='1-x'"));
         poll(&mut session);
-        assert!(
-            fast.try_recv().is_err(),
-            "previous response has not been picked up yet"
-        );
+        assert!(fast.try_recv().is_err(), "previous response has not been picked up yet");
 
         let (response, _) = slow.try_recv().unwrap();
         assert!(response.body.ends_with(b"<a/></body>"), "{response:?}");
@@ -447,25 +444,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn responses_to_repeated_requests_are_forgotten_when_they_are_taken() {
+    async fn retransmissions_do_not_accumulate_receipts() {
         let (mut session, requests, _server) = open();
         for _ in 0..100 {
             let mut repeated = send(&requests, request(1, "sid='1-x'"));
             poll(&mut session);
             repeated.try_recv().unwrap();
         }
-        assert!(session.on_way.len() <= 1);
+        assert!(session.in_flight.len() <= 1);
     }
 
     #[tokio::test]
-    async fn a_session_ends_with_its_stream_and_keeps_only_the_reason() {
+    async fn session_ends_with_stream_and_retains_only_error() {
         const REASON: &str = "<stream:error xmlns:stream='s'><conflict/></stream:error>";
         for has_early_request in [false, true] {
             let (mut session, requests, mut server) = open();
             let early = has_early_request.then(|| send(&requests, request(3, "sid='1-x'")));
             poll(&mut session);
-            say(&mut server, "<undelivered/>");
-            say(&mut server, REASON);
+            server_sends(&mut server, "<undelivered/>");
+            server_sends(&mut server, REASON);
             drop(server);
             let Poll::Ready(kept) = session.poll(&mut Context::from_waker(Waker::noop())) else {
                 panic!("session should have ended");

@@ -23,7 +23,7 @@ use super::{
 /// Number of consecutive premature polls to tolerate, since reordering can make an occasional poll look premature.
 const EARLY_POLLS_MAX: u32 = 10;
 /// Maximum retransmissions of a held request, which could otherwise be used to bypass the polling limit.
-const REPETITIONS_MAX: u32 = 10;
+const RETRANSMISSIONS_MAX: u32 = 10;
 /// Age at which an unacknowledged response is reported as missing (§9.2). More recent responses may still be in flight.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Time allowed for the stream to respond to the creation request. This applies even to polling clients, which need the
@@ -43,14 +43,14 @@ pub(super) struct Window<R> {
     /// Handled requests awaiting a response, oldest first.
     held: VecDeque<Held<R>>,
     /// Recent responses, cached for retransmission, oldest first.
-    answered: VecDeque<Answered>,
+    responses: VecDeque<CachedResponse>,
     /// Responses that are ready to send.
     due: Vec<(R, BoshResponse)>,
     /// Request ID and age of a response that the client appears to have missed.
     missed: Option<(u64, Duration)>,
     last_contact: Instant,
     /// The negotiated inactivity timeout, or the length of the current pause.
-    silence: Duration,
+    inactivity_timeout: Duration,
     last_request: Option<LastRequest>,
     /// Whether the latest response had payloads.
     has_sent_payloads: bool,
@@ -64,17 +64,17 @@ struct Early<R> {
 
 struct Held<R> {
     rid: u64,
-    content: u64,
+    content_hash: u64,
     /// `None` if the client has disconnected, in which case it may retransmit the request.
     reply: Option<R>,
     /// Time at which to respond even if there are no payloads.
-    until: Instant,
-    repetitions: u32,
+    deadline: Instant,
+    retransmissions: u32,
 }
 
-struct Answered {
+struct CachedResponse {
     rid: u64,
-    content: u64,
+    content_hash: u64,
     at: Instant,
     response: BoshResponse,
 }
@@ -90,14 +90,14 @@ impl<R> Window<R> {
     /// to [`Window::receive`].
     pub(super) fn new(first: u64, agreement: Agreement, now: Instant) -> Self {
         Self {
-            silence: agreement.inactivity,
+            inactivity_timeout: agreement.inactivity,
             agreement,
             keys: KeySequence::default(),
             first,
             handled: first - 1,
             early: BTreeMap::new(),
             held: VecDeque::new(),
-            answered: VecDeque::new(),
+            responses: VecDeque::new(),
             due: Vec::new(),
             missed: None,
             last_contact: now,
@@ -116,15 +116,15 @@ impl<R> Window<R> {
     pub(super) fn receive(&mut self, request: Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
         self.last_contact = now;
         if request.rid <= self.handled {
-            return self.repeat(&request, reply, now);
+            return self.handle_retransmission(&request, reply, now);
         }
         if let Some(early) = self.early.get_mut(&request.rid) {
-            let before = mem::replace(&mut early.reply, reply);
-            self.due.push((before, BoshResponse::replaced(&self.agreement)));
+            let previous = mem::replace(&mut early.reply, reply);
+            self.due.push((previous, BoshResponse::replaced(&self.agreement)));
             return Ok(());
         }
         let checked = self.check_new(&request, now);
-        self.silence = self.agreement.inactivity;
+        self.inactivity_timeout = self.agreement.inactivity;
         self.last_request = Some(LastRequest {
             at: now,
             is_empty: request.is_empty(),
@@ -137,15 +137,15 @@ impl<R> Window<R> {
     fn check_new(&mut self, request: &Request, now: Instant) -> Result<(), BoshCondition> {
         // One extra request is allowed if it pauses or terminates the session.
         let is_extra = matches!(request.action, Action::Pause(_) | Action::Terminate);
-        let most = self.agreement.requests + usize::from(is_extra);
-        if request.rid - self.handled > most as u64 {
+        let limit = self.agreement.requests + usize::from(is_extra);
+        if request.rid - self.handled > limit as u64 {
             return Err(BoshCondition::ItemNotFound);
         }
-        let unanswered = self.held.len() + self.early.len();
-        if unanswered >= most {
+        let outstanding = self.held.len() + self.early.len();
+        if outstanding >= limit {
             return Err(BoshCondition::PolicyViolation);
         }
-        if !self.is_early_poll(request, unanswered + 1, now) {
+        if !self.is_early_poll(request, outstanding + 1, now) {
             self.early_polls = 0;
             return Ok(());
         }
@@ -157,7 +157,7 @@ impl<R> Window<R> {
     }
 
     /// Returns whether `request` is an unnecessary poll sent before the polling interval has elapsed.
-    fn is_early_poll(&self, request: &Request, unanswered: usize, now: Instant) -> bool {
+    fn is_early_poll(&self, request: &Request, outstanding: usize, now: Instant) -> bool {
         let Some(last) = &self.last_request else { return false };
         if !request.is_empty() || now - last.at >= self.agreement.polling {
             return false;
@@ -165,34 +165,34 @@ impl<R> Window<R> {
         if self.agreement.is_polling() {
             last.is_empty && !self.has_sent_payloads
         } else {
-            unanswered >= self.agreement.requests
+            outstanding >= self.agreement.requests
         }
     }
 
     /// Handles a retransmitted request (§14.3) by resending the cached response or, if the request is still held,
     /// moving it to the new connection.
-    fn repeat(&mut self, request: &Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
+    fn handle_retransmission(&mut self, request: &Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
         let (rid, content) = (request.rid, content_hash(request));
         // Mismatched content indicates a client bug or a forged request. Reject it without ending the session.
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         if let Some(held) = self.held.iter_mut().find(|held| held.rid == rid) {
-            if held.content != content {
+            if held.content_hash != content {
                 self.due.push((reply, not_found()));
                 return Ok(());
             }
-            held.repetitions += 1;
-            held.until = held.until.max(now);
-            let (before, repetitions) = (held.reply.replace(reply), held.repetitions);
+            held.retransmissions += 1;
+            held.deadline = held.deadline.max(now);
+            let (previous, retransmissions) = (held.reply.replace(reply), held.retransmissions);
             self.due
-                .extend(before.map(|reply| (reply, BoshResponse::replaced(&self.agreement))));
-            return if repetitions > REPETITIONS_MAX {
+                .extend(previous.map(|reply| (reply, BoshResponse::replaced(&self.agreement))));
+            return if retransmissions > RETRANSMISSIONS_MAX {
                 Err(BoshCondition::PolicyViolation)
             } else {
                 Ok(())
             };
         }
-        match self.answered.iter().find(|cached| cached.rid == rid) {
-            Some(answered) if answered.content == content => self.due.push((reply, answered.response.clone())),
+        match self.responses.iter().find(|cached| cached.rid == rid) {
+            Some(answered) if answered.content_hash == content => self.due.push((reply, answered.response.clone())),
             Some(_) => self.due.push((reply, not_found())),
             None => {
                 self.due.push((reply, not_found()));
@@ -222,10 +222,10 @@ impl<R> Window<R> {
         }
         self.held.push_back(Held {
             rid: request.rid,
-            content: content_hash(&request),
+            content_hash: content_hash(&request),
             reply: Some(reply),
-            until: now + wait,
-            repetitions: 0,
+            deadline: now + wait,
+            retransmissions: 0,
         });
         if !is_valid {
             return Err(BoshCondition::ItemNotFound);
@@ -239,26 +239,26 @@ impl<R> Window<R> {
     /// Returns whether the request's `ack` reveals a lost response, and records it for reporting (§9.2).
     fn find_missed(&mut self, request: &Request, now: Instant) -> bool {
         if !self.agreement.has_acks || request.rid == self.first {
-        return false;
+            return false;
         }
         let Some(ack) = request.ack else { return false };
 
-        let missed = self.answered.iter().find(|cached| cached.rid - 1 == ack);
+        let missed = self.responses.iter().find(|cached| cached.rid - 1 == ack);
         let missed = missed.map(|answered| (answered.rid, now - answered.at));
         self.missed = missed.filter(|(_, age)| *age >= REPORT_DELAY);
         self.missed.is_some()
     }
 
     /// Responds to all held requests immediately and extends the inactivity timeout (§10).
-    fn pause(&mut self, silence: Duration, now: Instant) {
+    fn pause(&mut self, duration: Duration, now: Instant) {
         while !self.held.is_empty() {
-            self.answer(&[], now);
+            self.respond(&[], now);
         }
-        self.silence = silence.min(self.agreement.max_pause);
+        self.inactivity_timeout = duration.min(self.agreement.max_pause);
     }
 
     /// Drops the reply handles of held requests whose connections have closed.
-    pub(super) fn forget_closed(&mut self, now: Instant, mut is_closed: impl FnMut(&mut R) -> bool) {
+    pub(super) fn prune_closed(&mut self, now: Instant, mut is_closed: impl FnMut(&mut R) -> bool) {
         for held in &mut self.held {
             if held.reply.as_mut().is_some_and(&mut is_closed) {
                 held.reply = None;
@@ -268,28 +268,28 @@ impl<R> Window<R> {
     }
 
     /// Returns whether the oldest held request is still connected and can carry payloads.
-    pub(super) fn can_answer(&self) -> bool {
+    pub(super) fn can_respond(&self) -> bool {
         self.held.front().is_some_and(|held| held.reply.is_some())
     }
 
     /// Responds to the oldest held request.
-    pub(super) fn answer(&mut self, payloads: &[Bytes], now: Instant) {
-        self.answer_with(&[], payloads, now);
+    pub(super) fn respond(&mut self, payloads: &[Bytes], now: Instant) {
+        self.respond_with(&[], payloads, now);
     }
 
-    /// Like [`Window::answer`], but adds extra attributes to the `<body/>`.
-    pub(super) fn answer_with(&mut self, more: &[(&str, &str)], payloads: &[Bytes], now: Instant) {
+    /// Like [`Window::respond`], but adds extra attributes to the `<body/>`.
+    pub(super) fn respond_with(&mut self, extra: &[(&str, &str)], payloads: &[Bytes], now: Instant) {
         let Some(held) = self.held.pop_front() else { return };
-        let numbers = self.numbers(held.rid);
-        let mut attributes: Vec<_> = numbers.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        attributes.extend(more);
+        let acks = self.ack_attributes(held.rid);
+        let mut attributes: Vec<_> = acks.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        attributes.extend(extra);
         let response = BoshResponse::new(&self.agreement, &attributes, payloads);
-        if self.answered.len() > self.agreement.requests {
-            self.answered.pop_front();
+        if self.responses.len() > self.agreement.requests {
+            self.responses.pop_front();
         }
-        self.answered.push_back(Answered {
+        self.responses.push_back(CachedResponse {
             rid: held.rid,
-            content: held.content,
+            content_hash: held.content_hash,
             at: now,
             response: response.clone(),
         });
@@ -301,16 +301,16 @@ impl<R> Window<R> {
     }
 
     /// Returns the acknowledgment attributes for the response to request `rid` (§9).
-    fn numbers(&mut self, rid: u64) -> Vec<(&'static str, String)> {
-        let mut numbers = Vec::new();
+    fn ack_attributes(&mut self, rid: u64) -> Vec<(&'static str, String)> {
+        let mut attributes = Vec::new();
         if self.agreement.has_acks && (rid == self.first || self.handled != rid) {
-            numbers.push(("ack", self.handled.to_string()));
+            attributes.push(("ack", self.handled.to_string()));
         }
         if let Some((rid, age)) = self.missed.take() {
-            numbers.push(("report", rid.to_string()));
-            numbers.push(("time", age.as_millis().to_string()));
+            attributes.push(("report", rid.to_string()));
+            attributes.push(("time", age.as_millis().to_string()));
         }
-        numbers
+        attributes
     }
 
     /// Returns whether the next response is the session creation response, which has extra attributes.
@@ -320,9 +320,9 @@ impl<R> Window<R> {
 
     /// Returns whether a response must be sent even without payloads, because a request has timed out or too many are
     /// held.
-    pub(super) fn is_answer_due(&self, now: Instant) -> bool {
-        let is_over = self.held.front().is_some_and(|held| held.until <= now);
-        is_over || self.held.len() > self.agreement.hold.max(1)
+    pub(super) fn is_response_due(&self, now: Instant) -> bool {
+        let is_expired = self.held.front().is_some_and(|held| held.deadline <= now);
+        is_expired || self.held.len() > self.agreement.hold.max(1)
     }
 
     /// Ends the session, sending the terminal response to the oldest request and empty responses to the rest (§13).
@@ -351,14 +351,14 @@ impl<R> Window<R> {
         mem::take(&mut self.due)
     }
 
-    /// Returns the time at which [`Window::is_answer_due`] or [`Window::is_inactive`] will become true if nothing else
+    /// Returns the time at which [`Window::is_response_due`] or [`Window::is_inactive`] will become true if nothing else
     /// happens.
     pub(super) fn deadline(&self) -> Instant {
-        let silence = self.inactive_at();
+        let inactive_at = self.inactive_at();
         match self.held.front() {
-            Some(held) if self.has_connection() => held.until,
-            Some(held) => held.until.min(silence),
-            None => silence,
+            Some(held) if self.has_connection() => held.deadline,
+            Some(held) => held.deadline.min(inactive_at),
+            None => inactive_at,
         }
     }
 
@@ -369,7 +369,7 @@ impl<R> Window<R> {
 
     /// Returns the time by which the next request must arrive if none is being held.
     pub(super) fn inactive_at(&self) -> Instant {
-        self.last_contact + self.silence
+        self.last_contact + self.inactivity_timeout
     }
 
     fn has_connection(&self) -> bool {

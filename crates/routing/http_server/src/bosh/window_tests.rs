@@ -41,7 +41,7 @@ impl Session {
         };
         session.window.receive(first, 0, now).unwrap();
         assert_eq!(session.handle(), [FIRST]);
-        session.say("features");
+        session.send_payload("features");
         assert_eq!(session.sent().len(), 1);
         session.now += secs(10);
         session
@@ -57,16 +57,16 @@ impl Session {
         while let Some(request) = self.window.next_request(self.now).unwrap() {
             handled.push(request.rid);
         }
-        while self.window.is_answer_due(self.now) {
-            self.window.answer(&[], self.now);
+        while self.window.is_response_due(self.now) {
+            self.window.respond(&[], self.now);
         }
         handled
     }
 
     /// Sends a payload to the client.
-    fn say(&mut self, payload: &'static str) {
-        assert!(self.window.can_answer());
-        self.window.answer(&[Bytes::from_static(payload.as_bytes())], self.now);
+    fn send_payload(&mut self, payload: &'static str) {
+        assert!(self.window.can_respond());
+        self.window.respond(&[Bytes::from_static(payload.as_bytes())], self.now);
     }
 
     /// Returns the responses sent since the last call, as the reply handle and the text after `<body xmlns='…'`.
@@ -89,7 +89,7 @@ impl Session {
 }
 
 #[test]
-fn one_request_waits_and_the_next_one_takes_its_place() {
+fn new_request_releases_held_request() {
     let mut session = Session::open("wait='60' hold='1'");
     session.receive(101, ">", 1).unwrap();
     assert_eq!(session.handle(), [101]);
@@ -97,7 +97,7 @@ fn one_request_waits_and_the_next_one_takes_its_place() {
     session.receive(102, "><message xmlns='jabber:client'/>", 2).unwrap();
     assert_eq!(session.handle(), [102]);
     session.assert_sent(&[(1, "/>")]);
-    session.say("<a/>");
+    session.send_payload("<a/>");
     session.assert_sent(&[(2, "><a/></body>")]);
     session.receive(103, ">", 3).unwrap();
     session.handle();
@@ -111,12 +111,12 @@ fn one_request_waits_and_the_next_one_takes_its_place() {
 }
 
 #[test]
-fn requests_that_overtake_others_wait_for_their_turn() {
+fn out_of_order_requests_are_handled_in_sequence() {
     let mut session = Session::open("hold='1'");
     session.receive(102, "><b xmlns='b'/>", 2).unwrap();
     assert_eq!(session.handle(), [0; 0]);
     assert!(
-        !session.window.can_answer(),
+        !session.window.can_respond(),
         "earlier request must get its response first"
     );
     session.receive(101, "><a xmlns='a'/>", 1).unwrap();
@@ -125,7 +125,7 @@ fn requests_that_overtake_others_wait_for_their_turn() {
 }
 
 #[test]
-fn a_repeated_request_gets_the_same_response_and_is_handled_once() {
+fn retransmission_gets_same_response_and_is_handled_once() {
     let mut session = Session::open("hold='1'");
     let message = "><message xmlns='jabber:client'/>";
     session.receive(101, message, 1).unwrap();
@@ -134,7 +134,7 @@ fn a_repeated_request_gets_the_same_response_and_is_handled_once() {
     session.receive(101, message, 2).unwrap();
     assert_eq!(session.handle(), [0; 0]);
     session.assert_sent(&[(1, " type='error'/>")]);
-    session.say("<a/>");
+    session.send_payload("<a/>");
     session.assert_sent(&[(2, "><a/></body>")]);
     session.receive(101, message, 3).unwrap();
     assert_eq!(session.handle(), [0; 0]);
@@ -148,12 +148,12 @@ fn a_repeated_request_gets_the_same_response_and_is_handled_once() {
 }
 
 #[test]
-fn a_response_that_is_forgotten_ends_the_session() {
+fn retransmission_of_evicted_response_ends_session() {
     let mut session = Session::open("hold='1'");
     for rid in 101..=104 {
         session.receive(rid, "><a xmlns='a'/>", 1).unwrap();
         session.handle();
-        session.say("<b/>");
+        session.send_payload("<b/>");
     }
     session.sent();
     session.receive(102, "><a xmlns='a'/>", 2).unwrap();
@@ -166,7 +166,7 @@ fn a_response_that_is_forgotten_ends_the_session() {
 }
 
 #[test]
-fn ids_outside_of_the_window_and_too_many_requests_end_the_session() {
+fn out_of_window_id_or_excess_requests_end_session() {
     for (rids, condition) in [
         (&[103][..], BoshCondition::ItemNotFound),
         (&[9_007_199_254_740_991], BoshCondition::ItemNotFound),
@@ -197,10 +197,10 @@ fn ids_outside_of_the_window_and_too_many_requests_end_the_session() {
 }
 
 #[test]
-fn a_client_that_always_polls_too_soon_is_refused() {
+fn overactive_polling_is_rejected() {
     let mut session = Session::open("hold='0'");
     let mut polls = 0;
-    let refused = loop {
+    let rejected = loop {
         polls += 1;
         let received = session.receive(FIRST + polls, ">", 1);
         session.handle();
@@ -210,7 +210,7 @@ fn a_client_that_always_polls_too_soon_is_refused() {
         assert_eq!(session.sent().len(), 1, "each poll should get an immediate response");
         session.now += secs(1);
     };
-    assert_eq!((refused, polls), (Err(BoshCondition::PolicyViolation), 12));
+    assert_eq!((rejected, polls), (Err(BoshCondition::PolicyViolation), 12));
 
     let mut session = Session::open("hold='0'");
     for rid in 101..200 {
@@ -221,14 +221,14 @@ fn a_client_that_always_polls_too_soon_is_refused() {
 }
 
 #[test]
-fn silence_ends_a_session_unless_a_request_waits_or_a_pause_was_announced() {
+fn inactivity_ends_session_unless_held_or_paused() {
     let mut session = Session::open("hold='1'");
     session.receive(101, ">", 1).unwrap();
     session.handle();
     session.now += secs(50);
     assert!(!session.window.is_inactive(session.now));
-    session.window.forget_closed(session.now, |_| true);
-    assert!(!session.window.can_answer());
+    session.window.prune_closed(session.now, |_| true);
+    assert!(!session.window.can_respond());
     session.now += secs(29);
     assert!(!session.window.is_inactive(session.now));
     session.now += secs(1);
@@ -249,13 +249,13 @@ fn silence_ends_a_session_unless_a_request_waits_or_a_pause_was_announced() {
 }
 
 #[test]
-fn acknowledgements_tell_what_has_arrived() {
+fn acks_report_received_requests_and_missed_responses() {
     let mut session = Session::open("hold='1' ack='1'");
     session.receive(101, ">", 1).unwrap();
     session.receive(102, "><a xmlns='a'/>", 2).unwrap();
     session.handle();
     session.assert_sent(&[(1, " ack='102'/>")]);
-    session.say("<b/>");
+    session.send_payload("<b/>");
     session.assert_sent(&[(2, "><b/></body>")]);
     // Three seconds later, the client still has not received the response to 102.
     session.now += secs(3);
@@ -265,7 +265,7 @@ fn acknowledgements_tell_what_has_arrived() {
 }
 
 #[test]
-fn a_wrong_key_ends_the_session() {
+fn invalid_key_ends_session() {
     let first = request(FIRST, "newkey='ca393b51b682f61f98e7877d61146407f3d0a770'>");
     let agreement = Agreement::new(&first, &BoshSettings::default(), secs(55));
     let now = Instant::now();

@@ -26,7 +26,7 @@ const SMALL_BODY_BYTES: usize = 16 * 1024;
 /// Maximum number of large requests in memory. Sending one requires no authentication.
 const LARGE_REQUESTS_MAX: usize = 64;
 /// Maximum number of large requests per IP address, so that one slow sender cannot block all others.
-const LARGE_REQUESTS_OF_ADDRESS_MAX: usize = 8;
+const LARGE_REQUESTS_PER_IP_MAX: usize = 8;
 /// Maximum total size of large unread responses per IP address. A single response may exceed this.
 const UNREAD_BYTES_MAX: usize = 8 << 20;
 
@@ -36,9 +36,9 @@ pub(crate) const LARGE_REQUESTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("port", Bound::Fixed(LARGE_REQUESTS_MAX)),
-        ("IP address", Bound::Fixed(LARGE_REQUESTS_OF_ADDRESS_MAX)),
+        ("IP address", Bound::Fixed(LARGE_REQUESTS_PER_IP_MAX)),
     ],
-    excess: "The request waits, and is rejected if it times out.",
+    when_exceeded: "The request waits, and is rejected if it times out.",
 };
 
 pub(crate) const UNREAD: Limit = Limit {
@@ -46,7 +46,7 @@ pub(crate) const UNREAD: Limit = Limit {
     subject: "Large unread BOSH responses",
     unit: Unit::Bytes,
     bounds: &[("IP address", Bound::Fixed(UNREAD_BYTES_MAX))],
-    excess: "The connections with the oldest responses are closed. Their clients can retry.",
+    when_exceeded: "The connections with the oldest responses are closed. Their clients can retry.",
 };
 
 /// Tracks body memory for one listener. Clones share the same budgets.
@@ -61,7 +61,7 @@ pub(super) struct BodyMemory {
 struct UnreadResponses {
     /// Size of each response, and the token that closes its connection.
     responses: BTreeMap<ResponseId, (usize, CancellationToken)>,
-    last_number: u64,
+    last_seq: u64,
 }
 
 /// The client's network and a response sequence number.
@@ -74,12 +74,12 @@ struct WithPermit<P> {
 }
 
 /// Guard that stops counting a response as unread when dropped.
-struct Unread(BodyMemory, ResponseId);
+struct UnreadGuard(BodyMemory, ResponseId);
 
 impl Default for BodyMemory {
     fn default() -> Self {
         Self {
-            requests: Budget::new(&LARGE_REQUESTS, LARGE_REQUESTS_MAX, LARGE_REQUESTS_OF_ADDRESS_MAX),
+            requests: Budget::new(&LARGE_REQUESTS, LARGE_REQUESTS_MAX, LARGE_REQUESTS_PER_IP_MAX),
             unread: Arc::default(),
         }
     }
@@ -121,17 +121,17 @@ impl BodyMemory {
             return body;
         }
         let (client, mut unread) = (client_network(to), self.lock());
-        unread.last_number += 1;
-        let (id, mut total) = ((client, unread.last_number), body.len());
+        unread.last_seq += 1;
+        let (id, mut total) = ((client, unread.last_seq), body.len());
         for (_, (bytes, closing)) in unread.responses.range((client, 0)..id).rev() {
             total += bytes;
             if total > UNREAD_BYTES_MAX {
-                UNREAD.count_refusal();
+                UNREAD.count_rejection();
                 closing.cancel();
             }
         }
         unread.responses.insert(id, (body.len(), closing.clone()));
-        let permit = Unread(self.clone(), id);
+        let permit = UnreadGuard(self.clone(), id);
         Bytes::from_owner(WithPermit { body, _permit: permit })
     }
 
@@ -146,7 +146,7 @@ impl<P> AsRef<[u8]> for WithPermit<P> {
     }
 }
 
-impl Drop for Unread {
+impl Drop for UnreadGuard {
     fn drop(&mut self) {
         self.0.lock().responses.remove(&self.1);
     }
@@ -164,7 +164,7 @@ mod tests {
     const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
     #[tokio::test]
-    async fn slow_bodies_from_one_address_do_not_delay_those_from_others() {
+    async fn slow_bodies_from_one_ip_do_not_delay_others() {
         let memory = BodyMemory::default();
         let endless = || Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
         let mut reading: Vec<_> = (0..LARGE_REQUESTS_MAX)
@@ -178,18 +178,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_request_counts_until_it_is_dropped() {
+    async fn large_request_holds_permit_until_dropped() {
         let memory = BodyMemory::default();
         let read = |bytes| memory.read(Body::from(vec![b'x'; bytes]), ONE).now_or_never().flatten();
         let mut bodies: Vec<_> = iter::from_fn(|| read(100_000)).take(100).collect();
-        assert_eq!(bodies.len(), LARGE_REQUESTS_OF_ADDRESS_MAX);
+        assert_eq!(bodies.len(), LARGE_REQUESTS_PER_IP_MAX);
         assert!(read(SMALL_BODY_BYTES).is_some());
         bodies.pop();
         assert!(read(100_000).is_some());
     }
 
     #[test]
-    fn too_many_unread_responses_close_the_oldest_connections_of_their_address() {
+    fn excess_unread_responses_close_oldest_connections_of_same_ip() {
         const QUARTER: usize = UNREAD_BYTES_MAX / 4;
         let memory = BodyMemory::default();
         let respond = |bytes, to| {

@@ -27,10 +27,10 @@ const METHODS: &str = "POST, OPTIONS";
 
 /// Returns the handlers to mount on each BOSH path.
 pub(super) fn methods() -> MethodRouter<ClientPages> {
-    post(answer).options(preflight).get(explain)
+    post(handle_post).options(preflight).get(describe_endpoint)
 }
 
-async fn answer(
+async fn handle_post(
     State(pages): State<ClientPages>,
     Extension(client): Extension<HttpClient>,
     Extension(socket): Extension<Arc<Socket>>,
@@ -40,10 +40,10 @@ async fn answer(
 ) -> Response {
     let settings = pages.settings.load_full();
     if is_navigation(&headers) {
-        return (StatusCode::FORBIDDEN, explain().await).into_response();
+        return (StatusCode::FORBIDDEN, describe_endpoint().await).into_response();
     }
     if !pages.may_connect(&headers) {
-        return origins::refusal();
+        return origins::forbidden();
     }
     let client = BoshClient {
         address: client.address,
@@ -51,7 +51,7 @@ async fn answer(
         page_origin: origins::same_origin(&headers),
     };
     let response = match memory.read(body, client.address.ip()).await {
-        Some(body) => pages.bosh.answer(body, &client, &settings.bosh).await,
+        Some(body) => pages.bosh.handle_request(body, &client, &settings.bosh).await,
         // A recoverable error leaves any existing session intact.
         None => BoshResponse::try_again(),
     };
@@ -82,6 +82,6 @@ async fn preflight(State(pages): State<ClientPages>, headers: HeaderMap) -> Resp
     (StatusCode::NO_CONTENT, cors).into_response()
 }
 
-async fn explain() -> &'static str {
+async fn describe_endpoint() -> &'static str {
     "This endpoint is for XMPP clients (BOSH).\n"
 }

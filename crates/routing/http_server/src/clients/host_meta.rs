@@ -49,7 +49,7 @@ impl HostMeta {
     ///
     /// The fallback returns `None` for a host that is not served here, so that a forged `Host` header cannot poison
     /// caches.
-    pub(super) fn find(
+    pub(super) fn for_request(
         uri: &Uri,
         headers: &HeaderMap,
         is_tls: bool,
@@ -113,11 +113,13 @@ impl HostMeta {
         }
         let host = self.authority.parse::<Authority>().ok();
         let host = host.map_or_else(|| self.domain.clone(), |authority| authority.host().to_owned());
-        links.iter_mut().for_each(|link| connect(link, 20, &host, addresses));
+        links
+            .iter_mut()
+            .for_each(|link| add_connection_details(link, 20, &host, addresses));
         for (rel, port) in [(CLIENT_TLS, direct_tls.clients), (SERVER_TLS, direct_tls.servers)] {
             let Some(port) = port else { continue };
             let mut link = json!({ "rel": rel, "port": port });
-            connect(&mut link, 10, &self.domain, addresses);
+            add_connection_details(&mut link, 10, &self.domain, addresses);
             links.push(link);
         }
         json!({ "xmpp": { "ttl": TTL }, "links": links })
@@ -125,7 +127,7 @@ impl HostMeta {
 }
 
 /// Adds the fields that a client needs to connect without DNS. Lower priority values are tried first.
-fn connect(link: &mut Value, priority: u32, sni: &str, addresses: &[IpAddr]) {
+fn add_connection_details(link: &mut Value, priority: u32, sni: &str, addresses: &[IpAddr]) {
     link["priority"] = priority.into();
     link["weight"] = 50.into();
     link["sni"] = sni.into();
@@ -171,13 +173,13 @@ mod tests {
         headers.insert(HOST, HeaderValue::from_static(host));
         let uri = Uri::from_static("/.well-known/host-meta");
         let served = |domain: &str| ["example.org", "localhost"].contains(&domain);
-        let meta = HostMeta::find(&uri, &headers, false, &settings, served)?;
+        let meta = HostMeta::for_request(&uri, &headers, false, &settings, served)?;
         let [(_, href), _] = meta.links();
         Some(href)
     }
 
     #[test]
-    fn links_lead_where_the_client_has_reached_the_server() {
+    fn links_use_public_url_or_requested_host() {
         for (host, public_url, expected) in [
             ("example.org", "", Some("wss://example.org/ws")),
             ("example.org:7443", "", Some("wss://example.org:7443/ws")),
@@ -203,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn both_formats_have_the_same_links() {
+    fn xml_and_json_have_same_links() {
         let meta = HostMeta {
             domain: "example.org".to_owned(),
             is_secure: true,

@@ -25,7 +25,9 @@ use hyper_util::{
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, ConnectionPermit, Io, Listener, Network, Refusal, TlsInfo, TlsServer, limit_unsent_bytes};
+use transport::{
+    Accepted, ConnectionPermit, ConnectionRejection, Io, Listener, Network, TlsInfo, TlsServer, limit_unsent_bytes,
+};
 
 use super::{
     ClientPages,
@@ -76,19 +78,19 @@ pub(super) struct Socket {
     pub(super) meter: Arc<ReadMeter>,
     /// Closes the connection immediately, unless it has been upgraded to a WebSocket.
     pub(super) closing: CancellationToken,
-    owned: Mutex<Option<Owned>>,
+    upgrade_parts: Mutex<Option<UpgradeParts>>,
 }
 
 /// State that moves from the HTTP connection to the XMPP stream on a WebSocket upgrade.
-pub(super) struct Owned {
+pub(super) struct UpgradeParts {
     pub(super) permit: ConnectionPermit,
     pub(super) tls: Option<TlsInfo>,
 }
 
 impl Socket {
     /// Takes the permit and TLS parameters. Returns `None` if they have already been taken.
-    pub(super) fn take(&self) -> Option<Owned> {
-        self.owned.lock().unwrap_or_else(PoisonError::into_inner).take()
+    pub(super) fn take(&self) -> Option<UpgradeParts> {
+        self.upgrade_parts.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
@@ -106,7 +108,7 @@ struct Server {
 pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: CancellationToken) {
     let socket = match listener.tls {
         Some(_) => listener.listener,
-        None => listener.listener.explaining_refusals(refusal_response),
+        None => listener.listener.with_rejection_message(rejection_response),
     };
     let server = Server {
         tls: listener.tls,
@@ -125,8 +127,8 @@ pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: C
 }
 
 /// Builds the raw 429 response for a connection that exceeds a limit (RFC 6585 §4).
-fn refusal_response(refusal: Refusal) -> String {
-    let text = format!("Connection rejected: {refusal}. Try again later.\n");
+fn rejection_response(rejection: ConnectionRejection) -> String {
+    let text = format!("Connection rejected: {rejection}. Try again later.\n");
     let length = text.len();
     format!("HTTP/1.1 429 Too Many Requests\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{text}")
 }
@@ -149,20 +151,20 @@ impl Server {
                 }
             },
         };
-        self.serve_http(io, peer, Owned { permit, tls }).await;
+        self.serve_http(io, peer, UpgradeParts { permit, tls }).await;
     }
 
-    async fn serve_http(self, io: Io, peer: SocketAddr, owned: Owned) {
+    async fn serve_http(self, io: Io, peer: SocketAddr, parts: UpgradeParts) {
         let Self {
             router, pages, stop, ..
         } = self;
-        let (is_tls, meter) = (owned.tls.is_some(), Arc::new(ReadMeter::default()));
+        let (is_tls, meter) = (parts.tls.is_some(), Arc::new(ReadMeter::default()));
         let io = MeteredIo::new(io, Arc::clone(&meter));
         let closing = CancellationToken::new();
         let socket = Arc::new(Socket {
             meter,
             closing: closing.clone(),
-            owned: Mutex::new(Some(owned)),
+            upgrade_parts: Mutex::new(Some(parts)),
         });
 
         let (router, settings) = (TowerToHyperService::new(router), Arc::clone(&pages.settings));
@@ -181,7 +183,7 @@ impl Server {
                     Some(response) => response.await?,
                     None => unknown_client(),
                 };
-                Ok::<_, Infallible>(sandbox::by_default(response))
+                Ok::<_, Infallible>(sandbox::apply_defaults(response))
             }
         });
 
@@ -246,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_count_as_encrypted_if_nobody_can_read_them() {
+    fn tls_loopback_and_trusted_proxies_count_as_encrypted() {
         const NONE: &[(&str, &str)] = &[];
         let proxies = ["10.0.0.1".parse().unwrap()];
         for (peer, is_tls, headers, expected) in [

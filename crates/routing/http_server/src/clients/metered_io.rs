@@ -17,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use transport::Io;
 
 /// Allowance for frame headers on top of the message size limit.
-const FRAME_HEADS_BYTES: usize = 1024;
+const FRAME_OVERHEAD_BYTES: usize = 1024;
 
 /// Tracks the bytes read from a connection against an adjustable limit.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl ReadMeter {
     /// Sets the per-message limit and resets the count.
     pub(crate) fn set_message_limit(&self, bytes: usize) {
         self.limit
-            .store(bytes.saturating_add(FRAME_HEADS_BYTES), Ordering::Relaxed);
+            .store(bytes.saturating_add(FRAME_OVERHEAD_BYTES), Ordering::Relaxed);
         self.bytes.store(0, Ordering::Relaxed);
     }
 
@@ -87,16 +87,16 @@ impl MeteredIo {
 }
 
 impl AsyncRead for MeteredIo {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.meter.is_over_limit() {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "the message is too large",
             )));
         }
-        let before = into.filled().len();
-        ready!(Pin::new(&mut self.io).poll_read(cx, into))?;
-        self.meter.record(into.filled().len() - before);
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut self.io).poll_read(cx, buf))?;
+        self.meter.record(buf.filled().len() - before);
         Poll::Ready(Ok(()))
     }
 }

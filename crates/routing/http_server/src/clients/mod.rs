@@ -42,7 +42,7 @@ pub(crate) use bosh_memory::{LARGE_REQUESTS, UNREAD};
 pub use host_meta::DirectTlsPorts;
 pub use listener::{ClientListener, serve_clients};
 pub(crate) use provider_file::is_valid_details;
-pub use provider_file::{ProviderFileError, ProviderFiles, provider_file_route, unknown_details};
+pub use provider_file::{ProviderFileError, ProviderFiles, default_provider_details, provider_file_route};
 
 /// WebSocket paths, covering the defaults of Openfire, ejabberd and Prosody.
 const WEBSOCKET_PATHS: [&str; 4] = ["/ws", "/ws/", "/xmpp-websocket", "/xmpp-websocket/"];
@@ -62,14 +62,14 @@ pub struct ClientPages {
     pub direct_tls: DirectTlsPorts,
     /// Additional routes on the same listener, such as uploads. Their handlers obtain the client's IP address as
     /// described for [`serve`](crate::serve()).
-    pub others: Router,
+    pub extra_routes: Router,
     /// Fallback routes for browsers, including the 404 page. Other clients receive a short plain-text 404 instead.
     pub for_browsers: Router,
 }
 
 impl ClientPages {
     fn router(self) -> Router {
-        let (others, for_browsers) = (self.others.clone(), self.for_browsers.clone());
+        let (extra_routes, for_browsers) = (self.extra_routes.clone(), self.for_browsers.clone());
         let mut router = Router::new()
             .route("/.well-known/host-meta", get(host_meta_xml))
             .route("/.well-known/host-meta.json", get(host_meta_json));
@@ -80,10 +80,10 @@ impl ClientPages {
             router = router.route(path, bosh_requests::methods());
         }
         router
-            .fallback_service(for_browsers.layer(from_fn(refuse_programs)))
+            .fallback_service(for_browsers.layer(from_fn(require_browser)))
             .layer(Extension(BodyMemory::default()))
             .with_state(self)
-            .merge(others)
+            .merge(extra_routes)
     }
 
     /// Returns whether the request's origin may open XMPP connections.
@@ -100,7 +100,7 @@ impl ClientPages {
         uri: &Uri,
         headers: &HeaderMap,
     ) -> Result<HostMeta, (StatusCode, &'static str)> {
-        let found = HostMeta::find(uri, headers, client.is_tls, &self.settings.load(), |domain| {
+        let found = HostMeta::for_request(uri, headers, client.is_tls, &self.settings.load(), |domain| {
             self.clients.serves(domain)
         });
         let text = "This server does not serve the requested host. If it is behind a proxy, set its public URL: hearth \
@@ -144,7 +144,7 @@ fn document(content_type: &'static str, text: String) -> Response {
 }
 
 /// Middleware that lets through only browser requests, identified by `Accept: text/html`.
-async fn refuse_programs(request: Request, next: Next) -> Response {
+async fn require_browser(request: Request, next: Next) -> Response {
     let accepted = request.headers().get(ACCEPT).and_then(|types| types.to_str().ok());
     if accepted.is_some_and(|types| types.contains("text/html")) {
         return next.run(request).await;

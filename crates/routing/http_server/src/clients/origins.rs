@@ -39,7 +39,7 @@ pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[String]) -> bool {
 /// `is_served` identifies the server's domains. Other names are not trusted, because they could resolve to this server
 /// without the operator's knowledge (DNS rebinding).
 pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&str) -> bool) -> bool {
-    let Some(origin) = text(headers, &ORIGIN) else {
+    let Some(origin) = header_str(headers, &ORIGIN) else {
         return false;
     };
     if !public_url.is_empty() && origin.eq_ignore_ascii_case(public_url.trim_end_matches('/')) {
@@ -59,27 +59,29 @@ pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&
 ///
 /// Non-browser clients can claim any origin, so use the result only in responses to the same client.
 pub(super) fn same_origin(headers: &HeaderMap) -> Option<Box<str>> {
-    shared_authority(headers).and(text(headers, &ORIGIN)).map(Box::from)
+    shared_authority(headers)
+        .and(header_str(headers, &ORIGIN))
+        .map(Box::from)
 }
 
 /// Returns the hostname and port from the `Origin` header if they match the `Host` header.
 fn shared_authority(headers: &HeaderMap) -> Option<Authority> {
-    let (scheme, page) = text(headers, &ORIGIN)?.split_once("://")?;
+    let (scheme, page) = header_str(headers, &ORIGIN)?.split_once("://")?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
     let is_valid =
         ["http", "https"].contains(&scheme) && page.len() <= AUTHORITY_BYTES_MAX && page.bytes().all(is_plain);
-    if !is_valid || text(headers, &HOST) != Some(page) {
-    return None;
+    if !is_valid || header_str(headers, &HOST) != Some(page) {
+        return None;
     }
     page.parse().ok()
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+fn header_str<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
 /// Builds the 403 response for a disallowed origin.
-pub(super) fn refusal() -> Response {
+pub(super) fn forbidden() -> Response {
     let text = "Connections from this origin are not allowed. To allow them, run on the server: hearth property set \
          http.origins <origins>\n";
     (StatusCode::FORBIDDEN, text).into_response()
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_listed_pages_may_connect_and_read_responses() {
+    fn only_allowed_origins_can_connect_and_read_responses() {
         const LISTED: &str = "https://chat.example.org";
         const ALL: &[String] = &[];
         let listed: &[String] = &[LISTED.to_owned()];
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn an_origin_is_the_same_only_if_the_request_goes_there() {
+    fn same_origin_requires_matching_host_header() {
         let long = "x".repeat(AUTHORITY_BYTES_MAX + 1);
         for (origin, host, is_same) in [
             ("http://localhost:8080", "localhost:8080", true),
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn own_pages_are_those_at_a_name_of_this_server() {
+    fn own_origin_requires_known_server_name() {
         const PUBLIC: &str = "https://chat.example.org";
         for (origin, host, public_url, expected) in [
             ("https://example.org:7443", "example.org:7443", "", true),

@@ -20,14 +20,14 @@ use crate::BoxFuture;
 /// Generates provider files.
 pub trait ProviderFiles: Send + Sync {
     /// Returns the provider file for the virtual host `domain`.
-    fn of<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Value, ProviderFileError>>;
+    fn for_domain<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Value, ProviderFileError>>;
 }
 
 /// An error generating a provider file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProviderFileError {
     /// The domain is not served here.
-    NoHost,
+    UnknownHost,
     /// The database is unavailable.
     Unavailable,
 }
@@ -40,9 +40,9 @@ pub fn provider_file_route(files: Arc<dyn ProviderFiles>) -> Router {
 
 async fn provider_file(State(files): State<Arc<dyn ProviderFiles>>, uri: Uri, headers: HeaderMap) -> Response {
     let domain = requested_authority(&uri, &headers).as_ref().and_then(domain_of);
-    match files.of(&domain.unwrap_or_default()).await {
+    match files.for_domain(&domain.unwrap_or_default()).await {
         Ok(file) => document("application/json", file.to_string()),
-        Err(ProviderFileError::NoHost) => {
+        Err(ProviderFileError::UnknownHost) => {
             let text = "This server does not serve the requested host. Proxies must forward the Host header.\n";
             (StatusCode::NOT_FOUND, text).into_response()
         }
@@ -58,15 +58,15 @@ pub(crate) fn is_valid_details(text: &str) -> bool {
     let Ok(details) = serde_json::from_str::<Map<String, Value>>(text) else {
         return text.is_empty();
     };
-    let unknown = unknown_details();
+    let defaults = default_provider_details();
     let has_type = |value: &Value, example: &Value| std::mem::discriminant(value) == std::mem::discriminant(example);
     let mut entries = details.iter();
-    text.len() <= 8000 && entries.all(|(key, value)| unknown.get(key).is_none_or(|example| has_type(value, example)))
+    text.len() <= 8000 && entries.all(|(key, value)| defaults.get(key).is_none_or(|example| has_type(value, example)))
 }
 
 /// Returns the operator-supplied fields, set to neutral defaults that make no claims about the service.
 #[must_use]
-pub fn unknown_details() -> Value {
+pub fn default_provider_details() -> Value {
     json!({
         "website": {},
         "alternativeJids": [],
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn details_must_be_an_object_with_the_types_of_the_format() {
+    fn details_must_be_object_with_expected_types() {
         for (text, is_valid) in [
             ("", true),
             (

@@ -16,12 +16,12 @@ use axum::{
 };
 use c2s::{Encryption, Peer};
 use protocol::stream::Limits;
-use stream::{MessageConnection, message_bytes};
+use stream::{MessageConnection, max_message_bytes};
 use transport::ChannelBindings;
 
 use super::{
     ClientPages,
-    listener::{HttpClient, Owned, Socket},
+    listener::{HttpClient, Socket, UpgradeParts},
     origins,
     websocket_transport::WebSocketTransport,
 };
@@ -39,9 +39,11 @@ pub(super) async fn connect(
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Response {
-    let Ok(upgrade) = upgrade else { return not_a_websocket() };
+    let Ok(upgrade) = upgrade else {
+        return upgrade_required();
+    };
     if !pages.may_connect(&headers) {
-        return origins::refusal();
+        return origins::forbidden();
     }
     let upgrade = upgrade.protocols([SUBPROTOCOL]);
     if upgrade.selected_protocol().is_none() {
@@ -49,8 +51,8 @@ pub(super) async fn connect(
         return (StatusCode::BAD_REQUEST, text).into_response();
     }
 
-    let Some(Owned { mut permit, tls }) = socket.take() else {
-        return not_a_websocket();
+    let Some(UpgradeParts { mut permit, tls }) = socket.take() else {
+        return upgrade_required();
     };
     // Behind a proxy, charge the connection to the client's IP address.
     if client.is_forwarded() && permit.set_client(client.address.ip()).is_err() {
@@ -74,7 +76,7 @@ pub(super) async fn connect(
         },
         page_origin: origins::same_origin(&headers),
     };
-    let message_bytes = message_bytes(&pages.clients.settings().limits);
+    let message_bytes = max_message_bytes(&pages.clients.settings().limits);
     let serve = move |websocket: WebSocket| async move {
         let transport = WebSocketTransport::new(websocket, Arc::clone(&socket.meter));
         let connection = MessageConnection::new(transport, Limits::before_authentication());
@@ -90,7 +92,7 @@ pub(super) async fn connect(
 }
 
 /// Builds the response to a request that is not a valid WebSocket handshake (RFC 6455 §4.2.2).
-fn not_a_websocket() -> Response {
+fn upgrade_required() -> Response {
     let headers = [(UPGRADE, "websocket"), (SEC_WEBSOCKET_VERSION, "13")];
     let text = "This endpoint is for XMPP clients (WebSocket).\n";
     (StatusCode::UPGRADE_REQUIRED, headers, text).into_response()

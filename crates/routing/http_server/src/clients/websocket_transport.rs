@@ -29,7 +29,7 @@ pub(super) struct WebSocketTransport {
     /// Bytes queued in `output` or not yet flushed to the socket.
     pending: usize,
     /// Whether a pong may still be waiting to be flushed.
-    has_pong: bool,
+    has_pending_pong: bool,
     has_sent_close: bool,
     /// Set after an oversized message. Reading stops, but the stream can still send its error.
     is_overrun: bool,
@@ -42,7 +42,7 @@ impl WebSocketTransport {
             meter,
             output: VecDeque::new(),
             pending: 0,
-            has_pong: false,
+            has_pending_pong: false,
             has_sent_close: false,
             is_overrun: false,
         }
@@ -57,16 +57,16 @@ impl WebSocketTransport {
     }
 
     /// Handles a failed read and converts the error.
-    fn on_invalid(&mut self, error: axum::Error) -> io::Error {
+    fn on_read_error(&mut self, error: axum::Error) -> io::Error {
         if self.meter.is_over_limit() {
             return self.overrun();
         }
         match error.into_inner().downcast_ref::<WebSocketError>() {
-            Some(WebSocketError::Protocol(ProtocolError::ResetWithoutClosingHandshake)) => self.lose(),
+            Some(WebSocketError::Protocol(ProtocolError::ResetWithoutClosingHandshake)) => self.on_connection_lost(),
             Some(WebSocketError::Capacity(_)) => self.overrun(),
             Some(WebSocketError::Utf8(_)) => self.fail(close_code::INVALID, "invalid UTF-8 in text message"),
             Some(WebSocketError::Protocol(_)) => self.fail(close_code::PROTOCOL, "invalid WebSocket frame"),
-            _ => self.lose(),
+            _ => self.on_connection_lost(),
         }
     }
 
@@ -77,7 +77,7 @@ impl WebSocketTransport {
     }
 
     /// Drops the socket after the client has disconnected without a closing handshake.
-    fn lose(&mut self) -> io::Error {
+    fn on_connection_lost(&mut self) -> io::Error {
         self.socket = None;
         io::ErrorKind::ConnectionReset.into()
     }
@@ -109,9 +109,9 @@ impl MessageTransport for WebSocketTransport {
                 return Poll::Ready(Ok(None));
             };
             // Flush before reading on, or a client that pings without reading could exhaust memory with queued pongs.
-            if self.has_pong {
+            if self.has_pending_pong {
                 ready!(socket.poll_flush_unpin(cx)).map_err(io::Error::other)?;
-                self.has_pong = false;
+                self.has_pending_pong = false;
             }
             match ready!(socket.poll_next_unpin(cx)) {
                 Some(Ok(Message::Text(text))) => {
@@ -124,7 +124,7 @@ impl MessageTransport for WebSocketTransport {
                 }
                 // The WebSocket library replies to pings automatically.
                 Some(Ok(frame @ (Message::Ping(_) | Message::Pong(_)))) => {
-                    self.has_pong = matches!(frame, Message::Ping(_));
+                    self.has_pending_pong = matches!(frame, Message::Ping(_));
                     self.meter.end_frame();
                 }
                 Some(Ok(Message::Close(_))) => {
@@ -132,7 +132,7 @@ impl MessageTransport for WebSocketTransport {
                     let _ = socket.poll_flush_unpin(cx);
                     self.socket = None;
                 }
-                Some(Err(error)) => return Poll::Ready(Err(self.on_invalid(error))),
+                Some(Err(error)) => return Poll::Ready(Err(self.on_read_error(error))),
                 None => self.socket = None,
             }
         }

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use transport::client_network;
 use uploads::StoredFile;
 
-use super::{FilePages, media_type, range::Part, text, unavailable};
+use super::{FilePages, header_str, media_type, range::RequestedRange, unavailable};
 
 /// Upper bound for `max-age` (one year).
 const CACHE_SECS_MAX: u64 = 31_536_000;
@@ -46,27 +46,27 @@ pub(super) async fn send(
         return (StatusCode::NOT_FOUND, "File not found. It may have expired.\n").into_response();
     };
 
-    let tag = format!("\"{}\"", file.id);
+    let etag = format!("\"{}\"", file.id);
     let cache = format!(
         "public, max-age={}, immutable",
         pages.files.seconds_left(&file).min(CACHE_SECS_MAX)
     );
-    let caching = [(ETAG, tag.clone()), (CACHE_CONTROL, cache)];
-    if is_cached(text(&headers, &IF_NONE_MATCH), &tag) {
+    let caching = [(ETAG, etag.clone()), (CACHE_CONTROL, cache)];
+    if is_cached(header_str(&headers, &IF_NONE_MATCH), &etag) {
         return (StatusCode::NOT_MODIFIED, caching).into_response();
     }
     // RFC 9110 §13.1.5: send the whole file if `If-Range` does not match the ETag.
-    let is_same = !headers.contains_key(IF_RANGE) || text(&headers, &IF_RANGE) == tag;
+    let is_unchanged = !headers.contains_key(IF_RANGE) || header_str(&headers, &IF_RANGE) == etag;
     // §14.2: ranges apply only to GET.
-    let part = if is_same && method == Method::GET {
-        Part::parse(text(&headers, &RANGE), file.bytes)
+    let part = if is_unchanged && method == Method::GET {
+        RequestedRange::parse(header_str(&headers, &RANGE), file.bytes)
     } else {
-        Part::All
+        RequestedRange::All
     };
     let (status, bytes) = match part {
-        Part::All => (StatusCode::OK, 0..file.bytes),
-        Part::Bytes(bytes) => (StatusCode::PARTIAL_CONTENT, bytes),
-        Part::Outside => {
+        RequestedRange::All => (StatusCode::OK, 0..file.bytes),
+        RequestedRange::Bytes(bytes) => (StatusCode::PARTIAL_CONTENT, bytes),
+        RequestedRange::Unsatisfiable => {
             let size = [(CONTENT_RANGE, format!("bytes */{}", file.bytes))];
             return (StatusCode::RANGE_NOT_SATISFIABLE, size).into_response();
         }
@@ -91,7 +91,7 @@ pub(super) async fn send(
         }
     };
 
-    let mut response = (status, caching, length, description(&file), content).into_response();
+    let mut response = (status, caching, length, content_headers(&file), content).into_response();
     if let Some(range) = range.and_then(|range| HeaderValue::from_str(&range).ok()) {
         response.headers_mut().insert(CONTENT_RANGE, range);
     }
@@ -112,8 +112,8 @@ fn is_cached(tags: &str, tag: &str) -> bool {
 }
 
 /// Returns the headers that describe a file's type and name.
-fn description(file: &StoredFile) -> [(HeaderName, String); 3] {
-    let kind = if media_type::is_shown(&file.media_type) {
+fn content_headers(file: &StoredFile) -> [(HeaderName, String); 3] {
+    let disposition = if media_type::is_inline(&file.media_type) {
         "inline"
     } else {
         "attachment"
@@ -121,8 +121,8 @@ fn description(file: &StoredFile) -> [(HeaderName, String); 3] {
     // RFC 8187 §3.2.
     let name = uploads::percent_encoded(&file.name);
     [
-        (CONTENT_TYPE, media_type::announced(&file.media_type).to_owned()),
-        (CONTENT_DISPOSITION, format!("{kind}; filename*=UTF-8''{name}")),
+        (CONTENT_TYPE, media_type::sanitized(&file.media_type).to_owned()),
+        (CONTENT_DISPOSITION, format!("{disposition}; filename*=UTF-8''{name}")),
         (ACCEPT_RANGES, "bytes".to_owned()),
     ]
 }

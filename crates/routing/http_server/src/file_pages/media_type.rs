@@ -3,7 +3,7 @@
 //! Uploaded pages and scripts must never run under this server's origin.
 
 /// Image types that are safe to display inline. SVG is excluded because it can contain scripts.
-const PICTURES: [&str; 6] = [
+const INLINE_IMAGES: [&str; 6] = [
     "image/png",
     "image/jpeg",
     "image/gif",
@@ -17,13 +17,13 @@ const PICTURES: [&str; 6] = [
 const ACTIVE: [&str; 6] = ["html", "javascript", "ecmascript", "jscript", "livescript", "css"];
 
 /// Returns whether a browser may display the file rather than download it.
-pub(super) fn is_shown(media_type: &str) -> bool {
+pub(super) fn is_inline(media_type: &str) -> bool {
     let is_media = ["audio/", "video/"].iter().any(|start| media_type.starts_with(start));
-    PICTURES.contains(&media_type) || (is_media && !is_active(media_type))
+    INLINE_IMAGES.contains(&media_type) || (is_media && !is_active(media_type))
 }
 
 /// Returns the `Content-Type` to send, replacing active content types with `application/octet-stream`.
-pub(super) fn announced(media_type: &str) -> &str {
+pub(super) fn sanitized(media_type: &str) -> &str {
     if is_active(media_type) {
         "application/octet-stream"
     } else {
@@ -40,8 +40,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_pictures_sound_and_films_are_shown_and_nothing_active_keeps_its_type() {
-        for (media_type, is_shown_there, keeps_type) in [
+    fn only_media_is_inline_and_active_types_are_replaced() {
+        for (media_type, expect_inline, keeps_type) in [
             ("image/jpeg", true, true),
             ("audio/mp4", true, true),
             ("video/webm", true, true),
@@ -64,8 +64,8 @@ mod tests {
             ("text/css", false, false),
             ("video/x+xml", false, false),
         ] {
-            assert_eq!(is_shown(media_type), is_shown_there, "{media_type}");
-            assert_eq!(announced(media_type) == media_type, keeps_type, "{media_type}");
+            assert_eq!(is_inline(media_type), expect_inline, "{media_type}");
+            assert_eq!(sanitized(media_type) == media_type, keeps_type, "{media_type}");
         }
     }
 }

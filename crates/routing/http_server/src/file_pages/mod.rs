@@ -41,14 +41,14 @@ struct FilePages {
 /// Maximum number of concurrent downloads per IP address. Further downloads wait.
 ///
 /// Each download holds buffers and an open file or S3 connection until the client has finished reading.
-const DOWNLOADS_OF_ADDRESS_MAX: usize = 200;
+const DOWNLOADS_PER_IP_MAX: usize = 200;
 
 pub(crate) const DOWNLOADS: Limit = Limit {
     name: "files_downloads",
     subject: "Concurrent downloads",
     unit: Unit::Count,
-    bounds: &[("IP address", Bound::Fixed(DOWNLOADS_OF_ADDRESS_MAX))],
-    excess: "The download waits, and is rejected if it times out.",
+    bounds: &[("IP address", Bound::Fixed(DOWNLOADS_PER_IP_MAX))],
+    when_exceeded: "The download waits, and is rejected if it times out.",
 };
 
 const METHODS: &str = "GET, HEAD, PUT, OPTIONS";
@@ -76,7 +76,7 @@ pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
     let pages = FilePages {
         files,
         uploads: uploads.clone(),
-        downloads: Budget::new(&DOWNLOADS, UNLIMITED, DOWNLOADS_OF_ADDRESS_MAX),
+        downloads: Budget::new(&DOWNLOADS, UNLIMITED, DOWNLOADS_PER_IP_MAX),
     };
     let path = format!("{}/{{id}}/{{name}}", uploads::PATH);
     Router::new()
@@ -115,7 +115,7 @@ async fn receive(
     let uploads = pages.uploads.clone();
     let upload = async move {
         let headers = request.headers();
-        let (bytes, media_type) = (length(headers), text(headers, &CONTENT_TYPE).to_owned());
+        let (bytes, media_type) = (content_length(headers), header_str(headers, &CONTENT_TYPE).to_owned());
         let upload = UploadRequest {
             id: &id,
             name: &name,
@@ -130,7 +130,7 @@ async fn receive(
     };
     match uploads.spawn(upload).await {
         Ok(Ok(())) => StatusCode::CREATED.into_response(),
-        Ok(Err(error)) => refusal(&error),
+        Ok(Err(error)) => error_response(&error),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
@@ -143,27 +143,27 @@ fn permission(query: &str) -> &str {
         .unwrap_or_default()
 }
 
-fn length(headers: &HeaderMap) -> Option<u64> {
-    text(headers, &CONTENT_LENGTH).parse().ok()
+fn content_length(headers: &HeaderMap) -> Option<u64> {
+    header_str(headers, &CONTENT_LENGTH).parse().ok()
 }
 
 /// Returns a header's value, or an empty string if it is missing or not valid text.
-fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
+fn header_str<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
     let value = headers.get(name).and_then(|value| value.to_str().ok());
     value.unwrap_or_default()
 }
 
-fn refusal(error: &UploadError) -> Response {
+fn error_response(error: &UploadError) -> Response {
     let status = match error {
         UploadError::Permission | UploadError::NoAccount | UploadError::Locked => StatusCode::FORBIDDEN,
         UploadError::NoLength => StatusCode::LENGTH_REQUIRED,
         UploadError::Size(_) => StatusCode::PAYLOAD_TOO_LARGE,
         UploadError::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         UploadError::Exists => StatusCode::CONFLICT,
-        UploadError::NoRoom => StatusCode::INSUFFICIENT_STORAGE,
+        UploadError::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
         UploadError::Busy => {
             let headers = [(RETRY_AFTER, "30")];
-            return (StatusCode::SERVICE_UNAVAILABLE, headers, plain(error)).into_response();
+            return (StatusCode::SERVICE_UNAVAILABLE, headers, error_text(error)).into_response();
         }
         UploadError::Interrupted => StatusCode::REQUEST_TIMEOUT,
         UploadError::NoKey | UploadError::Store(_) | UploadError::Storage(_) => {
@@ -171,7 +171,7 @@ fn refusal(error: &UploadError) -> Response {
             return unavailable();
         }
     };
-    (status, plain(error)).into_response()
+    (status, error_text(error)).into_response()
 }
 
 /// Builds the response for a file store or database failure. The details are only logged.
@@ -180,6 +180,6 @@ fn unavailable() -> Response {
     (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
 }
 
-fn plain(error: &UploadError) -> String {
+fn error_text(error: &UploadError) -> String {
     format!("Upload failed: {error}.\n")
 }

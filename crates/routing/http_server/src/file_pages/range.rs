@@ -4,16 +4,16 @@ use std::ops::Range;
 
 /// The portion of a file selected by a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum RequestedRange {
     /// The whole file.
     All,
     /// A nonempty range within the file.
     Bytes(Range<u64>),
     /// The range lies outside the file.
-    Outside,
+    Unsatisfiable,
 }
 
-impl Part {
+impl RequestedRange {
     /// Parses a `Range` value for a file of `size` bytes. Multiple ranges, other units and malformed values are
     /// ignored, as §14.2 permits.
     pub(super) fn parse(header: &str, size: u64) -> Self {
@@ -35,7 +35,7 @@ impl Part {
             (false, false) => from..size.min(to.saturating_add(1)),
         };
         if range.is_empty() {
-            return Self::Outside;
+            return Self::Unsatisfiable;
         }
         Self::Bytes(range)
     }
@@ -43,30 +43,30 @@ impl Part {
 
 #[cfg(test)]
 mod tests {
-    use super::Part;
+    use super::RequestedRange;
 
     #[test]
-    fn one_range_within_the_file_is_served() {
+    fn parses_single_byte_range() {
         for (header, expected) in [
-            ("bytes=0-0", Part::Bytes(0..1)),
-            ("bytes=2-5", Part::Bytes(2..6)),
-            ("bytes=2-", Part::Bytes(2..10)),
-            ("bytes=2-100", Part::Bytes(2..10)),
-            ("bytes=-3", Part::Bytes(7..10)),
-            ("bytes=-100", Part::Bytes(0..10)),
-            ("bytes=9-18446744073709551616", Part::Bytes(9..10)),
-            ("bytes=10-", Part::Outside),
-            ("bytes=-0", Part::Outside),
-            ("bytes=18446744073709551616-", Part::Outside),
-            ("bytes=5-2", Part::All),
-            ("bytes=0-1,4-5", Part::All),
-            ("bytes=-", Part::All),
-            ("bytes=a-b", Part::All),
-            ("bytes=+1-2", Part::All),
-            ("lines=0-1", Part::All),
-            ("", Part::All),
+            ("bytes=0-0", RequestedRange::Bytes(0..1)),
+            ("bytes=2-5", RequestedRange::Bytes(2..6)),
+            ("bytes=2-", RequestedRange::Bytes(2..10)),
+            ("bytes=2-100", RequestedRange::Bytes(2..10)),
+            ("bytes=-3", RequestedRange::Bytes(7..10)),
+            ("bytes=-100", RequestedRange::Bytes(0..10)),
+            ("bytes=9-18446744073709551616", RequestedRange::Bytes(9..10)),
+            ("bytes=10-", RequestedRange::Unsatisfiable),
+            ("bytes=-0", RequestedRange::Unsatisfiable),
+            ("bytes=18446744073709551616-", RequestedRange::Unsatisfiable),
+            ("bytes=5-2", RequestedRange::All),
+            ("bytes=0-1,4-5", RequestedRange::All),
+            ("bytes=-", RequestedRange::All),
+            ("bytes=a-b", RequestedRange::All),
+            ("bytes=+1-2", RequestedRange::All),
+            ("lines=0-1", RequestedRange::All),
+            ("", RequestedRange::All),
         ] {
-            assert_eq!(Part::parse(header, 10), expected, "{header}");
+            assert_eq!(RequestedRange::parse(header, 10), expected, "{header}");
         }
     }
 }

@@ -28,7 +28,7 @@ pub struct Contacts {
     /// Lower bound on the roster version in the database, or 0 if unknown.
     pub(super) version: i64,
     /// Whether stored items were omitted because the current JID rules reject their JIDs or normalize them differently.
-    has_others: bool,
+    has_omitted_items: bool,
 }
 
 /// An account's blocklist (XEP-0191).
@@ -44,13 +44,13 @@ impl Profile {
         let stored = storage.accounts().profile(account.id).await?;
         account.correspondents.add_stored(&stored.correspondents);
         account.registered_rooms.set(stored.rooms);
-        let profile = Self::of(stored.contacts, stored.roster_version, &stored.blocked, stored.archive)
+        let profile = Self::from_parts(stored.contacts, stored.roster_version, &stored.blocked, stored.archive)
             .with_strangers(stored.strangers);
         profile.set_push(stored.push);
         Ok(profile)
     }
 
-    pub(crate) fn of(
+    pub(crate) fn from_parts(
         items: Vec<RosterItem>,
         version: i64,
         blocked: &[String],
@@ -63,12 +63,12 @@ impl Profile {
         let items: HashMap<_, _> = items.collect();
         let contacts = Contacts {
             version,
-            has_others: items.len() < count,
+            has_omitted_items: items.len() < count,
             items,
         };
         Self {
             contacts: ArcSwap::from_pointee(contacts),
-            blocked: ArcSwap::from_pointee(Blocked::of(blocked)),
+            blocked: ArcSwap::from_pointee(Blocked::from_stored(blocked)),
             archive: ArcSwapOption::from_pointee(archive),
             strangers: ArcSwapOption::empty(),
             push: ArcSwap::default(),
@@ -103,8 +103,8 @@ impl Profile {
 
     /// Replaces the push registrations and returns whether they changed.
     pub(crate) fn set_push(&self, registrations: Vec<PushService>) -> bool {
-        let now = Arc::new(registrations.into_iter().map(Arc::new).collect());
-        self.push.swap(Arc::clone(&now)) != now
+        let updated = Arc::new(registrations.into_iter().map(Arc::new).collect());
+        self.push.swap(Arc::clone(&updated)) != updated
     }
 
     /// Returns the push registrations of the account's devices (XEP-0357).
@@ -153,7 +153,7 @@ impl Contacts {
     /// Returns whether every stored item is in memory. Items that predate the current JID rules may be omitted.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        !self.has_others
+        !self.has_omitted_items
     }
 
     /// Iterates over the items and their normalized bare JIDs, in arbitrary order.
@@ -175,7 +175,7 @@ impl Contacts {
 }
 
 impl Blocked {
-    fn of(addresses: &[String]) -> Self {
+    fn from_stored(addresses: &[String]) -> Self {
         let mut blocked = Self::default();
         for address in addresses {
             match address.parse::<Jid>() {
@@ -193,11 +193,11 @@ impl Blocked {
         if self.jids.is_empty() {
             return false;
         }
-        let of_domain = || jid.resource().map(|resource| format!("{}/{resource}", jid.domain()));
+        let domain_and_resource = || jid.resource().map(|resource| format!("{}/{resource}", jid.domain()));
         self.jids.contains(jid.as_str())
             || self.jids.contains(jid.bare_str())
             || self.jids.contains(jid.domain())
-            || of_domain().is_some_and(|text| self.jids.contains(text.as_str()))
+            || domain_and_resource().is_some_and(|text| self.jids.contains(text.as_str()))
     }
 
     /// Returns whether the list contains exactly this entry.

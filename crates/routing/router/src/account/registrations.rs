@@ -22,7 +22,7 @@ pub struct RegisteredRooms {
     /// The user's nickname in each room, keyed by the room's bare JID.
     pub nicks: ArcSwap<HashMap<String, String>>,
     /// Rooms from which a client on this node is awaiting a registration form.
-    pub asked: Mutex<RecentRecipients>,
+    pub pending_forms: Mutex<RecentRecipients>,
     /// Hash of the last room message that woke devices. Used for deduplication, since the room sends a copy to every
     /// joined device.
     last_message: AtomicU64,
@@ -65,13 +65,13 @@ impl Account {
     }
 
     /// Returns the push registrations whose resource satisfies the predicate.
-    pub fn push_devices(&self, is_chosen: impl Fn(&str) -> bool) -> Vec<Arc<PushService>> {
+    pub fn push_devices(&self, predicate: impl Fn(&str) -> bool) -> Vec<Arc<PushService>> {
         let Some(profile) = self.loaded() else {
             return Vec::new();
         };
         let all = profile.push();
-        let chosen = all.iter().filter(|device| is_chosen(&device.resource));
-        chosen.cloned().collect()
+        let matching = all.iter().filter(|device| predicate(&device.resource));
+        matching.cloned().collect()
     }
 }
 

@@ -8,7 +8,7 @@ use storage::{LogDirection, LogId};
 use super::{
     MessageDelivery,
     recipients::{Recipients, Route},
-    repeats::is_of_room,
+    repeats::is_relayed_by_room,
 };
 use crate::{
     Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, Step, carbons::CarbonRecipients,
@@ -58,15 +58,15 @@ impl MessageDelivery {
     ) -> Result<DeliveryOutcome, StanzaError> {
         let can_store = !account.is_anonymous && should_store(&flow.stanza);
         if !can_store {
-            match recipients.keep_admitted(router, &flow.stanza) {
+            match recipients.retain_admitted(router, &flow.stanza) {
                 FilterResult::Continue => {}
                 FilterResult::Drop => return Ok(DeliveryOutcome::Done),
-                FilterResult::Refuse(error) => return Err(error),
+                FilterResult::Reject(error) => return Err(error),
             }
         }
 
         let bytes = flow.stanza.size();
-        let is_crowded = |session: &Arc<Session>| self.admission.is_crowded_for(session, &flow.stanza, bytes);
+        let is_congested = |session: &Arc<Session>| self.admission.is_congested_for(session, &flow.stanza, bytes);
         let is_archived = can_store
             && self
                 .message_log
@@ -76,10 +76,10 @@ impl MessageDelivery {
             is_stored: is_archived
                 || can_store
                     && (recipients.need_row(flow.number.is_some() || flow.held_id.is_some())
-                        || flow.fingerprint.is_some() && is_of_room(&flow.stanza)
-                        || recipients.local.iter().any(is_crowded)),
+                        || flow.fingerprint.is_some() && is_relayed_by_room(&flow.stanza)
+                        || recipients.local.iter().any(is_congested)),
         };
-        let is_new = std::mem::take(&mut flow.is_new);
+        let is_new = std::mem::take(&mut flow.needs_sent_event);
         let event = is_new
             .then(|| self.message_events.sent_event(&flow.stanza, id.id, id.row()))
             .flatten();
@@ -100,8 +100,8 @@ impl MessageDelivery {
         }
         self.message_log.throttle_sender(flow);
 
-        let taken = self.send_to_recipients(router, flow, account, id, &recipients);
-        if taken.by_recipient {
+        let accepted = self.send_to_recipients(router, flow, account, id, &recipients);
+        if accepted.by_recipient {
             return Ok(DeliveryOutcome::Done);
         }
 
@@ -109,12 +109,12 @@ impl MessageDelivery {
         if !self.cluster_state.is_standalone()
             && let Route::Sessions(mut recipients) = self.find_route(flow, to)
         {
-            if taken.by_copy {
+            if accepted.by_copy {
                 recipients.carbons = CarbonRecipients::default();
             }
             if let Some(row) = id.row() {
                 let (sessions, nodes) = (recipients.generations(), recipients.nodes());
-                match taken.by_copy {
+                match accepted.by_copy {
                     true => account.in_flight().add(row, &sessions, &nodes),
                     false => account.in_flight().start(row, &sessions, nodes, bytes),
                 }
@@ -126,7 +126,7 @@ impl MessageDelivery {
                 return Ok(DeliveryOutcome::Done);
             }
         }
-        if taken.by_copy {
+        if accepted.by_copy {
             return Ok(DeliveryOutcome::Done);
         }
         Ok(id
@@ -184,8 +184,8 @@ impl MessageDelivery {
         account: &Account,
         id: MessageId,
         recipients: &Recipients,
-    ) -> Taken {
-        let mut taken = self.send_to_remote(account, flow, id.row(), recipients);
+    ) -> Accepted {
+        let mut accepted = self.send_to_remote(account, flow, id.row(), recipients);
         let trace = flow.trace;
         let release_message = |session: &Session| {
             if let Some(row) = id.row() {
@@ -202,36 +202,36 @@ impl MessageDelivery {
         };
 
         if !recipients.carbons.local.is_empty() {
-            let copy = Carbon::Received.of(&flow.stanza, &account.jid);
+            let copy = Carbon::Received.wrap(&flow.stanza, &account.jid);
             for session in &recipients.carbons.local {
                 match push(flow, session, copy.clone().to(session.jid.clone())) {
-                    Ok(()) => taken.by_copy = true,
+                    Ok(()) => accepted.by_copy = true,
                     Err(_) => release_message(session),
                 }
             }
         }
 
         let Some((last, others)) = recipients.local.split_last() else {
-            return taken;
+            return accepted;
         };
         for session in others {
             let stanza = flow.stanza.clone();
             match push(flow, session, stanza) {
-                Ok(()) => taken.by_recipient = true,
+                Ok(()) => accepted.by_recipient = true,
                 Err(_) => release_message(session),
             }
         }
         let stanza = flow.take_stanza();
         match push(flow, last, stanza) {
-            Ok(()) => taken.by_recipient = true,
-            Err(refused) => {
-                if taken.is_any() {
+            Ok(()) => accepted.by_recipient = true,
+            Err(rejected) => {
+                if accepted.is_any() {
                     release_message(last);
                 }
-                flow.stanza = *refused.into_delivery().stanza;
+                flow.stanza = *rejected.into_delivery().stanza;
             }
         }
-        taken
+        accepted
     }
 
     /// Sends a message once to each node that has recipients.
@@ -241,34 +241,34 @@ impl MessageDelivery {
         flow: &mut Flow<'_>,
         log_id: Option<LogId>,
         recipients: &Recipients,
-    ) -> Taken {
-        let mut taken = Taken::default();
+    ) -> Accepted {
+        let mut accepted = Accepted::default();
         let behind = account.last_waiting();
         for node in recipients.nodes() {
             let to = on_node(&recipients.remote, node);
             let carbons = on_node(&recipients.carbons.remote, node);
             if self.forwarder.send_to_node(flow, log_id, behind, node, to, carbons) {
-                taken.by_recipient |= !to.is_empty();
-                taken.by_copy |= !carbons.is_empty();
+                accepted.by_recipient |= !to.is_empty();
+                accepted.by_copy |= !carbons.is_empty();
                 to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
             } else if let Some(id) = log_id {
                 account.in_flight().release_remote(id, node, 0);
             }
         }
-        taken
+        accepted
     }
 }
 
 /// The kinds of sessions that accepted a message.
 #[derive(Clone, Copy, Default)]
-struct Taken {
+struct Accepted {
     /// At least one session accepted the original.
     by_recipient: bool,
     /// At least one session accepted a carbon.
     by_copy: bool,
 }
 
-impl Taken {
+impl Accepted {
     fn is_any(self) -> bool {
         self.by_recipient || self.by_copy
     }

@@ -10,7 +10,7 @@ use crate::{
     FilterResult, Flow, Router,
     carbons::{self, CarbonRecipients},
     directory::Sessions,
-    message_rules::is_second_hand,
+    message_rules::is_carbon_or_result,
     peers::Entries,
 };
 
@@ -76,7 +76,7 @@ fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entrie
         recipients.remote.push(entry.clone());
         return Route::Sessions(recipients);
     }
-    if is_second_hand(stanza) {
+    if is_carbon_or_result(stanza) {
         // Carbons and query results are only meaningful to the client they were addressed to.
         return Route::Drop;
     }
@@ -96,8 +96,8 @@ fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entrie
 }
 
 /// Returns the available sessions with at least the given priority.
-fn with_priority_at_least(sessions: &Sessions, entries: &Entries, least: i8) -> Recipients {
-    let is_high_enough = |priority: Option<i8>| priority.is_some_and(|priority| priority >= least);
+fn with_priority_at_least(sessions: &Sessions, entries: &Entries, min: i8) -> Recipients {
+    let is_high_enough = |priority: Option<i8>| priority.is_some_and(|priority| priority >= min);
     let mut recipients = Recipients {
         carbons: CarbonRecipients::default(),
         local: sessions
@@ -132,36 +132,36 @@ impl Recipients {
 
     /// Adds the carbon recipients. A rerouted message has none, because its carbons went out on the first attempt.
     fn add_carbons(&mut self, flow: &Flow<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
-        let is_alone = sessions.len() + entries.len() < 2;
+        let is_only_session = sessions.len() + entries.len() < 2;
         let addressed = self.local.first().filter(|session| session.jid == *to);
-        if is_alone || flow.hops > 0 || !carbons::is_copied(&flow.stanza, addressed.map(AsRef::as_ref)) {
+        if is_only_session || flow.hops > 0 || !carbons::is_copied(&flow.stanza, addressed.map(AsRef::as_ref)) {
             return;
         }
         let sender = flow.sender.map(|sender| &sender.jid);
-        let carbons = CarbonRecipients::among(sessions, entries, |jid, _| {
-            let is_here = self.local.iter().any(|session| session.jid == *jid);
-            is_here || sender == Some(jid) || self.remote.iter().any(|entry| entry.jid == *jid)
+        let carbons = CarbonRecipients::select(sessions, entries, |jid, _| {
+            let is_local_recipient = self.local.iter().any(|session| session.jid == *jid);
+            is_local_recipient || sender == Some(jid) || self.remote.iter().any(|entry| entry.jid == *jid)
         });
         self.carbons = carbons;
     }
 
     /// Removes the local sessions that do not [admit](crate::Admission::admit) the message. Returns the last rejection
     /// if no recipient remains.
-    pub(super) fn keep_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
-        let mut refusal = FilterResult::Continue;
+    pub(super) fn retain_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
+        let mut rejection = FilterResult::Continue;
         for sessions in [&mut self.carbons.local, &mut self.local] {
             sessions.retain(
                 |session| match router.admission.admit_or_leave(router, session, message) {
                     FilterResult::Continue => true,
                     other => {
-                        refusal = other;
+                        rejection = other;
                         false
                     }
                 },
             );
         }
         if self.is_empty() {
-            refusal
+            rejection
         } else {
             FilterResult::Continue
         }

@@ -33,11 +33,11 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Repeats {
     hasher: RandomState,
     /// Recent and older messages, keyed by fingerprint. When the first table fills up, it replaces the second.
-    tables: Mutex<[HashMap<u64, First>; 2]>,
+    tables: Mutex<[HashMap<u64, FirstCopy>; 2]>,
 }
 
 /// The first copy of a message. JIDs are stored as hashes.
-struct First {
+struct FirstCopy {
     row: LogId,
     /// Addressees of the copies seen so far. A second message to the same JID is a new message, even if identical.
     addressed: SmallVec<[u64; 2]>,
@@ -58,8 +58,8 @@ impl Repeats {
     /// message once, and senders other than rooms must identify copies by a common ID.
     pub(super) fn fingerprint(&self, flow: &Flow<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
-        let is_passed_on = (flow.sender.is_none() || flow.is_copy) && flow.hops == 0 && !to.is_bare();
-        if !is_passed_on || !(message.id.is_some() || is_of_room(message)) || !should_store(message) {
+        let is_relayed = (flow.sender.is_none() || flow.is_copy) && flow.hops == 0 && !to.is_bare();
+        if !is_relayed || !(message.id.is_some() || is_relayed_by_room(message)) || !should_store(message) {
             return None;
         }
         let mut hasher = self.hasher.build_hasher();
@@ -93,7 +93,7 @@ impl Repeats {
         let (Some(fingerprint), Some(to)) = (flow.fingerprint, &flow.stanza.to) else {
             return;
         };
-        let first = First {
+        let first = FirstCopy {
             row,
             addressed: SmallVec::from_elem(self.hasher.hash_one(to.as_str()), 1),
             reached: reached.map(|jid| self.hasher.hash_one(jid.as_str())).collect(),
@@ -107,6 +107,6 @@ impl Repeats {
 }
 
 /// Returns whether the message is marked as relayed by a room (XEP-0045 §7.5).
-pub(super) fn is_of_room(message: &Stanza) -> bool {
+pub(super) fn is_relayed_by_room(message: &Stanza) -> bool {
     message.has("x", ns::MUC_USER)
 }

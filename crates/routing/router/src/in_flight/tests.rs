@@ -35,10 +35,13 @@ fn row_is_in_flight_before_it_is_stored() {
 }
 
 #[test]
-fn rows_of_a_session_without_a_connection_can_be_claimed() {
+fn rows_of_disconnected_session_can_be_locked() {
     let (in_flight, before, after) = (InFlight::default(), row(), LogId::from_raw(8));
     in_flight.start(before, &[PHONE, LAPTOP], SmallVec::new(), 1);
-    assert!(in_flight.disconnect(PHONE).is_empty(), "the laptop should still hold the row");
+    assert!(
+        in_flight.disconnect(PHONE).is_empty(),
+        "the laptop should still hold the row"
+    );
     in_flight.start(after, &[PHONE], SmallVec::new(), 1);
     assert!(!in_flight.lock_message(before));
     assert!(in_flight.lock_message(after) && in_flight.settle_lock(after, LAPTOP, 1));
@@ -56,7 +59,7 @@ fn rows_of_a_session_without_a_connection_can_be_claimed() {
 }
 
 #[test]
-fn a_session_that_loses_its_connection_during_a_replay_does_not_get_its_copies_again() {
+fn session_disconnected_during_replay_does_not_receive_duplicates() {
     let (in_flight, row) = (InFlight::default(), row());
     in_flight.start(row, &[PHONE], SmallVec::new(), 1);
     in_flight.disconnect(PHONE);
@@ -66,7 +69,7 @@ fn a_session_that_loses_its_connection_during_a_replay_does_not_get_its_copies_a
 }
 
 #[test]
-fn row_is_claimed_while_its_session_loses_the_connection() {
+fn lock_succeeds_when_holder_disconnects_concurrently() {
     let (in_flight, row) = (InFlight::default(), row());
     assert!(in_flight.lock_message(row));
     in_flight.arrive(row, PHONE, 3);
@@ -75,23 +78,26 @@ fn row_is_claimed_while_its_session_loses_the_connection() {
 }
 
 #[test]
-fn origin_of_a_copy_is_notified_at_once_and_again_of_the_acknowledgement() {
+fn origin_is_notified_on_disconnect_and_again_on_ack() {
     let (in_flight, row, late) = (InFlight::default(), row(), LogId::from_raw(8));
     in_flight.arrive(row, PHONE, 3);
     let freed = in_flight.disconnect(PHONE);
     assert_eq!((freed[0].0, freed[0].1.as_slice()), (row, &[(3, 0)][..]));
     in_flight.arrive(late, PHONE, 3);
-    assert!(!in_flight.is_here(late));
+    assert!(!in_flight.is_held_locally(late));
     assert_eq!(in_flight.hold_or_yield(late, false), None);
     in_flight.reconnect(PHONE);
     for row in [row, late] {
         assert_eq!(in_flight.acknowledge(row, PHONE).as_slice(), [(3, 0)]);
-        assert!(!in_flight.lock_message(row), "the row must stay blocked while the peer may write it");
+        assert!(
+            !in_flight.lock_message(row),
+            "the row must stay blocked while the peer may write it"
+        );
     }
 }
 
 #[test]
-fn release_of_a_transferred_row_is_reported_to_its_origin() {
+fn release_of_transferred_row_is_reported_to_origin() {
     let (in_flight, row) = (InFlight::default(), row());
     in_flight.arrive(row, PHONE, 3);
     in_flight.transfer(row, PHONE, &juliet(), 2, 5);
@@ -100,18 +106,22 @@ fn release_of_a_transferred_row_is_reported_to_its_origin() {
         Some(vec![2]),
         "no other node may deliver the row"
     );
-    assert_eq!(in_flight.release_remote(row, 2, 4), None, "a release by another session should be ignored");
+    assert_eq!(
+        in_flight.release_remote(row, 2, 4),
+        None,
+        "a release by another session should be ignored"
+    );
     assert_eq!(in_flight.release_remote(row, 2, 5).as_deref(), Some(&[(3, 0)][..]));
     assert_eq!(in_flight.hold_or_yield(row, true), None);
 
     in_flight.arrive(row, PHONE, 3);
     in_flight.transfer(row, PHONE, &juliet(), 2, 5);
-    let freed = in_flight.forget(|node| node == 2);
+    let freed = in_flight.remove_nodes(|node| node == 2);
     assert_eq!((freed[0].0, freed[0].1.as_slice()), (row, &[(3, 0)][..]));
 }
 
 #[test]
-fn row_that_moves_back_is_released_on_the_node_it_left() {
+fn row_transferred_back_is_released_on_previous_node() {
     let (one, two, row) = (InFlight::default(), InFlight::default(), row());
     one.arrive(row, PHONE, 3);
     one.transfer(row, PHONE, &juliet(), 2, 5);
@@ -130,27 +140,37 @@ fn row_that_moves_back_is_released_on_the_node_it_left() {
 }
 
 #[test]
-fn row_that_arrives_while_claimed_belongs_to_its_session() {
+fn row_arriving_while_locked_belongs_to_its_session() {
     let row = row();
     let arrived = || {
         let in_flight = InFlight::default();
         assert!(in_flight.lock_message(row));
         in_flight.arrive(row, PHONE, 3);
-        assert_eq!(in_flight.hold_or_yield(row, true), Some(vec![]), "the lock must not be yielded");
+        assert_eq!(
+            in_flight.hold_or_yield(row, true),
+            Some(vec![]),
+            "the lock must not be yielded"
+        );
         in_flight
     };
     let (given_up, settled, released) = (arrived(), arrived(), arrived());
     given_up.cancel_lock(row);
-    assert!(!settled.settle_lock(row, LAPTOP, 1), "the client must not receive the row twice");
+    assert!(
+        !settled.settle_lock(row, LAPTOP, 1),
+        "the client must not receive the row twice"
+    );
     for in_flight in [&given_up, &settled, &released] {
         assert!(!in_flight.lock_message(row));
         assert_eq!(in_flight.give_back(row, PHONE).as_slice(), [(3, 0)]);
     }
-    assert!(!released.settle_lock(row, LAPTOP, 1), "the client must not receive the row twice");
+    assert!(
+        !released.settle_lock(row, LAPTOP, 1),
+        "the client must not receive the row twice"
+    );
 }
 
 #[test]
-fn release_is_reported_to_both_nodes_that_sent_the_row() {
+fn release_is_reported_to_all_origins() {
     let (in_flight, row) = (InFlight::default(), row());
     for (session, origin) in [(PHONE, 3), (LAPTOP, 1), (13, 3)] {
         in_flight.arrive(row, session, origin);

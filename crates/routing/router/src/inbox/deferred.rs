@@ -13,19 +13,19 @@ pub(crate) const ROWS_MAX: usize = 100_000;
 
 /// A queued stanza, either in memory or as a reference to the message log.
 #[derive(Debug)]
-pub enum Waiting {
+pub enum InboxEntry {
     /// A stanza held in memory.
-    Whole(Delivery),
+    Stanza(Delivery),
     /// The ID of a row that must be read from the account's message log.
     Row(LogId),
 }
 
-impl Waiting {
+impl InboxEntry {
     /// Returns the stanza's row in the message log, if it has one.
     #[must_use]
     pub fn log_id(&self) -> Option<LogId> {
         match self {
-            Self::Whole(delivery) => delivery.log_id,
+            Self::Stanza(delivery) => delivery.log_id,
             Self::Row(row) => Some(*row),
         }
     }
@@ -33,18 +33,18 @@ impl Waiting {
     /// Returns the stanza's size in bytes. Row references are negligible and count as 0.
     fn size(&self) -> usize {
         match self {
-            Self::Whole(delivery) => delivery.stanza.size(),
+            Self::Stanza(delivery) => delivery.stanza.size(),
             Self::Row(_) => 0,
         }
     }
 }
 
 /// Splits entries into the row IDs of stored messages and the stanzas that have no row.
-pub(crate) fn split_rows(waiting: impl IntoIterator<Item = Waiting>) -> (Vec<LogId>, Vec<Stanza>) {
+pub(crate) fn split_rows(waiting: impl IntoIterator<Item = InboxEntry>) -> (Vec<LogId>, Vec<Stanza>) {
     let (mut rows, mut stanzas) = (Vec::new(), Vec::new());
-    for one in waiting {
-        match (one.log_id(), one) {
-            (None, Waiting::Whole(delivery)) => stanzas.push(*delivery.stanza),
+    for entry in waiting {
+        match (entry.log_id(), entry) {
+            (None, InboxEntry::Stanza(delivery)) => stanzas.push(*delivery.stanza),
             (row, _) => rows.extend(row),
         }
     }
@@ -56,7 +56,7 @@ pub(crate) fn split_rows(waiting: impl IntoIterator<Item = Waiting>) -> (Vec<Log
 #[derive(Debug, Default)]
 pub(super) struct DeferredQueue {
     /// Entries keyed by queue position.
-    waiting: BTreeMap<u64, Waiting>,
+    entries: BTreeMap<u64, InboxEntry>,
     /// Index of `(row, position)` pairs. Row order can differ from queue order if rows come from several nodes.
     rows: BTreeSet<(LogId, u64)>,
     /// Positions of the stanzas that have no row, in ascending order.
@@ -69,11 +69,11 @@ pub(super) struct DeferredQueue {
 
 impl DeferredQueue {
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.entries.is_empty()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.waiting.len()
+        self.entries.len()
     }
 
     pub(super) fn stanzas(&self) -> usize {
@@ -84,27 +84,27 @@ impl DeferredQueue {
         self.bytes
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Waiting> {
-        self.waiting.values()
+    pub(super) fn iter(&self) -> impl Iterator<Item = &InboxEntry> {
+        self.entries.values()
     }
 
-    pub(super) fn push(&mut self, waiting: Waiting) {
-        let place = self.waiting.last_key_value().map_or(0, |(last, _)| last + 1);
-        match waiting.log_id() {
-            Some(row) => _ = self.rows.insert((row, place)),
-            None => self.without_row.push_back(place),
+    pub(super) fn push(&mut self, entry: InboxEntry) {
+        let position = self.entries.last_key_value().map_or(0, |(last, _)| last + 1);
+        match entry.log_id() {
+            Some(row) => _ = self.rows.insert((row, position)),
+            None => self.without_row.push_back(position),
         }
-        self.stanzas += usize::from(matches!(waiting, Waiting::Whole(_)));
-        self.bytes += waiting.size();
-        self.waiting.insert(place, waiting);
+        self.stanzas += usize::from(matches!(entry, InboxEntry::Stanza(_)));
+        self.bytes += entry.size();
+        self.entries.insert(position, entry);
     }
 
     /// Removes and returns the first entry, unless it is a row that is not ready.
-    pub(super) fn pop_if(&mut self, is_ready: impl Fn(LogId) -> bool) -> Option<Waiting> {
-        let (position, first) = self.waiting.first_key_value()?;
+    pub(super) fn pop_if(&mut self, is_ready: impl Fn(LogId) -> bool) -> Option<InboxEntry> {
+        let (position, first) = self.entries.first_key_value()?;
         let position = *position;
         match first {
-            Waiting::Row(row) if !is_ready(*row) => return None,
+            InboxEntry::Row(row) if !is_ready(*row) => return None,
             _ => {}
         }
         match first.log_id() {
@@ -116,37 +116,40 @@ impl DeferredQueue {
 
     /// Removes and returns all rows up to and including `row`, along with the rowless stanzas queued ahead of any of
     /// them.
-    pub(super) fn take_up_to(&mut self, row: LogId) -> VecDeque<Waiting> {
-        let mut places = Vec::new();
+    pub(super) fn take_up_to(&mut self, row: LogId) -> VecDeque<InboxEntry> {
+        let mut positions = Vec::new();
         while let Some((_, position)) = self.rows.first().filter(|(first, _)| *first <= row) {
-            places.push(*position);
+            positions.push(*position);
             self.rows.pop_first();
         }
-        let Some(last) = places.iter().max().copied() else {
+        let Some(last) = positions.iter().max().copied() else {
             return VecDeque::new();
         };
         while let Some(position) = self.without_row.front().copied().filter(|position| *position < last) {
-            places.push(position);
+            positions.push(position);
             self.without_row.pop_front();
         }
-        places.sort_unstable();
-        places.into_iter().filter_map(|position| self.remove(position)).collect()
+        positions.sort_unstable();
+        positions
+            .into_iter()
+            .filter_map(|position| self.remove(position))
+            .collect()
     }
 
     /// Removes an entry that the caller has already removed from `rows` or `without_row`.
-    fn remove(&mut self, place: u64) -> Option<Waiting> {
-        let waiting = self.waiting.remove(&place)?;
-        self.stanzas -= usize::from(matches!(waiting, Waiting::Whole(_)));
-        self.bytes -= waiting.size();
-        Some(waiting)
+    fn remove(&mut self, position: u64) -> Option<InboxEntry> {
+        let entry = self.entries.remove(&position)?;
+        self.stanzas -= usize::from(matches!(entry, InboxEntry::Stanza(_)));
+        self.bytes -= entry.size();
+        Some(entry)
     }
 
     /// Appends a delivery, keeping only its row ID if `stanzas_max` stanzas are already in memory. In that case, fails
     /// and returns the delivery if it has no row or the row limit is reached.
     pub(super) fn put(&mut self, delivery: Delivery, stanzas_max: usize) -> Result<(), Delivery> {
         match delivery.log_id {
-            _ if self.stanzas < stanzas_max => self.push(Waiting::Whole(delivery)),
-            Some(row) if self.len() - self.stanzas < ROWS_MAX => self.push(Waiting::Row(row)),
+            _ if self.stanzas < stanzas_max => self.push(InboxEntry::Stanza(delivery)),
+            Some(row) if self.len() - self.stanzas < ROWS_MAX => self.push(InboxEntry::Row(row)),
             _ => return Err(delivery),
         }
         Ok(())
@@ -160,10 +163,10 @@ impl DeferredQueue {
 }
 
 impl IntoIterator for DeferredQueue {
-    type Item = Waiting;
-    type IntoIter = IntoValues<u64, Waiting>;
+    type Item = InboxEntry;
+    type IntoIter = IntoValues<u64, InboxEntry>;
 
     fn into_iter(self) -> Self::IntoIter {
-        self.waiting.into_values()
+        self.entries.into_values()
     }
 }

@@ -20,7 +20,7 @@ pub struct Delivery {
     pub(crate) has_system_time: bool,
     /// Whether this is a stored message from a stranger to a busy inbox. Such messages spill to the log sooner, and are
     /// skipped if their row is gone by the time it is read.
-    pub is_of_stranger: bool,
+    pub is_from_stranger: bool,
     /// The stanza's delivery trace, once determined.
     pub(crate) trace: Option<crate::Trace>,
     /// If this is a bounce, the sequence number of the client's original message.
@@ -45,7 +45,7 @@ impl Delivery {
             log_id: None,
             sent_id,
             has_system_time: false,
-            is_of_stranger: false,
+            is_from_stranger: false,
             trace: None,
             bounced: None,
         }
@@ -94,14 +94,14 @@ impl AsRef<Stanza> for Delivery {
 
 /// The error returned when an inbox rejects a stanza. It hands the stanza back to the caller.
 #[derive(Debug)]
-pub enum Refused {
+pub enum EnqueueError {
     /// The session has ended.
     Closed(Delivery),
     /// The session is being closed for reading too slowly.
     Full(Delivery),
 }
 
-impl Refused {
+impl EnqueueError {
     /// Returns the rejected delivery.
     #[must_use]
     pub fn into_delivery(self) -> Delivery {

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, mem};
 use protocol::{Kind, Stanza};
 use storage::LogId;
 
-use super::{DeferredQueue, Delivery, Inbox, Refused, State, Waiting, shared::StateGuard, wake};
+use super::{DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, State, shared::StateGuard, wake};
 use crate::message_rules::is_archive_result;
 
 /// The stored messages that have yet to be replayed to a session.
@@ -33,12 +33,12 @@ pub(super) struct Held {
     /// Whether the wait for a peer's response has timed out, so that it no longer holds up new messages.
     is_overdue: bool,
     /// Whether the session has already requested the remaining rows.
-    is_asked: bool,
+    is_requested: bool,
     /// Whether the client is disconnected, in which case the session requests no rows.
-    is_away: bool,
+    is_disconnected: bool,
     /// Whether the session is hibernating. If so, new messages do not wait for the remaining rows, because they would
     /// pile up in the inbox for days.
-    is_asleep: bool,
+    is_hibernating: bool,
 }
 
 /// Returns whether a stanza must stay in order relative to stored messages.
@@ -53,7 +53,7 @@ impl Held {
             Remaining::Rows(_) => true,
             Remaining::Unknown => !self.is_overdue,
         };
-        self.holders > 0 || is_awaited && !self.is_asleep
+        self.holders > 0 || is_awaited && !self.is_hibernating
     }
 
     pub(super) fn must_wait(&self, delivery: &Delivery) -> bool {
@@ -78,8 +78,8 @@ impl Held {
 
     /// Marks the remaining rows as requested. Returns `false` if there are none, they were already requested, or the
     /// client is disconnected.
-    pub(super) fn ask(&mut self) -> bool {
-        self.has_rows() && !self.is_away && !mem::replace(&mut self.is_asked, true)
+    pub(super) fn request_rows(&mut self) -> bool {
+        self.has_rows() && !self.is_disconnected && !mem::replace(&mut self.is_requested, true)
     }
 }
 
@@ -103,12 +103,12 @@ impl Inbox {
         // An inconclusive retry must not restart a wait that has already timed out.
         state.held.is_overdue &= state.held.remaining == remaining;
         state.held.remaining = remaining;
-        state.held.is_asked = false;
+        state.held.is_requested = false;
         self.release_held(state);
     }
 
     /// Stops holding messages for a peer that has not responded. Holding resumes only after a conclusive replay.
-    pub(crate) fn stop_waiting_for_answer(&self) {
+    pub(crate) fn stop_waiting_for_peer(&self) {
         let mut state = self.state.lock();
         state.held.is_overdue = state.held.remaining == Remaining::Unknown;
         self.release_held(state);
@@ -129,48 +129,48 @@ impl Inbox {
     /// page. Returns whether the replay was postponed.
     pub(crate) fn postpone_replay(&self) -> bool {
         let mut state = self.state.lock();
-        let is_postponed = state.held.is_away || state.held.has_rows();
+        let is_postponed = state.held.is_disconnected || state.held.has_rows();
         if is_postponed {
             state.held.remaining = Remaining::Rows(None);
         }
         is_postponed
     }
 
-    pub(crate) fn set_away(&self, is_away: bool) {
+    pub(crate) fn set_disconnected(&self, is_disconnected: bool) {
         let mut state = self.state.lock();
-        state.held.is_away = is_away;
-        state.held.is_asked = false;
+        state.held.is_disconnected = is_disconnected;
+        state.held.is_requested = false;
         let waker = state.waker.take();
         drop(state);
         wake(waker);
     }
 
     /// Sets whether the session is hibernating. While it is, new messages do not wait for the remaining stored ones.
-    pub fn set_asleep(&self, is_asleep: bool) {
+    pub fn set_hibernating(&self, is_hibernating: bool) {
         let mut state = self.state.lock();
-        state.held.is_asleep = is_asleep;
+        state.held.is_hibernating = is_hibernating;
         self.release_held(state);
     }
 
     /// Returns whether a new message would be delayed instead of reaching the client immediately.
     pub(crate) fn is_behind(&self) -> bool {
         let state = self.state.lock();
-        let has_space = state.queue.len() < state.free_space(self.capacity);
-        state.held.is_away || state.held.is_active() || !state.overflow.is_empty() || !has_space
+        let has_space = state.queue.len() < state.stanza_limit(self.capacity);
+        state.held.is_disconnected || state.held.is_active() || !state.overflow.is_empty() || !has_space
     }
 
     /// Queues a replayed message ahead of the held ones. If the inbox is at its byte limit, only the row ID is queued.
     ///
     /// # Errors
     /// Fails if the session has ended.
-    pub fn push_stored(&self, delivery: Delivery) -> Result<(), Refused> {
+    pub fn push_stored(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         let mut state = self.state.lock();
         if state.is_closed {
-            return Err(Refused::Closed(delivery));
+            return Err(EnqueueError::Closed(delivery));
         }
         let waiting = match delivery.log_id {
-            Some(row) if state.free_space(self.capacity) == 0 => Waiting::Row(row),
-            _ => Waiting::Whole(delivery),
+            Some(row) if state.stanza_limit(self.capacity) == 0 => InboxEntry::Row(row),
+            _ => InboxEntry::Stanza(delivery),
         };
         match &mut state.deferred_direct {
             Some(deferred_direct) => deferred_direct.push(waiting),
@@ -204,17 +204,17 @@ impl Inbox {
 
 impl State {
     /// Removes and returns all messages that are waiting for a replay, including those deferred from peers.
-    pub(super) fn take_held(&mut self) -> VecDeque<Waiting> {
+    pub(super) fn take_held(&mut self) -> VecDeque<InboxEntry> {
         let held = mem::take(&mut self.held.queue);
         let deferred_remote = self.deferred_remote.as_mut().map(mem::take);
         held.into_iter().chain(deferred_remote.into_iter().flatten()).collect()
     }
 
     /// Appends an entry, diverting it to the held queue if it is a message and a hold is active.
-    pub(super) fn append_in_order(&mut self, waiting: Waiting, capacity: usize) {
+    pub(super) fn append_in_order(&mut self, waiting: InboxEntry, capacity: usize) {
         let is_held = match &waiting {
-            Waiting::Whole(delivery) => self.held.must_wait(delivery),
-            Waiting::Row(_) => self.held.is_active(),
+            InboxEntry::Stanza(delivery) => self.held.must_wait(delivery),
+            InboxEntry::Row(_) => self.held.is_active(),
         };
         if is_held {
             self.held.queue.push(waiting);
@@ -231,6 +231,6 @@ impl State {
         if !self.overflow.is_empty() {
             return !mem::replace(&mut self.is_reading, true);
         }
-        self.deferred_direct.is_none() && self.held.ask()
+        self.deferred_direct.is_none() && self.held.request_rows()
     }
 }

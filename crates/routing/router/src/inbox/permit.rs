@@ -17,9 +17,9 @@ impl Inbox {
     ///
     /// `request_bytes` is the size of the request, which stays in memory during the wait. Returns `None` immediately if
     /// the budget for waiting requests is exhausted.
-    pub async fn reserve_answer(&self, request_bytes: usize) -> Option<InboxPermit<'_>> {
-        let waiting = self.waiting_answers.try_acquire_many(permits(request_bytes)).ok()?;
-        let lock = self.answering.lock().await;
+    pub async fn reserve_response(&self, request_bytes: usize) -> Option<InboxPermit<'_>> {
+        let waiting = self.request_budget.try_acquire_many(permits(request_bytes)).ok()?;
+        let lock = self.response_lock.lock().await;
         self.until_half_empty().await;
         Some((waiting, lock))
     }
@@ -27,7 +27,7 @@ impl Inbox {
     /// Waits until at most half of the inbox is in use, or until the session ends.
     pub async fn until_half_empty(&self) {
         loop {
-            let taken = self.taken.notified();
+            let taken = self.dequeued.notified();
             tokio::pin!(taken);
             taken.as_mut().enable();
             if self.state.lock().is_half_empty(self.capacity) {
@@ -40,7 +40,7 @@ impl Inbox {
     /// Unblocks all callers of [`Self::until_half_empty`], because the inbox will no longer be read.
     pub(crate) fn set_ending(&self) {
         self.state.lock().is_ending = true;
-        self.taken.notify_waiters();
+        self.dequeued.notify_waiters();
     }
 }
 
@@ -54,7 +54,7 @@ fn permits(request_bytes: usize) -> u32 {
 impl State {
     fn is_half_empty(&self, capacity: usize) -> bool {
         let has_space = self.queue.len() <= capacity / 2 && self.bytes() <= INBOX_BYTES_MAX / 2;
-        let has_space = has_space && self.has_space_for_answer();
+        let has_space = has_space && self.has_space_for_response();
         self.is_ending || self.is_closed || has_space && self.overflow.is_empty()
     }
 }

@@ -2,7 +2,7 @@
 
 use storage::LogId;
 
-use super::{DeferredQueue, Delivery, Inbox, Refused, Remaining, Waiting, held::must_keep_order, wake};
+use super::{DeferredQueue, Delivery, EnqueueError, Inbox, InboxEntry, Remaining, held::must_keep_order, wake};
 
 impl Inbox {
     /// Creates the inbox for a session that is being transferred to this node. Stanzas passed to [`Inbox::push`] are
@@ -15,12 +15,12 @@ impl Inbox {
     }
 
     /// Queues a stanza from a peer. Messages are deferred while older rows still have to be replayed.
-    pub(crate) fn push_remote(&self, delivery: Delivery) -> Result<(), Refused> {
+    pub(crate) fn push_remote(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         let mut state = self.state.lock();
         if state.is_closed {
-            return Err(Refused::Closed(delivery));
+            return Err(EnqueueError::Closed(delivery));
         }
-        let space = state.free_space(self.capacity);
+        let space = state.stanza_limit(self.capacity);
         match &mut state.deferred_remote {
             Some(deferred_remote) if must_keep_order(&delivery.stanza) => {
                 let result = deferred_remote.put(delivery, space);
@@ -88,7 +88,7 @@ impl Inbox {
     ///
     /// # Errors
     /// Returns the entry if the session has ended.
-    pub(crate) fn push_transferred(&self, waiting: Waiting, is_held: bool) -> Result<(), Waiting> {
+    pub(crate) fn push_transferred(&self, waiting: InboxEntry, is_held: bool) -> Result<(), InboxEntry> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Err(waiting);

@@ -18,17 +18,17 @@ pub const INBOX_BYTES_OWN: usize = 1 << 20;
 /// Additional capacity in bytes shared by an account's sessions. Enough to fill two inboxes.
 pub const INBOX_BYTES_SHARED: usize = 2 * (INBOX_BYTES_MAX - INBOX_BYTES_OWN);
 /// Free space required for a large response: an archive page, its possibly long last message, and a few other stanzas.
-const ANSWER_BYTES: usize = INBOX_BYTES_OWN / 8 * 7;
+const RESPONSE_BYTES: usize = INBOX_BYTES_OWN / 8 * 7;
 
 /// One inbox's reservation from the shared budget, released on drop.
 #[derive(Debug, Default)]
-pub(super) struct SharedPart {
+pub(super) struct SharedReservation {
     /// Total shared bytes used by the account's inboxes.
     account: Arc<AtomicUsize>,
     used: usize,
 }
 
-impl SharedPart {
+impl SharedReservation {
     /// Returns the shared bytes available to this inbox. This races with other inboxes, so the limit can be exceeded by
     /// a few stanzas.
     fn max(&self) -> usize {
@@ -45,7 +45,7 @@ impl SharedPart {
     }
 }
 
-impl Drop for SharedPart {
+impl Drop for SharedReservation {
     fn drop(&mut self) {
         self.set_used(0);
     }
@@ -101,8 +101,8 @@ impl Drop for StateGuard<'_> {
 impl Inbox {
     /// Attaches the inbox to an account's shared budget, whose usage is counted in `account`.
     #[must_use]
-    pub(crate) fn sharing(self, account: &Arc<AtomicUsize>) -> Self {
-        self.state.lock().shared = SharedPart {
+    pub(crate) fn with_shared_budget(self, account: &Arc<AtomicUsize>) -> Self {
+        self.state.lock().shared = SharedReservation {
             account: account.clone(),
             used: 0,
         };
@@ -117,7 +117,7 @@ impl State {
     }
 
     /// Returns whether a large response fits.
-    pub(super) fn has_space_for_answer(&self) -> bool {
-        self.bytes() + ANSWER_BYTES <= self.bytes_max()
+    pub(super) fn has_space_for_response(&self) -> bool {
+        self.bytes() + RESPONSE_BYTES <= self.bytes_max()
     }
 }

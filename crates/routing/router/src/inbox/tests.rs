@@ -17,14 +17,14 @@ fn row(number: i64) -> Delivery {
     }
 }
 
-fn long(id: &str, bytes: usize) -> Stanza {
+fn message_of_size(id: &str, bytes: usize) -> Stanza {
     let body = protocol::Element::new("body", protocol::ns::CLIENT).text("x".repeat(bytes));
     Stanza::message(MessageType::Chat).id(id).child(&body)
 }
 
 /// Builds a delivery just over a quarter of the byte limit. It has a row if `number` is positive.
 fn large(number: i64) -> Delivery {
-    let stanza = long(&number.to_string(), INBOX_BYTES_MAX / 4);
+    let stanza = message_of_size(&number.to_string(), INBOX_BYTES_MAX / 4);
     match number {
         1.. => Delivery::stored(stanza, LogId::from_raw(number)),
         _ => Delivery::new(stanza),
@@ -32,21 +32,21 @@ fn large(number: i64) -> Delivery {
 }
 
 /// Returns the stanza IDs. Row references are rendered as a dot followed by the row ID.
-fn ids(waiting: VecDeque<Waiting>) -> Vec<String> {
-    let id = |one| match one {
-        Waiting::Whole(delivery) => delivery.stanza.id.unwrap().to_string(),
-        Waiting::Row(row) => format!(".{}", row.raw()),
+fn ids(waiting: VecDeque<InboxEntry>) -> Vec<String> {
+    let id = |entry| match entry {
+        InboxEntry::Stanza(delivery) => delivery.stanza.id.unwrap().to_string(),
+        InboxEntry::Row(row) => format!(".{}", row.raw()),
     };
     waiting.into_iter().map(id).collect()
 }
 
 /// Polls the inbox until it is drained. Returns the stanza IDs and whether rows must be read from the log.
-fn taken(inbox: &Inbox) -> (Vec<String>, bool) {
+fn drain(inbox: &Inbox) -> (Vec<String>, bool) {
     let (mut cx, mut buffer) = (Context::from_waker(Waker::noop()), VecDeque::new());
     let mut taken = VecDeque::new();
     loop {
         match inbox.poll(&mut cx, &mut buffer) {
-            Poll::Ready(InboxEvent::Stanzas) => taken.extend(buffer.drain(..).map(Waiting::Whole)),
+            Poll::Ready(InboxEvent::Stanzas) => taken.extend(buffer.drain(..).map(InboxEntry::Stanza)),
             Poll::Ready(InboxEvent::Rows) => return (ids(taken), true),
             Poll::Ready(InboxEvent::Close(_)) | Poll::Pending => return (ids(taken), false),
         }
@@ -66,47 +66,47 @@ fn read_large(rows: RangeInclusive<i64>) -> HashMap<LogId, Stanza> {
 }
 
 /// Returns an empty inbox, and two full ones that share its account's budget.
-fn inbox_beside_full_ones() -> (Inbox, Vec<Inbox>) {
+fn inbox_with_full_siblings() -> (Inbox, Vec<Inbox>) {
     let account = Arc::default();
-    let others: Vec<_> = (0..2).map(|_| Inbox::new(100).sharing(&account)).collect();
+    let others: Vec<_> = (0..2).map(|_| Inbox::new(100).with_shared_budget(&account)).collect();
     for inbox in &others {
         for _ in 0..4 {
             inbox.push(large(0)).unwrap();
         }
         assert!(inbox.waiting_bytes() >= INBOX_BYTES_MAX);
     }
-    (Inbox::new(100).sharing(&account), others)
+    (Inbox::new(100).with_shared_budget(&account), others)
 }
 
 #[test]
-fn rows_beyond_the_capacity_are_read_from_the_log_in_order() {
+fn overflow_rows_are_read_from_log_in_order() {
     let inbox = Inbox::new(2);
     for number in 1..=4 {
         inbox.push(row(number)).unwrap();
     }
-    assert_eq!(taken(&inbox), (vec!["1".to_owned(), "2".to_owned()], true));
+    assert_eq!(drain(&inbox), (vec!["1".to_owned(), "2".to_owned()], true));
     // Later stanzas do not overtake rows 3 and 4.
     inbox.push(delivery("5")).unwrap();
     inbox.push(row(6)).unwrap();
     assert_eq!(inbox.waiting(), 4);
-    assert_eq!(taken(&inbox), (vec![], false), "rows are already being read");
+    assert_eq!(drain(&inbox), (vec![], false), "rows are already being read");
     assert_eq!(inbox.next_rows(3), [3, 4].map(LogId::from_raw));
     inbox.push(row(7)).unwrap();
     inbox.refill(read(&[3, 4]));
-    assert_eq!(taken(&inbox), (["3", "4", "5"].map(str::to_owned).to_vec(), true));
+    assert_eq!(drain(&inbox), (["3", "4", "5"].map(str::to_owned).to_vec(), true));
     inbox.refill(read(&[6, 7]));
-    assert_eq!(taken(&inbox), (["6", "7"].map(str::to_owned).to_vec(), false));
+    assert_eq!(drain(&inbox), (["6", "7"].map(str::to_owned).to_vec(), false));
     inbox.push(row(8)).unwrap();
-    assert_eq!(taken(&inbox), (vec!["8".to_owned()], false));
+    assert_eq!(drain(&inbox), (vec!["8".to_owned()], false));
 }
 
 #[test]
-fn unread_rows_are_returned_when_a_session_ends_or_moves() {
+fn unread_rows_are_returned_when_session_ends_or_moves() {
     let inbox = Inbox::new(1);
     for number in 1..=3 {
         inbox.push(row(number)).unwrap();
     }
-    assert_eq!(taken(&inbox), (vec!["1".to_owned()], true));
+    assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
     inbox.push(delivery("4")).unwrap();
     assert_eq!(ids(inbox.take_parts().0), [".2", ".3", "4"]);
     inbox.refill(read(&[2, 3]));
@@ -116,16 +116,20 @@ fn unread_rows_are_returned_when_a_session_ends_or_moves() {
 }
 
 #[test]
-fn a_session_that_has_missed_a_row_is_closed() {
+fn session_with_missing_row_is_closed() {
     let inbox = Inbox::new(1);
     for number in 1..=3 {
         inbox.push(row(number)).unwrap();
     }
-    assert!(taken(&inbox).1);
+    assert!(drain(&inbox).1);
     inbox.refill(read(&[3]));
     inbox.close_after_gap();
     assert!(inbox.is_closed());
-    assert_eq!(ids(inbox.close_and_take()), [".2", ".3"], "unread rows should be given back");
+    assert_eq!(
+        ids(inbox.close_and_take()),
+        [".2", ".3"],
+        "unread rows should be given back"
+    );
 }
 
 #[test]
@@ -133,7 +137,7 @@ fn session_too_far_behind_is_closed() {
     let inbox = Inbox::new(1);
     inbox.push(row(1)).unwrap();
     inbox.push(row(2)).unwrap();
-    assert!(matches!(inbox.push(delivery("3")), Err(Refused::Full(_))));
+    assert!(matches!(inbox.push(delivery("3")), Err(EnqueueError::Full(_))));
     assert!(inbox.is_closed());
 
     let inbox = Inbox::new(1);
@@ -141,12 +145,12 @@ fn session_too_far_behind_is_closed() {
     for number in 0..=rows_max {
         inbox.push(row(number)).unwrap();
     }
-    assert!(matches!(inbox.push(row(rows_max + 1)), Err(Refused::Full(_))));
+    assert!(matches!(inbox.push(row(rows_max + 1)), Err(EnqueueError::Full(_))));
     assert!(inbox.is_closed());
 }
 
 #[test]
-fn deferred_stanzas_follow_those_replayed_from_the_log() {
+fn deferred_stanzas_follow_replayed_ones() {
     let inbox = Inbox::new(2);
     inbox.push(delivery("1")).unwrap();
     inbox.defer_remote();
@@ -176,43 +180,51 @@ fn deferred_rows_are_merged_in_order_with_replayed_ones() {
         inbox.replayed_up_to(LogId::from_raw(number));
         inbox.push(row(number)).unwrap();
     }
-    assert_eq!(taken(&inbox).0, ["1", "2", "3", "after 3", "4", "5"]);
+    assert_eq!(drain(&inbox).0, ["1", "2", "3", "after 3", "4", "5"]);
     inbox.replayed_up_to(LogId::from_raw(5));
-    assert!(taken(&inbox).0.is_empty());
+    assert!(drain(&inbox).0.is_empty());
     inbox.release_deferred();
-    assert_eq!(taken(&inbox).0, ["7", "6"]);
+    assert_eq!(drain(&inbox).0, ["7", "6"]);
 }
 
 #[test]
-fn deferred_stanzas_are_limited_by_the_capacity() {
+fn deferred_stanzas_are_limited_by_capacity() {
     let inbox = Inbox::new(2);
     inbox.defer_remote();
     for id in ["1", "2"] {
         inbox.push_remote(delivery(id)).unwrap();
     }
     inbox.push_remote(row(3)).unwrap();
-    assert!(matches!(inbox.push_remote(delivery("4")), Err(Refused::Full(_))));
+    assert!(matches!(inbox.push_remote(delivery("4")), Err(EnqueueError::Full(_))));
     assert!(inbox.is_closed());
     assert_eq!(ids(inbox.close_and_take()), ["1", "2", ".3"]);
 }
 
 #[test]
-fn stanzas_forwarded_by_the_old_node_come_before_direct_ones() {
-    for is_opened in [true, false] {
+fn stanzas_from_old_node_precede_direct_ones() {
+    for is_released in [true, false] {
         let inbox = Inbox::for_transfer(2, Remaining::Nothing);
         inbox.push(delivery("3")).unwrap();
-        inbox.push_transferred(Waiting::Whole(delivery("1")), false).unwrap();
-        inbox.push_transferred(Waiting::Row(LogId::from_raw(2)), false).unwrap();
-        if is_opened {
+        inbox
+            .push_transferred(InboxEntry::Stanza(delivery("1")), false)
+            .unwrap();
+        inbox
+            .push_transferred(InboxEntry::Row(LogId::from_raw(2)), false)
+            .unwrap();
+        if is_released {
             inbox.release_direct();
         }
         assert_eq!(ids(inbox.close_and_take()), ["1", ".2", "3"]);
-        assert!(inbox.push_transferred(Waiting::Whole(delivery("4")), false).is_err());
+        assert!(
+            inbox
+                .push_transferred(InboxEntry::Stanza(delivery("4")), false)
+                .is_err()
+        );
     }
 }
 
 #[test]
-fn near_the_size_limit_only_rows_are_kept() {
+fn stored_messages_spill_near_byte_limit() {
     let inbox = Inbox::new(100);
     for number in 1..=6 {
         inbox.push(large(number)).unwrap();
@@ -226,7 +238,7 @@ fn near_the_size_limit_only_rows_are_kept() {
 }
 
 #[test]
-fn a_session_whose_stanzas_have_too_many_bytes_is_closed() {
+fn session_over_byte_limit_is_closed() {
     for is_remote in [false, true] {
         let inbox = Inbox::new(100);
         let push = |number| match is_remote {
@@ -249,46 +261,46 @@ fn a_session_whose_stanzas_have_too_many_bytes_is_closed() {
 }
 
 #[test]
-fn large_rows_are_read_into_the_queue_in_several_steps() {
+fn large_rows_are_refilled_in_batches() {
     let inbox = Inbox::new(1);
     for number in 1..=7 {
         inbox.push(large(number)).unwrap();
     }
-    assert_eq!(taken(&inbox), (vec!["1".to_owned()], true));
+    assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
     inbox.refill(read_large(2..=7));
     assert!(inbox.waiting_bytes() < INBOX_BYTES_MAX * 3 / 2);
-    assert_eq!(taken(&inbox), (["2", "3", "4", "5"].map(str::to_owned).to_vec(), true));
+    assert_eq!(drain(&inbox), (["2", "3", "4", "5"].map(str::to_owned).to_vec(), true));
     inbox.refill(read_large(6..=7));
-    assert_eq!(taken(&inbox), (["6", "7"].map(str::to_owned).to_vec(), false));
+    assert_eq!(drain(&inbox), (["6", "7"].map(str::to_owned).to_vec(), false));
     assert_eq!(inbox.waiting_bytes(), 0);
 }
 
 #[test]
-fn a_client_that_enters_many_rooms_at_once_gets_their_long_histories() {
+fn long_histories_of_many_rooms_fit() {
     let inbox = Inbox::new(100);
     for _room in 0..12 {
         for _message in 0..5 {
-            inbox.push(Delivery::new(long("history", 50_000))).unwrap();
+            inbox.push(Delivery::new(message_of_size("history", 50_000))).unwrap();
         }
     }
 }
 
 #[test]
-fn a_session_beside_full_ones_of_its_account_has_less_room_but_loses_nothing() {
-    let (inbox, others) = inbox_beside_full_ones();
+fn full_siblings_reduce_capacity_without_loss() {
+    let (inbox, others) = inbox_with_full_siblings();
     for number in 1..=6 {
         inbox.push(large(number)).unwrap();
     }
-    assert_eq!(taken(&inbox), (vec!["1".to_owned()], true));
+    assert_eq!(drain(&inbox), (vec!["1".to_owned()], true));
     inbox.refill(read_large(2..=6));
-    assert_eq!(taken(&inbox), (vec!["2".to_owned()], true));
+    assert_eq!(drain(&inbox), (vec!["2".to_owned()], true));
     drop(others);
     inbox.refill(read_large(3..=6));
-    assert_eq!(taken(&inbox), (["3", "4", "5", "6"].map(str::to_owned).to_vec(), false));
+    assert_eq!(drain(&inbox), (["3", "4", "5", "6"].map(str::to_owned).to_vec(), false));
 }
 
 #[test]
-fn the_session_takes_a_limited_size_at_once() {
+fn poll_batches_are_limited_in_size() {
     let inbox = Inbox::new(1000);
     for number in 0..1000 {
         inbox.push(delivery(&number.to_string())).unwrap();
@@ -300,8 +312,8 @@ fn the_session_takes_a_limited_size_at_once() {
     ));
     let bytes: usize = batch.iter().map(|delivery| delivery.stanza.size()).sum();
     assert!((BATCH_BYTES..2 * BATCH_BYTES).contains(&bytes), "{bytes}");
-    let mut all: Vec<String> = ids(batch.into_iter().map(Waiting::Whole).collect());
-    all.extend(taken(&inbox).0);
+    let mut all: Vec<String> = ids(batch.into_iter().map(InboxEntry::Stanza).collect());
+    all.extend(drain(&inbox).0);
     assert!(
         all.into_iter().eq((0..1000).map(|number| number.to_string())),
         "all stanzas should arrive in order"
@@ -309,7 +321,7 @@ fn the_session_takes_a_limited_size_at_once() {
 }
 
 #[test]
-fn new_messages_wait_until_the_session_has_all_stored_ones() {
+fn new_messages_are_held_until_replay_completes() {
     let inbox = Inbox::new(16);
     inbox.hold_messages();
     assert!(!inbox.has_all_stored(), "a replay may find more");
@@ -317,32 +329,36 @@ fn new_messages_wait_until_the_session_has_all_stored_ones() {
     inbox.push(delivery("headline")).unwrap();
     inbox.push(Delivery::new(Stanza::iq(IqType::Result).id("iq"))).unwrap();
     inbox.push_stored(row(1)).unwrap();
-    assert_eq!(taken(&inbox), (["iq", "1"].map(str::to_owned).to_vec(), false));
+    assert_eq!(drain(&inbox), (["iq", "1"].map(str::to_owned).to_vec(), false));
     inbox.set_remaining(Remaining::Rows(Some(LogId::from_raw(1))));
     inbox.release_messages();
     assert!(inbox.is_overflowing() && inbox.needs_next_page());
-    assert_eq!(taken(&inbox), (vec![], true), "the session should request the next page");
-    assert_eq!(taken(&inbox), (vec![], false), "the page should be requested only once");
+    assert_eq!(
+        drain(&inbox),
+        (vec![], true),
+        "the session should request the next page"
+    );
+    assert_eq!(drain(&inbox), (vec![], false), "the page should be requested only once");
     for number in [2, 8] {
         inbox.replayed_up_to(LogId::from_raw(number));
         inbox.push_stored(row(number)).unwrap();
     }
     inbox.push(row(9)).unwrap();
-    assert_eq!(taken(&inbox).0, ["2", "7", "8"]);
+    assert_eq!(drain(&inbox).0, ["2", "7", "8"]);
     inbox.set_remaining(Remaining::Nothing);
-    assert_eq!(taken(&inbox).0, ["headline", "9"]);
+    assert_eq!(drain(&inbox).0, ["headline", "9"]);
 }
 
 #[test]
-fn new_messages_wait_only_once_for_a_silent_node() {
+fn unresponsive_peer_delays_new_messages_only_once() {
     let inbox = Inbox::new(16);
     let receives = |number: i64| {
         inbox.push(row(number)).unwrap();
-        taken(&inbox).0
+        drain(&inbox).0
     };
     inbox.set_remaining(Remaining::Unknown);
     assert_eq!(receives(1), [""; 0]);
-    inbox.stop_waiting_for_answer();
+    inbox.stop_waiting_for_peer();
     assert_eq!(receives(2), ["1", "2"]);
     inbox.set_remaining(Remaining::Unknown);
     assert_eq!(receives(3), ["3"], "the peer is still unresponsive");
@@ -352,7 +368,7 @@ fn new_messages_wait_only_once_for_a_silent_node() {
 }
 
 #[test]
-fn a_message_without_a_row_has_room_among_held_ones() {
+fn held_queue_reserves_slots_for_unstored_messages() {
     let inbox = Inbox::new(4);
     inbox.hold_messages();
     for number in 1..=4 {
@@ -361,12 +377,12 @@ fn a_message_without_a_row_has_room_among_held_ones() {
     for id in ["5", "6"] {
         inbox.push(delivery(id)).unwrap();
     }
-    assert!(matches!(inbox.push(delivery("7")), Err(Refused::Full(_))));
+    assert!(matches!(inbox.push(delivery("7")), Err(EnqueueError::Full(_))));
     assert_eq!(ids(inbox.close_and_take()), ["1", "2", ".3", ".4", "5", "6"]);
 }
 
 #[test]
-fn held_messages_leave_room_for_large_ones_without_a_row() {
+fn held_queue_reserves_bytes_for_unstored_messages() {
     let inbox = Inbox::new(100);
     inbox.hold_messages();
     for number in 1..=4 {
@@ -376,12 +392,12 @@ fn held_messages_leave_room_for_large_ones_without_a_row() {
         inbox.push(large(0)).unwrap();
     }
     assert_eq!(inbox.waiting_bytes(), 0, "held messages should not be counted");
-    assert!(matches!(inbox.push(large(0)), Err(Refused::Full(_))));
+    assert!(matches!(inbox.push(large(0)), Err(EnqueueError::Full(_))));
     assert_eq!(ids(inbox.close_and_take()), ["1", "2", ".3", ".4", "0", "0"]);
 }
 
 #[test]
-fn stored_messages_beyond_the_size_limit_stay_in_the_log() {
+fn replayed_messages_over_byte_limit_stay_in_log() {
     let inbox = Inbox::new(100);
     for number in 1..=6 {
         inbox.push_stored(large(number)).unwrap();
@@ -392,38 +408,40 @@ fn stored_messages_beyond_the_size_limit_stay_in_the_log() {
 }
 
 #[test]
-fn a_session_without_a_connection_asks_for_nothing() {
+fn disconnected_session_requests_no_rows() {
     let inbox = Inbox::new(4);
     assert!(!inbox.postpone_replay());
-    inbox.set_away(true);
+    inbox.set_disconnected(true);
     assert!(inbox.is_behind() && inbox.postpone_replay());
     inbox.push(row(1)).unwrap();
-    assert_eq!(taken(&inbox), (vec![], false));
-    inbox.set_away(false);
-    assert_eq!(taken(&inbox), (vec![], true));
+    assert_eq!(drain(&inbox), (vec![], false));
+    inbox.set_disconnected(false);
+    assert_eq!(drain(&inbox), (vec![], true));
     inbox.set_remaining(Remaining::Nothing);
-    assert_eq!(taken(&inbox), (vec!["1".to_owned()], false));
+    assert_eq!(drain(&inbox), (vec!["1".to_owned()], false));
     assert!(!inbox.is_behind());
 }
 
 #[test]
-fn held_messages_of_a_transferred_session_wait_on_the_new_node() {
+fn held_messages_stay_held_after_transfer() {
     let inbox = Inbox::for_transfer(4, Remaining::Rows(None));
     let forwarded = [(1, false), (9, true)];
     for (number, is_held) in forwarded {
-        inbox.push_transferred(Waiting::Whole(row(number)), is_held).unwrap();
+        inbox
+            .push_transferred(InboxEntry::Stanza(row(number)), is_held)
+            .unwrap();
     }
     inbox.push(row(10)).unwrap();
     assert_eq!(
-        taken(&inbox),
+        drain(&inbox),
         (vec!["1".to_owned()], false),
         "the transfer is not complete"
     );
     inbox.release_direct();
-    assert_eq!(taken(&inbox), (vec![], true));
+    assert_eq!(drain(&inbox), (vec![], true));
     inbox.push_stored(row(5)).unwrap();
     inbox.set_remaining(Remaining::Nothing);
-    assert_eq!(taken(&inbox).0, ["5", "9", "10"]);
+    assert_eq!(drain(&inbox).0, ["5", "9", "10"]);
 }
 
 #[test]
@@ -431,19 +449,21 @@ fn messages_forwarded_after_held_ones_do_not_overtake_them() {
     let inbox = Inbox::for_transfer(4, Remaining::Rows(None));
     // The old node forwarded row 8, then replayed the stored messages, and then received row 9.
     for (number, is_held) in [(8, true), (5, false), (9, false)] {
-        inbox.push_transferred(Waiting::Whole(row(number)), is_held).unwrap();
+        inbox
+            .push_transferred(InboxEntry::Stanza(row(number)), is_held)
+            .unwrap();
     }
     inbox.release_direct();
-    assert_eq!(taken(&inbox), (vec![], true));
+    assert_eq!(drain(&inbox), (vec![], true));
     for number in [5, 8, 9] {
         inbox.replayed_up_to(LogId::from_raw(number));
     }
     inbox.set_remaining(Remaining::Nothing);
-    assert_eq!(taken(&inbox).0, ["5", "8", "9"]);
+    assert_eq!(drain(&inbox).0, ["5", "8", "9"]);
 }
 
 #[test]
-fn a_session_that_moves_takes_deferred_messages_apart_from_the_others() {
+fn deferred_messages_are_taken_separately_for_transfer() {
     let inbox = Inbox::new(4);
     inbox.defer_remote();
     inbox.push_remote(delivery("2")).unwrap();
@@ -458,7 +478,7 @@ fn a_session_that_moves_takes_deferred_messages_apart_from_the_others() {
 }
 
 #[tokio::test]
-async fn a_long_answer_waits_until_the_client_has_taken_the_rest() {
+async fn large_response_waits_for_inbox_to_drain() {
     fn huge(_: &str) -> Delivery {
         large(0)
     }
@@ -470,27 +490,29 @@ async fn a_long_answer_waits_until_the_client_has_taken_the_rest() {
         let mut half_empty = Box::pin(inbox.until_half_empty());
         let mut cx = Context::from_waker(Waker::noop());
         assert!(half_empty.as_mut().poll(&mut cx).is_pending());
-        taken(&inbox);
+        drain(&inbox);
         half_empty.await;
     }
 }
 
 #[tokio::test]
-async fn a_long_answer_waits_until_it_fits_beside_other_sessions() {
-    let (inbox, _others) = inbox_beside_full_ones();
-    inbox.push(Delivery::new(long("1", INBOX_BYTES_OWN / 2))).unwrap();
+async fn large_response_waits_for_shared_budget() {
+    let (inbox, _others) = inbox_with_full_siblings();
+    inbox
+        .push(Delivery::new(message_of_size("1", INBOX_BYTES_OWN / 2)))
+        .unwrap();
     let mut half_empty = Box::pin(inbox.until_half_empty());
     let mut cx = Context::from_waker(Waker::noop());
     assert!(half_empty.as_mut().poll(&mut cx).is_pending());
-    taken(&inbox);
+    drain(&inbox);
     half_empty.await;
 }
 
 #[tokio::test]
-async fn long_answers_come_one_after_another() {
+async fn large_responses_are_serialized() {
     let inbox = Inbox::new(4);
-    let first = inbox.reserve_answer(100).await.unwrap();
-    let mut second = Box::pin(inbox.reserve_answer(100));
+    let first = inbox.reserve_response(100).await.unwrap();
+    let mut second = Box::pin(inbox.reserve_response(100));
     let mut cx = Context::from_waker(Waker::noop());
     assert!(second.as_mut().poll(&mut cx).is_pending());
     for id in ["1", "2", "3"] {
@@ -501,33 +523,33 @@ async fn long_answers_come_one_after_another() {
         second.as_mut().poll(&mut cx).is_pending(),
         "the first response is still queued"
     );
-    taken(&inbox);
+    drain(&inbox);
     assert!(second.await.is_some());
 }
 
 /// A request can be much larger than its response.
 #[tokio::test]
-async fn requests_whose_answers_wait_are_limited_in_number_and_size() {
+async fn waiting_requests_are_limited_in_number_and_size() {
     let max = permit::REQUESTS_KIB_MAX as usize;
     for (bytes, expected) in [(100, max), (10 * 1024, max / 10), (max * 2048, 1)] {
         let inbox = Inbox::new(4);
         let mut cx = Context::from_waker(Waker::noop());
-        let first = inbox.reserve_answer(bytes).await.unwrap();
+        let first = inbox.reserve_response(bytes).await.unwrap();
         let mut waiting = Vec::new();
         for _ in 1..expected {
-            let mut next = Box::pin(inbox.reserve_answer(bytes));
+            let mut next = Box::pin(inbox.reserve_response(bytes));
             assert!(next.as_mut().poll(&mut cx).is_pending(), "{bytes}");
             waiting.push(next);
         }
-        let mut refused = Box::pin(inbox.reserve_answer(bytes));
-        assert!(matches!(refused.as_mut().poll(&mut cx), Poll::Ready(None)), "{bytes}");
+        let mut rejected = Box::pin(inbox.reserve_response(bytes));
+        assert!(matches!(rejected.as_mut().poll(&mut cx), Poll::Ready(None)), "{bytes}");
         drop((first, waiting));
-        assert!(inbox.reserve_answer(bytes).await.is_some(), "{bytes}");
+        assert!(inbox.reserve_response(bytes).await.is_some(), "{bytes}");
     }
 }
 
 #[tokio::test]
-async fn nothing_waits_for_a_client_that_has_gone() {
+async fn ending_session_unblocks_waiters() {
     let inbox = Inbox::new(2);
     inbox.push(delivery("1")).unwrap();
     inbox.push(delivery("2")).unwrap();

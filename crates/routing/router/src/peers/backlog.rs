@@ -19,7 +19,7 @@ use storage::LogId;
 use tokio::time::Instant;
 
 use super::FlushStatus;
-use crate::{Delivery, Inbox, Refused, Replayer, Router, Session};
+use crate::{Delivery, EnqueueError, Inbox, Replayer, Router, Session};
 
 /// Interval for polling a peer until it has committed the row.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -134,7 +134,7 @@ impl Backlog {
         Replay(state.required.iter().filter(is_found).map(|(row, _)| *row).collect())
     }
 
-    /// Records that the log was replayed through `up_to`, or to its end if `None`.
+    /// Records that the log was replayed through `end_offset`, or to its end if `None`.
     fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>, inbox: &Inbox) {
         let mut state = self.0.lock();
         state.record_progress();
@@ -154,7 +154,7 @@ impl Session {
         self.backlog.begin_replay(after)
     }
 
-    /// Records that the log was replayed through `up_to` (to its end if `None`) and that the locked rows are in the
+    /// Records that the log was replayed through `end_offset` (to its end if `None`) and that the locked rows are in the
     /// inbox.
     pub fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>) {
         self.backlog.replay_done_up_to(replay, up_to, &self.inbox);
@@ -179,16 +179,16 @@ impl Session {
 impl Replayer {
     /// Queues a stanza from a peer. If `behind` references a row that is waiting in the log, that row is replayed
     /// first.
-    pub(super) fn push_behind(
+    pub(super) fn push_after_backlog(
         &self,
         router: &Arc<Router>,
         node: u64,
         session: &Arc<Session>,
         behind: Option<LogId>,
         delivery: Delivery,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), EnqueueError> {
         if let Some(row) = behind
-            && session.takes_messages()
+            && session.accepts_messages()
             && session.backlog.require(row, &session.inbox)
         {
             self.fetch_backlog(router, node, session, row);
@@ -214,7 +214,7 @@ impl Replayer {
             while session.backlog.requires(row) {
                 router.replayer.wait_for_stable_membership(STUCK_TIMEOUT).await;
                 // A session that ended on a fenced node keeps its priority.
-                if session.has_ended() || !session.takes_messages() || !session.backlog.may_progress() {
+                if session.has_ended() || !session.accepts_messages() || !session.backlog.may_progress() {
                     session.backlog.drop_required(row, &session.inbox);
                 }
             }
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn replay_begun_before_a_row_was_written_does_not_cover_it() {
+    fn replay_started_before_commit_does_not_cover_row() {
         let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
         backlog.require(row(1, 5), &inbox);
         let early = backlog.begin_replay(None);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn replay_of_the_rest_does_not_cover_earlier_rows() {
+    fn continued_replay_does_not_cover_earlier_rows() {
         let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
         backlog.require(row(1, 5), &inbox);
         backlog.mark_written(row(1, 5));
@@ -320,10 +320,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn required_rows_are_awaited_until_the_timeout_after_the_last_progress() {
+    async fn wait_for_required_rows_times_out_after_last_progress() {
         let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
         backlog.require(row(1, 5), &inbox);
-        let signs: [(&str, Duration, &dyn Fn()); 5] = [
+        let cases: [(&str, Duration, &dyn Fn()); 5] = [
             ("required", SILENT_TIMEOUT, &|| {}),
             ("being written", SILENT_TIMEOUT, &|| {
                 backlog.note_flush_status(FlushStatus::Soon);
@@ -340,7 +340,7 @@ mod tests {
                 backlog.note_flush_status(FlushStatus::Stuck);
             }),
         ];
-        for (what, timeout, happens) in signs {
+        for (what, timeout, happens) in cases {
             happens();
             tokio::time::advance(timeout - Duration::from_millis(1)).await;
             assert!(backlog.may_progress(), "should keep waiting after a row was {what}");

@@ -13,18 +13,18 @@ impl Router {
     pub async fn broadcast_presence(self: &Arc<Self>, presence: &Stanza, to: impl IntoIterator<Item = Jid> + Send) {
         let to: Vec<Jid> = to.into_iter().collect();
         self.forwarder.send_presence_to_nodes(presence, &to);
-        for address in to {
-            let is_account = self.hosts().contains(address.domain());
-            let presence = presence.clone().to(address);
+        for jid in to {
+            let is_account = self.hosts().contains(jid.domain());
+            let presence = presence.clone().to(jid);
             match is_account {
-                true => self.route_here(presence).await,
+                true => self.route_locally(presence).await,
                 false => self.route(presence).await,
             }
         }
     }
 
     /// Sends presence to sessions on this node only.
-    pub(crate) async fn route_here(self: &Arc<Self>, stanza: Stanza) {
+    pub(crate) async fn route_locally(self: &Arc<Self>, stanza: Stanza) {
         let mut flow = Flow::new(stanza, None);
         flow.local_only = true;
         let outcome = presence::received(self, &mut flow).await;
@@ -39,9 +39,9 @@ impl Forwarder {
             return;
         }
         let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
-        for address in to {
-            for node in self.cluster_state.nodes_of(address) {
-                by_node.entry(node).or_default().push(address.clone());
+        for jid in to {
+            for node in self.cluster_state.nodes_of(jid) {
+                by_node.entry(node).or_default().push(jid.clone());
             }
         }
         for (node, addresses) in by_node {
@@ -74,8 +74,8 @@ impl Forwarder {
     /// Throttles the stanza's sender if it is a session on this node.
     pub(crate) fn throttle_author(&self, stanza: &Stanza, pause: Duration) {
         if !pause.is_zero()
-        && let Some(from) = &stanza.from
-        && let Some(session) = self.directory.find(from)
+            && let Some(from) = &stanza.from
+            && let Some(session) = self.directory.find(from)
         {
             session.throttle(pause);
         }

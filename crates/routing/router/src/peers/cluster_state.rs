@@ -30,7 +30,7 @@ const RESEND_DELAY: Duration = Duration::from_millis(50);
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause that a link requests when it is three quarters full. Delayed frames back off at this point, because a slow
 /// commit releases thousands of them in a burst that would crowd out stanzas.
-const CROWDED_PAUSE: Duration = Duration::from_millis(500);
+const CONGESTED_PAUSE: Duration = Duration::from_millis(500);
 
 /// This node's view of its peers and their sessions, plus its outstanding background work.
 pub struct ClusterState {
@@ -53,7 +53,7 @@ pub struct ClusterState {
     /// Blocked rows that are waiting for a task to delete them a second time. See `late_acks`.
     pub(super) late_acks: Arc<Mutex<Vec<Acknowledged>>>,
     /// For each peer with a congested link, the time at which to retry delayed frames.
-    crowded_until: Mutex<HashMap<u64, Instant>>,
+    congested_until: Mutex<HashMap<u64, Instant>>,
     /// Number of live `WorkGuard`s.
     busy: AtomicUsize,
     /// Notified when `busy` drops to zero.
@@ -82,7 +82,7 @@ impl ClusterState {
             after_commit: Mutex::default(),
             premature: Mutex::default(),
             late_acks: Arc::default(),
-            crowded_until: Mutex::default(),
+            congested_until: Mutex::default(),
             busy: AtomicUsize::new(0),
             idle: Notify::new(),
         })
@@ -153,7 +153,7 @@ impl ClusterState {
     pub fn nodes_of(&self, account: &Jid) -> Vec<u64> {
         let mut nodes: Vec<u64> = self
             .remote_sessions
-            .of(account.bare_str())
+            .sessions(account.bare_str())
             .iter()
             .map(|entry| entry.node)
             .collect();
@@ -205,7 +205,7 @@ impl ClusterState {
             self.send_later(DelayedFrame {
                 node,
                 frame: frame::encode(&frame),
-                acknowledged: (!stays_blocked).then(|| Acknowledged::of(account, row)),
+                acknowledged: (!stays_blocked).then(|| Acknowledged::new(account, row)),
                 announces_rows: false,
             });
         }
@@ -290,16 +290,16 @@ impl ClusterState {
 
     /// Tries to send a delayed frame, returning `false` if it must be retried later.
     fn send_delayed(&self, peers: &dyn Peers, delayed: &DelayedFrame) -> bool {
-        let mut crowded_until = self.crowded_until.lock();
-        crowded_until.retain(|_, until| Instant::now() < *until);
-        if crowded_until.contains_key(&delayed.node) {
+        let mut congested_until = self.congested_until.lock();
+        congested_until.retain(|_, until| Instant::now() < *until);
+        if congested_until.contains_key(&delayed.node) {
             return false;
         }
         let Ok(pause) = peers.send(delayed.node, delayed.frame.clone()) else {
             return false;
         };
-        if pause >= CROWDED_PAUSE {
-            crowded_until.insert(delayed.node, Instant::now() + RESEND_DELAY);
+        if pause >= CONGESTED_PAUSE {
+            congested_until.insert(delayed.node, Instant::now() + RESEND_DELAY);
         }
         true
     }

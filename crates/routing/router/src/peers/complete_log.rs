@@ -20,7 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct LogCompletion {
     /// Lets one task poll the peers on behalf of all waiters.
-    asking: tokio::sync::Mutex<()>,
+    poll_lock: tokio::sync::Mutex<()>,
     /// All messages up to this ID are committed.
     complete_up_to: AtomicI64,
 }
@@ -40,7 +40,7 @@ impl Forwarder {
 
         let (wanted, completion) = (log.next_id(), &self.log_completion);
         let complete = async {
-            let _guard = completion.asking.lock().await;
+            let _guard = completion.poll_lock.lock().await;
             while LogId::from_raw(completion.complete_up_to.load(Ordering::Acquire)) < wanted {
                 // Peers are sent an even higher ID, so this round covers every caller currently waiting for the lock.
                 let up_to = log.next_id();

@@ -46,7 +46,7 @@ impl Inbound {
         hops: u8,
         stanza: &Stanza,
     ) {
-        let (mut account, mut copy, mut taken_by, mut refusal) = (None, None, None, None);
+        let (mut account, mut copy, mut taken_by, mut rejection) = (None, None, None, None);
         for (target, is_copy) in to.iter() {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));
@@ -61,7 +61,7 @@ impl Inbound {
                 .is_none()
                 .then(|| self.admission.admit_or_leave(router, &session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
-                refusal = refusal.or((!is_copy).then_some(decision));
+                rejection = rejection.or((!is_copy).then_some(decision));
                 continue;
             }
             if let Some(inspection) = self.device_hooks.inspect_forwarded(&session, stanza) {
@@ -69,7 +69,7 @@ impl Inbound {
             }
 
             let own = if is_copy {
-                let copy = copy.get_or_insert_with(|| Carbon::Received.of(stanza, &session.account.jid));
+                let copy = copy.get_or_insert_with(|| Carbon::Received.wrap(stanza, &session.account.jid));
                 copy.clone().to(jid)
             } else {
                 stanza.clone()
@@ -88,13 +88,13 @@ impl Inbound {
 
         match (taken_by, position.row, account) {
             // Only disconnected sessions accepted the message. They keep copies, so the row itself is released.
-            (Some(session), Some(row), _) if !session.account.in_flight().is_here(row) => {
+            (Some(session), Some(row), _) if !session.account.in_flight().is_held_locally(row) => {
                 self.forwarder
                     .notify_released(&session.account, &[(node, 0)], row, MessageOutcome::Disconnected);
             }
             (None, Some(row), Some(account)) => self.forwarder.return_row(node, 0, &account, row),
-            (None, None, _) if !to.to.is_empty() => match refusal {
-                Some(FilterResult::Refuse(error)) => self.spawn_bounce(router, stanza, &error),
+            (None, None, _) if !to.to.is_empty() => match rejection {
+                Some(FilterResult::Reject(error)) => self.spawn_bounce(router, stanza, &error),
                 Some(_) => {}
                 None => router.reroute(stanza.clone(), hops.saturating_add(1)).await,
             },
@@ -121,7 +121,7 @@ impl Inbound {
         let delivery = self.admission.mark_stranger(session, delivery);
         let put = |delivery| {
             self.replayer
-                .push_behind(router, node, session, position.behind, delivery)
+                .push_after_backlog(router, node, session, position.behind, delivery)
         };
         let is_taken = router.queue_watched(session, delivery, put).is_ok();
         if !is_taken && let Some(row) = position.row {
@@ -166,24 +166,24 @@ impl Inbound {
         if !session.is_known_to_sender(&request) {
             return self.spawn_bounce(router, &request, &Condition::ServiceUnavailable.into());
         }
-        if let FilterResult::Refuse(error) = self.admission.admit(&session, &request) {
+        if let FilterResult::Reject(error) = self.admission.admit(&session, &request) {
             return self.spawn_bounce(router, &request, &error);
         }
         let put = |delivery| session.inbox.push_remote(delivery);
-        if let Err(refused) = router.queue_watched(&session, Delivery::new(request), put) {
+        if let Err(rejected) = router.queue_watched(&session, Delivery::new(request), put) {
             router
-                .reroute(*refused.into_delivery().stanza, hops.saturating_add(1))
+                .reroute(*rejected.into_delivery().stanza, hops.saturating_add(1))
                 .await;
         }
     }
 
     /// Bounces a stanza in the background, so that the next frame is not delayed.
     fn spawn_bounce(&self, router: &Arc<Router>, stanza: &Stanza, error: &StanzaError) {
-        self.tracer.trace_refusal(stanza, error);
-        if let Some(answer) = stanza.bounce(error) {
+        self.tracer.trace_rejection(stanza, error);
+        if let Some(response) = stanza.bounce(error) {
             let router = router.clone();
             self.cluster_state
-                .spawn(async move { router.route_bounce(answer).await });
+                .spawn(async move { router.route_bounce(response).await });
         }
     }
 }

@@ -39,7 +39,7 @@ impl Departures {
         if self.0.len() >= DEPARTURES_MAX {
             let oldest = self.0.values().min_by_key(|departure| departure.recorded_at);
             if let Some(jid) = oldest.map(|departure| departure.entry.jid.clone()) {
-                self.forget(&jid);
+                self.remove(&jid);
             }
         }
         let departure = Departure {
@@ -50,7 +50,7 @@ impl Departures {
         self.0.insert(entry.jid.clone(), departure);
     }
 
-    pub(super) fn forget(&mut self, full: &Jid) {
+    pub(super) fn remove(&mut self, full: &Jid) {
         self.0.remove(full);
     }
 

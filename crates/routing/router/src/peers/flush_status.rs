@@ -34,8 +34,8 @@ impl Forwarder {
     pub(crate) async fn flush_status(&self, nodes: Vec<u64>) -> FlushStatus {
         let id = self.storage.log().next_id().raw();
         let peers = self.cluster_state.peers();
-        let answers = peers.call(nodes, &FlushLog { id }, REQUEST_TIMEOUT).await;
-        let statuses = answers.into_iter().map(|(_, answer)| match answer {
+        let responses = peers.call(nodes, &FlushLog { id }, REQUEST_TIMEOUT).await;
+        let statuses = responses.into_iter().map(|(_, response)| match response {
             Ok(status) => status,
             Err(RpcError::Gone) => FlushStatus::All,
             Err(_) => FlushStatus::Unknown,

@@ -77,10 +77,10 @@ impl Forwarder {
 
     /// Like [`Self::send_to_session`], but takes a prepared delivery.
     pub(crate) fn deliver_to_session(&self, session: &Session, delivery: Delivery) {
-        let Err(refused) = session.inbox.push(delivery) else {
+        let Err(rejected) = session.inbox.push(delivery) else {
             return;
         };
-        let flow = Flow::new(*refused.into_delivery().stanza, None);
+        let flow = Flow::new(*rejected.into_delivery().stanza, None);
         let _guard = self.cluster_state.routing_guard(session.jid.bare_str());
         let entry = self.cluster_state.remote_sessions.find(&session.jid);
         let is_sent = entry

@@ -155,7 +155,7 @@ base::rpc::requests! {
     "router.displace": Displace => DisplaceReply;
     "router.rows-in-flight": RowsInFlight => InFlightReply;
     "router.take-session": TakeSession => TransferReply;
-    "router.take-sleeping": TakeSleeping => bool;
+    "router.take-sleeping": OfferHibernated => bool;
     "router.flush-log": FlushLog => FlushStatus;
     "router.profile": FindProfile => Option<ProfileReply>;
     "router.longest-suspended": LongestSuspended => Option<SuspendedSession>;
@@ -183,7 +183,7 @@ pub(crate) struct TakeSession(pub(crate) Bytes);
 
 /// Offers a hibernating session from a node that is stopping. The response indicates whether it was accepted.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct TakeSleeping(pub(crate) Box<TransferredSession>);
+pub(crate) struct OfferHibernated(pub(crate) Box<TransferredSession>);
 
 /// Requests a flush of the node's message log writes. Any rows that it writes later get IDs greater than `id`.
 #[derive(Serialize, Deserialize)]
@@ -227,8 +227,8 @@ impl From<ConflictPolicy> for Policy {
     fn from(policy: ConflictPolicy) -> Self {
         match policy {
             ConflictPolicy::Kick => Self::Kick,
-            ConflictPolicy::Refuse => Self::Refuse,
-            ConflictPolicy::KickAfter(refusals) => Self::KickAfter(refusals),
+            ConflictPolicy::Reject => Self::Refuse,
+            ConflictPolicy::KickAfter(rejections) => Self::KickAfter(rejections),
         }
     }
 }
@@ -237,8 +237,8 @@ impl From<Policy> for ConflictPolicy {
     fn from(policy: Policy) -> Self {
         match policy {
             Policy::Kick => Self::Kick,
-            Policy::Refuse => Self::Refuse,
-            Policy::KickAfter(refusals) => Self::KickAfter(refusals),
+            Policy::Refuse => Self::Reject,
+            Policy::KickAfter(rejections) => Self::KickAfter(rejections),
         }
     }
 }
@@ -255,7 +255,7 @@ pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
     Stanza::parse(bytes)
         .inspect_err(|error| {
             base::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
-            tracing::warn!(target: "router", server = storage::server_name(node), ?error, "failed to parse stanza from peer");
+            tracing::warn!(target: "router", server = storage::node_name(node), ?error, "failed to parse stanza from peer");
         })
         .ok()
 }
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_match_their_wire_snapshots() {
+    fn frames_match_wire_snapshots() {
         testkit::node_wire::check::<Frame<'_>>("router.frame");
     }
 }

@@ -34,11 +34,11 @@ pub(crate) struct InFlightReply {
 
 /// The reason this node may not deliver a row right now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Elsewhere {
+pub(super) enum RemoteRowState {
     /// A session on a peer holds the row.
     InFlight,
     /// A peer has forwarded the row to this node.
-    Coming,
+    Incoming,
     /// The row's target session has ended, so the row is about to be given back.
     Returning,
 }
@@ -54,7 +54,7 @@ impl Forwarder {
         account: &Account,
         rows: &HashSet<LogId>,
         sent: HashMap<LogId, Vec<u64>>,
-    ) -> Result<HashMap<LogId, Elsewhere>, FlushStatus> {
+    ) -> Result<HashMap<LogId, RemoteRowState>, FlushStatus> {
         let peers = self.cluster_state.peers();
         let nodes = peers.nodes();
         if nodes.is_empty() {
@@ -87,8 +87,8 @@ impl Forwarder {
         let rows = reports
             .into_iter()
             .map(|(row, reports)| match row.timestamp() > oldest {
-                true => (row, judge(&reports, me, &with_sessions)),
-                false => (row, Elsewhere::InFlight),
+                true => (row, classify_row(&reports, me, &with_sessions)),
+                false => (row, RemoteRowState::InFlight),
             });
         Ok(rows.collect())
     }
@@ -131,14 +131,14 @@ impl Forwarder {
 
 /// Determines a row's state from the destinations that each node reported for it. `with_sessions` lists the peers on
 /// which the account has sessions.
-fn judge(reports: &[Vec<u64>], me: u64, with_sessions: &[u64]) -> Elsewhere {
+fn classify_row(reports: &[Vec<u64>], me: u64, with_sessions: &[u64]) -> RemoteRowState {
     let mut sent_to = reports.iter().flatten();
     if reports.iter().any(|sent_to| sent_to.contains(&me)) {
-        Elsewhere::Coming
+        RemoteRowState::Incoming
     } else if reports.iter().any(Vec::is_empty) || sent_to.any(|node| with_sessions.contains(node)) {
-        Elsewhere::InFlight
+        RemoteRowState::InFlight
     } else {
-        Elsewhere::Returning
+        RemoteRowState::Returning
     }
 }
 
@@ -149,15 +149,15 @@ mod tests {
     #[test]
     fn row_is_returning_if_no_session_can_have_it() {
         for (reports, with_sessions, expected) in [
-            (vec![vec![]], vec![], Elsewhere::InFlight),
-            (vec![vec![2], vec![]], vec![2], Elsewhere::InFlight),
-            (vec![vec![2]], vec![2], Elsewhere::InFlight),
-            (vec![vec![2]], vec![4], Elsewhere::Returning),
-            (vec![vec![2], vec![4]], vec![], Elsewhere::Returning),
-            (vec![vec![2, 3]], vec![2], Elsewhere::Coming),
+            (vec![vec![]], vec![], RemoteRowState::InFlight),
+            (vec![vec![2], vec![]], vec![2], RemoteRowState::InFlight),
+            (vec![vec![2]], vec![2], RemoteRowState::InFlight),
+            (vec![vec![2]], vec![4], RemoteRowState::Returning),
+            (vec![vec![2], vec![4]], vec![], RemoteRowState::Returning),
+            (vec![vec![2, 3]], vec![2], RemoteRowState::Incoming),
         ] {
             assert_eq!(
-                judge(&reports, 3, &with_sessions),
+                classify_row(&reports, 3, &with_sessions),
                 expected,
                 "{reports:?} {with_sessions:?}"
             );

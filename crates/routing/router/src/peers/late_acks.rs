@@ -29,7 +29,7 @@ pub(super) struct Acknowledged {
 }
 
 impl Acknowledged {
-    pub(super) fn of(account: &Account, row: LogId) -> Self {
+    pub(super) fn new(account: &Account, row: LogId) -> Self {
         Self {
             account: account.id,
             in_flight: Arc::clone(account.in_flight()),
@@ -49,7 +49,7 @@ impl ClusterState {
     pub(super) fn block_if_orphaned(&self, account: &Account, row: LogId) -> bool {
         let is_orphaned = account.in_flight().is_orphaned(row);
         if is_orphaned {
-            self.retry_acks(vec![Acknowledged::of(account, row)]);
+            self.retry_acks(vec![Acknowledged::new(account, row)]);
         }
         is_orphaned
     }

@@ -27,7 +27,7 @@ use std::{
 
 use storage::{LogId, StorageError, StoredMessage};
 
-use super::{FlushStatus, in_flight_query::Elsewhere};
+use super::{FlushStatus, in_flight_query::RemoteRowState};
 use crate::{Account, Replayer, Router, Session, database_timeout::DATABASE_TIMEOUT};
 
 /// Delay before retrying a replay after the database or a peer timed out. A peer either responds or is declared dead
@@ -44,7 +44,7 @@ pub struct LogCursor {
     after: Option<LogId>,
     is_at_end: bool,
     /// The earliest row that a peer has forwarded here but that has not arrived yet.
-    coming: Option<LogId>,
+    first_incoming: Option<LogId>,
 }
 
 /// The reason rows could not be locked.
@@ -89,7 +89,7 @@ impl LogCursor {
 
     /// Returns whether an earlier row is still in transit to this node.
     fn must_wait(&self, row: LogId) -> bool {
-        self.coming.is_some_and(|coming| coming < row)
+        self.first_incoming.is_some_and(|coming| coming < row)
     }
 }
 
@@ -181,7 +181,7 @@ impl Replayer {
         cursor.after = rows.last().map(|row| row.id).or(cursor.after);
         cursor.is_at_end = is_last && first_early.is_none();
         if cursor.is_at_end {
-            account.in_flight().forget_returned();
+            account.in_flight().clear_returned();
         }
         let rows = rows.into_iter();
         Ok(rows
@@ -203,12 +203,12 @@ impl Replayer {
             .iter()
             .map(|row| (row.id, account.in_flight().only_sent_to(row.id)));
         let sent: HashMap<LogId, Vec<u64>> = sent.filter(|(_, sent_to)| !sent_to.is_empty()).collect();
-        let asked: HashSet<LogId> = locks.rows.iter().chain(sent.keys()).copied().collect();
-        let (Some(first), Some(last)) = (asked.iter().min().copied(), asked.iter().max().copied()) else {
+        let queried: HashSet<LogId> = locks.rows.iter().chain(sent.keys()).copied().collect();
+        let (Some(first), Some(last)) = (queried.iter().min().copied(), queried.iter().max().copied()) else {
             return Ok(HashSet::new());
         };
 
-        let elsewhere = match self.forwarder.rows_elsewhere(account, &asked, sent).await {
+        let elsewhere = match self.forwarder.rows_elsewhere(account, &queried, sent).await {
             Ok(elsewhere) => elsewhere,
             Err(flush_status) => {
                 self.schedule_replay(router, account, RETRY_DELAY);
@@ -223,12 +223,12 @@ impl Replayer {
         let mut returning = HashSet::new();
         for (row, state) in elsewhere.into_iter().filter(|(row, _)| left.contains(row)) {
             match state {
-                Elsewhere::Coming if account.in_flight().is_here(row) => {}
-                Elsewhere::Coming if !account.in_flight().is_returned(row) => {
-                    cursor.coming = cursor.coming.into_iter().chain([row]).min();
+                RemoteRowState::Incoming if account.in_flight().is_held_locally(row) => {}
+                RemoteRowState::Incoming if !account.in_flight().is_returned(row) => {
+                    cursor.first_incoming = cursor.first_incoming.into_iter().chain([row]).min();
                 }
-                Elsewhere::Coming | Elsewhere::Returning => _ = returning.insert(row),
-                Elsewhere::InFlight => {}
+                RemoteRowState::Incoming | RemoteRowState::Returning => _ = returning.insert(row),
+                RemoteRowState::InFlight => {}
             }
         }
         Ok(returning)

@@ -16,7 +16,7 @@ use protocol::{Jid, StreamCondition, StreamError};
 use storage::{LogId, Storage, StorageError};
 
 use super::{
-    Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_of_service,
+    Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_service_message,
 };
 use crate::{
     Account, ClusterState, ConflictPolicy, Core, DeviceHooks, Forwarder, Replayer, Resync, Router, Session,
@@ -70,8 +70,10 @@ impl Router {
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // Return service messages before announcing the loss, so that services can preserve their ordering.
-        let (of_services, undelivered) = undelivered.into_iter().partition(|frame| is_of_service(node, frame));
-        self.inbound.reroute_undelivered(self, node, of_services).await;
+        let (service_frames, undelivered) = undelivered
+            .into_iter()
+            .partition(|frame| is_service_message(node, frame));
+        self.inbound.reroute_undelivered(self, node, service_frames).await;
         self.on_sessions_lost(lost, |other| other == node).await;
         self.inbound.reroute_undelivered(self, node, undelivered).await;
     }
@@ -139,7 +141,7 @@ impl Router {
         sessions.retain(|session| !session.has_flag(REVOKED));
         stream::iter(sessions)
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
-                match self.membership.publish_again(&session, joined).await {
+                match self.membership.republish(&session, joined).await {
                     PublishResult::Published => {
                         self.device_hooks.session_changed(self, &session);
                         let cx = self.context();
@@ -212,12 +214,12 @@ impl Membership {
     pub async fn on_fenced(&self, router: &Arc<Router>, grace: Duration) {
         self.storage.accounts().distrust_logins();
         if tokio::time::timeout(grace, router.until_active()).await.is_err() {
-            self.send_clients_away(router);
+            self.disconnect_clients(router);
         }
     }
 
     /// Closes all streams on this fenced node, and rejects new ones until it is active again.
-    pub fn send_clients_away(&self, router: &Arc<Router>) {
+    pub fn disconnect_clients(&self, router: &Arc<Router>) {
         self.is_cut_off.store(true, Ordering::Release);
         if !self.cluster_state.is_active() {
             self.session_table.close_all(&cut_off());
@@ -255,7 +257,7 @@ impl Membership {
     }
 
     /// Republishes a session after a join, displacing older sessions with the same full JID.
-    async fn publish_again(&self, session: &Arc<Session>, joined: u64) -> PublishResult {
+    async fn republish(&self, session: &Arc<Session>, joined: u64) -> PublishResult {
         let mut attempts = 0;
         while attempts < PUBLISH_ATTEMPTS {
             let entry = session.entry();
@@ -333,7 +335,7 @@ impl Forwarder {
     fn release_rows_of_nodes(&self, is_gone: impl Fn(u64) -> bool + Copy) -> Vec<ReleasedMessages> {
         let accounts = self.accounts.all().into_iter();
         let released = accounts.map(|account| {
-            let rows = account.in_flight().forget(is_gone);
+            let rows = account.in_flight().remove_nodes(is_gone);
             rows.iter().for_each(|(row, _)| account.mark_waiting(*row));
             ReleasedMessages { account, rows }
         });
@@ -353,10 +355,7 @@ impl Forwarder {
 }
 
 fn cut_off() -> StreamError {
-    StreamError::with_text(
-        StreamCondition::SystemShutdown,
-        "this node is cut off from its cluster",
-    )
+    StreamError::with_text(StreamCondition::SystemShutdown, "this node is cut off from its cluster")
 }
 
 /// Returns whether `one` was bound after `other`. Ties go to the higher node ID, so that both nodes agree.

@@ -132,7 +132,7 @@ pub trait Peers: Send + Sync + 'static {
     fn send(&self, node: u64, frame: Bytes) -> Result<Duration, Bytes>;
 
     /// Sends an encoded request to `nodes` and returns one result per node. This is the transport for [`base::rpc`].
-    fn ask(
+    fn call_raw(
         &self,
         nodes: Vec<u64>,
         request: Bytes,
@@ -151,9 +151,9 @@ impl dyn Peers {
         request: &R,
         timeout: Duration,
     ) -> BoxFuture<Responses<R::Response>> {
-        let asking = self.ask(nodes, base::rpc::encode_request(request), timeout);
+        let pending = self.call_raw(nodes, base::rpc::encode_request(request), timeout);
         Box::pin(async move {
-            let responses = asking.await.into_iter();
+            let responses = pending.await.into_iter();
             responses
                 .map(|(node, response)| (node, base::rpc::decode_response::<R>(node, response)))
                 .collect()
@@ -188,7 +188,7 @@ pub struct Standalone(Option<Arc<dyn ActivityGate>>);
 impl Standalone {
     /// Creates an instance that is only active while `gate` is open.
     #[must_use]
-    pub fn behind(gate: Arc<dyn ActivityGate>) -> Self {
+    pub fn with_gate(gate: Arc<dyn ActivityGate>) -> Self {
         Self(Some(gate))
     }
 }
@@ -235,13 +235,13 @@ impl Peers for Standalone {
         Err(frame)
     }
 
-    fn ask(
+    fn call_raw(
         &self,
         nodes: Vec<u64>,
         _request: Bytes,
         _deadline: Duration,
     ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
-        let answers = nodes.into_iter().map(|node| (node, Err(RpcError::Gone))).collect();
-        Box::pin(std::future::ready(answers))
+        let responses = nodes.into_iter().map(|node| (node, Err(RpcError::Gone))).collect();
+        Box::pin(std::future::ready(responses))
     }
 }

@@ -16,7 +16,7 @@ const DATABASE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Time allowed for peers to respond.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum response size, chosen so that every link accepts it. Larger profiles must be loaded from the database.
-const ANSWER_MAX_BYTES: usize = 1000 * 1024;
+const RESPONSE_MAX_BYTES: usize = 1000 * 1024;
 
 /// Response to [`FindProfile`].
 #[derive(Serialize, Deserialize)]
@@ -43,7 +43,7 @@ impl Profile {
         tokio::pin!(query);
         let result = tokio::time::timeout(DATABASE_TIMEOUT, &mut query).await;
         let from_nodes = async {
-            let profile = ask_nodes(account, cluster_state).await?;
+            let profile = fetch_from_peers(account, cluster_state).await?;
             account.correspondents.load_later(storage, account.id);
             Some(profile)
         };
@@ -58,20 +58,22 @@ impl Profile {
     }
 }
 
-async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Profile> {
+async fn fetch_from_peers(account: &Account, cluster_state: &ClusterState) -> Option<Profile> {
     let request = FindProfile {
         account: account.jid.as_str().to_owned(),
         account_id: account.id.get(),
     };
     let mut nodes = cluster_state.nodes_of(&account.jid);
-    if nodes.is_empty() && cluster_state.storage.is_away() {
+    if nodes.is_empty() && cluster_state.storage.is_unavailable() {
         // Any peer may still have the profile cached from a recent session.
         nodes = cluster_state.peers().nodes();
     }
-    let answers = cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
-    let reply = answers.into_iter().find_map(|(_, answer)| answer.ok().flatten())?;
+    let responses = cluster_state.peers().call(nodes, &request, REQUEST_TIMEOUT).await;
+    let reply = responses
+        .into_iter()
+        .find_map(|(_, response)| response.ok().flatten())?;
 
-    let profile = Profile::of(reply.contacts, 0, &reply.blocked, reply.archive).with_strangers(reply.strangers);
+    let profile = Profile::from_parts(reply.contacts, 0, &reply.blocked, reply.archive).with_strangers(reply.strangers);
     profile.set_push(reply.push);
     account.registered_rooms.set(reply.registered_rooms);
     Some(profile)
@@ -98,6 +100,6 @@ impl Forwarder {
             push: profile.push().iter().map(Arc::as_ref).cloned().collect(),
             registered_rooms: account.registered_rooms.list(),
         };
-        (base::rpc::to_vec(&reply).len() <= ANSWER_MAX_BYTES).then_some(reply)
+        (base::rpc::to_vec(&reply).len() <= RESPONSE_MAX_BYTES).then_some(reply)
     }
 }

@@ -15,8 +15,8 @@ use super::{
     frame::{self, Frame, MessageOutcome},
 };
 use crate::{
-    Account, Accounts, Admission, ClusterState, Core, DeviceHooks, Directory, Features, Flow, Forwarder, Replayer,
-    Router, Services, Tracer, Transfers, Waiting,
+    Account, Accounts, Admission, ClusterState, Core, DeviceHooks, Directory, Features, Flow, Forwarder, InboxEntry,
+    Replayer, Router, Services, Tracer, Transfers,
     correspondents::{self, CorrespondentLog},
     presence,
 };
@@ -90,7 +90,7 @@ impl Router {
             }
             Frame::Answer { stanza } => {
                 if let Some(stanza) = frame::stanza(node, stanza) {
-                    self.own_requests.on_answer(&stanza);
+                    self.own_requests.on_response(&stanza);
                 }
             }
             Frame::StrangerRequest { to, hops, stanza } => {
@@ -122,7 +122,7 @@ impl Router {
             }
             Frame::ForgetAccount { account } => {
                 if let Some(account) = self.accounts().cached(account) {
-                    self.accounts().forget(&account.jid);
+                    self.accounts().invalidate_local(&account.jid);
                 }
             }
             Frame::AccessChanged { account, id, access } => self.access.on_access_changed(account, id, access.as_ref()),
@@ -355,9 +355,9 @@ impl Replayer {
 }
 
 /// Decodes an entry forwarded by a session's old node, which is either a stanza or a row reference.
-fn parse_transferred(node: u64, row: Option<LogId>, stanza: &[u8]) -> Option<Waiting> {
+fn parse_transferred(node: u64, row: Option<LogId>, stanza: &[u8]) -> Option<InboxEntry> {
     match (row, stanza.is_empty()) {
-        (Some(row), true) => Some(Waiting::Row(row)),
-        (log_id, _) => Some(Waiting::Whole(delivery(frame::stanza(node, stanza)?, log_id))),
+        (Some(row), true) => Some(InboxEntry::Row(row)),
+        (log_id, _) => Some(InboxEntry::Stanza(delivery(frame::stanza(node, stanza)?, log_id))),
     }
 }

@@ -62,7 +62,10 @@ impl RemoteSessions {
     fn shard(&self, bare: &str) -> (&Shard, u64) {
         let hash = self.hasher.hash_one(bare);
         let index = (hash >> u32::BITS) % SHARDS as u64;
-        (&self.shards[usize::try_from(index).expect("index is less than SHARDS")], hash)
+        (
+            &self.shards[usize::try_from(index).expect("index is less than SHARDS")],
+            hash,
+        )
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -70,7 +73,7 @@ impl RemoteSessions {
     }
 
     /// Returns the sessions for a bare JID.
-    pub(crate) fn of(&self, bare: &str) -> Entries {
+    pub(crate) fn sessions(&self, bare: &str) -> Entries {
         match self.len() {
             0 => Entries::new(),
             _ => {
@@ -86,14 +89,14 @@ impl RemoteSessions {
         for shard in &self.shards {
             let entries = shard.entries.read();
             let first = entries.iter().filter_map(|entries| entries.first());
-            let there = first.filter(|entry| entry.jid.domain() == domain && entry.account != 0);
-            accounts.extend(there.map(|entry| entry.jid.to_bare()));
+            let matching = first.filter(|entry| entry.jid.domain() == domain && entry.account != 0);
+            accounts.extend(matching.map(|entry| entry.jid.to_bare()));
         }
         accounts
     }
 
     /// Calls `visit` with each account's host and session count.
-    pub(crate) fn each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
+    pub(crate) fn for_each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
         for shard in &self.shards {
             for sessions in shard.entries.read().iter() {
                 if let Some(first) = sessions.first() {
@@ -112,7 +115,9 @@ impl RemoteSessions {
 
     /// Returns the session bound to a full JID.
     pub(crate) fn find(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
-        self.of(full.bare_str()).into_iter().find(|entry| entry.jid == *full)
+        self.sessions(full.bare_str())
+            .into_iter()
+            .find(|entry| entry.jid == *full)
     }
 
     /// See [`ClusterState::routing_guard`](super::ClusterState::routing_guard).
@@ -131,18 +136,18 @@ impl RemoteSessions {
         let (shard, hash) = self.shard(entry.jid.bare_str());
         let mut table = shard.entries.write();
         if entry.priority.is_some() {
-            shard.departures.lock().forget(&entry.jid);
+            shard.departures.lock().remove(&entry.jid);
         }
 
-        let there = table.entry(
+        let occupied = table.entry(
             hash,
-            |entries| is_of(entries, entry.jid.bare_str()),
+            |entries| belongs_to(entries, entry.jid.bare_str()),
             |entries| self.hasher.hash_one(bare(entries)),
         );
         let entry = Arc::new(entry);
-        match there {
-            Entry::Occupied(mut there) => {
-                let entries = there.get_mut();
+        match occupied {
+            Entry::Occupied(mut occupied) => {
+                let entries = occupied.get_mut();
                 if let Some(other) = entries.iter_mut().find(|other| other.jid == entry.jid) {
                     let is_announced = shard.clear_announced(other.node, other.generation);
                     if entry.priority.is_none() {
@@ -162,7 +167,7 @@ impl RemoteSessions {
     pub(crate) fn remove_predecessor(&self, full: &Jid) -> Option<Arc<SessionEntry>> {
         let before = self.find(full)?;
         self.remove(full, before.node, before.generation);
-        self.shard(full.bare_str()).0.departures.lock().forget(full);
+        self.shard(full.bare_str()).0.departures.lock().remove(full);
         Some(before)
     }
 
@@ -176,7 +181,7 @@ impl RemoteSessions {
         let table = shard.entries.read();
         shard.departures.lock().set_announced(full, node, is_announced);
 
-        let entries = table.find(hash, |entries| is_of(entries, full.bare_str()));
+        let entries = table.find(hash, |entries| belongs_to(entries, full.bare_str()));
         let mut entries = entries.into_iter().flatten();
         let Some(entry) = entries.find(|entry| entry.jid == *full && entry.node == node) else {
             return;
@@ -193,10 +198,10 @@ impl RemoteSessions {
     pub(crate) fn remove(&self, full: &Jid, node: u64, generation: u64) {
         let (shard, hash) = self.shard(full.bare_str());
         let mut table = shard.entries.write();
-        let Ok(mut there) = table.find_entry(hash, |entries| is_of(entries, full.bare_str())) else {
+        let Ok(mut occupied) = table.find_entry(hash, |entries| belongs_to(entries, full.bare_str())) else {
             return;
         };
-        let entries = there.get_mut();
+        let entries = occupied.get_mut();
         let before = entries.len();
         let is_announced = shard.clear_announced(node, generation);
         if let Some(index) = entries
@@ -207,7 +212,7 @@ impl RemoteSessions {
         }
         self.count.fetch_sub(before - entries.len(), Ordering::AcqRel);
         if entries.is_empty() {
-            there.remove();
+            occupied.remove();
         }
     }
 
@@ -218,14 +223,14 @@ impl RemoteSessions {
         for shard in &self.shards {
             shard.entries.write().retain(|entries| {
                 entries.retain(|entry| {
-                    let goes = is_gone(entry);
-                    if goes {
+                    let should_take = is_gone(entry);
+                    if should_take {
                         if shard.clear_announced(entry.node, entry.generation) {
                             Arc::make_mut(entry).priority = None;
                         }
                         taken.push(entry.clone());
                     }
-                    !goes
+                    !should_take
                 });
                 !entries.is_empty()
             });
@@ -250,7 +255,11 @@ impl Shard {
     }
 
     fn look_up(&self, hash: u64, bare: &str) -> Entries {
-        let found = self.entries.read().find(hash, |entries| is_of(entries, bare)).cloned();
+        let found = self
+            .entries
+            .read()
+            .find(hash, |entries| belongs_to(entries, bare))
+            .cloned();
         let counter = if found.is_some() { &self.hits } else { &self.misses };
         counter.fetch_add(1, Ordering::Relaxed);
         found.unwrap_or_default()
@@ -262,7 +271,7 @@ fn bare(entries: &Entries) -> &str {
     entries.first().map_or("", |entry| entry.jid.bare_str())
 }
 
-fn is_of(entries: &Entries, account: &str) -> bool {
+fn belongs_to(entries: &Entries, account: &str) -> bool {
     bare(entries) == account
 }
 
@@ -288,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn late_removal_keeps_the_successor() {
+    fn late_removal_keeps_successor() {
         let remote_sessions = RemoteSessions::default();
         let full: Jid = "romeo@localhost/orchard".parse().unwrap();
         remote_sessions.put(entry(full.as_str(), 1, 5));
@@ -301,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_senders_ends_after_earlier_lookups_have_sent() {
+    fn wait_for_senders_blocks_until_earlier_guards_drop() {
         let remote_sessions = RemoteSessions::default();
         let events = Mutex::new(Vec::new());
         std::thread::scope(|threads| {
@@ -334,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_of_a_node_are_taken_once() {
+    fn sessions_of_lost_node_are_taken_once() {
         let remote_sessions = RemoteSessions::default();
         for (resource, node) in [("a", 1), ("b", 2), ("c", 2)] {
             remote_sessions.put(entry(&format!("romeo@localhost/{resource}"), node, 1));

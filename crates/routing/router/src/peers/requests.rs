@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::{
     PublishError, SessionEntry,
     frame::{
-        Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, Policy, RowsInFlight, TakeSession,
-        TakeSleeping,
+        Displace, DisplaceReply, FindProfile, FlushLog, LongestSuspended, OfferHibernated, Policy, RowsInFlight,
+        TakeSession,
     },
     membership::PUBLISH_RETRY_DELAY,
 };
@@ -43,9 +43,9 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
         router.forwarder.local_rows_in_flight(node, &account, &rows).await
     });
     handlers.register_weak(router, |router, node, TakeSession(request)| async move {
-        router.transfers.answer_take_session(&router, node, request).await
+        router.transfers.on_take_session(&router, node, request).await
     });
-    handlers.register_weak(router, |router, _, TakeSleeping(session)| async move {
+    handlers.register_weak(router, |router, _, OfferHibernated(session)| async move {
         router.device_hooks.session_offered(&router, *session).await
     });
     handlers.register_weak(router, |router, _, FlushLog { id }| async move {
@@ -56,7 +56,7 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
         router.forwarder.local_profile(&account, account_id)
     });
     handlers.register_weak(router, |router, _, LongestSuspended { account }| async move {
-        router.session_table.name_suspended(&account)
+        router.session_table.report_longest_suspended(&account)
     });
 }
 
@@ -109,8 +109,8 @@ impl SessionTable {
             policy: policy.into(),
         };
         let peers = self.cluster_state.peers();
-        let answers = peers.call(vec![other.node], &request, DISPLACE_DEADLINE).await;
-        match answers.first().map(|(_, answer)| answer) {
+        let responses = peers.call(vec![other.node], &request, DISPLACE_DEADLINE).await;
+        match responses.first().map(|(_, response)| response) {
             Some(Ok(DisplaceReply::Ended) | Err(RpcError::Gone)) | None => Ok(()),
             Some(Ok(DisplaceReply::Refused)) => Err(StanzaError::with_text(
                 Condition::Conflict,
@@ -127,5 +127,8 @@ impl SessionTable {
 
 /// Returns the stream error for a session that was displaced from its resource.
 pub(crate) fn taken_over() -> StreamError {
-    StreamError::with_text(StreamCondition::Conflict, "replaced by a new session with the same resource")
+    StreamError::with_text(
+        StreamCondition::Conflict,
+        "replaced by a new session with the same resource",
+    )
 }

@@ -23,9 +23,9 @@ impl Context {
         request: &R,
         timeout: Duration,
     ) -> BoxFuture<Result<R::Response, RpcError>> {
-        let calling = self.router.cluster_state().peers().call(vec![node], request, timeout);
+        let pending = self.router.cluster_state().peers().call(vec![node], request, timeout);
         Box::pin(async move {
-            calling
+            pending
                 .await
                 .pop()
                 .map_or(Err(RpcError::Gone), |(_, response)| response)
@@ -111,9 +111,9 @@ impl Forwarder {
     /// Sends a request to all peers. Returns one response per peer, or `None` where the call failed.
     pub fn call_others<R: Request>(&self, request: &R, timeout: Duration) -> BoxFuture<Vec<Option<R::Response>>> {
         let peers = self.cluster_state.peers();
-        let calling = peers.call(peers.nodes(), request, timeout);
+        let pending = peers.call(peers.nodes(), request, timeout);
         Box::pin(async move {
-            let responses = calling.await.into_iter();
+            let responses = pending.await.into_iter();
             responses.map(|(_, response)| response.ok()).collect::<Vec<_>>()
         })
     }

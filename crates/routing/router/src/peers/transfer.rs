@@ -43,8 +43,8 @@ use storage::Storage;
 
 use super::{SessionEntry, transfer_in::IncomingTransfers, transfer_out::OutgoingTransfers};
 use crate::{
-    BoxFuture, ClusterState, Core, Delivery, DeviceHooks, Directory, EnteredRoom, Features, Forwarder, Replayer,
-    Resync, Session, SessionTable,
+    BoxFuture, ClusterState, Core, Delivery, DeviceHooks, Directory, Features, Forwarder, JoinedRoom, Replayer, Resync,
+    Session, SessionTable,
 };
 
 /// This node's resumable client streams. Implemented by the crate that owns the streams.
@@ -58,7 +58,7 @@ pub enum DetachResult {
     /// This node does not have the stream.
     Unknown,
     /// The stream cannot be moved. Contains an encoded reason for the requesting node.
-    Refused(Vec<u8>),
+    Rejected(Vec<u8>),
     /// The stream was detached, and its task has ended.
     Stream(DetachedStream),
 }
@@ -79,7 +79,7 @@ pub enum TransferError {
     /// No node has the stream, or it could not be moved.
     Unknown,
     /// The owning node rejected the transfer. Contains the encoded reason.
-    Refused(Vec<u8>),
+    Rejected(Vec<u8>),
 }
 
 /// The response to [`TakeSession`](super::frame::TakeSession).
@@ -101,7 +101,7 @@ pub struct TransferredSession {
     /// Encoded state needed to resume the stream.
     pub state: Vec<u8>,
     /// The rooms that the session has joined.
-    pub(crate) rooms: Vec<EnteredRoom>,
+    pub(crate) rooms: Vec<JoinedRoom>,
 }
 
 /// The session state that is not published to the cluster, and so is known only to the owning node.

@@ -6,7 +6,7 @@ use protocol::Jid;
 use storage::LogId;
 
 use super::frame::{self, Frame, MessageOutcome, Target};
-use crate::{Account, Router, Session, Transfers, Waiting, inbox};
+use crate::{Account, InboxEntry, Router, Session, Transfers, inbox};
 
 impl Transfers {
     /// Records that `node` will send no more stanzas here for a transferred session.
@@ -53,9 +53,9 @@ impl Transfers {
         } else {
             session.inbox.take_parts()
         };
-        let mut waiting: VecDeque<_> = undelivered.into_iter().map(Waiting::Whole).chain(waiting).collect();
-        waiting.retain(|one| !self.send_transferred(session, to, moved_to.generation, one, false));
-        held.retain(|one| !self.send_transferred(session, to, moved_to.generation, one, true));
+        let mut waiting: VecDeque<_> = undelivered.into_iter().map(InboxEntry::Stanza).chain(waiting).collect();
+        waiting.retain(|entry| !self.send_transferred(session, to, moved_to.generation, entry, false));
+        held.retain(|entry| !self.send_transferred(session, to, moved_to.generation, entry, true));
         waiting.append(&mut held);
         if is_complete {
             outgoing_transfers.remove(&session.generation);
@@ -67,11 +67,11 @@ impl Transfers {
 
         if !waiting.is_empty() {
             let (router, account) = (router.clone(), session.account.clone());
-            let there = (to, moved_to.generation);
+            let destination = (to, moved_to.generation);
             self.cluster_state.spawn(async move {
                 router
                     .transfers
-                    .return_untransferred(&router, &account, there, waiting)
+                    .return_untransferred(&router, &account, destination, waiting)
                     .await;
             });
         }
@@ -80,14 +80,21 @@ impl Transfers {
 
     /// Forwards one entry, returning `false` if the new node is dead. For a row reference, the new node reads the
     /// message from the log.
-    fn send_transferred(&self, session: &Session, to: u64, generation: u64, waiting: &Waiting, is_held: bool) -> bool {
+    fn send_transferred(
+        &self,
+        session: &Session,
+        to: u64,
+        generation: u64,
+        waiting: &InboxEntry,
+        is_held: bool,
+    ) -> bool {
         if let Some(row) = waiting.log_id() {
             let in_flight = session.account.in_flight();
             in_flight.transfer(row, session.generation, &session.jid, to, generation);
         }
         let stanza = match waiting {
-            Waiting::Whole(delivery) => frame::bytes(&delivery.stanza),
-            Waiting::Row(_) => Vec::new(),
+            InboxEntry::Stanza(delivery) => frame::bytes(&delivery.stanza),
+            InboxEntry::Row(_) => Vec::new(),
         };
         let frame = Frame::Transferred {
             to: target(session, generation),
@@ -104,12 +111,12 @@ impl Transfers {
         &self,
         router: &Arc<Router>,
         account: &Account,
-        there: (u64, u64),
-        waiting: VecDeque<Waiting>,
+        destination: (u64, u64),
+        waiting: VecDeque<InboxEntry>,
     ) {
         let (rows, others) = inbox::split_rows(waiting);
         for row in rows {
-            let origins = account.in_flight().release_remote(row, there.0, there.1);
+            let origins = account.in_flight().release_remote(row, destination.0, destination.1);
             self.forwarder
                 .notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
         }

@@ -14,7 +14,7 @@ use super::{
     transfer::{TransferError, TransferReply, TransferredSession},
 };
 use crate::{
-    Account, ClientInfo, Inbox, Router, Session, Transfers, Waiting,
+    Account, ClientInfo, Inbox, InboxEntry, Router, Session, Transfers,
     inbox::{self, Remaining},
 };
 
@@ -66,13 +66,13 @@ impl Transfers {
         let mut calls: FuturesUnordered<_> = nodes
             .map(|node| peers.call(vec![node], &request, REQUEST_TIMEOUT))
             .collect();
-        while let Some(answers) = calls.next().await {
-            for (_, answer) in answers {
-                match answer {
+        while let Some(responses) = calls.next().await {
+            for (_, response) in responses {
+                match response {
                     Ok(TransferReply::Session(transferred)) => {
                         return self.install_transferred(router, account, client, *transferred).await;
                     }
-                    Ok(TransferReply::Refused(words)) => return Err(TransferError::Refused(words)),
+                    Ok(TransferReply::Refused(reason)) => return Err(TransferError::Rejected(reason)),
                     Ok(TransferReply::Unknown) | Err(_) => {}
                 }
             }
@@ -145,8 +145,8 @@ impl Transfers {
                 }
                 Ok((session, state))
             }
-            Err(obstacle) => {
-                self.abort_takeover(router, &session, obstacle).await;
+            Err(error) => {
+                self.abort_takeover(router, &session, error).await;
                 Err(TransferError::Unknown)
             }
         }
@@ -199,8 +199,8 @@ impl Transfers {
     }
 
     /// Removes a session whose takeover failed, and reroutes its stanzas.
-    async fn abort_takeover(&self, router: &Arc<Router>, session: &Arc<Session>, obstacle: PublishError) {
-        if obstacle == PublishError::Undecided {
+    async fn abort_takeover(&self, router: &Arc<Router>, session: &Arc<Session>, error: PublishError) {
+        if error == PublishError::Undecided {
             // The takeover may have succeeded, and contacts may see the session here.
             return router.end(session, [].into()).await;
         }
@@ -215,7 +215,7 @@ impl Transfers {
         router: &Arc<Router>,
         node: u64,
         to: &Target<'_>,
-        waiting: Waiting,
+        waiting: InboxEntry,
         is_held: bool,
     ) {
         let Ok(full) = to.jid.parse::<Jid>() else { return };
@@ -234,14 +234,21 @@ impl Transfers {
                 );
             }
         }
-        if let Err(refused) = session.inbox.push_transferred(waiting, is_held) {
-            router.reroute_waiting(&session, [refused], 1).await;
+        if let Err(rejected) = session.inbox.push_transferred(waiting, is_held) {
+            router.reroute_waiting(&session, [rejected], 1).await;
         }
     }
 
     /// Handles a forwarded stanza whose session has ended. Its row is given back to the old node, or the stanza is
     /// rerouted if it has no row.
-    async fn return_transferred(&self, router: &Arc<Router>, node: u64, to: &Target<'_>, full: &Jid, waiting: Waiting) {
+    async fn return_transferred(
+        &self,
+        router: &Arc<Router>,
+        node: u64,
+        to: &Target<'_>,
+        full: &Jid,
+        waiting: InboxEntry,
+    ) {
         let (rows, others) = inbox::split_rows([waiting]);
         for row in rows {
             self.forwarder.return_row(node, to.generation, full, row);

@@ -29,7 +29,7 @@ const FLUSH_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for committing the client's acks to the database.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum response size, chosen so that every link accepts it.
-const ANSWER_MAX_BYTES: usize = 1000 * 1024;
+const RESPONSE_MAX_BYTES: usize = 1000 * 1024;
 
 /// Sessions that are moving to peers, keyed by generation. A full JID can appear twice if its session returns and
 /// leaves again while the first transfer is still forwarding stanzas.
@@ -38,7 +38,7 @@ pub(crate) struct OutgoingTransfers {
     pub(super) by_generation: Mutex<HashMap<u64, OutgoingTransfer>>,
     /// Cloned once for each response in preparation, during which the session is detached from its stream but not yet
     /// in `by_generation`.
-    pending_answers: Arc<()>,
+    pending_responses: Arc<()>,
 }
 
 pub(super) struct OutgoingTransfer {
@@ -104,22 +104,22 @@ impl Transfers {
     pub fn has_pending_transfers(&self) -> bool {
         let outgoing_transfers = &self.outgoing;
         // The order of these checks matters: a session is added to the map before its pending response is dropped.
-        Arc::strong_count(&outgoing_transfers.pending_answers) > 1
+        Arc::strong_count(&outgoing_transfers.pending_responses) > 1
             || !outgoing_transfers.by_generation.lock().is_empty()
     }
 
     /// Handles a request from a peer whose client is resuming a stream that may be on this node.
-    pub(super) async fn answer_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> TransferReply {
+    pub(super) async fn on_take_session(&self, router: &Arc<Router>, node: u64, request: Bytes) -> TransferReply {
         if !self.cluster_state.is_active() {
-        return TransferReply::Unknown;
+            return TransferReply::Unknown;
         }
         let Some(streams) = self.streams() else {
             return TransferReply::Unknown;
         };
-        let _pending = Arc::clone(&self.outgoing.pending_answers);
+        let _pending = Arc::clone(&self.outgoing.pending_responses);
         match streams.detach(request).await {
             DetachResult::Unknown => TransferReply::Unknown,
-            DetachResult::Refused(words) => TransferReply::Refused(words),
+            DetachResult::Rejected(reason) => TransferReply::Refused(reason),
             DetachResult::Stream(stream) => {
                 let session = self.start_transfer(router, node, stream).await;
                 session.map_or(TransferReply::Unknown, TransferReply::Session)
@@ -139,8 +139,10 @@ impl Transfers {
             return true;
         };
         let peers = self.cluster_state.peers();
-        let answers = peers.call(vec![node], &frame::TakeSleeping(offer), OFFER_TIMEOUT).await;
-        let is_taken = matches!(answers.first(), Some((_, Ok(true))));
+        let responses = peers
+            .call(vec![node], &frame::OfferHibernated(offer), OFFER_TIMEOUT)
+            .await;
+        let is_taken = matches!(responses.first(), Some((_, Ok(true))));
         is_taken || self.outgoing.cancel(session).is_none()
     }
 
@@ -162,9 +164,9 @@ impl Transfers {
             snapshot: session.snapshot(),
             is_replay_due: !session.inbox.has_all_stored(),
             state,
-            rooms: session.entered_rooms(),
+            rooms: session.joined_rooms(),
         };
-        if base::rpc::to_vec(&transferred).len() > ANSWER_MAX_BYTES {
+        if base::rpc::to_vec(&transferred).len() > RESPONSE_MAX_BYTES {
             router.end(&session, undelivered).await;
             return None;
         }

@@ -75,27 +75,27 @@ impl Inbound {
     /// Releases and replays the rows in undelivered frames, reroutes unstored stanzas, and hands service messages back
     /// to their senders.
     pub(super) async fn reroute_undelivered(&self, router: &Arc<Router>, node: u64, frames: Vec<Bytes>) {
-        let mut others = Vec::new();
-        let mut freed = HashMap::new();
-        let mut of_services: HashMap<&str, Vec<Bytes>> = HashMap::new();
+        let mut stanzas = Vec::new();
+        let mut accounts_to_replay = HashMap::new();
+        let mut service_messages: HashMap<&str, Vec<Bytes>> = HashMap::new();
         for undelivered in frames.iter().filter_map(|bytes| parse(node, bytes)) {
             match undelivered {
                 Undelivered::Row { to, row, generation } => {
                     if let Some(account) = self.forwarder.release_undelivered(node, generation, &to, row) {
-                        freed.insert(account.jid.clone(), account);
+                        accounts_to_replay.insert(account.jid.clone(), account);
                     }
                 }
-                Undelivered::Stanza { stanza, hops } => others.push((stanza, hops)),
-                Undelivered::Service { service, message } => of_services.entry(service).or_default().push(message),
+                Undelivered::Stanza { stanza, hops } => stanzas.push((stanza, hops)),
+                Undelivered::Service { service, message } => service_messages.entry(service).or_default().push(message),
                 Undelivered::Acknowledged { .. } => {}
             }
         }
 
-        for account in freed.into_values() {
+        for account in accounts_to_replay.into_values() {
             self.replayer.spawn_replay(router, account);
         }
-        self.return_service_messages(router, node, of_services).await;
-        for (stanza, hops) in others {
+        self.return_service_messages(router, node, service_messages).await;
+        for (stanza, hops) in stanzas {
             router.reroute(*stanza, hops).await;
         }
     }
@@ -110,7 +110,7 @@ impl Forwarder {
                 && let Some(account) = self.accounts.cached(account)
             {
                 let rows = rows.into_iter().map(LogId::from_raw);
-                acknowledged.extend(rows.map(|row| Acknowledged::of(&account, row)));
+                acknowledged.extend(rows.map(|row| Acknowledged::new(&account, row)));
             }
         }
         self.cluster_state.retry_acks(acknowledged);
@@ -128,7 +128,7 @@ impl Forwarder {
 }
 
 /// Returns whether a frame carries a service message.
-pub(super) fn is_of_service(node: u64, bytes: &Bytes) -> bool {
+pub(super) fn is_service_message(node: u64, bytes: &Bytes) -> bool {
     matches!(frame::decode(node, bytes), Some(Frame::ServiceMessage { .. }))
 }
 

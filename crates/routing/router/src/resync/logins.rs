@@ -22,7 +22,7 @@ enum Revocation {
     Deleted,
     Locked,
     /// The user is no longer active in the authentication backend.
-    Dropped,
+    Deprovisioned,
     DeviceLoggedOut,
     CredentialsChanged,
 }
@@ -46,7 +46,7 @@ impl Holder for Logins {
                 close_unbound(account, access);
                 sessions.retain(|session| session.account.id == account.id);
                 for session in sessions {
-                    match Revocation::of(&session, access) {
+                    match Revocation::for_session(&session, access) {
                         Some(Revocation::CredentialsChanged) => outdated.push(session),
                         Some(revocation) => revocation.close(&session),
                         None => {}
@@ -58,7 +58,7 @@ impl Holder for Logins {
         let mut result = Ok(());
         for session in outdated {
             result = result.and(within_timeout(recheck(cx.storage(), &session)).await);
-            if result.is_err() && cx.storage().is_away() {
+            if result.is_err() && cx.storage().is_unavailable() {
                 break;
             }
         }
@@ -93,7 +93,7 @@ impl AccessControl {
     pub(crate) fn on_access_changed(&self, account: &str, id: AccountId, access: Option<&AccountAccess>) {
         let Ok(account) = account.parse::<Jid>() else { return };
         if let Some((host, localpart)) = self.hosts.id(account.domain()).zip(account.local()) {
-            self.storage.accounts().forget_login(host, localpart);
+            self.storage.accounts().evict_login(host, localpart);
         }
         self.close_revoked(&account, id, access, None);
     }
@@ -110,7 +110,7 @@ impl AccessControl {
             if session.account.id != id || is_newer || Some(session.generation) == spared {
                 continue;
             }
-            if let Some(revocation) = Revocation::of(&session, access) {
+            if let Some(revocation) = Revocation::for_session(&session, access) {
                 revocation.close(&session);
             }
         }
@@ -128,7 +128,7 @@ fn close_unbound(account: &Account, access: Option<&AccountAccess>) {
 async fn recheck(storage: &Storage, session: &Session) -> Result<(), StorageError> {
     let _credentials = session.credentials_lock().await;
     let stored = storage.accounts().access(&[session.account.id]).await?;
-    if let Some(revocation) = Revocation::of(session, stored.get(&session.account.id)) {
+    if let Some(revocation) = Revocation::for_session(session, stored.get(&session.account.id)) {
         revocation.close(session);
     }
     Ok(())
@@ -144,7 +144,7 @@ pub(crate) fn close_predecessors(directory: &Directory, account: &Account) {
 }
 
 impl Revocation {
-    fn of(session: &Session, access: Option<&AccountAccess>) -> Option<Self> {
+    fn for_session(session: &Session, access: Option<&AccountAccess>) -> Option<Self> {
         let Some(access) = access else {
             return Some(Self::Deleted);
         };
@@ -154,7 +154,7 @@ impl Revocation {
         } else if session.is_device_revoked(access) {
             Some(Self::DeviceLoggedOut)
         } else if is_outdated && access.has_left {
-            Some(Self::Dropped)
+            Some(Self::Deprovisioned)
         } else if is_outdated {
             Some(Self::CredentialsChanged)
         } else {
@@ -166,7 +166,7 @@ impl Revocation {
         let (condition, text) = match self {
             Self::Deleted => (StreamCondition::NotAuthorized, "the account has been deleted"),
             Self::Locked => (StreamCondition::NotAuthorized, "the account is locked"),
-            Self::Dropped => (
+            Self::Deprovisioned => (
                 StreamCondition::NotAuthorized,
                 "your organization has no active account with this name",
             ),

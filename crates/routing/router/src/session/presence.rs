@@ -11,7 +11,7 @@ const DIRECTED_MAX: usize = 1000;
 /// Maximum total size in bytes of those recipients' JIDs. A single JID can be 3 KB long.
 const DIRECTED_BYTES_MAX: usize = 256 * 1024;
 /// Typical size of a presence stanza in bytes. Larger ones are budgeted, because rooms store each client's presence.
-const USUAL_PRESENCE_BYTES: usize = 1024;
+const TYPICAL_PRESENCE_BYTES: usize = 1024;
 /// Maximum total number of bytes by which a session's directed presence stanzas may exceed the typical size.
 const EXCESS_BYTES_MAX: usize = 512 * 1024;
 
@@ -105,7 +105,7 @@ impl Session {
 
     /// Returns whether the session can receive messages addressed to the account's bare JID (RFC 6121 §8.5.2).
     #[must_use]
-    pub fn takes_messages(&self) -> bool {
+    pub fn accepts_messages(&self) -> bool {
         self.priority().is_some_and(|priority| priority >= 0)
     }
 
@@ -120,7 +120,7 @@ impl Session {
         }
         // Charge for the largest presence so far, because a room retains it if it rejects a later one.
         let before = directed.get(&to).copied().unwrap_or(0);
-        let excess = presence_bytes.saturating_sub(USUAL_PRESENCE_BYTES).max(before);
+        let excess = presence_bytes.saturating_sub(TYPICAL_PRESENCE_BYTES).max(before);
         if directed.values().sum::<usize>() - before + excess > EXCESS_BYTES_MAX {
             return false;
         }
@@ -152,10 +152,10 @@ impl Session {
     }
 
     /// Returns the bare JIDs that have learned the session's full JID, from either a room or the client.
-    pub(super) fn informed(&self) -> Vec<String> {
-        let mut informed = self.room_viewers();
-        informed.extend(self.recipients.lock().iter().map(Jid::to_string));
-        informed
+    pub(super) fn revealed_to(&self) -> Vec<String> {
+        let mut jids = self.room_viewers();
+        jids.extend(self.recipients.lock().iter().map(Jid::to_string));
+        jids
     }
 
     /// Records that the client has revealed its full JID to `to`.
@@ -169,18 +169,18 @@ impl Session {
     }
 
     /// Records that the client has sent an IQ request to `to`.
-    pub(crate) fn add_asked(&self, to: &Jid) {
-        self.asked.lock().add(to);
+    pub(crate) fn add_queried(&self, to: &Jid) {
+        self.queried.lock().add(to);
     }
 
     /// Returns whether a stanza is an IQ response from an entity that the client has queried.
-    pub fn has_asked_for(&self, stanza: &Stanza) -> bool {
-        let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
-        is_answer
+    pub fn is_solicited_response(&self, stanza: &Stanza) -> bool {
+        let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
+        is_response
             && stanza
                 .from
                 .as_ref()
-                .is_some_and(|from| self.asked.lock().contains(from))
+                .is_some_and(|from| self.queried.lock().contains(from))
     }
 
     /// Returns whether the client has revealed its full JID to the stanza's sender.

@@ -13,7 +13,7 @@ use crate::peers::entry;
 
 /// A session's membership in one room.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct EnteredRoom {
+pub struct JoinedRoom {
     /// The occupant JID, consisting of the room and the nickname.
     #[serde(serialize_with = "entry::write", deserialize_with = "entry::read")]
     pub occupant: Jid,
@@ -21,7 +21,7 @@ pub struct EnteredRoom {
     #[serde(serialize_with = "write_children", deserialize_with = "read_children")]
     pub presence: Box<[Child]>,
     /// Whether the session is in the room.
-    pub standing: Standing,
+    pub standing: JoinState,
     /// Hash of the user's occupant ID (XEP-0421), if the room has such IDs.
     pub occupant_id: Option<NonZeroU64>,
     /// Whether the room has a persistent archive (XEP-0313), or `None` until it has been queried.
@@ -43,12 +43,12 @@ pub struct EnteredRoom {
     pub attempts: u8,
     /// Whether a rejoin attempt is awaiting the room's response.
     #[serde(skip)]
-    pub is_entry_open: bool,
+    pub is_rejoin_pending: bool,
 }
 
 /// The state of a session's room membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum JoinState {
     /// The client has requested to join.
     Entering,
     /// The room has confirmed the join.

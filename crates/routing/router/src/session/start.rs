@@ -14,7 +14,7 @@ const VALID_FOR: Duration = Duration::from_secs(3);
 
 /// The subset of [`SessionData`] that a session retains.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Start {
+pub(crate) struct Prefetched {
     read_at: Instant,
     roster_version: i64,
     /// If the log was empty, the value of [`Account::waiting_events`](crate::Account::waiting_events) before the query.
@@ -28,8 +28,8 @@ pub(crate) struct Start {
 
 impl Session {
     /// Caches the prefetched data. `waiting_events` must have been sampled before the query.
-    pub(crate) fn set_start(&self, data: &SessionData, waiting_events: u32) {
-        *self.start.lock() = Some(Start {
+    pub(crate) fn set_prefetched(&self, data: &SessionData, waiting_events: u32) {
+        *self.start.lock() = Some(Prefetched {
             read_at: Instant::now(),
             roster_version: data.roster_version,
             empty_log_at: (!data.may_have_messages).then_some(waiting_events),
@@ -40,7 +40,7 @@ impl Session {
         });
     }
 
-    fn recent_start(&self) -> Option<Start> {
+    fn fresh_prefetched(&self) -> Option<Prefetched> {
         self.start.lock().filter(|data| data.read_at.elapsed() < VALID_FOR)
     }
 
@@ -48,10 +48,14 @@ impl Session {
     /// if the account has remote sessions, because this node is not notified of their messages.
     fn has_empty_log(&self) -> bool {
         let account = &self.account;
-        self.recent_start()
-            .is_some_and(|start| start.empty_log_at == Some(account.waiting_events()))
+        self.fresh_prefetched()
+            .is_some_and(|data| data.empty_log_at == Some(account.waiting_events()))
             && account.in_flight().is_idle()
-            && self.cluster_state.remote_sessions.of(self.jid.bare_str()).is_empty()
+            && self
+                .cluster_state
+                .remote_sessions
+                .sessions(self.jid.bare_str())
+                .is_empty()
     }
 
     /// Returns whether the initial replay can be skipped, and if so clears the account's flag for waiting messages.
@@ -71,7 +75,7 @@ impl Session {
     /// Returns the roster version that was read at bind time, if it is still fresh.
     #[must_use]
     pub fn recent_roster_version(&self) -> Option<i64> {
-        self.recent_start().map(|start| start.roster_version)
+        self.fresh_prefetched().map(|data| data.roster_version)
     }
 
     /// Returns whether the account is known to have received this message of the day.
@@ -92,7 +96,7 @@ impl Context {
     /// another session may have sent or received messages since.
     #[must_use]
     pub fn recent_archive_ends(&self, session: &Session) -> Option<Option<ArchiveEnds>> {
-        let start = session.recent_start()?;
-        (start.has_read_archive && self.router.session_table.is_only_session(session)).then_some(start.archive)
+        let data = session.fresh_prefetched()?;
+        (data.has_read_archive && self.router.session_table.is_only_session(session)).then_some(data.archive)
     }
 }

@@ -35,7 +35,7 @@ pub enum Affected<'a> {
 }
 
 impl SharingChange {
-    pub(super) fn of(before: Arc<SharingIndex>, after: Arc<SharingIndex>) -> Self {
+    pub(super) fn between(before: Arc<SharingIndex>, after: Arc<SharingIndex>) -> Self {
         let mut groups: BTreeMap<i64, [Option<&IndexedGroup>; 2]> = BTreeMap::new();
         for (side, index) in [&before, &after].into_iter().enumerate() {
             for group in index.groups() {
@@ -45,17 +45,17 @@ impl SharingChange {
 
         let (mut changed_members, mut changed_groups) = (HashSet::new(), HashSet::new());
         for (number, sides) in groups {
-            let [Some(was), Some(is)] = sides else {
+            let [Some(old), Some(new)] = sides else {
                 changed_groups.insert(number);
                 continue;
             };
-            if was.version == is.version {
+            if old.version == new.version {
                 continue;
             }
-            if !is.is_shown_like(was) {
+            if !new.has_same_visibility(old) {
                 changed_groups.insert(number);
             }
-            let [old_members, new_members] = [was, is].map(|group| group.members.iter().collect::<HashSet<_>>());
+            let [old_members, new_members] = [old, new].map(|group| group.members.iter().collect::<HashSet<_>>());
             changed_members.extend(old_members.symmetric_difference(&new_members).map(|jid| (*jid).clone()));
             let is_renamed = |jid: &&Jid| before.names.get(jid.as_str()) != after.names.get(jid.as_str());
             changed_members.extend(new_members.into_iter().filter(is_renamed).cloned());
@@ -75,7 +75,7 @@ impl SharingChange {
             return Affected::Nobody;
         }
         let has_changed_group = |index: &SharingIndex| {
-            let mut numbers = index.relevant(account).into_iter();
+            let mut numbers = index.relevant_groups(account).into_iter();
             numbers.any(|number| self.changed_groups.contains(&number))
         };
         if self.changed_members.contains(account) || has_changed_group(&self.before) || has_changed_group(&self.after) {

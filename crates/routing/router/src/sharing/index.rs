@@ -43,7 +43,7 @@ pub(super) struct IndexedGroup {
 
 /// The group-derived presence subscriptions between an account and a contact.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Share {
+pub struct SharedSubscription {
     /// Whether the account sees the contact's presence.
     pub to: bool,
     /// Whether the contact sees the account's presence.
@@ -58,7 +58,7 @@ pub struct Share {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
     /// The contacts that the account sees.
-    pub contacts: BTreeMap<Jid, Share>,
+    pub contacts: BTreeMap<Jid, SharedSubscription>,
     /// A hash that changes with the view, and is stable across nodes and restarts. 0 means that no groups apply.
     pub fingerprint: u64,
 }
@@ -71,7 +71,7 @@ impl SharingIndex {
 
     /// Builds a new index from the stored groups, reusing this index's member lists for unchanged ones. Invalid JIDs
     /// are skipped.
-    pub(crate) fn with(&self, shared: SharedGroups) -> Self {
+    pub(crate) fn updated(&self, shared: SharedGroups) -> Self {
         let mut known: HashMap<_, _> = self.groups.iter().map(|it| ((it.number, it.version), it)).collect();
         let positions: HashMap<GroupNumber, usize> = shared
             .groups
@@ -85,7 +85,7 @@ impl SharingIndex {
             ..Self::default()
         };
         for group in &shared.groups {
-            let mut indexed = IndexedGroup::of(group, &positions);
+            let mut indexed = IndexedGroup::new(group, &positions);
             if let Some(same) = known.remove(&(group.number, group.version)) {
                 indexed.members = Arc::clone(&same.members);
             }
@@ -142,20 +142,20 @@ impl SharingIndex {
     /// Returns whether `viewer` sees `other` through a group. Both are bare JIDs. An account is never its own contact.
     #[must_use]
     pub fn sees(&self, viewer: &str, other: &str) -> bool {
-        viewer != other && self.showing(viewer, other).next().is_some()
+        viewer != other && self.groups_showing(viewer, other).next().is_some()
     }
 
     /// Returns the group-derived presence subscriptions between two accounts.
     #[must_use]
-    pub fn share(&self, account: &str, other: &str) -> Share {
+    pub fn subscription(&self, account: &str, other: &str) -> SharedSubscription {
         if self.is_empty() || account == other {
-            return Share::default();
+            return SharedSubscription::default();
         }
         let names: BTreeSet<&str> = self
-            .showing(account, other)
+            .groups_showing(account, other)
             .map(|group| group.display_name.as_str())
             .collect();
-        Share {
+        SharedSubscription {
             to: !names.is_empty(),
             name: if names.is_empty() {
                 String::new()
@@ -174,23 +174,23 @@ impl SharingIndex {
             return View::default();
         }
         let bare = account.bare_str();
-        let mut contacts: BTreeMap<Jid, Share> = BTreeMap::new();
-        for position in self.visible(account) {
+        let mut contacts: BTreeMap<Jid, SharedSubscription> = BTreeMap::new();
+        for position in self.visible_positions(account) {
             let group = &self.groups[position];
             for member in group.members.iter().filter(|member| member.as_str() != bare) {
                 if contacts.len() >= SHARED_CONTACTS_MAX && !contacts.contains_key(member) {
                     continue;
                 }
-                let share = contacts.entry(member.clone()).or_default();
-                if let Err(at) = share.groups.binary_search(&group.display_name) {
-                    share.groups.insert(at, group.display_name.clone());
+                let subscription = contacts.entry(member.clone()).or_default();
+                if let Err(at) = subscription.groups.binary_search(&group.display_name) {
+                    subscription.groups.insert(at, group.display_name.clone());
                 }
             }
         }
-        for (contact, share) in &mut contacts {
-            share.to = true;
-            share.name = self.name_of(contact.as_str());
-            share.from = self.sees(contact.as_str(), bare);
+        for (contact, subscription) in &mut contacts {
+            subscription.to = true;
+            subscription.name = self.name_of(contact.as_str());
+            subscription.from = self.sees(contact.as_str(), bare);
         }
         View {
             contacts,
@@ -217,13 +217,13 @@ impl SharingIndex {
     }
 
     /// Returns the groups that determine whom the account sees and who sees it.
-    pub(super) fn relevant(&self, account: &Jid) -> Vec<i64> {
+    pub(super) fn relevant_groups(&self, account: &Jid) -> Vec<i64> {
         let positions = self.relevant_positions(account).into_iter();
         positions.map(|position| self.groups[position].number.get()).collect()
     }
 
     fn relevant_positions(&self, account: &Jid) -> BTreeSet<usize> {
-        let mut positions = self.visible(account);
+        let mut positions = self.visible_positions(account);
         for position in self.groups_of(account.bare_str()) {
             positions.insert(*position);
             positions.extend(&self.groups[*position].viewers);
@@ -238,20 +238,23 @@ impl SharingIndex {
     /// Returns the groups whose members the account sees.
     #[must_use]
     pub fn visible_groups(&self, account: &Jid) -> Vec<GroupNumber> {
-        let positions = self.visible(account).into_iter();
+        let positions = self.visible_positions(account).into_iter();
         positions.map(|position| self.groups[position].number).collect()
     }
 
     /// Returns the names under which shared groups appear in the account's roster.
     #[must_use]
     pub fn group_names(&self, account: &Jid) -> BTreeSet<&str> {
-        let groups = self.visible(account).into_iter().map(|position| &self.groups[position]);
+        let groups = self
+            .visible_positions(account)
+            .into_iter()
+            .map(|position| &self.groups[position]);
         groups.map(|group| group.display_name.as_str()).collect()
     }
 
     /// Returns the members of all groups that the account sees.
     pub(super) fn visible_accounts(&self, account: &Jid) -> HashSet<Jid> {
-        let positions = self.visible(account).into_iter();
+        let positions = self.visible_positions(account).into_iter();
         positions
             .flat_map(|position| self.groups[position].members.iter().cloned())
             .collect()
@@ -268,13 +271,13 @@ impl SharingIndex {
         let mut watchers = HashSet::new();
         for position in self.groups_of(account.bare_str()) {
             let group = &self.groups[*position];
-            let (seeing, own): (&[usize], _) = match group.shown_to {
+            let (viewers, own): (&[usize], _) = match group.shown_to {
                 ShownTo::Nobody | ShownTo::Host => continue,
                 ShownTo::Members => (&[], Some(position)),
                 ShownTo::Groups => (&group.viewers, Some(position)),
                 ShownTo::OtherGroups => (&group.viewers, None),
             };
-            for position in seeing.iter().chain(own) {
+            for position in viewers.iter().chain(own) {
                 watchers.extend(self.groups[*position].members.iter().cloned());
             }
         }
@@ -282,7 +285,7 @@ impl SharingIndex {
     }
 
     /// Returns the groups that make `other` visible to `viewer`.
-    fn showing<'a>(&'a self, viewer: &'a str, other: &str) -> impl Iterator<Item = &'a IndexedGroup> + use<'a> {
+    fn groups_showing<'a>(&'a self, viewer: &'a str, other: &str) -> impl Iterator<Item = &'a IndexedGroup> + use<'a> {
         let mine = self.groups_of(viewer);
         let groups = self
             .groups_of(other)
@@ -300,7 +303,7 @@ impl SharingIndex {
     }
 
     /// Returns the positions of the groups that the account sees.
-    fn visible(&self, account: &Jid) -> BTreeSet<usize> {
+    fn visible_positions(&self, account: &Jid) -> BTreeSet<usize> {
         let mut positions: BTreeSet<usize> = self
             .host_groups
             .get(account.domain())
@@ -325,12 +328,12 @@ impl SharingIndex {
 
 impl IndexedGroup {
     /// Returns whether two versions of a group have the same name and audience, regardless of their members.
-    pub(super) fn is_shown_like(&self, other: &Self) -> bool {
+    pub(super) fn has_same_visibility(&self, other: &Self) -> bool {
         let visibility = |group: &Self| (group.shown_to, group.display_name.clone(), group.viewer_numbers.clone());
         visibility(self) == visibility(other)
     }
 
-    fn of(group: &SharedGroup, positions: &HashMap<GroupNumber, usize>) -> Self {
+    fn new(group: &SharedGroup, positions: &HashMap<GroupNumber, usize>) -> Self {
         let member = |local: &String| Jid::from_parts(Some(local), &group.domain, None).ok();
         let mut members: Vec<Jid> = group.members.iter().filter_map(member).collect();
         members.sort_unstable();

@@ -14,7 +14,7 @@ use protocol::Jid;
 use storage::StorageError;
 
 pub use change::{Affected, SharingChange};
-pub use index::{Share, SharingIndex, View};
+pub use index::{SharedSubscription, SharingIndex, View};
 
 use crate::{Router, SessionTable};
 
@@ -31,7 +31,7 @@ pub struct Sharing {
     session_table: Arc<SessionTable>,
     index: ArcSwap<SharingIndex>,
     /// Serializes refreshes, so that each change is announced once and in order.
-    refreshing: tokio::sync::Mutex<()>,
+    refresh_lock: tokio::sync::Mutex<()>,
 }
 
 impl Sharing {
@@ -39,7 +39,7 @@ impl Sharing {
         Self {
             session_table,
             index: ArcSwap::default(),
-            refreshing: tokio::sync::Mutex::default(),
+            refresh_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -95,7 +95,7 @@ impl Router {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn refresh_sharing(self: &Arc<Self>) -> Result<(), StorageError> {
-        let _guard = self.sharing.refreshing.lock().await;
+        let _guard = self.sharing.refresh_lock.lock().await;
         let groups = self.storage().groups();
         let before = self.sharing.index.load_full();
         let version = groups.version().await?;
@@ -109,10 +109,10 @@ impl Router {
         } else {
             Arc::default()
         };
-        let after = Arc::new(base.with(groups.shared(&base.known_groups()).await?));
+        let after = Arc::new(base.updated(groups.shared(&base.known_groups()).await?));
         self.sharing.index.store(after.clone());
 
-        let change = SharingChange::of(before, after);
+        let change = SharingChange::between(before, after);
         let cx = self.context();
         for feature in self.features().iter() {
             feature.sharing_changed(&cx, &change).await;

@@ -18,11 +18,11 @@ use tokio::sync::Notify;
 
 use super::{
     Key, Step, TraceSettings,
-    step::{self, Texts},
+    step::{self, StepDetails},
 };
 
 /// Number of [partitions](Part).
-const PARTS: usize = 3;
+const PARTITIONS: usize = 3;
 /// Number of buckets. A search only reads the blocks in its conversation's bucket and in [`MIXED_BUCKET`].
 const BUCKETS: u8 = 32;
 /// The bucket for blocks that combine steps from all buckets. A quiet node writes one such block instead of many small
@@ -33,9 +33,9 @@ const MIXED_BYTES_MAX: usize = 16 << 10;
 /// Maximum size in bytes of the buffer for one bucket and partition.
 const BUFFER_BYTES_MAX: usize = 96 << 10;
 /// Base-2 logarithm of the number of quotas per partition. Senders whose hashes collide share a quota.
-const SHARE_BITS: u32 = 13;
+const QUOTA_BITS: u32 = 13;
 /// A known sender's hourly quota is the total trace storage divided by this value. A stranger gets half as much.
-const SHARE_DIVISOR: usize = 1024;
+const QUOTA_DIVISOR: usize = 1024;
 
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
@@ -48,26 +48,26 @@ pub(crate) const UNWRITTEN: Limit = Limit {
         "all known senders, all strangers, or all rooms",
         Bound::Fixed(BUCKETS as usize * BUFFER_BYTES_MAX),
     )],
-    excess: "The step is not recorded, and searches report the gap. The message is not affected.",
+    when_exceeded: "The step is not recorded, and searches report the gap. The message is not affected.",
 };
 
-pub(crate) const SHARES: Limit = Limit {
+pub(crate) const QUOTAS: Limit = Limit {
     name: "trace_shares",
     subject: "Delivery trace steps that one node records per hour",
     unit: Unit::Bytes,
     bounds: &[
-        ("known sender", Bound::PartOf("trace.max_bytes", SHARE_DIVISOR)),
+        ("known sender", Bound::FractionOf("trace.max_bytes", QUOTA_DIVISOR)),
         (
             "new account, or strangers from one remote domain",
-            Bound::PartOf("trace.max_bytes", 2 * SHARE_DIVISOR),
+            Bound::FractionOf("trace.max_bytes", 2 * QUOTA_DIVISOR),
         ),
     ],
-    excess: "Further steps in that hour are not recorded, and searches report the gap. The messages are not affected.",
+    when_exceeded: "Further steps in that hour are not recorded, and searches report the gap. The messages are not affected.",
 };
 
 /// A class of traces with its own buffers and its own storage budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum Partition {
     /// Messages from established accounts, services and the recipient's contacts.
     Known = 0,
     /// Messages from all other senders.
@@ -76,8 +76,8 @@ pub(super) enum Part {
     Rooms = 2,
 }
 
-impl Part {
-    pub(super) const ALL: [Self; PARTS] = [Self::Known, Self::Strangers, Self::Rooms];
+impl Partition {
+    pub(super) const ALL: [Self; PARTITIONS] = [Self::Known, Self::Strangers, Self::Rooms];
 
     /// Returns the partition's storage budget in bytes.
     pub(super) fn bytes_max(self, settings: TraceSettings) -> i64 {
@@ -92,16 +92,16 @@ impl Part {
 /// This node's unwritten steps and quota usage.
 pub(crate) struct Buffers {
     settings: Mutex<TraceSettings>,
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     /// When tracing was last enabled.
-    on_since: Mutex<Timestamp>,
+    enabled_since: Mutex<Timestamp>,
     buckets: Vec<Bucket>,
     /// Wakes the writer early when a buffer is half full.
     pub(super) half_full: Notify,
     /// Secret seed for the hash that maps senders to quotas.
     seed: u32,
     /// A known sender's quota in bytes.
-    share_bytes: AtomicUsize,
+    quota_bytes: AtomicUsize,
     /// Bytes used from each quota.
     used: Vec<AtomicUsize>,
     /// The hour that `used` applies to, counted from the Unix epoch.
@@ -113,7 +113,7 @@ pub(crate) struct Buffers {
 /// One bucket's buffers, indexed by partition. Aligned to a cache line to avoid false sharing.
 #[derive(Default)]
 #[repr(align(128))]
-struct Bucket(Mutex<[Buffer; PARTS]>);
+struct Bucket(Mutex<[Buffer; PARTITIONS]>);
 
 #[derive(Default)]
 struct Buffer {
@@ -124,8 +124,8 @@ struct Buffer {
 
 /// The drained contents of the buffers: `(partition, bucket, steps)` blocks, and notes about dropped steps.
 #[derive(Default)]
-pub(super) struct Taken {
-    pub(super) blocks: Vec<(Part, i64, Vec<u8>)>,
+pub(super) struct Drained {
+    pub(super) blocks: Vec<(Partition, i64, Vec<u8>)>,
     pub(super) notes: Vec<TraceNote>,
 }
 
@@ -133,13 +133,13 @@ impl Buffers {
     pub(crate) fn new(settings: TraceSettings, now: Timestamp) -> Self {
         Self {
             settings: Mutex::new(settings),
-            is_on: AtomicBool::new(settings.keep_days > 0),
-            on_since: Mutex::new(now),
+            is_enabled: AtomicBool::new(settings.keep_days > 0),
+            enabled_since: Mutex::new(now),
             buckets: (0..BUCKETS).map(|_| Bucket::default()).collect(),
             half_full: Notify::new(),
             seed: u32::from_le_bytes(base::random::bytes()),
-            share_bytes: AtomicUsize::new(share_bytes(settings)),
-            used: (0..PARTS << SHARE_BITS).map(|_| AtomicUsize::new(0)).collect(),
+            quota_bytes: AtomicUsize::new(quota_bytes(settings)),
+            used: (0..PARTITIONS << QUOTA_BITS).map(|_| AtomicUsize::new(0)).collect(),
             hour: AtomicI64::new(now.as_duration().as_hours()),
             notes: Mutex::default(),
         }
@@ -153,113 +153,115 @@ impl Buffers {
         if mem::replace(&mut *self.settings.lock(), settings) == settings {
             return;
         }
-        if !self.is_on.swap(settings.keep_days > 0, Relaxed) {
-            *self.on_since.lock() = now;
+        if !self.is_enabled.swap(settings.keep_days > 0, Relaxed) {
+            *self.enabled_since.lock() = now;
         }
-        self.share_bytes.store(share_bytes(settings), Relaxed);
-        self.renew_shares();
+        self.quota_bytes.store(quota_bytes(settings), Relaxed);
+        self.reset_quotas();
     }
 
-    pub(super) fn is_on(&self) -> bool {
-        self.is_on.load(Relaxed)
+    pub(super) fn is_enabled(&self) -> bool {
+        self.is_enabled.load(Relaxed)
     }
 
-    pub(super) fn on_since(&self) -> Timestamp {
-        *self.on_since.lock()
+    pub(super) fn enabled_since(&self) -> Timestamp {
+        *self.enabled_since.lock()
     }
 
     /// Returns the quota index for `payer`, which is the hash of the party being charged.
-    pub(super) fn share_of(&self, part: Part, payer: i64) -> u16 {
-        share_number(self.seed, part, payer)
+    pub(super) fn quota_for(&self, partition: Partition, payer: i64) -> u16 {
+        quota_index(self.seed, partition, payer)
     }
 
-    pub(super) fn has_room(&self, share: u16) -> bool {
-        self.used[usize::from(share)].load(Relaxed) < self.size_of(share)
+    pub(super) fn has_quota_left(&self, quota: u16) -> bool {
+        self.used[usize::from(quota)].load(Relaxed) < self.quota_size(quota)
     }
 
     /// Buffers a step, or drops it if its quota is exhausted or its buffer is full.
-    pub(super) fn add(&self, key: Key, at: Timestamp, step: Step, texts: Texts<'_>) {
-        if !self.has_room(key.share) {
+    pub(super) fn add(&self, key: Key, at: Timestamp, step: Step, details: StepDetails<'_>) {
+        if !self.has_quota_left(key.quota) {
             return;
         }
 
-        let mut buffers = self.buckets[usize::from(bucket_of(key.name.conversation()))].0.lock();
-        let buffer = &mut buffers[key.part as usize];
+        let mut buffers = self.buckets[usize::from(bucket_of(key.message.conversation()))]
+            .0
+            .lock();
+        let buffer = &mut buffers[key.partition as usize];
         let before = buffer.steps.len();
         if before >= BUFFER_BYTES_MAX {
             buffer.lost = Some((buffer.lost.map_or(at, |(first, _)| first), at));
             return;
         }
-        let bytes = step::encode(&mut buffer.steps, key.name, at, step, texts);
+        let bytes = step::encode(&mut buffer.steps, key.message, at, step, details);
         drop(buffers);
 
         if (before..before + bytes).contains(&(BUFFER_BYTES_MAX / 2)) {
             self.half_full.notify_one();
         }
-        let used = self.used[usize::from(key.share)].fetch_add(bytes, Relaxed);
-        if (used + 1..=used + bytes).contains(&self.size_of(key.share)) {
-            self.note_used_up(key.share, at);
+        let used = self.used[usize::from(key.quota)].fetch_add(bytes, Relaxed);
+        if (used + 1..=used + bytes).contains(&self.quota_size(key.quota)) {
+            self.note_exhausted(key.quota, at);
         }
     }
 
     /// Resets the quotas if a new hour has begun.
-    pub(super) fn note_time(&self, now: Timestamp) {
+    pub(super) fn advance_to(&self, now: Timestamp) {
         let hour = now.as_duration().as_hours();
         if self.hour.swap(hour, Relaxed) != hour {
-            self.renew_shares();
+            self.reset_quotas();
         }
     }
 
     /// Drains all steps and notes.
-    pub(super) fn take(&self) -> Taken {
-        let mut taken = Taken {
+    pub(super) fn take(&self) -> Drained {
+        let mut drained = Drained {
             blocks: Vec::new(),
             notes: mem::take(&mut self.notes.lock()),
         };
-        for part in Part::ALL {
+        for partition in Partition::ALL {
             let (mut blocks, mut lost) = (Vec::new(), Vec::new());
             for (bucket, number) in self.buckets.iter().zip(0..) {
-                let buffer = mem::take(&mut bucket.0.lock()[part as usize]);
-                blocks.extend((!buffer.steps.is_empty()).then_some((part, number, buffer.steps)));
+                let buffer = mem::take(&mut bucket.0.lock()[partition as usize]);
+                blocks.extend((!buffer.steps.is_empty()).then_some((partition, number, buffer.steps)));
                 lost.extend(buffer.lost.into_iter().flat_map(<[Timestamp; 2]>::from));
             }
             if blocks.len() > 1 && blocks.iter().map(|(_, _, steps)| steps.len()).sum::<usize>() <= MIXED_BYTES_MAX {
                 let steps = blocks.into_iter().flat_map(|(_, _, steps)| steps).collect();
-                blocks = vec![(part, MIXED_BUCKET, steps)];
+                blocks = vec![(partition, MIXED_BUCKET, steps)];
             }
-            taken.blocks.append(&mut blocks);
+            drained.blocks.append(&mut blocks);
             if let Some((&first_at, &last_at)) = lost.iter().min().zip(lost.iter().max()) {
-                UNWRITTEN.count_refusal();
-                taken.notes.push(TraceNote {
+                UNWRITTEN.count_rejection();
+                drained.notes.push(TraceNote {
                     kind: TraceNoteKind::Overflow,
-                    subject: first_at.as_microsecond() << 2 | part as i64,
+                    subject: first_at.as_microsecond() << 2 | partition as i64,
                     first_at,
                     last_at,
                 });
             }
         }
-        taken
+        drained
     }
 
-    fn size_of(&self, share: u16) -> usize {
-        let is_of_stranger = share >> SHARE_BITS == Part::Strangers as u16;
-        self.share_bytes.load(Relaxed) >> u8::from(is_of_stranger)
+    fn quota_size(&self, quota: u16) -> usize {
+        let is_stranger = quota >> QUOTA_BITS == Partition::Strangers as u16;
+        self.quota_bytes.load(Relaxed) >> u8::from(is_stranger)
     }
 
-    fn renew_shares(&self) {
+    fn reset_quotas(&self) {
         self.used.iter().for_each(|used| used.store(0, Relaxed));
     }
 
     /// Records that a quota is exhausted. The note's subject packs the seed, the hour and the quota index.
     #[cold]
-    fn note_used_up(&self, share: u16, at: Timestamp) {
-        SHARES.count_refusal();
+    fn note_exhausted(&self, quota: u16, at: Timestamp) {
+        QUOTAS.count_rejection();
         let hour = at.as_duration().as_hours();
         let mut notes = self.notes.lock();
         if notes.len() < self.used.len() {
             notes.push(TraceNote {
-                kind: TraceNoteKind::ShareUsed,
-                subject: i64::from(self.seed) << 32 | (hour & 0xffff) << 16 | i64::from(share),
+                kind: TraceNoteKind::QuotaExhausted,
+                subject: i64::from(self.seed) << 32 | (hour & 0xffff) << 16 | i64::from(quota),
                 first_at: at,
                 // The writer resets the quotas shortly after the hour.
                 last_at: Timestamp::UNIX_EPOCH + SignedDuration::from_hours(hour + 1) + MINUTE,
@@ -273,28 +275,28 @@ pub(super) fn bucket_of(conversation: i64) -> u8 {
     conversation.to_le_bytes()[1] % BUCKETS
 }
 
-/// Returns whether a [`TraceNoteKind::ShareUsed`] note refers to this payer's quota.
-pub(super) fn is_share_of(note: &TraceNote, part: Part, payer: i64) -> bool {
+/// Returns whether a [`TraceNoteKind::QuotaExhausted`] note refers to this payer's quota.
+pub(super) fn is_quota_of(note: &TraceNote, partition: Partition, payer: i64) -> bool {
     let [low, high, _, _, seed @ ..] = note.subject.to_le_bytes();
-    share_number(u32::from_le_bytes(seed), part, payer) == u16::from_le_bytes([low, high])
+    quota_index(u32::from_le_bytes(seed), partition, payer) == u16::from_le_bytes([low, high])
 }
 
 /// Returns the partition that a [`TraceNoteKind::Overflow`] or [`TraceNoteKind::Evicted`] note refers to.
-pub(super) fn part_of(note: &TraceNote) -> Part {
-    let mut parts = Part::ALL.into_iter();
-    parts
-        .find(|part| *part as i64 == note.subject & 3)
-        .unwrap_or(Part::Known)
+pub(super) fn partition_of(note: &TraceNote) -> Partition {
+    let mut partitions = Partition::ALL.into_iter();
+    partitions
+        .find(|partition| *partition as i64 == note.subject & 3)
+        .unwrap_or(Partition::Known)
 }
 
 /// Maps a payer to a quota index by multiply-shift hashing. Without the seed, an attacker cannot pick a JID that
 /// collides with a victim's.
-fn share_number(seed: u32, part: Part, payer: i64) -> u16 {
+fn quota_index(seed: u32, partition: Partition, payer: i64) -> u16 {
     let factor = u64::from(seed).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let [.., low, high] = payer.cast_unsigned().wrapping_mul(factor).to_le_bytes();
-    (part as u16) << SHARE_BITS | u16::from_le_bytes([low, high]) >> (16 - SHARE_BITS)
+    (partition as u16) << QUOTA_BITS | u16::from_le_bytes([low, high]) >> (16 - QUOTA_BITS)
 }
 
-fn share_bytes(settings: TraceSettings) -> usize {
-    usize::try_from(settings.max_bytes).unwrap_or(usize::MAX) / SHARE_DIVISOR
+fn quota_bytes(settings: TraceSettings) -> usize {
+    usize::try_from(settings.max_bytes).unwrap_or(usize::MAX) / QUOTA_DIVISOR
 }

@@ -9,14 +9,14 @@ use protocol::Jid;
 use storage::{StorageError, TraceNote, TraceNoteKind, trace_hash};
 
 use super::{
-    buffers::{MINUTE, Part, is_share_of, part_of},
+    buffers::{MINUTE, Partition, is_quota_of, partition_of},
     step::conversation,
-    writer::IDLE,
+    writer::HEARTBEAT_INTERVAL,
 };
 use crate::TraceSearch;
 
 /// Upper bound on the time between a crashed node's last run note and its last recorded step.
-const FAILED_WITHIN: Duration = IDLE.saturating_add(Duration::from_secs(10));
+const CRASH_WINDOW: Duration = HEARTBEAT_INTERVAL.saturating_add(Duration::from_secs(10));
 /// Maximum number of gaps reported per cause. The last one is extended to cover the rest.
 const GAPS_MAX: usize = 10;
 
@@ -41,21 +41,21 @@ pub enum GapCause {
     /// A node stopped without writing its last steps.
     Crash,
     /// A node did not respond to this search's request to write its latest steps.
-    SilentNode,
+    UnresponsiveNode,
     /// Steps were dropped because the database could not keep up.
     Overflow,
     /// Steps for messages from strangers were dropped because the database could not keep up.
-    OverflowOfStrangers,
+    StrangersOverflow,
     /// Steps for messages from rooms were dropped because the database could not keep up.
-    OverflowOfRooms,
+    RoomsOverflow,
     /// One of the parties exhausted its hourly quota.
-    ShareUsed,
+    QuotaExhausted,
     /// Steps were evicted to stay within the storage limit.
     Evicted,
     /// Steps for messages from strangers were evicted to stay within the storage limit.
-    EvictedOfStrangers,
+    StrangersEvicted,
     /// Steps for messages from rooms were evicted to stay within the storage limit.
-    EvictedOfRooms,
+    RoomsEvicted,
 }
 
 impl TraceGap {
@@ -73,67 +73,64 @@ impl TraceSearch {
         (since, until): (Timestamp, Timestamp),
         runs: &[Option<i64>],
     ) -> Result<Vec<TraceGap>, StorageError> {
-        let notes = |kind| self.storage.traces().notes(kind, since - FAILED_WITHIN);
+        let notes = |kind| self.storage.traces().notes(kind, since - CRASH_WINDOW);
         let (all, ended) = (notes(TraceNoteKind::Run).await?, notes(TraceNoteKind::RunEnded).await?);
-        let mut gaps = gaps_of_runs(&all, &ended, runs, since, self.cluster_state.is_standalone());
+        let mut gaps = run_gaps(&all, &ended, runs, since, self.cluster_state.is_standalone());
         if runs.contains(&None) {
-            gaps.push(TraceGap::new(GapCause::SilentNode, since, until));
+            gaps.push(TraceGap::new(GapCause::UnresponsiveNode, since, until));
         }
 
         let gap = |cause, note: &TraceNote| TraceGap::new(cause, note.first_at, note.last_at);
         for (kind, causes) in [
             (
                 TraceNoteKind::Overflow,
-                [
-                    GapCause::Overflow,
-                    GapCause::OverflowOfStrangers,
-                    GapCause::OverflowOfRooms,
-                ],
+                [GapCause::Overflow, GapCause::StrangersOverflow, GapCause::RoomsOverflow],
             ),
             (
                 TraceNoteKind::Evicted,
-                [
-                    GapCause::Evicted,
-                    GapCause::EvictedOfStrangers,
-                    GapCause::EvictedOfRooms,
-                ],
+                [GapCause::Evicted, GapCause::StrangersEvicted, GapCause::RoomsEvicted],
             ),
         ] {
             let notes = notes(kind).await?;
-            gaps.extend(notes.iter().map(|note| gap(causes[part_of(note) as usize], note)));
+            gaps.extend(notes.iter().map(|note| gap(causes[partition_of(note) as usize], note)));
         }
 
         let payers = self.payers(parties);
-        let is_payer = |note: &&TraceNote| payers.iter().any(|(part, payer)| is_share_of(note, *part, *payer));
-        let used = notes(TraceNoteKind::ShareUsed).await?;
-        gaps.extend(used.iter().filter(is_payer).map(|note| gap(GapCause::ShareUsed, note)));
+        let is_payer = |note: &&TraceNote| payers.iter().any(|(part, payer)| is_quota_of(note, *part, *payer));
+        let used = notes(TraceNoteKind::QuotaExhausted).await?;
+        gaps.extend(
+            used.iter()
+                .filter(is_payer)
+                .map(|note| gap(GapCause::QuotaExhausted, note)),
+        );
 
         gaps.retain(|gap| gap.since <= until && gap.until >= since && gap.since <= gap.until);
-        let within = |gap: TraceGap| TraceGap::new(gap.cause, gap.since.max(since), gap.until.min(until));
-        Ok(merge(gaps.into_iter().map(within).collect()))
+        let clamp = |gap: TraceGap| TraceGap::new(gap.cause, gap.since.max(since), gap.until.min(until));
+        Ok(merge(gaps.into_iter().map(clamp).collect()))
     }
 
     /// Returns every payer that the steps between two JIDs may have been charged to.
-    fn payers(&self, parties: &[Jid; 2]) -> Vec<(Part, i64)> {
+    fn payers(&self, parties: &[Jid; 2]) -> Vec<(Partition, i64)> {
         let [one, other] = parties.each_ref().map(|party| trace_hash(party.bare_str()));
-        let known = [one, other, conversation(one, other)].map(|payer| (Part::Known, payer));
+        let known = [one, other, conversation(one, other)].map(|payer| (Partition::Known, payer));
         // A guest was charged to its host, which `origin` no longer reports once the guest has left.
         let origins = parties.iter().flat_map(|party| {
             let is_guest = party.local().is_some_and(protocol::sasl::anonymous::is_guest_name);
             [Some(self.trust_policy.origin(party)), is_guest.then(|| party.domain())]
         });
-        let of_origins = (origins.flatten().map(trace_hash)).flat_map(|it| [(Part::Strangers, it), (Part::Rooms, it)]);
-        let of_room = (Part::Rooms, conversation(one, other));
-        known.into_iter().chain(of_origins).chain([of_room]).collect()
+        let origin_payers =
+            (origins.flatten().map(trace_hash)).flat_map(|it| [(Partition::Strangers, it), (Partition::Rooms, it)]);
+        let room_payer = (Partition::Rooms, conversation(one, other));
+        known.into_iter().chain(origin_payers).chain([room_payer]).collect()
     }
 }
 
 /// Returns the gaps at the end of crashed runs, and the periods after `since` that no run covers. `all` must be sorted
 /// by start time.
-fn gaps_of_runs(
+fn run_gaps(
     all: &[TraceNote],
     ended: &[TraceNote],
-    present: &[Option<i64>],
+    current: &[Option<i64>],
     since: Timestamp,
     is_standalone: bool,
 ) -> Vec<TraceGap> {
@@ -142,7 +139,7 @@ fn gaps_of_runs(
         if run.first_at > covered {
             gaps.push(TraceGap::new(GapCause::NotRecorded, covered, run.first_at));
         }
-        let end = if present.contains(&Some(run.subject)) {
+        let end = if current.contains(&Some(run.subject)) {
             Timestamp::MAX
         } else if ended.iter().any(|end| end.subject == run.subject) {
             run.last_at
@@ -151,7 +148,7 @@ fn gaps_of_runs(
             let next = all
                 .get(index + 1)
                 .filter(|next| is_standalone && next.first_at >= run.last_at);
-            let end = (run.last_at + FAILED_WITHIN).min(next.map_or(Timestamp::MAX, |next| next.first_at));
+            let end = (run.last_at + CRASH_WINDOW).min(next.map_or(Timestamp::MAX, |next| next.first_at));
             gaps.push(TraceGap::new(GapCause::Crash, run.last_at, end));
             end
         };

@@ -25,13 +25,13 @@ use storage::{LogId, Storage, trace_hash};
 use crate::{
     Account, Accounts, Delivery, Directory, Flow, Hosts, Services, Session, TrustPolicy, message_rules::is_invitation,
 };
-use buffers::{Buffers, Part};
-pub(crate) use buffers::{SHARES, UNWRITTEN};
+use buffers::{Buffers, Partition};
+pub(crate) use buffers::{QUOTAS, UNWRITTEN};
 pub use gaps::{GapCause, TraceGap};
 pub(crate) use search::register_rpc;
 pub use search::{FoundMessage, FoundStep, FoundTraces, TraceQuery, TraceSearch};
 pub use step::Step;
-use step::{MessageName, Texts};
+use step::{MessageKey, StepDetails};
 use writer::Writer;
 
 /// Delivery trace settings.
@@ -56,10 +56,10 @@ pub struct Trace(Option<Key>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Key {
-    name: MessageName,
-    part: Part,
+    message: MessageKey,
+    partition: Partition,
     /// Index of the quota that the steps are charged to.
-    share: u16,
+    quota: u16,
     /// Whether the handle is for a copy delivered to the sender's own account.
     is_for_sender: bool,
 }
@@ -112,36 +112,38 @@ impl Tracer {
     }
 
     /// Records that this server rejected a message with `error`.
-    pub fn trace_refusal(&self, stanza: &Stanza, error: &StanzaError) {
+    pub fn trace_rejection(&self, stanza: &Stanza, error: &StanzaError) {
         let (trace, condition) = (self.trace_of(stanza), error.condition.as_str());
         match &error.text {
-        Some(text) if trace.is_recorded() => self.trace_step(trace, Step::Refused, &format!("{condition}: {text}")),
-        _ => self.trace_step(trace, Step::Refused, condition),
+            Some(text) if trace.is_recorded() => {
+                self.trace_step(trace, Step::Rejected, &format!("{condition}: {text}"));
+            }
+            _ => self.trace_step(trace, Step::Rejected, condition),
         }
     }
 
     /// Records that a message was rejected as malformed or too large. `stanza` may be missing its content.
     pub fn trace_malformed(&self, stanza: &Stanza, error: &StanzaError) {
         if matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Error) {
-            let trace = self.name_trace(stanza, None);
+            let trace = self.build_trace(stanza, None);
             self.trace_step(trace, Step::Malformed, stanza.id.as_deref().unwrap_or_default());
             // Omit the error text, which may quote the stanza.
-            self.trace_step(trace, Step::Refused, error.condition.as_str());
+            self.trace_step(trace, Step::Rejected, error.condition.as_str());
         }
     }
 
     /// Records a step for a message to a remote server or a component. Skips the copies that a room fans out to its
     /// occupants.
     pub fn trace_outgoing(&self, stanza: &Stanza, step: Step) {
-        if !self.is_for_all_occupants(stanza) {
+        if !self.is_local_fan_out(stanza) {
             self.trace(stanza, step);
         }
     }
 
     /// Returns the trace handle for a message.
     pub fn trace_of(&self, stanza: &Stanza) -> Trace {
-        match is_for_users(stanza) {
-            true => self.name_trace(stanza, None),
+        match is_traceable(stanza) {
+            true => self.build_trace(stanza, None),
             false => Trace::default(),
         }
     }
@@ -149,22 +151,26 @@ impl Tracer {
     /// Records a step. [`Step`] documents what `detail` contains, which must never be message content.
     fn trace_step(&self, trace: Trace, step: Step, detail: &str) {
         if let Some(key) = trace.0 {
-            self.record(key, step, Texts::of(None, detail));
+            self.record(key, step, StepDetails::new(None, detail));
         }
     }
 
     /// Records a step for one of an account's devices. `resource` is empty if it is unknown.
     pub fn trace_device(&self, trace: Trace, step: Step, resource: &str, detail: &str) {
-        let texts = Texts {
+        let details = StepDetails {
             resource,
-            ..Texts::of(None, detail)
+            ..StepDetails::new(None, detail)
         };
-        self.record_for_device(trace, step, texts);
+        self.record_for_device(trace, step, details);
     }
 
     /// Records a step for a session, including the name of its client software.
     pub fn trace_session(&self, session: &Session, stanza: &Stanza, step: Step) {
-        self.record_for_device(self.trace_at(session, stanza), step, Texts::of(Some(session), ""));
+        self.record_for_device(
+            self.trace_for_session(session, stanza),
+            step,
+            StepDetails::new(Some(session), ""),
+        );
     }
 
     /// Records that a stanza was written to a session's connection.
@@ -176,7 +182,7 @@ impl Tracer {
                 true => Step::SentAsCarbon,
                 false => Step::Sent,
             };
-            self.record_for_device(trace, step, Texts::of(Some(session), ""));
+            self.record_for_device(trace, step, StepDetails::new(Some(session), ""));
         }
     }
 
@@ -189,25 +195,25 @@ impl Tracer {
     pub fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
         let Some(key) = self.trace_of(message).0 else { return };
         // Also record the fan-out as a message from the room to itself, so that a search for any occupant finds it.
-        let mut of_room = key;
-        of_room.name.from = key.name.to;
+        let mut room_key = key;
+        room_key.message.from = key.message.to;
         if is_stored {
-            self.record(key, Step::StoredInRoom, Texts::default());
+            self.record(key, Step::StoredInRoom, StepDetails::default());
         }
-        for key in [key, of_room] {
-            self.record(key, Step::Distributed, Texts::of(None, &occupants.to_string()));
+        for key in [key, room_key] {
+            self.record(key, Step::Distributed, StepDetails::new(None, &occupants.to_string()));
         }
     }
 
     /// Records the first step for a stanza that enters the router.
     pub(crate) fn begin_trace(&self, flow: &mut Flow<'_>) {
         let stanza = &flow.stanza;
-        if self.is_for_all_occupants(stanza) {
+        if self.is_local_fan_out(stanza) {
             return;
         }
         let sender = flow.sender.map(AsRef::as_ref);
-        let trace = match is_for_users(stanza) {
-            true => self.name_trace(stanza, sender.map(|sender| sender.account.as_ref())),
+        let trace = match is_traceable(stanza) {
+            true => self.build_trace(stanza, sender.map(|sender| sender.account.as_ref())),
             false => Trace::default(),
         };
         flow.trace = Some(trace);
@@ -220,17 +226,17 @@ impl Tracer {
             None if self.services.is_local(from.domain()) => Step::FromService,
             None => Step::FromServer,
         };
-        let mut texts = Texts::of(sender, stanza.id.as_deref().unwrap_or_default());
+        let mut details = StepDetails::new(sender, stanza.id.as_deref().unwrap_or_default());
         if sender.is_none() {
-            texts.resource = stanza.to.as_ref().and_then(Jid::resource).unwrap_or_default();
+            details.resource = stanza.to.as_ref().and_then(Jid::resource).unwrap_or_default();
         }
-        self.record(key, step, texts);
+        self.record(key, step, details);
     }
 
     /// Reclassifies a presumed stranger now that the recipient's contacts are loaded.
     pub(crate) fn review_trace(&self, flow: &mut Flow<'_>) {
-        if matches!(flow.trace, Some(Trace(Some(key))) if key.part == Part::Strangers) {
-            flow.trace = Some(self.name_trace(&flow.stanza, None));
+        if matches!(flow.trace, Some(Trace(Some(key))) if key.partition == Partition::Strangers) {
+            flow.trace = Some(self.build_trace(&flow.stanza, None));
         }
     }
 
@@ -238,11 +244,15 @@ impl Tracer {
     /// text is omitted, because it may quote the message.
     pub(crate) fn trace_returned_error(&self, stanza: &Stanza) {
         if stanza.kind == Kind::Message(MessageType::Error)
-            && let Some(mut key) = self.name_trace(stanza, None).0
-            && let Some(error) = StanzaError::of(stanza)
+            && let Some(mut key) = self.build_trace(stanza, None).0
+            && let Some(error) = StanzaError::from_stanza(stanza)
         {
-            (key.name.from, key.name.to) = (key.name.to, key.name.from);
-            self.record(key, Step::ErrorReturned, Texts::of(None, error.condition.as_str()));
+            (key.message.from, key.message.to) = (key.message.to, key.message.from);
+            self.record(
+                key,
+                Step::ErrorReturned,
+                StepDetails::new(None, error.condition.as_str()),
+            );
         }
     }
 
@@ -256,7 +266,7 @@ impl Tracer {
         delivery.trace = trace;
         if !session.stats.is_connected() {
             let trace = self.trace_of_delivery(session, &delivery);
-            self.record_for_device(trace, Step::Waiting, Texts::of(Some(session), ""));
+            self.record_for_device(trace, Step::Waiting, StepDetails::new(Some(session), ""));
         }
         delivery
     }
@@ -264,18 +274,18 @@ impl Tracer {
     fn trace_of_delivery(&self, session: &Session, delivery: &Delivery) -> Trace {
         match delivery.trace {
             Some(trace) => trace,
-            None if delivery.log_id.is_none() && self.is_for_all_occupants(&delivery.stanza) => Trace::default(),
-            None => self.trace_at(session, &delivery.stanza),
+            None if delivery.log_id.is_none() && self.is_local_fan_out(&delivery.stanza) => Trace::default(),
+            None => self.trace_for_session(session, &delivery.stanza),
         }
     }
 
     /// Returns the trace for a stanza that is delivered to a session. A carbon uses the trace of the message that it
     /// wraps.
-    fn trace_at(&self, session: &Session, stanza: &Stanza) -> Trace {
+    fn trace_for_session(&self, session: &Session, stanza: &Stanza) -> Trace {
         let may_be_carbon = matches!(stanza.kind, Kind::Message(_))
             && stanza.from.as_ref() == Some(&session.account.jid)
-            && self.buffers.is_on();
-        match may_be_carbon.then(|| carbons::copied(stanza)).flatten() {
+            && self.buffers.is_enabled();
+        match may_be_carbon.then(|| carbons::unwrap_carbon(stanza)).flatten() {
             Some((_, message)) => self.trace_for(&session.account, &message),
             None => self.trace_for(&session.account, stanza),
         }
@@ -288,7 +298,7 @@ impl Tracer {
     }
 
     /// Returns whether this is a local room's fan-out copy for one occupant. Tracing each copy would be too expensive.
-    fn is_for_all_occupants(&self, stanza: &Stanza) -> bool {
+    fn is_local_fan_out(&self, stanza: &Stanza) -> bool {
         stanza.kind == Kind::Message(MessageType::Groupchat)
             && stanza
                 .from
@@ -297,36 +307,36 @@ impl Tracer {
     }
 
     /// Builds the trace handle for a message regardless of its content. `sender` is the sending account, if available.
-    fn name_trace(&self, stanza: &Stanza, sender: Option<&Account>) -> Trace {
-        if !self.buffers.is_on() || sender.is_some_and(|sender| sender.is_self_test) {
-        return Trace::default();
+    fn build_trace(&self, stanza: &Stanza, sender: Option<&Account>) -> Trace {
+        if !self.buffers.is_enabled() || sender.is_some_and(|sender| sender.is_self_test) {
+            return Trace::default();
         }
         let Some(from) = &stanza.from else {
             return Trace::default();
         };
 
         let to = stanza.to.as_ref().unwrap_or(from);
-        let name = MessageName::new(from, to, stanza.id.as_deref());
+        let message = MessageKey::new(from, to, stanza.id.as_deref());
         let is_known = sender.map_or_else(|| self.is_known(from, to), |sender| self.is_established(sender));
-        let (part, payer) = match is_known {
+        let (partition, payer) = match is_known {
             true if sender.is_none() && self.is_from_room(stanza.kind, from, to) => {
                 // Charge remote occupants by domain, because a remote server can invent any number of them.
                 let is_local = self.hosts.contains(to.domain());
                 let payer = if is_local {
-                    name.conversation()
+                    message.conversation()
                 } else {
                     trace_hash(self.trust_policy.origin(to))
                 };
-                (Part::Rooms, payer)
+                (Partition::Rooms, payer)
             }
-            true => (Part::Known, name.from),
-            false => (Part::Strangers, trace_hash(self.trust_policy.origin(from))),
+            true => (Partition::Known, message.from),
+            false => (Partition::Strangers, trace_hash(self.trust_policy.origin(from))),
         };
-        let share = self.buffers.share_of(part, payer);
+        let quota = self.buffers.quota_for(partition, payer);
         Trace(Some(Key {
-            name,
-            part,
-            share,
+            message,
+            partition,
+            quota,
             is_for_sender: false,
         }))
     }
@@ -350,25 +360,32 @@ impl Tracer {
 
     /// Returns whether an account is neither new nor a guest, both of which an attacker can create in bulk.
     fn is_established(&self, account: &Account) -> bool {
-        !account.is_anonymous && self.accounts.young_limits(account).is_none()
+        !account.is_anonymous && self.accounts.new_account_limits(account).is_none()
     }
 
     /// Records a step that the recipient can trigger repeatedly. It is charged to the conversation, so that a recipient
     /// cannot exhaust a contact's quota.
-    fn record_for_device(&self, trace: Trace, step: Step, texts: Texts<'_>) {
+    fn record_for_device(&self, trace: Trace, step: Step, details: StepDetails<'_>) {
         let buffers = &self.buffers;
-        let Some(mut key) = trace.0.filter(|key| buffers.has_room(key.share)) else {
+        let Some(mut key) = trace.0.filter(|key| buffers.has_quota_left(key.quota)) else {
             return;
         };
-        if key.part == Part::Known {
-            key.share = buffers.share_of(key.part, key.name.conversation());
+        if key.partition == Partition::Known {
+            key.quota = buffers.quota_for(key.partition, key.message.conversation());
         }
-        let is_of_sender = key.is_for_sender;
-        self.record(key, step, Texts { is_of_sender, ..texts });
+        let is_for_sender = key.is_for_sender;
+        self.record(
+            key,
+            step,
+            StepDetails {
+                is_for_sender,
+                ..details
+            },
+        );
     }
 
-    fn record(&self, key: Key, step: Step, texts: Texts<'_>) {
-        self.buffers.add(key, self.storage.now(), step, texts);
+    fn record(&self, key: Key, step: Step, details: StepDetails<'_>) {
+        self.buffers.add(key, self.storage.now(), step, details);
     }
 
     /// Records that a session fetched a message from the archive, unless the rest of its trace has already expired.
@@ -380,7 +397,7 @@ impl Tracer {
 }
 
 /// Returns whether a stanza is a message with user-visible content, unlike chat states, receipts and notifications.
-fn is_for_users(stanza: &Stanza) -> bool {
+fn is_traceable(stanza: &Stanza) -> bool {
     let is_content = |child: &Child| {
         child.is("body", ns::CLIENT)
             || match child.name() {

@@ -14,7 +14,7 @@ use storage::{LogId, Storage, StorageError, trace_hash};
 use super::{
     GapCause, Step, TraceGap,
     buffers::{MIXED_BUCKET, bucket_of},
-    step::{self, Encoded, MessageName, conversation},
+    step::{self, EncodedStep, MessageKey, conversation},
 };
 use crate::{ClusterState, Core, Forwarder, Router, Tracer, TrustPolicy};
 
@@ -76,7 +76,7 @@ pub struct FoundStep {
     /// The kind of step.
     pub step: Step,
     /// Whether the step concerns a copy for the sender's own account.
-    pub is_of_sender: bool,
+    pub is_for_sender: bool,
     /// The device's resource.
     pub resource: String,
     /// The device's client software.
@@ -95,7 +95,7 @@ base::rpc::requests! {
 }
 
 /// Steps grouped by sender index and `id` hash.
-type StepsByName = HashMap<(usize, [u8; 4]), Vec<FoundStep>>;
+type StepsByMessage = HashMap<(usize, [u8; 4]), Vec<FoundStep>>;
 
 /// Searches the delivery traces of all nodes.
 pub struct TraceSearch {
@@ -127,16 +127,19 @@ impl TraceSearch {
             return Ok(FoundTraces::default());
         }
 
-        let answers = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
-        let mut runs: Vec<_> = answers.into_iter().map(Option::flatten).collect();
+        let responses = self.forwarder.call_others(&WriteSteps, REQUEST_TIMEOUT).await;
+        let mut runs: Vec<_> = responses.into_iter().map(Option::flatten).collect();
         runs.push(self.tracer.write_steps(false).await?);
 
         let now = self.storage.now();
         let since = query.since.max(self.tracer.trace_horizon().min(now));
-        let (steps, is_cut) = self.read_steps(query, since).await?;
-        let mut messages: Vec<_> = steps.into_iter().flat_map(|((sender, _), steps)| split(sender, steps)).collect();
+        let (steps, is_truncated) = self.read_steps(query, since).await?;
+        let mut messages: Vec<_> = steps
+            .into_iter()
+            .flat_map(|((sender, _), steps)| split_into_messages(sender, steps))
+            .collect();
         messages.retain(|message| message.steps[0].at <= query.until);
-        let has_more = keep_nearest(&mut messages, query.near) || is_cut;
+        let has_more = keep_nearest(&mut messages, query.near) || is_truncated;
 
         let until = if messages.is_empty() { query.until.min(now) } else { now };
         let mut gaps = Vec::new();
@@ -155,7 +158,7 @@ impl TraceSearch {
     }
 
     /// Reads the matching steps from `since` onward. Also returns whether the result was truncated.
-    async fn read_steps(&self, query: &TraceQuery, since: Timestamp) -> Result<(StepsByName, bool), StorageError> {
+    async fn read_steps(&self, query: &TraceQuery, since: Timestamp) -> Result<(StepsByMessage, bool), StorageError> {
         let [one, other] = query.parties.each_ref().map(|party| trace_hash(party.bare_str()));
         let mut directions = vec![(one, other, 0), (other, one, 1)];
         // A room records its fan-out as a message to itself.
@@ -166,10 +169,10 @@ impl TraceSearch {
                     .then_some((party, party, room)),
             );
         }
-        let sender_of = |name: MessageName| {
+        let sender_of = |message: MessageKey| {
             let found = directions
                 .iter()
-                .find(|(from, to, _)| (*from, *to) == (name.from, name.to));
+                .find(|(from, to, _)| (*from, *to) == (message.from, message.to));
             found.map(|(_, _, sender)| *sender)
         };
 
@@ -177,7 +180,7 @@ impl TraceSearch {
             .iter()
             .map(|(from, to, _)| bucket_of(conversation(*from, *to)));
         let buckets: BTreeSet<i64> = buckets.map(i64::from).chain([MIXED_BUCKET]).collect();
-        let (erased, mut found, mut is_cut) = (self.tracer.erased().await?, StepsByName::new(), false);
+        let (erased, mut found, mut is_truncated) = (self.tracer.erased().await?, StepsByMessage::new(), false);
         for bucket in buckets {
             let first = self.storage.clock().first_id_at(since);
             let mut after = LogId::from_raw(first.raw() - 1);
@@ -187,27 +190,27 @@ impl TraceSearch {
                 let Some(last) = blocks.last() else { break };
                 after = last.id;
                 let steps = blocks.iter().flat_map(|block| step::decode(&block.steps));
-                let steps = steps.filter_map(|step| Some((sender_of(step.name)?, step)));
+                let steps = steps.filter_map(|step| Some((sender_of(step.message)?, step)));
                 let steps = steps.filter(|(_, step)| step.at >= since && !erased.contains(step));
                 for (sender, step) in steps.take(READ_STEPS_MAX - count) {
-                    let of_message = found.entry((sender, step.name.id)).or_default();
-                    of_message.extend(FoundStep::of(&step));
+                    let message_steps = found.entry((sender, step.message.id)).or_default();
+                    message_steps.extend(FoundStep::from_encoded(&step));
                     count += 1;
                 }
             }
-            is_cut |= count == READ_STEPS_MAX;
+            is_truncated |= count == READ_STEPS_MAX;
         }
-        Ok((found, is_cut))
+        Ok((found, is_truncated))
     }
 }
 
 impl FoundStep {
-    fn of(encoded: &Encoded<'_>) -> Option<Self> {
+    fn from_encoded(encoded: &EncodedStep<'_>) -> Option<Self> {
         let [resource, software, detail] = encoded.texts.map(printable);
         Some(Self {
             at: encoded.at,
             step: encoded.step?,
-            is_of_sender: encoded.is_of_sender,
+            is_for_sender: encoded.is_for_sender,
             resource,
             software,
             detail,
@@ -222,7 +225,7 @@ fn printable(text: &[u8]) -> String {
 }
 
 /// Splits the steps that share a message key into messages. There are several if the sender reuses or omits the `id`.
-fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
+fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
     // On their own, these steps belong to an earlier message or to a chat state.
     if (steps.iter()).all(|step| matches!(step.step, Step::ErrorReturned | Step::Fetched)) {
         return Vec::new();
@@ -243,8 +246,8 @@ fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
     let message = |mut first: Option<FoundStep>| FoundMessage {
         sender,
         id: match &mut first {
-        Some(step) if has_first && !step.detail.is_empty() => Some(std::mem::take(&mut step.detail)),
-        _ => None,
+            Some(step) if has_first && !step.detail.is_empty() => Some(std::mem::take(&mut step.detail)),
+            _ => None,
         },
         is_ambiguous,
         steps: first.map(without_addressed_device).into_iter().collect(),
@@ -257,7 +260,7 @@ fn split(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
     // Assign each remaining step to the earliest message that is waiting for it, or else to the latest message.
     for step in others {
         let latest = starts.partition_point(|start| *start <= step.at).saturating_sub(1);
-        let waiting = (latest.saturating_sub(MESSAGES_MAX)..latest).find(|index| is_next(&messages[*index], &step));
+        let waiting = (latest.saturating_sub(MESSAGES_MAX)..latest).find(|index| awaits_step(&messages[*index], &step));
         messages[waiting.unwrap_or(latest)].steps.push(step);
     }
     messages
@@ -273,8 +276,8 @@ fn without_addressed_device(mut first: FoundStep) -> FoundStep {
 }
 
 /// Returns whether `message` is waiting for the step `next`. Relies on devices and servers receiving messages in order.
-fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
-    let awaited = match next.step {
+fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
+    let predecessors = match next.step {
         Step::Sent | Step::SentAsCarbon => &[
             Step::StoredOffline,
             Step::Waiting,
@@ -289,7 +292,7 @@ fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
         _ => return false,
     };
 
-    let is_push = |step: Step| (Step::Pushed as u8..Step::Refused as u8).contains(&(step as u8));
+    let is_push = |step: Step| (Step::Pushed as u8..Step::Rejected as u8).contains(&(step as u8));
     let mut steps = message
         .steps
         .iter()
@@ -302,7 +305,7 @@ fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
         Step::Sent | Step::SentAsCarbon => steps.next(),
         _ => steps.find(is_same_device),
     };
-    last.is_some_and(|last| awaited.contains(&last.step))
+    last.is_some_and(|last| predecessors.contains(&last.step))
 }
 
 /// Truncates the result to the messages closest to `near`, sorted oldest first. Returns whether any messages or steps

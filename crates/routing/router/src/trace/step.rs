@@ -12,9 +12,9 @@ const SOFTWARE_BYTES_MAX: usize = 32;
 const ID_BYTES_MAX: usize = 40;
 const DETAIL_BYTES_MAX: usize = 160;
 /// Size of a step's fixed header: the message key, timestamp, kind and three string lengths.
-const HEAD_BYTES: usize = 32;
+const HEADER_BYTES: usize = 32;
 /// Flag in the kind byte that marks the device as the sender's. Step numbers must stay below it.
-const OF_SENDER: u8 = 128;
+const SENDER_FLAG: u8 = 128;
 
 macro_rules! steps {
     ($($(#[$doc:meta])+ $step:ident = $number:literal $name:literal,)+) => {
@@ -98,7 +98,7 @@ steps! {
     /// Added to a room's history or archive.
     StoredInRoom = 41 "stored-in-room",
     /// Relayed by a room to individual recipients, from one of the room's own JIDs.
-    PassedOnByRoom = 42 "passed-on-by-room",
+    RelayedByRoom = 42 "passed-on-by-room",
     /// A push notification was triggered. The detail is the push service.
     Pushed = 50 "pushed",
     /// The push service accepted the notification. The detail is the service.
@@ -112,7 +112,7 @@ steps! {
     /// No push notification was sent, because a notification limit was reached.
     NoPushAtLimit = 55 "no-push-at-limit",
     /// Rejected by this server. The detail is the error.
-    Refused = 60 "refused",
+    Rejected = 60 "refused",
     /// Bounced by a client, component or remote server. The detail is the error condition.
     ErrorReturned = 61 "error-returned",
     /// The sender or recipient is on the server-wide blocklist.
@@ -134,8 +134,8 @@ steps! {
 impl Step {
     /// Returns whether the step reports that, or why, the message was rejected or dropped.
     #[must_use]
-    pub fn is_refusal(self) -> bool {
-        self as u8 >= Self::Refused as u8
+    pub fn is_rejection(self) -> bool {
+        self as u8 >= Self::Rejected as u8
     }
 
     /// Returns whether this step starts a trace.
@@ -150,13 +150,13 @@ impl Step {
 
 /// Identifies a message by hashes of its bare JIDs and its `id`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct MessageName {
+pub(super) struct MessageKey {
     pub(super) from: i64,
     pub(super) to: i64,
     pub(super) id: [u8; 4],
 }
 
-impl MessageName {
+impl MessageKey {
     pub(super) fn new(from: &Jid, to: &Jid, id: Option<&str>) -> Self {
         let [a, b, c, d, ..] = id.map_or(0, trace_hash).to_le_bytes();
         Self {
@@ -172,25 +172,25 @@ impl MessageName {
     }
 }
 
-/// See [`MessageName::conversation`].
+/// See [`MessageKey::conversation`].
 pub(super) fn conversation(one: i64, other: i64) -> i64 {
     one.wrapping_add(other)
 }
 
 /// The device and detail recorded with a step. Any of the strings may be empty.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Texts<'a> {
+pub(super) struct StepDetails<'a> {
     /// Whether the device belongs to the sender rather than the recipient.
-    pub(super) is_of_sender: bool,
+    pub(super) is_for_sender: bool,
     pub(super) resource: &'a str,
     pub(super) software: &'a str,
     pub(super) detail: &'a str,
 }
 
-impl<'a> Texts<'a> {
-    pub(super) fn of(session: Option<&'a Session>, detail: &'a str) -> Self {
+impl<'a> StepDetails<'a> {
+    pub(super) fn new(session: Option<&'a Session>, detail: &'a str) -> Self {
         Self {
-            is_of_sender: false,
+            is_for_sender: false,
             resource: session.map_or("", Session::resource),
             software: session.and_then(|it| it.client.software.as_deref()).unwrap_or_default(),
             detail,
@@ -199,12 +199,12 @@ impl<'a> Texts<'a> {
 }
 
 /// A borrowed view of one encoded step in a block.
-pub(super) struct Encoded<'a> {
-    pub(super) name: MessageName,
+pub(super) struct EncodedStep<'a> {
+    pub(super) message: MessageKey,
     pub(super) at: Timestamp,
     /// `None` for a step added in a later release.
     pub(super) step: Option<Step>,
-    pub(super) is_of_sender: bool,
+    pub(super) is_for_sender: bool,
     /// The resource, software and detail. Truncation may have split a UTF-8 sequence.
     pub(super) texts: [&'a [u8]; 3],
     /// The step's complete encoding.
@@ -212,38 +212,45 @@ pub(super) struct Encoded<'a> {
 }
 
 /// Appends a step to a block, truncating long strings. Returns the encoded size.
-pub(super) fn encode(block: &mut Vec<u8>, name: MessageName, at: Timestamp, step: Step, texts: Texts<'_>) -> usize {
-    let kind = step as u8 | if texts.is_of_sender { OF_SENDER } else { 0 };
+pub(super) fn encode(
+    block: &mut Vec<u8>,
+    message: MessageKey,
+    at: Timestamp,
+    step: Step,
+    details: StepDetails<'_>,
+) -> usize {
+    let kind = step as u8 | if details.is_for_sender { SENDER_FLAG } else { 0 };
     let detail_max = if step.is_first() {
         ID_BYTES_MAX
     } else {
         DETAIL_BYTES_MAX
     };
-    let texts = [
-        (texts.resource, RESOURCE_BYTES_MAX),
-        (texts.software, SOFTWARE_BYTES_MAX),
-        (texts.detail, detail_max),
+    let details = [
+        (details.resource, RESOURCE_BYTES_MAX),
+        (details.software, SOFTWARE_BYTES_MAX),
+        (details.detail, detail_max),
     ];
-    let texts = texts.map(|(text, max)| &text.as_bytes()[..text.len().min(max)]);
+    let details = details.map(|(text, max)| &text.as_bytes()[..text.len().min(max)]);
 
-    let mut head = [0; HEAD_BYTES];
-    head[..8].copy_from_slice(&name.from.to_le_bytes());
-    head[8..16].copy_from_slice(&name.to.to_le_bytes());
-    head[16..24].copy_from_slice(&at.as_microsecond().to_le_bytes());
-    head[24..28].copy_from_slice(&name.id);
-    head[28] = kind;
-    head[29..].copy_from_slice(&texts.map(|text| u8::try_from(text.len()).expect("the length limits fit in a byte")));
+    let mut header = [0; HEADER_BYTES];
+    header[..8].copy_from_slice(&message.from.to_le_bytes());
+    header[8..16].copy_from_slice(&message.to.to_le_bytes());
+    header[16..24].copy_from_slice(&at.as_microsecond().to_le_bytes());
+    header[24..28].copy_from_slice(&message.id);
+    header[28] = kind;
+    header[29..]
+        .copy_from_slice(&details.map(|text| u8::try_from(text.len()).expect("the length limits fit in a byte")));
 
     let before = block.len();
-    block.extend_from_slice(&head);
-    for text in texts {
+    block.extend_from_slice(&header);
+    for text in details {
         block.extend_from_slice(text);
     }
     block.len() - before
 }
 
 /// Iterates over the steps in a block.
-pub(super) fn decode(mut block: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
+pub(super) fn decode(mut block: &[u8]) -> impl Iterator<Item = EncodedStep<'_>> {
     std::iter::from_fn(move || {
         let (from, rest) = block.split_first_chunk()?;
         let (to, rest) = rest.split_first_chunk()?;
@@ -256,15 +263,15 @@ pub(super) fn decode(mut block: &[u8]) -> impl Iterator<Item = Encoded<'_>> {
         }
         let bytes = &block[..block.len() - rest.len()];
         block = rest;
-        Some(Encoded {
-            name: MessageName {
+        Some(EncodedStep {
+            message: MessageKey {
                 from: i64::from_le_bytes(*from),
                 to: i64::from_le_bytes(*to),
                 id: *id,
             },
             at: storage::time(i64::from_le_bytes(*at)),
-            step: Step::from_number(step & !OF_SENDER),
-            is_of_sender: step & OF_SENDER != 0,
+            step: Step::from_number(step & !SENDER_FLAG),
+            is_for_sender: step & SENDER_FLAG != 0,
             texts,
             bytes,
         })

@@ -10,17 +10,17 @@ use tokio::time::timeout;
 
 use super::{
     TraceSettings,
-    buffers::{HOUR, MIXED_BUCKET, Part},
-    step::{self, Encoded},
+    buffers::{HOUR, MIXED_BUCKET, Partition},
+    step::{self, EncodedStep},
 };
 use crate::Tracer;
 
 /// Maximum interval between writes. A crash loses the steps recorded since the last write.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which an idle node records that it is still running.
-pub(super) const IDLE: Duration = Duration::from_secs(60);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// Time allowed for all nodes to write a deleted account's final steps.
-const SETTLED: Duration = Duration::from_secs(5 * 60);
+const ERASURE_GRACE: Duration = Duration::from_secs(5 * 60);
 
 /// The state of this node's trace writer.
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(super) struct Erased(HashMap<i64, Timestamp>);
 
 impl Tracer {
     /// Replaces the trace settings, effective from the next stanza.
-    pub fn set_trace(&self, settings: TraceSettings) {
+    pub fn set_settings(&self, settings: TraceSettings) {
         self.buffers.set_settings(settings, self.storage.now());
     }
 
@@ -68,24 +68,26 @@ impl Tracer {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn trim_traces(&self) -> Result<(), StorageError> {
-        use TraceNoteKind::{Evicted, Overflow, Run, RunEnded, ShareUsed};
+        use TraceNoteKind::{Evicted, Overflow, QuotaExhausted, Run, RunEnded};
         let (traces, settings) = (self.storage.traces(), self.buffers.settings());
         let now = self.storage.now();
         let before = match settings.keep_days {
             0 => Cutoff::EVERYTHING,
             days => self.storage.cutoff_days(days),
         };
-        for part in Part::ALL {
-            traces.trim(part as i64, before, part.bytes_max(settings)).await?;
+        for partition in Partition::ALL {
+            traces
+                .trim(partition as i64, before, partition.bytes_max(settings))
+                .await?;
         }
-        for kind in [Run, RunEnded, Overflow, ShareUsed, Evicted] {
+        for kind in [Run, RunEnded, Overflow, QuotaExhausted, Evicted] {
             traces.delete_notes(kind, before).await?;
         }
 
         // Erasure scans every block, so run it at most once an hour.
         let erased = self.erased().await?;
         if erased.0.values().any(|at| *at < now - HOUR) {
-            let settled = self.storage.clock().cutoff(SETTLED);
+            let settled = self.storage.clock().cutoff(ERASURE_GRACE);
             self.remove_steps(&erased).await?;
             traces.delete_notes(TraceNoteKind::Erased, settled).await?;
         }
@@ -103,37 +105,37 @@ impl Tracer {
     /// Writes all buffered steps. Returns the current run ID if tracing is enabled.
     pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
         let (buffers, storage) = (&self.buffers, &self.storage);
-        buffers.note_time(storage.now());
+        buffers.advance_to(storage.now());
         let mut writer = self.writer.lock().await;
-        self.write_taken(&mut writer).await?;
+        self.write_pending(&mut writer).await?;
 
-        let (taken, is_on, now) = (buffers.take(), buffers.is_on(), storage.now());
-        if is_on {
-            let block = |(part, bucket, steps): (Part, _, _)| TraceBlock {
+        let (drained, is_enabled, now) = (buffers.take(), buffers.is_enabled(), storage.now());
+        if is_enabled {
+            let block = |(part, bucket, steps): (Partition, _, _)| TraceBlock {
                 id: storage.log().next_id(),
                 part: part as i64,
                 bucket,
                 steps,
             };
-            writer.blocks = taken.blocks.into_iter().map(block).collect();
-            writer.notes = taken.notes;
+            writer.blocks = drained.blocks.into_iter().map(block).collect();
+            writer.notes = drained.notes;
         }
 
         // Tracing may have been disabled and re-enabled since the last write.
-        if let Some(run) = writer.run.filter(|run| run.first_at != buffers.on_since()) {
+        if let Some(run) = writer.run.filter(|run| run.first_at != buffers.enabled_since()) {
             writer.end_run(run.last_at);
         }
-        if is_on {
-            writer.continue_run(buffers.on_since(), now);
+        if is_enabled {
+            writer.continue_run(buffers.enabled_since(), now);
         }
-        if is_last || !is_on {
+        if is_last || !is_enabled {
             writer.end_run(now);
         }
-        self.write_taken(&mut writer).await?;
+        self.write_pending(&mut writer).await?;
         Ok(writer.run.map(|run| run.subject))
     }
 
-    async fn write_taken(&self, writer: &mut Writer) -> Result<(), StorageError> {
+    async fn write_pending(&self, writer: &mut Writer) -> Result<(), StorageError> {
         if !writer.blocks.is_empty() || !writer.notes.is_empty() {
             self.storage.traces().add(&writer.blocks, &writer.notes).await?;
             (writer.blocks, writer.notes) = Default::default();
@@ -176,7 +178,7 @@ impl Writer {
     /// Extends the current run, or starts one. Does nothing if there is nothing else to write and no heartbeat is due.
     fn continue_run(&mut self, since: Timestamp, now: Timestamp) {
         let is_idle = self.blocks.is_empty() && self.notes.is_empty();
-        if is_idle && self.run.is_some_and(|run| now < run.last_at + IDLE) {
+        if is_idle && self.run.is_some_and(|run| now < run.last_at + HEARTBEAT_INTERVAL) {
             return;
         }
         let run = self.run.get_or_insert_with(|| TraceNote {
@@ -199,8 +201,8 @@ impl Writer {
 
 impl Erased {
     /// Returns whether a step belongs to a deleted account.
-    pub(super) fn contains(&self, step: &Encoded<'_>) -> bool {
+    pub(super) fn contains(&self, step: &EncodedStep<'_>) -> bool {
         let is_erased = |party| self.0.get(&party).is_some_and(|at| step.at <= *at);
-        is_erased(step.name.from) || is_erased(step.name.to)
+        is_erased(step.message.from) || is_erased(step.message.to)
     }
 }

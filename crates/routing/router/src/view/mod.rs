@@ -50,7 +50,7 @@ pub enum ContentBarrier {
     /// `s2s.stranger_messages`, and the per-sender spam statistics.
     StrangerRate,
     /// The quota on new recipients for new accounts and guests. Receipts have a separate quota.
-    YoungQuota,
+    NewAccountQuota,
     /// Holding or rejecting messages from strangers. Less significant content is dropped.
     StrangerPolicy,
     /// The compliance archive.
@@ -123,7 +123,7 @@ impl<'a> StanzaView<'a> {
         let threshold = match barrier {
             ContentBarrier::Policy => Content::Visible,
             ContentBarrier::StrangerRate => Content::Data,
-            ContentBarrier::YoungQuota | ContentBarrier::Compliance => Content::Metadata,
+            ContentBarrier::NewAccountQuota | ContentBarrier::Compliance => Content::Metadata,
             ContentBarrier::StrangerPolicy => Content::Receipt,
         };
         self.content() >= threshold

@@ -31,10 +31,10 @@ pub fn replace_body(message: &mut Stanza, body: &str) {
 /// Barriers deliver this instead of rejecting an error, which may be a real bounce that its recipient is waiting for.
 #[must_use]
 pub fn without_error_content(stanza: &Stanza) -> Option<Stanza> {
-    let error = StanzaError::of(stanza)?;
+    let error = StanzaError::from_stanza(stanza)?;
     let mut reduced = stanza.clone();
     reduced.children.clear();
-    Some(reduced.child(&StanzaError::new(error.condition).of_type(error.kind).to_element()))
+    Some(reduced.child(&StanzaError::new(error.condition).with_type(error.kind).to_element()))
 }
 
 fn rewrite(element: &mut Element, change: &mut impl FnMut(&str) -> Option<String>) {

@@ -14,7 +14,7 @@ use hickory_resolver::{
 use transport::is_public;
 
 use crate::{Settings, failure::Failure};
-use targets::{SrvRecord, Target, in_order};
+use targets::{SrvRecord, Target, order_targets};
 
 /// Fallback port for domains without SRV records (RFC 6120 §3.2.2).
 const DEFAULT_PORT: u16 = 5269;
@@ -36,28 +36,28 @@ pub(crate) struct Resolver(Result<TokioResolver, String>);
 
 impl Resolver {
     /// Creates a resolver from the system configuration. If no name servers are configured, every lookup fails.
-    pub(crate) fn of_system() -> Self {
+    pub(crate) fn from_system() -> Self {
         let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build);
         Self(resolver.map_err(|error| error.to_string()))
     }
 
     /// Returns the socket addresses for `domain` in order of preference.
-    pub(crate) async fn find(&self, domain: &str, settings: &Settings) -> Result<Vec<Address>, Failure> {
+    pub(crate) async fn resolve(&self, domain: &str, settings: &Settings) -> Result<Vec<Address>, Failure> {
         let routes = settings.routes.iter().filter(|route| route.is_for(domain));
         let routes: Vec<Target> = routes.map(|route| Target::starttls(&route.host, route.port)).collect();
-        let is_fixed = !routes.is_empty();
-        let targets = match is_fixed {
+        let is_static = !routes.is_empty();
+        let targets = match is_static {
             true => routes,
             false => self.targets(domain).await?,
         };
 
-        let hosts = targets.iter().take(if is_fixed { usize::MAX } else { ADDRESSES_MAX });
+        let hosts = targets.iter().take(if is_static { usize::MAX } else { ADDRESSES_MAX });
         let found = join_all(hosts.map(|target| self.addresses(target))).await;
         if found.iter().all(Vec::is_empty) {
             return Err(Failure::not_found("no IP address found in DNS"));
         }
 
-        let addresses = match is_fixed {
+        let addresses = match is_static {
             true => found.concat(),
             false => choose(&found, settings),
         };
@@ -92,9 +92,11 @@ impl Resolver {
         let records: Vec<SrvRecord> = records.into_iter().flatten().flatten().collect();
         if records.is_empty() {
             // RFC 2782: a target of "." means that the service is not available.
-            return Err(Failure::not_found("the domain's SRV records declare that it has no XMPP server"));
+            return Err(Failure::not_found(
+                "the domain's SRV records declare that it has no XMPP server",
+            ));
         }
-        Ok(in_order(records, random))
+        Ok(order_targets(records, random))
     }
 
     /// Looks up the SRV records for a service. Returns `None` if there are none.
@@ -157,8 +159,8 @@ fn choose(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
     let mut ranked = Vec::new();
     for host in hosts {
         for is_ipv4 in [false, true] {
-            let of_version = host.iter().filter(|address| address.socket.is_ipv4() == is_ipv4);
-            let first = of_version
+            let same_family = host.iter().filter(|address| address.socket.is_ipv4() == is_ipv4);
+            let first = same_family
                 .take(ADDRESSES_MAX)
                 .filter(|address| is_allowed(address.socket.ip()));
             for (rank, address) in first.enumerate() {
@@ -184,20 +186,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn private_addresses_are_reached_only_if_their_network_is_listed() {
+    async fn private_addresses_require_listed_network() {
         let resolver = Resolver(Err("no name server".to_owned()));
-        let failure = resolver.find("10.0.0.7", &Settings::default()).await.unwrap_err();
+        let failure = resolver.resolve("10.0.0.7", &Settings::default()).await.unwrap_err();
         assert!(failure.to_string().contains("s2s.private_networks"), "{failure}");
         let settings = Settings {
             private_networks: vec!["10.0.0.0/24".parse().unwrap()],
             ..Settings::default()
         };
-        assert!(resolver.find("10.0.0.7", &settings).await.is_ok());
-        assert!(resolver.find("10.0.1.7", &settings).await.is_err());
+        assert!(resolver.resolve("10.0.0.7", &settings).await.is_ok());
+        assert!(resolver.resolve("10.0.1.7", &settings).await.is_err());
     }
 
     #[test]
-    fn one_domain_causes_few_connections_and_each_of_its_hosts_gets_a_chance() {
+    fn address_selection_is_capped_and_covers_every_target() {
         let address = |ip: String| Address {
             socket: SocketAddr::new(ip.parse().unwrap(), DEFAULT_PORT),
             is_direct_tls: false,
@@ -215,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_route_replaces_dns() {
+    async fn static_route_overrides_dns() {
         let settings = Settings {
             routes: vec![
                 "example.org=127.0.0.1:1".parse().unwrap(),
@@ -225,10 +227,10 @@ mod tests {
             ..Settings::default()
         };
         let resolver = Resolver(Err("no name server".to_owned()));
-        let found = resolver.find("example.org", &settings).await.unwrap();
+        let found = resolver.resolve("example.org", &settings).await.unwrap();
         let sockets: Vec<String> = found.iter().map(|address| address.socket.to_string()).collect();
         assert_eq!(sockets, ["127.0.0.1:1", "[::1]:3"]);
-        let failure = resolver.find("conference.example.org", &settings).await.unwrap_err();
+        let failure = resolver.resolve("conference.example.org", &settings).await.unwrap_err();
         assert!(failure.to_string().contains("no name server"), "{failure}");
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct SrvRecord {
 ///
 /// Direct TLS and STARTTLS records are treated as a single list (XEP-0368 §2.2). `random(n)` must return a number in
 /// `0..=n`.
-pub(super) fn in_order(mut records: Vec<SrvRecord>, mut random: impl FnMut(u32) -> u32) -> Vec<Target> {
+pub(super) fn order_targets(mut records: Vec<SrvRecord>, mut random: impl FnMut(u32) -> u32) -> Vec<Target> {
     // Put zero-weight records first, so that they keep a small chance of being selected.
     records.sort_by_key(|record| (record.priority, record.weight > 0));
     let mut targets = Vec::new();
@@ -68,16 +68,16 @@ mod tests {
             record("heavy", 10, 90),
             record("spare", 10, 0),
         ];
-        let order = in_order(records, |total| total * percent / 100);
+        let order = order_targets(records, |total| total * percent / 100);
         let hosts: Vec<&str> = order.iter().map(|target| target.host.as_str()).collect();
         assert_eq!(hosts, expected, "{percent} %");
     }
 
     #[test]
-    fn priority_comes_first_and_weight_decides_among_equals() {
+    fn orders_by_priority_then_weight() {
         check(0, &["spare", "light", "heavy", "backup"]);
         check(10, &["light", "heavy", "spare", "backup"]);
         check(100, &["heavy", "light", "spare", "backup"]);
-        assert!(in_order(Vec::new(), |_| 0).is_empty());
+        assert!(order_targets(Vec::new(), |_| 0).is_empty());
     }
 }

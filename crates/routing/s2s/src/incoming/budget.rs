@@ -21,8 +21,8 @@ const STREAMS_MAX: usize = 20_000;
 const DOMAIN_STREAMS_MAX: usize = 200;
 /// Maximum number of unauthenticated streams, per network and per IP address. There is no global limit, because a few
 /// networks could exhaust it and lock out everyone else.
-const NETWORK_UNPROVED_MAX: usize = 400;
-const ADDRESS_UNPROVED_MAX: usize = 100;
+const NETWORK_UNAUTHENTICATED_MAX: usize = 400;
+const ADDRESS_UNAUTHENTICATED_MAX: usize = 100;
 
 pub(crate) const STREAMS: Limit = Limit {
     name: "s2s_streams",
@@ -32,33 +32,33 @@ pub(crate) const STREAMS: Limit = Limit {
         ("server", Bound::Fixed(STREAMS_MAX)),
         ("remote domain", Bound::Fixed(DOMAIN_STREAMS_MAX)),
     ],
-    excess: "The domain's authentication is rejected.",
+    when_exceeded: "The domain's authentication is rejected.",
 };
-pub(crate) const NETWORK_UNPROVED: Limit = Limit {
+pub(crate) const NETWORK_UNAUTHENTICATED: Limit = Limit {
     name: "s2s_network_unproved_streams",
     subject: "Unauthenticated s2s connections per network",
     unit: Unit::Count,
-    bounds: &[("network", Bound::Fixed(NETWORK_UNPROVED_MAX))],
-    excess: "The new connection is closed.",
+    bounds: &[("network", Bound::Fixed(NETWORK_UNAUTHENTICATED_MAX))],
+    when_exceeded: "The new connection is closed.",
 };
-pub(crate) const ADDRESS_UNPROVED: Limit = Limit {
+pub(crate) const ADDRESS_UNAUTHENTICATED: Limit = Limit {
     name: "s2s_address_unproved_streams",
     subject: "Unauthenticated s2s connections per IP address",
     unit: Unit::Count,
-    bounds: &[("address", Bound::Fixed(ADDRESS_UNPROVED_MAX))],
-    excess: "The new connection is closed.",
+    bounds: &[("address", Bound::Fixed(ADDRESS_UNAUTHENTICATED_MAX))],
+    when_exceeded: "The new connection is closed.",
 };
 pub(crate) const BYTES: Limit = Limit {
     name: "s2s_bytes",
     subject: "Data received from remote servers per second",
     unit: Unit::Bytes,
     bounds: &[("remote domain", Bound::Property("s2s.bytes_per_second"))],
-    excess: "Reads from the domain's connections are throttled.",
+    when_exceeded: "Reads from the domain's connections are throttled.",
 };
 
 /// Budgets shared by all incoming streams on this node.
 pub(crate) struct IncomingLimits {
-    unproved: SourceBudget,
+    unauthenticated: SourceBudget,
     streams: Budget<String>,
     /// Keyed by registrable domain, or by IP address before authentication.
     bytes: KeyedRate<String>,
@@ -66,9 +66,14 @@ pub(crate) struct IncomingLimits {
 
 impl Default for IncomingLimits {
     fn default() -> Self {
-        let limits = [&ADDRESS_UNPROVED, &NETWORK_UNPROVED];
+        let limits = [&ADDRESS_UNAUTHENTICATED, &NETWORK_UNAUTHENTICATED];
         Self {
-            unproved: SourceBudget::new(limits, ADDRESS_UNPROVED_MAX, NETWORK_UNPROVED_MAX, UNLIMITED),
+            unauthenticated: SourceBudget::new(
+                limits,
+                ADDRESS_UNAUTHENTICATED_MAX,
+                NETWORK_UNAUTHENTICATED_MAX,
+                UNLIMITED,
+            ),
             streams: Budget::new(&STREAMS, STREAMS_MAX, DOMAIN_STREAMS_MAX),
             bytes: KeyedRate::new(&BYTES),
         }
@@ -78,7 +83,7 @@ impl Default for IncomingLimits {
 /// The permits and rate limiting state held by one stream.
 pub(crate) struct StreamBudget {
     source: IpAddr,
-    unproved: Option<SourcePermit>,
+    unauthenticated: Option<SourcePermit>,
     /// One permit per authenticated registrable domain.
     streams: Vec<Permit<String>>,
     /// The domain charged for incoming bytes: whichever most recently authenticated or sent a stanza.
@@ -89,17 +94,17 @@ pub(crate) struct StreamBudget {
 
 impl StreamBudget {
     /// Amount of throttling that counts as a single violation. Legitimate servers are also throttled occasionally.
-    const PAUSES_OF_EXCESS: Duration = Duration::from_secs(10);
+    const THROTTLE_PER_VIOLATION: Duration = Duration::from_secs(10);
 
     /// Admits a new connection, or returns `None` if its source has too many unauthenticated streams.
     pub(crate) fn admit(server: &Server, source: IpAddr) -> Option<Self> {
-        let unproved = match server.settings.load().is_trusted(source) {
+        let unauthenticated = match server.settings.load().is_trusted(source) {
             true => None,
-            false => Some(server.incoming.unproved.try_take(source)?),
+            false => Some(server.incoming.unauthenticated.try_take(source)?),
         };
         Some(Self {
             source,
-            unproved,
+            unauthenticated,
             streams: Vec::new(),
             domain: None,
             paused: None,
@@ -111,13 +116,13 @@ impl StreamBudget {
         let key = domain.registrable_domain();
         if !is_trusted(server, &domain) && !self.streams.iter().any(|permit| permit.key() == key) {
             let permit = server.incoming.streams.try_take(key.to_owned(), 1);
-            if matches!(permit, Err(Full::Share)) {
-                server.router.note_excess(&domain, &STREAMS);
+            if matches!(permit, Err(Full::Quota)) {
+                server.router.record_limit_hit(&domain, &STREAMS);
             }
             let Ok(permit) = permit else { return false };
             self.streams.push(permit);
         }
-        drop(self.unproved.take());
+        drop(self.unauthenticated.take());
         self.domain = Some(domain);
         true
     }
@@ -142,9 +147,9 @@ impl StreamBudget {
         let pause = rates.spend(domain.registrable_domain(), rate, now, bytes);
         if !pause.is_zero() {
             let paused = self.paused.map(|paused| paused + pause);
-            let paused = paused.filter(|paused| *paused < Self::PAUSES_OF_EXCESS);
+            let paused = paused.filter(|paused| *paused < Self::THROTTLE_PER_VIOLATION);
             if paused.is_none() {
-                server.router.note_excess(domain, &BYTES);
+                server.router.record_limit_hit(domain, &BYTES);
             }
             self.paused = Some(paused.unwrap_or_default());
         }
@@ -153,5 +158,5 @@ impl StreamBudget {
 }
 
 fn is_trusted(server: &Server, domain: &Jid) -> bool {
-    server.router.trust_policy().trust_of_server(domain) == Trust::Trusted
+    server.router.trust_policy().trust_for_server(domain) == Trust::Trusted
 }

@@ -21,7 +21,7 @@ use crate::Server;
 pub(crate) use budget::{IncomingLimits, StreamBudget};
 use negotiation::Negotiation;
 use open::IncomingStream;
-pub(crate) use peers::Peers;
+pub(crate) use peers::RemotePeers;
 
 /// A stream that is ready for dialback requests or, if already authenticated, for stanzas.
 struct NegotiatedStream {

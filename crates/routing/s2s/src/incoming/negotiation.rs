@@ -17,7 +17,7 @@ use crate::Server;
 /// Maximum number of failed SASL attempts per stream.
 const FAILURES_MAX: usize = 3;
 /// Idle limit advertised to the remote server (XEP-0478).
-const SILENCE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+const IDLE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// An incoming stream that has not yet authenticated.
 pub(super) struct Negotiation {
@@ -69,8 +69,8 @@ impl Negotiation {
             outcome = timeout(limit, self.negotiate(is_direct_tls)) => outcome,
             () = stopping.cancelled() => Ok(Err(shutting_down().into())),
         };
-        let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "authentication timed out");
-        match outcome.unwrap_or_else(|_| Err(too_late().into())) {
+        let timed_out = || StreamError::with_text(StreamCondition::ConnectionTimeout, "authentication timed out");
+        match outcome.unwrap_or_else(|_| Err(timed_out().into())) {
             Ok(next) => Some(NegotiatedStream {
                 connection: self.connection?,
                 id: self.id,
@@ -204,7 +204,7 @@ impl Negotiation {
             let errors = Element::new("errors", ns::DIALBACK_FEATURE);
             offered.push(Element::new("dialback", ns::DIALBACK_FEATURE).child(errors));
         }
-        offered.push(features::limits(settings.stanza_bytes, SILENCE_MAX));
+        offered.push(features::limits(settings.stanza_bytes, IDLE_MAX));
         features::all(offered)
     }
 
@@ -228,7 +228,9 @@ impl Negotiation {
                 self.encrypt().await?;
                 Ok(Step::Restart)
             }
-            _ if is_tls_missing => Err(ConnectionError::policy_violation("TLS is required; negotiate STARTTLS first")),
+            _ if is_tls_missing => Err(ConnectionError::policy_violation(
+                "TLS is required; negotiate STARTTLS first",
+            )),
             (ns::SASL, "auth") => self.authenticate(&element).await,
             (ns::DIALBACK, _) => Ok(Step::Done(element)),
             _ => Err(not_authorized().into()),
@@ -270,7 +272,9 @@ impl Negotiation {
                 self.failures += 1;
                 match self.failures < FAILURES_MAX {
                     true => Ok(Step::Continue),
-                    false => Err(ConnectionError::policy_violation("too many failed authentication attempts")),
+                    false => Err(ConnectionError::policy_violation(
+                        "too many failed authentication attempts",
+                    )),
                 }
             }
         }
@@ -287,8 +291,8 @@ impl Negotiation {
             None => self.remote.clone(),
         };
         // XEP-0178 §3: the authorization identity must match the stream header.
-        let is_same = self.remote.is_none() || self.remote == claimed;
-        let domain = claimed.filter(|domain| is_same && self.has_certificate(domain));
+        let matches_header = self.remote.is_none() || self.remote == claimed;
+        let domain = claimed.filter(|domain| matches_header && self.has_certificate(domain));
         domain.ok_or_else(Failure::not_authorized)
     }
 

@@ -23,11 +23,11 @@ use tokio::time::{Instant, sleep_until};
 use super::{
     NegotiatedStream, StreamBudget,
     negotiation::not_authorized,
-    peers::{Peer, ProvedDomain},
+    peers::{AuthenticatedDomain, RemotePeer},
     shutting_down,
 };
 use crate::{
-    Proof, Server,
+    AuthMethod, Server,
     verification::{self, Assertion},
 };
 
@@ -50,7 +50,7 @@ pub(super) struct IncomingStream {
     stream: OpenStream,
     id: String,
     source: IpAddr,
-    peer: Arc<Peer>,
+    peer: Arc<RemotePeer>,
     budget: StreamBudget,
     queues: Option<SenderQueues>,
     /// Dialback verifications in progress.
@@ -62,14 +62,17 @@ pub(super) struct IncomingStream {
     received: Option<u32>,
 }
 
-#[allow(clippy::large_enum_variant, reason = "most events are stanzas, and events are never stored")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "most events are stanzas, and events are never stored"
+)]
 enum Event {
     Stream(StreamEvent),
     Checked(Domains, Outcome),
 }
 
 /// The error to close the stream with, if any.
-type End = Option<StreamError>;
+type CloseReason = Option<StreamError>;
 
 impl IncomingStream {
     /// Serves a stream until it ends.
@@ -97,15 +100,15 @@ impl IncomingStream {
             server: server.clone(),
         };
 
-        let begun = match domain {
-            Some(domain) => this.accept(domain, None, Proof::Certificate),
+        let setup = match domain {
+            Some(domain) => this.accept(domain, None, AuthMethod::Certificate),
             None => Ok(()),
         };
-        let begun = match (begun, next) {
-            (Ok(()), Some(element)) => this.element(&element).await,
+        let setup = match (setup, next) {
+            (Ok(()), Some(element)) => this.handle_element(&element).await,
             (result, _) => result,
         };
-        let end = match begun {
+        let end = match setup {
             Ok(()) => this.run().await,
             Err(error) => Some(error),
         };
@@ -113,11 +116,11 @@ impl IncomingStream {
         this.close(end).await;
     }
 
-    async fn run(&mut self) -> End {
+    async fn run(&mut self) -> CloseReason {
         let (peer, stopping) = (self.peer.clone(), self.server.stopping.clone());
         let limit = Duration::from_secs(self.server.settings.load().timeout_secs);
         // Leave enough time for the authoritative server to verify a dialback key.
-        let proof_until = Instant::now() + 2 * limit;
+        let auth_deadline = Instant::now() + 2 * limit;
         loop {
             let event = tokio::select! {
                 event = poll_fn(|cx| self.poll_event(cx)) => event,
@@ -126,14 +129,14 @@ impl IncomingStream {
                     let text = "connection closed by an administrator";
                     return Some(StreamError::with_text(StreamCondition::Reset, text));
                 }
-                () = sleep_until(proof_until), if peer.domains() == 0 => {
+                () = sleep_until(auth_deadline), if peer.domain_count() == 0 => {
                     let text = "domain verification timed out";
                     return Some(StreamError::with_text(StreamCondition::ConnectionTimeout, text));
                 }
             };
             let handled = match event {
                 Event::Stream(StreamEvent::Frame(Frame::Close)) => return None,
-                Event::Stream(StreamEvent::Frame(frame)) => self.frame(frame).await,
+                Event::Stream(StreamEvent::Frame(frame)) => self.handle_frame(frame).await,
                 Event::Stream(StreamEvent::Read(bytes)) => {
                     self.stream.pause_reading(self.budget.spend(&self.server, bytes));
                     Ok(())
@@ -143,9 +146,9 @@ impl IncomingStream {
                     tracing::debug!(target: "s2s", %error, "incoming connection lost");
                     return None;
                 }
-                Event::Stream(StreamEvent::Timer(event)) => timeout(event),
+                Event::Stream(StreamEvent::Timer(event)) => handle_timer(event),
                 Event::Checked(domains, outcome) => {
-                    self.answer_assertion(domains, outcome);
+                    self.finish_assertion(domains, outcome);
                     Ok(())
                 }
             };
@@ -162,7 +165,7 @@ impl IncomingStream {
         self.stream.poll_event(cx, None::<&StanzaQueue>).map(Event::Stream)
     }
 
-    async fn close(mut self, end: End) {
+    async fn close(mut self, end: CloseReason) {
         self.acknowledge();
         if let Some(error) = &end {
             let condition = error.condition.as_str();
@@ -173,10 +176,10 @@ impl IncomingStream {
         }
         // With acks, the remote server knows which stanzas did not arrive. Without them, stanzas in flight would be
         // lost silently.
-        let must_read_on = self.server.stopping.is_cancelled() && self.received.is_none() && self.peer.domains() > 0;
+        let must_drain = self.server.stopping.is_cancelled() && self.received.is_none() && self.peer.domain_count() > 0;
         let error = match &end {
-        Some(error) if must_read_on => error,
-        _ => return self.stream.close(end.as_ref()).await,
+            Some(error) if must_drain => error,
+            _ => return self.stream.close(end.as_ref()).await,
         };
         self.stream.connection().write_error(error);
         let _ = tokio::time::timeout(LAST_STANZAS_TIMEOUT, self.read_last_stanzas()).await;
@@ -191,22 +194,22 @@ impl IncomingStream {
                 None => self.stream.connection().next_frame().await.ok(),
             };
             let Some(Frame::Stanza(stanza)) = frame else { return };
-            if self.stanza(stanza).await.is_err() {
+            if self.handle_stanza(stanza).await.is_err() {
                 return;
             }
         }
     }
 
-    async fn frame(&mut self, frame: Frame) -> Result<(), StreamError> {
+    async fn handle_frame(&mut self, frame: Frame) -> Result<(), StreamError> {
         match frame {
-            Frame::Stanza(stanza) => self.stanza(stanza).await,
+            Frame::Stanza(stanza) => self.handle_stanza(stanza).await,
             Frame::Malformed(Malformed { stanza, error }) => {
                 self.check_addresses(&stanza)?;
                 self.count_stanza(&stanza);
-                self.server.router.refuse_malformed(&stanza, &error).await;
+                self.server.router.reject_malformed(&stanza, &error).await;
                 Ok(())
             }
-            Frame::Element(element) => self.element(&element).await,
+            Frame::Element(element) => self.handle_element(&element).await,
             Frame::Open(_) | Frame::Close => Err(StreamError::with_text(
                 StreamCondition::BadFormat,
                 "unexpected stream header",
@@ -214,7 +217,7 @@ impl IncomingStream {
         }
     }
 
-    async fn stanza(&mut self, stanza: Stanza) -> Result<(), StreamError> {
+    async fn handle_stanza(&mut self, stanza: Stanza) -> Result<(), StreamError> {
         self.check_addresses(&stanza)?;
         self.count_stanza(&stanza);
         let server = &self.server;
@@ -237,7 +240,7 @@ impl IncomingStream {
     /// Checks that `from` and `to` are present and that the sender's domain is authenticated (RFC 6120 §8.1.1.2,
     /// §8.1.2.2).
     fn check_addresses(&self, stanza: &Stanza) -> Result<(), StreamError> {
-        if self.peer.domains() == 0 {
+        if self.peer.domain_count() == 0 {
             return Err(not_authorized());
         }
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
@@ -266,10 +269,10 @@ impl IncomingStream {
         }
     }
 
-    async fn element(&mut self, element: &Element) -> Result<(), StreamError> {
+    async fn handle_element(&mut self, element: &Element) -> Result<(), StreamError> {
         match (element.ns.as_str(), element.name.as_str()) {
-            (ns::DIALBACK, _) => self.dialback(element).await,
-            (ns::STREAM_MANAGEMENT, "enable") if self.peer.domains() > 0 => {
+            (ns::DIALBACK, _) => self.handle_dialback(element).await,
+            (ns::STREAM_MANAGEMENT, "enable") if self.peer.domain_count() > 0 => {
                 self.received = Some(0);
                 let enabled = Element::new("enabled", ns::STREAM_MANAGEMENT);
                 self.stream.connection().write_element(&enabled);
@@ -281,7 +284,7 @@ impl IncomingStream {
             }
             // The remote server closes the stream after sending an error.
             (ns::STREAM, "error") => Ok(()),
-            _ if self.peer.domains() == 0 => Err(not_authorized()),
+            _ if self.peer.domain_count() == 0 => Err(not_authorized()),
             _ => Err(StreamError::with_text(
                 StreamCondition::UnsupportedStanzaType,
                 "unknown top-level element",
@@ -297,16 +300,16 @@ impl IncomingStream {
         }
     }
 
-    async fn dialback(&mut self, element: &Element) -> Result<(), StreamError> {
+    async fn handle_dialback(&mut self, element: &Element) -> Result<(), StreamError> {
         match Dialback::parse(element) {
             Some(Dialback::Claim { domains, key }) => self.check_assertion(domains, key),
             Some(Dialback::Verify { domains, id, key }) => {
-                self.answer_verify(&domains, id, &key).await;
+                self.handle_verify(&domains, id, &key).await;
                 Ok(())
             }
             // We never send dialback requests on an incoming stream. Trusting an unsolicited response would allow
             // domain spoofing (CVE-2012-3525).
-            Some(Dialback::ClaimAnswer { .. } | Dialback::VerifyAnswer { .. }) => Err(StreamError::with_text(
+            Some(Dialback::ClaimResponse { .. } | Dialback::VerifyResponse { .. }) => Err(StreamError::with_text(
                 StreamCondition::NotAuthorized,
                 "unsolicited dialback response",
             )),
@@ -325,7 +328,7 @@ impl IncomingStream {
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
         let services = self.server.router.services();
-        let refusal = if !services.is_local(&domains.to) {
+        let rejection = if !services.is_local(&domains.to) {
             Some(Condition::ItemNotFound)
         } else if services.is_local(&domains.from) {
             Some(Condition::NotAllowed)
@@ -334,8 +337,8 @@ impl IncomingStream {
         } else {
             None
         };
-        if let Some(condition) = refusal {
-            self.answer_assertion(domains, Outcome::Error(condition.into()));
+        if let Some(condition) = rejection {
+            self.finish_assertion(domains, Outcome::Error(condition.into()));
             return Ok(());
         }
 
@@ -354,37 +357,43 @@ impl IncomingStream {
         Ok(())
     }
 
-    fn answer_assertion(&mut self, domains: Domains, mut outcome: Outcome) {
+    fn finish_assertion(&mut self, domains: Domains, mut outcome: Outcome) {
         if outcome == Outcome::Valid
             && self
-                .accept(domains.from.clone(), Some(domains.to.clone()), Proof::Dialback)
+                .accept(domains.from.clone(), Some(domains.to.clone()), AuthMethod::Dialback)
                 .is_err()
         {
             outcome = Outcome::Error(Condition::ResourceConstraint.into());
         }
         let domains = domains.reversed();
-        let answer = Dialback::ClaimAnswer { domains, outcome };
-        self.stream.connection().write_xml(&answer.to_xml());
+        let response = Dialback::ClaimResponse { domains, outcome };
+        self.stream.connection().write_xml(&response.to_xml());
     }
 
     /// Marks `remote` as authenticated, allowing it to send stanzas on this stream.
-    fn accept(&mut self, remote: String, local: Option<String>, proof: Proof) -> Result<(), StreamError> {
-        let is_counted = |domain| self.budget.add_domain(&self.server, domain);
-        if !remote.parse().is_ok_and(is_counted) {
+    fn accept(&mut self, remote: String, local: Option<String>, auth_method: AuthMethod) -> Result<(), StreamError> {
+        let acquire_quota = |domain| self.budget.add_domain(&self.server, domain);
+        if !remote.parse().is_ok_and(acquire_quota) {
             let text = "your domain has too many connections to this server";
             return Err(StreamError::with_text(StreamCondition::ResourceConstraint, text));
         }
-        base::metrics::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
-        tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "remote server authenticated");
+        base::metrics::S2S_STREAMS_ACCEPTED
+            .with(auth_method.as_str())
+            .increment();
+        tracing::info!(target: "s2s", remote, local, proof = auth_method.as_str(), "remote server authenticated");
         self.server.retry_everywhere(&remote);
-        self.peer.add_domain(ProvedDomain { remote, local, proof });
+        self.peer.add_domain(AuthenticatedDomain {
+            remote,
+            local,
+            auth_method,
+        });
         let limits = self.server.settings.load().limits();
         self.stream.connection().set_limits(limits);
         Ok(())
     }
 
     /// Acts as the authoritative server, reporting whether we generated a dialback key (XEP-0220 §2.2.2).
-    async fn answer_verify(&mut self, domains: &Domains, id: String, key: &str) {
+    async fn handle_verify(&mut self, domains: &Domains, id: String, key: &str) {
         let outcome = if !self.server.router.services().is_local(&domains.to) {
             Outcome::Error(Condition::ItemNotFound.into())
         } else {
@@ -395,12 +404,12 @@ impl IncomingStream {
             }
         };
         let domains = domains.clone().reversed();
-        let answer = Dialback::VerifyAnswer { domains, id, outcome };
-        self.stream.connection().write_xml(&answer.to_xml());
+        let response = Dialback::VerifyResponse { domains, id, outcome };
+        self.stream.connection().write_xml(&response.to_xml());
     }
 }
 
-fn timeout(event: TimerEvent) -> Result<(), StreamError> {
+fn handle_timer(event: TimerEvent) -> Result<(), StreamError> {
     let text = match event {
         TimerEvent::Idle | TimerEvent::AckRequestDue | TimerEvent::MayRead | TimerEvent::OverflowTimeout => {
             return Ok(());

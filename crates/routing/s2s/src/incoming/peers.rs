@@ -6,30 +6,30 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::{DomainName, Proof};
+use crate::{AuthMethod, DomainName};
 
 /// All negotiated incoming streams on this node.
 #[derive(Default)]
-pub(crate) struct Peers(Mutex<Vec<Arc<Peer>>>);
+pub(crate) struct RemotePeers(Mutex<Vec<Arc<RemotePeer>>>);
 
 /// The remote server at the other end of an incoming stream.
-pub(crate) struct Peer {
+pub(crate) struct RemotePeer {
     address: SocketAddr,
     is_encrypted: bool,
     /// When the stream was opened.
     since: Timestamp,
-    proved: Mutex<Vec<ProvedDomain>>,
+    authenticated: Mutex<Vec<AuthenticatedDomain>>,
     /// Canceled when an administrator closes the stream.
     pub(super) closing: CancellationToken,
 }
 
 /// A domain that is allowed to send stanzas on a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ProvedDomain {
+pub(crate) struct AuthenticatedDomain {
     pub(crate) remote: String,
     /// The local domain it may send to, or `None` for any. Dialback authenticates only a specific pair.
     pub(crate) local: Option<String>,
-    pub(crate) proof: Proof,
+    pub(crate) auth_method: AuthMethod,
 }
 
 /// A diagnostic snapshot of an incoming stream.
@@ -37,70 +37,75 @@ pub(crate) struct PeerReport {
     pub(crate) address: SocketAddr,
     pub(crate) is_encrypted: bool,
     pub(crate) since: Timestamp,
-    pub(crate) proved: Vec<ProvedDomain>,
+    pub(crate) authenticated: Vec<AuthenticatedDomain>,
 }
 
-impl Peers {
-    pub(super) fn add(&self, address: SocketAddr, is_encrypted: bool, since: Timestamp) -> Arc<Peer> {
-        let peer = Arc::new(Peer {
+impl RemotePeers {
+    pub(super) fn add(&self, address: SocketAddr, is_encrypted: bool, since: Timestamp) -> Arc<RemotePeer> {
+        let peer = Arc::new(RemotePeer {
             address,
             is_encrypted,
             since,
-            proved: Mutex::default(),
+            authenticated: Mutex::default(),
             closing: CancellationToken::new(),
         });
         self.0.lock().push(peer.clone());
         peer
     }
 
-    pub(super) fn remove(&self, peer: &Arc<Peer>) {
+    pub(super) fn remove(&self, peer: &Arc<RemotePeer>) {
         self.0.lock().retain(|other| !Arc::ptr_eq(other, peer));
     }
 
     /// Closes all streams from `domain` and its subdomains, and returns how many there were.
     pub(crate) fn close(&self, domain: &DomainName) -> usize {
         let peers = self.0.lock();
-        let is_covered = |peer: &&Arc<Peer>| peer.proved.lock().iter().any(|entry| domain.covers(&entry.remote));
-        let of_domain: Vec<&Arc<Peer>> = peers.iter().filter(is_covered).collect();
-        for peer in &of_domain {
+        let is_covered = |peer: &&Arc<RemotePeer>| {
+            peer.authenticated
+                .lock()
+                .iter()
+                .any(|entry| domain.covers(&entry.remote))
+        };
+        let matching: Vec<&Arc<RemotePeer>> = peers.iter().filter(is_covered).collect();
+        for peer in &matching {
             peer.closing.cancel();
         }
-        of_domain.len()
+        matching.len()
     }
 
     /// Returns a snapshot of all streams, oldest first.
     pub(crate) fn report(&self) -> Vec<PeerReport> {
         let peers = self.0.lock();
-        let report = |peer: &Arc<Peer>| PeerReport {
+        let report = |peer: &Arc<RemotePeer>| PeerReport {
             address: peer.address,
             is_encrypted: peer.is_encrypted,
             since: peer.since,
-            proved: peer.proved.lock().clone(),
+            authenticated: peer.authenticated.lock().clone(),
         };
         peers.iter().map(report).collect()
     }
 }
 
-impl Peer {
+impl RemotePeer {
     /// Records an authenticated domain, ignoring duplicates.
-    pub(super) fn add_domain(&self, domain: ProvedDomain) {
-        let mut proved = self.proved.lock();
-        if !proved.contains(&domain) {
-            proved.push(domain);
+    pub(super) fn add_domain(&self, domain: AuthenticatedDomain) {
+        let mut authenticated = self.authenticated.lock();
+        if !authenticated.contains(&domain) {
+            authenticated.push(domain);
         }
     }
 
     /// Returns the number of authenticated domains.
-    pub(super) fn domains(&self) -> usize {
-        self.proved.lock().len()
+    pub(super) fn domain_count(&self) -> usize {
+        self.authenticated.lock().len()
     }
 
     /// Returns whether this stream may carry stanzas from `remote` to `local`.
     pub(super) fn may_send(&self, remote: &str, local: &str) -> bool {
-        let allows = |domain: &ProvedDomain| {
+        let allows = |domain: &AuthenticatedDomain| {
             domain.remote == remote && domain.local.as_deref().is_none_or(|allowed| allowed == local)
         };
-        self.proved.lock().iter().any(allows)
+        self.authenticated.lock().iter().any(allows)
     }
 }
 
@@ -108,17 +113,17 @@ impl Peer {
 mod tests {
     use super::*;
 
-    fn domain(remote: &str, local: Option<&str>) -> ProvedDomain {
-        ProvedDomain {
+    fn domain(remote: &str, local: Option<&str>) -> AuthenticatedDomain {
+        AuthenticatedDomain {
             remote: remote.to_owned(),
             local: local.map(str::to_owned),
-            proof: Proof::Dialback,
+            auth_method: AuthMethod::Dialback,
         }
     }
 
     #[test]
-    fn dialback_proves_a_pair_and_a_certificate_one_domain() {
-        let peers = Peers::default();
+    fn dialback_authorizes_one_pair_and_certificate_all_local_domains() {
+        let peers = RemotePeers::default();
         let peer = peers.add(([127, 0, 0, 1], 5269).into(), true, Timestamp::UNIX_EPOCH);
         assert!(!peer.may_send("a.example", "localhost"));
         peer.add_domain(domain("a.example", Some("localhost")));

@@ -22,17 +22,17 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Proof, Settings,
+    AuthMethod, Settings,
     failure::Failure,
-    shares::{LINKS, LINKS_MAX, LinkPermit, Party, QUEUE_DIVISOR, Shares},
+    quotas::{LINKS, LINKS_MAX, LinkPermit, Party, QUEUE_DIVISOR, Quotas},
 };
 use outage::Outage;
 
 /// Number of running links above which each new link evicts the least recently used stream. This stops streams to
 /// thousands of bogus domains from crowding out legitimate ones.
-const RUNNING_LINKS_BEFORE_CLOSING: usize = 4_000;
+const EVICTION_THRESHOLD: usize = 4_000;
 /// Memory overhead per queued stanza, in addition to its content.
-const QUEUED_BYTES: usize = 512;
+const STANZA_OVERHEAD_BYTES: usize = 512;
 
 pub(crate) const QUEUE: Limit = Limit {
     name: "s2s_queue",
@@ -40,21 +40,21 @@ pub(crate) const QUEUE: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("connection", Bound::Property("s2s.max_queued")),
-        ("remote domains", Bound::PartOf("s2s.max_queued", QUEUE_DIVISOR)),
+        ("remote domains", Bound::FractionOf("s2s.max_queued", QUEUE_DIVISOR)),
     ],
-    excess: "The stanza is rejected.",
+    when_exceeded: "The stanza is rejected.",
 };
 
 /// The local and remote domains that identify a link.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Pair {
+pub(crate) struct DomainPair {
     pub(crate) local: String,
     pub(crate) remote: String,
 }
 
-impl Pair {
+impl DomainPair {
     /// Returns the pair for a stanza from a local sender to a remote recipient.
-    pub(crate) fn of(from: &Jid, to: &Jid) -> Self {
+    pub(crate) fn from_jids(from: &Jid, to: &Jid) -> Self {
         Self {
             local: from.domain().to_owned(),
             remote: to.domain().to_owned(),
@@ -63,25 +63,25 @@ impl Pair {
 }
 
 /// A stanza bound for a remote server. It counts toward its party's memory quota until dropped.
-pub(crate) struct Waiting {
+pub(crate) struct QueuedStanza {
     pub(crate) stanza: Stanza,
-    since: Instant,
+    queued_at: Instant,
     /// See [`router::Router::retry_time`].
     retry_time: Duration,
     /// Whether the stanza was already written once to a stream that then failed.
-    is_repeated: bool,
+    is_resend: bool,
     /// See [`router::Flow::initiator`].
     pub(crate) has_initiator: bool,
     memory: Option<Permit<String>>,
 }
 
-impl Waiting {
+impl QueuedStanza {
     pub(crate) fn new(stanza: Stanza, retry_time: Duration) -> Self {
         Self {
             stanza,
-            since: Instant::now(),
+            queued_at: Instant::now(),
             retry_time,
-            is_repeated: false,
+            is_resend: false,
             has_initiator: false,
             memory: None,
         }
@@ -91,23 +91,23 @@ impl Waiting {
     ///
     /// A stanza is resent at most once, since it may itself be the cause of the failure. Clients deduplicate room
     /// messages by stanza ID (XEP-0359).
-    pub(crate) fn can_repeat(&self) -> bool {
-        !self.retry_time.is_zero() && !self.is_repeated
+    pub(crate) fn can_resend(&self) -> bool {
+        !self.retry_time.is_zero() && !self.is_resend
     }
 
-    pub(crate) fn repeated(mut self) -> Self {
-        self.is_repeated = true;
+    pub(crate) fn into_resend(mut self) -> Self {
+        self.is_resend = true;
         self
     }
 }
 
-impl From<Stanza> for Waiting {
+impl From<Stanza> for QueuedStanza {
     fn from(stanza: Stanza) -> Self {
         Self::new(stanza, Duration::ZERO)
     }
 }
 
-impl Borrow<Stanza> for Waiting {
+impl Borrow<Stanza> for QueuedStanza {
     fn borrow(&self) -> &Stanza {
         &self.stanza
     }
@@ -115,13 +115,13 @@ impl Borrow<Stanza> for Waiting {
 
 /// The reason a stanza could not be queued.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct Rejection {
     pub(crate) error: StanzaError,
     /// The limit that was hit, if the stanza's party exceeded its own quota.
     pub(crate) limit: Option<&'static Limit>,
 }
 
-impl Refusal {
+impl Rejection {
     fn full(limit: Option<&'static Limit>, text: &'static str) -> Self {
         let error = StanzaError::with_text(Condition::ResourceConstraint, text);
         Self { error, limit }
@@ -130,13 +130,13 @@ impl Refusal {
 
 /// The queue and connection state for one domain pair. It outlives its stream in order to cache the last failure.
 pub(crate) struct Link {
-    pub(crate) pair: Pair,
-    pub(crate) queue: StanzaQueue<Waiting>,
+    pub(crate) pair: DomainPair,
+    pub(crate) queue: StanzaQueue<QueuedStanza>,
     state: Mutex<State>,
     /// Held while a large response is being enqueued.
-    answering: Arc<tokio::sync::Mutex<()>>,
+    response_lock: Arc<tokio::sync::Mutex<()>>,
     /// Notified to cut the reconnection backoff short.
-    pause_ended: Notify,
+    backoff_ended: Notify,
 }
 
 #[derive(Default)]
@@ -161,7 +161,7 @@ pub(crate) struct OpenLink {
     /// The remote server's socket address.
     pub(crate) address: SocketAddr,
     /// The method by which we authenticated.
-    pub(crate) proof: Proof,
+    pub(crate) auth_method: AuthMethod,
     pub(crate) is_encrypted: bool,
     /// When the stream was opened.
     pub(crate) since: Timestamp,
@@ -178,21 +178,21 @@ pub(crate) struct LinkReport {
 /// All outgoing links on this node.
 #[derive(Default)]
 pub(crate) struct Links {
-    links: Mutex<HashMap<Pair, Arc<Link>>>,
-    shares: Shares,
+    links: Mutex<HashMap<DomainPair, Arc<Link>>>,
+    quotas: Quotas,
 }
 
 impl Links {
     /// Queues a stanza and charges it to `party`, if any. Returns the link if the caller must spawn a task to serve it.
     pub(crate) fn push(
         &self,
-        pair: Pair,
-        stanza: impl Into<Waiting>,
+        pair: DomainPair,
+        stanza: impl Into<QueuedStanza>,
         party: Option<Party<'_>>,
         settings: &Settings,
-    ) -> Result<Option<Arc<Link>>, Refusal> {
-        let waiting: Waiting = stanza.into();
-        let is_urgent = waiting.retry_time.is_zero();
+    ) -> Result<Option<Arc<Link>>, Rejection> {
+        let queued: QueuedStanza = stanza.into();
+        let is_urgent = queued.retry_time.is_zero();
         let mut links = self.links.lock();
         let link = links.get(&pair).cloned();
         let is_new = link.is_none();
@@ -200,15 +200,19 @@ impl Links {
         let mut state = link.state.lock();
 
         if is_urgent && let Some(error) = state.recent_failure(settings) {
-            return Err(Refusal { error, limit: None });
+            return Err(Rejection { error, limit: None });
         }
-        let permit = if state.is_running { None } else { self.take_link(party, settings)? };
+        let permit = if state.is_running {
+            None
+        } else {
+            self.take_link(party, settings)?
+        };
         if is_new {
-            forget_unused(&mut links)?;
+            prune_idle(&mut links)?;
         }
-        self.enqueue(&link, waiting, party, settings)?;
+        self.enqueue(&link, queued, party, settings)?;
         if is_urgent {
-            link.end_pause(&state);
+            link.end_backoff(&state);
         }
 
         state.used_at = Some(Instant::now());
@@ -225,41 +229,41 @@ impl Links {
         if is_new {
             links.insert(link.pair.clone(), link.clone());
         }
-        self.make_room(&links, &link, settings);
+        self.evict_if_near_limit(&links, &link, settings);
         Ok(Some(link))
     }
 
-    fn take_link(&self, party: Option<Party<'_>>, settings: &Settings) -> Result<Option<LinkPermit>, Refusal> {
+    fn take_link(&self, party: Option<Party<'_>>, settings: &Settings) -> Result<Option<LinkPermit>, Rejection> {
         let text = "you are sending to too many remote servers; try again later";
-        let permit = party.map(|party| self.shares.take_link(party, settings));
-        permit.transpose().map_err(|limit| Refusal::full(limit, text))
+        let permit = party.map(|party| self.quotas.take_link(party, settings));
+        permit.transpose().map_err(|limit| Rejection::full(limit, text))
     }
 
     fn enqueue(
         &self,
         link: &Link,
-        mut waiting: Waiting,
+        mut queued: QueuedStanza,
         party: Option<Party<'_>>,
         settings: &Settings,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         let text = "too many of your stanzas are queued for remote servers; try again later";
-        let bytes = waiting.stanza.size() + QUEUED_BYTES;
-        let memory = party.map(|party| self.shares.take_bytes(party, bytes, settings));
-        waiting.memory = memory.transpose().map_err(|limit| Refusal::full(limit, text))?;
+        let bytes = queued.stanza.size() + STANZA_OVERHEAD_BYTES;
+        let memory = party.map(|party| self.quotas.take_bytes(party, bytes, settings));
+        queued.memory = memory.transpose().map_err(|limit| Rejection::full(limit, text))?;
         let mut limits = settings.queue;
         if party.is_some_and(|party| party.is_remote) {
             limits.stanzas /= QUEUE_DIVISOR;
         }
-        link.queue.push(waiting, limits).map_err(|_| {
-            QUEUE.count_refusal();
-            Refusal::full(None, "too many stanzas are queued for this domain")
+        link.queue.push(queued, limits).map_err(|_| {
+            QUEUE.count_rejection();
+            Rejection::full(None, "too many stanzas are queued for this domain")
         })
     }
 
     /// Records that a link's stream is open, clearing any failure or outage.
     pub(crate) fn set_open(&self, link: &Link, stream: OpenLink, settings: &Settings) {
         // Try eviction again: when this link started, all candidates may still have been connecting.
-        self.make_room(&self.links.lock(), link, settings);
+        self.evict_if_near_limit(&self.links.lock(), link, settings);
         let mut state = link.state.lock();
         state.stream = Some(stream);
         state.used_at = Some(Instant::now());
@@ -269,23 +273,23 @@ impl Links {
 
     /// Evicts one stream if the new link brings a quota close to its limit. As a result, a party is rejected only while
     /// it opens links faster than they close.
-    fn make_room(&self, links: &HashMap<Pair, Arc<Link>>, new: &Link, settings: &Settings) {
+    fn evict_if_near_limit(&self, links: &HashMap<DomainPair, Arc<Link>>, new: &Link, settings: &Settings) {
         let state = new.state.lock();
         let permit = state.permit.as_ref();
         let is_remote = permit.is_some_and(|permit| permit.party().is_remote);
-        let near_limit = permit.filter(|permit| self.shares.is_party_near_limit(permit, settings));
+        let near_limit = permit.filter(|permit| self.quotas.is_party_near_limit(permit, settings));
         let origin = near_limit.map(|permit| permit.party().origin.to_owned());
         drop(state);
         if let Some(origin) = &origin {
-            close_least_used(links, 0, |party| party == Some(Party { origin, is_remote }));
-        } else if is_remote && self.shares.are_domains_near_limit() {
-            close_least_used(links, 0, |party| party.is_some_and(|party| party.is_remote));
-        } else if links.len() > RUNNING_LINKS_BEFORE_CLOSING {
-            close_least_used(links, RUNNING_LINKS_BEFORE_CLOSING, |_| true);
+            evict_lru(links, 0, |party| party == Some(Party { origin, is_remote }));
+        } else if is_remote && self.quotas.are_domains_near_limit() {
+            evict_lru(links, 0, |party| party.is_some_and(|party| party.is_remote));
+        } else if links.len() > EVICTION_THRESHOLD {
+            evict_lru(links, EVICTION_THRESHOLD, |_| true);
         }
     }
 
-    pub(crate) fn get(&self, pair: &Pair) -> Option<Arc<Link>> {
+    pub(crate) fn get(&self, pair: &DomainPair) -> Option<Arc<Link>> {
         self.links.lock().get(pair).cloned()
     }
 
@@ -296,35 +300,35 @@ impl Links {
 }
 
 /// Removes idle links if the table is full. Fails if that frees no space.
-fn forget_unused(links: &mut HashMap<Pair, Arc<Link>>) -> Result<(), Refusal> {
+fn prune_idle(links: &mut HashMap<DomainPair, Arc<Link>>) -> Result<(), Rejection> {
     if links.len() >= LINKS_MAX {
         links.retain(|_, link| link.state.lock().is_running);
     }
     if links.len() < LINKS_MAX {
         return Ok(());
     }
-    LINKS.count_refusal();
+    LINKS.count_rejection();
     let text = "this server has too many connections to remote servers; try again later";
-    Err(Refusal::full(None, text))
+    Err(Rejection::full(None, text))
 }
 
 /// Closes the least recently used stream among the selected parties, if more than `running_max` links are running.
 ///
 /// Links in an outage are also eligible. The next stanza for an evicted link opens a new stream.
-fn close_least_used(
-    links: &HashMap<Pair, Arc<Link>>,
+fn evict_lru(
+    links: &HashMap<DomainPair, Arc<Link>>,
     running_max: usize,
-    is_chosen: impl Fn(Option<Party<'_>>) -> bool,
+    is_eligible: impl Fn(Option<Party<'_>>) -> bool,
 ) {
     let mut running = 0;
     let open = links.values().filter_map(|link| {
         let state = link.state.lock();
         running += usize::from(state.is_running);
         if state.stream.is_none() && state.outage.is_none() {
-        return None;
+            return None;
         }
         let used_at = state.used_at?;
-        is_chosen(state.permit.as_ref().map(LinkPermit::party)).then_some((used_at, link))
+        is_eligible(state.permit.as_ref().map(LinkPermit::party)).then_some((used_at, link))
     });
     if let Some((_, link)) = open.min_by_key(|(used_at, _)| *used_at)
         && running > running_max
@@ -340,42 +344,42 @@ impl State {
     /// Returns the error from the last connection attempt if it is still too early to retry.
     fn recent_failure(&self, settings: &Settings) -> Option<StanzaError> {
         let (failure, at) = self.failure.as_ref()?;
-        let is_resting = !self.is_running || self.is_paused();
-        (is_resting && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.error())
+        let is_idle = !self.is_running || self.is_backing_off();
+        (is_idle && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.error())
     }
 
-    fn is_paused(&self) -> bool {
-        self.outage.as_ref().is_some_and(|outage| outage.is_paused)
+    fn is_backing_off(&self) -> bool {
+        self.outage.as_ref().is_some_and(|outage| outage.is_backing_off)
     }
 }
 
 impl Link {
-    fn new(pair: Pair) -> Self {
+    fn new(pair: DomainPair) -> Self {
         Self {
             pair,
             queue: StanzaQueue::default(),
             state: Mutex::default(),
-            answering: Arc::default(),
-            pause_ended: Notify::new(),
+            response_lock: Arc::default(),
+            backoff_ended: Notify::new(),
         }
     }
 
     /// Waits until the remote server's queue quota has room for a large response. Other callers block until the
     /// returned guard is dropped.
-    pub(crate) async fn reserve_answer(&self, limits: QueueLimits) -> OwnedMutexGuard<()> {
-        let permit = Arc::clone(&self.answering).lock_owned().await;
+    pub(crate) async fn reserve_response(&self, limits: QueueLimits) -> OwnedMutexGuard<()> {
+        let permit = Arc::clone(&self.response_lock).lock_owned().await;
         // Leave headroom, because unacked stanzas also count toward the quota.
-        let part = QueueLimits {
+        let threshold = QueueLimits {
             stanzas: limits.stanzas / QUEUE_DIVISOR / 2,
             bytes: limits.bytes / QUEUE_DIVISOR / 2,
         };
-        self.queue.until_half_empty(part).await;
+        self.queue.until_half_empty(threshold).await;
         permit
     }
 
     /// Records that the stream has closed. Returns `true` if the queue is empty, in which case the link's task must
     /// exit.
-    pub(crate) fn rest(&self) -> bool {
+    pub(crate) fn try_stop(&self) -> bool {
         let mut state = self.state.lock();
         state.stream = None;
         state.is_running = !self.queue.is_empty();
@@ -402,14 +406,14 @@ impl Link {
         state.failure = None;
         state.used_at = None;
         mem::take(&mut state.closing).cancel();
-        self.end_pause(&state);
+        self.end_backoff(&state);
         state.is_running
     }
 
     pub(crate) fn report(&self) -> LinkReport {
         let state = self.state.lock();
         LinkReport {
-            is_running: state.is_running && !state.is_paused(),
+            is_running: state.is_running && !state.is_backing_off(),
             stream: state.stream,
             failure: state.failure.as_ref().map(|(failure, _)| failure.to_string()),
         }

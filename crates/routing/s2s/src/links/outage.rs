@@ -7,22 +7,22 @@
 use std::time::Duration;
 
 use protocol::{Jid, Stanza, StanzaError};
-use router::{ROOM_RETRY_TIME, drop_former_visit};
+use router::{ROOM_RETRY_TIME, drop_stale_removal};
 use tokio::time::{Instant, timeout};
 
-use super::{Link, Links, Pair, Waiting};
+use super::{DomainPair, Link, Links, QueuedStanza};
 use crate::failure::Failure;
 
 /// The backoff is one tenth of the outage's duration so far.
-const PAUSE_DIVISOR: u32 = 10;
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(10 * 60);
+const BACKOFF_DIVISOR: u32 = 10;
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// A period during which a link holds stanzas but cannot connect.
 pub(super) struct Outage {
     since: Instant,
     /// Whether the link is waiting for its next attempt.
-    pub(super) is_paused: bool,
+    pub(super) is_backing_off: bool,
     /// Whether the link must give up to make room for others.
     pub(super) is_evicted: bool,
 }
@@ -32,29 +32,29 @@ impl Links {
     pub(crate) fn retry(&self, remote: &str) {
         let links = self.links.lock();
         for link in links.values().filter(|link| link.pair.remote == remote) {
-            link.end_pause(&link.state.lock());
+            link.end_backoff(&link.state.lock());
         }
     }
 
     /// See [`router::Service::withdraw_removal`].
     pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
-        let Some(link) = self.get(&Pair::of(room, occupant)) else {
+        let Some(link) = self.get(&DomainPair::from_jids(room, occupant)) else {
             return;
         };
         let state = link.state.lock();
         if state.outage.is_some() {
-            let mut waiting = link.queue.take_all();
-            drop_former_visit(&mut waiting, room, occupant);
-            link.queue.put_back(waiting.into());
+            let mut queued = link.queue.take_all();
+            drop_stale_removal(&mut queued, room, occupant);
+            link.queue.put_back(queued.into());
         }
     }
 
     /// Removes and returns user-initiated stanzas, such as private messages, if the link is in an outage.
-    pub(crate) fn take_initiated(&self, pair: &Pair) -> Vec<Stanza> {
+    pub(crate) fn take_initiated(&self, pair: &DomainPair) -> Vec<Stanza> {
         let Some(link) = self.get(pair) else { return Vec::new() };
         let state = link.state.lock();
         match state.outage {
-            Some(_) => link.keep_only(|waiting| !waiting.has_initiator),
+            Some(_) => link.keep_only(|queued| !queued.has_initiator),
             None => Vec::new(),
         }
     }
@@ -62,12 +62,12 @@ impl Links {
     /// Clears a full queue during an outage, keeping only the presence that notifies occupants of their removal.
     ///
     /// Returns the removed stanzas and the error to bounce them with, or `None` if there is no outage.
-    pub(crate) fn take_overflow(&self, pair: &Pair) -> Option<(Vec<Stanza>, StanzaError)> {
+    pub(crate) fn take_overflow(&self, pair: &DomainPair) -> Option<(Vec<Stanza>, StanzaError)> {
         let link = self.get(pair)?;
         let state = link.state.lock();
         let (failure, _) = state.outage.as_ref().and(state.failure.as_ref())?;
-        let returned = link.keep_only(|waiting| waiting.retry_time > ROOM_RETRY_TIME);
-        Some((returned, failure.error()))
+        let bounced = link.keep_only(|queued| queued.retry_time > ROOM_RETRY_TIME);
+        Some((bounced, failure.error()))
     }
 }
 
@@ -79,32 +79,32 @@ impl Link {
         let mut state = self.state.lock();
         let outage = state.outage.take();
         let may_retry = may_retry && failure.is_remote() && !outage.as_ref().is_some_and(|outage| outage.is_evicted);
-        let returned = self.keep_only(|waiting| may_retry && waiting.since.elapsed() < waiting.retry_time);
+        let bounced = self.keep_only(|queued| may_retry && queued.queued_at.elapsed() < queued.retry_time);
         state.stream = None;
         state.failure = failure.is_remote().then(|| (failure, Instant::now()));
         if self.queue.is_empty() {
             state.is_running = false;
             state.permit = None;
-            return (returned, None);
+            return (bounced, None);
         }
 
         let since = outage.map_or_else(Instant::now, |outage| outage.since);
         state.used_at.get_or_insert(since);
         state.outage = Some(Outage {
             since,
-            is_paused: true,
+            is_backing_off: true,
             is_evicted: false,
         });
-        let pause = (since.elapsed() / PAUSE_DIVISOR).clamp(PAUSE_MIN, PAUSE_MAX);
-        (returned, Some(pause))
+        let backoff = (since.elapsed() / BACKOFF_DIVISOR).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        (bounced, Some(backoff))
     }
 
     /// Waits until the next attempt is due. Returns `false` if the link was evicted instead.
-    pub(crate) async fn pause(&self, delay: Duration) -> bool {
-    let _ = timeout(delay, self.pause_ended.notified()).await;
+    pub(crate) async fn back_off(&self, delay: Duration) -> bool {
+        let _ = timeout(delay, self.backoff_ended.notified()).await;
         let mut state = self.state.lock();
         state.outage.as_mut().is_some_and(|outage| {
-            outage.is_paused = false;
+            outage.is_backing_off = false;
             !outage.is_evicted
         })
     }
@@ -114,17 +114,17 @@ impl Link {
         self.state.lock().outage.is_some()
     }
 
-    pub(super) fn end_pause(&self, state: &super::State) {
-        if state.is_paused() {
-            self.pause_ended.notify_one();
+    pub(super) fn end_backoff(&self, state: &super::State) {
+        if state.is_backing_off() {
+            self.backoff_ended.notify_one();
         }
     }
 
-    /// Removes and returns the stanzas that do not match `is_kept`. The caller must hold the state lock to exclude
+    /// Removes and returns the stanzas that do not match `should_log`. The caller must hold the state lock to exclude
     /// concurrent pushes.
-    fn keep_only(&self, is_kept: impl Fn(&Waiting) -> bool) -> Vec<Stanza> {
+    fn keep_only(&self, is_kept: impl Fn(&QueuedStanza) -> bool) -> Vec<Stanza> {
         let (kept, others): (Vec<_>, Vec<_>) = self.queue.take_all().into_iter().partition(is_kept);
         self.queue.put_back(kept);
-        others.into_iter().map(|waiting| waiting.stanza).collect()
+        others.into_iter().map(|queued| queued.stanza).collect()
     }
 }

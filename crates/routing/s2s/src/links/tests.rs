@@ -3,10 +3,10 @@ use protocol::MessageType;
 use tokio::time::timeout;
 
 use super::*;
-use crate::shares::DOMAIN_LINKS_MAX;
+use crate::quotas::DOMAIN_LINKS_MAX;
 
-fn pair(remote: &str) -> Pair {
-    Pair {
+fn pair(remote: &str) -> DomainPair {
+    DomainPair {
         local: "localhost".to_owned(),
         remote: remote.to_owned(),
     }
@@ -19,14 +19,14 @@ fn message() -> Stanza {
 fn open() -> OpenLink {
     OpenLink {
         address: "192.0.2.1:5269".parse().unwrap(),
-        proof: Proof::Dialback,
+        auth_method: AuthMethod::Dialback,
         is_encrypted: true,
         since: Timestamp::UNIX_EPOCH,
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_link_has_one_task_and_rests_without_stanzas() {
+async fn link_has_one_task_that_stops_when_queue_is_empty() {
     let (links, settings) = (Links::default(), Settings::default());
     let link = links
         .push(pair("a.example"), message(), None, &settings)
@@ -44,9 +44,9 @@ async fn a_link_has_one_task_and_rests_without_stanzas() {
             .unwrap()
             .is_some()
     );
-    assert!(!link.rest(), "two stanzas are still queued");
+    assert!(!link.try_stop(), "two stanzas are still queued");
     assert_eq!(link.queue.take_all().len(), 2);
-    assert!(link.rest());
+    assert!(link.try_stop());
     assert!(
         links
             .push(pair("a.example"), message(), None, &settings)
@@ -56,7 +56,7 @@ async fn a_link_has_one_task_and_rests_without_stanzas() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_failure_stanzas_return_at_once_for_a_while() {
+async fn stanzas_bounce_immediately_after_recent_failure() {
     let (links, settings) = (Links::default(), Settings::default());
     let push = || links.push(pair("a.example"), message(), None, &settings);
     let link = push().unwrap().unwrap();
@@ -69,17 +69,20 @@ async fn after_a_failure_stanzas_return_at_once_for_a_while() {
     link.fail(Failure::unreachable("silent"), true);
     assert_eq!(push().err().unwrap().error.condition, Condition::RemoteServerTimeout);
     link.close();
-    assert!(push().unwrap().is_some(), "closing the link should allow an immediate retry");
+    assert!(
+        push().unwrap().is_some(),
+        "closing the link should allow an immediate retry"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_answers_come_one_after_another() {
+async fn large_responses_are_serialized() {
     let (links, settings) = (Links::default(), Settings::default());
     let link = links
         .push(pair("a.example"), message(), None, &settings)
         .unwrap()
         .unwrap();
-    let wait = || timeout(Duration::from_secs(1), link.reserve_answer(settings.queue));
+    let wait = || timeout(Duration::from_secs(1), link.reserve_response(settings.queue));
     let first = wait().await.unwrap();
     assert!(wait().await.is_err());
     drop(first);
@@ -87,7 +90,7 @@ async fn long_answers_come_one_after_another() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_number_of_links_is_limited_and_unused_ones_make_room() {
+async fn link_count_is_capped_and_idle_links_are_pruned() {
     let (links, settings) = (Links::default(), Settings::default());
     let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
     for number in 0..LINKS_MAX {
@@ -104,11 +107,11 @@ async fn the_number_of_links_is_limited_and_unused_ones_make_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_very_many_streams_a_new_one_closes_the_one_that_was_not_used_for_longest() {
+async fn new_link_evicts_lru_stream_above_threshold() {
     let (links, settings) = (Links::default(), Settings::default());
     let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
     let mut closing = Vec::new();
-    for number in 0..RUNNING_LINKS_BEFORE_CLOSING {
+    for number in 0..EVICTION_THRESHOLD {
         let link = push(number).unwrap().unwrap();
         links.set_open(&link, open(), &settings);
         closing.push(link.closing());
@@ -117,8 +120,8 @@ async fn with_very_many_streams_a_new_one_closes_the_one_that_was_not_used_for_l
     let closed = || -> Vec<usize> { (0..closing.len()).filter(|at| closing[*at].is_cancelled()).collect() };
     push(0).unwrap();
     assert!(closed().is_empty());
-    push(RUNNING_LINKS_BEFORE_CLOSING).unwrap();
-    push(RUNNING_LINKS_BEFORE_CLOSING + 1).unwrap();
+    push(EVICTION_THRESHOLD).unwrap();
+    push(EVICTION_THRESHOLD + 1).unwrap();
     assert_eq!(closed(), [1, 2]);
 }
 
@@ -128,7 +131,7 @@ fn party(origin: &str) -> Party<'_> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_party_starts_few_links_and_its_unused_ones_make_room() {
+async fn party_link_quota_evicts_only_own_links() {
     let settings = Settings {
         account_links: DOMAIN_LINKS_MAX,
         ..Settings::default()
@@ -142,48 +145,51 @@ async fn one_party_starts_few_links_and_its_unused_ones_make_room() {
         let own: Vec<Arc<Link>> = (0..DOMAIN_LINKS_MAX)
             .map(|number| push(number, mallory).unwrap().unwrap())
             .collect();
-        let refused = push(1000, mallory).err().unwrap();
-        assert_eq!(refused.error.condition, Condition::ResourceConstraint);
-        assert!(refused.limit.is_some());
+        let rejected = push(1000, mallory).err().unwrap();
+        assert_eq!(rejected.error.condition, Condition::ResourceConstraint);
+        assert!(rejected.limit.is_some());
         assert_eq!(links.all().len(), DOMAIN_LINKS_MAX);
-        let of_romeo = push(1000, "romeo@localhost").unwrap().unwrap();
+        let romeo_link = push(1000, "romeo@localhost").unwrap().unwrap();
         assert!(push(1001, "honest.example").unwrap().is_some());
         for running in [0, 1000, 1001] {
             assert!(push(running, mallory).unwrap().is_none());
         }
 
-        let closing = [&of_romeo, &own[2], &own[1]].map(|link| link.closing());
+        let closing = [&romeo_link, &own[2], &own[1]].map(|link| link.closing());
         let closed = || closing.each_ref().map(CancellationToken::is_cancelled);
-        for link in [&of_romeo, &own[2], &own[1]] {
+        for link in [&romeo_link, &own[2], &own[1]] {
             links.set_open(link, open(), &settings);
             tokio::time::advance(Duration::from_millis(1)).await;
         }
         assert_eq!(closed(), [false, true, false]);
         own[2].queue.take_all();
-        assert!(own[2].rest());
+        assert!(own[2].try_stop());
         assert!(push(1002, mallory).unwrap().is_some());
         assert_eq!(closed(), [false, true, true]);
 
         assert!(push(1003, mallory).is_err());
         push(1, "romeo@localhost").unwrap();
-        assert!(push(1003, mallory).is_ok(), "a shared stream should not count toward any quota");
+        assert!(
+            push(1003, mallory).is_ok(),
+            "a shared stream should not count toward any quota"
+        );
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn remote_domains_together_leave_most_links_to_local_users() {
+async fn remote_domains_leave_most_links_for_local_users() {
     let (links, settings) = (Links::default(), Settings::default());
     let push = |number: usize, origin: &str| {
         let pair = pair(&format!("n{number}.example"));
         links.push(pair, message(), Some(party(origin)), &settings)
     };
-    let caused = (0..LINKS_MAX).filter(|number| push(*number, &format!("spam{number}.example")).is_ok());
-    assert!(caused.count() < LINKS_MAX / 2);
+    let opened = (0..LINKS_MAX).filter(|number| push(*number, &format!("spam{number}.example")).is_ok());
+    assert!(opened.count() < LINKS_MAX / 2);
     assert!(push(LINKS_MAX, "romeo@localhost").unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_with_500_people_of_one_domain_fits_and_leaves_room_in_the_queue_for_local_users() {
+async fn queue_fits_500_remote_occupants_and_reserves_space_for_local_users() {
     let (links, settings) = (Links::default(), Settings::default());
     for bytes in [0, 400, 100_000] {
         let body = protocol::Element::new("body", "jabber:client").text("x".repeat(bytes));
@@ -197,38 +203,38 @@ async fn a_room_with_500_people_of_one_domain_fits_and_leaves_room_in_the_queue_
 }
 
 #[tokio::test(start_paused = true)]
-async fn in_an_outage_each_stanza_waits_for_its_own_time_and_attempts_become_rare() {
+async fn outage_expires_stanzas_individually_and_backs_off() {
     let (links, settings) = (Links::default(), Settings::default());
     let push = |id, secs| {
-        let waiting = Waiting::new(message().id(id), Duration::from_secs(secs));
+        let waiting = QueuedStanza::new(message().id(id), Duration::from_secs(secs));
         links.push(pair("a.example"), waiting, None, &settings)
     };
     let link = push("request", 0).unwrap().unwrap();
     push("message", 300).unwrap();
     push("removal", 86_400).unwrap();
-    let (began, mut returned, mut attempts) = (Instant::now(), Vec::new(), 0);
+    let (start, mut bounced, mut attempts) = (Instant::now(), Vec::new(), 0);
     loop {
         let (stanzas, pause) = link.fail(Failure::unreachable("silent"), true);
-        returned.extend(
+        bounced.extend(
             stanzas
                 .iter()
-                .map(|it| (it.id.clone().unwrap(), began.elapsed().as_secs())),
+                .map(|it| (it.id.clone().unwrap(), start.elapsed().as_secs())),
         );
         let Some(pause) = pause else { break };
         assert!(push("request", 0).is_err(), "only room stanzas are queued in an outage");
-        assert!(link.pause(pause).await);
+        assert!(link.back_off(pause).await);
         attempts += 1;
     }
     let expected = [("request", 0..1), ("message", 300..331), ("removal", 86_400..87_001)];
-    assert_eq!(returned.len(), expected.len());
-    for ((id, secs), (expected, range)) in returned.iter().zip(expected) {
-        assert!(id.as_str() == expected && range.contains(secs), "{returned:?}");
+    assert_eq!(bounced.len(), expected.len());
+    for ((id, secs), (expected, range)) in bounced.iter().zip(expected) {
+        assert!(id.as_str() == expected && range.contains(secs), "{bounced:?}");
     }
     assert!(attempts < 250, "{attempts}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_domain_cannot_keep_its_links_by_being_out_of_reach() {
+async fn links_in_outage_can_be_evicted() {
     let (links, settings) = (Links::default(), Settings::default());
     let party = Party {
         origin: "spam.example",
@@ -236,15 +242,15 @@ async fn a_domain_cannot_keep_its_links_by_being_out_of_reach() {
     };
     let mut waiting = Vec::new();
     for number in 0..DOMAIN_LINKS_MAX {
-        let removal = Waiting::new(message(), Duration::from_secs(86_400));
+        let removal = QueuedStanza::new(message(), Duration::from_secs(86_400));
         let pushed = links.push(pair(&format!("{number}.spam.example")), removal, Some(party), &settings);
         let link = pushed.unwrap().unwrap();
         assert!(link.fail(Failure::unreachable("silent"), true).1.is_some());
         waiting.push(link);
         tokio::time::advance(Duration::from_secs(1)).await;
     }
-    assert!(!waiting[0].pause(Duration::from_secs(1)).await);
-    let (returned, pause) = waiting[0].fail(Failure::unreachable("silent"), true);
-    assert_eq!((returned.len(), pause), (1, None));
-    assert!(waiting[DOMAIN_LINKS_MAX - 1].pause(Duration::from_secs(1)).await);
+    assert!(!waiting[0].back_off(Duration::from_secs(1)).await);
+    let (bounced, pause) = waiting[0].fail(Failure::unreachable("silent"), true);
+    assert_eq!((bounced.len(), pause), (1, None));
+    assert!(waiting[DOMAIN_LINKS_MAX - 1].back_off(Duration::from_secs(1)).await);
 }

@@ -19,7 +19,7 @@ use crate::{
     Server,
     dialer::{self, Dialer},
     failure::Failure,
-    links::{Link, OpenLink, Pair},
+    links::{DomainPair, Link, OpenLink},
 };
 pub(crate) use negotiation::{Negotiation, next_frame};
 use open::OutgoingStream;
@@ -59,11 +59,11 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         base::metrics::S2S_CONNECTIONS_OPENED.increment();
         tracing::info!(
             target: "s2s", local = link.pair.local, remote = link.pair.remote, %address,
-            proof = stream.proof().as_str(), "connected to remote server"
+            proof = stream.auth_method().as_str(), "connected to remote server"
         );
         let open = OpenLink {
             address,
-            proof: stream.proof(),
+            auth_method: stream.auth_method(),
             is_encrypted: stream.is_encrypted(),
             since: server.now(),
         };
@@ -72,13 +72,13 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         let unconfirmed = stream.serve(&server, &link, &closing).await;
         link.queue.put_back(unconfirmed.not_sent);
         let error = router::in_doubt();
-        for waiting in unconfirmed.in_doubt {
-            server.router.return_to_sender(&waiting.stanza, &error).await;
+        for queued in unconfirmed.in_doubt {
+            server.router.return_to_sender(&queued.stanza, &error).await;
         }
-        if let Some(waiting) = unconfirmed.too_large {
-            refuse_too_large(&server, &link.pair, &waiting.stanza).await;
+        if let Some(queued) = unconfirmed.too_large {
+            reject_too_large(&server, &link.pair, &queued.stanza).await;
         }
-        if link.rest() {
+        if link.try_stop() {
             return;
         }
     }
@@ -87,17 +87,17 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
 /// Bounces the stanzas that cannot wait for a retry. If any remain, backs off and returns `true`.
 async fn wait_for_retry(server: &Server, link: &Link, failure: &Failure) -> bool {
     loop {
-        let (returned, pause) = link.fail(failure.clone(), !server.stopping.is_cancelled());
-        server.router.return_all(returned, &failure.error()).await;
-        let Some(pause) = pause else { return false };
-        if server.stopping.run_until_cancelled(link.pause(pause)).await == Some(true) {
+        let (bounced, backoff) = link.fail(failure.clone(), !server.stopping.is_cancelled());
+        server.router.bounce_all(bounced, &failure.error()).await;
+        let Some(backoff) = backoff else { return false };
+        if server.stopping.run_until_cancelled(link.back_off(backoff)).await == Some(true) {
             return true;
         }
     }
 }
 
 /// Rejects a stanza that exceeds the remote server's limits (XEP-0478 §4).
-async fn refuse_too_large(server: &Server, pair: &Pair, stanza: &Stanza) {
+async fn reject_too_large(server: &Server, pair: &DomainPair, stanza: &Stanza) {
     tracing::info!(
         target: "s2s", local = pair.local, remote = pair.remote, id = stanza.id.as_deref(), bytes = stanza.size(),
         "stanza too large or complex for remote server"
@@ -108,22 +108,22 @@ async fn refuse_too_large(server: &Server, pair: &Pair, stanza: &Stanza) {
         return server.router.return_to_sender(stanza, &error).await;
     }
     // The recipient is waiting for this IQ result, so send an error in its place.
-    let mut answer = Stanza::iq(IqType::Error).child(&error.to_element());
-    (answer.from, answer.to, answer.id) = (stanza.from.clone(), stanza.to.clone(), stanza.id.clone());
-    server.router.route(answer).await;
+    let mut response = Stanza::iq(IqType::Error).child(&error.to_element());
+    (response.from, response.to, response.id) = (stanza.from.clone(), stanza.to.clone(), stanza.id.clone());
+    server.router.route(response).await;
 }
 
 /// Opens and authenticates a stream within the connection timeout. Returns it together with the remote socket address.
-async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, OutgoingStream), Failure> {
+async fn connect(server: &Arc<Server>, pair: &DomainPair) -> Result<(SocketAddr, OutgoingStream), Failure> {
     let limit = Duration::from_secs(server.settings.load().timeout_secs);
     let connecting = async {
         let settings = server.settings.load_full();
-        let mut dialer = Dialer::new(server.resolver.find(&pair.remote, &settings).await?);
-        let mut last = None;
+        let mut dialer = Dialer::new(server.resolver.resolve(&pair.remote, &settings).await?);
+        let mut last_failure = None;
         while let Some((address, socket)) = dialer.next().await {
             let mut negotiation = Negotiation::new(server, pair);
             let mut outcome = negotiation.open_for_stanzas(socket, address.is_direct_tls).await;
-            if outcome.is_err() && negotiation.is_certificate_refused() {
+            if outcome.is_err() && negotiation.is_certificate_rejected() {
                 // Some servers close the stream after rejecting a certificate, so reconnect and use dialback.
                 if let Ok(socket) = dialer::connect(address).await {
                     negotiation = Negotiation::new(server, pair).without_certificate();
@@ -132,13 +132,13 @@ async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, Outgo
             }
             match outcome {
                 Ok(stream) => return Ok((address.socket, stream)),
-                Err(failure) => last = Some(failure),
+                Err(failure) => last_failure = Some(failure),
             }
         }
-        Err(last.unwrap_or_else(|| Failure::unreachable(format!("connection failed: {}", dialer.last_error()))))
+        Err(last_failure.unwrap_or_else(|| Failure::unreachable(format!("connection failed: {}", dialer.last_error()))))
     };
-    let too_late = || Failure::unreachable(format!("connection timed out after {} s", limit.as_secs()));
-    timeout(limit, connecting).await.unwrap_or_else(|_| Err(too_late()))
+    let timed_out = || Failure::unreachable(format!("connection timed out after {} s", limit.as_secs()));
+    timeout(limit, connecting).await.unwrap_or_else(|_| Err(timed_out()))
 }
 
 fn is_offered(features: &Element, name: &str, ns: &str) -> bool {

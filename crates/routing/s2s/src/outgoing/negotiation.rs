@@ -12,7 +12,7 @@ use stream::{Connection, ConnectionError, SocketConnection};
 use transport::{Io, Socket, TlsTarget};
 
 use super::{is_offered, open::OutgoingStream, sent::SAFE_BYTES};
-use crate::{Proof, Server, failure::Failure, links::Pair};
+use crate::{AuthMethod, Server, failure::Failure, links::DomainPair};
 
 /// Parser limits before authentication, raised to accommodate a remote server's stream features.
 const LIMITS: Limits = Limits {
@@ -27,13 +27,13 @@ const ALPN: &str = "xmpp-server";
 /// One attempt to negotiate an outgoing stream.
 pub(crate) struct Negotiation<'a> {
     server: &'a Arc<Server>,
-    pair: &'a Pair,
+    pair: &'a DomainPair,
     may_use_certificate: bool,
-    is_certificate_refused: bool,
+    is_certificate_rejected: bool,
 }
 
 /// A stream on which headers have been exchanged and features received.
-pub(crate) struct BegunStream {
+pub(crate) struct InitiatedStream {
     pub(crate) connection: Box<dyn Connection>,
     /// The stream ID assigned by the remote server.
     id: String,
@@ -42,12 +42,12 @@ pub(crate) struct BegunStream {
 }
 
 impl<'a> Negotiation<'a> {
-    pub(crate) fn new(server: &'a Arc<Server>, pair: &'a Pair) -> Self {
+    pub(crate) fn new(server: &'a Arc<Server>, pair: &'a DomainPair) -> Self {
         Self {
             server,
             pair,
             may_use_certificate: true,
-            is_certificate_refused: false,
+            is_certificate_rejected: false,
         }
     }
 
@@ -60,8 +60,8 @@ impl<'a> Negotiation<'a> {
     }
 
     /// Returns whether the remote server rejected our certificate.
-    pub(super) fn is_certificate_refused(&self) -> bool {
-        self.is_certificate_refused
+    pub(super) fn is_certificate_rejected(&self) -> bool {
+        self.is_certificate_rejected
     }
 
     /// Negotiates and authenticates a stream so that it is ready to carry stanzas.
@@ -70,31 +70,31 @@ impl<'a> Negotiation<'a> {
         socket: Socket,
         is_direct_tls: bool,
     ) -> Result<OutgoingStream, Failure> {
-        let mut stream = self.begin(socket, is_direct_tls).await?;
-        let proof = match self.prove_by_certificate(&mut stream).await? {
-            true => Proof::Certificate,
+        let mut stream = self.initiate(socket, is_direct_tls).await?;
+        let auth_method = match self.authenticate_by_certificate(&mut stream).await? {
+            true => AuthMethod::Certificate,
             false => {
-                self.prove_by_dialback(&mut stream).await?;
-                Proof::Dialback
+                self.authenticate_by_dialback(&mut stream).await?;
+                AuthMethod::Dialback
             }
         };
         let has_acks = enable_acks(&mut stream).await?;
         Ok(OutgoingStream::new(
             stream.connection,
-            proof,
+            auth_method,
             stream.is_encrypted,
             has_acks,
-            announced_bytes(&stream.features),
+            advertised_max_bytes(&stream.features),
         ))
     }
 
     /// Exchanges stream headers and negotiates TLS, stopping short of authentication.
-    pub(crate) async fn begin(&self, socket: Socket, is_direct_tls: bool) -> Result<BegunStream, Failure> {
+    pub(crate) async fn initiate(&self, socket: Socket, is_direct_tls: bool) -> Result<InitiatedStream, Failure> {
         if is_direct_tls {
             let io = self.encrypt(socket.into(), Some(ALPN)).await?;
-            return self.begin_on(io, true).await;
+            return self.initiate_on(io, true).await;
         }
-        let mut stream = self.begin_on(socket.into(), false).await?;
+        let mut stream = self.initiate_on(socket.into(), false).await?;
         if is_offered(&stream.features, "starttls", ns::TLS) {
             let connection = &mut *stream.connection;
             connection.write_element(&Element::new("starttls", ns::TLS));
@@ -102,7 +102,7 @@ impl<'a> Negotiation<'a> {
                 Frame::Element(element) if element.is("proceed", ns::TLS) => {}
                 _ => return Err(Failure::unreachable("the remote server rejected STARTTLS")),
             }
-            connection.discard_white_space();
+            connection.discard_whitespace();
             if connection.has_unread() {
                 // An attacker may have injected this plaintext (CVE-2011-0411).
                 return Err(Failure::unreachable(
@@ -111,7 +111,7 @@ impl<'a> Negotiation<'a> {
             }
             let io = stream.connection.into_io();
             let io = io.ok_or_else(|| Failure::unreachable("the connection cannot be encrypted"))?;
-            return self.begin_on(self.encrypt(io, None).await?, true).await;
+            return self.initiate_on(self.encrypt(io, None).await?, true).await;
         }
         if self.server.settings.load().is_tls_required {
             return Err(Failure::unreachable("the remote server does not offer TLS"));
@@ -131,17 +131,17 @@ impl<'a> Negotiation<'a> {
         let connected = connected.map_err(|error| Failure::unreachable(error.to_string()))?;
         let needs_certificate = self.server.settings.load().needs_certificate(&self.pair.remote);
         match connected.certificate_error {
-            Some(error) if needs_certificate => {
-                Err(Failure::unreachable(format!("the remote certificate is not valid: {error}")))
-            }
+            Some(error) if needs_certificate => Err(Failure::unreachable(format!(
+                "the remote certificate is not valid: {error}"
+            ))),
             _ => Ok(connected.io),
         }
     }
 
-    async fn begin_on(&self, io: Io, is_encrypted: bool) -> Result<BegunStream, Failure> {
+    async fn initiate_on(&self, io: Io, is_encrypted: bool) -> Result<InitiatedStream, Failure> {
         let mut connection: Box<dyn Connection> = Box::new(SocketConnection::new(io, ns::SERVER, LIMITS));
         let (id, features) = self.exchange_headers(&mut *connection).await?;
-        Ok(BegunStream {
+        Ok(InitiatedStream {
             connection,
             id,
             features,
@@ -173,14 +173,14 @@ impl<'a> Negotiation<'a> {
     }
 
     /// Attempts SASL EXTERNAL (XEP-0178 §3). Returns `false` if the caller should fall back to dialback.
-    async fn prove_by_certificate(&mut self, stream: &mut BegunStream) -> Result<bool, Failure> {
+    async fn authenticate_by_certificate(&mut self, stream: &mut InitiatedStream) -> Result<bool, Failure> {
         let mechanisms = stream.features.find("mechanisms", ns::SASL);
-        let is_possible = mechanisms.is_some_and(|mechanisms| {
+        let offers_external = mechanisms.is_some_and(|mechanisms| {
             mechanisms
                 .elements()
                 .any(|mechanism| mechanism.own_text().trim() == "EXTERNAL")
         });
-        if !is_possible || !self.may_use_certificate || !stream.is_encrypted {
+        if !offers_external || !self.may_use_certificate || !stream.is_encrypted {
             return Ok(false);
         }
 
@@ -195,7 +195,7 @@ impl<'a> Negotiation<'a> {
                 Ok(true)
             }
             Frame::Element(element) if element.is("failure", ns::SASL) => {
-                self.is_certificate_refused = true;
+                self.is_certificate_rejected = true;
                 Ok(false)
             }
             _ => Err(Failure::unreachable("unexpected response to SASL authentication")),
@@ -203,13 +203,13 @@ impl<'a> Negotiation<'a> {
     }
 
     /// Sends a dialback key and waits for the result (XEP-0220 §2.1).
-    async fn prove_by_dialback(&self, stream: &mut BegunStream) -> Result<(), Failure> {
-        let Pair { local, remote } = self.pair;
+    async fn authenticate_by_dialback(&self, stream: &mut InitiatedStream) -> Result<(), Failure> {
+        let DomainPair { local, remote } = self.pair;
         let domains = Domains {
             from: local.clone(),
             to: remote.clone(),
         };
-        let (connection, answered) = (&mut *stream.connection, domains.clone().reversed());
+        let (connection, expected) = (&mut *stream.connection, domains.clone().reversed());
         let Some(key) = self.server.dialback_key(remote, local, &stream.id).await else {
             let reason = "dialback requires the encryption key; copy secret.key from a node that has it";
             return Err(Failure::unreachable(reason));
@@ -220,7 +220,7 @@ impl<'a> Negotiation<'a> {
                 return Err(Failure::unreachable("unexpected response to the dialback request"));
             };
             let outcome = match Dialback::parse(&element) {
-                Some(Dialback::ClaimAnswer { domains, outcome }) if domains == answered => outcome,
+                Some(Dialback::ClaimResponse { domains, outcome }) if domains == expected => outcome,
                 _ => continue,
             };
             return match outcome {
@@ -241,14 +241,14 @@ impl<'a> Negotiation<'a> {
 /// Returns the remote server's advertised stanza size limit (XEP-0478 §3).
 ///
 /// A value below the protocol minimum is ignored, because it can only apply before authentication.
-fn announced_bytes(features: &Element) -> Option<usize> {
+fn advertised_max_bytes(features: &Element) -> Option<usize> {
     let limits = features.find("limits", ns::STREAM_LIMITS)?;
     let bytes = limits.find("max-bytes", ns::STREAM_LIMITS)?.own_text().trim().parse();
     bytes.ok().filter(|bytes| *bytes >= SAFE_BYTES)
 }
 
 /// Enables acks if the remote server offers them (XEP-0198 §3), and returns whether that succeeded.
-async fn enable_acks(stream: &mut BegunStream) -> Result<bool, Failure> {
+async fn enable_acks(stream: &mut InitiatedStream) -> Result<bool, Failure> {
     if !is_offered(&stream.features, "sm", ns::STREAM_MANAGEMENT) {
         return Ok(false);
     }
@@ -267,14 +267,16 @@ async fn enable_acks(stream: &mut BegunStream) -> Result<bool, Failure> {
 pub(crate) async fn next_frame(connection: &mut dyn Connection) -> Result<Frame, Failure> {
     match connection.next_frame().await {
         Ok(Frame::Element(element)) if element.is("error", ns::STREAM) => {
-            Err(Failure::refused(&StreamError::parse(&element)))
+            Err(Failure::from_stream_error(&StreamError::parse(&element)))
         }
         Ok(Frame::Close) => Err(Failure::unreachable("the remote server closed the stream")),
         Ok(frame) => Ok(frame),
         Err(ConnectionError::Lost(error)) => Err(Failure::unreachable(format!("connection lost: {error}"))),
         Err(ConnectionError::Stream(error)) => {
             let text = error.text.unwrap_or_default();
-            Err(Failure::unreachable(format!("protocol violation by the remote server: {text}")))
+            Err(Failure::unreachable(format!(
+                "protocol violation by the remote server: {text}"
+            )))
         }
     }
 }

@@ -17,18 +17,18 @@ use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    refuse_too_large,
-    sent::{Finished, SAFE_BYTES, Sent, Unconfirmed, find_too_large},
+    reject_too_large,
+    sent::{Retained, SAFE_BYTES, Sent, Unconfirmed, find_too_large},
 };
 use crate::{
-    Proof, Server,
-    links::{Link, Waiting},
+    AuthMethod, Server,
+    links::{Link, QueuedStanza},
 };
 
 /// Interval between timeout checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Time allowed for the remote server to read and ack what was sent.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits on the number and total size of unacked stanzas.
 const UNACKED_MAX: usize = 1000;
 const UNACKED_BYTES_MAX: usize = 1 << 20;
@@ -38,13 +38,13 @@ const ESCAPED_BYTES_MAX: usize = 6;
 /// An authenticated stream to a remote server.
 pub(super) struct OutgoingStream {
     connection: Box<dyn Connection>,
-    proof: Proof,
+    auth_method: AuthMethod,
     is_encrypted: bool,
     /// The remote server's stanza size limit, if it advertised one.
-    announced_bytes: Option<usize>,
+    advertised_max_bytes: Option<usize>,
     /// Unacked stanzas, or `None` if acks are not enabled.
     outbox: Option<Outbox<Sent>>,
-    finished: Finished,
+    retained: Retained,
     /// Used for delivery traces. Set while the stream is being served.
     router: Option<Arc<Router>>,
     /// Whether any unacked stanza would be resent after a failure. If so, acks are requested eagerly to minimize
@@ -71,36 +71,36 @@ enum Phase {
 enum Event {
     Frame(Frame),
     /// A stanza exceeded the remote server's limits and was not written.
-    TooLarge(Waiting),
+    TooLarge(QueuedStanza),
     /// The queue has been flushed for shutdown.
     Drained,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum CloseReason {
     /// The stream closed cleanly, so the remote server will still read what was written.
     Closed,
     /// The remote server sent this stream error.
-    Refused(StreamCondition),
+    Error(StreamCondition),
     Lost,
 }
 
 impl OutgoingStream {
     pub(super) fn new(
         connection: Box<dyn Connection>,
-        proof: Proof,
+        auth_method: AuthMethod,
         is_encrypted: bool,
         has_acks: bool,
-        announced_bytes: Option<usize>,
+        advertised_max_bytes: Option<usize>,
     ) -> Self {
         let now = Instant::now();
         Self {
             connection,
-            proof,
+            auth_method,
             is_encrypted,
-            announced_bytes,
+            advertised_max_bytes,
             outbox: has_acks.then(Outbox::default),
-            finished: Finished::default(),
+            retained: Retained::default(),
             router: None,
             needs_ack: false,
             progress_at: now,
@@ -108,8 +108,8 @@ impl OutgoingStream {
         }
     }
 
-    pub(super) fn proof(&self) -> Proof {
-        self.proof
+    pub(super) fn auth_method(&self) -> AuthMethod {
+        self.auth_method
     }
 
     pub(super) fn is_encrypted(&self) -> bool {
@@ -120,13 +120,13 @@ impl OutgoingStream {
     pub(super) async fn serve(mut self, server: &Arc<Server>, link: &Link, closing: &CancellationToken) -> Unconfirmed {
         let idle = Duration::from_secs(server.settings.load().idle_secs);
         // Servers that advertise no limit usually have the same one as we do.
-        let bytes_max = self.announced_bytes.unwrap_or(server.settings.load().stanza_bytes);
+        let bytes_max = self.advertised_max_bytes.unwrap_or(server.settings.load().stanza_bytes);
         let mut checks = interval(CHECK_INTERVAL);
         self.router = Some(server.router.clone());
         let mut phase = Phase::Open;
         let end = loop {
             if phase == Phase::Ending && self.is_acknowledged() {
-                break End::Closed;
+                break CloseReason::Closed;
             }
             tokio::select! {
                 event = poll_fn(|cx| self.poll_event(cx, link, phase, bytes_max)) => match event {
@@ -139,67 +139,71 @@ impl OutgoingStream {
                             self.request_ack();
                         }
                     }
-                    Ok(Event::TooLarge(waiting)) => refuse_too_large(server, &link.pair, &waiting.stanza).await,
-                    Ok(Event::Drained) => phase = self.end(),
-                    Err(_) => break End::Lost,
+                    Ok(Event::TooLarge(waiting)) => reject_too_large(server, &link.pair, &waiting.stanza).await,
+                    Ok(Event::Drained) => phase = self.begin_close(),
+                    Err(_) => break CloseReason::Lost,
                 },
                 _ = checks.tick() => {
                     if self.is_stuck() {
-                        break End::Lost;
+                        break CloseReason::Lost;
                     }
                     if link.queue.is_empty() && self.is_acknowledged() && self.used_at.elapsed() >= idle {
-                        phase = self.end();
+                        phase = self.begin_close();
                     }
                 }
-                () = closing.cancelled(), if phase != Phase::Ending => phase = self.end(),
+                () = closing.cancelled(), if phase != Phase::Ending => phase = self.begin_close(),
                 () = server.stopping.cancelled(), if phase == Phase::Open => phase = Phase::Draining,
             }
         };
 
-        if let End::Refused(condition) = end {
+        if let CloseReason::Error(condition) = end {
             tracing::info!(
                 target: "s2s", local = link.pair.local, remote = link.pair.remote, condition = condition.as_str(),
                 "remote server closed the stream with an error"
             );
         }
         let unconfirmed = self.take_unconfirmed(end);
-        let is_sent_again = !unconfirmed.not_sent.is_empty();
+        let will_resend = !unconfirmed.not_sent.is_empty();
         // A graceful close would flush stanzas that are about to be resent, duplicating them.
-        if end != End::Lost && !is_sent_again {
+        if end != CloseReason::Lost && !will_resend {
             self.connection.close().await;
         }
         unconfirmed
     }
 
-    fn take_unconfirmed(&mut self, end: End) -> Unconfirmed {
+    fn take_unconfirmed(&mut self, end: CloseReason) -> Unconfirmed {
         let unsent_bytes = match end {
-            End::Closed => 0,
-            End::Refused(_) | End::Lost => self.connection.unsent_bytes(),
+            CloseReason::Closed => 0,
+            CloseReason::Error(_) | CloseReason::Lost => self.connection.unsent_bytes(),
         };
         // RFC 6120 §13.12: an oversized stanza is reported as `policy-violation`.
-        let may_be_size = end == End::Refused(StreamCondition::PolicyViolation);
-        self.finished.release(unsent_bytes, may_be_size);
+        let may_be_oversized = end == CloseReason::Error(StreamCondition::PolicyViolation);
+        self.retained.release(unsent_bytes, may_be_oversized);
         let stanzas = match &mut self.outbox {
             Some(outbox) => outbox.take(),
-            None => std::mem::take(&mut self.finished).stanzas,
+            None => std::mem::take(&mut self.retained).stanzas,
         };
-        let too_large = if may_be_size { find_too_large(&stanzas, self.outbox.is_some()) } else { None };
+        let too_large = if may_be_oversized {
+            find_too_large(&stanzas, self.outbox.is_some())
+        } else {
+            None
+        };
         let mut unconfirmed = Unconfirmed::new(stanzas, too_large, unsent_bytes);
         // Any other error means that the remote server processed everything up to the offending stanza.
-        let is_break = matches!(
+        let is_interrupted = matches!(
             end,
-            End::Lost
-                | End::Closed
-                | End::Refused(StreamCondition::SystemShutdown | StreamCondition::ConnectionTimeout)
+            CloseReason::Lost
+                | CloseReason::Closed
+                | CloseReason::Error(StreamCondition::SystemShutdown | StreamCondition::ConnectionTimeout)
         );
-        if is_break && self.outbox.is_some() {
-            unconfirmed.repeat_doubtful();
+        if is_interrupted && self.outbox.is_some() {
+            unconfirmed.requeue_in_doubt();
         }
         unconfirmed
     }
 
     /// Stops sending and requests an ack for any outstanding stanzas.
-    fn end(&mut self) -> Phase {
+    fn begin_close(&mut self) -> Phase {
         self.request_ack();
         Phase::Ending
     }
@@ -216,12 +220,12 @@ impl OutgoingStream {
         loop {
             while phase != Phase::Ending
                 && self.may_write()
-                && let Poll::Ready(waiting) = link.queue.poll_next(cx)
+                && let Poll::Ready(queued) = link.queue.poll_next(cx)
             {
-                if is_larger(&waiting.stanza, bytes_max) || is_too_complex(&waiting.stanza) {
-                    return Poll::Ready(Ok(Event::TooLarge(waiting)));
+                if is_larger(&queued.stanza, bytes_max) || is_too_complex(&queued.stanza) {
+                    return Poll::Ready(Ok(Event::TooLarge(queued)));
                 }
-                self.write(waiting);
+                self.write(queued);
             }
             self.needs_ack &= !self.is_acknowledged();
             if self.needs_ack {
@@ -232,8 +236,8 @@ impl OutgoingStream {
             }
             let was_congested = self.connection.is_congested();
             let frame = self.connection.poll_next_frame(cx);
-            let may_be_refused = self.outbox.is_none() && self.announced_bytes.is_none();
-            self.finished.release(self.connection.unsent_bytes(), may_be_refused);
+            let may_be_rejected = self.outbox.is_none() && self.advertised_max_bytes.is_none();
+            self.retained.release(self.connection.unsent_bytes(), may_be_rejected);
             if frame.is_ready() || !was_congested || self.connection.is_congested() {
                 return frame.map_ok(Event::Frame);
             }
@@ -245,29 +249,29 @@ impl OutgoingStream {
         !self.connection.is_congested() && !self.outbox.as_ref().is_some_and(is_full)
     }
 
-    fn write(&mut self, waiting: Waiting) {
+    fn write(&mut self, queued: QueuedStanza) {
         // Request an ack before a large stanza, so that the earlier ones are confirmed even if it kills the stream.
         if let Some(outbox) = &mut self.outbox
             && !outbox.is_empty()
-            && is_larger(&waiting.stanza, SAFE_BYTES)
+            && is_larger(&queued.stanza, SAFE_BYTES)
         {
             outbox.request_ack(&mut *self.connection);
         }
 
         let unsent_bytes = self.connection.unsent_bytes();
-        self.connection.write_stanza(&waiting.stanza);
+        self.connection.write_stanza(&queued.stanza);
         if let Some(router) = &self.router {
             let step = match self.outbox {
                 Some(_) => Step::SentToServer,
                 None => Step::WrittenToServer,
             };
-            router.tracer().trace_outgoing(&waiting.stanza, step);
+            router.tracer().trace_outgoing(&queued.stanza, step);
         }
 
-        self.needs_ack |= waiting.can_repeat();
+        self.needs_ack |= queued.can_resend();
         self.used_at = Instant::now();
         let sent = Sent {
-            waiting,
+            queued,
             bytes: self.connection.unsent_bytes().saturating_sub(unsent_bytes),
             at: self.used_at,
         };
@@ -280,22 +284,22 @@ impl OutgoingStream {
                 outbox.request_ack(&mut *self.connection);
             }
         } else {
-            self.finished.push(sent);
+            self.retained.push(sent);
         }
     }
 
     /// Handles a frame from the remote server. Returns the close reason if the frame ends the stream.
-    fn receive(&mut self, frame: Frame) -> Option<End> {
+    fn receive(&mut self, frame: Frame) -> Option<CloseReason> {
         match frame {
             Frame::Element(element) if element.is("a", ns::STREAM_MANAGEMENT) => {
-                (!self.acknowledge(&element)).then_some(End::Closed)
+                (!self.acknowledge(&element)).then_some(CloseReason::Closed)
             }
             Frame::Element(element) if element.is("error", ns::STREAM) => {
-                Some(End::Refused(StreamError::parse(&element).condition))
+                Some(CloseReason::Error(StreamError::parse(&element).condition))
             }
             // Anything else belongs on the remote server's own outgoing stream.
             Frame::Element(_) | Frame::Stanza(_) | Frame::Malformed(_) => None,
-            Frame::Open(_) | Frame::Close => Some(End::Closed),
+            Frame::Open(_) | Frame::Close => Some(CloseReason::Closed),
         }
     }
 
@@ -309,9 +313,9 @@ impl OutgoingStream {
             if let Some(router) = &self.router {
                 router
                     .tracer()
-                    .trace_outgoing(&sent.waiting.stanza, Step::AcknowledgedByServer);
+                    .trace_outgoing(&sent.queued.stanza, Step::AcknowledgedByServer);
             }
-            self.finished.push(sent);
+            self.retained.push(sent);
             // Only acks that cover new stanzas count as progress. Otherwise, empty acks could pin stanzas in memory
             // forever.
             self.progress_at = Instant::now();
@@ -340,7 +344,7 @@ impl OutgoingStream {
         if has_read && self.is_acknowledged() {
             self.progress_at = Instant::now();
         }
-        self.progress_at.elapsed() >= ANSWER_TIMEOUT
+        self.progress_at.elapsed() >= PROGRESS_TIMEOUT
     }
 }
 
@@ -359,13 +363,13 @@ mod tests {
     use super::*;
     use crate::{
         Settings,
-        links::{Links, Pair},
-        outgoing::sent::REFUSAL_TIME,
-        shares::Party,
+        links::{DomainPair, Links},
+        outgoing::sent::REJECTION_WINDOW,
+        quotas::Party,
     };
 
-    fn pair() -> Pair {
-        Pair {
+    fn pair() -> DomainPair {
+        DomainPair {
             local: "localhost".to_owned(),
             remote: "rome.example".to_owned(),
         }
@@ -376,30 +380,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_that_acknowledges_nothing_is_as_one_that_is_silent() {
+    async fn empty_acks_do_not_count_as_progress() {
         let (links, settings) = (Links::default(), Settings::default());
         let push = || links.push(pair(), Stanza::message(MessageType::Chat), None, &settings);
         let link = push().unwrap().unwrap();
         push().unwrap();
         let (transport, _peer) = memory_pair(1 << 20);
         let connection = Box::new(MessageConnection::new(transport, Limits::server()));
-        let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, true, None);
+        let mut stream = OutgoingStream::new(connection, AuthMethod::Dialback, true, true, None);
         for _ in 0..2 {
             let stanza = poll_fn(|cx| link.queue.poll_next(cx)).await;
             stream.write(stanza);
         }
 
-        advance(ANSWER_TIMEOUT / 2).await;
+        advance(PROGRESS_TIMEOUT / 2).await;
         assert_eq!(stream.receive(ack(1)), None);
-        advance(ANSWER_TIMEOUT / 2).await;
+        advance(PROGRESS_TIMEOUT / 2).await;
         assert_eq!(stream.receive(ack(1)), None);
         assert!(!stream.is_stuck(), "first stanza was acked in time");
-        advance(ANSWER_TIMEOUT / 2).await;
+        advance(PROGRESS_TIMEOUT / 2).await;
         assert!(stream.is_stuck(), "second stanza was never acked");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stanzas_count_until_the_other_server_has_read_them() {
+    async fn stanzas_hold_quota_until_remote_server_reads_them() {
         let account = Party {
             origin: "mallory@localhost",
             is_remote: false,
@@ -418,7 +422,7 @@ mod tests {
             let mut peer: Box<dyn Connection> = Box::new(MessageConnection::new(peer, Limits::server()));
             let mut connection = Box::new(MessageConnection::new(transport, Limits::server()));
             connection.write_stanza(&Stanza::message(MessageType::Chat));
-            let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, has_acks, None);
+            let mut stream = OutgoingStream::new(connection, AuthMethod::Dialback, true, has_acks, None);
             let run = async |stream: &mut OutgoingStream| {
                 let frame = poll_fn(|cx| stream.poll_event(cx, &link, Phase::Open, usize::MAX));
                 assert!(timeout(CHECK_INTERVAL, frame).await.is_err());
@@ -426,7 +430,7 @@ mod tests {
             run(&mut stream).await;
             assert_eq!(stream.receive(ack(1)), None);
             run(&mut stream).await;
-            advance(REFUSAL_TIME).await;
+            advance(REJECTION_WINDOW).await;
             run(&mut stream).await;
             assert!(link.queue.is_empty() && stream.is_acknowledged());
             assert!(push().is_err(), "stanza is still in the output buffer");
@@ -438,7 +442,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stanzas_that_never_left_are_sent_again_after_a_break() {
+    async fn unsent_stanzas_are_resent_after_connection_loss() {
         let (links, settings) = (Links::default(), Settings::default());
         let body = Element::new("body", ns::CLIENT).text("x".repeat(1_000));
         for has_acks in [false, true] {
@@ -449,11 +453,11 @@ mod tests {
             let link = links.get(&pair()).unwrap();
             let (transport, _peer) = memory_pair(1);
             let connection = Box::new(MessageConnection::new(transport, Limits::server()));
-            let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, has_acks, None);
+            let mut stream = OutgoingStream::new(connection, AuthMethod::Dialback, true, has_acks, None);
             let event = poll_fn(|cx| stream.poll_event(cx, &link, Phase::Open, usize::MAX));
             assert!(timeout(CHECK_INTERVAL, event).await.is_err());
-            let unconfirmed = stream.take_unconfirmed(End::Lost);
-            let ids = |list: &[Waiting]| String::from_iter(list.iter().filter_map(|it| it.stanza.id.as_deref()));
+            let unconfirmed = stream.take_unconfirmed(CloseReason::Lost);
+            let ids = |list: &[QueuedStanza]| String::from_iter(list.iter().filter_map(|it| it.stanza.id.as_deref()));
             // The first stanza has already reached the remote end.
             assert_eq!(ids(&unconfirmed.in_doubt), if has_acks { "ab" } else { "b" });
             assert_eq!(ids(&unconfirmed.not_sent), "cd");

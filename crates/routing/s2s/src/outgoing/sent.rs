@@ -12,20 +12,20 @@ use protocol::Stanza;
 use stream::shrink_if_sparse;
 use tokio::time::Instant;
 
-use crate::links::Waiting;
+use crate::links::QueuedStanza;
 
 /// Stanza size that every server must accept (RFC 6120 §13.12).
 pub(super) const SAFE_BYTES: usize = 10_000;
 /// Time during which a server that does not send acks might still reject a large stanza.
-pub(super) const REFUSAL_TIME: Duration = Duration::from_secs(15);
+pub(super) const REJECTION_WINDOW: Duration = Duration::from_secs(15);
 /// Maximum total size of the stanzas retained after a large stanza that might be rejected.
-const KEPT_BYTES_MAX: usize = 512 << 10;
+const RETAINED_BYTES_MAX: usize = 512 << 10;
 /// Allowance for non-stanza data in the output buffer, such as ack requests and TLS framing.
 const OVERHEAD_BYTES: usize = 256;
 
 /// A stanza that has been written to the stream.
 pub(super) struct Sent {
-    pub(super) waiting: Waiting,
+    pub(super) queued: QueuedStanza,
     /// Serialized size.
     pub(super) bytes: usize,
     pub(super) at: Instant,
@@ -33,19 +33,19 @@ pub(super) struct Sent {
 
 impl AsRef<Stanza> for Sent {
     fn as_ref(&self) -> &Stanza {
-        &self.waiting.stanza
+        &self.queued.stanza
     }
 }
 
 /// Written stanzas that are not awaiting an ack but still count toward their parties' quotas.
 #[derive(Default)]
-pub(super) struct Finished {
+pub(super) struct Retained {
     /// Oldest first.
     pub(super) stanzas: VecDeque<Sent>,
     bytes: usize,
 }
 
-impl Finished {
+impl Retained {
     pub(super) fn push(&mut self, sent: Sent) {
         self.bytes += sent.bytes;
         self.stanzas.push_back(sent);
@@ -54,11 +54,11 @@ impl Finished {
     /// Releases stanzas that have left the output buffer, oldest first.
     ///
     /// If the remote server might still reject a recent large stanza, that stanza and everything after it are retained.
-    pub(super) fn release(&mut self, unsent_bytes: usize, may_be_refused: bool) {
+    pub(super) fn release(&mut self, unsent_bytes: usize, may_be_rejected: bool) {
         while let Some(oldest) = self.stanzas.front() {
             let later = self.bytes - oldest.bytes;
-            let is_in_doubt = may_be_refused && oldest.bytes > SAFE_BYTES && oldest.at.elapsed() < REFUSAL_TIME;
-            if later < unsent_bytes || is_in_doubt && later < KEPT_BYTES_MAX {
+            let is_in_doubt = may_be_rejected && oldest.bytes > SAFE_BYTES && oldest.at.elapsed() < REJECTION_WINDOW;
+            if later < unsent_bytes || is_in_doubt && later < RETAINED_BYTES_MAX {
                 break;
             }
             self.bytes = later;
@@ -72,11 +72,11 @@ impl Finished {
 #[derive(Default)]
 pub(super) struct Unconfirmed {
     /// Stanzas that may or may not have arrived.
-    pub(super) in_doubt: Vec<Waiting>,
+    pub(super) in_doubt: Vec<QueuedStanza>,
     /// The oversized stanza that caused the remote server to close the stream.
-    pub(super) too_large: Option<Waiting>,
+    pub(super) too_large: Option<QueuedStanza>,
     /// Stanzas that definitely did not arrive.
-    pub(super) not_sent: Vec<Waiting>,
+    pub(super) not_sent: Vec<QueuedStanza>,
 }
 
 impl Unconfirmed {
@@ -90,7 +90,7 @@ impl Unconfirmed {
             bytes <= unsent_bytes
         });
         let written = stanzas.len() - in_output.count();
-        let mut in_doubt: Vec<Waiting> = stanzas.into_iter().map(|sent| sent.waiting).collect();
+        let mut in_doubt: Vec<QueuedStanza> = stanzas.into_iter().map(|sent| sent.queued).collect();
         let not_sent = in_doubt.split_off(too_large.map_or(written, |at| at + 1));
         Self {
             too_large: too_large.and_then(|_| in_doubt.pop()),
@@ -99,10 +99,10 @@ impl Unconfirmed {
         }
     }
 
-    /// Moves in-doubt stanzas that [can be resent](Waiting::can_repeat) to the front of `not_sent`.
-    pub(super) fn repeat_doubtful(&mut self) {
-        let repeated = self.in_doubt.extract_if(.., |waiting| waiting.can_repeat());
-        self.not_sent.splice(..0, repeated.map(Waiting::repeated));
+    /// Moves in-doubt stanzas that [can be resent](QueuedStanza::can_resend) to the front of `not_sent`.
+    pub(super) fn requeue_in_doubt(&mut self) {
+        let resendable = self.in_doubt.extract_if(.., |queued| queued.can_resend());
+        self.not_sent.splice(..0, resendable.map(QueuedStanza::into_resend));
     }
 }
 

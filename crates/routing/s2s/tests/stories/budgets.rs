@@ -21,7 +21,7 @@ const ROME: &str = "rome.example";
 
 /// Starts a server for which `rome.example` is reachable, while the subdomains `n0` to `n249` of `domain` never
 /// respond.
-async fn server_with_silent(domain: &str) -> (TestServer, TcpListener) {
+async fn server_with_unresponsive(domain: &str) -> (TestServer, TcpListener) {
     let settings = Settings {
         timeout_secs: 300,
         ..plain()
@@ -35,7 +35,7 @@ async fn server_with_silent(domain: &str) -> (TestServer, TcpListener) {
 
 fn add_subdomains(server: &TestServer, domain: &str, address: SocketAddr) {
     let routes = (0..250).map(|number| format!("n{number}.{domain}={address}").parse::<s2s::Route>().unwrap());
-    server.change(|settings| settings.routes.extend(routes));
+    server.update_settings(|settings| settings.routes.extend(routes));
 }
 
 /// Opens a stream from `source` and sends a dialback request for each domain.
@@ -50,11 +50,11 @@ async fn claim(server: &TestServer, source: [u8; 4], domains: impl IntoIterator<
 }
 
 /// Attempts dialback for `domain`. Returns the stream and either `valid` or the error condition.
-async fn prove(server: &TestServer, source: [u8; 4], domain: &str) -> (Peer, String) {
+async fn dialback(server: &TestServer, source: [u8; 4], domain: &str) -> (Peer, String) {
     let mut peer = claim(server, source, [domain.to_owned()]).await;
-    let answer = peer.element().await;
-    let error = answer.elements().flat_map(Element::elements).next();
-    let outcome = error.map_or(answer.get("type").unwrap(), |condition| condition.name.as_str());
+    let response = peer.element().await;
+    let error = response.elements().flat_map(Element::elements).next();
+    let outcome = error.map_or(response.get("type").unwrap(), |condition| condition.name.as_str());
     (peer, outcome.to_owned())
 }
 
@@ -67,38 +67,38 @@ async fn accept(listener: &TcpListener, count: usize) -> Vec<TcpStream> {
 }
 
 #[tokio::test]
-async fn claims_for_silent_servers_cause_few_connections_and_do_not_delay_an_honest_server() {
-    let (server, silent) = server_with_silent("spam.example").await;
+async fn claims_for_unresponsive_domains_are_limited_and_do_not_delay_others() {
+    let (server, silent) = server_with_unresponsive("spam.example").await;
     let (mut streams, mut sockets) = (Vec::new(), Vec::new());
     // The limits are four verifications per stream and eight per IP address.
     for new_checks in [4, 4, 0, 0, 0, 0] {
         let domains = (0..100).map(|number| format!("n{number}.spam.example"));
         streams.push(claim(&server, [127, 0, 1, 1], domains).await);
         sockets.push(accept(&silent, new_checks).await);
-        assert_eq!(prove(&server, [127, 0, 1, 2], ROME).await.1, "valid");
+        assert_eq!(dialback(&server, [127, 0, 1, 2], ROME).await.1, "valid");
         assert!(silent.accept().now_or_never().is_none());
     }
 }
 
 #[tokio::test]
-async fn forgers_do_not_use_up_the_checks_of_the_domain_that_they_claim() {
-    let (server, silent) = server_with_silent(ROME).await;
+async fn spoofers_cannot_lock_out_real_domain() {
+    let (server, silent) = server_with_unresponsive(ROME).await;
     let (mut streams, mut sockets) = (Vec::new(), Vec::new());
     for network in 1..=4 {
-        assert_eq!(prove(&server, [127, 0, 9, 1], ROME).await.1, "valid");
+        assert_eq!(dialback(&server, [127, 0, 9, 1], ROME).await.1, "valid");
         for host in 1..=5 {
             let domains = (0..10).map(|number| format!("n{number}.{ROME}"));
             streams.push(claim(&server, [127, 0, network, host], domains).await);
         }
         sockets.push(accept(&silent, 16).await);
     }
-    assert_eq!(prove(&server, [127, 0, 9, 1], ROME).await.1, "resource-constraint");
-    let (_, at_own_address) = prove(&server, [127, 0, 0, 1], ROME).await;
-    assert_eq!(at_own_address, "valid");
+    assert_eq!(dialback(&server, [127, 0, 9, 1], ROME).await.1, "resource-constraint");
+    let (_, from_own_ip) = dialback(&server, [127, 0, 0, 1], ROME).await;
+    assert_eq!(from_own_ip, "valid");
 }
 
 #[tokio::test]
-async fn a_claim_for_a_closed_port_takes_as_long_as_one_for_a_filtered_port() {
+async fn closed_port_takes_as_long_as_filtered_port() {
     let settings = Settings {
         timeout_secs: 2,
         routes: vec!["rome.example=127.0.0.1:1".parse().unwrap()],
@@ -113,47 +113,47 @@ async fn a_claim_for_a_closed_port_takes_as_long_as_one_for_a_filtered_port() {
 }
 
 #[tokio::test]
-async fn streams_without_a_proof_do_not_keep_an_honest_server_out() {
-    let (server, _silent) = server_with_silent("spam.example").await;
+async fn unauthenticated_streams_do_not_lock_out_other_servers() {
+    let (server, _silent) = server_with_unresponsive("spam.example").await;
     let mut idle = Vec::new();
     for _ in 0..100 {
         idle.push(claim(&server, [127, 0, 1, 1], []).await);
     }
-    let mut refused = Peer::connect_from([127, 0, 1, 1], server.address).await;
-    assert!(refused.next().await.is_err());
-    assert_eq!(prove(&server, [127, 0, 1, 2], ROME).await.1, "valid");
+    let mut rejected = Peer::connect_from([127, 0, 1, 1], server.address).await;
+    assert!(rejected.next().await.is_err());
+    assert_eq!(dialback(&server, [127, 0, 1, 2], ROME).await.1, "valid");
 
-    server.change(|settings| settings.trusted_networks.push("127.0.1.0/24".parse().unwrap()));
-    assert_eq!(prove(&server, [127, 0, 1, 1], ROME).await.1, "valid");
+    server.update_settings(|settings| settings.trusted_networks.push("127.0.1.0/24".parse().unwrap()));
+    assert_eq!(dialback(&server, [127, 0, 1, 1], ROME).await.1, "valid");
 }
 
 #[tokio::test]
-async fn a_domain_and_its_subdomains_have_one_share_of_the_streams() {
-    let (server, _silent) = server_with_silent("spam.example").await;
+async fn subdomains_share_stream_quota() {
+    let (server, _silent) = server_with_unresponsive("spam.example").await;
     add_subdomains(&server, "big.example", confirming_server().await);
     let mut streams = Vec::new();
     for number in 0..=200 {
-        let (stream, outcome) = prove(&server, [127, 0, 1, 1], &format!("n{number}.big.example")).await;
+        let (stream, outcome) = dialback(&server, [127, 0, 1, 1], &format!("n{number}.big.example")).await;
         assert_eq!(outcome, if number < 200 { "valid" } else { "resource-constraint" });
         streams.push(stream);
     }
-    assert_eq!(prove(&server, [127, 0, 1, 1], ROME).await.1, "valid");
+    assert_eq!(dialback(&server, [127, 0, 1, 1], ROME).await.1, "valid");
 }
 
 #[tokio::test]
-async fn all_streams_of_a_domain_and_its_subdomains_are_slowed_down_together() {
-    let (server, _silent) = server_with_silent("spam.example").await;
+async fn subdomains_share_rate_limit() {
+    let (server, _silent) = server_with_unresponsive("spam.example").await;
     add_subdomains(&server, "big.example", confirming_server().await);
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
     let mut streams = Vec::new();
     for number in 0..4 {
         streams.push(
-            prove(&server, [127, 0, 1, number], &format!("n{number}.big.example"))
+            dialback(&server, [127, 0, 1, number], &format!("n{number}.big.example"))
                 .await
                 .0,
         );
     }
-    server.change(|settings| settings.rate = base::limits::Rate::per_second(10_000, 0));
+    server.update_settings(|settings| settings.rate = base::limits::Rate::per_second(10_000, 0));
     let (started_at, text) = (Instant::now(), "x".repeat(5_000));
     for (number, stream) in streams.iter_mut().enumerate() {
         let addresses = format!("from='a@n{number}.big.example' to='juliet@localhost'");
@@ -164,35 +164,35 @@ async fn all_streams_of_a_domain_and_its_subdomains_are_slowed_down_together() {
             .await;
     }
     for _ in &streams {
-        juliet.waits().await;
+        juliet.waits_for_stanza().await;
         assert!(juliet.next_stanza().unwrap().has("body", ns::CLIENT));
     }
     assert!(started_at.elapsed() >= Duration::from_secs(2));
 }
 
 #[tokio::test]
-async fn a_trusted_domain_has_no_budget() {
-    let (server, _silent) = server_with_silent("spam.example").await;
-    server.harness.router.trust_policy().set_trust(TrustSettings {
+async fn trusted_domain_is_exempt_from_limits() {
+    let (server, _silent) = server_with_unresponsive("spam.example").await;
+    server.harness.router.trust_policy().set_settings(TrustSettings {
         senders: vec![jid(ROME)],
         domain_messages: 1,
         ..TrustSettings::default()
     });
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
-    let (mut stream, _) = prove(&server, [127, 0, 1, 1], ROME).await;
-    server.change(|settings| settings.rate = base::limits::Rate::per_second(1, 0));
+    let (mut stream, _) = dialback(&server, [127, 0, 1, 1], ROME).await;
+    server.update_settings(|settings| settings.rate = base::limits::Rate::per_second(1, 0));
     let message = "<message from='romeo@rome.example' to='juliet@localhost'><body>Hi</body></message>";
     for _ in 0..3 {
         stream.send(message).await;
-        juliet.waits().await;
+        juliet.waits_for_stanza().await;
         juliet.receives(message);
     }
 }
 
 #[tokio::test]
-async fn invitations_and_answers_for_silent_servers_do_not_delay_a_local_user() {
+async fn remotely_caused_links_do_not_delay_local_users() {
     for is_invitation in [true, false] {
-        let (server, _silent) = server_with_silent("silent.example").await;
+        let (server, _silent) = server_with_unresponsive("silent.example").await;
         let cx = server.harness.router.context();
         for number in 0..250 {
             let to = format!("a@n{number}.silent.example");
@@ -203,7 +203,7 @@ async fn invitations_and_answers_for_silent_servers_do_not_delay_a_local_user() 
             } else {
                 let ping =
                     format!("<iq type='get' id='a' from='{to}' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>");
-                server.harness.arrives(&ping).await;
+                server.harness.inject(&ping).await;
             }
         }
         assert_eq!(server.server.connections().await.connections.len(), 100);
@@ -213,6 +213,6 @@ async fn invitations_and_answers_for_silent_servers_do_not_delay_a_local_user() 
         let mut juliet = server.harness.online("juliet@localhost/balcony").await;
         juliet.sends("<message to='romeo@verona.example'/>").await;
         juliet.receives_nothing();
-        Peer::accept(&verona).await.answer_header().await;
+        Peer::accept(&verona).await.respond_to_header().await;
     }
 }

@@ -1,7 +1,7 @@
 //! Senders are notified when a remote server is unreachable or misbehaves.
 
 use protocol::{Condition, Jid, StanzaError, stream::Frame};
-use s2s::{NoAnswer, Settings};
+use s2s::{ConnectionTestError, Settings};
 use testkit::test_router::Client;
 use tokio::net::TcpListener;
 
@@ -13,7 +13,7 @@ use crate::{
 const MESSAGE: &str = "<message to='romeo@rome.example' type='chat' id='a'><body>Art thou not Romeo?</body></message>";
 
 /// Starts a server that routes `rome.example` to the returned listener, and logs Juliet in.
-async fn juliet(settings: &Settings) -> (TestServer, Client, TcpListener) {
+async fn setup(settings: &Settings) -> (TestServer, Client, TcpListener) {
     let server = one_server(settings).await;
     let (listener, address) = listener().await;
     server.add_route("rome.example", address);
@@ -23,57 +23,58 @@ async fn juliet(settings: &Settings) -> (TestServer, Client, TcpListener) {
 
 /// Waits for the message to bounce and returns the error condition.
 async fn error_for(juliet: &mut Client) -> Condition {
-    juliet.waits().await;
-    let answer = juliet.next_stanza().unwrap();
-    assert_eq!(answer.id.as_deref(), Some("a"));
-    let error = StanzaError::of(&answer).unwrap_or_else(|| panic!("expected an error: {}", answer.to_xml()));
+    juliet.waits_for_stanza().await;
+    let response = juliet.next_stanza().unwrap();
+    assert_eq!(response.id.as_deref(), Some("a"));
+    let error =
+        StanzaError::from_stanza(&response).unwrap_or_else(|| panic!("expected an error: {}", response.to_xml()));
     error.condition
 }
 
 #[tokio::test]
-async fn messages_return_if_the_other_server_refuses_the_stream() {
-    let (server, mut juliet, listener) = juliet(&plain()).await;
+async fn messages_bounce_if_remote_server_rejects_stream() {
+    let (server, mut juliet, listener) = setup(&plain()).await;
     let features = "<stream:features/>";
     let error = |condition: &str| {
         format!(
             "<stream:error><{condition} xmlns='urn:ietf:params:xml:ns:xmpp-streams'/></stream:error></stream:stream>"
         )
     };
-    for (answer, needs_tls, expected) in [
+    for (response, needs_tls, expected) in [
         (error("host-unknown"), false, Condition::RemoteServerNotFound),
         (error("policy-violation"), false, Condition::RemoteServerTimeout),
         ("</stream:stream>".to_owned(), false, Condition::RemoteServerTimeout),
         (features.to_owned(), true, Condition::RemoteServerTimeout),
     ] {
-        server.change(|settings| settings.is_tls_required = needs_tls);
+        server.update_settings(|settings| settings.is_tls_required = needs_tls);
         juliet.sends(MESSAGE).await;
         let mut peer = Peer::accept(&listener).await;
         peer.next().await.unwrap();
-        peer.send(&format!("{HEADER} id='x' version='1.0'>{answer}")).await;
-        assert_eq!(error_for(&mut juliet).await, expected, "{answer}");
+        peer.send(&format!("{HEADER} id='x' version='1.0'>{response}")).await;
+        assert_eq!(error_for(&mut juliet).await, expected, "{response}");
     }
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn messages_return_within_the_time_limit_if_the_other_server_says_nothing() {
+async fn messages_bounce_after_connection_timeout() {
     let settings = Settings {
         timeout_secs: 1,
         retry_secs: 3600,
         ..plain()
     };
-    let (_server, mut juliet, _listener) = juliet(&settings).await;
+    let (_server, mut juliet, _listener) = setup(&settings).await;
     juliet.sends(MESSAGE).await;
     assert_eq!(error_for(&mut juliet).await, Condition::RemoteServerTimeout);
     // The failure is cached, so the next message bounces immediately.
     juliet.sends(MESSAGE).await;
-    let answer = juliet.next_stanza().unwrap();
-    assert!(StanzaError::of(&answer).is_some(), "{}", answer.to_xml());
+    let response = juliet.next_stanza().unwrap();
+    assert!(StanzaError::from_stanza(&response).is_some(), "{}", response.to_xml());
 }
 
 #[tokio::test]
-async fn a_message_returns_if_the_connection_breaks_before_it_is_acknowledged() {
-    let (_server, mut juliet, listener) = juliet(&plain()).await;
+async fn unacked_message_bounces_on_connection_loss() {
+    let (_server, mut juliet, listener) = setup(&plain()).await;
     juliet.sends(MESSAGE).await;
     let mut peer = Peer::accept_stream(&listener, ACKS).await;
     assert!(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
@@ -83,37 +84,37 @@ async fn a_message_returns_if_the_connection_breaks_before_it_is_acknowledged() 
 }
 
 #[tokio::test]
-async fn a_test_says_in_which_direction_there_is_no_connection() {
+async fn connection_test_reports_failing_direction() {
     let settings = Settings {
         timeout_secs: 1,
         ..plain()
     };
-    let (server, mut juliet, listener) = juliet(&settings).await;
+    let (server, mut juliet, listener) = setup(&settings).await;
     let rome: Jid = "rome.example".parse().unwrap();
     let accept = async {
         let mut peer = Peer::accept_stream(&listener, ACKS).await;
         assert!(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
         peer
     };
-    let (answer, peer) = tokio::join!(server.server.test_connection(&rome), accept);
-    assert_eq!(answer, Err(NoAnswer::Silent));
+    let (response, peer) = tokio::join!(server.server.test_connection(&rome), accept);
+    assert_eq!(response, Err(ConnectionTestError::NoResponse));
     drop(peer);
 
     server.block(&["rome.example"]);
-    let answer = server.server.test_connection(&rome).await;
+    let response = server.server.test_connection(&rome).await;
     assert!(
-        matches!(&answer, Err(NoAnswer::Unreachable(why)) if why.contains("has blocked")),
-        "{answer:?}"
+        matches!(&response, Err(ConnectionTestError::Unreachable(why)) if why.contains("has blocked")),
+        "{response:?}"
     );
     let own = server.server.test_connection(&"localhost".parse().unwrap()).await;
-    assert_eq!(own, Err(NoAnswer::Local));
+    assert_eq!(own, Err(ConnectionTestError::Local));
     juliet.receives_nothing();
 }
 
 /// The remote server closes the stream after acking only some of the messages.
 #[tokio::test]
-async fn each_message_is_confirmed_or_returns_in_order() {
-    let (_server, mut juliet, listener) = juliet(&plain()).await;
+async fn unacked_messages_bounce_in_order() {
+    let (_server, mut juliet, listener) = setup(&plain()).await;
     for number in 0..20 {
         juliet
             .sends(&MESSAGE.replace("id='a'", &format!("id='{number}'")))
@@ -129,21 +130,21 @@ async fn each_message_is_confirmed_or_returns_in_order() {
     while !matches!(peer.next().await, Ok(Frame::Close) | Err(_)) {}
     drop(peer);
     for number in 5..20 {
-        juliet.waits().await;
-        let answer = juliet.next_stanza().unwrap();
-        assert_eq!(answer.id.as_deref(), Some(number.to_string().as_str()));
-        assert!(StanzaError::of(&answer).is_some(), "{}", answer.to_xml());
+        juliet.waits_for_stanza().await;
+        let response = juliet.next_stanza().unwrap();
+        assert_eq!(response.id.as_deref(), Some(number.to_string().as_str()));
+        assert!(StanzaError::from_stanza(&response).is_some(), "{}", response.to_xml());
     }
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn waiting_messages_return_when_their_domain_is_blocked() {
+async fn queued_messages_bounce_when_domain_is_blocked() {
     let settings = Settings {
         retry_secs: 3600,
         ..plain()
     };
-    let (server, mut juliet, listener) = juliet(&settings).await;
+    let (server, mut juliet, listener) = setup(&settings).await;
     juliet.sends(MESSAGE).await;
     let peer = Peer::accept(&listener).await;
     server.block(&["rome.example"]);
@@ -157,12 +158,12 @@ async fn waiting_messages_return_when_their_domain_is_blocked() {
 }
 
 #[tokio::test]
-async fn nobody_reaches_other_domains_while_that_is_disabled() {
+async fn disabling_federation_blocks_both_directions() {
     let settings = Settings {
         is_enabled: false,
         ..plain()
     };
-    let (server, mut juliet, _listener) = juliet(&settings).await;
+    let (server, mut juliet, _listener) = setup(&settings).await;
     juliet.sends(MESSAGE).await;
     assert_eq!(error_for(&mut juliet).await, Condition::RemoteServerNotFound);
     assert!(Peer::connect(server.address).await.next().await.is_err());

@@ -14,7 +14,7 @@ const GUEST: &str = "0123456789abcdef0123456789abcdef@localhost";
 const ACCOUNT: &str = "ffffffffffffffffffffffffffffffff@localhost";
 
 #[tokio::test]
-async fn guests_write_to_no_other_server_unless_that_is_allowed() {
+async fn guests_cannot_federate_unless_allowed() {
     for allows_guests in [false, true] {
         let settings = Settings {
             allows_guests,
@@ -24,13 +24,13 @@ async fn guests_write_to_no_other_server_unless_that_is_allowed() {
         let server = one_server(&settings).await;
         let (_silent, address) = listener().await;
         server.add_route("rome.example", address);
-        let waiting = || server.server.stream_counts().waiting;
+        let queued = || server.server.stream_counts().queued;
 
         let mut guest = server.harness.guest(&format!("{GUEST}/web")).await;
         guest
             .sends("<message to='romeo@rome.example'><body>Buy</body></message>")
             .await;
-        let error = guest.next_stanza().as_ref().and_then(StanzaError::of);
+        let error = guest.next_stanza().as_ref().and_then(StanzaError::from_stanza);
         let expected = (!allows_guests).then_some(Condition::NotAllowed);
         assert_eq!(error.map(|error| error.condition), expected);
         for xml in [
@@ -43,15 +43,15 @@ async fn guests_write_to_no_other_server_unless_that_is_allowed() {
             guest.sends(xml).await;
         }
         guest.leaves().await;
-        assert_eq!(waiting() > 0, allows_guests);
+        assert_eq!(queued() > 0, allows_guests);
 
         // Simulate a room forwarding an invitation after its sender has logged out.
         server.harness.account(ACCOUNT).await;
         for (user, is_sent) in [(GUEST, allows_guests), (ACCOUNT, true)] {
-            let (cx, before) = (server.harness.router.context().on_behalf_of(&jid(user)), waiting());
+            let (cx, before) = (server.harness.router.context().on_behalf_of(&jid(user)), queued());
             cx.send(stanza("<message from='localhost' to='romeo@rome.example'/>"))
                 .await;
-            assert_eq!(waiting() > before, is_sent, "{user}");
+            assert_eq!(queued() > before, is_sent, "{user}");
         }
     }
 }

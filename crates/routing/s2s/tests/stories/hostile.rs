@@ -23,14 +23,14 @@ fn plain() -> Settings {
 }
 
 /// Authenticates `domain` by dialback. The domain must be routed to a server that confirms every key.
-async fn prove(peer: &mut Peer, domain: &str, to: &str) {
+async fn authenticate(peer: &mut Peer, domain: &str, to: &str) {
     peer.send(&format!("<db:result from='{domain}' to='{to}'>key</db:result>"))
         .await;
-    let answer = peer.element().await;
-    assert_eq!(answer.get("type"), Some("valid"), "{}", answer.to_xml());
+    let response = peer.element().await;
+    assert_eq!(response.get("type"), Some("valid"), "{}", response.to_xml());
 }
 
-async fn server_that_knows_rome() -> TestServer {
+async fn server_with_rome_route() -> TestServer {
     let server = one_server(&plain()).await;
     server.block(&["blocked.example"]);
     server.add_route(ROME, confirming_server().await);
@@ -38,7 +38,7 @@ async fn server_that_knows_rome() -> TestServer {
 }
 
 #[tokio::test]
-async fn wrong_headers_get_the_error_that_says_why() {
+async fn invalid_headers_get_specific_errors() {
     let server = one_server(&plain()).await;
     server.block(&["blocked.example"]);
     for (attributes, expected) in [
@@ -88,8 +88,8 @@ async fn wrong_headers_get_the_error_that_says_why() {
 
 /// Only namespaces are significant, not their prefixes (RFC 6120 §4.8).
 #[tokio::test]
-async fn each_way_to_write_headers_and_dialback_is_understood() {
-    let server = server_that_knows_rome().await;
+async fn any_namespace_prefix_is_accepted() {
+    let server = server_with_rome_route().await;
     for (header, claim) in [
         (
             "<?xml version='1.0'?><stream:stream xmlns:stream='http://etherx.jabber.org/streams' \
@@ -119,13 +119,13 @@ async fn each_way_to_write_headers_and_dialback_is_understood() {
         let name = claim.split(' ').next().unwrap_or_default();
         peer.send(&format!("<{claim} from='{ROME}' to='localhost'>key</{name}>"))
             .await;
-        let answer = peer.element().await;
-        assert_eq!(answer.get("type"), Some("valid"), "{claim}: {}", answer.to_xml());
+        let response = peer.element().await;
+        assert_eq!(response.get("type"), Some("valid"), "{claim}: {}", response.to_xml());
     }
 }
 
 #[tokio::test]
-async fn nothing_is_accepted_without_a_proof() {
+async fn nothing_is_accepted_before_authentication() {
     let server = one_server(&plain()).await;
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
     for (xml, expected) in [
@@ -157,7 +157,7 @@ async fn nothing_is_accepted_without_a_proof() {
 }
 
 #[tokio::test]
-async fn without_encryption_only_starttls_is_offered_and_nothing_else_accepted() {
+async fn only_starttls_is_allowed_before_encryption() {
     let server = one_server(&Settings::default()).await;
     for xml in [
         "<db:result from='rome.example' to='localhost'>key</db:result>",
@@ -174,7 +174,7 @@ async fn without_encryption_only_starttls_is_offered_and_nothing_else_accepted()
 }
 
 #[tokio::test]
-async fn a_domain_cannot_be_claimed_if_its_server_does_not_confirm_it() {
+async fn unverified_domain_claim_is_rejected() {
     let server = one_server(&plain()).await;
     server.block(&["blocked.example"]);
     // A local domain, a blocked domain and one without a public IP address.
@@ -183,8 +183,8 @@ async fn a_domain_cannot_be_claimed_if_its_server_does_not_confirm_it() {
         peer.open(ROME, "localhost").await;
         peer.send(&format!("<db:result from='{domain}' to='localhost'>key</db:result>"))
             .await;
-        let answer = peer.element().await;
-        assert_eq!(answer.get("type"), Some("error"), "{domain}: {}", answer.to_xml());
+        let response = peer.element().await;
+        assert_eq!(response.get("type"), Some("error"), "{domain}: {}", response.to_xml());
         peer.send(&format!("<message from='romeo@{domain}' to='juliet@localhost'/>"))
             .await;
         assert_eq!(peer.stream_error().await, StreamCondition::NotAuthorized);
@@ -192,8 +192,8 @@ async fn a_domain_cannot_be_claimed_if_its_server_does_not_confirm_it() {
 }
 
 #[tokio::test]
-async fn a_proof_is_for_one_pair_of_domains() {
-    let server = server_that_knows_rome().await;
+async fn dialback_authenticates_only_one_domain_pair() {
+    let server = server_with_rome_route().await;
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
     for from in [
         "tybalt@verona.example",
@@ -203,10 +203,10 @@ async fn a_proof_is_for_one_pair_of_domains() {
     ] {
         let mut peer = Peer::connect(server.address).await;
         peer.open(ROME, "localhost").await;
-        prove(&mut peer, ROME, "localhost").await;
+        authenticate(&mut peer, ROME, "localhost").await;
         let message = |from: &str| format!("<message from='{from}' to='juliet@localhost'><body>Hi</body></message>");
         peer.send(&message("romeo@rome.example")).await;
-        juliet.waits().await;
+        juliet.waits_for_stanza().await;
         juliet.receives(&message("romeo@rome.example"));
         peer.send(&message(from)).await;
         assert_eq!(peer.stream_error().await, StreamCondition::InvalidFrom, "{from}");
@@ -215,8 +215,8 @@ async fn a_proof_is_for_one_pair_of_domains() {
 }
 
 #[tokio::test]
-async fn stanzas_between_servers_have_both_addresses_and_reach_only_domains_here() {
-    let server = server_that_knows_rome().await;
+async fn stanzas_require_sender_and_local_recipient() {
+    let server = server_with_rome_route().await;
     for (xml, expected) in [
         ("<message to='juliet@localhost'/>", StreamCondition::ImproperAddressing),
         (
@@ -231,30 +231,30 @@ async fn stanzas_between_servers_have_both_addresses_and_reach_only_domains_here
     ] {
         let mut peer = Peer::connect(server.address).await;
         peer.open(ROME, "localhost").await;
-        prove(&mut peer, ROME, "localhost").await;
+        authenticate(&mut peer, ROME, "localhost").await;
         peer.send(xml).await;
         assert_eq!(peer.stream_error().await, expected, "{xml}");
     }
 }
 
 #[tokio::test]
-async fn keys_that_this_server_has_not_made_are_not_confirmed() {
+async fn forged_dialback_keys_are_not_confirmed() {
     let server = one_server(&plain()).await;
     let mut peer = Peer::connect(server.address).await;
     peer.open(ROME, "localhost").await;
     for (to, expected) in [("localhost", "invalid"), ("nowhere.example", "error")] {
         peer.send(&format!("<db:verify from='{ROME}' to='{to}' id='x'>key</db:verify>"))
             .await;
-        let answer = peer.element().await;
+        let response = peer.element().await;
         assert_eq!(
-            ["type", "from", "to", "id"].map(|name| answer.get(name).unwrap_or_default()),
+            ["type", "from", "to", "id"].map(|name| response.get(name).unwrap_or_default()),
             [expected, to, ROME, "x"]
         );
     }
 }
 
 /// Starts a server with a small per-account queue quota, for which `rome.example` never responds.
-async fn server_with_little_memory() -> (TestServer, TcpListener) {
+async fn server_with_small_quota() -> (TestServer, TcpListener) {
     let settings = Settings {
         account_bytes: 100_000,
         timeout_secs: 300,
@@ -283,7 +283,7 @@ async fn publish(client: &mut Client) {
 }
 
 /// Builds an owner request that subscribes ten fake JIDs at `rome.example`.
-fn invented_subscriptions() -> String {
+fn fake_subscriptions() -> String {
     let entry = |number| format!("<subscription jid='invented{number}@{ROME}' subscription='subscribed'/>");
     format!(
         "<subscriptions node='keys'>{}</subscriptions>",
@@ -292,13 +292,13 @@ fn invented_subscriptions() -> String {
 }
 
 /// Returns the number of stanzas queued for `rome.example`.
-async fn waiting(server: &TestServer) -> usize {
+async fn queued(server: &TestServer) -> usize {
     let connections = server.server.connections().await.connections;
     connections.iter().map(|connection| connection.waiting).sum()
 }
 
 /// Returns whether the client's account has enough quota left to send a large message.
-async fn can_write(client: &mut Client) -> bool {
+async fn can_send(client: &mut Client) -> bool {
     let text = "x".repeat(20_000);
     client
         .sends(&format!(
@@ -309,8 +309,8 @@ async fn can_write(client: &mut Client) -> bool {
 }
 
 #[tokio::test]
-async fn answers_and_subscriptions_of_another_server_do_not_use_up_the_memory_of_an_account() {
-    let (server, _silent) = server_with_little_memory().await;
+async fn remote_requests_and_subscriptions_do_not_consume_account_quota() {
+    let (server, _silent) = server_with_small_quota().await;
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
     publish(&mut juliet).await;
     for number in 0..10 {
@@ -324,35 +324,35 @@ async fn answers_and_subscriptions_of_another_server_do_not_use_up_the_memory_of
                  <subscribe node='keys' jid='{from}'/>"
             ),
         ] {
-            server.harness.arrives(&format!("{request}</pubsub></iq>")).await;
+            server.harness.inject(&format!("{request}</pubsub></iq>")).await;
         }
     }
-    let before = waiting(&server).await;
+    let before = queued(&server).await;
     publish(&mut juliet).await;
-    assert_eq!(waiting(&server).await, before + 10, "every subscriber gets the item");
-    assert!(can_write(&mut juliet).await);
+    assert_eq!(queued(&server).await, before + 10, "every subscriber gets the item");
+    assert!(can_send(&mut juliet).await);
 }
 
 #[tokio::test]
-async fn notifications_for_addresses_that_an_owner_has_subscribed_count_for_the_owner() {
-    let (server, _silent) = server_with_little_memory().await;
+async fn owner_added_subscriptions_are_charged_to_owner() {
+    let (server, _silent) = server_with_small_quota().await;
     let mut mallory = server.harness.online("mallory@localhost/a").await;
     publish(&mut mallory).await;
-    let subscriptions = invented_subscriptions();
+    let subscriptions = fake_subscriptions();
     mallory
         .sends(&format!(
             "<iq type='set' id='s'><pubsub xmlns='{PUBSUB}#owner'>{subscriptions}</pubsub></iq>"
         ))
         .await;
     mallory.skips();
-    assert!(can_write(&mut mallory).await);
+    assert!(can_send(&mut mallory).await);
     publish(&mut mallory).await;
-    assert!(!can_write(&mut mallory).await);
+    assert!(!can_send(&mut mallory).await);
 }
 
 #[tokio::test]
-async fn notifications_of_a_node_without_a_creator_are_limited_and_do_not_count_for_the_publisher() {
-    let (server, _silent) = server_with_little_memory().await;
+async fn orphaned_node_notifications_are_limited_and_not_charged_to_publisher() {
+    let (server, _silent) = server_with_small_quota().await;
     let request = |ns: &str, content: &str| {
         format!("<iq type='set' id='a' to='pubsub.localhost'><pubsub xmlns='{PUBSUB}{ns}'>{content}</pubsub></iq>")
     };
@@ -365,18 +365,18 @@ async fn notifications_of_a_node_without_a_creator_are_limited_and_do_not_count_
             &format!("<create node='keys'/><configure>{open}</configure>"),
         ))
         .await;
-    mallory.sends(&request("#owner", &invented_subscriptions())).await;
+    mallory.sends(&request("#owner", &fake_subscriptions())).await;
     let accounts = server.harness.router.storage().accounts();
     accounts.delete(mallory.session.account.id).await.unwrap();
 
     let mut juliet = server.harness.online("juliet@localhost/balcony").await;
-    let before = waiting(&server).await;
+    let before = queued(&server).await;
     let item = format!("<item><a xmlns='urn:example'>{}</a></item>", "x".repeat(20_000));
     juliet
         .sends(&request("", &format!("<publish node='keys'>{item}</publish>")))
         .await;
     juliet.skips();
-    let added = waiting(&server).await - before;
+    let added = queued(&server).await - before;
     assert!((1..5).contains(&added), "{added} of 10 notifications queued");
-    assert!(can_write(&mut juliet).await);
+    assert!(can_send(&mut juliet).await);
 }

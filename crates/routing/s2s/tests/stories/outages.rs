@@ -26,8 +26,8 @@ async fn room(settings: &Settings) -> (TestServer, Client, TcpListener) {
     let server = one_server_on(rooms.harness, settings).await;
     let (listener, address) = listener().await;
     server.add_route("far.example", address);
-    let enters = join(&format!("{ROOM}/remy")).replacen(' ', &format!(" from='{REMY}' "), 1);
-    server.harness.arrives(&enters).await;
+    let join_presence = join(&format!("{ROOM}/remy")).replacen(' ', &format!(" from='{REMY}' "), 1);
+    server.harness.inject(&join_presence).await;
     server.harness.router.settled().await;
     let mut peer = Peer::accept_stream(&listener, ACKS).await;
     let mut count = 1;
@@ -45,7 +45,7 @@ async fn close(mut peer: Peer, acknowledged: usize) {
     while !matches!(peer.next().await, Ok(Frame::Close) | Err(_)) {}
 }
 
-async fn writes(ann: &mut Client, id: &str) {
+async fn send_groupchat(ann: &mut Client, id: &str) {
     let message = format!("<message type='groupchat' to='{ROOM}' id='{id}'><body>hi</body></message>");
     ann.sends(&message).await;
     assert_eq!(ann.next_stanza().unwrap().id.as_deref(), Some(id));
@@ -59,7 +59,7 @@ async fn next_stanza(peer: &mut Peer) -> Stanza {
     }
 }
 
-async fn receives(peer: &mut Peer, ids: &[&str]) {
+async fn expect_ids(peer: &mut Peer, ids: &[&str]) {
     for id in ids {
         assert_eq!(next_stanza(peer).await.id.as_deref(), Some(*id));
     }
@@ -70,30 +70,30 @@ async fn fail_attempt(listener: &TcpListener) {
 }
 
 #[tokio::test]
-async fn an_occupant_stays_and_gets_the_messages_in_order_when_his_server_is_back() {
+async fn occupant_receives_messages_in_order_after_outage() {
     let (_server, mut ann, listener) = room(&plain()).await;
-    writes(&mut ann, "one").await;
+    send_groupchat(&mut ann, "one").await;
     fail_attempt(&listener).await;
-    writes(&mut ann, "two").await;
+    send_groupchat(&mut ann, "two").await;
     let mut peer = Peer::accept_stream(&listener, ACKS).await;
-    writes(&mut ann, "three").await;
-    receives(&mut peer, &["one", "two", "three"]).await;
+    send_groupchat(&mut ann, "three").await;
+    expect_ids(&mut peer, &["one", "two", "three"]).await;
     ann.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_message_of_a_room_that_a_broken_stream_has_not_confirmed_is_sent_again_once() {
+async fn unacked_room_message_is_resent_once() {
     let (_server, mut ann, listener) = room(&plain()).await;
-    writes(&mut ann, "confirmed").await;
-    writes(&mut ann, "doubtful").await;
+    send_groupchat(&mut ann, "confirmed").await;
+    send_groupchat(&mut ann, "doubtful").await;
     let mut peer = Peer::accept_stream(&listener, ACKS).await;
-    receives(&mut peer, &["confirmed", "doubtful"]).await;
+    expect_ids(&mut peer, &["confirmed", "doubtful"]).await;
     close(peer, 1).await;
     let mut peer = Peer::accept_stream(&listener, ACKS).await;
-    receives(&mut peer, &["doubtful"]).await;
+    expect_ids(&mut peer, &["doubtful"]).await;
     close(peer, 0).await;
-    writes(&mut ann, "next").await;
-    receives(&mut Peer::accept_stream(&listener, ACKS).await, &["next"]).await;
+    send_groupchat(&mut ann, "next").await;
+    expect_ids(&mut Peer::accept_stream(&listener, ACKS).await, &["next"]).await;
 }
 
 /// Puts the room's link into an outage, with the message "first" in a queue that holds four. The returned connection
@@ -107,21 +107,21 @@ async fn outage() -> (TestServer, Client, TcpListener, Peer) {
         ..plain()
     };
     let (server, mut ann, listener) = room(&settings).await;
-    writes(&mut ann, "first").await;
+    send_groupchat(&mut ann, "first").await;
     fail_attempt(&listener).await;
     // Seeing the second attempt proves that the first failure has been processed.
     let attempt = Peer::accept(&listener).await;
     (server, ann, listener, attempt)
 }
 
-async fn kicks(ann: &mut Client) {
+async fn kick_remy(ann: &mut Client) {
     let query = "<query xmlns='http://jabber.org/protocol/muc#admin'><item nick='remy' role='none'/></query>";
     ann.sends(&format!("<iq type='set' id='k' to='{ROOM}'>{query}</iq>"))
         .await;
 }
 
 #[tokio::test]
-async fn private_messages_in_an_outage_remove_nobody() {
+async fn private_messages_during_outage_do_not_remove_occupants() {
     let (_server, mut ann, listener, attempt) = outage().await;
     for _ in 0..10 {
         ann.sends(&format!(
@@ -130,32 +130,32 @@ async fn private_messages_in_an_outage_remove_nobody() {
         .await;
     }
     ann.skips();
-    writes(&mut ann, "second").await;
+    send_groupchat(&mut ann, "second").await;
     drop(attempt);
-    receives(&mut Peer::accept_stream(&listener, ACKS).await, &["first", "second"]).await;
+    expect_ids(&mut Peer::accept_stream(&listener, ACKS).await, &["first", "second"]).await;
 }
 
 #[tokio::test]
-async fn an_occupant_is_told_of_a_removal_that_finds_the_queue_full() {
+async fn removal_notice_is_delivered_despite_full_queue() {
     let (_server, mut ann, listener, attempt) = outage().await;
     for id in ["a", "b", "c"] {
-        writes(&mut ann, id).await;
+        send_groupchat(&mut ann, id).await;
     }
-    kicks(&mut ann).await;
+    kick_remy(&mut ann).await;
     drop(attempt);
-    let told = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
-    assert!(told.to_xml().contains("code='307'"), "{}", told.to_xml());
+    let notice = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
+    assert!(notice.to_xml().contains("code='307'"), "{}", notice.to_xml());
 }
 
 #[tokio::test]
-async fn an_occupant_who_enters_again_gets_nothing_of_his_former_visit() {
+async fn rejoining_occupant_receives_no_stale_stanzas() {
     let (server, mut ann, listener, attempt) = outage().await;
-    kicks(&mut ann).await;
-    let enters = format!(
+    kick_remy(&mut ann).await;
+    let join_presence = format!(
         "<presence from='{REMY}' to='{ROOM}/remy'>\
          <x xmlns='http://jabber.org/protocol/muc'><history maxstanzas='0'/></x></presence>"
     );
-    server.harness.arrives(&enters).await;
+    server.harness.inject(&join_presence).await;
     server.harness.router.settled().await;
     drop(attempt);
     let first = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
@@ -164,37 +164,37 @@ async fn an_occupant_who_enters_again_gets_nothing_of_his_former_visit() {
 }
 
 #[tokio::test]
-async fn an_occupant_who_has_missed_too_much_is_removed_and_told_when_his_server_is_back() {
+async fn queue_overflow_removes_occupant_and_notifies_after_outage() {
     let (_server, mut ann, listener, attempt) = outage().await;
     for id in ["a", "b", "c", "too many"] {
-        writes(&mut ann, id).await;
+        send_groupchat(&mut ann, id).await;
     }
-    ann.waits().await;
+    ann.waits_for_stanza().await;
     assert!(ann.next_stanza().unwrap().to_xml().contains("code='333'"));
     drop(attempt);
-    let told = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await)
+    let notice = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await)
         .await
         .to_xml();
     for part in ["type='unavailable'", REMY, "code='110'", "code='333'"] {
-        assert!(told.contains(part), "{told}");
+        assert!(notice.contains(part), "{notice}");
     }
 }
 
 #[tokio::test]
-async fn a_request_to_an_occupant_does_not_wait_and_does_not_remove_him() {
+async fn iq_to_unreachable_occupant_bounces_without_removal() {
     let (_server, mut ann, listener) = room(&plain()).await;
     let ping = format!("<iq type='get' id='p' to='{ROOM}/remy'><ping xmlns='urn:xmpp:ping'/></iq>");
     ann.sends(&ping).await;
     fail_attempt(&listener).await;
-    ann.waits().await;
-    let error = StanzaError::of(&ann.next_stanza().unwrap()).unwrap();
+    ann.waits_for_stanza().await;
+    let error = StanzaError::from_stanza(&ann.next_stanza().unwrap()).unwrap();
     assert_eq!(error.condition, Condition::RemoteServerTimeout);
-    writes(&mut ann, "later").await;
-    receives(&mut Peer::accept_stream(&listener, ACKS).await, &["later"]).await;
+    send_groupchat(&mut ann, "later").await;
+    expect_ids(&mut Peer::accept_stream(&listener, ACKS).await, &["later"]).await;
 }
 
 #[tokio::test]
-async fn a_message_that_is_on_its_way_when_this_server_stops_arrives() {
+async fn message_in_flight_during_shutdown_is_delivered() {
     let server = one_server(&plain()).await;
     server.add_route("far.example", confirming_server().await);
     let mut ann = server.harness.online("ann@localhost/a").await;
@@ -203,13 +203,13 @@ async fn a_message_that_is_on_its_way_when_this_server_stops_arrives() {
     let claim = "<db:result from='far.example' to='localhost'>key</db:result>";
     peer.send(claim).await;
     peer.element().await;
-    let crossing = async move {
+    let send_late_message = async move {
         assert_eq!(peer.stream_error().await, StreamCondition::SystemShutdown);
         let message = format!("<message from='{REMY}' to='ann@localhost/a' id='late'><body>hi</body></message>");
         peer.send(&format!("{message}</stream:stream>")).await;
         while !matches!(peer.next().await, Ok(Frame::Close) | Err(_)) {}
     };
-    tokio::join!(server.server.stop(Duration::from_secs(20)), crossing);
-    ann.waits().await;
+    tokio::join!(server.server.stop(Duration::from_secs(20)), send_late_message);
+    ann.waits_for_stanza().await;
     assert_eq!(ann.next_stanza().unwrap().id.as_deref(), Some("late"));
 }

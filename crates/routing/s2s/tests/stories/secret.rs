@@ -37,14 +37,14 @@ async fn verify(server: &TestServer, secret: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_key_made_from_a_copy_of_the_database_is_not_confirmed() {
+async fn key_from_legacy_database_secret_is_rejected() {
     let server = one_server_on(upgraded().await, &plain()).await;
     assert!(!confirms(&server, &STORED).await);
     assert!(confirms(&server, &SECRET).await);
 }
 
 #[tokio::test]
-async fn a_key_is_not_called_forged_while_it_cannot_be_checked() {
+async fn unavailable_secret_yields_error_instead_of_invalid() {
     let server = one_server_on(Harness::open().await, &plain()).await;
     server.has_secret.store(false, Ordering::Relaxed);
     assert_eq!(verify(&server, &SECRET).await, "error");

@@ -11,31 +11,31 @@ use testkit::test_router::Harness;
 
 /// A stand-in for all remote servers that counts rate limit errors.
 #[derive(Default)]
-struct Refusals(AtomicUsize);
+struct RejectionCounter(AtomicUsize);
 
 #[async_trait]
-impl Service for Refusals {
+impl Service for RejectionCounter {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
-        let text = StanzaError::of(&flow.stanza).and_then(|error| error.text);
-        let is_refusal = text.is_some_and(|text| text.contains("sends too much to people"));
-        self.0.fetch_add(is_refusal.into(), Ordering::Relaxed);
+        let text = StanzaError::from_stanza(&flow.stanza).and_then(|error| error.text);
+        let is_rejection = text.is_some_and(|text| text.contains("sends too much to people"));
+        self.0.fetch_add(is_rejection.into(), Ordering::Relaxed);
         Ok(())
     }
 }
 
-struct Story(Harness, Arc<Refusals>);
+struct Story(Harness, Arc<RejectionCounter>);
 
 impl Story {
-    async fn begin() -> Self {
-        let (harness, refusals) = (Harness::open().await, Arc::new(Refusals::default()));
-        harness.router.services().set_remote(refusals.clone());
-        Self(harness, refusals)
+    async fn start() -> Self {
+        let (harness, rejections) = (Harness::open().await, Arc::new(RejectionCounter::default()));
+        harness.router.services().set_remote(rejections.clone());
+        Self(harness, rejections)
     }
 
     /// Delivers `count` stanzas, replacing `#` in `xml` with each one's index, and returns how many were rejected.
-    async fn refused(&self, count: usize, xml: &str) -> usize {
+    async fn count_rejected(&self, count: usize, xml: &str) -> usize {
         for number in 0..count {
-            self.0.arrives(&xml.replace('#', &number.to_string())).await;
+            self.0.inject(&xml.replace('#', &number.to_string())).await;
         }
         self.1.0.swap(0, Ordering::Relaxed)
     }
@@ -46,8 +46,8 @@ fn message(from: &str, to: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_domain_that_floods_strangers_is_refused_and_its_contacts_and_rooms_are_not() {
-    let story = Story::begin().await;
+async fn flooding_domain_is_limited_except_for_contacts_and_rooms() {
+    let story = Story::start().await;
     let mut juliet = story.0.online("juliet@localhost/balcony").await;
     juliet
         .sends("<presence to='romeo@big.example' type='subscribe'/>")
@@ -56,13 +56,13 @@ async fn a_domain_that_floods_strangers_is_refused_and_its_contacts_and_rooms_ar
         .sends("<presence to='hall@conference.big.example/j'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
         .await;
     let spam = message("a#@n#.big.example", "nobody#@localhost");
-    assert!((1..=500).contains(&story.refused(3_000, &spam).await));
+    assert!((1..=500).contains(&story.count_rejected(3_000, &spam).await));
     for xml in [
         message("b#@big.example", "juliet@localhost").as_str(),
         "<presence from='b#@big.example' to='juliet@localhost' type='subscribe'/>",
         "<presence from='b#@big.example' to='nobody@localhost' type='subscribe'/>",
     ] {
-        assert!(story.refused(100, xml).await > 0, "{xml}");
+        assert!(story.count_rejected(100, xml).await > 0, "{xml}");
     }
     for from in [
         "romeo@big.example/a",
@@ -70,23 +70,25 @@ async fn a_domain_that_floods_strangers_is_refused_and_its_contacts_and_rooms_ar
         "new#@honest.example",
     ] {
         assert_eq!(
-            story.refused(100, &message(from, "juliet@localhost")).await,
+            story.count_rejected(100, &message(from, "juliet@localhost")).await,
             0,
             "{from}"
         );
     }
     let avatar = "<iq type='get' id='#' from='b#@big.example/a' to='juliet@localhost'><vCard xmlns='vcard-temp'/></iq>";
-    assert_eq!(story.refused(100, avatar).await, 0);
+    assert_eq!(story.count_rejected(100, avatar).await, 0);
 }
 
 #[tokio::test]
-async fn one_address_can_invite_a_company_and_leaves_room_for_the_others_of_its_domain() {
-    let story = Story::begin().await;
+async fn bulk_invitations_from_one_jid_do_not_exhaust_domain_quota() {
+    let story = Story::start().await;
     let invitation = message("hall@conference.big.example", "u#@localhost");
-    assert_eq!(story.refused(2_000, &invitation).await, 0);
-    assert!(story.refused(1_000, &invitation).await > 500);
+    assert_eq!(story.count_rejected(2_000, &invitation).await, 0);
+    assert!(story.count_rejected(1_000, &invitation).await > 500);
     assert_eq!(
-        story.refused(100, &message("new#@big.example", "u#@localhost")).await,
+        story
+            .count_rejected(100, &message("new#@big.example", "u#@localhost"))
+            .await,
         0
     );
 }

@@ -13,7 +13,7 @@ use std::{
 use s2s::{LiveSettings, Route, SecretSource, Server, Settings, Tls};
 use testkit::test_router::{DOMAINS, Harness};
 use transport::{
-    CertificateFiles, CertificateFolder, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate,
+    CertificateDirectory, CertificateFiles, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate,
     Listener, ListenerSettings, TlsClient, TlsServer, TlsSettings, TrustAnchors,
 };
 
@@ -45,8 +45,8 @@ pub(crate) fn plain() -> Settings {
 /// `has_trust` is set.
 pub(crate) async fn two_servers(settings: &Settings, has_trust: bool) -> [TestServer; 2] {
     let files = tempfile::tempdir().unwrap();
-    let folder = CertificateFolder::new(files.path());
-    let pairs = DOMAINS.map(|domain| folder.ensure(domain).unwrap());
+    let directory = CertificateDirectory::new(files.path());
+    let pairs = DOMAINS.map(|domain| directory.ensure(domain).unwrap());
     let chains: Vec<PathBuf> = pairs.iter().map(|pair| pair.chain.clone()).collect();
     let anchors = match has_trust {
         true => TrustAnchors::read(&chains, false).unwrap(),
@@ -68,7 +68,7 @@ pub(crate) async fn one_server(settings: &Settings) -> TestServer {
 /// Like `one_server`, but uses an existing harness.
 pub(crate) async fn one_server_on(harness: Harness, settings: &Settings) -> TestServer {
     let files = tempfile::tempdir().unwrap();
-    let pair = CertificateFolder::new(files.path()).ensure(DOMAINS[0]).unwrap();
+    let pair = CertificateDirectory::new(files.path()).ensure(DOMAINS[0]).unwrap();
     TestServer::start(harness, DOMAINS[0], &pair, &TrustAnchors::default(), settings).await
 }
 
@@ -124,7 +124,7 @@ impl TestServer {
 
     /// Adds a static route for `domain`.
     pub(crate) fn add_route(&self, domain: &str, address: SocketAddr) {
-        self.change(|settings| {
+        self.update_settings(|settings| {
             settings.routes.push(Route {
                 domain: domain.parse().unwrap(),
                 host: address.ip().to_string(),
@@ -133,7 +133,7 @@ impl TestServer {
         });
     }
 
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Settings)) {
+    pub(crate) fn update_settings(&self, change: impl FnOnce(&mut Settings)) {
         let mut settings = Settings::clone(&self.settings.load());
         change(&mut settings);
         self.settings.store(Arc::new(settings));

@@ -4,7 +4,7 @@ use protocol::stream::StreamHeader;
 use stream::header::check_version;
 
 #[test]
-fn versions_from_1_0_are_accepted() {
+fn accepts_version_1_0_and_later() {
     let is_accepted = |version: Option<&str>| {
         let version = version.map(str::to_owned);
         let header = StreamHeader {

@@ -61,14 +61,14 @@ async fn messages_become_frames() {
     poll_fn(|cx| connection.poll_read(cx)).await.unwrap();
     let stanza = connection.next_parsed().unwrap().unwrap();
     assert!(matches!(stanza, Frame::Stanza(stanza) if stanza.has("body", ns::CLIENT)));
-    let no_stanza = connection.next_parsed().unwrap().unwrap();
-    assert!(matches!(no_stanza, Frame::Element(element) if element.is("message", "")));
+    let unqualified = connection.next_parsed().unwrap().unwrap();
+    assert!(matches!(unqualified, Frame::Element(element) if element.is("message", "")));
     assert!(matches!(connection.next_parsed(), Some(Ok(Frame::Close))));
     assert!(connection.next_parsed().is_none());
 }
 
 #[tokio::test]
-async fn a_wait_for_the_end_of_the_connection_loses_no_message() {
+async fn poll_closed_loses_no_messages() {
     let (mut connection, mut client) = connection();
     send(&mut client, &["<first xmlns='a'/>", "<second xmlns='a'/>"]).await;
     let poll = poll_fn(|cx| Poll::Ready(connection.poll_closed(cx))).await;
@@ -85,7 +85,7 @@ async fn a_wait_for_the_end_of_the_connection_loses_no_message() {
 }
 
 #[tokio::test]
-async fn invalid_messages_end_the_stream() {
+async fn invalid_messages_end_stream() {
     let large = format!("<a xmlns='b'>{}</a>", "x".repeat(900));
     for (message, condition) in [
         ("", StreamCondition::BadFormat),
@@ -108,7 +108,7 @@ async fn invalid_messages_end_the_stream() {
 }
 
 #[tokio::test]
-async fn a_message_above_the_limit_ends_the_connection() {
+async fn oversized_message_ends_connection() {
     let (mut connection, mut client) = connection();
     connection.set_limits(Limits {
         stanza_bytes: 20,
@@ -119,7 +119,7 @@ async fn a_message_above_the_limit_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_stanza_above_the_limit_is_refused_and_the_stream_continues() {
+async fn oversized_stanza_is_rejected_without_ending_stream() {
     let limits = Limits {
         stanza_bytes: 70,
         nodes: 3,
@@ -132,10 +132,10 @@ async fn a_stanza_above_the_limit_is_refused_and_the_stream_continues() {
         let (mut connection, mut client) = connection();
         connection.set_limits(limits);
         send(&mut client, &[message, "<presence xmlns='jabber:client'/>"]).await;
-        let refused = connection.next_frame().await.unwrap();
+        let rejected = connection.next_frame().await.unwrap();
         assert!(
-            matches!(&refused, Frame::Malformed(refused) if refused.stanza.id.is_some()),
-            "{refused:?}"
+            matches!(&rejected, Frame::Malformed(rejected) if rejected.stanza.id.is_some()),
+            "{rejected:?}"
         );
         assert!(matches!(connection.next_frame().await.unwrap(), Frame::Stanza(_)));
     }
@@ -151,7 +151,7 @@ async fn a_stanza_above_the_limit_is_refused_and_the_stream_continues() {
 }
 
 #[tokio::test]
-async fn each_element_is_a_message_with_its_namespaces() {
+async fn each_element_is_sent_as_standalone_message() {
     let (mut connection, mut client) = connection();
     connection.write_header(&StreamHeader {
         from: Some("example.org".into()),
@@ -178,7 +178,7 @@ async fn each_element_is_a_message_with_its_namespaces() {
 }
 
 #[tokio::test]
-async fn both_sides_close_the_stream_before_the_transport() {
+async fn transport_closes_after_both_close_frames() {
     let (connection, mut client) = connection();
     let closing = tokio::spawn(connection.close());
     let close = "<close xmlns='urn:ietf:params:xml:ns:xmpp-framing'/>";
@@ -191,7 +191,7 @@ async fn both_sides_close_the_stream_before_the_transport() {
 }
 
 #[tokio::test]
-async fn output_waits_for_a_slow_reader() {
+async fn slow_reader_applies_backpressure() {
     let (mut connection, mut client) = connection();
     let message = vec![b'x'; CAPACITY - 1];
     connection.write_xml(&message);
@@ -211,7 +211,7 @@ async fn output_waits_for_a_slow_reader() {
 }
 
 #[tokio::test]
-async fn output_can_wait_until_the_client_has_taken_it() {
+async fn flush_can_wait_for_receiver() {
     let (server, mut client) = memory_pair(CAPACITY);
     let mut server = server.waiting_for_receiver();
     server.queue(b"<first/>".to_vec());

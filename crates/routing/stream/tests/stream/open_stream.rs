@@ -17,12 +17,12 @@ async fn next(stream: &mut OpenStream) -> StreamEvent {
     poll_fn(|cx| stream.poll_event(cx, None::<&StanzaQueue>)).await
 }
 
-async fn is_quiet(stream: &mut OpenStream) -> bool {
+async fn is_pending(stream: &mut OpenStream) -> bool {
     poll_fn(|cx| Poll::Ready(stream.poll_event(cx, None::<&StanzaQueue>).is_pending())).await
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_element_has_its_own_time_and_pauses_do_not_count() {
+async fn element_timeout_restarts_per_element_and_excludes_pauses() {
     // A running blocking task stops the paused clock from auto-advancing.
     let (_running, ended) = mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || ended.recv());
@@ -44,7 +44,7 @@ async fn each_element_has_its_own_time_and_pauses_do_not_count() {
         assert!(matches!(next(&mut stream).await, StreamEvent::Read(_)));
         assert!(matches!(next(&mut stream).await, StreamEvent::Frame(_)));
         advance(MINUTE * 2 / 3).await;
-        assert!(is_quiet(&mut stream).await);
+        assert!(is_pending(&mut stream).await);
     }
     stream.pause_reading(MINUTE);
     for expected in [TimerEvent::MayRead, TimerEvent::ElementTimeout] {

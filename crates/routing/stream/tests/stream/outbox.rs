@@ -20,7 +20,7 @@ fn outbox_with(count: u32) -> Outbox<Sent> {
 }
 
 #[test]
-fn acknowledged_stanzas_go_oldest_first() {
+fn ack_removes_oldest_stanzas_first() {
     let mut outbox = outbox_with(3);
     let acknowledged = outbox.acknowledge(2).unwrap().map(|sent| sent.0.id.unwrap());
     assert_eq!(acknowledged.collect::<Vec<_>>(), ["0", "1"]);
@@ -33,17 +33,20 @@ fn acknowledged_stanzas_go_oldest_first() {
 }
 
 #[test]
-fn more_than_was_sent_is_refused_and_nothing_is_forgotten() {
+fn excessive_ack_is_rejected_and_removes_nothing() {
     let mut outbox = outbox_with(3);
     let error = outbox.acknowledge(4).err();
     assert_eq!(error, Some(HandledCountTooHigh { h: 4, sent: 3 }));
     assert_eq!(outbox.unacked().count(), 3);
     assert_eq!(outbox.acknowledge(1).unwrap().count(), 1);
-    assert!(outbox.acknowledge(0).is_err(), "a lower count wraps around and is too high");
+    assert!(
+        outbox.acknowledge(0).is_err(),
+        "a lower count wraps around and is too high"
+    );
 }
 
 #[test]
-fn bytes_come_back_with_acknowledgements() {
+fn ack_releases_capacity() {
     let mut outbox = outbox_with(2);
     assert!(outbox.is_full(2, usize::MAX) && outbox.is_full(9, 1));
     assert_eq!(outbox.acknowledge(2).unwrap().count(), 2);

@@ -21,7 +21,7 @@ fn next_id(queue: &StanzaQueue) -> Option<String> {
 }
 
 #[test]
-fn number_and_size_are_limited_but_one_stanza_always_fits() {
+fn enforces_limits_but_always_accepts_one_stanza() {
     let queue = <StanzaQueue>::default();
     let limits = QueueLimits {
         stanzas: 3,
@@ -46,7 +46,7 @@ fn number_and_size_are_limited_but_one_stanza_always_fits() {
 }
 
 #[test]
-fn a_long_answer_waits_until_the_queue_is_half_empty() {
+fn until_half_empty_respects_count_and_size() {
     for limits in [
         QueueLimits {
             stanzas: 4,
@@ -77,7 +77,7 @@ fn a_long_answer_waits_until_the_queue_is_half_empty() {
 }
 
 #[tokio::test]
-async fn the_task_of_the_stream_is_woken() {
+async fn push_wakes_consumer() {
     let queue = std::sync::Arc::new(<StanzaQueue>::default());
     let reader = tokio::spawn({
         let queue = queue.clone();

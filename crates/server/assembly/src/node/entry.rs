@@ -31,7 +31,7 @@ pub(super) fn jid(key: &[u8]) -> Option<Jid> {
     std::str::from_utf8(key).ok()?.parse().ok()
 }
 
-pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
+pub(super) fn encode(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
     let fields = EntryValue {
         account: session.account,
         priority: session.priority,
@@ -50,7 +50,7 @@ pub(super) fn write(session: &SessionEntry) -> DirectoryEntry<EntryValue> {
 }
 
 /// Converts a directory entry to a session. Returns `None` if the key is not a valid JID.
-pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
+pub(super) fn decode(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
     let fields = &entry.value;
     Some(SessionEntry {
         jid: jid(&entry.key)?,
@@ -69,7 +69,7 @@ pub(super) fn read(entry: &DirectoryEntry<EntryValue>) -> Option<SessionEntry> {
 /// Describes the session directory in the administrator's cache list.
 pub(super) const DESCRIPTION: CacheDescription = CacheDescription {
     lifetime: StaticText("until the session ends"),
-    kept: Some(StaticText(
+    protected_reason: Some(StaticText(
         "each entry is a live session; close the session to remove it",
     )),
     describe,
@@ -77,12 +77,12 @@ pub(super) const DESCRIPTION: CacheDescription = CacheDescription {
 
 fn describe(key: &[u8], value: &[u8]) -> (String, String) {
     match (jid(key), postcard::from_bytes::<EntryValue>(value)) {
-        (Some(jid), Ok(value)) => (jid.to_string(), session_text(&value)),
+        (Some(jid), Ok(value)) => (jid.to_string(), describe_session(&value)),
         _ => (CacheDescription::UNKNOWN.describe)(key, value),
     }
 }
 
-fn session_text(entry: &EntryValue) -> String {
+fn describe_session(entry: &EntryValue) -> String {
     let presence = match entry.priority {
         Some(priority) => format!("available, priority {priority}"),
         None => "unavailable".to_owned(),
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_survives_writing_and_reading() {
+    fn session_round_trips() {
         for priority in [None, Some(-5)] {
             let session = SessionEntry {
                 jid: "romeo@example.org/orchard".parse().unwrap(),
@@ -120,7 +120,7 @@ mod tests {
                 is_invisible: true,
                 bound_at: storage::time(1_790_000_000_000_000),
             };
-            assert_eq!(read(&write(&session)), Some(session));
+            assert_eq!(decode(&encode(&session)), Some(session));
         }
         assert_eq!(describe(b"romeo@example.org/orchard", b"").1, "a value of 0 bytes");
     }

@@ -64,7 +64,7 @@ impl FailedLogins {
     pub(super) fn register(&self, handlers: &Handlers) {
         let authenticator = self.authenticator.clone();
         handlers.register(move |_, ForgetFailures(address)| {
-            authenticator.forget_failures(address);
+            authenticator.clear_failures(address);
             std::future::ready(Ok(()))
         });
     }
@@ -88,7 +88,7 @@ fn definition() -> Definition {
         description: CacheDescription {
             lifetime: StaticText("until the failed logins expire"),
             // Administrators may clear this cache, which lifts lockouts and resets the counters.
-            kept: None,
+            protected_reason: None,
             describe: |key, value| {
                 CacheDescription::decoded(key, value, |source: LoginSource, failures: SourceFailures| {
                     let LoginSource { kind, network } = source;
@@ -108,7 +108,7 @@ impl SharedFailures for SharedCounter {
     fn all(&self) -> Vec<(LoginSource, SourceFailures, Timestamp)> {
         let entries = self.failures.entries().into_iter();
         entries
-            .map(|(source, cached)| (source, cached.value, cached.until.unwrap_or(Timestamp::MAX)))
+            .map(|(source, cached)| (source, cached.value, cached.expires_at.unwrap_or(Timestamp::MAX)))
             .collect()
     }
 
@@ -139,11 +139,11 @@ async fn write(failures: &FailureCache, source: &LoginSource, logins: &[CountedL
     let change = |cached: Option<&CachedValue<SourceFailures>>| {
         let mut failures = cached.map(|cached| cached.value.clone()).unwrap_or_default();
         logins.iter().for_each(|login| failures.count(login));
-    // The window starts at the first failure; later failures do not extend it.
+        // The window starts at the first failure; later failures do not extend it.
         let until = cached
-            .and_then(|cached| cached.until)
+            .and_then(|cached| cached.expires_at)
             .or_else(|| logins.iter().map(|login| login.until).max());
-        (!failures.is_empty()).then(|| (failures, until.map_or(Ttl::ForEver, Ttl::Until)))
+        (!failures.is_empty()).then(|| (failures, until.map_or(Ttl::Forever, Ttl::Until)))
     };
     if let Err(error) = failures.update(source, change).await {
         tracing::debug!(target: "auth", %error, "failed to replicate login failures to peers");

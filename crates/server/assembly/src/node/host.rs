@@ -108,7 +108,7 @@ impl ClusterHost {
         let _guard = self.runtime.enter();
         let mut current = HashSet::new();
         for entry in self.sessions.entries(machine) {
-            if let Some(entry) = entry::read(&entry) {
+            if let Some(entry) = entry::decode(&entry) {
                 current.insert((entry.node, entry.generation));
                 self.router.on_remote_session(entry);
             }
@@ -123,7 +123,7 @@ impl ClusterHost {
         let _guard = self.runtime.enter();
         match self.sessions.change(change) {
             Some(DirectoryChange::Put(entry)) => {
-                if let Some(session) = entry::read(&entry) {
+                if let Some(session) = entry::decode(&entry) {
                     self.router.on_remote_session(session);
                 }
             }
@@ -218,11 +218,11 @@ impl ClusterHandler for ClusterHost {
         });
     }
 
-    fn on_left_out(&self) {
+    fn on_excluded(&self) {
         if self.settings.borrow().sends_clients_away {
             let router = Arc::clone(&self.router);
             self.runtime
-                .spawn(async move { router.membership().send_clients_away(&router) });
+                .spawn(async move { router.membership().disconnect_clients(&router) });
         }
     }
 
@@ -242,7 +242,7 @@ impl ClusterHandler for ClusterHost {
             let handled = AssertUnwindSafe(router.on_message(from.0, body)).catch_unwind().await;
             if handled.is_err() {
                 // Continue with the next message.
-                tracing::error!(target: "cluster", from = storage::server_name(from.0), "panicked while handling a message from a peer");
+                tracing::error!(target: "cluster", from = storage::node_name(from.0), "panicked while handling a message from a peer");
             }
         })
     }
@@ -255,5 +255,5 @@ impl ClusterHandler for ClusterHost {
 /// Switches the router to standalone mode, in which it is active only while `fence` is open.
 pub(super) async fn set_standalone(router: &Arc<Router>, fence: &Arc<Fence>) {
     let gate = FenceGate(Arc::clone(fence));
-    router.leave(Arc::new(Standalone::behind(Arc::new(gate)))).await;
+    router.leave(Arc::new(Standalone::with_gate(Arc::new(gate)))).await;
 }

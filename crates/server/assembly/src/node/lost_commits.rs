@@ -6,9 +6,9 @@ use router::Router;
 
 /// Logs each loss and makes the router reconcile its in-memory state with the database. Returns when storage is closed.
 pub(super) async fn follow(router: Arc<Router>) {
-    let (mut changes, mut known) = (router.storage().cluster().changes(), None);
+    let (mut changes, mut last_seen) = (router.storage().cluster().changes(), None);
     while let Some(versions) = changes.changed().await {
-        if known
+        if last_seen
             .replace(versions.lost_commits)
             .is_some_and(|before| before != versions.lost_commits)
         {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use antispam::Antispam;
 use base::settings::Current;
-use c2s::Begin;
+use c2s::TlsMode;
 use cluster::{Cluster, ClusterServices, Options, Settings, StartError};
 use push::Devices;
 use router::{Resync, Router};
@@ -56,7 +56,7 @@ impl PendingNode {
     #[must_use]
     pub fn new(server: &Server, properties: &Current) -> Self {
         let (sender, settings) = watch::channel(properties.read::<Settings>());
-        properties.apply(move |values| {
+        properties.subscribe(move |values| {
             sender.send_if_modified(|settings| std::mem::replace(settings, values.read()) != *settings);
         });
 
@@ -80,7 +80,7 @@ impl PendingNode {
     pub async fn start(self, platform: &Platform, options: Options) -> Result<Node, StartError> {
         let server = self.server;
         let storage = server.router.storage();
-        Devices::of(&server.router).records.set_server_key(&options.server_key);
+        Devices::of(&server.router).records.set_node_key(&options.server_key);
 
         let services = ClusterServices {
             handler: self.host,
@@ -105,7 +105,7 @@ impl PendingNode {
 impl Node {
     /// Accepts c2s connections once the fence has opened.
     pub fn serve_clients(&self, starttls: Vec<Listener>, direct_tls: Vec<Listener>) {
-        for (begin, listeners) in [(Begin::StartTls, starttls), (Begin::DirectTls, direct_tls)] {
+        for (begin, listeners) in [(TlsMode::StartTls, starttls), (TlsMode::DirectTls, direct_tls)] {
             for listener in listeners {
                 let clients = Arc::clone(self.server.clients());
                 self.spawn_when_active(async move { clients.serve(listener, begin).await });

@@ -68,7 +68,7 @@ impl Peers for ClusterPeers {
 
     fn publish(&self, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
         let sessions = Arc::clone(&self.sessions);
-        let entry = entry::write(&entry);
+        let entry = entry::encode(&entry);
         Box::pin(async move { sessions.insert(entry).await.map_err(|error| publish_error(&error)) })
     }
 
@@ -76,7 +76,7 @@ impl Peers for ClusterPeers {
         let sessions = Arc::clone(&self.sessions);
         let node = NodeId(before.node);
         let generation = before.generation;
-        let entry = entry::write(&entry);
+        let entry = entry::encode(&entry);
         Box::pin(async move {
             sessions
                 .replace(node, generation, entry)
@@ -86,7 +86,7 @@ impl Peers for ClusterPeers {
     }
 
     fn update(&self, entry: SessionEntry) {
-        self.sessions.update(&entry::write(&entry), &self.runtime);
+        self.sessions.update(&entry::encode(&entry), &self.runtime);
     }
 
     fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()> {
@@ -105,12 +105,17 @@ impl Peers for ClusterPeers {
         self.membership.send(NodeId(node), frame)
     }
 
-    fn ask(&self, nodes: Vec<u64>, body: Bytes, timeout: Duration) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
+    fn call_raw(
+        &self,
+        nodes: Vec<u64>,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
         let membership = Arc::clone(&self.membership);
         Box::pin(async move {
             let nodes = nodes.into_iter().map(NodeId).collect();
-            let answers = membership.ask(nodes, body, timeout).await.into_iter();
-            answers.map(|(node, answer)| (node.0, answer)).collect()
+            let responses = membership.call(nodes, body, timeout).await.into_iter();
+            responses.map(|(node, response)| (node.0, response)).collect()
         })
     }
 }
@@ -118,7 +123,7 @@ impl Peers for ClusterPeers {
 fn publish_error(error: &InsertError<EntryValue>) -> PublishError {
     match error {
         InsertError::Taken(other) => {
-            entry::read(other).map_or(PublishError::Undecided, |other| PublishError::Taken(Box::new(other)))
+            entry::decode(other).map_or(PublishError::Undecided, |other| PublishError::Taken(Box::new(other)))
         }
         InsertError::Stale => PublishError::Ended,
         InsertError::Undecided => PublishError::Undecided,

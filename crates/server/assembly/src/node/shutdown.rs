@@ -62,9 +62,8 @@ impl Node {
         }
 
         let flushed = timeout(STORAGE_TIMEOUT, server.router.storage().close()).await;
-        self.cluster.end().await;
+        self.cluster.shutdown().await;
         let flushed = flushed.context("timed out flushing pending messages to the database")?;
-        flushed
-            .context("failed to flush pending messages to the database; they were not acknowledged to their senders")
+        flushed.context("failed to flush pending messages to the database; they were not acknowledged to their senders")
     }
 }

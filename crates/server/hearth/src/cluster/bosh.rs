@@ -53,16 +53,16 @@ pub(crate) struct BoshForwarding {
     /// Local clients waiting for a peer's response, by request ID.
     waiting: Mutex<HashMap<u64, oneshot::Sender<BoshResponse>>>,
     /// In-flight requests from peers. Used to drop duplicates, which can arrive after a link failure.
-    handling: Mutex<HashSet<(NodeId, u64)>>,
+    in_flight: Mutex<HashSet<(NodeId, u64)>>,
 }
 
 /// Removes a client from `waiting` when dropped.
-struct Waiting<'a> {
+struct WaitGuard<'a> {
     forwarding: &'a BoshForwarding,
     id: u64,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.forwarding.waiting.lock().remove(&self.id);
     }
@@ -76,19 +76,19 @@ impl BoshForwarding {
             cluster: OnceLock::new(),
             next_id: AtomicU64::new(1),
             waiting: Mutex::default(),
-            handling: Mutex::default(),
+            in_flight: Mutex::default(),
         });
-        let here = Arc::clone(&forwarding);
+        let this = Arc::clone(&forwarding);
         handlers.register(move |from, request: Request| {
             let from = NodeId(from);
-            if here.handling.lock().insert((from, request.id)) {
-                tokio::spawn(Arc::clone(&here).handle(from, request));
+            if this.in_flight.lock().insert((from, request.id)) {
+                tokio::spawn(Arc::clone(&this).handle(from, request));
             }
             std::future::ready(Ok(()))
         });
-        let here = Arc::clone(&forwarding);
+        let this = Arc::clone(&forwarding);
         handlers.register(move |_, Response { id, response }| {
-            if let Some(client) = here.waiting.lock().remove(&id) {
+            if let Some(client) = this.waiting.lock().remove(&id) {
                 // A client that has disconnected will retry the request.
                 let _ = client.send(response);
             }
@@ -114,33 +114,33 @@ impl BoshForwarding {
     async fn handle(self: Arc<Self>, from: NodeId, request: Request) {
         let Request { id, body } = request;
         if let Some(bosh) = self.bosh.upgrade() {
-            let mut response = bosh.answer_here(body).await;
+            let mut response = bosh.handle_forwarded(body).await;
             if response.body.len() > RESPONSE_BYTES_MAX {
                 tracing::warn!(target: "bosh", bytes = response.body.len(), "response is too large to forward to a peer");
                 response = BoshResponse::terminated(BoshCondition::UndefinedCondition);
             }
             if let Some(cluster) = self.cluster() {
-                let to = Targets::These(vec![from]);
+                let to = Targets::Nodes(vec![from]);
                 // If the response is lost, the client retries and the session resends it.
                 cluster.call(to, &Response { id, response }, Some(TIMEOUT)).await;
             }
         }
-        self.handling.lock().remove(&(from, id));
+        self.in_flight.lock().remove(&(from, id));
     }
 
     /// Forwards a request to `node` and waits for the response. Returns `None` if the node is known to be gone.
-    async fn ask(&self, node: NodeId, body: Bytes) -> Option<BoshResponse> {
+    async fn forward_to(&self, node: NodeId, body: Bytes) -> Option<BoshResponse> {
         let Some(cluster) = self.cluster() else {
             return Some(BoshResponse::try_again());
         };
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (client, response) = oneshot::channel();
         self.waiting.lock().insert(id, client);
-        let _waiting = Waiting { forwarding: self, id };
+        let _waiting = WaitGuard { forwarding: self, id };
 
-        let to = Targets::These(vec![node]);
-        let asked = cluster.call(to, &Request { id, body }, Some(TIMEOUT)).await;
-        if matches!(asked.first(), Some((_, Ok(())))) {
+        let to = Targets::Nodes(vec![node]);
+        let acks = cluster.call(to, &Request { id, body }, Some(TIMEOUT)).await;
+        if matches!(acks.first(), Some((_, Ok(())))) {
             let mut status = cluster.watch();
             let lost = async move {
                 // An error means that this node is shutting down.
@@ -163,15 +163,15 @@ fn is_member(status: &ClusterStatus, node: NodeId) -> bool {
 /// Returns whether `node` and its sessions are known to be gone. This cannot be determined while the local node is
 /// joining, leaving or partitioned.
 fn is_gone(status: &ClusterStatus, node: NodeId) -> bool {
-    matches!(status.member_status, MemberStatus::Member | MemberStatus::Alone) && !is_member(status, node)
+    matches!(status.member_status, MemberStatus::Member | MemberStatus::Standalone) && !is_member(status, node)
 }
 
 impl BoshNodes for BoshForwarding {
-    fn me(&self) -> u64 {
+    fn local_node_id(&self) -> u64 {
         self.cluster().map_or(0, |cluster| cluster.status().node.0)
     }
 
     fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>> {
-        Box::pin(self.ask(NodeId(node), body))
+        Box::pin(self.forward_to(NodeId(node), body))
     }
 }

@@ -17,7 +17,7 @@ base::rpc::requests! {
 /// Registers the handler for drain requests, which an administrator can issue from any node.
 pub(super) fn register(handlers: &Handlers) {
     handlers.register(|from, Drain(then): Drain| async move {
-        tracing::info!(target: "cluster", from = storage::server_name(from), ?then, "drain requested");
+        tracing::info!(target: "cluster", from = storage::node_name(from), ?then, "drain requested");
         let signal = match then {
             AfterDrain::Stop => Signal::SIGTERM,
             AfterDrain::Restart => Signal::SIGUSR2,

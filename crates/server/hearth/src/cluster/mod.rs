@@ -16,7 +16,7 @@ use std::sync::Arc;
 use cluster::ClusteredCache;
 use router::Router;
 
-use crate::node_metrics::NodeMetrics;
+use crate::node_metrics::MetricsCollector;
 use base::logging::Logs;
 use certificates::CertificateManager;
 use cluster::secrets::KeyFile;
@@ -26,7 +26,7 @@ pub(crate) fn register(
     handlers: &base::rpc::Handlers,
     router: &Arc<Router>,
     caches: &ClusteredCache,
-    node_metrics: &Arc<NodeMetrics>,
+    node_metrics: &Arc<MetricsCollector>,
     logs: &Arc<Logs>,
     certificates: &CertificateManager,
     key: &KeyFile,

@@ -7,10 +7,10 @@ use base::rpc::{Request, RpcError};
 use cluster::{Cluster, ClusteredCache, MemberStatus, NodeId, Targets, tables};
 use i18n::{Text, Translatable};
 use ops::{
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{
         AfterDrain, BackupPart, CacheInfo, ClusterLive, ClusterMember, EntriesFilter, EntriesPage, LocalClusterState,
-        NodeReplies, NodeReply, NodeReport, RefusedServer,
+        NodeReplies, NodeReply, NodeReport, RejectedNode,
     },
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
@@ -20,11 +20,11 @@ use storage::NodeStatus;
 use super::{
     drain::Drain,
     requests::{
-        Announce, AskBackupPart, AskCaches, AskEntries, AskJobs, AskLog, AskReport, AskSessions, Certify, Inspect,
-        SwitchLevel, cache_infos,
+        Announce, Certify, GetBackupPart, GetCaches, GetEntries, GetJobs, GetLog, GetReport, GetSessions, Inspect,
+        OverrideLogLevel, cache_infos,
     },
 };
-use crate::waits::Waits;
+use crate::latency::LatencyMonitor;
 
 /// Timeout for short operations. This covers drain requests, which a node acknowledges before it starts draining.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,58 +39,58 @@ pub(crate) struct LocalCluster {
     pub(crate) host: Arc<ClusterHost>,
     pub(crate) caches: ClusteredCache,
     pub(crate) failed_logins: FailedLogins,
-    pub(crate) waits: Arc<Waits>,
+    pub(crate) latency: Arc<LatencyMonitor>,
 }
 
 impl LocalCluster {
     /// Sends a request to one node, or to all nodes including this one if `node` is `None`.
-    async fn ask<T: Request>(
+    async fn call<T: Request>(
         &self,
         node: Option<u64>,
         request: &T,
         timeout: Duration,
     ) -> Vec<(u64, Result<T::Response, Text>)> {
-        let targets = node.map_or(Targets::All, |node| Targets::These(vec![NodeId(node)]));
+        let targets = node.map_or(Targets::All, |node| Targets::Nodes(vec![NodeId(node)]));
         let results = self.cluster.call(targets, request, Some(timeout)).await.into_iter();
         results
             .map(|(node, result)| (node.0, result.map_err(|error| error.text())))
             .collect()
     }
 
-    async fn ask_one<T: Request>(&self, node: u64, request: &T, timeout: Duration) -> Result<T::Response, Text> {
-        let answer = self.ask(Some(node), request, timeout).await.into_iter().next();
-        answer.map_or_else(|| Err(RpcError::Gone.text()), |(_, answer)| answer)
+    async fn call_one<T: Request>(&self, node: u64, request: &T, timeout: Duration) -> Result<T::Response, Text> {
+        let response = self.call(Some(node), request, timeout).await.into_iter().next();
+        response.map_or_else(|| Err(RpcError::Gone.text()), |(_, response)| response)
     }
 }
 
 impl ClusterLive for LocalCluster {
-    fn here(&self) -> LocalClusterState {
-        let here = self.cluster.status();
-        let members = here.members.iter().map(|member| ClusterMember {
+    fn local_state(&self) -> LocalClusterState {
+        let status = self.cluster.status();
+        let members = status.members.iter().map(|member| ClusterMember {
             node: member.node.0,
             sessions: self.host.sessions(member.node),
             joined_at: Some(member.joined_at),
             is_voter: member.is_voter,
         });
-        let refused = here.refused.iter().map(|server| RefusedServer {
+        let rejected = status.rejected.iter().map(|server| RejectedNode {
             address: server.address,
             at: server.at,
         });
         LocalClusterState {
-            node_status: match here.member_status {
-                MemberStatus::Alone => NodeStatus::Alone,
+            node_status: match status.member_status {
+                MemberStatus::Standalone => NodeStatus::Standalone,
                 MemberStatus::Joining => NodeStatus::Joining,
                 MemberStatus::Member => NodeStatus::Member,
                 MemberStatus::Fenced => NodeStatus::Fenced,
                 MemberStatus::Leaving => NodeStatus::Draining,
             },
-            node: Some(here.node.0),
-            group: here.group,
-            senior: here.senior.map(|senior| senior.0),
-            problem: here.problem.map(Text::untranslated),
+            node: Some(status.node.0),
+            group: status.group,
+            leader: status.leader.map(|leader| leader.0),
+            problem: status.problem.map(Text::untranslated),
             members: members.collect(),
-            refused: refused.collect(),
-            slowness: self.waits.slowness(),
+            rejected: rejected.collect(),
+            slowness: self.latency.slowness(),
         }
     }
 
@@ -99,15 +99,15 @@ impl ClusterLive for LocalCluster {
     }
 
     fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
-        Box::pin(async move { self.ask_one(node, &AskCaches, PAGE_TIMEOUT).await })
+        Box::pin(async move { self.call_one(node, &GetCaches, PAGE_TIMEOUT).await })
     }
 
     fn reports(&self, node: Option<u64>, is_recent: bool) -> NodeReplies<'_, NodeReport> {
-        Box::pin(async move { self.ask(node, &AskReport { is_recent }, PAGE_TIMEOUT).await })
+        Box::pin(async move { self.call(node, &GetReport { is_recent }, PAGE_TIMEOUT).await })
     }
 
     fn entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
-        Box::pin(async move { self.ask_one(node, &AskEntries(filter), PAGE_TIMEOUT).await })
+        Box::pin(async move { self.call_one(node, &GetEntries(filter), PAGE_TIMEOUT).await })
     }
 
     fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
@@ -115,17 +115,17 @@ impl ClusterLive for LocalCluster {
             let cleared = self.caches.clear(&cache).await.map_err(|error| error.text())?;
             if cache == tables::FAILED_LOGINS.name {
                 // Each node also keeps local counters.
-                for (_, forgotten) in self.ask(None, &ForgetFailures(None), TIMEOUT).await {
-                    forgotten?;
+                for (_, result) in self.call(None, &ForgetFailures(None), TIMEOUT).await {
+                    result?;
                 }
             }
             Ok(cleared as u64)
         })
     }
 
-    fn forget_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
+    fn clear_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
         Box::pin(async move {
-            let mut replies = self.ask(None, &ForgetFailures(Some(address)), TIMEOUT).await;
+            let mut replies = self.call(None, &ForgetFailures(Some(address)), TIMEOUT).await;
             if let Err(error) = self.failed_logins.remove_shared(address).await {
                 replies.push((self.cluster.status().node.0, Err(error.text())));
             }
@@ -134,11 +134,11 @@ impl ClusterLive for LocalCluster {
     }
 
     fn announce(&self, node: Option<u64>, announcement: Announcement) -> NodeReplies<'_, u64> {
-        Box::pin(async move { self.ask(node, &Announce(announcement), ANNOUNCE_TIMEOUT).await })
+        Box::pin(async move { self.call(node, &Announce(announcement), ANNOUNCE_TIMEOUT).await })
     }
 
     fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
-        Box::pin(async move { self.ask(None, &Inspect(inspection), PAGE_TIMEOUT).await })
+        Box::pin(async move { self.call(None, &Inspect(inspection), PAGE_TIMEOUT).await })
     }
 
     fn sessions(
@@ -146,48 +146,48 @@ impl ClusterLive for LocalCluster {
         node: Option<u64>,
         filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>> {
-        Box::pin(async move { self.ask(node, &AskSessions(filter), PAGE_TIMEOUT).await })
+        Box::pin(async move { self.call(node, &GetSessions(filter), PAGE_TIMEOUT).await })
     }
 
-    fn certify(
+    fn certificate_action(
         &self,
         node: u64,
         params: CertificateAction,
-    ) -> NodeReply<'_, Result<Result<CertificateAnswer, CertificateRefusal>, Text>> {
-        Box::pin(async move { self.ask_one(node, &Certify(params), TIMEOUT).await })
+    ) -> NodeReply<'_, Result<Result<CertificateResponse, CertificateRejection>, Text>> {
+        Box::pin(async move { self.call_one(node, &Certify(params), TIMEOUT).await })
     }
 
     fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>> {
         // Reading a large log file takes longer.
         let timeout = if filter.is_file { TIMEOUT } else { PAGE_TIMEOUT };
-        Box::pin(async move { self.ask_one(node, &AskLog(filter), timeout).await })
+        Box::pin(async move { self.call_one(node, &GetLog(filter), timeout).await })
     }
 
-    fn switch_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
-        Box::pin(async move { self.ask_one(node, &SwitchLevel(params), TIMEOUT).await })
+    fn set_log_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
+        Box::pin(async move { self.call_one(node, &OverrideLogLevel(params), TIMEOUT).await })
     }
 
     fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
-        Box::pin(self.ask(None, &AskJobs, PAGE_TIMEOUT))
+        Box::pin(self.call(None, &GetJobs, PAGE_TIMEOUT))
     }
 
     fn backup_part(&self, node: Option<u64>, part: BackupPart) -> NodeReplies<'_, Option<Vec<u8>>> {
         let timeout = if part.bytes == 0 { PAGE_TIMEOUT } else { TIMEOUT };
-        Box::pin(async move { self.ask(node, &AskBackupPart(part), timeout).await })
+        Box::pin(async move { self.call(node, &GetBackupPart(part), timeout).await })
     }
 
     fn changed(&self) -> NodeReply<'_, ()> {
-        let mut here = self.cluster.watch();
-        here.mark_unchanged();
+        let mut status = self.cluster.watch();
+        status.mark_unchanged();
         Box::pin(async move {
             // A dropped sender means that the node is shutting down, so no further change will arrive.
-            if here.changed().await.is_err() {
+            if status.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
         })
     }
 
     fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
-        Box::pin(async move { self.ask_one(node, &Drain(then), TIMEOUT).await })
+        Box::pin(async move { self.call_one(node, &Drain(then), TIMEOUT).await })
     }
 }

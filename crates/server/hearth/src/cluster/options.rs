@@ -9,7 +9,7 @@ use crate::config::{Config, DataDir};
 /// Creates the options from the configuration and the data directory.
 pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Options> {
     Ok(Options {
-        server_key: match &config.cluster.server_id {
+        server_key: match &config.cluster.node_id {
             Some(id) => id.clone(),
             None => data_dir.server_key()?,
         },
@@ -34,8 +34,8 @@ fn local_address_to(addresses: &[String]) -> IpAddr {
     let Some(database) = resolved.min_by_key(|address| address.ip().is_loopback()) else {
         return LOOPBACK;
     };
-    let here = if database.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let route = UdpSocket::bind(here).and_then(|socket| {
+    let wildcard = if database.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let route = UdpSocket::bind(wildcard).and_then(|socket| {
         socket.connect(database)?;
         socket.local_addr()
     });
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_route_to_a_local_database_is_loopback() {
+    fn route_to_local_database_is_loopback() {
         assert!(local_address_to(&["127.0.0.1:1".to_owned()]).is_loopback());
         assert!(local_address_to(&[]).is_loopback());
     }

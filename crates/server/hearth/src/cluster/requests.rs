@@ -7,7 +7,7 @@ use certificates::{CertificateManager, LocalCertificates as _};
 use cluster::{ClusteredCache, FoundEntries, Search};
 use i18n::{Text, text};
 use ops::{
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{BackupPart, CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, LocalSessions, SessionFilter, SessionList},
@@ -15,39 +15,39 @@ use ops::{
 use router::Router;
 use serde::{Deserialize, Serialize};
 
-use crate::node_metrics::NodeMetrics;
+use crate::node_metrics::MetricsCollector;
 
 base::rpc::requests! {
-    "hearth.caches": AskCaches => Vec<CacheInfo>;
-    "hearth.sessions": AskSessions => SessionList;
-    "hearth.report": AskReport => NodeReport;
-    "hearth.entries": AskEntries => Option<EntriesPage>;
+    "hearth.caches": GetCaches => Vec<CacheInfo>;
+    "hearth.sessions": GetSessions => SessionList;
+    "hearth.report": GetReport => NodeReport;
+    "hearth.entries": GetEntries => Option<EntriesPage>;
     "hearth.announce": Announce => u64;
     "hearth.inspect": Inspect => Option<Inspected>;
-    "hearth.certify": Certify => Result<CertificateAnswer, CertificateRefusal>;
-    "hearth.log": AskLog => LogPage;
-    "hearth.log-level": SwitchLevel => ();
-    "hearth.jobs": AskJobs => Vec<JobInfo>;
-    "hearth.backup-part": AskBackupPart => Option<Vec<u8>>;
+    "hearth.certify": Certify => Result<CertificateResponse, CertificateRejection>;
+    "hearth.log": GetLog => LogPage;
+    "hearth.log-level": OverrideLogLevel => ();
+    "hearth.jobs": GetJobs => Vec<JobInfo>;
+    "hearth.backup-part": GetBackupPart => Option<Vec<u8>>;
 }
 
 /// Requests the node's cache statistics.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskCaches;
+pub(super) struct GetCaches;
 
 /// Requests the node's sessions that match a filter.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskSessions(pub(super) SessionFilter);
+pub(super) struct GetSessions(pub(super) SessionFilter);
 
 /// Requests the node's current metrics, plus recent samples if `is_recent` is set.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskReport {
+pub(super) struct GetReport {
     pub(super) is_recent: bool,
 }
 
 /// Requests a page of entries from a cache.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskEntries(pub(super) EntriesFilter);
+pub(super) struct GetEntries(pub(super) EntriesFilter);
 
 /// Sends an announcement to the node's sessions.
 #[derive(Serialize, Deserialize)]
@@ -71,34 +71,34 @@ pub(super) fn register_certificates(handlers: &Handlers, manager: &CertificateMa
 
 /// Requests a page of the node's log.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskLog(pub(super) LogFilter);
+pub(super) struct GetLog(pub(super) LogFilter);
 
 /// Temporarily overrides a module's log level.
 #[derive(Serialize, Deserialize)]
-pub(super) struct SwitchLevel(pub(super) LogLevelChange);
+pub(super) struct OverrideLogLevel(pub(super) LogLevelChange);
 
 /// Requests the status of the node's scheduled jobs.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskJobs;
+pub(super) struct GetJobs;
 
 pub(crate) fn register_jobs(handlers: &Handlers, jobs: Runner) {
     handlers
-        .register(move |_, _: AskJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
+        .register(move |_, _: GetJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
 }
 
 /// Requests a chunk of a backup. The response is `None` if the node does not have the file.
 #[derive(Serialize, Deserialize)]
-pub(super) struct AskBackupPart(pub(super) BackupPart);
+pub(super) struct GetBackupPart(pub(super) BackupPart);
 
 pub(crate) fn register_backups(handlers: &Handlers, storage: storage::Storage) {
-    handlers.register(move |_, AskBackupPart(part)| {
+    handlers.register(move |_, GetBackupPart(part)| {
         let storage = storage.clone();
-        async move { backup::operations::read_part_here(&part, &storage).await }
+        async move { backup::operations::read_local_chunk(&part, &storage).await }
     });
 }
 
 /// Returns the error for a request that arrives after the router was dropped.
-fn stopping() -> Text {
+fn shutting_down() -> Text {
     text!("the node is shutting down")
 }
 
@@ -107,11 +107,11 @@ pub(super) fn register(
     handlers: &Handlers,
     router: &Arc<Router>,
     caches: &ClusteredCache,
-    node_metrics: &Arc<NodeMetrics>,
+    node_metrics: &Arc<MetricsCollector>,
     logs: &Arc<Logs>,
 ) {
     let log_reader = Arc::clone(logs);
-    handlers.register(move |_, AskLog(filter)| {
+    handlers.register(move |_, GetLog(filter)| {
         let logs = Arc::clone(&log_reader);
         async move {
             if !filter.is_file {
@@ -123,27 +123,27 @@ pub(super) fn register(
         }
     });
     let logs = Arc::clone(logs);
-    handlers.register(move |_, SwitchLevel(params)| std::future::ready(logs.switch(&params)));
+    handlers.register(move |_, OverrideLogLevel(params)| std::future::ready(logs.override_level(&params)));
 
     let node_metrics = Arc::clone(node_metrics);
-    handlers.register(move |_, AskReport { is_recent }| std::future::ready(Ok(node_metrics.report(is_recent))));
+    handlers.register(move |_, GetReport { is_recent }| std::future::ready(Ok(node_metrics.report(is_recent))));
 
     let weak_router = Arc::downgrade(router);
     handlers.register(move |_, Announce(announcement)| {
         let router = weak_router.upgrade();
         async move {
-            let router = router.ok_or_else(stopping)?;
-            Ok(ops::sessions::announce_here(&router, &announcement).await)
+            let router = router.ok_or_else(shutting_down)?;
+            Ok(ops::sessions::announce_locally(&router, &announcement).await)
         }
     });
     let weak_router = Arc::downgrade(router);
     handlers.register(move |_, Inspect(inspection)| {
-        let router = weak_router.upgrade().ok_or_else(stopping);
-        std::future::ready(router.map(|router| ops::sessions::inspect_here(&router, &inspection)))
+        let router = weak_router.upgrade().ok_or_else(shutting_down);
+        std::future::ready(router.map(|router| ops::sessions::inspect_locally(&router, &inspection)))
     });
 
     let all_caches = caches.clone();
-    handlers.register(move |_, AskEntries(filter)| {
+    handlers.register(move |_, GetEntries(filter)| {
         let caches = all_caches.clone();
         async move {
             // The search scans the whole cache, so keep it off the async workers.
@@ -152,14 +152,14 @@ pub(super) fn register(
         }
     });
     let caches = caches.clone();
-    handlers.register(move |_, _: AskCaches| std::future::ready(Ok(cache_infos(&caches))));
+    handlers.register(move |_, _: GetCaches| std::future::ready(Ok(cache_infos(&caches))));
 
     let weak_router = Arc::downgrade(router);
-    handlers.register(move |_, AskSessions(filter)| {
-        let answer = weak_router
+    handlers.register(move |_, GetSessions(filter)| {
+        let response = weak_router
             .upgrade()
-            .map(|router| ops::sessions::answer(&LocalSessions(router), &filter));
-        std::future::ready(answer.ok_or_else(stopping))
+            .map(|router| ops::sessions::list_local(&LocalSessions(router), &filter));
+        std::future::ready(response.ok_or_else(shutting_down))
     });
 }
 
@@ -178,7 +178,7 @@ pub(super) fn cache_infos(caches: &ClusteredCache) -> Vec<CacheInfo> {
             max_bytes: info.bound.bytes,
             max_entries: info.bound.entries,
             lifetime: info.description.lifetime.into(),
-            kept: info.description.kept.map(Text::from),
+            kept: info.description.protected_reason.map(Text::from),
         })
         .collect()
 }
@@ -194,7 +194,7 @@ fn entries(caches: &ClusteredCache, filter: EntriesFilter) -> Option<EntriesPage
         key: entry.key,
         value: entry.value,
         owner: entry.owner.map(|owner| owner.0),
-        until: entry.until,
+        until: entry.expires_at,
         bytes: entry.bytes as u64,
     });
     Some(EntriesPage {

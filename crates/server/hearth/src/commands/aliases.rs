@@ -3,7 +3,7 @@
 use base::aliases::{NameKind, notice};
 use clap::{ArgMatches, Command};
 
-use crate::config::flag_of;
+use crate::config::flag_name;
 
 /// Adds the aliases to `command` and its subcommands. `path` is the command's words after `hearth`.
 pub(super) fn register(command: Command, path: &str) -> Command {
@@ -77,7 +77,7 @@ fn renamed_flags(path: &str) -> Vec<(String, String)> {
     });
     let global = NameKind::ConfigKey
         .aliases()
-        .map(|alias| (flag_of(alias.old), flag_of(alias.new)));
+        .map(|alias| (flag_name(alias.old), flag_name(alias.new)));
     own.chain(global).collect()
 }
 
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::{
         commands::parser,
-        config::{Sources, show},
+        config::{ConfigSources, show},
         properties::catalogue,
     };
 
@@ -102,7 +102,11 @@ mod tests {
     fn every_public_name_of_0_1_0_resolves() {
         let program = parser();
         let properties = catalogue();
-        let keys = show(&Sources::default().load(&properties).expect("the defaults are valid"));
+        let keys = show(
+            &ConfigSources::default()
+                .load(&properties)
+                .expect("the defaults are valid"),
+        );
         let endpoints = api::table();
 
         for line in NAMES_0_1_0.lines().filter(|line| !line.starts_with('#')) {
@@ -139,8 +143,8 @@ mod tests {
             let (old, new) = match alias.kind {
                 NameKind::Command | NameKind::Flag => (alias.old.to_owned(), alias.new.to_owned()),
                 NameKind::ConfigKey => (
-                    format!("run {}", flag_of(alias.old)),
-                    format!("run {}", flag_of(alias.new)),
+                    format!("run {}", flag_name(alias.old)),
+                    format!("run {}", flag_name(alias.new)),
                 ),
                 NameKind::Property | NameKind::BackendSetting | NameKind::RestPath => continue,
             };

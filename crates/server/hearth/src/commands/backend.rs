@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use super::owner_process::OwnerProcess;
 use crate::{
     config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url},
-    control::local,
+    control::local_actor,
     links::{Links, WebAddresses},
     wiring,
 };
@@ -46,7 +46,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 impl Backend {
     /// Connects to the running server, or opens the database if the server is stopped. A missing database is an error
     /// unless `may_create` is set.
-    pub(crate) async fn find(configuration: &Configuration, may_create: bool) -> anyhow::Result<(Connection, Self)> {
+    pub(crate) async fn connect(configuration: &Configuration, may_create: bool) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let data_dir = DataDir::new(&config.data_dir);
         if !may_create && config.database.missing_file().is_some() && data_dir.holder().is_none() {
@@ -65,7 +65,7 @@ impl Backend {
                     ));
                 }
             } else if let Some(lock) = data_dir.lock_for_command()? {
-                return Self::database(configuration, lock, may_create).await;
+                return Self::open_database(configuration, lock, may_create).await;
             }
             if let Some(running) = Connection::to_server(&data_dir.control_socket()).await {
                 return Ok((running, Self::Running));
@@ -78,7 +78,7 @@ impl Backend {
         }
     }
 
-    async fn database(
+    async fn open_database(
         configuration: &Configuration,
         lock: DataDirLock,
         may_create: bool,
@@ -88,7 +88,7 @@ impl Backend {
         // Do not create a database by default, since a missing one may mean that the command has the wrong
         // configuration.
         if config.database.missing_file().is_some()
-            || diagnostics::opened(&options, Storage::inspect(&options).await)
+            || diagnostics::explain_open_error(&options, Storage::inspect(&options).await)
                 .await?
                 .found
                 == 0
@@ -97,7 +97,7 @@ impl Backend {
             eprintln!("hearth: creating the database {}", database_name(config));
         }
 
-        let storage = diagnostics::opened(&options, Storage::open(&options).await).await?;
+        let storage = diagnostics::explain_open_error(&options, Storage::open(&options).await).await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         let domains = wiring::enabled_domains(&hosts);
         let key = config.key_file();
@@ -112,14 +112,15 @@ impl Backend {
         };
         let links = Links::new(config, &web_addresses, &storage, &sealing, &certificates, &settings);
         let authenticator = wiring::authenticator(&Platform::system(), &storage, &settings, None).await?;
-        let sources = wiring::sources(config, &storage, &sealing, &authenticator, &certificates, &settings);
+        let sources =
+            wiring::authentication_backends(config, &storage, &sealing, &authenticator, &certificates, &settings);
         let integrations =
             wiring::integrations(config, &storage, &sealing, &authenticator, &certificates, &settings).await?;
         let services = wiring::services(wiring::ServiceParts {
             storage: &storage,
             properties: &properties,
             authenticator: &authenticator,
-            sources: &sources,
+            auth_backends: &sources,
             integrations: &integrations,
             router: None,
             live: Arc::new(NoSessions),
@@ -129,7 +130,7 @@ impl Backend {
             rooms: Arc::new(NoRooms(settings.read::<muc::Settings>().subdomain)),
             server: Arc::new(NoServer),
             certificates: &certificates,
-            answers_challenges: !configuration.config.acme.listen.is_empty(),
+            has_acme_listener: !configuration.config.acme.listen.is_empty(),
             sealing: &sealing,
             links: &links,
             server_files: Arc::new(LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())),
@@ -140,7 +141,7 @@ impl Backend {
         // Nothing needs to wait on this tracker, because the in-process client awaits every response.
         let changes = TaskTracker::new();
         let api = LocalApi::new(Arc::new(services), &changes);
-        let connection = Connection::Database(api, local(Uid::effective()));
+        let connection = Connection::Database(api, local_actor(Uid::effective()));
         Ok((connection, Self::Database { storage, _lock: lock }))
     }
 

@@ -5,9 +5,9 @@ use diagnostics::{Finding, Level, RunningServer, ServerStatus};
 use i18n::{StaticText, Text, text};
 use ops::{
     Printout,
+    auth_backends::{BackendInfo, ListBackends, TestBackend},
     cluster::ShowCluster,
     server::ShowServer,
-    sources::{ListSources, Source, TestSource},
 };
 
 use crate::{
@@ -29,7 +29,7 @@ pub(super) async fn run(configuration: &Configuration, output: Output) -> Result
     let status = server_status(client.as_mut()).await;
     let running = status.as_ref().map(|status| &status.server);
 
-    let mut findings = configured(configuration);
+    let mut findings = configuration_findings(configuration);
     findings.push(diagnostics::data_dir(path, data.holder().as_deref(), running));
     findings.extend(diagnostics::run(&deployment::describe(configuration), status.as_ref()).await);
 
@@ -79,7 +79,7 @@ fn printout(findings: &[Finding]) -> Printout {
     lines.collect()
 }
 
-fn configured(configuration: &Configuration) -> Vec<Finding> {
+fn configuration_findings(configuration: &Configuration) -> Vec<Finding> {
     let from = match &configuration.file {
         Some(file) => text!("read from {file}", file = file.display()),
         None => text!("no file; using defaults, environment variables and flags"),
@@ -108,33 +108,33 @@ async fn server_status(client: Option<&mut Client>) -> Option<ServerStatus> {
     Some(ServerStatus {
         server: running,
         cluster,
-        sources: test_sources(client).await,
+        backends: test_auth_backends(client).await,
     })
 }
 
 /// Tests each external authentication backend.
-async fn test_sources(server: &mut Client) -> Vec<Finding> {
-    let list = server.call(&ListSources::default()).await;
+async fn test_auth_backends(server: &mut Client) -> Vec<Finding> {
+    let list = server.call(&ListBackends::default()).await;
     let mut findings = Vec::new();
-    for source in list.map(|list| list.sources).unwrap_or_default() {
-        if !source.is_local() {
-            findings.push(test_source(server, source).await);
+    for backend in list.map(|list| list.sources).unwrap_or_default() {
+        if !backend.is_local() {
+            findings.push(test_auth_backend(server, backend).await);
         }
     }
     findings
 }
 
-async fn test_source(server: &mut Client, Source { host, name, .. }: Source) -> Finding {
-    let request = TestSource {
+async fn test_auth_backend(server: &mut Client, BackendInfo { host, name, .. }: BackendInfo) -> Finding {
+    let request = TestBackend {
         host: host.clone(),
         name: name.clone(),
-        ..TestSource::default()
+        ..TestBackend::default()
     };
     let problem = match server.call(&request).await {
         Ok(report) => report.problems.into_iter().next(),
         Err(Failure::Operation(reason) | Failure::Usage(reason)) => Some(Text::untranslated(reason)),
     };
-    diagnostics::source_finding(&host, &name, problem)
+    diagnostics::auth_backend_finding(&host, &name, problem)
 }
 
 #[cfg(test)]
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_subject_does_not_run_into_its_message() {
+    fn long_subject_is_separated_from_message() {
         let finding = Finding::ok(StaticText("authentication backend"), text!("responds"));
         assert_eq!(printout(&[finding]).text, "ok      authentication backend  responds");
     }

@@ -22,9 +22,9 @@ pub(crate) async fn run(config: &Config, output: Output) -> Result<(), Failure> 
         .into());
     };
     let mut client = Client::new(connection, output);
-    let answer = tokio::time::timeout(TIMEOUT, client.call(&ShowServer {})).await;
+    let response = tokio::time::timeout(TIMEOUT, client.call(&ShowServer {})).await;
     let server =
-        answer.map_err(|_| anyhow!("not ready: the server did not respond within {} s", TIMEOUT.as_secs()))??;
+        response.map_err(|_| anyhow!("not ready: the server did not respond within {} s", TIMEOUT.as_secs()))??;
     if server.not_ready.is_empty() {
         return output.print(&json!({ "status": "ready" }), "ready");
     }

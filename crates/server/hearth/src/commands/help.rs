@@ -5,7 +5,10 @@ use std::fmt::Write as _;
 /// Group titles and their space-separated commands. Unlisted commands appear last, under "More".
 const GROUPS: &[(&str, &str)] = &[
     ("Setup", "run config property host certificate clock"),
-    ("Monitoring", "status check self-test health warning log audit job trace"),
+    (
+        "Monitoring",
+        "status check self-test health warning log audit job trace",
+    ),
     ("Accounts", "account group invite registration auth-backend session"),
     ("Administrators", "admin token"),
     ("Chat", "room message announce archive compliance file pubsub"),
@@ -36,7 +39,7 @@ pub(super) fn order() -> String {
 }
 
 /// Replaces the top-level help template. Subcommand help and man pages are unaffected.
-pub(super) fn in_groups(program: clap::Command) -> clap::Command {
+pub(super) fn with_grouped_help(program: clap::Command) -> clap::Command {
     let order = order();
     let others = program.get_subcommands().map(clap::Command::get_name);
     let others: Vec<&str> = others

@@ -29,7 +29,7 @@ use restore::RestoreOptions;
 
 use base::logging::Logs;
 
-use crate::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flags_of};
+use crate::config::{CONFIG_VARIABLE, ConfigSources, Configuration, DataDir, add_flags, flag_values};
 
 /// Hearth, an XMPP chat server.
 #[derive(Debug, Parser)]
@@ -89,7 +89,7 @@ pub(crate) struct RunOptions {
 /// The parsed command line and the configuration sources it selects.
 pub(crate) struct Invocation {
     pub(crate) options: Options,
-    pub(crate) sources: Sources,
+    pub(crate) sources: ConfigSources,
 }
 
 impl Invocation {
@@ -103,10 +103,10 @@ impl Invocation {
             aliases::print_notices(&matches);
         }
         let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        let sources = Sources {
+        let sources = ConfigSources {
             file: options.config.clone(),
             environment: std::env::vars_os().collect(),
-            flags: flags_of(&matches),
+            flags: flag_values(&matches),
         };
         let command = match matches.subcommand_name() {
             None => Command::Run(options.run.clone()),
@@ -126,15 +126,15 @@ impl Invocation {
 }
 
 /// Builds the full command tree, without the configuration flags.
-fn program() -> clap::Command {
+fn command_tree() -> clap::Command {
     let own = Command::augment_subcommands(clap::Command::new("hearth"));
-    let all = own.get_subcommands().cloned().chain(Commands::default().first_words());
+    let all = own.get_subcommands().cloned().chain(Commands::default().top_level());
     Options::command().subcommands(Commands::in_order(all.collect(), &help::order()))
 }
 
 /// Builds the argument parser: the command tree plus configuration flags, aliases and grouped help.
 fn parser() -> clap::Command {
-    help::in_groups(aliases::register(add_flags(program()), ""))
+    help::with_grouped_help(aliases::register(add_flags(command_tree()), ""))
 }
 
 /// Runs any command except `run`.
@@ -144,7 +144,7 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
     };
     match command {
         Command::Config(command) => return config::run(command, invocation, output),
-        Command::Commands => return Ok(program().print_help()?),
+        Command::Commands => return Ok(command_tree().print_help()?),
         Command::Completions { shell } => return shell::completions(shell),
         Command::ManPages { directory } => return shell::man_pages(&directory),
         _ => {}
@@ -160,9 +160,9 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
     let logs = Logs::start("human", "warn").context("failed to initialize logging")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("failed to start the async runtime")?;
-    let done = runtime.block_on(run_configured(command, &configuration, output));
+    let result = runtime.block_on(run_configured(command, &configuration, output));
     logs.flush();
-    done
+    result
 }
 
 async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
@@ -187,9 +187,9 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
         _ => {}
     }
 
-    let (connection, backend) = Backend::find(configuration, may_create).await.map_err(failure)?;
+    let (connection, backend) = Backend::connect(configuration, may_create).await.map_err(failure)?;
     let mut client = cli::Client::new(connection, output);
-    let done = match command {
+    let result = match command {
         Command::Calls(command) => calls::run(command, &mut client).await,
         Command::Other(arguments) => match cli::with_full_names(parser(), arguments, &mut client).await {
             Ok(arguments) => Commands::default().run(&arguments, &mut client).await,
@@ -199,7 +199,7 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
     };
     drop(client);
     let closed = backend.close().await;
-    done.and(closed.map_err(failure))
+    result.and(closed.map_err(failure))
 }
 
 /// Converts an error to a `Failure`, treating permanent schema errors as usage errors.
@@ -207,7 +207,7 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
 pub(crate) fn failure(error: anyhow::Error) -> Failure {
     let text = format!("{error:#}");
     match error.downcast_ref() {
-        None | Some(SchemaError::OldServerRuns { .. } | SchemaError::NeedsOfflineUpgrade { .. }) => {
+        None | Some(SchemaError::OldNodeRunning { .. } | SchemaError::NeedsOfflineUpgrade { .. }) => {
             Failure::Operation(text)
         }
         // Retrying cannot help, so use the exit status that stops systemd from restarting the server.

@@ -29,7 +29,7 @@ use crate::{
 
 /// Environment variable that marks the child process. The leading underscore keeps it from being parsed as a
 /// configuration key.
-const MARK: &str = "_HEARTH_OWNER_PROCESS";
+const MARKER_VARIABLE: &str = "_HEARTH_OWNER_PROCESS";
 /// Byte that the child sends once the database is open.
 const READY: u8 = 1;
 /// Error reported by the parent. The child has already printed the cause.
@@ -45,7 +45,7 @@ impl OwnerProcess {
         // Pass the same arguments so that the child loads the same configuration.
         let process = Command::new(env::current_exe()?)
             .args(env::args_os().skip(1))
-            .env(MARK, "1")
+            .env(MARKER_VARIABLE, "1")
             .stdin(OwnedFd::from(theirs.into_std()?))
             .spawn()
             .context(FAILED)?;
@@ -66,14 +66,14 @@ impl OwnerProcess {
 
 /// Returns whether the current process is the child.
 pub(super) fn is_current() -> bool {
-    env::var_os(MARK).is_some()
+    env::var_os(MARKER_VARIABLE).is_some()
 }
 
 /// Serves the parent's requests. This is the child's entry point.
 pub(super) async fn serve(configuration: &Configuration, may_create: bool) -> anyhow::Result<()> {
     DataDir::new(&configuration.config.data_dir).become_owner()?;
     let mut stream = UnixStream::from_std(net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?))?;
-    let (cli::Connection::Database(api, _), backend) = Backend::find(configuration, may_create).await? else {
+    let (cli::Connection::Database(api, _), backend) = Backend::connect(configuration, may_create).await? else {
         bail!("the server has just started: run the command again");
     };
     stream.write_u8(READY).await?;

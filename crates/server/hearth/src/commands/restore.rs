@@ -15,7 +15,7 @@ use storage::{RestoreError, Storage};
 use super::failure;
 use crate::{
     config::{Configuration, DataDir, mask_url},
-    control::local,
+    control::local_actor,
     links::{Links, WebAddresses},
 };
 
@@ -48,20 +48,20 @@ pub(super) async fn run(
             None,
             "The encryption key is missing: run `hearth check` for the next steps.",
         ),
-        Err(why) => {
+        Err(reason) => {
             return Err(Failure::Operation(format!(
-                "nothing was restored: {why}. Copy secret.key from a node that has this key to {}, or use \
+                "nothing was restored: {reason}. Copy secret.key from a node that has this key to {}, or use \
                  --without-key if the key is lost",
                 key.location()
             )));
         }
     };
-    if let Some(why) = key_conflict(config.secret.key.as_deref(), restored_key.as_ref()) {
-        return Err(Failure::Usage(why));
+    if let Some(reason) = key_conflict(config.secret.key.as_deref(), restored_key.as_ref()) {
+        return Err(Failure::Usage(reason));
     }
 
-    let made_at = backup.info().created_at;
-    let made = time_text(made_at);
+    let created_at = backup.info().created_at;
+    let created = time_text(created_at);
     let data_dir = DataDir::new(&config.data_dir);
     data_dir.become_owner().map_err(anyhow::Error::from)?;
     data_dir.create().map_err(anyhow::Error::from)?;
@@ -74,7 +74,7 @@ pub(super) async fn run(
     let _lock = data_dir.lock_for_server().await.map_err(anyhow::Error::from)?;
     if options.replace {
         options.confirmation.require(&format!(
-            "Delete all data in the database {} and replace it with the backup from {made}?",
+            "Delete all data in the database {} and replace it with the backup from {created}?",
             mask_url(&config.database.url)
         ))?;
     }
@@ -82,7 +82,7 @@ pub(super) async fn run(
     let storage_options = config.storage_options();
     // Probe the database first for an error that names the unreachable endpoint. The restore itself would only report a
     // timeout.
-    diagnostics::opened(&storage_options, Storage::inspect(&storage_options).await)
+    diagnostics::explain_open_error(&storage_options, Storage::inspect(&storage_options).await)
         .await
         .map_err(failure)?;
     let restored = backup.restore_tables(&storage_options, options.replace).await;
@@ -90,7 +90,7 @@ pub(super) async fn run(
     LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())
         .write(restored_key.as_ref(), backup.server_files())?;
 
-    let storage = diagnostics::opened(&storage_options, Storage::open(&storage_options).await)
+    let storage = diagnostics::explain_open_error(&storage_options, Storage::open(&storage_options).await)
         .await
         .map_err(failure)?;
     let certificates = CertificateManager::new(configuration.certificate_origins(), Vec::new(), None);
@@ -110,7 +110,7 @@ pub(super) async fn run(
     let audit = Audit::new(storage.clone(), config.node_name.clone());
     let files = record_restore(
         &audit,
-        &local(Uid::effective()),
+        &local_actor(Uid::effective()),
         file.to_string(),
         backup.restore_files(&storage, &links.files),
     )
@@ -122,10 +122,10 @@ pub(super) async fn run(
     }
     storage.close().await.map_err(anyhow::Error::from)?;
     files.map_err(|error| Failure::Operation(format!("restored the accounts, but not all uploaded files: {error}")))?;
-    let done = json!({ "made": made_at, "accounts": accounts });
+    let summary = json!({ "made": created_at, "accounts": accounts });
     output.print(
-        &done,
-        format!("restored the backup from {made}; accounts: {accounts}. {next_step}"),
+        &summary,
+        format!("restored the backup from {created}; accounts: {accounts}. {next_step}"),
     )
 }
 

@@ -11,7 +11,7 @@ use clap_complete::Shell;
 
 use cli::Failure;
 
-use super::program;
+use super::command_tree;
 use crate::config::add_flags;
 
 /// DESCRIPTION section of the main man page.
@@ -25,15 +25,17 @@ its data in /var/lib/hearth. The manual is in /usr/share/hearth/manual and in th
 /// Prints the completion script for `shell`.
 pub(super) fn completions(shell: Shell) -> Result<(), Failure> {
     // Omit the configuration flags, or the shell would offer all of them for every command.
-    let mut command = program();
+    let mut command = command_tree();
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "hearth", &mut script);
-    Ok(io::stdout().write_all(&script).context("failed to print the completion script")?)
+    Ok(io::stdout()
+        .write_all(&script)
+        .context("failed to print the completion script")?)
 }
 
 /// Writes the main man page and one page per command.
 pub(super) fn man_pages(directory: &Path) -> Result<(), Failure> {
-    let command = add_flags(program()).long_about(DESCRIPTION);
+    let command = add_flags(command_tree()).long_about(DESCRIPTION);
     // Unhide the configuration flags' help, or the page would list them without descriptions.
     let command = command.mut_args(|argument| argument.hide_short_help(false));
     let written = fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command, directory));

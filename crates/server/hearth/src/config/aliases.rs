@@ -2,7 +2,7 @@
 
 use base::aliases::{NameKind, notice};
 
-use super::{Origin, Problem, ProblemKind, environment::variable_of, layers::RawSetting};
+use super::{Origin, Problem, ProblemKind, environment::variable_name, layers::RawSetting};
 
 /// Renames the deprecated entries of one layer and returns their notices.
 ///
@@ -29,8 +29,8 @@ pub(super) fn resolve(layer: &mut [RawSetting], problems: &mut Vec<Problem>) -> 
         notices.push(match &entry.origin {
             Origin::Environment(variable) => {
                 // A secret's variable may end in `_FILE`.
-                let suffix = variable.get(variable_of(&entry.name).len()..).unwrap_or_default();
-                notice(variable, &(variable_of(&new_name) + suffix))
+                let suffix = variable.get(variable_name(&entry.name).len()..).unwrap_or_default();
+                notice(variable, &(variable_name(&new_name) + suffix))
             }
             origin => format!("{origin}: {alias}"),
         });
@@ -45,7 +45,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        config::{Configuration, Problems, Sources, show, to_toml, warnings},
+        config::{ConfigSources, Configuration, Problems, show, to_toml, warnings},
         properties::catalogue,
     };
 
@@ -58,7 +58,7 @@ mod tests {
                 (load(&[&old], &[], &value), alias.to_string()),
                 (
                     load(&[], &[&old], &value),
-                    notice(&variable_of(&old), &variable_of(&new)),
+                    notice(&variable_name(&old), &variable_name(&new)),
                 ),
             ] {
                 let configuration = loaded.expect(alias.old);
@@ -81,7 +81,7 @@ mod tests {
             }
 
             let layered = load(&[&new], &[&old], &value).expect(alias.old);
-            assert_eq!(origin_of(&layered, &new), variable_of(&old));
+            assert_eq!(origin_of(&layered, &new), variable_name(&old));
         }
     }
 
@@ -107,11 +107,11 @@ mod tests {
             .collect();
         std::fs::write(file.path(), lines.join("\n")).expect("failed to write the configuration");
 
-        let sources = Sources {
+        let sources = ConfigSources {
             file: Some(file.path().to_owned()),
             environment: in_environment
                 .iter()
-                .map(|name| (variable_of(name).into(), value.to_string().into()))
+                .map(|name| (variable_name(name).into(), value.to_string().into()))
                 .collect(),
             flags: Vec::new(),
         };

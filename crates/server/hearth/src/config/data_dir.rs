@@ -31,8 +31,10 @@ pub struct DataDirLock {
 pub enum DataDirError {
     #[error("cannot access the data directory {path}: {error}")]
     Unusable { path: String, error: io::Error },
-    #[error("failed to switch from root to the owner of the data directory {path} ({error}): run this command as that \
-         user")]
+    #[error(
+        "failed to switch from root to the owner of the data directory {path} ({error}): run this command as that \
+         user"
+    )]
     OtherOwner { path: String, error: io::Error },
     #[error(
         "the data directory {path} is in use by another server ({holder}): stop that server, or set a different \
@@ -105,9 +107,9 @@ impl DataDir {
         }
         let key = base::random::hex_id();
         // Write and rename, so that an interrupted start cannot leave a partial file.
-        let draft = self.path.join("server_key.new");
-        fs::write(&draft, &key).map_err(|error| self.unusable(error))?;
-        fs::rename(&draft, &path).map_err(|error| self.unusable(error))?;
+        let temp_path = self.path.join("server_key.new");
+        fs::write(&temp_path, &key).map_err(|error| self.unusable(error))?;
+        fs::rename(&temp_path, &path).map_err(|error| self.unusable(error))?;
         Ok(key)
     }
 
@@ -132,7 +134,7 @@ impl DataDir {
                 }
                 Err(TryLockError::Error(error)) => return Err(self.unusable(error)),
                 Err(TryLockError::WouldBlock) => {
-                    let holder = holder(&mut file);
+                    let holder = read_holder(&mut file);
                     if holder.is_some() || tokio::time::Instant::now() >= deadline {
                         let holder = holder.unwrap_or_else(|| "process unknown".to_owned());
                         return Err(DataDirError::InUse {
@@ -167,7 +169,9 @@ impl DataDir {
     pub fn holder(&self) -> Option<String> {
         let mut file = File::open(self.path.join("lock")).ok()?;
         match file.try_lock_shared() {
-            Err(TryLockError::WouldBlock) => Some(holder(&mut file).unwrap_or_else(|| "process unknown".to_owned())),
+            Err(TryLockError::WouldBlock) => {
+                Some(read_holder(&mut file).unwrap_or_else(|| "process unknown".to_owned()))
+            }
             _ => None,
         }
     }
@@ -221,7 +225,7 @@ fn change_user(_user: Uid, _group: Gid) -> io::Result<()> {
     ))
 }
 
-fn holder(file: &mut File) -> Option<String> {
+fn read_holder(file: &mut File) -> Option<String> {
     let mut text = String::new();
     file.rewind().ok()?;
     file.take(64).read_to_string(&mut text).ok()?;

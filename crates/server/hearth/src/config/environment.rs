@@ -21,14 +21,14 @@ const NAMES_MAX: usize = 20;
 
 /// Reads every `HEARTH_` variable, including unknown ones, and loads the secrets that `_FILE` variables point to.
 pub(super) fn read(variables: &[(OsString, OsString)]) -> (Vec<RawSetting>, Vec<Problem>) {
-    let given = with_prefix(variables);
+    let prefixed = with_prefix(variables);
     let (mut settings, mut problems) = (Vec::new(), Vec::new());
-    for setting in &given {
-        match read_secret_file(setting, &given) {
+    for setting in &prefixed {
+        match read_secret_file(setting, &prefixed) {
             Ok(secret) => settings.push(secret.unwrap_or_else(|| setting.clone())),
-            Err(why) => problems.push(Problem {
+            Err(reason) => problems.push(Problem {
                 origin: setting.origin.clone(),
-                kind: ProblemKind::Unreadable(why),
+                kind: ProblemKind::Unreadable(reason),
             }),
         }
     }
@@ -54,7 +54,7 @@ fn with_prefix(variables: &[(OsString, OsString)]) -> Vec<RawSetting> {
 
 /// Loads the secret that a `_FILE` variable points to. Returns `None` for any other variable.
 fn read_secret_file(variable: &RawSetting, all: &[RawSetting]) -> Result<Option<RawSetting>, String> {
-    let (Some(name), RawValue::Text(path)) = (secret_of(&variable.name), &variable.value) else {
+    let (Some(name), RawValue::Text(path)) = (secret_name(&variable.name), &variable.value) else {
         return Ok(None);
     };
     if let Some(other) = all.iter().find(|other| other.name == name) {
@@ -70,7 +70,7 @@ fn read_secret_file(variable: &RawSetting, all: &[RawSetting]) -> Result<Option<
 
 /// Maps `<name>_file` to `<name>` if that is a secret key or property. Real keys that end in `_file`, such as
 /// `secret_key_file`, are not mapped.
-fn secret_of(name: &str) -> Option<&str> {
+fn secret_name(name: &str) -> Option<&str> {
     let key = |name: &str| KEYS.iter().find(|key| key.setting.name == name);
     if key(name).is_some() {
         return None;
@@ -84,7 +84,7 @@ fn secret_of(name: &str) -> Option<&str> {
 }
 
 /// Returns the environment variable name for a configuration key.
-pub(super) fn variable_of(name: &str) -> String {
+pub(super) fn variable_name(name: &str) -> String {
     format!("{PREFIX}{}", name.replace('.', "__").to_ascii_uppercase())
 }
 
@@ -105,7 +105,7 @@ pub(super) fn warning(unknown: &[Problem]) -> Option<String> {
 
 fn with_suggestion(problem: &Problem) -> String {
     let variable = problem.origin.to_string();
-    let (start, nearest) = match &problem.kind {
+    let (prefix, nearest) = match &problem.kind {
         ProblemKind::UnknownKey { nearest, .. } => ("", nearest),
         ProblemKind::UnknownProperty { nearest, .. } => ("properties.", nearest),
         _ => return variable,
@@ -113,7 +113,7 @@ fn with_suggestion(problem: &Problem) -> String {
     match nearest {
         Some(nearest) => format!(
             "{variable} (did you mean {}?)",
-            variable_of(&format!("{start}{nearest}"))
+            variable_name(&format!("{prefix}{nearest}"))
         ),
         None => variable,
     }

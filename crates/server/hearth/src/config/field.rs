@@ -25,7 +25,7 @@ impl Setting {
 
     /// Validates `value` and writes it to `settings`.
     pub(super) fn set(&self, settings: &mut Config, value: Value) -> Result<(), BadValue> {
-        let value = self.kind.accept(value)?;
+        let value = self.kind.validate(value)?;
         match (self.slot)(settings).set(&value) {
             Some(()) => Ok(()),
             None => Err(BadValue {

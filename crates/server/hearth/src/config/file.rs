@@ -24,7 +24,7 @@ pub const DEFAULT_FILE: &str = "hearth.toml";
 /// accidentally touch production data on the same machine.
 pub const SYSTEM_FILE: &str = "/etc/hearth/hearth.toml";
 /// A binary in one of these directories counts as installed.
-const PROGRAM_DIRECTORIES: [&str; 2] = ["/usr/bin", "/usr/local/bin"];
+const INSTALL_DIRECTORIES: [&str; 2] = ["/usr/bin", "/usr/local/bin"];
 
 /// Maximum file size, far above that of any real configuration.
 const BYTES_MAX: u64 = 1024 * 1024;
@@ -39,18 +39,18 @@ pub(super) fn find(requested: Option<&Path>) -> Option<PathBuf> {
 }
 
 fn is_installed() -> bool {
-    let program = env::current_exe().unwrap_or_default();
-    let mut directories = PROGRAM_DIRECTORIES.iter().map(Path::new);
-    directories.any(|directory| program.parent() == Some(directory))
+    let executable = env::current_exe().unwrap_or_default();
+    let mut directories = INSTALL_DIRECTORIES.iter().map(Path::new);
+    directories.any(|directory| executable.parent() == Some(directory))
 }
 
 pub(super) fn read(path: &Path) -> (Vec<RawSetting>, Vec<Problem>) {
-    match text_of(path) {
+    match read_text(path) {
         Ok(text) => parse(path, &text),
-        Err(why) => {
+        Err(reason) => {
             let problem = Problem {
                 origin: Origin::WholeFile(path.to_owned()),
-                kind: ProblemKind::Unreadable(why),
+                kind: ProblemKind::Unreadable(reason),
             };
             (Vec::new(), vec![problem])
         }
@@ -62,7 +62,7 @@ pub fn is_toml(text: &str) -> bool {
     DeTable::parse_recoverable(text).1.is_empty()
 }
 
-fn text_of(path: &Path) -> Result<String, String> {
+fn read_text(path: &Path) -> Result<String, String> {
     let unreadable = |error: io::Error| match error.kind() {
         io::ErrorKind::PermissionDenied => {
             format!("failed to read the file: {error}; use sudo, or select another file with --config")
@@ -82,7 +82,7 @@ fn text_of(path: &Path) -> Result<String, String> {
 fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {
     let at = |span: Range<usize>| Origin::File {
         path: path.to_owned(),
-        line: line_of(text, span.start),
+        line: line_number(text, span.start),
     };
     let (table, errors) = DeTable::parse_recoverable(text);
     let problem = |error: &toml::de::Error| Problem {
@@ -139,6 +139,6 @@ fn typed_value(value: &DeValue<'_>) -> Option<Value> {
     }
 }
 
-fn line_of(text: &str, offset: usize) -> usize {
+fn line_number(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
 }

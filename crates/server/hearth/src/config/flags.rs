@@ -20,7 +20,7 @@ pub fn add_flags(command: Command) -> Command {
 
 fn flags() -> impl Iterator<Item = Arg> {
     names().map(|(name, doc)| {
-        let flag = flag_of(name);
+        let flag = flag_name(name);
         // Keep the leading hyphens in the ID to make it unique. clap conflates the values of arguments that share an
         // ID.
         Arg::new(flag.clone())
@@ -34,19 +34,21 @@ fn flags() -> impl Iterator<Item = Arg> {
 }
 
 /// Returns the key and value of each configuration flag on the command line.
-pub fn flags_of(matches: &ArgMatches) -> Vec<(&'static str, String)> {
+pub fn flag_values(matches: &ArgMatches) -> Vec<(&'static str, String)> {
     names()
-        .filter_map(|(name, _)| Some((name, matches.get_one::<String>(&flag_of(name))?.clone())))
+        .filter_map(|(name, _)| Some((name, matches.get_one::<String>(&flag_name(name))?.clone())))
         .collect()
 }
 
-pub(crate) fn flag_of(name: &str) -> String {
+pub(crate) fn flag_name(name: &str) -> String {
     format!("--{}", name.replace(['.', '_'], "-"))
 }
 
 fn names() -> impl Iterator<Item = (&'static str, &'static str)> {
     KEYS.iter().filter(|key| !key.is_secret()).flat_map(|key| {
-        let singular = key.singular.map(|singular| (singular, "The domain to serve, if there is only one."));
+        let singular = key
+            .singular
+            .map(|singular| (singular, "The domain to serve, if there is only one."));
         std::iter::once((key.setting.name, key.setting.doc)).chain(singular)
     })
 }

@@ -245,7 +245,7 @@ pub(super) static KEYS: &[Key] = &[
             "Directory containing the web client (the unpacked converse.js npm package). Default: web-client in \
              the data directory, or ../share/hearth/web-client relative to the binary.",
             Kind::Text(FILE_OR_NONE),
-            |config| &mut config.http.chat_page_directory,
+            |config| &mut config.http.web_client_directory,
         )
     },
     key(
@@ -320,8 +320,8 @@ pub(super) static KEYS: &[Key] = &[
         "Stable ID that lets this node replace its own entry in the node list after a crash. Set it only if the \
          data directory does not survive restarts, as in Kubernetes. Never run two nodes with the same ID at the \
          same time. Default: a random ID stored in the data directory.",
-        Kind::Text(SERVER_ID),
-        |config| &mut config.cluster.server_id,
+        Kind::Text(NODE_ID),
+        |config| &mut config.cluster.node_id,
     ),
     key(
         "log.format",
@@ -371,7 +371,7 @@ const NAME: Check = Check {
     allowed: StaticText("names of 1 to 63 letters, digits, dots, hyphens and underscores"),
     is_allowed: |text| (1..=63).contains(&text.len()) && text.bytes().all(is_name_byte),
 };
-const SERVER_ID: Check = Check {
+const NODE_ID: Check = Check {
     allowed: StaticText("strings of up to 200 letters, digits and symbols"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };
@@ -511,7 +511,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_has_a_unique_name_and_a_valid_default() {
+    fn keys_have_unique_names_and_valid_defaults() {
         let defaults = Config::default();
         let mut names = std::collections::HashSet::new();
         for key in KEYS {
@@ -519,7 +519,7 @@ mod tests {
             assert!(names.insert(name), "{name} is defined twice");
             let default = key.setting.get(&defaults);
             assert!(
-                key.setting.kind.accept(default.clone()).is_ok() || key.example.is_some(),
+                key.setting.kind.validate(default.clone()).is_ok() || key.example.is_some(),
                 "{name}: {default}"
             );
             assert!(

@@ -18,7 +18,7 @@ use super::{
 
 /// The inputs that a configuration is loaded from.
 #[derive(Debug, Clone, Default)]
-pub struct Sources {
+pub struct ConfigSources {
     /// Path given with `--config`. Defaults to [`super::SYSTEM_FILE`] or [`super::DEFAULT_FILE`], if either exists.
     pub file: Option<PathBuf>,
     /// The process environment, as name-value pairs.
@@ -35,7 +35,7 @@ pub struct Configuration {
     /// Path of the configuration file, if one was read.
     pub file: Option<PathBuf>,
     /// Properties pinned by the file or the environment.
-    pub pins: Vec<Pin>,
+    pub pins: Vec<PinnedProperty>,
     /// Definitions of all properties.
     pub catalogue: Arc<Catalogue>,
     /// `HEARTH_` variables that match no key or property.
@@ -47,7 +47,7 @@ pub struct Configuration {
 
 /// A property whose value is fixed by the configuration and cannot be changed at runtime.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pin {
+pub struct PinnedProperty {
     /// Property name, without the `properties.` prefix.
     pub name: String,
     /// The validated value.
@@ -102,7 +102,7 @@ struct Loader<'a> {
     problems: Vec<Problem>,
 }
 
-impl Sources {
+impl ConfigSources {
     /// Reads and merges all sources. Pinned properties are validated against `properties`.
     ///
     /// # Errors
@@ -120,7 +120,7 @@ impl Sources {
 }
 
 fn flag((name, text): &(&'static str, String)) -> RawSetting {
-    let origin = Origin::Flag(super::flags::flag_of(name));
+    let origin = Origin::Flag(super::flags::flag_name(name));
     RawSetting {
         name: (*name).to_owned(),
         value: RawValue::Text(text.clone()),
@@ -147,15 +147,15 @@ impl<'a> Loader<'a> {
     }
 
     /// Adds a layer that overrides the earlier ones.
-    fn layer(&mut self, (mut given, problems): (Vec<RawSetting>, Vec<Problem>)) {
+    fn layer(&mut self, (mut entry, problems): (Vec<RawSetting>, Vec<Problem>)) {
         self.problems.extend(problems);
-        let notices = aliases::resolve(&mut given, &mut self.problems);
+        let notices = aliases::resolve(&mut entry, &mut self.problems);
         self.configuration.deprecations.extend(notices);
 
         let mut names: HashMap<&'static str, String> = HashMap::new();
-        for given in given {
-            let origin = given.origin.clone();
-            let Err(kind) = self.apply(given, &mut names) else {
+        for entry in entry {
+            let origin = entry.origin.clone();
+            let Err(kind) = self.apply(entry, &mut names) else {
                 continue;
             };
             let is_unknown = matches!(
@@ -170,36 +170,36 @@ impl<'a> Loader<'a> {
         }
     }
 
-    fn apply(&mut self, given: RawSetting, names: &mut HashMap<&'static str, String>) -> Result<(), ProblemKind> {
-        if let Some(property) = given.name.strip_prefix("properties.") {
+    fn apply(&mut self, entry: RawSetting, names: &mut HashMap<&'static str, String>) -> Result<(), ProblemKind> {
+        if let Some(property) = entry.name.strip_prefix("properties.") {
             let property = property.to_owned();
-            return self.pin(property, given);
+            return self.pin(property, entry);
         }
         let Some(key) = KEYS
             .iter()
-            .find(|key| key.setting.name == given.name || key.singular == Some(&given.name))
+            .find(|key| key.setting.name == entry.name || key.singular == Some(&entry.name))
         else {
             let known = KEYS.iter().map(|key| key.setting.name);
-            let nearest = key_in_section(&given.name).or_else(|| nearest(&given.name, known));
+            let nearest = misplaced_key(&entry.name).or_else(|| nearest(&entry.name, known));
             return Err(ProblemKind::UnknownKey {
                 nearest: nearest.map(str::to_owned),
-                name: given.name,
+                name: entry.name,
             });
         };
-        if let (Some(other), Some(singular)) = (names.insert(key.setting.name, given.name.clone()), key.singular)
-            && other != given.name
+        if let (Some(other), Some(singular)) = (names.insert(key.setting.name, entry.name.clone()), key.singular)
+            && other != entry.name
         {
-            return Err(ProblemKind::Twice {
+            return Err(ProblemKind::Duplicate {
                 name: key.setting.name,
                 singular,
             });
         }
-        set(key, &mut self.configuration.config, &given)?;
-        self.configuration.origins.insert(key.setting.name, given.origin);
+        set(key, &mut self.configuration.config, &entry)?;
+        self.configuration.origins.insert(key.setting.name, entry.origin);
         Ok(())
     }
 
-    fn pin(&mut self, name: String, given: RawSetting) -> Result<(), ProblemKind> {
+    fn pin(&mut self, name: String, entry: RawSetting) -> Result<(), ProblemKind> {
         let Some(definition) = self.properties.find(&name) else {
             let nearest = nearest(&name, self.properties.names()).map(str::to_owned);
             return Err(ProblemKind::UnknownProperty { name, nearest });
@@ -213,16 +213,16 @@ impl<'a> Loader<'a> {
             name: name.clone(),
             allowed: definition.kind.to_string(),
         };
-        let value = match &given.value {
-            RawValue::Typed(value) => definition.kind.accept(value.clone()).map_err(|_| bad(to_toml(value))),
+        let value = match &entry.value {
+            RawValue::Typed(value) => definition.kind.validate(value.clone()).map_err(|_| bad(to_toml(value))),
             RawValue::Text(text) => definition.kind.parse(text).map_err(|_| bad(format!("{text:?}"))),
             RawValue::Unsupported(text) => Err(bad(text.clone())),
         }?;
         self.configuration.pins.retain(|pin| pin.name != name);
-        self.configuration.pins.push(Pin {
+        self.configuration.pins.push(PinnedProperty {
             name,
             value,
-            origin: given.origin,
+            origin: entry.origin,
         });
         Ok(())
     }
@@ -234,14 +234,14 @@ impl<'a> Loader<'a> {
         match (&config.tls.certificate, &config.tls.key) {
             (Some(_), None) => problems.push((
                 "tls.certificate",
-                ProblemKind::WithoutPartner {
+                ProblemKind::MissingCompanion {
                     name: "tls.certificate",
                     missing: "tls.key",
                 },
             )),
             (None, Some(_)) => problems.push((
                 "tls.key",
-                ProblemKind::WithoutPartner {
+                ProblemKind::MissingCompanion {
                     name: "tls.key",
                     missing: "tls.certificate",
                 },
@@ -259,7 +259,7 @@ impl<'a> Loader<'a> {
         }
         self.configuration.resolve_paths();
         self.configuration.config.complete();
-        self.problems.extend(self.configuration.impossible_pins());
+        self.problems.extend(self.configuration.unsupported_pins());
         if self.problems.is_empty() {
             Ok(self.configuration)
         } else {
@@ -269,24 +269,24 @@ impl<'a> Loader<'a> {
 }
 
 /// Returns the intended key if `name` is a valid key placed under the wrong section header.
-fn key_in_section(name: &str) -> Option<&'static str> {
+fn misplaced_key(name: &str) -> Option<&'static str> {
     let mut keys = KEYS
         .iter()
         .flat_map(|key| key.singular.into_iter().chain([key.setting.name]));
     keys.find(|key| is_in_section(name, key))
 }
 
-fn set(key: &Key, config: &mut Config, given: &RawSetting) -> Result<(), ProblemKind> {
+fn set(key: &Key, config: &mut Config, entry: &RawSetting) -> Result<(), ProblemKind> {
     let kind = key.setting.kind;
     let bad = |value: String| {
-        let name = given.name.clone();
+        let name = entry.name.clone();
         ProblemKind::BadValue {
             name,
             value: key.masked(&value),
             allowed: kind.to_string(),
         }
     };
-    let value = match &given.value {
+    let value = match &entry.value {
         // A single value is allowed instead of a list: `listen = "127.0.0.1:5222"`, `domain = "localhost"`.
         RawValue::Typed(Value::Text(text)) if matches!(kind, base::settings::Kind::List(_)) => {
             Value::List(vec![text.clone()])
@@ -315,27 +315,27 @@ impl Configuration {
             return;
         };
         let origins = &self.origins;
-        let is_given_elsewhere =
+        let is_from_env_or_flag =
             |name: &str| matches!(origins.get(name), Some(Origin::Environment(_) | Origin::Flag(_)));
         for (name, path) in self.config.paths() {
-            if !is_given_elsewhere(name) {
+            if !is_from_env_or_flag(name) {
                 *path = directory.join(&*path);
             }
         }
-        if !is_given_elsewhere("database.url") {
+        if !is_from_env_or_flag("database.url") {
             self.config.database.resolve(directory);
         }
     }
 
     /// Reports pinned values that the configured database does not support.
-    fn impossible_pins(&self) -> impl Iterator<Item = Problem> {
-        let database = DatabaseKind::of(&self.config.database.url);
+    fn unsupported_pins(&self) -> impl Iterator<Item = Problem> {
+        let database = DatabaseKind::from_url(&self.config.database.url);
         self.pins.iter().filter_map(move |pin| {
-            let why = ops::cluster::unsupported_value(&pin.name, &pin.value, database?)?;
-            let kind = ProblemKind::Impossible {
+            let reason = ops::cluster::unsupported_value(&pin.name, &pin.value, database?)?;
+            let kind = ProblemKind::Unsupported {
                 name: pin.name.clone(),
                 value: to_toml(&pin.value),
-                why,
+                reason,
             };
             let origin = pin.origin.clone();
             Some(Problem { origin, kind })

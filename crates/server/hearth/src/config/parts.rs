@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use base::settings::Live;
-use certificates::Origins;
+use certificates::CertificateSources;
 use cluster::{
     link::LinkSettings,
     secrets::{KeyFile, Sealing},
@@ -66,11 +66,11 @@ impl Configuration {
 
     /// Returns the locations that this node loads certificates from.
     #[must_use]
-    pub fn certificate_origins(&self) -> Origins {
-        Origins {
+    pub fn certificate_origins(&self) -> CertificateSources {
+        CertificateSources {
             tls: self.config.tls.clone(),
-            by: self.origin("tls.certificate").to_string(),
-            folder: DataDir::new(&self.config.data_dir).certificates(),
+            configured_by: self.origin("tls.certificate").to_string(),
+            directory: DataDir::new(&self.config.data_dir).certificates(),
         }
     }
 

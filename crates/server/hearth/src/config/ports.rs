@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_or_a_range_is_read() {
+    fn parses_port_or_range() {
         check("5701", Some(5701..=5701));
         check("5701-5800", Some(5701..=5800));
         check(" 5701 - 5701 ", Some(5701..=5701));
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_ports_and_ranges_are_refused() {
+    fn rejects_invalid_ports_and_ranges() {
         for text in [
             "",
             "-",
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn text_survives_parsing_and_printing() {
+    fn display_round_trips() {
         for text in ["5701", "5701-5800", "0"] {
             assert_eq!(
                 text.parse::<Ports>().map(|ports| ports.to_string()),

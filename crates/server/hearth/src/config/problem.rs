@@ -27,16 +27,16 @@ pub(super) enum ProblemKind {
         allowed: String,
     },
     /// One source sets both the singular and the plural form of a key.
-    Twice { name: &'static str, singular: &'static str },
+    Duplicate { name: &'static str, singular: &'static str },
     /// The key `name` is set without `missing`, which it requires.
-    WithoutPartner { name: &'static str, missing: &'static str },
+    MissingCompanion { name: &'static str, missing: &'static str },
     /// A list that requires at least one entry is empty.
     Empty { name: &'static str },
     /// The configured database does not support a pinned property's value.
-    Impossible {
+    Unsupported {
         name: String,
         value: String,
-        why: StaticText,
+        reason: StaticText,
     },
     /// The source cannot be read, is not UTF-8, or is not TOML.
     Unreadable(String),
@@ -70,9 +70,7 @@ impl fmt::Display for ProblemKind {
                     hint(nearest.as_deref(), "`hearth config sample` shows all keys")
                 )?;
                 match nearest {
-                    Some(key) if is_in_section(name, key) => {
-                        f.write_str(" Move it above the first [section] header")
-                    }
+                    Some(key) if is_in_section(name, key) => f.write_str(" Move it above the first [section] header"),
                     _ => Ok(()),
                 }
             }
@@ -83,10 +81,16 @@ impl fmt::Display for ProblemKind {
             Self::BadValue { name, value, allowed } => {
                 write!(f, "{name} = {value} is not allowed (expected: {allowed})")
             }
-            Self::Twice { name, singular } => write!(f, "{singular} and {name} are the same key: set only one of them"),
-            Self::WithoutPartner { name, missing } => write!(f, "{name} requires {missing}: set both or neither"),
+            Self::Duplicate { name, singular } => {
+                write!(f, "{singular} and {name} are the same key: set only one of them")
+            }
+            Self::MissingCompanion { name, missing } => write!(f, "{name} requires {missing}: set both or neither"),
             Self::Empty { name } => write!(f, "{name} must not be empty"),
-            Self::Impossible { name, value, why } => write!(f, "{name} = {value} is not supported: {why}"),
+            Self::Unsupported {
+                name,
+                value,
+                reason: why,
+            } => write!(f, "{name} = {value} is not supported: {why}"),
             Self::Unreadable(reason) => f.write_str(reason),
             Self::OldAndNewName(Alias { old, new, .. }) => {
                 write!(f, "`{old}` is a deprecated name for `{new}`; set only one of them")

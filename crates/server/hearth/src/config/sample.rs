@@ -31,9 +31,9 @@ pub fn sample(pin: &str) -> String {
     let mut text = HEAD.to_owned();
     let mut section = "";
     for key in KEYS {
-        let (of, name) = key.setting.name.split_once('.').unwrap_or(("", key.setting.name));
-        if of != section {
-            section = of;
+        let (key_section, name) = key.setting.name.split_once('.').unwrap_or(("", key.setting.name));
+        if key_section != section {
+            section = key_section;
             let _ = write!(text, "\n[{section}]");
         }
         let _ = write!(text, "\n{}#{name} = {}\n", comment(key.setting.doc), value(key));

@@ -92,7 +92,7 @@ pub struct Proxy65 {
 pub struct Http {
     pub listen: Vec<SocketAddr>,
     pub tls_listen: Vec<SocketAddr>,
-    pub chat_page_directory: Option<PathBuf>,
+    pub web_client_directory: Option<PathBuf>,
 }
 
 /// `[admin]`
@@ -119,7 +119,7 @@ pub struct Cluster {
     pub advertise: Option<String>,
     pub secret: Option<String>,
     /// Overrides the ID stored in the data directory.
-    pub server_id: Option<String>,
+    pub node_id: Option<String>,
 }
 
 /// `[log]`
@@ -191,7 +191,7 @@ impl fmt::Debug for Cluster {
             .field("interfaces", &self.interfaces)
             .field("advertise", &self.advertise)
             .field("has_secret", &self.secret.is_some())
-            .field("node_id", &self.server_id)
+            .field("node_id", &self.node_id)
             .finish()
     }
 }
@@ -203,7 +203,7 @@ impl Default for Config {
         Self {
             domains: vec!["localhost".into()],
             data_dir: "data".into(),
-            node_name: host_name(),
+            node_name: hostname(),
             secret: SecretKey::default(),
             first_admin: FirstAdmin {
                 name: "admin".into(),
@@ -212,7 +212,7 @@ impl Default for Config {
             // The URL depends on `data_dir`, so `complete` fills it in later.
             database: Database {
                 url: String::new(),
-                max_connections: storage::Options::CONNECTIONS,
+                max_connections: storage::Options::DEFAULT_CONNECTIONS,
                 wait: Duration::ZERO,
                 backend_files: Vec::new(),
             },
@@ -230,7 +230,7 @@ impl Default for Config {
             http: Http {
                 listen: loopback(7070),
                 tls_listen: loopback(7443),
-                chat_page_directory: None,
+                web_client_directory: None,
             },
             admin: Admin {
                 listen: loopback(9090),
@@ -257,14 +257,14 @@ impl Config {
         paths.extend(self.tls.crl.iter_mut().map(|path| ("tls.crl", path)));
         let backend_files = self.database.backend_files.iter_mut();
         paths.extend(backend_files.map(|path| ("database.backend_files", path)));
-        let chat_page = self.http.chat_page_directory.as_mut();
-        paths.extend(chat_page.map(|path| ("http.web_client_directory", path)));
+        let web_client = self.http.web_client_directory.as_mut();
+        paths.extend(web_client.map(|path| ("http.web_client_directory", path)));
         paths
     }
 
     /// Sets defaults that depend on other keys.
     pub(super) fn complete(&mut self) {
-        self.domains = normalised(&self.domains);
+        self.domains = normalize_domains(&self.domains);
         if self.database.url.is_empty() {
             self.database.url = format!("sqlite:{}", self.data_dir.join("hearth.db").display());
         }
@@ -272,7 +272,7 @@ impl Config {
 }
 
 /// Normalizes domains (RFC 7622) and removes duplicates, preserving order.
-fn normalised(domains: &[String]) -> Vec<String> {
+fn normalize_domains(domains: &[String]) -> Vec<String> {
     let mut prepared: Vec<String> = Vec::new();
     for domain in domains
         .iter()
@@ -285,7 +285,7 @@ fn normalised(domains: &[String]) -> Vec<String> {
     prepared
 }
 
-fn host_name() -> String {
+fn hostname() -> String {
     let name = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
     name.filter(|name| !name.is_empty())
         .unwrap_or_else(|| "localhost".into())

@@ -11,7 +11,7 @@ use super::*;
 
 /// Configuration sources backed by a temporary file.
 struct Fixture {
-    sources: Sources,
+    sources: ConfigSources,
     directory: TempDir,
 }
 
@@ -25,7 +25,7 @@ fn fixture(file: &str, environment: &[(&str, &str)], flags: &[(&'static str, &st
         .collect();
     let flags = flags.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
     Fixture {
-        sources: Sources {
+        sources: ConfigSources {
             file: Some(path),
             environment,
             flags,
@@ -71,7 +71,7 @@ fn properties() -> Catalogue {
     catalogue
 }
 
-fn refused(fixture: &Fixture, expected: &str) {
+fn assert_rejected(fixture: &Fixture, expected: &str) {
     let text = fixture
         .load()
         .unwrap_err()
@@ -81,7 +81,7 @@ fn refused(fixture: &Fixture, expected: &str) {
 }
 
 #[test]
-fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
+fn sample_yields_defaults_commented_or_uncommented() {
     let sample = sample("\"registration.enabled\" = true");
     let fixture = fixture("", &[], &[]);
     let load = |file: &str| {
@@ -92,9 +92,9 @@ fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
     assert_eq!(load(&sample).config, defaults.config);
 
     let is_setting = |line: &str| line.starts_with('#') && !line.starts_with("# ") && line.contains(" = ");
-    let off = |line: &str| format!("{}\n", if is_setting(line) { &line[1..] } else { line });
-    let bare: String = sample.lines().map(off).collect();
-    let loaded = load(&bare);
+    let uncomment = |line: &str| format!("{}\n", if is_setting(line) { &line[1..] } else { line });
+    let uncommented: String = sample.lines().map(uncomment).collect();
+    let loaded = load(&uncommented);
     let mut expected = defaults.config;
     // Keys without a default take their example values.
     expected.node_name = "chat1".into();
@@ -104,7 +104,7 @@ fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
     expected.tls.trust = vec!["/etc/hearth/ca.pem".into()];
     expected.database.backend_files = vec!["/srv/shop.db".into()];
     expected.tls.crl = vec!["/etc/hearth/crl".into()];
-    expected.http.chat_page_directory = Some("/usr/share/hearth/web-client".into());
+    expected.http.web_client_directory = Some("/usr/share/hearth/web-client".into());
     expected.cluster.advertise = Some("chat1.example.org:5701".into());
     expected.cluster.secret = Some("a passphrase shared by all cluster nodes".into());
     assert_eq!(loaded.config, expected);
@@ -119,7 +119,7 @@ fn the_sample_has_the_defaults_with_and_without_its_comment_signs() {
 }
 
 #[test]
-fn flags_override_the_environment_which_overrides_the_file_which_overrides_the_default() {
+fn precedence_is_flags_environment_file_default() {
     let file = "node_name = \"file\"";
     let environment = [("HEARTH_NODE_NAME", "environment")];
     let flags = [("node_name", "flag")];
@@ -141,7 +141,7 @@ fn flags_override_the_environment_which_overrides_the_file_which_overrides_the_d
 }
 
 #[test]
-fn names_are_the_same_in_file_environment_and_flags() {
+fn key_can_be_set_from_any_source() {
     let expected = vec!["127.0.0.1:1".parse().unwrap(), "[::1]:2".parse().unwrap()];
     for fixture in [
         fixture("[c2s]\ntls_listen = [\"127.0.0.1:1\", \"[::1]:2\"]", &[], &[]),
@@ -154,7 +154,7 @@ fn names_are_the_same_in_file_environment_and_flags() {
 }
 
 #[test]
-fn a_listener_is_switched_off_by_an_empty_list() {
+fn empty_list_disables_listener() {
     for fixture in [
         fixture("c2s.listen = []", &[], &[]),
         fixture("", &[("HEARTH_C2S__LISTEN", "")], &[]),
@@ -164,7 +164,7 @@ fn a_listener_is_switched_off_by_an_empty_list() {
 }
 
 #[test]
-fn one_domain_or_several_can_be_given() {
+fn accepts_one_or_many_domains() {
     for (fixture, expected) in [
         (fixture("domain = \"Example.ORG\"", &[], &[]), vec!["example.org"]),
         (
@@ -185,7 +185,7 @@ fn one_domain_or_several_can_be_given() {
 }
 
 #[test]
-fn the_default_database_is_in_the_data_directory() {
+fn default_database_is_in_data_directory() {
     for (fixture, url) in [
         (fixture("", &[], &[("data_dir", "data")]), "sqlite:data/hearth.db"),
         (
@@ -202,7 +202,7 @@ fn the_default_database_is_in_the_data_directory() {
 }
 
 #[test]
-fn relative_paths_in_the_file_begin_at_its_directory() {
+fn relative_paths_resolve_against_config_directory() {
     let file = "data_dir = \"data\"\ndatabase.url = \"sqlite:x.db\"\ntls.trust = [\"a.pem\", \"/b.pem\"]";
     let variables = [("HEARTH_SECRET_KEY_FILE", "secret.key")];
     for file in [file, &file.replace("data_dir = \"data\"", "")] {
@@ -223,7 +223,7 @@ fn relative_paths_in_the_file_begin_at_its_directory() {
 }
 
 #[test]
-fn pinned_properties_have_their_origin() {
+fn pinned_properties_record_origin() {
     let file = "[properties]\n\"registration.enabled\" = true\nsm.resume_secs = 60";
     let loaded = fixture(file, &[("HEARTH_PROPERTIES__SM__RESUME_SECS", "90")], &[])
         .load()
@@ -245,7 +245,7 @@ fn pinned_properties_have_their_origin() {
 }
 
 #[test]
-fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
+fn errors_include_origin_key_value_and_allowed_values() {
     let addresses = "lists of IP addresses with a port, such as \"127.0.0.1:5222\" or \"[::]:5222\"";
     for (fixture, expected) in [
         (fixture("\n\nc2s.lisen = []", &[], &[]), "test.toml:3: there is no key c2s.lisen; did you mean c2s.listen?".to_owned()),
@@ -302,23 +302,23 @@ fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
             "test.toml:2: registration.enabled = \"yes\" is not allowed (expected: true and false)".to_owned(),
         ),
     ] {
-        refused(&fixture, &expected);
+        assert_rejected(&fixture, &expected);
     }
 }
 
 #[test]
-fn clustering_cannot_be_pinned_on_where_the_database_is_sqlite() {
-    let why = "clustering needs a shared database, and SQLite supports only one server. Set database.url to a \
+fn clustering_cannot_be_pinned_with_sqlite() {
+    let reason = "clustering needs a shared database, and SQLite supports only one server. Set database.url to a \
                PostgreSQL or MariaDB database first. Use hearth backup and hearth restore to move the data";
     let pinned = "[properties]\n\"cluster.enabled\" = true";
-    refused(
+    assert_rejected(
         &fixture(pinned, &[], &[]),
-        &format!("test.toml:2: cluster.enabled = true is not possible: {why}"),
+        &format!("test.toml:2: cluster.enabled = true is not possible: {reason}"),
     );
     let variable = [("HEARTH_PROPERTIES__CLUSTER__ENABLED", "true")];
-    refused(
+    assert_rejected(
         &fixture("database.url = \"sqlite:/srv/hearth.db\"", &variable, &[]),
-        &format!("HEARTH_PROPERTIES__CLUSTER__ENABLED: cluster.enabled = true is not possible: {why}"),
+        &format!("HEARTH_PROPERTIES__CLUSTER__ENABLED: cluster.enabled = true is not possible: {reason}"),
     );
     for url in ["postgres://db/x", "mariadb://db/x"] {
         assert!(
@@ -358,7 +358,7 @@ fn cluster_addresses_are_read_from_file_and_environment() {
 }
 
 #[test]
-fn invalid_cluster_addresses_are_refused() {
+fn invalid_cluster_addresses_are_rejected() {
     for (key, value) in [
         ("ports", "\"5800-5701\""),
         ("ports", "\"http\""),
@@ -381,7 +381,7 @@ fn invalid_cluster_addresses_are_refused() {
 }
 
 #[test]
-fn the_cluster_secret_is_never_printed() {
+fn cluster_secret_is_redacted() {
     let loaded = fixture("cluster.secret = \"open sesame\"", &[], &[]).load().unwrap();
     assert_eq!(loaded.config.cluster.secret.as_deref(), Some("open sesame"));
     let shown = show(&loaded);
@@ -412,7 +412,7 @@ fn the_cluster_secret_is_never_printed() {
 }
 
 #[test]
-fn the_secret_of_a_pinned_property_is_never_printed() {
+fn pinned_secret_is_redacted() {
     let text = fixture("properties.ldap.password = 4711", &[], &[])
         .load()
         .unwrap_err()
@@ -424,7 +424,7 @@ fn the_secret_of_a_pinned_property_is_never_printed() {
 }
 
 #[test]
-fn all_errors_are_reported_at_once() {
+fn all_errors_are_reported_together() {
     let fixture = fixture(
         "a = 1\nlog.format = \"xml\"",
         &[("HEARTH_LOG__LEVEL", "loud=loud")],
@@ -434,7 +434,7 @@ fn all_errors_are_reported_at_once() {
 }
 
 #[test]
-fn toml_errors_have_the_line_number() {
+fn toml_errors_include_line_number() {
     let text = fixture("log.format = \"json\"\nlisten = [", &[], &[])
         .load()
         .unwrap_err()
@@ -443,10 +443,10 @@ fn toml_errors_have_the_line_number() {
 }
 
 #[test]
-fn a_missing_file_from_the_command_line_is_an_error() {
-    let sources = Sources {
+fn missing_explicit_file_is_error() {
+    let sources = ConfigSources {
         file: Some("/nonexistent/hearth.toml".into()),
-        ..Sources::default()
+        ..ConfigSources::default()
     };
     let text = sources.load(&properties()).unwrap_err().to_string();
     assert!(
@@ -456,7 +456,7 @@ fn a_missing_file_from_the_command_line_is_an_error() {
 }
 
 #[test]
-fn a_password_in_an_invalid_database_url_is_not_printed() {
+fn password_in_invalid_database_url_is_redacted() {
     let text = fixture("database.url = \"oracle://hearth:secret@db/x\"", &[], &[])
         .load()
         .unwrap_err()
@@ -503,12 +503,12 @@ fn unknown_variables_are_ignored_with_one_warning() {
 }
 
 #[test]
-fn no_setting_has_a_variable_that_kubernetes_or_docker_sets() {
+fn variables_do_not_collide_with_kubernetes_or_docker() {
     let names = keys::KEYS
         .iter()
         .flat_map(|key| std::iter::once(key.setting.name).chain(key.singular));
     for name in names {
-        let variable = environment::variable_of(name);
+        let variable = environment::variable_name(name);
         let is_set_by_others = variable.ends_with("_PORT")
             || ["_PORT_", "_SERVICE_", "HEARTH_ENV_"]
                 .iter()
@@ -543,7 +543,7 @@ fn show_masks_secrets_and_names_origins() {
 }
 
 #[test]
-fn secrets_that_every_user_can_read_cause_a_warning() {
+fn warns_about_world_readable_secrets() {
     let url = "database.url = \"postgres://hearth:secret@db/x\"";
     for (file, mode, expected) in [
         (url, 0o644, 1),
@@ -571,7 +571,7 @@ fn secrets_that_every_user_can_read_cause_a_warning() {
 }
 
 #[test]
-fn a_database_in_the_data_directory_is_recognised() {
+fn detects_database_inside_data_directory() {
     let [data, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (data, elsewhere) = (data.path(), elsewhere.path());
     std::os::unix::fs::symlink(elsewhere, data.join("away")).unwrap();
@@ -599,7 +599,7 @@ fn a_database_in_the_data_directory_is_recognised() {
 }
 
 #[test]
-fn a_database_that_cannot_be_looked_for_is_not_missing() {
+fn inaccessible_database_is_not_reported_missing() {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("file");
     std::fs::write(&file, "").unwrap();
@@ -618,7 +618,7 @@ fn a_database_that_cannot_be_looked_for_is_not_missing() {
 }
 
 #[test]
-fn a_variable_can_name_a_file_with_its_secret() {
+fn file_variables_load_secrets() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("secret");
     std::fs::write(&path, " a long secret \n").unwrap();
@@ -636,13 +636,17 @@ fn a_variable_can_name_a_file_with_its_secret() {
         (loaded.config.secret.key, loaded.config.secret.file),
         (None, Some(path.clone()))
     );
-    assert_eq!(loaded.unknown_variables.len(), 1, "node_name is not a secret, so it has no _FILE variable");
+    assert_eq!(
+        loaded.unknown_variables.len(),
+        1,
+        "node_name is not a secret, so it has no _FILE variable"
+    );
 
-    refused(
+    assert_rejected(
         &fixture("", &[variables[0], ("HEARTH_CLUSTER__SECRET", "another secret")], &[]),
         "HEARTH_CLUSTER__SECRET_FILE: HEARTH_CLUSTER__SECRET is set, too: give only one of them",
     );
-    refused(
+    assert_rejected(
         &fixture("", &[("HEARTH_DATABASE__URL_FILE", "/nowhere")], &[]),
         "HEARTH_DATABASE__URL_FILE: /nowhere cannot be read: No such file or directory (os error 2)",
     );

@@ -10,11 +10,7 @@ pub fn warnings(configuration: &Configuration) -> Vec<String> {
     let has_password = mask_url(&config.database.url) != config.database.url;
     let secrets = [
         ("database.url", has_password, "the database password"),
-        (
-            "cluster.secret",
-            config.cluster.secret.is_some(),
-            "the cluster secret",
-        ),
+        ("cluster.secret", config.cluster.secret.is_some(), "the cluster secret"),
         ("secret_key", config.secret.key.is_some(), "the encryption key"),
         (
             "first_admin.password",

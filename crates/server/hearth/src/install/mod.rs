@@ -7,7 +7,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
 use diagnostics::RunningServer;
-use logins::{CheckResults, Configured, Install, Setup, Written};
+use logins::{CheckResults, CurrentConfig, Install, Setup, WriteOutcome};
 use ops::accounts::Password;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -79,8 +79,8 @@ impl Installation {
 }
 
 impl Install for Installation {
-    fn configured(&self) -> Configured {
-        Configured {
+    fn configured(&self) -> CurrentConfig {
+        CurrentConfig {
             database: self.database(),
             database_by: self.set_by("database.url"),
             domains_by: self.set_by("domains"),
@@ -89,8 +89,9 @@ impl Install for Installation {
 
     fn check_domain<'a>(&'a self, domain: &'a str) -> CheckResults<'a> {
         Box::pin(async move {
-            let found = diagnostics::domain(&deployment::describe(&self.configuration), &self.running, domain).await;
-            found.into_iter().map(Into::into).collect()
+            let findings =
+                diagnostics::check_domain(&deployment::describe(&self.configuration), &self.running, domain).await;
+            findings.into_iter().map(Into::into).collect()
         })
     }
 
@@ -98,7 +99,7 @@ impl Install for Installation {
         Box::pin(async move {
             let mut candidate = self.configuration.clone();
             url.clone_into(&mut candidate.config.database.url);
-            diagnostics::database(&deployment::describe(&candidate))
+            diagnostics::check_database(&deployment::describe(&candidate))
                 .await
                 .into_iter()
                 .map(Into::into)
@@ -106,7 +107,7 @@ impl Install for Installation {
         })
     }
 
-    fn write(&self, database: &str, domain: &str) -> Written {
+    fn write(&self, database: &str, domain: &str) -> WriteOutcome {
         let path = self.configuration.file.clone();
         let domain = self.set_by("domains").is_none().then_some(domain);
         write::add(path.unwrap_or_else(|| PathBuf::from(DEFAULT_FILE)), database, domain)
@@ -122,7 +123,7 @@ pub(crate) async fn create_first_admin(setup: &Setup, admin: &FirstAdmin) -> any
     let Some(password) = admin.password.clone().map(Password::new) else {
         return Ok(());
     };
-    let created = setup.make_configured_owner(&admin.name, &password).await;
+    let created = setup.create_configured_owner(&admin.name, &password).await;
     if let Some(account) = created.context("first_admin: failed to create the first administrator")? {
         tracing::info!(account, "created the first administrator");
     }

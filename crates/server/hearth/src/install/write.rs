@@ -8,7 +8,7 @@ use std::{
 
 use base::settings::Value;
 use i18n::{Text, text};
-use logins::Written;
+use logins::WriteOutcome;
 
 use crate::config::{is_toml, to_toml};
 
@@ -16,11 +16,11 @@ use crate::config::{is_toml, to_toml};
 ///
 /// If the file is not writable or would become invalid TOML, returns the lines so that the administrator can add them
 /// by hand.
-pub(super) fn add(path: PathBuf, database: &str, domain: Option<&str>) -> Written {
+pub(super) fn add(path: PathBuf, database: &str, domain: Option<&str>) -> WriteOutcome {
     let lines = lines(database, domain);
     match add_lines(&path, &lines) {
-        Ok(()) => Written::Done(path),
-        Err(why) => Written::Not { path, why, lines },
+        Ok(()) => WriteOutcome::Done(path),
+        Err(reason) => WriteOutcome::Skipped { path, reason, lines },
     }
 }
 
@@ -85,16 +85,16 @@ mod tests {
         let written = add(path.clone(), "postgres://h:p\"w@db/hearth", Some("chat.example.org"));
         let after = fs::read_to_string(&path).unwrap_or_default();
         match (written, expected) {
-            (Written::Done(_), Ok(end)) => {
+            (WriteOutcome::Done(_), Ok(end)) => {
                 assert!(
                     after.contains("domain = \"chat.example.org\"\ndatabase.url = \"postgres://h:p\\\"w@db/hearth\"\n")
                 );
                 assert!(after.ends_with(end) && is_toml(&after), "{after}");
             }
-            (Written::Not { why, lines, .. }, Err(words)) => {
+            (WriteOutcome::Skipped { reason, lines, .. }, Err(words)) => {
                 assert!(
-                    why.to_string().contains(words) && lines.starts_with("domain = "),
-                    "{why}"
+                    reason.to_string().contains(words) && lines.starts_with("domain = "),
+                    "{reason}"
                 );
                 assert_eq!(after, before.unwrap_or_default(), "the file should be unchanged");
             }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_present_text_of_the_file_stays() {
+    fn preserves_existing_contents() {
         check(None, Ok("\n"));
         check(
             Some("data_dir = \"x\"\n[c2s]\nlisten = []\n"),

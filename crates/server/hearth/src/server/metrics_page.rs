@@ -20,13 +20,13 @@ use router::Router;
 use transport::Certificates;
 
 use super::services::Startup;
-use crate::node_metrics::{NodeMetrics, cpu_micros};
+use crate::node_metrics::{MetricsCollector, cpu_micros};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The subsystems that a scrape reads from.
-struct Sources {
-    node_metrics: Arc<NodeMetrics>,
+struct MetricSources {
+    node_metrics: Arc<MetricsCollector>,
     readiness: Arc<Readiness>,
     router: Arc<Router>,
     rooms: muc::Rooms,
@@ -50,7 +50,7 @@ impl Startup<'_> {
         exporter: &Exporter,
     ) -> Arc<dyn Fn() -> String + Send + Sync> {
         let Self { xmpp, node, .. } = self;
-        let sources = Sources {
+        let sources = MetricSources {
             node_metrics: Arc::clone(&node.metrics),
             readiness: Arc::clone(&self.readiness),
             router: Arc::clone(&xmpp.server.router),
@@ -71,7 +71,7 @@ impl Startup<'_> {
     }
 }
 
-impl Sources {
+impl MetricSources {
     fn scrape(&self) -> Scrape {
         // The task that watches for failed nodes keeps this summary up to date.
         let (mut scrape, summary) = (Scrape::default(), self.clustering.last_summary());
@@ -89,10 +89,10 @@ impl Sources {
 
     fn process(&self, scrape: &mut Scrape) {
         let report = self.node_metrics.report(false);
-        let build = [env!("CARGO_PKG_VERSION"), &*self.health.server];
+        let build = [env!("CARGO_PKG_VERSION"), &*self.health.node_name];
         scrape.set_for(&base::metrics::BUILD_INFO, build, true);
         scrape.set(&base::metrics::READY, self.readiness.reasons().is_empty());
-        scrape.set(&base::metrics::START_TIME, timestamp(report.started_at));
+        scrape.set(&base::metrics::START_TIME, unix_seconds(report.started_at));
         scrape.set(&base::metrics::CPU_TIME, Duration::from_micros(cpu_micros()));
         scrape.set(&base::metrics::CPU_CORES, u64::from(report.cores));
         scrape.set(&base::metrics::RESIDENT_MEMORY, report.now.memory_bytes);
@@ -115,7 +115,7 @@ impl Sources {
         let streams = self.remote_servers.stream_counts();
         scrape.set_for(&base::metrics::S2S_STREAMS, ["in"], streams.incoming);
         scrape.set_for(&base::metrics::S2S_STREAMS, ["out"], streams.outgoing);
-        scrape.set(&base::metrics::S2S_STANZAS_WAITING, streams.waiting);
+        scrape.set(&base::metrics::S2S_STANZAS_WAITING, streams.queued);
         scrape.set(&base::metrics::COMPONENTS, self.components.connected_count());
     }
 
@@ -124,11 +124,11 @@ impl Sources {
         scrape.set(&base::metrics::CLUSTER_ENABLED, summary.state != NodeState::Alone);
         scrape.set(&base::metrics::CLUSTER_JOINED, is_member);
         scrape.set(
-            &base::metrics::CLUSTER_SENIOR,
-            is_member && status.senior == Some(status.node),
+            &base::metrics::CLUSTER_LEADER,
+            is_member && status.leader == Some(status.node),
         );
         scrape.set(&base::metrics::CLUSTER_MEMBERS, summary.members);
-        scrape.set(&base::metrics::CLUSTER_FAILED_SERVERS, summary.failed.len());
+        scrape.set(&base::metrics::CLUSTER_FAILED_NODES, summary.failed.len());
         for cache in self.caches.info() {
             scrape.set_for(&base::metrics::CACHE_ENTRIES, [cache.name], cache.size.entries);
             scrape.set_for(&base::metrics::CACHE_BYTES, [cache.name], cache.size.bytes);
@@ -169,7 +169,7 @@ impl Sources {
     fn self_test(&self, scrape: &mut Scrape) {
         let (tested_at, has_failed) = self.health.last_self_test().unwrap_or_default();
         scrape.set(&base::metrics::SELF_TEST_FAILED, has_failed);
-        scrape.set(&base::metrics::SELF_TEST_LAST_RUN, timestamp(tested_at));
+        scrape.set(&base::metrics::SELF_TEST_LAST_RUN, unix_seconds(tested_at));
     }
 
     fn certificates(&self, scrape: &mut Scrape) {
@@ -181,12 +181,12 @@ impl Sources {
             scrape.set_for(
                 &base::metrics::CERTIFICATE_EXPIRY,
                 name,
-                timestamp(certificate.not_after),
+                unix_seconds(certificate.not_after),
             );
             scrape.set_for(
                 &base::metrics::CERTIFICATE_WARNING,
                 name,
-                timestamp(certificate.expiry().warns_at),
+                unix_seconds(certificate.expiry().warns_at),
             );
         }
     }
@@ -194,7 +194,7 @@ impl Sources {
     fn backups(&self, scrape: &mut Scrape) {
         scrape.set(
             &base::metrics::BACKUP_INTERVAL,
-            DAY * self.backup_settings.load().every_days,
+            DAY * self.backup_settings.load().interval_days,
         );
         scrape.set(
             &base::metrics::BACKUP_FAILED,
@@ -202,26 +202,26 @@ impl Sources {
         );
         scrape.set(
             &base::metrics::BACKUP_LAST_SUCCESS,
-            timestamp(self.last_backup.made_at().unwrap_or_default()),
+            unix_seconds(self.last_backup.last_good_at().unwrap_or_default()),
         );
     }
 
     fn warnings(&self, scrape: &mut Scrape, summary: ClusterSummary) {
-        let list = WarningList::of(summary, self.health.warnings(), &[]);
+        let list = WarningList::new(summary, self.health.warnings(), &[]);
         let mut counts: BTreeMap<(&str, String, &str), u64> = BTreeMap::new();
         for subject in base::metrics::WARNING_SUBJECTS {
             counts.extend(
-                ["warning", "error"].map(|severity| ((&*self.health.server, (*subject).to_owned(), severity), 0)),
+                ["warning", "error"].map(|severity| ((&*self.health.node_name, (*subject).to_owned(), severity), 0)),
             );
         }
         for warning in &list.warnings {
             let severity = if warning.is_serious() { "error" } else { "warning" };
-            if warning.servers.is_empty() {
+            if warning.nodes.is_empty() {
                 *counts
-                    .entry((&*self.health.server, warning.topic(), severity))
+                    .entry((&*self.health.node_name, warning.topic(), severity))
                     .or_default() += 1;
             }
-            for server in &warning.servers {
+            for server in &warning.nodes {
                 *counts.entry((server.as_str(), warning.topic(), severity)).or_default() += 1;
             }
         }
@@ -232,6 +232,6 @@ impl Sources {
 }
 
 /// Converts to Unix time in whole seconds.
-fn timestamp(time: jiff::Timestamp) -> u64 {
+fn unix_seconds(time: jiff::Timestamp) -> u64 {
     u64::try_from(time.as_second()).unwrap_or(0)
 }

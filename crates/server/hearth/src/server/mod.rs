@@ -22,19 +22,19 @@ use base::{logging::Logs, metrics::Exporter};
 use http_server::Readiness;
 use im::UploadService;
 use logins::Setup;
-use ops::chat_page::ChatPage;
+use ops::web_client::WebClient;
 use storage::Storage;
 use tokio::sync::Notify;
 use transport::{ConnectionLimiter, ConnectionLimits};
 
 use crate::{
-    config::{Configuration, DataDir, DataDirLock, Sources, warnings},
+    config::{ConfigSources, Configuration, DataDir, DataDirLock, warnings},
     control::ControlServer,
     install::Restart,
     links::{Links, WebAddresses},
     listeners::{Addresses, Listeners},
     maintenance, process,
-    reload::Reload,
+    reload::Reloader,
 };
 use node::Node;
 use services::Startup;
@@ -48,8 +48,8 @@ pub(crate) struct Server {
     pub(crate) storage: Storage,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) setup: Setup,
-    pub(crate) chat_page: ChatPage,
-    pub(crate) reload: Reload,
+    pub(crate) chat_page: WebClient,
+    pub(crate) reload: Reloader,
     pub(crate) restart: Restart,
     /// Keeps the data directory locked.
     pub(crate) _lock: DataDirLock,
@@ -60,7 +60,7 @@ impl Server {
     pub(crate) async fn start(
         platform: &Platform,
         configuration: Configuration,
-        sources: Sources,
+        sources: ConfigSources,
         logs: Arc<Logs>,
         metrics: Exporter,
     ) -> anyhow::Result<Self> {
@@ -74,18 +74,17 @@ impl Server {
         data_dir.create()?;
         let lock = data_dir.lock_for_server().await?;
         // Bind the control socket first, so that commands can connect as soon as clients can.
-        let control =
-            ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?;
+        let control = ControlServer::bind(&data_dir.control_socket()).context("failed to create the control socket")?;
 
         // Bind the listeners before opening the database. Otherwise a port conflict would leave behind an empty
         // database that later commands would pick up.
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let mut listeners = Listeners::bind(config, &limiter)?;
         let store = Store::open(platform, &configuration, data_dir).await?;
-        let configured = Arc::clone(&limiter);
+        let shared_limiter = Arc::clone(&limiter);
         store
             .settings
-            .apply(move |values| configured.set_limits(connection_limits(values)));
+            .subscribe(move |values| shared_limiter.set_limits(connection_limits(values)));
         listeners
             .configure(&store.settings.read())
             .context("failed to configure the listeners")?;
@@ -130,11 +129,11 @@ impl Server {
         let pins_changed = Arc::new(Notify::new());
         startup.serve_file_proxy(listeners.proxy65);
         let services = Arc::new(startup.services());
-        startup.answer_challenges(&services, listeners.acme);
+        startup.serve_acme_challenges(&services, listeners.acme);
         let console = startup.serve_console(&services, &metrics, listeners.admin, listeners.admin_tls);
         let console = console.await?;
-        startup.watch_secret_key(&pins_changed).await;
-        startup.serve_at_hosts(UploadService::PREFIX, UploadService::new(links.files.clone()));
+        startup.watch_encryption_key(&pins_changed).await;
+        startup.serve_on_subdomains(UploadService::PREFIX, UploadService::new(links.files.clone()));
         startup.watch_settings(&pins_changed);
 
         // Accept clients last, so that every service is available to the very first connection.
@@ -142,19 +141,19 @@ impl Server {
         node.core.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
         node.core.serve_components(listeners.components);
         startup.serve_web_clients(&services, listeners.http, listeners.http_tls)?;
-        startup.maintain(&services, limiter, metrics, &logs);
+        startup.start_maintenance(&services, limiter, metrics, &logs);
         readiness.set_ready("server");
         background.spawn(|stop| control.serve(console.control_api, stop));
 
-        let reload = Reload {
+        let reload = Reloader {
             sources,
             domains: Arc::clone(&xmpp.certificate_manager.domains),
             certificates: xmpp.certificates,
-            origins: Arc::clone(&xmpp.certificate_manager.origins),
+            certificate_origins: Arc::clone(&xmpp.certificate_manager.sources),
             tls: xmpp.tls,
             remote_tls: xmpp.remote_tls,
             logs,
-            pins: store.pins,
+            pinned_properties: store.pins,
             pins_changed,
             running: configuration,
         };
@@ -164,7 +163,7 @@ impl Server {
             storage: store.storage,
             readiness,
             setup: console.setup,
-            chat_page: services.chat_page.clone(),
+            chat_page: services.web_client.clone(),
             reload,
             restart: console.restart,
             _lock: lock,

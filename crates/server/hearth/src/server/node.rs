@@ -12,8 +12,8 @@ use super::{store::Store, xmpp::Xmpp};
 use crate::{
     cluster::{self, BoshForwarding},
     config::Config,
-    node_metrics::NodeMetrics,
-    waits::Waits,
+    latency::LatencyMonitor,
+    node_metrics::MetricsCollector,
 };
 
 /// The cluster node, together with its monitors and job runner.
@@ -21,8 +21,8 @@ pub(super) struct Node {
     pub(super) core: assembly::Node,
     pub(super) failed_logins: FailedLogins,
     pub(super) host: Arc<ClusterHost>,
-    pub(super) metrics: Arc<NodeMetrics>,
-    pub(super) waits: Arc<Waits>,
+    pub(super) metrics: Arc<MetricsCollector>,
+    pub(super) latency: Arc<LatencyMonitor>,
     pub(super) history: History,
     pub(super) health: HealthMonitor,
     pub(super) jobs: base::jobs::Runner,
@@ -41,8 +41,8 @@ impl Node {
         let pending = PendingNode::new(&xmpp.server, &store.settings);
         let host = Arc::clone(&pending.host);
         let failed_logins = pending.failed_logins.clone();
-        let waits = Arc::<Waits>::default();
-        let metrics = NodeMetrics::new(&xmpp.server.router, &host, limiter, &waits);
+        let latency = Arc::<LatencyMonitor>::default();
+        let metrics = MetricsCollector::new(&xmpp.server.router, &host, limiter, &latency);
         let options = cluster::options(config, &store.data_dir)?;
         let history = History::new(store.storage.clone(), options.server_key.clone());
 
@@ -64,14 +64,14 @@ impl Node {
         let bosh = BoshForwarding::register(&pending.rpc, &xmpp.bosh);
 
         let core = pending.start(platform, options).await?;
-        store.key.join(&core.cluster);
+        store.key.set_cluster(&core.cluster);
         bosh.join(&core.cluster);
         Ok(Self {
             core,
             failed_logins,
             host,
             metrics,
-            waits,
+            latency,
             history,
             health,
             jobs,

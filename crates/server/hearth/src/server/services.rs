@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc};
 use ::console::Channel;
 use arc_swap::ArcSwap;
 use assembly::Background;
-use backup::{BackupJob, BackupSettings, Keeper, LastBackup, LocalFiles};
+use backup::{BackupJob, BackupManager, BackupSettings, LastBackup, LocalFiles};
 use base::{logging::Logs, metrics::Exporter};
 use certificates::{Acme, AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates, Vault};
 use cluster::secrets::{KeyStatus, KeyWatch};
@@ -23,7 +23,7 @@ use crate::{
     cluster::LocalCluster,
     config::{Configuration, DataDir},
     console::{self, LocalServer},
-    failed_servers::watch_failed_servers,
+    failed_nodes::watch_failed_nodes,
     host_services::HostServices,
     install::{self, Installation, Restart},
     links::Links,
@@ -71,14 +71,14 @@ impl Startup<'_> {
         let configured = Arc::clone(&proxy);
         self.store
             .settings
-            .apply(move |values| configured.configure(values.read()));
+            .subscribe(move |values| configured.configure(values.read()));
         for listener in listeners {
             let proxy = Arc::clone(&proxy);
             self.node
                 .core
                 .spawn_when_active(async move { proxy.serve(listener).await });
         }
-        self.serve_at_hosts(Proxy::PREFIX, proxy);
+        self.serve_on_subdomains(Proxy::PREFIX, proxy);
     }
 
     /// Builds the services behind all administrative operations.
@@ -88,7 +88,7 @@ impl Startup<'_> {
             storage: &store.storage,
             properties: &store.properties,
             authenticator: &xmpp.server.authenticator,
-            sources: &xmpp.sources,
+            auth_backends: &xmpp.auth_backends,
             integrations: &xmpp.integrations,
             router: Some(Arc::clone(&xmpp.server.router)),
             live: Arc::new(LocalSessions(Arc::clone(&xmpp.server.router))),
@@ -97,7 +97,7 @@ impl Startup<'_> {
                 host: Arc::clone(&node.host),
                 caches: xmpp.server.cache.clone(),
                 failed_logins: node.failed_logins.clone(),
-                waits: Arc::clone(&node.waits),
+                latency: Arc::clone(&node.latency),
             }),
             components: Arc::new(LocalComponents(Arc::clone(xmpp.server.components()))),
             remote_servers: Arc::new(LocalRemoteServers(Arc::clone(xmpp.server.remote_servers()))),
@@ -115,7 +115,7 @@ impl Startup<'_> {
                 self.self_tester(),
             )),
             certificates: &xmpp.certificate_manager,
-            answers_challenges: !self.addresses.acme.is_empty(),
+            has_acme_listener: !self.addresses.acme.is_empty(),
             sealing: &store.sealing,
             links: self.links,
             server_files: Arc::new(LocalFiles::new(
@@ -141,7 +141,7 @@ impl Startup<'_> {
     }
 
     /// Serves ACME http-01 challenges.
-    pub(super) fn answer_challenges(&self, services: &Services, listeners: Vec<TcpListener>) {
+    pub(super) fn serve_acme_challenges(&self, services: &Services, listeners: Vec<TcpListener>) {
         let challenges = certificates::challenge_router(services.subsystem::<Acme>().clone());
         for listener in listeners {
             let listener = self.http_listener(listener, None);
@@ -180,7 +180,7 @@ impl Startup<'_> {
         let manual = crate::links::installed_files().join("manual");
         let pages = |channel| ::console::pages(services.clone(), setup.clone(), &manual, channel, stop, tasks);
         let plain = monitoring
-            .pages()
+            .into_router()
             .merge(pages(Channel::Plain))
             .nest(::api::PREFIX, api(::api::ListenerScope::ThisMachine))
             .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::ThisMachine));
@@ -213,7 +213,7 @@ impl Startup<'_> {
 
     /// Checks the encryption key now and periodically, and reports the result in `/readyz` and the health warnings.
     /// Notifies `changed` when the properties must be reloaded.
-    pub(super) async fn watch_secret_key(&self, changed: &Arc<Notify>) {
+    pub(super) async fn watch_encryption_key(&self, changed: &Arc<Notify>) {
         const PART: &str = ops::server::KEY_TOPIC.0;
         let readiness = Arc::clone(&self.readiness);
         let health = self.node.health.clone();
@@ -222,7 +222,7 @@ impl Startup<'_> {
             match status {
                 KeyStatus::Ready => readiness.set_ready(PART),
                 KeyStatus::Awaited => readiness.set_not_ready(PART, "this node is waiting for the key"),
-                KeyStatus::Failed(why) => readiness.set_not_ready(PART, why.to_string()),
+                KeyStatus::Failed(reason) => readiness.set_not_ready(PART, reason.to_string()),
             }
         };
 
@@ -247,11 +247,11 @@ impl Startup<'_> {
     }
 
     /// Registers `service` under a subdomain of every host.
-    pub(super) fn serve_at_hosts(&self, prefix: &'static str, service: Arc<dyn router::Service>) {
+    pub(super) fn serve_on_subdomains(&self, prefix: &'static str, service: Arc<dyn router::Service>) {
         let services = HostServices::new(prefix, service, &self.xmpp.server.router);
         let domains = Arc::clone(&self.xmpp.certificate_manager.domains);
         // Host changes trigger the same callback as property changes.
-        self.store.settings.apply(move |_| services.serve(&domains.load()));
+        self.store.settings.subscribe(move |_| services.serve(&domains.load()));
     }
 
     /// Spawns the task that applies property and host changes at runtime.
@@ -296,7 +296,7 @@ impl Startup<'_> {
         let orders = AcmeJob {
             services: Arc::clone(services),
             vault,
-            handler: AcmeLocal {
+            local: AcmeLocal {
                 certificates: xmpp.certificate_manager.clone(),
                 is_listening: !self.addresses.acme.is_empty(),
             },
@@ -306,7 +306,7 @@ impl Startup<'_> {
         };
         let backups = BackupJob {
             source: services.clone(),
-            keeper: services.subsystem::<Keeper>().clone(),
+            manager: services.subsystem::<BackupManager>().clone(),
             last: Arc::clone(&self.last_backup),
         };
         let statistics = Statistics::new(&xmpp.message_counts, &xmpp.server.router, &services.clustering);
@@ -327,12 +327,12 @@ impl Startup<'_> {
             services.clustering.clone(),
             Background::clone(background),
         );
-        let is_senior = move || clustering.is_senior();
-        let may_compare = {
-            let (is_senior, stop) = (is_senior.clone(), stop.clone());
-            move || is_senior() && !stop.is_cancelled()
+        let is_leader = move || clustering.is_leader();
+        let may_sync = {
+            let (is_leader, stop) = (is_leader.clone(), stop.clone());
+            move || is_leader() && !stop.is_cancelled()
         };
-        jobs.extend(services.sources.jobs(tasks.clone(), may_compare));
+        jobs.extend(services.backends.jobs(tasks.clone(), may_sync));
         // Catch up on the deletions that were paused while the clock was not trusted.
         let jobs = jobs
             .into_iter()
@@ -341,15 +341,15 @@ impl Startup<'_> {
 
         // Install certificates even if the node cannot join its cluster, since the admin console and the first clients
         // need them.
-        runner.start(vec![shared.job(changes())], is_senior.clone(), &tasks, &stop);
+        runner.start(vec![shared.job(changes())], is_leader.clone(), &tasks, &stop);
         background.spawn_until_stopped(async move {
             fence.opened().await;
-            runner.start(jobs, is_senior, &tasks, &stop);
+            runner.start(jobs, is_leader, &tasks, &stop);
         });
     }
 
     /// Starts the scheduled jobs and the monitoring tasks.
-    pub(super) fn maintain(
+    pub(super) fn start_maintenance(
         &self,
         services: &Arc<Services>,
         limiter: Arc<ConnectionLimiter>,
@@ -393,7 +393,7 @@ impl Startup<'_> {
                 .watch_limits(xmpp.server.authenticator.clone(), limiter),
         );
         background.spawn_until_stopped(node.health.clone().watch_senders(Arc::clone(services)));
-        background.spawn_until_stopped(node.health.clone().watch_sources(Arc::clone(services)));
+        background.spawn_until_stopped(node.health.clone().watch_auth_backends(Arc::clone(services)));
         background.spawn_until_stopped(
             node.health
                 .clone()
@@ -405,12 +405,12 @@ impl Startup<'_> {
         ));
 
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
-        background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
+        background.spawn_until_stopped(Arc::clone(&node.latency).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));
         background.spawn_until_stopped(Arc::clone(logs).reset_expired_levels());
         background.spawn(|stop| maintenance::watch_cluster(node.core.cluster.watch(), readiness(), stop));
         if store.storage.kind().is_shared() {
-            background.spawn(|stop| watch_failed_servers(services.clustering.clone(), node.history.clone(), stop));
+            background.spawn(|stop| watch_failed_nodes(services.clustering.clone(), node.history.clone(), stop));
         }
         background.spawn(systemd::feed_watchdog);
     }

@@ -48,19 +48,19 @@ impl Store {
             cache_logins: config.database.is_in(&config.data_dir),
             ..config.storage_options()
         };
-        let storage = diagnostics::opened(&options, platform.open_storage(&options).await).await?;
+        let storage = diagnostics::explain_open_error(&options, platform.open_storage(&options).await).await?;
         storage.clock_checks().check().await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);
 
-        let key = config.key_file().of_server();
+        let key = config.key_file().for_server();
         let sealing = key.sealing(&storage);
         let (properties, pins) = configuration.properties(&storage, &sealing);
         let properties_version = storage.properties().version().await?;
         let settings = Current::default();
         settings.replace(properties.values().await?);
         let database = storage.clone();
-        settings.apply(move |values| {
+        settings.subscribe(move |values| {
             let millis = values.read::<DatabaseSettings>().slow_statement_ms;
             database.diagnostics().set_slow_millis(millis.into());
         });

@@ -24,7 +24,7 @@ impl Startup<'_> {
         let settings = TlsSettings {
             alpn: vec![b"http/1.1".to_vec()],
             // Requesting a client certificate would make browsers prompt the user.
-            ask_for_certificate: false,
+            request_client_certificate: false,
             ..store.settings.read()
         };
         let tls = TlsServer::new(&xmpp.certificates, TrustAnchors::default(), &settings)?;
@@ -34,11 +34,11 @@ impl Startup<'_> {
             files: self.links.files.clone(),
             http: Arc::clone(&self.http_settings),
         }));
-        let for_users = store.settings.live_from(|values| SelfServiceSettings {
+        let portal_settings = store.settings.live_from(|values| SelfServiceSettings {
             allows_password_change: values.read::<im::Settings>().registration.password_change,
             ..values.read()
         });
-        let self_service = Arc::new(SelfService::new(Arc::clone(services), for_users));
+        let self_service = Arc::new(SelfService::new(Arc::clone(services), portal_settings));
 
         for (listeners, tls, channel) in [(plain, None, Channel::Plain), (encrypted, Some(tls), Channel::Tls)] {
             let tasks = &self.background.tasks;
@@ -53,7 +53,7 @@ impl Startup<'_> {
                     clients: self.addresses.c2s_tls.first().map(SocketAddr::port),
                     servers: self.addresses.s2s_tls.first().map(SocketAddr::port),
                 },
-                others: http_server::file_routes(self.links.files.clone(), tasks)
+                extra_routes: http_server::file_routes(self.links.files.clone(), tasks)
                     .merge(user_pages)
                     .merge(::api::room_webhook_router(Arc::clone(services), tasks))
                     .merge(provider_file.clone()),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use assembly::{Clients, Federation, Parts, Platform, Server};
-use auth::{PepperReply, TokenPepper};
+use auth::{PepperFuture, TokenPepper};
 use base::settings::Current;
-use certificates::{Authorities, CertificateManager};
+use certificates::{CertificateManager, TrustedCas};
 use http_server::Bosh;
 use transport::{Certificates, ConnectionLimiter, InvalidCertificate, TlsClient, TlsServer, TlsSettings, TrustAnchors};
 
@@ -23,9 +23,9 @@ pub(super) struct Xmpp {
     pub(super) certificates: Arc<Certificates>,
     pub(super) certificate_manager: CertificateManager,
     pub(super) tls: TlsServer,
-    pub(super) sources: Arc<auth_backends::Sources>,
+    pub(super) auth_backends: Arc<auth_backends::BackendRegistry>,
     pub(super) integrations: Arc<integrations::Integrations>,
-    pub(super) event_node: integrations::EventNode,
+    pub(super) event_node: integrations::SequencerTable,
     /// Ad-hoc commands, which become available once the administrative services are built.
     pub(super) commands: Arc<adhoc::Commands>,
     /// Message counters for the per-host statistics.
@@ -47,12 +47,12 @@ impl Xmpp {
         let origins = configuration.certificate_origins();
         let certificates = Certificates::read(&origins.files(&domains)?)?;
         let mut certificate_manager = CertificateManager::new(origins, domains, Some(&certificates));
-        let authorities = Authorities::read(&configuration.config.tls)?;
-        let tls = TlsServer::new(&certificates, authorities.for_clients, &settings.read())?;
+        let cas = TrustedCas::read(&configuration.config.tls)?;
+        let tls = TlsServer::new(&certificates, cas.for_clients, &settings.read())?;
 
         let token_pepper = Arc::new(LoginPepper(store.token_pepper.clone()));
         let authenticator = wiring::authenticator(platform, &store.storage, settings, Some(token_pepper)).await?;
-        let sources = wiring::sources(
+        let auth_backends = wiring::authentication_backends(
             &configuration.config,
             &store.storage,
             &store.sealing,
@@ -79,7 +79,7 @@ impl Xmpp {
         let commands = Arc::new(adhoc::Commands::default());
         let message_counts = Arc::new(MessageCounts::default());
         let room_settings: muc::LiveSettings = settings.live();
-        let remote_tls = remote_tls(authorities.for_servers, settings, &certificates)?;
+        let remote_tls = remote_tls(cas.for_servers, settings, &certificates)?;
 
         let parts = Parts {
             router: settings.read(),
@@ -106,15 +106,15 @@ impl Xmpp {
         let server = Server::assemble(storage.clone(), store.hosts.clone(), authenticator, parts).await?;
 
         certificate_manager.router = Some(Arc::clone(&server.router));
-        sources.connect(&server.router);
-        let event_node = integrations::EventNode::new(&server.cache);
+        auth_backends.connect(&server.router);
+        let event_node = integrations::SequencerTable::new(&server.cache);
         let bosh = Bosh::new(Arc::clone(server.clients()), Arc::clone(limiter));
         Ok(Self {
             server,
             certificates,
             certificate_manager,
             tls,
-            sources,
+            auth_backends,
             integrations,
             event_node,
             commands,
@@ -140,7 +140,7 @@ fn dialback_secret(pepper: cluster::secrets::KeyPepper) -> s2s::SecretSource {
 fn remote_tls(anchors: TrustAnchors, settings: &Current, certificates: &Arc<Certificates>) -> anyhow::Result<s2s::Tls> {
     let server = TlsSettings {
         alpn: vec![SERVER_ALPN.to_vec()],
-        ask_for_certificate: true,
+        request_client_certificate: true,
         ..settings.read()
     };
     let timeout = server.handshake_timeout;
@@ -158,7 +158,7 @@ impl TokenPepper for LoginPepper {
         self.0.is_available()
     }
 
-    fn get(&self) -> PepperReply<'_> {
+    fn get(&self) -> PepperFuture<'_> {
         self.0.get()
     }
 }

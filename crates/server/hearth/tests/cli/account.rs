@@ -71,12 +71,12 @@ fn check_account_commands(home: &Home) {
 }
 
 #[test]
-fn accounts_are_managed_without_a_running_server() {
+fn account_commands_work_offline() {
     check_account_commands(&Home::with_database());
 }
 
 #[test]
-fn only_a_server_creates_a_database() {
+fn commands_do_not_create_database() {
     let home = Home::new();
     home.hearth(&["account", "list"]).failed(
         1,
@@ -89,17 +89,17 @@ fn only_a_server_creates_a_database() {
 }
 
 #[test]
-fn commands_use_the_data_of_their_configuration_file_from_any_directory() {
+fn commands_find_data_directory_from_any_working_directory() {
     let home = Home::with_database();
     home.write("hearth.toml", "");
     home.add_account("alice@localhost");
-    let program = env!("CARGO_BIN_EXE_hearth");
-    let list = format!("mkdir other && cd other && {program} account list --config ../hearth.toml");
+    let binary = env!("CARGO_BIN_EXE_hearth");
+    let list = format!("mkdir other && cd other && {binary} account list --config ../hearth.toml");
     assert!(home.shell(&list, "").done().contains("alice@localhost"));
 }
 
 #[test]
-fn accounts_are_managed_through_a_running_server() {
+fn account_commands_work_online() {
     let home = Home::new();
     let server = home.start(&[]);
     check_account_commands(&home);
@@ -113,14 +113,14 @@ fn accounts_are_managed_through_a_running_server() {
 
 /// The login cache must not accept an old password or a locked or deleted account.
 #[test]
-fn account_changes_apply_to_the_next_login() {
+fn account_changes_apply_to_next_login() {
     let home = Home::with_database();
     home.write("hearth.toml", "[properties]\nc2s.tls_required = false\n");
     home.add_account("alice@localhost");
     let server = home.start(&[]);
-    let expect_answer = |password: &str, words: &str| {
-        let answer = Stream::open(server.address("c2s")).authenticate("alice", password);
-        assert!(answer.contains(words), "{answer}");
+    let assert_login = |password: &str, expected: &str| {
+        let response = Stream::open(server.address("c2s")).authenticate("alice", password);
+        assert!(response.contains(expected), "{response}");
     };
     let with_password = |command: &str, password: &str| {
         let password = format!("{password}\n");
@@ -128,25 +128,25 @@ fn account_changes_apply_to_the_next_login() {
         home.hearth_with(&arguments, &[], &password).done();
     };
     for _ in 0..2 {
-        expect_answer("secret", "<success");
+        assert_login("secret", "<success");
     }
     home.hearth(&["account", "lock", "alice@localhost"]).done();
-    expect_answer("secret", "account-disabled");
+    assert_login("secret", "account-disabled");
     home.hearth(&["account", "unlock", "alice@localhost"]).done();
-    expect_answer("secret", "<success");
+    assert_login("secret", "<success");
     with_password("password", "other");
-    expect_answer("secret", "not-authorized");
-    expect_answer("other", "<success");
+    assert_login("secret", "not-authorized");
+    assert_login("other", "<success");
     home.hearth(&["account", "delete", "alice@localhost", "--yes"]).done();
-    expect_answer("other", "not-authorized");
+    assert_login("other", "not-authorized");
     with_password("add", "third");
-    expect_answer("other", "not-authorized");
-    expect_answer("third", "<success");
+    assert_login("other", "not-authorized");
+    assert_login("third", "<success");
     server.stop();
 }
 
 #[test]
-fn commands_can_run_at_the_same_time() {
+fn commands_can_run_concurrently() {
     let home = Home::with_database();
     let names: Vec<String> = (0..6).map(|number| format!("user{number}@localhost")).collect();
     std::thread::scope(|scope| {
@@ -158,11 +158,11 @@ fn commands_can_run_at_the_same_time() {
 }
 
 #[test]
-fn errors_have_a_message_and_the_right_exit_status() {
+fn errors_have_message_and_exit_status() {
     let home = Home::with_database();
     home.add_account("alice@localhost");
     let stdin = "--password-stdin";
-    for (arguments, input, status, words) in [
+    for (arguments, input, status, expected) in [
         (
             vec!["account", "add", "alice@localhost", stdin],
             "x\n",
@@ -247,7 +247,7 @@ fn errors_have_a_message_and_the_right_exit_status() {
         (vec!["bake"], "", 2, "unrecognized subcommand"),
         (vec!["run", "--c2s-lisen", "127.0.0.1:1"], "", 2, "--c2s-listen"),
     ] {
-        home.hearth_with(&arguments, &[], input).failed(status, words);
+        home.hearth_with(&arguments, &[], input).failed(status, expected);
     }
     assert_eq!(jids(&home), ["alice@localhost"]);
 }
@@ -267,7 +267,7 @@ fn exported_accounts_can_be_imported_on_another_server() {
 }
 
 #[test]
-fn many_accounts_can_be_imported_through_a_running_server() {
+fn bulk_import_works_online() {
     let home = Home::with_database();
     // Spans several batches. Most lines carry precomputed SCRAM keys, so that PBKDF2 does not dominate the test.
     home.add_account("model@localhost");
@@ -279,9 +279,9 @@ fn many_accounts_can_be_imported_through_a_running_server() {
     home.write("bulk", &(0..1100).map(line).collect::<String>());
     let server = home.start(&[]);
     let import = ["account", "import", "bulk", "--iterations", "4096", "--json"];
-    let made = home.hearth(&import).json();
+    let created = home.hearth(&import).json();
     assert_eq!(
-        made,
+        created,
         json!({
             "created": 1100, "existing": 0, "existing_named": [], "without_password": [], "sha_1_only": 0,
             "refused": [], "left_out": [],
@@ -294,20 +294,20 @@ fn many_accounts_can_be_imported_through_a_running_server() {
     );
     let again: Value = serde_json::from_str(&again.out).unwrap();
     assert_eq!((&again["created"], &again["existing"]), (&json!(0), &json!(1100)));
-    let told = home
+    let output = home
         .hearth(&["account", "import", "bulk", "--iterations", "4096", "--skip-existing"])
         .done();
     assert!(
-        told.contains("there already: 1100 (user0000@localhost, user0001@localhost,")
-            && told.contains(" user0019@localhost, and 1080 more)"),
-        "{told}"
+        output.contains("there already: 1100 (user0000@localhost, user0001@localhost,")
+            && output.contains(" user0019@localhost, and 1080 more)"),
+        "{output}"
     );
     assert_eq!(jids(&home).len(), 1101);
     server.stop();
 }
 
 #[test]
-fn accounts_with_old_keys_only_are_counted_and_the_property_for_them_is_named() {
+fn import_reports_sha_1_only_accounts() {
     let (from, to) = (Home::with_database(), Home::with_database());
     from.add_account("alice@localhost");
     let mut line: Value = serde_json::from_str(&from.hearth(&["account", "export"]).done()).unwrap();
@@ -322,7 +322,7 @@ fn accounts_with_old_keys_only_are_counted_and_the_property_for_them_is_named() 
 }
 
 #[test]
-fn an_invalid_line_is_refused_without_printing_it() {
+fn invalid_line_is_rejected_without_echoing_it() {
     let home = Home::with_database();
     let lines = "{\"jid\":\"a@localhost\",\"password\":\"hunter2\",}\n{\"jid\":\"b@localhost\",\"password\":\"x\"}\n";
     let outcome = home.hearth_with(&["account", "import", "--iterations", "4096"], &[], lines);
@@ -335,7 +335,7 @@ fn an_invalid_line_is_refused_without_printing_it() {
 }
 
 #[test]
-fn a_file_in_another_encoding_loses_only_the_lines_that_cannot_be_read() {
+fn import_skips_only_lines_with_invalid_utf8() {
     let home = Home::with_database();
     let line = |name: &str| format!("{{\"jid\":\"{name}@localhost\",\"password\":\"x\"}}\r\n").into_bytes();
     let latin_1 = b"{\"jid\":\"b@localhost\",\"password\":\"\xe9\"}\n";
@@ -348,7 +348,7 @@ fn a_file_in_another_encoding_loses_only_the_lines_that_cannot_be_read() {
 }
 
 #[test]
-fn an_account_is_exported_and_imported_as_an_xep0227_document() {
+fn account_round_trips_through_xep0227() {
     let (from, to) = (Home::with_database(), Home::new());
     from.add_account("alice@localhost");
     let export = ["account", "export", "--xep0227", "alice@localhost"];
@@ -371,7 +371,7 @@ fn an_account_is_exported_and_imported_as_an_xep0227_document() {
 }
 
 #[test]
-fn import_stops_early_if_the_file_has_no_accounts() {
+fn import_aborts_early_on_garbage_input() {
     let home = Home::with_database();
     // Infinite input with no newlines.
     home.hearth(&["account", "import", "/dev/zero"])

@@ -46,12 +46,12 @@ fn check_roles(home: &Home) {
 }
 
 #[test]
-fn roles_are_granted_and_revoked_without_a_running_server() {
+fn role_commands_work_offline() {
     check_roles(&Home::with_database());
 }
 
 #[test]
-fn roles_are_granted_and_revoked_through_a_running_server() {
+fn role_commands_work_online() {
     let home = Home::new();
     let server = home.start(&[]);
     assert!(
@@ -64,7 +64,7 @@ fn roles_are_granted_and_revoked_through_a_running_server() {
 }
 
 #[test]
-fn only_the_host_role_takes_a_host() {
+fn host_flag_is_only_valid_for_host_role() {
     let home = Home::with_database();
     home.add_account("alice@localhost");
     home.hearth(&["admin", "grant", "alice@localhost", "--role", "host"])

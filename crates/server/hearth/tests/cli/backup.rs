@@ -10,7 +10,7 @@ use std::{
 use crate::{account::jids, home::Home, stream::Stream};
 
 #[test]
-fn a_destroyed_server_comes_back_from_its_backup() {
+fn backup_restores_deleted_data_directory() {
     let home = Home::new();
     home.write("hearth.toml", "[properties]\nc2s.tls_required = false\n");
     let server = home.start(&[]);
@@ -18,8 +18,8 @@ fn a_destroyed_server_comes_back_from_its_backup() {
     // Store a secret that only the encryption key in the backup can decrypt.
     home.hearth(&["property", "set", "files.s3_secret", "Calliope"]).done();
     let certificate = home.read("data/certs/localhost.crt");
-    let told = home.hearth(&["backup", "backup.tar.gz"]).done();
-    assert!(told.contains("Keep it as safe as a password"), "{told}");
+    let output = home.hearth(&["backup", "backup.tar.gz"]).done();
+    assert!(output.contains("Keep it as safe as a password"), "{output}");
     let permissions = fs::metadata(home.path("backup.tar.gz")).unwrap().permissions();
     assert_eq!(permissions.mode() & 0o777, 0o600);
     home.hearth(&["backup", "backup.tar.gz"])
@@ -32,20 +32,20 @@ fn a_destroyed_server_comes_back_from_its_backup() {
     server.stop();
     fs::remove_dir_all(home.path("data")).unwrap();
 
-    let told = home.hearth(&["restore", "backup.tar.gz"]).done();
-    assert!(told.contains("accounts: 1"), "{told}");
+    let output = home.hearth(&["restore", "backup.tar.gz"]).done();
+    assert!(output.contains("accounts: 1"), "{output}");
     assert_eq!(jids(&home), ["alice@localhost"]);
     assert_eq!(home.read("data/certs/localhost.crt"), certificate);
     let server = home.start(&[]);
-    let answer = Stream::open(server.address("c2s")).authenticate("alice", "secret");
-    assert!(answer.contains("<success"), "{answer}");
+    let response = Stream::open(server.address("c2s")).authenticate("alice", "secret");
+    assert!(response.contains("<success"), "{response}");
     let checked = home.hearth(&["check"]);
     assert!(checked.out.contains("decrypts all secrets"), "{checked:?}");
     server.stop();
 }
 
 #[test]
-fn a_backup_replaces_accounts_only_after_a_question() {
+fn restore_requires_confirmation_to_replace_accounts() {
     let home = Home::with_database();
     home.add_account("alice@localhost");
     home.hearth(&["backup", "old.tar.gz", "--without-files"]).done();
@@ -60,7 +60,7 @@ fn a_backup_replaces_accounts_only_after_a_question() {
 }
 
 #[test]
-fn a_broken_backup_changes_nothing() {
+fn corrupt_backup_changes_nothing() {
     let home = Home::with_database();
     home.add_account("alice@localhost");
     let piped = format!("{} backup - > full.tar.gz", env!("CARGO_BIN_EXE_hearth"));
@@ -68,19 +68,20 @@ fn a_broken_backup_changes_nothing() {
     let bytes = fs::read(home.path("full.tar.gz")).unwrap();
     fs::write(home.path("cut.tar.gz"), &bytes[..bytes.len() / 2]).unwrap();
     home.write("other.tar.gz", "something else");
-    for (file, words) in [
+    for (file, expected) in [
         ("cut.tar.gz", "the backup is not complete"),
         ("other.tar.gz", "this is not a backup of Hearth"),
         ("missing.tar.gz", "No such file"),
     ] {
-        home.hearth(&["restore", file, "--replace", "--yes"]).failed(1, words);
+        home.hearth(&["restore", file, "--replace", "--yes"])
+            .failed(1, expected);
         assert_eq!(jids(&home), ["alice@localhost"]);
     }
     home.hearth(&["restore", "full.tar.gz", "--replace", "--yes"]).done();
 }
 
 #[test]
-fn a_restore_says_where_no_database_answers() {
+fn restore_names_unreachable_database() {
     let home = Home::with_database();
     home.hearth(&["backup", "backup.tar.gz"]).done();
     home.write(
@@ -92,7 +93,7 @@ fn a_restore_says_where_no_database_answers() {
 }
 
 #[test]
-fn the_key_of_the_configuration_must_be_that_of_the_backup() {
+fn configured_key_must_match_backup() {
     let home = Home::with_database();
     home.hearth(&["property", "set", "files.s3_secret", "Calliope"]).done();
     home.hearth(&["backup", "backup.tar.gz"]).done();
@@ -103,18 +104,18 @@ fn the_key_of_the_configuration_must_be_that_of_the_backup() {
 }
 
 #[test]
-fn a_server_makes_backups_by_itself() {
+fn server_creates_scheduled_backups() {
     let home = Home::with_database();
     home.add_account("alice@localhost");
     let server = home.start_with(&[("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")]);
-    let began = Instant::now();
+    let started = Instant::now();
     let backup = loop {
         let files = fs::read_dir(home.path("data/backups")).into_iter().flatten();
         let mut names = files.map(|file| file.unwrap().path());
         if let Some(backup) = names.find(|path| path.extension().is_some_and(|end| end == "gz")) {
             break backup;
         }
-        assert!(began.elapsed() < Duration::from_secs(60), "{}", home.read("log"));
+        assert!(started.elapsed() < Duration::from_secs(60), "{}", home.read("log"));
         thread::sleep(Duration::from_millis(20));
     };
     server.stop();

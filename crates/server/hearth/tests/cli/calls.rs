@@ -28,7 +28,7 @@ fn secret(configuration: &str) -> &str {
 }
 
 #[test]
-fn the_setup_can_be_repeated_and_keeps_the_secret_and_the_lines_of_the_operator() {
+fn repeated_setup_preserves_secret_and_custom_lines() {
     let home = home();
     let printed = set_up(&home, "192.0.2.1", &[]).done();
     for words in [
@@ -62,7 +62,7 @@ fn the_setup_can_be_repeated_and_keeps_the_secret_and_the_lines_of_the_operator(
 }
 
 #[test]
-fn each_machine_adds_its_relay_with_the_same_secret() {
+fn relays_on_different_machines_share_secret() {
     let home = home();
     for (name, value) in [("secret", "north"), ("servers", "turns:192.0.2.1,turn:192.0.2.1:80")] {
         let name = format!("external_services.{name}");
@@ -80,7 +80,7 @@ fn each_machine_adds_its_relay_with_the_same_secret() {
 }
 
 #[test]
-fn a_configuration_of_somebody_else_is_replaced_only_on_request() {
+fn foreign_configuration_requires_replace_flag() {
     let home = home();
     let theirs = "syslog\nuser=romeo:rose\n";
     home.write(FILE, theirs);

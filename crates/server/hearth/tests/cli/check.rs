@@ -7,14 +7,14 @@ use crate::{
 
 /// Returns the level of the finding whose message contains the given text.
 #[track_caller]
-fn level(outcome: &Outcome, words: &str) -> String {
+fn level(outcome: &Outcome, needle: &str) -> String {
     let findings: Value = serde_json::from_str(&outcome.out).unwrap();
     let found = findings
         .as_array()
         .unwrap()
         .iter()
-        .find(|finding| finding["message"].as_str().unwrap().contains(words));
-    found.unwrap_or_else(|| panic!("no finding contains {words:?}: {findings:#}"))["level"]
+        .find(|finding| finding["message"].as_str().unwrap().contains(needle));
+    found.unwrap_or_else(|| panic!("no finding contains {needle:?}: {findings:#}"))["level"]
         .as_str()
         .unwrap()
         .to_owned()
@@ -52,7 +52,7 @@ fn check_database(home: &Home, url: &str) -> Outcome {
 }
 
 #[test]
-fn check_finds_no_errors_before_the_first_start() {
+fn check_passes_before_first_start() {
     let home = Home::new();
     let outcome = check(&home, &[]);
     assert_eq!(outcome.status, 0, "{outcome:?}");
@@ -73,7 +73,7 @@ fn check_finds_no_errors_before_the_first_start() {
 }
 
 #[test]
-fn a_data_directory_that_cannot_be_created_is_an_error() {
+fn uncreatable_data_directory_is_error() {
     // Not even root can create files in `/proc`.
     let outcome = check(&Home::new(), &["--data-dir", "/proc/hearth"]);
     for missing in ["/proc/hearth", "/proc/hearth/hearth.db"] {
@@ -82,7 +82,7 @@ fn a_data_directory_that_cannot_be_created_is_an_error() {
 }
 
 #[test]
-fn ports_are_checked_against_the_running_server_and_other_programs() {
+fn check_distinguishes_own_ports_from_conflicts() {
     let home = Home::new();
     let server = home.start(&[]);
     let ours = server.address("c2s").to_string();
@@ -109,11 +109,11 @@ fn ports_are_checked_against_the_running_server_and_other_programs() {
 }
 
 #[test]
-fn problems_that_must_be_fixed_are_errors() {
+fn invalid_certificate_or_database_is_error() {
     let home = Home::new();
-    let made = rcgen::generate_simple_self_signed(["example.org".to_owned()]).unwrap();
-    home.write("chain.pem", &made.cert.pem());
-    home.write("key.pem", &made.signing_key.serialize_pem());
+    let created = rcgen::generate_simple_self_signed(["example.org".to_owned()]).unwrap();
+    home.write("chain.pem", &created.cert.pem());
+    home.write("key.pem", &created.signing_key.serialize_pem());
     let files = ["--tls-certificate", "chain.pem", "--tls-key", "key.pem"];
     let outcome = check(&home, &files);
     assert_eq!(
@@ -139,7 +139,7 @@ fn problems_that_must_be_fixed_are_errors() {
 
 #[test]
 #[ignore = "needs a database server"]
-fn a_read_only_database_is_an_error() {
+fn read_only_database_is_error() {
     let (home, fresh) = (Home::new(), postgres());
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));
     home.start(&[]).stop();
@@ -152,7 +152,7 @@ fn a_read_only_database_is_an_error() {
 }
 
 #[test]
-fn an_invalid_configuration_is_reported_as_a_finding() {
+fn invalid_configuration_is_reported_as_finding() {
     let home = Home::new();
     home.write("hearth.toml", "log.levl = \"info\"\n");
     let outcome = home.hearth(&["check", "--json"]);
@@ -167,13 +167,13 @@ fn an_invalid_configuration_is_reported_as_a_finding() {
 }
 
 #[test]
-fn a_public_admin_listener_causes_a_warning() {
+fn public_admin_listener_causes_warning() {
     let outcome = Home::new().hearth(&[&["check", "--json"], &PORTS[..16], &["--admin-listen", "0.0.0.0:0"]].concat());
     assert_eq!(level(&outcome, "can be reached from other machines"), "warning");
 }
 
 #[test]
-fn xep_findings_are_not_labeled_like_the_compliance_archive() {
+fn xep_findings_are_labeled_xep_support() {
     let outcome = check(&Home::with_database(), &[]);
     assert!(outcome.out.contains(r#""subject": "XEP support""#), "{outcome:?}");
 }

@@ -43,20 +43,20 @@ fn clustering_cannot_be_enabled_on_sqlite() {
 }
 
 #[test]
-fn a_file_that_pins_clustering_on_with_sqlite_cannot_be_used() {
+fn pinning_clustering_with_sqlite_fails_every_command() {
     let home = Home::new();
     home.write("hearth.toml", "[properties]\n\"cluster.enabled\" = true\n");
-    let words = format!("hearth.toml:2: cluster.enabled = true is not possible: {ON_SQLITE}");
+    let expected = format!("hearth.toml:2: cluster.enabled = true is not possible: {ON_SQLITE}");
     for command in [vec!["run"], vec!["cluster", "status"], vec!["check"]] {
         let outcome = home.hearth(&command);
         assert_eq!(outcome.status, 2, "{outcome:?}");
-        assert!((outcome.err + &outcome.out).contains(&words), "{command:?}");
+        assert!((outcome.err + &outcome.out).contains(&expected), "{command:?}");
     }
     assert!(!home.path("data").exists(), "nothing should have been started");
 }
 
 #[test]
-fn cluster_status_works_with_and_without_a_running_server() {
+fn cluster_status_works_online_and_offline() {
     let home = Home::with_database();
     let without = status(&home);
     assert_eq!((&without["state"], &without["node"]), (&Value::Null, &Value::Null));
@@ -73,15 +73,15 @@ fn cluster_status_works_with_and_without_a_running_server() {
     assert!(home.hearth(&["cluster", "nodes", "--json"]).json().is_array());
     assert!(home.hearth(&["cluster", "nodes"]).done().starts_with("NODE  NAME"));
     assert!(home.hearth(&["cluster", "caches", "--json"]).json().is_array());
-    for act in ["drain", "remove"] {
-        home.hearth(&["cluster", act, "chat9"])
+    for verb in ["drain", "remove"] {
+        home.hearth(&["cluster", verb, "chat9"])
             .failed(1, "no server that shares this database has the number or name chat9");
     }
     server.stop();
 }
 
 #[test]
-fn a_wrong_command_is_a_usage_error() {
+fn invalid_command_is_usage_error() {
     let home = Home::new();
     for command in [vec!["cluster", "drain"], vec!["cluster", "enabel"], vec!["cluster"]] {
         assert_eq!(home.hearth(&command).status, 2, "{command:?}");
@@ -90,21 +90,24 @@ fn a_wrong_command_is_a_usage_error() {
 
 #[test]
 #[ignore = "needs a database server"]
-fn clustering_is_enabled_and_disabled_without_a_running_server() {
+fn clustering_can_be_toggled_offline() {
     let (home, database) = (Home::new(), postgres());
     create_database(database.url());
     let environment = [("HEARTH_DATABASE__URL", database.url())];
     let hearth = |arguments: &[&str]| home.hearth_with(arguments, &environment, "");
-    let act = |verb: &str| hearth(&["cluster", verb, "--json"]);
-    assert_eq!(act("status").json()["can_enable"], json!(true));
-    assert_eq!(act("enable").json()["enabled"], json!(true));
-    assert_eq!(act("status").json()["enabled"], json!(true));
-    let held = hearth(&["property", "get", "cluster.enabled", "--json"]).json();
-    assert_eq!((&held["value"], &held["source"]), (&json!(true), &json!("cluster")));
-    assert_eq!(act("disable").json()["enabled"], json!(false));
+    let cluster = |verb: &str| hearth(&["cluster", verb, "--json"]);
+    assert_eq!(cluster("status").json()["can_enable"], json!(true));
+    assert_eq!(cluster("enable").json()["enabled"], json!(true));
+    assert_eq!(cluster("status").json()["enabled"], json!(true));
+    let property = hearth(&["property", "get", "cluster.enabled", "--json"]).json();
+    assert_eq!(
+        (&property["value"], &property["source"]),
+        (&json!(true), &json!("cluster"))
+    );
+    assert_eq!(cluster("disable").json()["enabled"], json!(false));
 
     home.write("hearth.toml", "[properties]\n\"cluster.enabled\" = false\n");
-    act("enable").failed(1, "cluster.enabled is pinned by hearth.toml:2: change it there");
+    cluster("enable").failed(1, "cluster.enabled is pinned by hearth.toml:2: change it there");
 }
 
 fn check(home: &Home, url: &str, port: &str) -> Outcome {
@@ -138,19 +141,22 @@ fn check(home: &Home, url: &str, port: &str) -> Outcome {
 
 #[test]
 #[ignore = "needs a database server"]
-fn check_requires_a_free_cluster_port_if_clustering_is_on() {
+fn check_requires_free_cluster_port_when_clustering_is_enabled() {
     let (home, database) = (Home::new(), postgres());
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let check = || check(&home, database.url(), &port);
-    let words = format!("no port free in {port} (cluster.ports)");
-    assert!(!check().out.contains("cluster.ports"), "the port should be ignored while clustering is disabled");
+    let expected = format!("no port free in {port} (cluster.ports)");
+    assert!(
+        !check().out.contains("cluster.ports"),
+        "the port should be ignored while clustering is disabled"
+    );
 
     create_database(database.url());
     let environment = [("HEARTH_DATABASE__URL", database.url())];
     home.hearth_with(&["cluster", "enable"], &environment, "").done();
     let outcome = check();
-    assert!(outcome.out.contains(&words), "{outcome:?}");
+    assert!(outcome.out.contains(&expected), "{outcome:?}");
     outcome.failed(1, "must be fixed");
     drop(taken);
     let outcome = check();

@@ -1,7 +1,7 @@
 use crate::home::Home;
 
 #[test]
-fn only_the_command_that_runs_a_server_shows_its_options() {
+fn only_run_help_shows_configuration_flags() {
     let home = Home::new();
     let help = |arguments: &[&str]| home.hearth(arguments).done();
     for (arguments, expected) in [
@@ -19,7 +19,7 @@ fn only_the_command_that_runs_a_server_shows_its_options() {
 }
 
 #[test]
-fn the_help_fits_a_screen_and_names_each_command_once() {
+fn help_fits_one_screen_and_lists_each_command_once() {
     let home = Home::new();
     let (help, all) = (home.hearth(&["--help"]).done(), home.hearth(&["commands"]).done());
     assert!(
@@ -44,7 +44,7 @@ fn the_help_fits_a_screen_and_names_each_command_once() {
 }
 
 #[test]
-fn the_sample_changes_nothing() {
+fn sample_matches_defaults() {
     let home = Home::new();
     let before = home.hearth(&["config", "show", "--json"]).json();
     let sample = home.hearth(&["config", "sample"]).done();
@@ -53,7 +53,7 @@ fn the_sample_changes_nothing() {
 }
 
 #[test]
-fn show_prints_the_origin_of_each_value() {
+fn show_prints_value_origins() {
     let home = Home::new();
     home.write(
         "hearth.toml",
@@ -63,7 +63,7 @@ fn show_prints_the_origin_of_each_value() {
     let shown = home
         .hearth_with(&["config", "show", "--json", "--node-name", "chat2"], &environment, "")
         .json();
-    let of = |name: &str| {
+    let lookup = |name: &str| {
         let key = shown
             .as_array()
             .unwrap()
@@ -76,18 +76,18 @@ fn show_prints_the_origin_of_each_value() {
         )
     };
     assert_eq!(
-        of("database.url"),
+        lookup("database.url"),
         ("postgres://hearth:****@db/x".into(), "hearth.toml:2".into())
     );
-    assert_eq!(of("log.level"), ("trace".into(), "HEARTH_LOG__LEVEL".into()));
-    assert_eq!(of("node_name"), ("chat2".into(), "--node-name".into()));
-    assert_eq!(of("data_dir"), ("data".into(), "default".into()));
+    assert_eq!(lookup("log.level"), ("trace".into(), "HEARTH_LOG__LEVEL".into()));
+    assert_eq!(lookup("node_name"), ("chat2".into(), "--node-name".into()));
+    assert_eq!(lookup("data_dir"), ("data".into(), "default".into()));
     assert!(!home.hearth(&["config", "show"]).done().contains("hunter2"));
 }
 
 /// A process's arguments are visible to every user on the machine.
 #[test]
-fn a_secret_cannot_be_given_as_a_flag() {
+fn secrets_cannot_be_passed_as_flags() {
     for flag in ["--database-url", "--secret-key", "--cluster-secret"] {
         let outcome = Home::new().hearth(&["config", "show", flag, "postgres://h:p@db/x"]);
         outcome.failed(2, &format!("unexpected argument '{flag}'"));
@@ -95,7 +95,7 @@ fn a_secret_cannot_be_given_as_a_flag() {
 }
 
 #[test]
-fn an_invalid_configuration_ends_every_command_with_its_line_number() {
+fn invalid_configuration_fails_every_command_with_line_number() {
     let home = Home::new();
     home.write("hearth.toml", "[c2s]\nlisen = []\n[log]\nformat = \"xml\"\n");
     for command in [

@@ -17,13 +17,13 @@ struct DatabaseServer {
 impl DatabaseServer {
     /// Starts a server with a self-signed certificate for `name`.
     fn start(name: &str) -> Self {
-        let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let created = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let key = PrivatePkcs8KeyDer::from(created.signing_key.serialize_der());
         let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key.into());
+            .with_single_cert(vec![created.cert.der().clone()], key.into());
         let config = Arc::new(config.unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -39,7 +39,7 @@ impl DatabaseServer {
         });
         Self {
             port,
-            certificate: made.cert.pem(),
+            certificate: created.cert.pem(),
         }
     }
 
@@ -51,12 +51,12 @@ impl DatabaseServer {
 
 #[test]
 #[ignore = "needs a database server"]
-fn the_certificate_of_a_database_server_must_be_trusted() {
+fn database_certificate_must_be_trusted() {
     let (home, server) = (Home::new(), DatabaseServer::start("127.0.0.1"));
-    let refused = server.list_accounts(&home, "sslmode=verify-full");
-    refused.failed(1, "the certificate of the database server 127.0.0.1 is not trusted");
-    refused.failed(1, "add &sslrootcert=");
-    assert!(!refused.err.contains("hunter2"), "{refused:?}");
+    let rejected = server.list_accounts(&home, "sslmode=verify-full");
+    rejected.failed(1, "the certificate of the database server 127.0.0.1 is not trusted");
+    rejected.failed(1, "add &sslrootcert=");
+    assert!(!rejected.err.contains("hunter2"), "{rejected:?}");
 
     let file = home.write("ca.pem", &server.certificate);
     let trusted = format!("sslmode=verify-full&sslrootcert={}", file.display());
@@ -68,11 +68,11 @@ fn the_certificate_of_a_database_server_must_be_trusted() {
 
 #[test]
 #[ignore = "needs a database server"]
-fn the_certificate_of_a_database_server_must_be_for_its_name() {
+fn database_certificate_must_match_hostname() {
     let (home, server) = (Home::new(), DatabaseServer::start("db.example"));
     let file = home.write("ca.pem", &server.certificate);
     let trusted = format!("sslmode=verify-full&sslrootcert={}", file.display());
-    let refused = server.list_accounts(&home, &trusted);
-    refused.failed(1, "is for another name");
-    refused.failed(1, "add &sslmode=verify-ca to its end");
+    let rejected = server.list_accounts(&home, &trusted);
+    rejected.failed(1, "is for another name");
+    rejected.failed(1, "add &sslmode=verify-ca to its end");
 }

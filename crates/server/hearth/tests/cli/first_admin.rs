@@ -7,7 +7,7 @@ fn administrators(home: &Home) -> String {
 }
 
 #[test]
-fn the_first_administrator_is_created_once() {
+fn first_admin_is_created_once() {
     let home = Home::new();
     home.start_with(&[PASSWORD]).stop();
     let (first, accounts) = (administrators(&home), home.hearth(&["account", "export"]).done());
@@ -26,7 +26,7 @@ fn the_first_administrator_is_created_once() {
 
 #[test]
 #[ignore = "needs a database server"]
-fn one_of_three_servers_that_start_at_once_creates_it() {
+fn concurrent_starts_create_one_admin() {
     let (database, homes) = (postgres(), [Home::new(), Home::new(), Home::new()]);
     let url = database.url();
     std::thread::scope(|scope| {
@@ -41,7 +41,7 @@ fn one_of_three_servers_that_start_at_once_creates_it() {
 }
 
 #[test]
-fn an_existing_account_becomes_the_first_administrator_only_with_its_own_password() {
+fn existing_account_is_promoted_only_if_password_matches() {
     let home = Home::with_database();
     let add = ["account", "add", "admin@localhost", "--password-stdin"];
     home.hearth_with(&add, &[], PASSWORD.1).done();
@@ -55,7 +55,7 @@ fn an_existing_account_becomes_the_first_administrator_only_with_its_own_passwor
 }
 
 #[test]
-fn a_short_password_stops_the_start() {
+fn short_password_fails_startup() {
     let run = [&["run"], &PORTS[..]].concat();
     Home::new()
         .hearth_with(&run, &[(PASSWORD.0, "only nine")], "")

@@ -13,7 +13,7 @@ fn check_group_commands(home: &Home) {
     for name in ["alice", "bob", "carol"] {
         home.add_account(&format!("{name}@localhost"));
     }
-    let made = home.hearth(&[
+    let created = home.hearth(&[
         "group",
         "add",
         "staff",
@@ -22,7 +22,7 @@ fn check_group_commands(home: &Home) {
         "--description",
         "x",
     ]);
-    assert_eq!(made.done().trim(), "staff at localhost: added");
+    assert_eq!(created.done().trim(), "staff at localhost: added");
     home.hearth(&["group", "add", "staff"])
         .failed(1, "the group staff at localhost already exists");
     home.hearth(&["group", "add", "boss", "--host", "localhost"]).done();
@@ -36,14 +36,14 @@ fn check_group_commands(home: &Home) {
         add(&["alice", "bob@localhost"]).done().trim(),
         "added: 2; there already: 0"
     );
-    let some = add(&["carol", "nobody", "alice"]);
-    some.failed(1, "not all accounts were added");
+    let partial = add(&["carol", "nobody", "alice"]);
+    partial.failed(1, "not all accounts were added");
     assert!(
-        some.out.contains("added: 1; there already: 1")
-            && some
+        partial.out.contains("added: 1; there already: 1")
+            && partial
                 .out
                 .contains("refused: nobody: there is no account nobody@localhost"),
-        "{some:?}"
+        "{partial:?}"
     );
     add(&["carol", ""]).failed(1, "One of the addresses is empty. Nothing was added.");
     let many = add(&[&["bob"; 1001][..], &["nobody", "--json"]].concat());
@@ -92,12 +92,12 @@ fn check_group_commands(home: &Home) {
 }
 
 #[test]
-fn groups_are_managed_without_a_running_server() {
+fn group_commands_work_offline() {
     check_group_commands(&Home::with_database());
 }
 
 #[test]
-fn groups_are_managed_through_a_running_server() {
+fn group_commands_work_online() {
     let home = Home::new();
     let server = home.start(&[]);
     check_group_commands(&home);

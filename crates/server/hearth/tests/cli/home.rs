@@ -71,12 +71,12 @@ impl Home {
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         // With the default iterations, password hashing would take most of the tests' time.
-        let quick = ("HEARTH_PROPERTIES__SASL__SCRAM_ITERATIONS", "4096");
+        let fast_hashing = ("HEARTH_PROPERTIES__SASL__SCRAM_ITERATIONS", "4096");
         let short_passwords = ("HEARTH_PROPERTIES__PASSWORDS__MIN_LENGTH", "1");
         command
             .current_dir(self.directory.path())
             .env_clear()
-            .envs([quick, short_passwords]);
+            .envs([fast_hashing, short_passwords]);
         command
     }
 
@@ -88,18 +88,18 @@ impl Home {
     pub(crate) fn hearth_with(&self, arguments: &[&str], environment: &[(&str, &str)], input: &str) -> Outcome {
         let mut command = self.command(env!("CARGO_BIN_EXE_hearth"));
         command.args(arguments).envs(environment.iter().copied());
-        finish(&mut command, input)
+        run_to_completion(&mut command, input)
     }
 
     /// Adds an account with the password `secret`.
-    pub(crate) fn add_account(&self, address: &str) {
-        let add = ["account", "add", address, "--password-stdin"];
+    pub(crate) fn add_account(&self, jid: &str) {
+        let add = ["account", "add", jid, "--password-stdin"];
         self.hearth_with(&add, &[], "secret\n").done();
     }
 
     /// Runs a command line in a shell.
     pub(crate) fn shell(&self, line: &str, input: &str) -> Outcome {
-        finish(self.command("/bin/sh").args(["-c", line]), input)
+        run_to_completion(self.command("/bin/sh").args(["-c", line]), input)
     }
 
     /// Starts a server on free ports and waits until it is ready.
@@ -196,12 +196,12 @@ pub(crate) fn create_database(url: &str) {
 }
 
 /// Runs a future to completion on a new runtime.
-pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.unwrap().block_on(work)
+    runtime.unwrap().block_on(future)
 }
 
-fn finish(command: &mut Command, input: &str) -> Outcome {
+fn run_to_completion(command: &mut Command, input: &str) -> Outcome {
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -233,9 +233,9 @@ impl Outcome {
 
     /// Asserts the exit status and that standard error contains the given text.
     #[track_caller]
-    pub(crate) fn failed(&self, status: i32, words: &str) {
+    pub(crate) fn failed(&self, status: i32, expected: &str) {
         assert_eq!(self.status, status, "{self:?}");
-        assert!(self.err.contains(words), "{self:?} does not contain {words:?}");
+        assert!(self.err.contains(expected), "{self:?} does not contain {expected:?}");
     }
 }
 
@@ -265,13 +265,13 @@ impl Server<'_> {
             "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
         )
         .unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
     }
 
     /// Waits for the server to exit and returns its exit code.
-    pub(crate) fn end(mut self) -> Option<i32> {
+    pub(crate) fn wait(mut self) -> Option<i32> {
         self.child.wait().unwrap().code()
     }
 
@@ -279,7 +279,7 @@ impl Server<'_> {
     pub(crate) fn stop(self) {
         self.signal(Signal::SIGTERM);
         let home = self.home;
-        let (status, log) = (self.end(), home.read("log"));
+        let (status, log) = (self.wait(), home.read("log"));
         assert_eq!(status, Some(0), "{log}");
         // tokio reports this when a database connection outlives the runtime that opened it.
         assert!(!log.contains("it is being shutdown"), "{log}");

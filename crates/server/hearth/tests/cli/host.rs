@@ -17,7 +17,7 @@ fn hosts_are_added_disabled_and_deleted() {
 }
 
 #[test]
-fn the_use_of_a_host_is_written_when_the_server_stops() {
+fn host_statistics_are_flushed_on_shutdown() {
     let home = Home::new();
     let server = home.start(&[]);
     home.add_account("alice@localhost");

@@ -6,7 +6,7 @@ use crate::{account::jids, home::Home};
 const NAMESPACES: &str = "xmlns='urn:xmpp:pie:0' xmlns:xi='http://www.w3.org/2001/XInclude'";
 
 #[test]
-fn a_document_in_several_files_is_imported() {
+fn imports_document_split_across_files() {
     let home = Home::with_database();
     std::fs::create_dir_all(home.path("export/localhost")).unwrap();
     let main = "<xi:include href='localhost.xml'/>";
@@ -42,7 +42,7 @@ fn a_document_in_several_files_is_imported() {
 }
 
 #[test]
-fn a_document_includes_only_files_of_its_own_directory() {
+fn includes_cannot_escape_document_directory() {
     let home = Home::with_database();
     std::fs::create_dir(home.path("export")).unwrap();
     let secret = home.write("secret.xml", &format!("<user {NAMESPACES} name='eve' password='x'/>"));
@@ -77,7 +77,7 @@ fn a_document_includes_only_files_of_its_own_directory() {
 }
 
 #[test]
-fn an_account_that_the_server_refuses_does_not_stop_others() {
+fn rejected_account_does_not_abort_import() {
     let home = Home::with_database();
     // The server rejects requests that contain an include, and the CLI does not expand this nested one.
     home.write("part.xml", &format!("<xi:include {NAMESPACES} href='other.xml'/>"));
@@ -94,7 +94,7 @@ fn an_account_that_the_server_refuses_does_not_stop_others() {
 }
 
 #[test]
-fn a_document_can_be_larger_than_a_request() {
+fn document_can_exceed_request_size_limit() {
     let home = Home::with_database();
     let photo = "A".repeat(220_000);
     let account = |number| {
@@ -120,7 +120,7 @@ fn a_document_can_be_larger_than_a_request() {
 }
 
 #[test]
-fn an_export_of_openfire_is_imported() {
+fn imports_openfire_export() {
     let home = Home::with_database();
     let user = |name: &str, password: &str, contact: &str| {
         format!(
@@ -133,9 +133,9 @@ fn an_export_of_openfire_is_imported() {
     let file = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\n<Openfire>{users}\n</Openfire>\n");
     home.write("openfire.xml", &file);
     // Openfire exports the username in place of a password that it does not know.
-    let told = home.hearth(&["account", "import", "openfire.xml"]).done();
-    let left_out = "left out of sally@localhost: the password, because it is the same as the account name";
-    assert!(told.contains("added: 2") && told.contains(left_out), "{told}");
+    let output = home.hearth(&["account", "import", "openfire.xml"]).done();
+    let skipped = "left out of sally@localhost: the password, because it is the same as the account name";
+    assert!(output.contains("added: 2") && output.contains(skipped), "{output}");
     let records = home.hearth(&["account", "export", "--host", "localhost"]).done();
     let has_keys: Vec<_> = records.lines().map(|line| line.contains("scram-sha-256")).collect();
     assert_eq!(has_keys, [true, false], "{records}");
@@ -153,7 +153,7 @@ fn an_export_of_openfire_is_imported() {
 }
 
 #[test]
-fn a_message_archive_is_imported_and_exported() {
+fn message_archive_round_trips() {
     let home = Home::with_database();
     let message = |number| {
         format!(
@@ -170,8 +170,8 @@ fn a_message_archive_is_imported_and_exported() {
         "<server-data {NAMESPACES}><host jid='localhost'>{}</host></server-data>",
         users.concat()
     );
-    let told = home.hearth_with(&["account", "import"], &[], &input).done();
-    assert!(told.contains("added: 2") && !told.contains("left out"), "{told}");
+    let output = home.hearth_with(&["account", "import"], &[], &input).done();
+    assert!(output.contains("added: 2") && !output.contains("left out"), "{output}");
     for name in ["alice", "bob"] {
         let exported = home.hearth(&["account", "export", "--xep0227", &format!("{name}@localhost")]);
         let exported = exported.done();
@@ -184,20 +184,23 @@ fn a_message_archive_is_imported_and_exported() {
             .done();
     }
     let records = home.hearth(&["account", "export", "--host", "localhost"]).done();
-    assert!(!records.contains("\"lock\""), "imported accounts should not be locked: {records}");
+    assert!(
+        !records.contains("\"lock\""),
+        "imported accounts should not be locked: {records}"
+    );
 }
 
 #[test]
-fn people_without_a_password_keep_their_contacts_and_are_named() {
+fn passwordless_accounts_keep_roster_and_are_reported() {
     let home = Home::with_database();
     let roster = "<query xmlns='jabber:iq:roster'><item jid='bob@example.org' subscription='both'/></query>";
     let input = format!(
         "<server-data {NAMESPACES}><host jid='localhost'><user name='alice'>{roster}</user></host></server-data>"
     );
-    let told = home.hearth_with(&["account", "import"], &[], &input).done();
+    let output = home.hearth_with(&["account", "import"], &[], &input).done();
     assert!(
-        told.contains("without a password: 1;") && told.contains("\n  alice@localhost"),
-        "{told}"
+        output.contains("without a password: 1;") && output.contains("\n  alice@localhost"),
+        "{output}"
     );
     let exported = home.hearth(&["account", "export", "--xep0227", "alice@localhost"]);
     assert!(exported.done().contains("bob@example.org"));
@@ -206,7 +209,7 @@ fn people_without_a_password_keep_their_contacts_and_are_named() {
 }
 
 #[test]
-fn an_import_without_accounts_fails() {
+fn import_without_accounts_fails() {
     let home = Home::with_database();
     for input in ["", "\n", &format!("<server-data {NAMESPACES}/>")] {
         home.hearth_with(&["account", "import"], &[], input)
@@ -215,7 +218,7 @@ fn an_import_without_accounts_fails() {
 }
 
 #[test]
-fn data_that_is_left_out_of_an_account_is_named() {
+fn skipped_data_is_reported() {
     let home = Home::with_database();
     let roster = "<query xmlns='jabber:iq:roster'><item jid='foo@example.org:5222'/></query>";
     let users = ["alice", "bob"].map(|name| {
@@ -228,33 +231,33 @@ fn data_that_is_left_out_of_an_account_is_named() {
         "<server-data {NAMESPACES}><host jid='localhost'>{}</host></server-data>",
         users.concat()
     );
-    let told = home.hearth_with(&["account", "import"], &[], &input).done();
+    let output = home.hearth_with(&["account", "import"], &[], &input).done();
     assert!(
-        told.contains("left out of 2 accounts: the archived message 1, which is not valid"),
-        "{told}"
+        output.contains("left out of 2 accounts: the archived message 1, which is not valid"),
+        "{output}"
     );
     assert!(
-        told.contains("left out of 2 accounts: the contact foo@example.org:5222: "),
-        "{told}"
+        output.contains("left out of 2 accounts: the contact foo@example.org:5222: "),
+        "{output}"
     );
 }
 
 #[test]
-fn imported_people_without_a_password_are_marked_in_the_list_of_accounts() {
+fn account_list_marks_passwordless_accounts() {
     let home = Home::with_database();
     let users = "<user name='alice' password='x'/><user name='bob'/>";
     let host = format!("<host jid='localhost'>{users}</host>");
     home.write("users.xml", &format!("<server-data {NAMESPACES}>{host}</server-data>"));
     home.hearth(&["account", "import", "users.xml"]).done();
     let listed = home.hearth(&["account", "list"]).done();
-    for (address, expected) in [("alice@localhost", "yes"), ("bob@localhost", "none")] {
-        let row = listed.lines().find(|line| line.starts_with(address)).unwrap();
+    for (jid, expected) in [("alice@localhost", "yes"), ("bob@localhost", "none")] {
+        let row = listed.lines().find(|line| line.starts_with(jid)).unwrap();
         assert!(row.contains(&format!("  {expected} ")), "{listed}");
     }
 }
 
 #[test]
-fn a_bad_account_is_named_with_its_line_and_the_others_are_imported() {
+fn malformed_accounts_are_reported_by_line_and_skipped() {
     let home = Home::with_database();
     let users = "<user name='a' password='x'/><!-- left -->\n\
         <user name='b' password='x'><query xmlns='jabber:iq:roster'><item jid='a@localhost' name='&#1;'/></query></user>\n\
@@ -268,14 +271,14 @@ fn a_bad_account_is_named_with_its_line_and_the_others_are_imported() {
     );
     let imported = home.hearth(&["account", "import", "all.xml"]);
     imported.failed(1, "not all accounts were imported");
-    for told in [
+    for expected in [
         "XML does not allow, in line 2",
         "bad@localhost",
         "all.xml, line 3",
         "open@localhost",
         "(line 6)",
     ] {
-        assert!(imported.out.contains(told), "{told} is not in {}", imported.out);
+        assert!(imported.out.contains(expected), "{expected} is not in {}", imported.out);
     }
     assert_eq!(
         jids(&home),

@@ -6,8 +6,8 @@ use crate::home::Home;
 fn check_invitation_commands(home: &Home) {
     home.add_account("alice@localhost");
     let contact = ["invite", "--contact", "alice@localhost", "--uses", "3", "--json"];
-    let made = home.hearth(&contact).json();
-    let (page, uri) = (made["page"].as_str().unwrap(), made["uri"].as_str().unwrap());
+    let created = home.hearth(&contact).json();
+    let (page, uri) = (created["page"].as_str().unwrap(), created["uri"].as_str().unwrap());
     let (_, token) = page.split_once("/invite/").unwrap();
     assert_eq!(uri, format!("xmpp:alice@localhost?roster;preauth={token};ibr=y"));
     let links = home.hearth(&["invite", "--name", "bob"]).done();
@@ -69,12 +69,12 @@ fn check_invitation_commands(home: &Home) {
 }
 
 #[test]
-fn invitations_are_made_without_a_running_server() {
+fn invite_commands_work_offline() {
     check_invitation_commands(&Home::with_database());
 }
 
 #[test]
-fn invitations_are_made_through_a_running_server() {
+fn invite_commands_work_online() {
     let home = Home::new();
     let server = home.start(&[]);
     check_invitation_commands(&home);

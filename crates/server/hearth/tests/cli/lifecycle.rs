@@ -12,10 +12,10 @@ use crate::{
 };
 
 #[test]
-fn the_first_start_needs_no_configuration_and_prints_the_next_steps() {
+fn first_start_needs_no_configuration_and_prints_next_steps() {
     let home = Home::new();
     let server = home.start(&[]);
-    for words in [
+    for expected in [
         "runs for localhost",
         "(STARTTLS)",
         "(direct TLS)",
@@ -24,8 +24,8 @@ fn the_first_start_needs_no_configuration_and_prints_the_next_steps() {
         "self-signed, in data/certs",
     ] {
         assert!(
-            server.startup_message.contains(words),
-            "{words:?} is missing: {}",
+            server.startup_message.contains(expected),
+            "{expected:?} is missing: {}",
             server.startup_message
         );
     }
@@ -42,7 +42,7 @@ fn the_first_start_needs_no_configuration_and_prints_the_next_steps() {
 }
 
 #[test]
-fn only_the_owner_can_read_the_data() {
+fn data_files_are_private_to_owner() {
     use std::os::unix::fs::PermissionsExt;
     let home = Home::new();
     std::fs::create_dir(home.path("data")).unwrap();
@@ -61,7 +61,7 @@ fn only_the_owner_can_read_the_data() {
 }
 
 #[test]
-fn the_ready_file_has_the_addresses_of_all_listeners() {
+fn ready_file_lists_all_listeners() {
     let home = Home::new();
     home.write("ready.json", "left from an earlier start");
     let server = home.start(&[]);
@@ -82,12 +82,13 @@ fn the_ready_file_has_the_addresses_of_all_listeners() {
         );
         std::net::TcpStream::connect(address).unwrap();
     }
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(server.pid()), None).expect("the process should still be running");
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(server.pid()), None)
+        .expect("the process should still be running");
     server.stop();
 }
 
 #[test]
-fn a_listener_is_switched_off_by_an_empty_list() {
+fn empty_list_disables_listener() {
     let home = Home::new();
     let server = home.start_on(["", "127.0.0.1:0,127.0.0.1:0", ""], &[]);
     let count = |listener: &str| server.ready[listener].as_array().unwrap().len();
@@ -96,7 +97,7 @@ fn a_listener_is_switched_off_by_an_empty_list() {
 }
 
 #[test]
-fn a_second_server_on_the_same_data_is_refused() {
+fn second_server_on_same_data_directory_is_rejected() {
     let home = Home::new();
     let server = home.start(&[]);
     let second = home.hearth(&["run", "--c2s-listen", "127.0.0.1:0"]);
@@ -107,23 +108,26 @@ fn a_second_server_on_the_same_data_is_refused() {
             server.pid()
         ),
     );
-    assert!(server.get("/readyz").contains("200 OK"), "the first server should be unaffected");
+    assert!(
+        server.get("/readyz").contains("200 OK"),
+        "the first server should be unaffected"
+    );
     server.stop();
     home.start(&[]).stop();
 }
 
 #[test]
-fn a_server_starts_after_the_previous_one_was_killed() {
+fn server_starts_after_sigkill() {
     let home = Home::new();
     let server = home.start(&[]);
     server.signal(Signal::SIGKILL);
-    assert_ne!(server.end(), Some(0));
+    assert_ne!(server.wait(), Some(0));
     home.add_account("alice@localhost");
     home.start(&[]).stop();
 }
 
 #[test]
-fn the_error_names_every_address_in_use_with_its_setting() {
+fn startup_reports_every_port_conflict_with_its_key() {
     let home = Home::new();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
@@ -149,7 +153,7 @@ fn the_error_names_every_address_in_use_with_its_setting() {
 }
 
 #[test]
-fn the_error_says_that_no_database_server_answers() {
+fn error_names_unreachable_database() {
     let home = Home::new();
     home.write(
         "hearth.toml",
@@ -162,7 +166,7 @@ fn the_error_says_that_no_database_server_answers() {
 }
 
 #[test]
-fn a_server_that_waits_for_its_database_is_not_healthy_and_can_be_stopped() {
+fn server_waiting_for_database_is_unhealthy_and_stoppable() {
     let home = Home::new();
     let settings = "database = { url = \"postgres://hearth@127.0.0.1:1/hearth\", wait_secs = 600 }\n";
     home.write("hearth.toml", settings);
@@ -181,7 +185,7 @@ fn a_server_that_waits_for_its_database_is_not_healthy_and_can_be_stopped() {
 }
 
 #[test]
-fn health_succeeds_only_while_a_server_runs() {
+fn health_succeeds_only_while_server_runs() {
     let home = Home::new();
     let server = home.start(&[]);
     assert_eq!(home.hearth(&["health"]).done(), "ready\n");
@@ -192,7 +196,7 @@ fn health_succeeds_only_while_a_server_runs() {
 /// PostgreSQL emits a notice when the tables already exist. Filtering it out must not swallow the next log line.
 #[test]
 #[ignore = "needs a database server"]
-fn a_start_with_existing_tables_is_logged() {
+fn startup_with_existing_schema_is_logged() {
     let (home, fresh) = (Home::new(), postgres());
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));
     for starts in 1..=2 {
@@ -203,7 +207,7 @@ fn a_start_with_existing_tables_is_logged() {
 }
 
 #[test]
-fn sigterm_closes_streams_and_writes_the_last_messages_to_disk() {
+fn sigterm_closes_streams_and_flushes_messages() {
     let home = Home::with_database();
     home.write("hearth.toml", "[properties]\nc2s.tls_required = false\n");
     for user in ["alice", "bob"] {
@@ -219,17 +223,17 @@ fn sigterm_closes_streams_and_writes_the_last_messages_to_disk() {
     }
     // The ping response proves that the server has read all earlier stanzas.
     alice.send("<iq type='get' id='p' to='localhost'><ping xmlns='urn:xmpp:ping'/></iq>");
-    alice.until("id='p'");
+    alice.read_until("id='p'");
 
     server.signal(Signal::SIGTERM);
 
-    let end_of_stream = alice.rest();
+    let end_of_stream = alice.read_to_end();
     assert!(
         end_of_stream.contains("<system-shutdown") && end_of_stream.ends_with("</stream:stream>"),
         "{end_of_stream}"
     );
     drop(alice);
-    assert_eq!(server.end(), Some(0), "{}", home.read("log"));
+    assert_eq!(server.wait(), Some(0), "{}", home.read("log"));
     assert_eq!(stored_for_bob(&home), 50);
 }
 
@@ -257,15 +261,15 @@ fn sessions_are_listed_and_closed() {
         ("alice@localhost/x".into(), "SCRAM-SHA-256".into())
     );
     alice.send("<presence/>");
-    alice.until("<presence");
+    alice.read_until("<presence");
     let hello = ["announce", "hello <all>", "--host", "localhost"];
     assert_eq!(home.hearth(&hello).done(), "sessions reached: 1\n");
-    assert!(alice.until("</message>").contains("hello &lt;all>"));
+    assert!(alice.read_until("</message>").contains("hello &lt;all>"));
     home.hearth(&[&hello[..], &["--node", "1"]].concat())
         .failed(2, "cannot be used with");
     home.hearth(&["session", "close", "alice@localhost/x", "--reason", "tea time"])
         .done();
-    let end_of_stream = alice.rest();
+    let end_of_stream = alice.read_to_end();
     assert!(
         end_of_stream.contains("<policy-violation") && end_of_stream.contains("tea time"),
         "{end_of_stream}"
@@ -274,14 +278,17 @@ fn sessions_are_listed_and_closed() {
     let mut alice = Stream::open(server.address("c2s"));
     alice.log_in("alice");
     home.hearth(&["account", "lock", "alice@localhost"]).done();
-    assert!(alice.rest().contains("<not-authorized"), "locking an account should close its sessions");
+    assert!(
+        alice.read_to_end().contains("<not-authorized"),
+        "locking an account should close its sessions"
+    );
     home.hearth(&["session", "close", "alice@localhost"])
         .failed(1, "there is no session alice@localhost");
     server.stop();
 }
 
 #[test]
-fn the_latest_log_lines_of_a_server_are_printed() {
+fn log_prints_recent_lines() {
     let home = Home::with_database();
     home.hearth(&["log"]).failed(1, "no server runs on this data directory");
     let server = home.start(&[]);
@@ -297,7 +304,7 @@ fn the_latest_log_lines_of_a_server_are_printed() {
 }
 
 #[test]
-fn a_requested_restart_keeps_the_process() {
+fn restart_keeps_pid() {
     let home = Home::with_database();
     let server = home.start(&[]);
     let addresses = home.read("ready.json");
@@ -311,17 +318,14 @@ fn a_requested_restart_keeps_the_process() {
 }
 
 #[test]
-fn monitoring_pages_answer() {
+fn monitoring_endpoints_respond() {
     let home = Home::new();
     let server = home.start(&[]);
     assert!(server.get("/healthz").contains("200 OK"));
     assert!(server.get("/readyz").contains("200 OK"));
     let metrics = server.get("/metrics");
     assert!(metrics.contains("hearth_process_resident_memory_bytes"), "{metrics}");
-    assert!(
-        !metrics.contains('@'),
-        "metrics must not contain JIDs: {metrics}"
-    );
+    assert!(!metrics.contains('@'), "metrics must not contain JIDs: {metrics}");
     assert!(
         server.get("/").contains("303 See Other"),
         "the console should redirect to the login page"
@@ -330,21 +334,21 @@ fn monitoring_pages_answer() {
 }
 
 #[test]
-fn the_log_format_json_writes_lines_of_json() {
+fn json_log_format_writes_json_lines() {
     let home = Home::new();
     home.start(&["--log-format", "json"]).stop();
     let log = home.read("log");
     let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    let said = |words: &str| {
+    let logged = |message: &str| {
         lines
             .iter()
-            .any(|line| line["message"] == words && line["level"] == "INFO")
+            .any(|line| line["message"] == message && line["level"] == "INFO")
     };
-    assert!(said("ready") && said("stopped"), "{log}");
+    assert!(logged("ready") && logged("stopped"), "{log}");
 }
 
 #[test]
-fn a_second_signal_does_not_wait_for_clients() {
+fn second_signal_does_not_wait_for_clients() {
     let home = Home::with_database();
     home.write("hearth.toml", "[properties]\nc2s.tls_required = false\n");
     home.add_account("alice@localhost");
@@ -353,9 +357,9 @@ fn a_second_signal_does_not_wait_for_clients() {
     alice.log_in("alice");
     server.signal(Signal::SIGTERM);
     // The server closes its side of the stream, while the client deliberately leaves its side open.
-    alice.until("</stream:stream>");
+    alice.read_until("</stream:stream>");
     server.signal(Signal::SIGTERM);
-    assert_eq!(server.end(), Some(0));
+    assert_eq!(server.wait(), Some(0));
     let log = home.read("log");
     assert!(log.contains("second stop signal") && log.contains("stopped"), "{log}");
     drop(alice);
@@ -380,5 +384,5 @@ fn systemd_is_notified_of_every_state() {
     until("READY=1");
     server.signal(Signal::SIGTERM);
     until("STOPPING=1");
-    assert_eq!(server.end(), Some(0));
+    assert_eq!(server.wait(), Some(0));
 }

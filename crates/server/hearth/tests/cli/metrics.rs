@@ -9,7 +9,7 @@ use testkit::snapshot;
 use crate::home::Home;
 
 #[test]
-fn every_metric_is_there_from_the_start_with_its_help_text() {
+fn every_metric_is_exported_at_startup_with_help() {
     let home = Home::new();
     let server = home.start(&[]);
     let page = server.get("/metrics");
@@ -50,7 +50,7 @@ fn series<'a>(page: &'a str, metric: &Declaration) -> Vec<&'a str> {
 }
 
 #[test]
-fn the_labels_list_all_error_conditions_of_the_protocol() {
+fn condition_labels_cover_all_protocol_errors() {
     let values = |name| declarations().iter().find(|it| it.name == name).unwrap().labels[0].values;
     let stanza: Vec<_> = Condition::ALL.iter().map(|it| it.as_str()).collect();
     let stream: Vec<_> = StreamCondition::ALL.iter().map(|it| it.as_str()).collect();
@@ -61,7 +61,7 @@ fn the_labels_list_all_error_conditions_of_the_protocol() {
 }
 
 #[test]
-fn the_dashboard_the_alert_rules_and_the_manual_name_only_metrics_that_exist() {
+fn dashboard_alerts_and_manual_use_only_existing_metrics() {
     let all = declarations();
     for file in [
         "docker/grafana/hearth.json",
@@ -69,23 +69,23 @@ fn the_dashboard_the_alert_rules_and_the_manual_name_only_metrics_that_exist() {
         "web/manual/src/monitoring.md",
     ] {
         let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").join(file)).unwrap();
-        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        let words = text.split(|ch: char| !ch.is_ascii_alphanumeric() && ch != '_');
         let names: Vec<&str> = words
             .filter(|word| word.starts_with("hearth_") && *word != "hearth_")
             .collect();
         assert!(!names.is_empty(), "{file}");
         for name in names {
-            let is_it = |metric: &Declaration| match name.strip_prefix(metric.name) {
+            let matches_name = |metric: &Declaration| match name.strip_prefix(metric.name) {
                 Some(rest) if metric.kind == Kind::Histogram => ["", "_bucket", "_count", "_sum"].contains(&rest),
                 rest => rest == Some(""),
             };
-            assert!(all.iter().any(is_it), "{file}: unknown metric {name}");
+            assert!(all.iter().any(matches_name), "{file}: unknown metric {name}");
         }
     }
 }
 
 #[test]
-fn the_snapshot_of_the_metrics_is_up_to_date() {
+fn metrics_page_matches_snapshot() {
     let mut page = format!(
         "{}\n\n# Metrics\n\nThis page lists the Prometheus metrics exported at `/metrics`. See \
          [Monitoring](../monitoring.md) for how to scrape them.\nValues are per node unless stated otherwise, and \

@@ -3,25 +3,25 @@ use serde_json::json;
 use crate::{home::Home, stream::Stream};
 
 #[test]
-fn a_property_is_set_read_and_unset() {
+fn property_can_be_set_read_and_unset() {
     let home = Home::with_database();
-    let of = |name: &str| home.hearth(&["property", "get", name, "--json"]).json();
-    assert_eq!(of("registration.enabled")["value"], json!(false));
+    let get = |name: &str| home.hearth(&["property", "get", name, "--json"]).json();
+    assert_eq!(get("registration.enabled")["value"], json!(false));
     home.hearth(&["property", "set", "registration.enabled", "true"]).done();
     assert_eq!(
         (
-            of("registration.enabled")["value"].clone(),
-            of("registration.enabled")["source"].clone()
+            get("registration.enabled")["value"].clone(),
+            get("registration.enabled")["source"].clone()
         ),
         (json!(true), json!("cluster"))
     );
     home.hearth(&["property", "set", "registration.enabled", "false", "--node"])
         .done();
-    assert_eq!(of("registration.enabled")["source"], json!("node"));
+    assert_eq!(get("registration.enabled")["source"], json!("node"));
     home.hearth(&["property", "unset", "registration.enabled", "--node"])
         .done();
     home.hearth(&["property", "unset", "registration.enabled"]).done();
-    assert_eq!(of("registration.enabled")["source"], json!("default"));
+    assert_eq!(get("registration.enabled")["source"], json!("default"));
     home.hearth(&["property", "set", "sm.resume_secs", "-1"])
         .failed(1, "expected: whole numbers from 0 to");
     home.hearth(&["property", "get", "registration.enabld"])
@@ -38,29 +38,29 @@ fn a_property_is_set_read_and_unset() {
 }
 
 #[test]
-fn a_pinned_property_cannot_be_changed_and_the_error_names_its_origin() {
+fn changing_pinned_property_fails_and_names_origin() {
     let home = Home::with_database();
     home.write("hearth.toml", "[properties]\n\"registration.enabled\" = true\n");
-    let refused = "registration.enabled is pinned by hearth.toml:2";
+    let expected = "registration.enabled is pinned by hearth.toml:2";
     home.hearth(&["property", "set", "registration.enabled", "false"])
-        .failed(1, refused);
+        .failed(1, expected);
     let server = home.start(&[]);
     home.hearth(&["property", "set", "registration.enabled", "false"])
-        .failed(1, refused);
+        .failed(1, expected);
     home.hearth(&["property", "unset", "registration.enabled"])
-        .failed(1, refused);
-    let held = home
+        .failed(1, expected);
+    let property = home
         .hearth(&["property", "get", "registration.enabled", "--json"])
         .json();
     assert_eq!(
-        ["value", "source", "pinned_by"].map(|field| &held[field]),
+        ["value", "source", "pinned_by"].map(|field| &property[field]),
         [&json!(true), &json!("pinned"), &json!("hearth.toml:2")]
     );
     server.stop();
 }
 
 #[test]
-fn a_changed_property_applies_to_new_streams_without_a_restart() {
+fn property_change_applies_to_new_streams_without_restart() {
     let home = Home::new();
     let server = home.start(&[]);
     let features = || Stream::open(server.address("c2s")).features();

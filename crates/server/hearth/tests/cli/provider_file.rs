@@ -30,7 +30,7 @@ fn limits(file: &Value) -> Value {
 }
 
 #[test]
-fn each_host_has_a_provider_file_with_its_real_limits() {
+fn provider_file_reports_effective_limits_per_host() {
     let home = Home::with_database();
     home.hearth(&["host", "add", "example.org"]).done();
     home.hearth(&["archive", "limit", "example.org", "--days", "14"]).done();

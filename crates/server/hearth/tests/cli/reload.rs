@@ -7,19 +7,19 @@ use testkit::insecure_tls::client_config;
 use crate::home::{Home, Server};
 
 #[test]
-fn certificates_change_under_a_running_server() {
+fn certificates_reload_without_restart() {
     let home = Home::new();
-    let first = certificate(&home);
+    let first = write_certificate(&home);
     home.write("hearth.toml", "[tls]\ncertificate = \"chain.pem\"\nkey = \"key.pem\"\n");
     let server = home.start(&[]);
     assert_eq!(presented_certificate(&server), first);
 
-    let second = certificate(&home);
+    let second = write_certificate(&home);
     server.signal(Signal::SIGHUP);
     while presented_certificate(&server) != second {}
 
     // No signal is needed, because the files are polled every two seconds.
-    let third = certificate(&home);
+    let third = write_certificate(&home);
     while presented_certificate(&server) != third {}
 
     // An invalid key leaves the current certificate in place.
@@ -31,7 +31,7 @@ fn certificates_change_under_a_running_server() {
 }
 
 #[test]
-fn pins_and_log_level_are_reloaded_and_other_changes_are_logged() {
+fn reload_applies_pinned_properties_and_warns_about_other_changes() {
     let home = Home::new();
     home.write("hearth.toml", "");
     let server = home.start(&[]);
@@ -41,8 +41,8 @@ fn pins_and_log_level_are_reloaded_and_other_changes_are_logged() {
     );
     server.signal(Signal::SIGHUP);
     while !home.read("log").contains("take effect only after a restart") {}
-    let refused = home.hearth(&["property", "set", "registration.enabled", "false"]);
-    refused.failed(1, "pinned by hearth.toml:3");
+    let rejected = home.hearth(&["property", "set", "registration.enabled", "false"]);
+    rejected.failed(1, "pinned by hearth.toml:3");
     home.write("hearth.toml", "[log]\nformat = \"xml\"\n");
     server.signal(Signal::SIGHUP);
     while !home.read("log").contains("configuration reload failed: hearth.toml:2") {}
@@ -50,15 +50,15 @@ fn pins_and_log_level_are_reloaded_and_other_changes_are_logged() {
 }
 
 /// Writes a new certificate and key, and returns the certificate in DER format.
-fn certificate(home: &Home) -> Vec<u8> {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+fn write_certificate(home: &Home) -> Vec<u8> {
+    let created = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     for (name, pem) in [
-        ("chain.pem", made.cert.pem()),
-        ("key.pem", made.signing_key.serialize_pem()),
+        ("chain.pem", created.cert.pem()),
+        ("key.pem", created.signing_key.serialize_pem()),
     ] {
         replace(&home.path(name), &pem);
     }
-    made.cert.der().to_vec()
+    created.cert.der().to_vec()
 }
 
 /// Replaces a file atomically, as certificate renewal tools do.

@@ -11,7 +11,7 @@ fn rooms(home: &Home, arguments: &[&str]) -> Vec<(Value, Value)> {
 }
 
 #[test]
-fn rooms_are_managed_while_a_server_runs_and_listed_at_any_time() {
+fn rooms_are_managed_online_and_listed_offline() {
     let home = Home::new();
     let server = home.start(&[]);
     home.add_account("alice@localhost");
@@ -36,8 +36,8 @@ fn rooms_are_managed_while_a_server_runs_and_listed_at_any_time() {
         .failed(1, "a room has no setting muc#roomconfig_mebersonly");
     home.hearth(&["room", "set", ROOM, "muc#roomconfig_roomname=A <b>=c</b>"])
         .done();
-    let set = |affiliation: &str, people: &[&str]| {
-        home.hearth(&[&["room", "affiliation", "set", ROOM, affiliation], people].concat())
+    let set = |affiliation: &str, users: &[&str]| {
+        home.hearth(&[&["room", "affiliation", "set", ROOM, affiliation], users].concat())
     };
     set("member", &["alice@localhost"]).failed(1, "the room needs an owner");
     set("outcast", &["spam.example", "eve@spam.example"]).done();

@@ -1,7 +1,7 @@
 use crate::home::Home;
 
 #[test]
-fn names_may_be_short_as_long_as_there_is_one_host() {
+fn domain_can_be_omitted_with_single_host() {
     let home = Home::new();
     let server = home.start(&[]);
     let hearth = |line: &str| home.hearth(&line.split(' ').collect::<Vec<_>>());

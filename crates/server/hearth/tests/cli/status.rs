@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use crate::home::Home;
 
 #[test]
-fn the_status_is_good_only_while_a_server_runs() {
+fn status_succeeds_only_while_server_runs() {
     let home = Home::new();
     let server = home.start(&[]);
     home.hearth(&["self-test"]).done();
@@ -22,7 +22,7 @@ fn the_status_is_good_only_while_a_server_runs() {
 }
 
 #[test]
-fn the_audit_log_is_listed_with_the_filters_of_its_page() {
+fn audit_supports_console_filters() {
     let home = Home::with_database();
     home.add_account("alice");
     home.add_account("bob");
@@ -37,10 +37,10 @@ fn the_audit_log_is_listed_with_the_filters_of_its_page() {
         ["account.add"; 2]
     );
     assert_eq!(actions(&["--until", "2020-01-01"]).len(), 0);
-    let cut = home.hearth(&["audit", "--limit", "1"]);
+    let truncated = home.hearth(&["audit", "--limit", "1"]);
     assert!(
-        cut.out.lines().count() == 2 && cut.err.contains("older entries"),
-        "{cut:?}"
+        truncated.out.lines().count() == 2 && truncated.err.contains("older entries"),
+        "{truncated:?}"
     );
 }
 

@@ -29,19 +29,19 @@ impl Stream {
     }
 
     pub(crate) fn features(&mut self) -> String {
-        self.until("</stream:features>")
+        self.read_until("</stream:features>")
     }
 
     /// Logs in with the password "secret" and binds a resource. The server must not require TLS.
     pub(crate) fn log_in(&mut self, user: &str) {
-        let answer = self.authenticate(user, "secret");
-        assert!(answer.starts_with("<success"), "{answer}");
+        let response = self.authenticate(user, "secret");
+        assert!(response.starts_with("<success"), "{response}");
         self.send_header();
         self.features();
         self.send(
             "<iq type='set' id='b'><bind xmlns='urn:ietf:params:xml:ns:xmpp-bind'><resource>x</resource></bind></iq>",
         );
-        self.until("</iq>");
+        self.read_until("</iq>");
     }
 
     /// Authenticates with SCRAM and returns the server's `<success/>` or `<failure/>` element.
@@ -52,22 +52,22 @@ impl Stream {
         self.send(&format!(
             "<auth xmlns='urn:ietf:params:xml:ns:xmpp-sasl' mechanism='SCRAM-SHA-256'>{first}</auth>"
         ));
-        let challenge = self.until("</challenge>");
+        let challenge = self.read_until("</challenge>");
         let challenge = challenge.split(['<', '>']).rev().nth(2).unwrap();
         let challenge = String::from_utf8(STANDARD.decode(challenge).unwrap()).unwrap();
-        let (answer, _) = client.answer(&challenge, password).unwrap();
-        let answer = STANDARD.encode(answer);
+        let (response, _) = client.respond(&challenge, password).unwrap();
+        let response = STANDARD.encode(response);
         self.send(&format!(
-            "<response xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>{answer}</response>"
+            "<response xmlns='urn:ietf:params:xml:ns:xmpp-sasl'>{response}</response>"
         ));
-        let mut answer = self.until(">");
-        let end = if answer.starts_with("<success") {
+        let mut response = self.read_until(">");
+        let end = if response.starts_with("<success") {
             "</success>"
         } else {
             "</failure>"
         };
-        answer.push_str(&self.until(end));
-        answer
+        response.push_str(&self.read_until(end));
+        response
     }
 
     pub(crate) fn send(&mut self, text: &str) {
@@ -75,7 +75,7 @@ impl Stream {
     }
 
     /// Reads up to and including `end`.
-    pub(crate) fn until(&mut self, end: &str) -> String {
+    pub(crate) fn read_until(&mut self, end: &str) -> String {
         let mut buffer = [0; 4096];
         loop {
             if let Some(at) = self.unread.find(end) {
@@ -83,13 +83,17 @@ impl Stream {
                 return std::mem::replace(&mut self.unread, rest);
             }
             let read = self.socket.read(&mut buffer).unwrap();
-            assert!(read > 0, "the stream closed before {end}; unread data: {:?}", self.unread);
+            assert!(
+                read > 0,
+                "the stream closed before {end}; unread data: {:?}",
+                self.unread
+            );
             self.unread.push_str(std::str::from_utf8(&buffer[..read]).unwrap());
         }
     }
 
     /// Reads until the server closes the connection.
-    pub(crate) fn rest(&mut self) -> String {
+    pub(crate) fn read_to_end(&mut self) -> String {
         self.socket.read_to_string(&mut self.unread).unwrap();
         std::mem::take(&mut self.unread)
     }

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use crate::accounts::select;
 use crate::db::{Row, Sql, args};
 use crate::{Account, AccountId, Accounts, DatabaseKind, GroupNumber, HostId, StorageError};
-use conditions::{Condition, Part};
+use conditions::{Condition, Fragment};
 
 /// Filters and sort order for listing a host's accounts. An account must match every filter.
 #[derive(Debug, Clone, Default)]
@@ -32,7 +32,7 @@ pub struct AccountFilter {
     /// Matches only members of this group.
     pub group: Option<GroupNumber>,
     /// Matches accounts from the named authentication backend. An empty string matches accounts without a backend.
-    pub source: Option<String>,
+    pub backend: Option<String>,
     /// Restricts the list to these localparts.
     pub among: Option<Vec<String>>,
     /// Excludes these localparts.
@@ -61,7 +61,7 @@ pub enum AccountOrder {
     #[default]
     Name,
     /// The creation time.
-    Made,
+    Created,
     /// The last login time. Accounts that have never logged in sort first.
     LastLogin,
 }
@@ -81,15 +81,15 @@ pub struct AccountCount {
     /// Number of accounts, at most [`Accounts::COUNTED_MAX`].
     pub count: u64,
     /// Whether the true count may be higher.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// The subset of accounts that a query examines.
 struct Candidates {
     /// Subquery that selects the candidates' IDs.
-    ids: Part,
+    ids: Fragment,
     /// Whether the subquery yields more than [`Accounts::COUNTED_MAX`] rows. The excess is ignored.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl AccountFilter {
@@ -98,7 +98,7 @@ impl AccountFilter {
     pub fn cursor(&self, account: &Account) -> Cursor {
         match self.order {
             AccountOrder::Name => Cursor::Name(account.localpart.clone()),
-            AccountOrder::Made => Cursor::Time(account.created_at, account.id),
+            AccountOrder::Created => Cursor::Time(account.created_at, account.id),
             AccountOrder::LastLogin => Cursor::Time(account.last_login.unwrap_or_default(), account.id),
         }
     }
@@ -123,10 +123,10 @@ impl Accounts {
             AccountOrder::Name => format!(" ORDER BY {key} {direction} LIMIT ?"),
             _ => format!(" ORDER BY {key} {direction}, id {direction} LIMIT ?"),
         };
-        let query = Part::new(select!(), [])
+        let query = Fragment::new(select!(), [])
             .then(matching(host, candidates, index, conditions))
-            .then(filter.start())
-            .then(Part::new(order, [i64::from(limit).into()]));
+            .then(filter.after_cursor())
+            .then(Fragment::new(order, [i64::from(limit).into()]));
         self.read(query).await?.iter().map(Account::read).collect()
     }
 
@@ -136,19 +136,19 @@ impl Accounts {
         let conditions = filter.conditions(self.db.kind(), host, self.clock.now());
         let candidates = self.candidates(&conditions).await?;
         let max = u64::from(Self::COUNTED_MAX);
-        let is_cut = candidates.as_ref().is_some_and(|found| found.is_cut);
+        let is_truncated = candidates.as_ref().is_some_and(|found| found.is_truncated);
         // With the last-login index, SQLite would first scan all recently created accounts that have never logged in.
         let is_inactive = matches!(filter.login, Some(LoginFilter::NotSince(_)));
         let index = if is_inactive {
-            AccountOrder::Made.index(self.db.kind()).0
+            AccountOrder::Created.index(self.db.kind()).0
         } else {
             ""
         };
-        let query = Part::new("SELECT 1 AS found", []).then(matching(host, candidates, index, conditions));
-        let count = self.count_some(query).await?;
+        let query = Fragment::new("SELECT 1 AS found", []).then(matching(host, candidates, index, conditions));
+        let count = self.count_capped(query).await?;
         Ok(AccountCount {
             count: count.min(max),
-            is_cut: is_cut || count > max,
+            is_truncated: is_truncated || count > max,
         })
     }
 
@@ -157,8 +157,8 @@ impl Accounts {
     #[crate::boxed]
     pub async fn recent_count(&self, host: HostId) -> Result<u64, StorageError> {
         const STORED: &str = "SELECT accounts FROM account_counts WHERE host_id = ?";
-        let AccountCount { count, is_cut } = self.count_matching(host, &AccountFilter::default()).await?;
-        if !is_cut {
+        let AccountCount { count, is_truncated } = self.count_matching(host, &AccountFilter::default()).await?;
+        if !is_truncated {
             return Ok(count);
         }
         match self.db.row(STORED, args![host.get()]).await? {
@@ -170,17 +170,17 @@ impl Accounts {
     /// Counts all accounts on a host, caching large counts for [`Self::recent_count`].
     #[crate::boxed]
     pub async fn store_count(&self, host: HostId) -> Result<u64, StorageError> {
-        const STORE: Sql = Sql::differing(
+        const STORE: Sql = Sql::with_mysql(
             "INSERT INTO account_counts (host_id, accounts) VALUES (?, ?) \
              ON CONFLICT (host_id) DO UPDATE SET accounts = excluded.accounts",
             "INSERT INTO account_counts (host_id, accounts) VALUES (?, ?) \
              ON DUPLICATE KEY UPDATE accounts = VALUES(accounts)",
         );
-        const FORGET: &str = "DELETE FROM account_counts WHERE host_id = ?";
+        const DELETE: &str = "DELETE FROM account_counts WHERE host_id = ?";
         let count = self.count(host).await?;
         match count > u64::from(Self::COUNTED_MAX) {
             true => self.db.execute(STORE, args![host.get(), count.cast_signed()]).await?,
-            false => self.db.execute(FORGET, args![host.get()]).await?,
+            false => self.db.execute(DELETE, args![host.get()]).await?,
         };
         Ok(count)
     }
@@ -188,48 +188,50 @@ impl Accounts {
     /// Picks the candidates from the first selective filter. Returns `None` if the query should scan the sort index
     /// instead.
     async fn candidates(&self, conditions: &[Condition]) -> Result<Option<Candidates>, StorageError> {
-        let mut cut = None;
+        let mut truncated = None;
         for condition in conditions {
             let Some(ids) = condition.ids.clone() else { continue };
-            let is_cut = self.count_some(ids.clone()).await? > u64::from(Self::COUNTED_MAX);
-            if !is_cut {
-                return Ok(Some(Candidates { ids, is_cut }));
+            let is_truncated = self.count_capped(ids.clone()).await? > u64::from(Self::COUNTED_MAX);
+            if !is_truncated {
+                return Ok(Some(Candidates { ids, is_truncated }));
             }
             if condition.needs_ids {
-                cut = Some(Candidates { ids, is_cut });
+                truncated = Some(Candidates { ids, is_truncated });
             }
         }
-        Ok(cut)
+        Ok(truncated)
     }
 
     /// Counts a query's rows, stopping at [`Self::COUNTED_MAX`] + 1.
-    async fn count_some(&self, query: Part) -> Result<u64, StorageError> {
-        let end = Part::new(" LIMIT ?) counted", [i64::from(Self::COUNTED_MAX + 1).into()]);
+    async fn count_capped(&self, query: Fragment) -> Result<u64, StorageError> {
+        let end = Fragment::new(" LIMIT ?) counted", [i64::from(Self::COUNTED_MAX + 1).into()]);
         let rows = self
-            .read(Part::new("SELECT COUNT(*) FROM (", []).then(query).then(end))
+            .read(Fragment::new("SELECT COUNT(*) FROM (", []).then(query).then(end))
             .await?;
         Ok(rows.first().map_or(Ok(0), |row| row.int(0))?.unsigned_abs())
     }
 
-    async fn read(&self, query: Part) -> Result<Vec<Row>, StorageError> {
-        self.db.rows(Sql::assembled(query.text.clone()), &query.values()).await
+    async fn read(&self, query: Fragment) -> Result<Vec<Row>, StorageError> {
+        self.db.rows(Sql::interned(query.text.clone()), &query.values()).await
     }
 }
 
 /// Builds the `FROM` and `WHERE` clauses. SQLite has no planner statistics, so `CROSS JOIN` and `index` force the query
 /// plan.
-fn matching(host: HostId, candidates: Option<Candidates>, index: &str, conditions: Vec<Condition>) -> Part {
+fn matching(host: HostId, candidates: Option<Candidates>, index: &str, conditions: Vec<Condition>) -> Fragment {
     let source = match candidates {
-        Some(Candidates { ids, .. }) => Part::new(" FROM (SELECT DISTINCT found FROM (", [])
-            .then(ids)
-            .then(Part::new(
-                " LIMIT ?) ids) few CROSS JOIN accounts WHERE id = few.found AND host_id = ?",
-                [i64::from(Accounts::COUNTED_MAX).into(), host.get().into()],
-            )),
-        None => Part::new(format!(" FROM accounts{index} WHERE host_id = ?"), [host.get().into()]),
+        Some(Candidates { ids, .. }) => {
+            Fragment::new(" FROM (SELECT DISTINCT found FROM (", [])
+                .then(ids)
+                .then(Fragment::new(
+                    " LIMIT ?) ids) few CROSS JOIN accounts WHERE id = few.found AND host_id = ?",
+                    [i64::from(Accounts::COUNTED_MAX).into(), host.get().into()],
+                ))
+        }
+        None => Fragment::new(format!(" FROM accounts{index} WHERE host_id = ?"), [host.get().into()]),
     };
     conditions.into_iter().fold(source, |all, condition| {
-        all.then(Part::new(" AND ", [])).then(condition.test)
+        all.then(Fragment::new(" AND ", [])).then(condition.predicate)
     })
 }
 
@@ -238,7 +240,7 @@ impl AccountOrder {
     fn index(self, kind: DatabaseKind) -> (&'static str, &'static str) {
         let (index, key) = match self {
             Self::Name => (" INDEXED BY sqlite_autoindex_accounts_1", "localpart"),
-            Self::Made => (" INDEXED BY accounts_by_creation", "created_at"),
+            Self::Created => (" INDEXED BY accounts_by_creation", "created_at"),
             Self::LastLogin => (" INDEXED BY accounts_by_login", conditions::LAST_LOGIN),
         };
         match (kind, self) {

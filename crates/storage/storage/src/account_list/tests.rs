@@ -41,8 +41,8 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
         &|it| it.login = Some(LoginFilter::Never),
         &|it| it.login = Some(LoginFilter::NotSince(crate::time(15_000))),
         &|it| it.group = Some(group),
-        &|it| it.source = Some("ldap".to_owned()),
-        &|it| it.source = Some(String::new()),
+        &|it| it.backend = Some("ldap".to_owned()),
+        &|it| it.backend = Some(String::new()),
         &|it| it.among = Some(vec!["u000007".to_owned()]),
         &|it| it.prefix = "u00001".to_owned(),
         &|it| (it.text, it.is_text_at_start) = ("l00007".to_owned(), true),
@@ -61,12 +61,12 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
 /// Runs the admin console's queries and returns the cost of each.
 async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &AtomicU64) -> Vec<(String, u64)> {
     let (accounts, mut found) = (storage.accounts(), Vec::new());
-    let mut note = |name: String| found.push((name, steps.swap(0, Ordering::Relaxed)));
+    let mut record = |name: String| found.push((name, steps.swap(0, Ordering::Relaxed)));
     steps.store(0, Ordering::Relaxed);
     for filter in filters(group) {
         accounts.count_matching(host, &filter).await.unwrap();
-        note(format!("count of {filter:?}"));
-        for order in [AccountOrder::Name, AccountOrder::Made, AccountOrder::LastLogin] {
+        record(format!("count of {filter:?}"));
+        for order in [AccountOrder::Name, AccountOrder::Created, AccountOrder::LastLogin] {
             let mut filter = AccountFilter {
                 order,
                 ..filter.clone()
@@ -80,45 +80,45 @@ async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &At
                 let page = accounts.list(host, &filter, 51).await.unwrap();
                 filter.after = page.last().map(|last| filter.cursor(last));
                 accounts.list(host, &filter, 51).await.unwrap();
-                note(format!("two pages of {filter:?}"));
+                record(format!("two pages of {filter:?}"));
             }
         }
     }
     accounts.recent_count(host).await.unwrap();
-    note("number of accounts".to_owned());
+    record("number of accounts".to_owned());
     accounts.count_locked(host).await.unwrap();
-    note("number of locked accounts".to_owned());
+    record("number of locked accounts".to_owned());
     storage.groups().members(group, "", "", 51).await.unwrap();
-    note("members".to_owned());
+    record("members".to_owned());
     storage
         .failed_logins()
         .count_last_hour(Some(host), storage.now())
         .await
         .unwrap();
-    note("failed logins".to_owned());
+    record("failed logins".to_owned());
     storage.administrators().list().await.unwrap();
-    note("administrators".to_owned());
+    record("administrators".to_owned());
     for only in [None, Some(host)] {
         let filter = RegistrationFilter {
             host: only,
             ..RegistrationFilter::default()
         };
         accounts.registrations(&filter, 51).await.unwrap();
-        note(format!("{filter:?}"));
+        record(format!("{filter:?}"));
     }
     storage.files().usage(host).await.unwrap();
-    note("file usage".to_owned());
+    record("file usage".to_owned());
     storage
         .files()
         .list(host, &crate::FileFilter::default(), 51)
         .await
         .unwrap();
-    note("files".to_owned());
+    record("files".to_owned());
     found
 }
 
 #[tokio::test]
-async fn the_work_for_a_page_does_not_grow_with_the_number_of_accounts() {
+async fn page_cost_does_not_grow_with_account_count() {
     let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
     let host = storage.hosts().add("example.org").await.unwrap();
     fill(&storage, host, [1, 25_000]).await;

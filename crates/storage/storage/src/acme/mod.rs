@@ -64,8 +64,8 @@ impl Acme {
     /// # Errors
     /// [`StorageError::TooLarge`] if the directory URL is too long.
     #[crate::boxed]
-    pub async fn agree(&self, directory: &str, terms: &str, by: &str) -> Result<(), StorageError> {
-        const AGREE: Sql = Sql::differing(
+    pub async fn accept_terms(&self, directory: &str, terms: &str, by: &str) -> Result<(), StorageError> {
+        const AGREE: Sql = Sql::with_mysql(
             "INSERT INTO acme_accounts (directory, terms, agreed_by, agreed_at) VALUES (?, ?, ?, ?) ON CONFLICT \
              (directory) DO UPDATE SET terms = excluded.terms, agreed_by = excluded.agreed_by, \
              agreed_at = excluded.agreed_at",
@@ -73,11 +73,7 @@ impl Acme {
              ON DUPLICATE KEY UPDATE terms = VALUES(terms), agreed_by = VALUES(agreed_by), \
              agreed_at = VALUES(agreed_at)",
         );
-        let directory = key(
-            StaticText("the directory URL, in bytes,"),
-            directory,
-            MAX_PART_BYTES,
-        )?;
+        let directory = key(StaticText("the directory URL, in bytes,"), directory, MAX_PART_BYTES)?;
         let mut tx = self.db.begin().await?;
         crate::certificates::announce_change(&mut tx).await?;
         tx.execute(AGREE, args![directory, terms, by, self.clock.now()]).await?;
@@ -90,9 +86,9 @@ impl Acme {
     ///
     /// Returns `false` if the terms have not been accepted.
     #[crate::boxed]
-    pub async fn keep_credentials(&self, directory: &str, sealed: Option<&[u8]>) -> Result<bool, StorageError> {
-        const KEEP: &str = "UPDATE acme_accounts SET sealed_credentials = ? WHERE directory = ?";
-        Ok(self.db.execute(KEEP, args![sealed, directory]).await? > 0)
+    pub async fn set_credentials(&self, directory: &str, sealed: Option<&[u8]>) -> Result<bool, StorageError> {
+        const SET: &str = "UPDATE acme_accounts SET sealed_credentials = ? WHERE directory = ?";
+        Ok(self.db.execute(SET, args![sealed, directory]).await? > 0)
     }
 
     /// Reads the encrypted credentials of all accounts, sorted by directory URL.
@@ -118,7 +114,7 @@ impl Acme {
     /// # Errors
     /// [`StorageError::TooLarge`] if the token is too long or 1,000 challenges are already pending.
     #[crate::boxed]
-    pub async fn put_challenge(&self, token: &str, answer: &str, lasts: Duration) -> Result<(), StorageError> {
+    pub async fn put_challenge(&self, token: &str, response: &str, ttl: Duration) -> Result<(), StorageError> {
         const TOKEN_BYTES: usize = 255;
         let token = key(StaticText("the challenge token, in bytes,"), token, TOKEN_BYTES)?;
         let now = self.clock.now();
@@ -136,7 +132,7 @@ impl Acme {
         }
         tx.execute(
             "INSERT INTO acme_challenges (token, answer, expires_at) VALUES (?, ?, ?)",
-            args![token, answer, now + lasts],
+            args![token, response, now + ttl],
         )
         .await?;
         tx.commit().await
@@ -152,8 +148,8 @@ impl Acme {
 
     /// Deletes a challenge, if it exists.
     #[crate::boxed]
-    pub async fn end_challenge(&self, token: &str) -> Result<(), StorageError> {
-        const END: &str = "DELETE FROM acme_challenges WHERE token = ?";
-        self.db.execute(END, args![token]).await.map(|_| ())
+    pub async fn delete_challenge(&self, token: &str) -> Result<(), StorageError> {
+        const DELETE: &str = "DELETE FROM acme_challenges WHERE token = ?";
+        self.db.execute(DELETE, args![token]).await.map(|_| ())
     }
 }

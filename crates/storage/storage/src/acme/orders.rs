@@ -21,11 +21,11 @@ pub struct AcmeOrder {
     /// Time of the last failure.
     pub failed_at: Option<Timestamp>,
     /// Error message from the last failure.
-    pub why: Option<String>,
+    pub error: Option<String>,
     /// Time of the next attempt.
     pub next_at: Timestamp,
     /// Earliest retry that the CA allows. Applies even to orders requested by an administrator.
-    pub held_until: Timestamp,
+    pub retry_after: Timestamp,
     /// Time at which an administrator requested an order.
     pub requested_at: Option<Timestamp>,
     /// `true` if a node is working on the order.
@@ -36,14 +36,14 @@ pub struct AcmeOrder {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeFailure<'a> {
     /// The error message.
-    pub why: &'a str,
+    pub error: &'a str,
     /// Time of the next attempt.
     pub next_at: Timestamp,
     /// Earliest retry that the CA allows. Applies even to orders requested by an administrator.
-    pub held_until: Timestamp,
+    pub retry_after: Timestamp,
 }
 
-const MAKE: Sql = Sql::differing(
+const ENSURE_ROW: Sql = Sql::with_mysql(
     "INSERT INTO acme_orders (host_id, failures, next_at, held_until, claim, claimed_until) \
      VALUES (?, 0, 0, 0, '', 0) ON CONFLICT (host_id) DO NOTHING",
     "INSERT INTO acme_orders (host_id, failures, next_at, held_until, claim, claimed_until) \
@@ -65,7 +65,7 @@ impl Acme {
         const REQUEST: &str = "UPDATE acme_orders SET requested_at = ? WHERE host_id = ?";
         let mut tx = self.db.begin().await?;
         announce_change(&mut tx).await?;
-        tx.execute(MAKE, args![host.get()]).await?;
+        tx.execute(ENSURE_ROW, args![host.get()]).await?;
         tx.execute(REQUEST, args![self.clock.now(), host.get()]).await?;
         tx.commit().await?;
         self.db.notify().await;
@@ -76,19 +76,19 @@ impl Acme {
     ///
     /// Returns `false` if an unexpired claim already exists.
     #[crate::boxed]
-    pub async fn claim(&self, host: HostId, claim: &str, lasts: Duration) -> Result<bool, StorageError> {
-        let lasts_millis = i64::try_from(lasts.as_millis()).unwrap_or(i64::MAX);
+    pub async fn claim(&self, host: HostId, claim: &str, ttl: Duration) -> Result<bool, StorageError> {
+        let ttl_millis = i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX);
         const CLAIM: Sql = timed!("UPDATE acme_orders SET claim = ?, claimed_until = " now " + ? \
                                    WHERE host_id = ? AND claimed_until <= " now "");
-        self.db.execute(MAKE, args![host.get()]).await?;
-        Ok(self.db.execute(CLAIM, args![claim, lasts_millis, host.get()]).await? > 0)
+        self.db.execute(ENSURE_ROW, args![host.get()]).await?;
+        Ok(self.db.execute(CLAIM, args![claim, ttl_millis, host.get()]).await? > 0)
     }
 
     /// Releases a claim without recording a result.
     #[crate::boxed]
-    pub async fn give_up(&self, host: HostId, claim: &str) -> Result<(), StorageError> {
-        const GIVE_UP: &str = "UPDATE acme_orders SET claim = '', claimed_until = 0 WHERE host_id = ? AND claim = ?";
-        self.db.execute(GIVE_UP, args![host.get(), claim]).await.map(|_| ())
+    pub async fn release_claim(&self, host: HostId, claim: &str) -> Result<(), StorageError> {
+        const RELEASE: &str = "UPDATE acme_orders SET claim = '', claimed_until = 0 WHERE host_id = ? AND claim = ?";
+        self.db.execute(RELEASE, args![host.get(), claim]).await.map(|_| ())
     }
 
     /// Stores a failure and releases the claim. Returns `false` if the claim is no longer valid.
@@ -97,12 +97,12 @@ impl Acme {
                             held_until = ?, requested_at = NULL, claim = '', claimed_until = 0 \
                             WHERE host_id = ? AND claim = ?";
         let AcmeFailure {
-            why,
+            error,
             next_at,
-            held_until,
+            retry_after,
         } = *failure;
         let now = self.clock.now();
-        let values = args![now, why, next_at, held_until, host.get(), claim];
+        let values = args![now, error, next_at, retry_after, host.get(), claim];
         Ok(self.db.execute(FAIL, values).await? > 0)
     }
 
@@ -137,9 +137,9 @@ fn read(row: &Row) -> Result<AcmeOrder, StorageError> {
         host: HostId::new(row.int(0)?),
         failures: u32::try_from(row.int(1)?).unwrap_or(u32::MAX),
         failed_at: row.maybe_time(2)?,
-        why: row.maybe_text(3)?,
+        error: row.maybe_text(3)?,
         next_at: row.time(4)?,
-        held_until: row.time(5)?,
+        retry_after: row.time(5)?,
         requested_at: row.maybe_time(6)?,
         is_claimed: row.flag(7)?,
     })

@@ -18,13 +18,13 @@ pub(super) struct TableColumns {
     pub(super) names: String,
     pub(super) kinds: Vec<ColumnKind>,
     /// The auto-increment primary key, if any.
-    pub(super) number: Option<NumberColumn>,
+    pub(super) auto_increment: Option<IdColumn>,
     /// A foreign key to another row in the same table, if any.
-    pub(super) reference: Option<NumberColumn>,
+    pub(super) self_reference: Option<IdColumn>,
 }
 
 /// A column that holds row IDs.
-pub(super) struct NumberColumn {
+pub(super) struct IdColumn {
     pub(super) name: String,
     position: usize,
 }
@@ -45,9 +45,9 @@ pub(super) enum ColumnValue {
 }
 
 /// Returns each table's columns at a schema version, by inspecting an empty SQLite database migrated to that version.
-pub(super) async fn of_version(version: i64) -> Result<Vec<TableColumns>, StorageError> {
+pub(super) async fn for_version(version: i64) -> Result<Vec<TableColumns>, StorageError> {
     const COLUMNS: &str = "SELECT name, type FROM pragma_table_info(?) ORDER BY cid";
-    const NUMBER: &str = "SELECT c.name FROM sqlite_master t JOIN pragma_table_info(t.name) c \
+    const AUTO_INCREMENT: &str = "SELECT c.name FROM sqlite_master t JOIN pragma_table_info(t.name) c \
                           WHERE t.name = ? AND t.sql LIKE '%AUTOINCREMENT%' AND c.pk = 1";
     const REFERENCE: &str = "SELECT \"from\" FROM pragma_foreign_key_list(?) WHERE \"table\" = ?";
     let db = migrate::empty(version).await?;
@@ -61,16 +61,16 @@ pub(super) async fn of_version(version: i64) -> Result<Vec<TableColumns>, Storag
         let (mut names, mut kinds) = (Vec::new(), Vec::new());
         for row in &rows {
             names.push(row.text(0)?);
-            kinds.push(ColumnKind::of(&row.text(1)?)?);
+            kinds.push(ColumnKind::from_sqlite_type(&row.text(1)?)?);
         }
-        let number = db.row(NUMBER, args![table.name]).await?;
+        let auto_increment = db.row(AUTO_INCREMENT, args![table.name]).await?;
         let reference = db.row(REFERENCE, args![table.name, table.name]).await?;
         tables.push(TableColumns {
             table,
             names: names.join(", "),
             kinds,
-            number: NumberColumn::find(number.as_ref(), &names)?,
-            reference: NumberColumn::find(reference.as_ref(), &names)?,
+            auto_increment: IdColumn::find(auto_increment.as_ref(), &names)?,
+            self_reference: IdColumn::find(reference.as_ref(), &names)?,
         });
     }
     db.close().await;
@@ -95,7 +95,7 @@ impl Secrets {
     }
 }
 
-impl NumberColumn {
+impl IdColumn {
     /// Looks up the column named by `row` in `names`.
     fn find(row: Option<&Row>, names: &[String]) -> Result<Option<Self>, StorageError> {
         let Some(row) = row else { return Ok(None) };
@@ -136,12 +136,12 @@ impl TableColumns {
 
     /// Sets the row's self-referencing foreign key to NULL, and returns the row's ID and the ID that it referenced.
     pub(super) fn take_reference(&self, row: &mut [ColumnValue]) -> Option<(i64, i64)> {
-        let number = match row[self.number.as_ref()?.position] {
-            ColumnValue::Number(number) => number?,
+        let id = match row[self.auto_increment.as_ref()?.position] {
+            ColumnValue::Number(id) => id?,
             _ => return None,
         };
-        match &mut row[self.reference.as_ref()?.position] {
-            ColumnValue::Number(target) => target.take().map(|target| (number, target)),
+        match &mut row[self.self_reference.as_ref()?.position] {
+            ColumnValue::Number(target) => target.take().map(|target| (id, target)),
             _ => None,
         }
     }
@@ -150,7 +150,7 @@ impl TableColumns {
 impl ColumnKind {
     /// Parses an SQLite column type. Ignores case, because SQLite reports built-in types in uppercase and others as
     /// declared.
-    fn of(declared: &str) -> Result<Self, StorageError> {
+    fn from_sqlite_type(declared: &str) -> Result<Self, StorageError> {
         match declared.to_ascii_lowercase().as_str() {
             "integer" | "bigint" => Ok(Self::Number),
             "text" => Ok(Self::Text),
@@ -218,8 +218,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn every_table_has_columns_of_a_known_kind() {
-        let tables = of_version(migrate::newest_version()).await.unwrap();
+    async fn all_column_types_are_supported() {
+        let tables = for_version(migrate::newest_version()).await.unwrap();
         assert_eq!(
             tables.len(),
             TABLES.len() - 2,
@@ -232,8 +232,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn numbers_of_rows_and_references_to_them_are_known() {
-        let tables = of_version(migrate::newest_version()).await.unwrap();
+    async fn auto_increment_and_self_reference_columns_are_detected() {
+        let tables = for_version(migrate::newest_version()).await.unwrap();
         for (name, number, reference) in [
             ("accounts", Some("id"), None),
             ("blocked", None, None),
@@ -241,14 +241,14 @@ mod tests {
             ("pubsub_nodes", Some("id"), Some("parent_id")),
         ] {
             let table = tables.iter().find(|table| table.table.name == name).unwrap();
-            let name_of = |column: &Option<NumberColumn>| column.as_ref().map(|column| column.name.clone());
-            assert_eq!(name_of(&table.number).as_deref(), number, "{name}");
-            assert_eq!(name_of(&table.reference).as_deref(), reference, "{name}");
+            let name_of = |column: &Option<IdColumn>| column.as_ref().map(|column| column.name.clone());
+            assert_eq!(name_of(&table.auto_increment).as_deref(), number, "{name}");
+            assert_eq!(name_of(&table.self_reference).as_deref(), reference, "{name}");
         }
     }
 
     #[test]
-    fn bytes_keep_every_value() {
+    fn blobs_round_trip() {
         for (bytes, json) in [
             (&b"<a>\0\n\"</a>"[..], r#""<a>\u0000\n\"</a>""#),
             (b"", r#""""#),
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_kind_is_refused() {
+    fn mismatched_value_type_is_rejected() {
         for (kind, value) in [
             (ColumnKind::Number, json!("1")),
             (ColumnKind::Number, json!(1.5)),

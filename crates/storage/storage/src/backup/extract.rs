@@ -6,13 +6,13 @@
 use std::collections::HashSet;
 
 use super::columns::{ColumnValue, TableColumns};
-use super::put_back::ACCOUNT_TABLES;
+use super::partial_restore::ACCOUNT_TABLES;
 use super::{Restore, RestoreError, SnapshotInfo};
 use crate::{AccountId, LogOwner, Options};
 
 /// The subject of an [`Extract`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ExtractOf {
+pub enum ExtractSubject {
     /// An account.
     Account {
         /// Domain of the account's host.
@@ -34,23 +34,23 @@ pub enum ExtractOf {
 /// Populates a scratch database with the rows needed to restore one account or room.
 pub struct Extract {
     restore: Restore,
-    found: Found,
+    selector: RowSelector,
 }
 
 /// Selects the subject's rows using IDs collected from earlier tables. This works because a snapshot lists each table
 /// after the tables it references.
-struct Found {
-    subject: ExtractOf,
+struct RowSelector {
+    subject: ExtractSubject,
     host: Option<i64>,
     account: Option<i64>,
     room: Option<i64>,
-    nodes: HashSet<i64>,
+    pubsub_nodes: HashSet<i64>,
     files: HashSet<String>,
 }
 
 /// A row whose values are accessed by column name.
 #[derive(Clone, Copy)]
-struct Named<'a>(&'a TableColumns, &'a [ColumnValue]);
+struct NamedRow<'a>(&'a TableColumns, &'a [ColumnValue]);
 
 impl Extract {
     /// Initializes the scratch database.
@@ -58,15 +58,15 @@ impl Extract {
     /// # Errors
     /// [`RestoreError::TooNew`] if the snapshot is from a newer version of Hearth.
     #[crate::boxed]
-    pub async fn begin(options: &Options, info: &SnapshotInfo, subject: ExtractOf) -> Result<Self, RestoreError> {
+    pub async fn begin(options: &Options, info: &SnapshotInfo, subject: ExtractSubject) -> Result<Self, RestoreError> {
         Ok(Self {
             restore: Restore::begin(options, info, false).await?,
-            found: Found {
+            selector: RowSelector {
                 subject,
                 host: None,
                 account: None,
                 room: None,
-                nodes: HashSet::new(),
+                pubsub_nodes: HashSet::new(),
                 files: HashSet::new(),
             },
         })
@@ -75,9 +75,9 @@ impl Extract {
     /// Inserts the rows in `lines` that the subject needs. Tables must be added in snapshot order.
     #[crate::boxed]
     pub async fn add(&mut self, table: &str, lines: &[u8]) -> Result<(), RestoreError> {
-        let Self { restore, found } = self;
+        let Self { restore, selector } = self;
         restore
-            .add_some(table, lines, |table, row| found.take(Named(table, row)))
+            .add_filtered(table, lines, |table, row| selector.select(NamedRow(table, row)))
             .await
     }
 
@@ -88,11 +88,11 @@ impl Extract {
     }
 }
 
-impl Found {
+impl RowSelector {
     /// Returns whether `row` is needed, and records any IDs that later tables may reference.
-    fn take(&mut self, row: Named<'_>) -> bool {
-        let is_of = |column: &str, id: Option<i64>| id.is_some() && row.number(column) == id;
-        let is_own = is_of("account_id", self.account);
+    fn select(&mut self, row: NamedRow<'_>) -> bool {
+        let references = |column: &str, id: Option<i64>| id.is_some() && row.number(column) == id;
+        let is_own = references("account_id", self.account);
         match row.0.table.name {
             "hosts" | "accounts" | "rooms" => {
                 self.find_subject(row);
@@ -100,10 +100,10 @@ impl Found {
             }
             "roster_groups" | "room_affiliations" => true,
             "rosters" | "roster_items" | "blocked" | "vcards" | "private_xml" | "roster_group_members" => is_own,
-            "room_hats" | "room_groups" => is_of("room_id", self.room),
-            "pubsub_nodes" => is_own && row.number("id").is_some_and(|id| self.nodes.insert(id)),
+            "room_hats" | "room_groups" => references("room_id", self.room),
+            "pubsub_nodes" => is_own && row.number("id").is_some_and(|id| self.pubsub_nodes.insert(id)),
             "pubsub_items" | "pubsub_affiliations" | "pubsub_subscriptions" => {
-                row.number("node_id").is_some_and(|id| self.nodes.contains(&id))
+                row.number("node_id").is_some_and(|id| self.pubsub_nodes.contains(&id))
             }
             "files" => is_own && row.text("id").is_some_and(|id| self.files.insert(id.to_owned())),
             "file_pieces" => row.text("file_id").is_some_and(|id| self.files.contains(id)),
@@ -116,16 +116,17 @@ impl Found {
         }
     }
 
-    fn find_subject(&mut self, row: Named<'_>) {
-        let (ExtractOf::Account { host, localpart } | ExtractOf::Room { host, localpart, .. }) = &self.subject;
-        let is_at_host = self.host.is_some() && row.number("host_id") == self.host;
+    fn find_subject(&mut self, row: NamedRow<'_>) {
+        let (ExtractSubject::Account { host, localpart } | ExtractSubject::Room { host, localpart, .. }) =
+            &self.subject;
+        let is_on_host = self.host.is_some() && row.number("host_id") == self.host;
         match (row.0.table.name, &self.subject) {
             ("hosts", _) if row.text("domain") == Some(host) => self.host = row.number("id"),
-            ("accounts", ExtractOf::Account { .. }) if is_at_host && row.text("localpart") == Some(localpart) => {
+            ("accounts", ExtractSubject::Account { .. }) if is_on_host && row.text("localpart") == Some(localpart) => {
                 self.account = row.number("id");
             }
-            ("rooms", ExtractOf::Room { subdomain, .. })
-                if is_at_host
+            ("rooms", ExtractSubject::Room { subdomain, .. })
+                if is_on_host
                     && row.text("name").map(crate::RoomService::split_key) == Some((subdomain, localpart)) =>
             {
                 self.room = row.number("id");
@@ -135,7 +136,7 @@ impl Found {
     }
 }
 
-impl<'a> Named<'a> {
+impl<'a> NamedRow<'a> {
     fn number(self, column: &str) -> Option<i64> {
         match self.1[self.0.position(column)?] {
             ColumnValue::Number(number) => number,

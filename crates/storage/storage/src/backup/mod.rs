@@ -5,13 +5,13 @@
 //!
 //! - `snapshot` takes a point-in-time snapshot while nodes are running.
 //! - `restore` loads a snapshot into a database.
-//! - `extract` isolates one account or room from a snapshot, and `put_back` copies it into the live database.
+//! - `extract` isolates one account or room from a snapshot, and `partial_restore` copies it into the live database.
 //! - `records` keeps the backup and restore history.
 //! - `columns` handles column metadata and value encoding.
 
 mod columns;
 mod extract;
-mod put_back;
+mod partial_restore;
 mod records;
 mod restore;
 mod snapshot;
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use extract::{Extract, ExtractOf};
+pub use extract::{Extract, ExtractSubject};
 pub use records::{BackupRecord, RestoreRecord, RestoreReport};
 pub use restore::{Restore, RestoreError};
 pub use snapshot::{Backups, Snapshot, TablePart};

@@ -16,9 +16,9 @@ pub struct BackupRecord {
     /// The point in time that the backup captures.
     pub started_at: Timestamp,
     /// Name of the node that took the backup.
-    pub server: String,
+    pub node: String,
     /// A directory path or an `s3://` bucket URL.
-    pub place: String,
+    pub location: String,
     /// Whether the backup was started by the schedule rather than by an administrator.
     pub is_scheduled: bool,
     /// Whether the backup includes uploaded files.
@@ -109,8 +109,8 @@ impl Backups {
         let failure = record.failure.as_ref().map(encode);
         let values = args![
             record.started_at,
-            record.server.as_str(),
-            record.place.as_str(),
+            record.node.as_str(),
+            record.location.as_str(),
             record.is_scheduled,
             record.has_files,
             record.bytes.map(u64::cast_signed),
@@ -160,13 +160,13 @@ impl Backups {
         const ADD: &str =
             "INSERT INTO backup_restores (started_at, backup_name, address, busy_until) VALUES (?, ?, ?, ?)";
         const SURPLUS: &str = "SELECT started_at FROM backup_restores ORDER BY started_at DESC LIMIT 1 OFFSET ?";
-        const FORGET: &str = "DELETE FROM backup_restores WHERE started_at <= ?";
+        const PRUNE: &str = "DELETE FROM backup_restores WHERE started_at <= ?";
         let (backup, address) = (record.backup.as_str(), record.address.as_str());
         let mut tx = self.db.begin().await?;
         tx.execute(ADD, args![record.started_at, backup, address, record.busy_until])
             .await?;
         if let Some(row) = tx.row(SURPLUS, args![Self::RESTORES_KEPT]).await? {
-            tx.execute(FORGET, args![row.int(0)?]).await?;
+            tx.execute(PRUNE, args![row.int(0)?]).await?;
         }
         tx.commit().await
     }
@@ -180,7 +180,7 @@ impl Backups {
 
     /// Stores the outcome of a restore.
     #[crate::boxed]
-    pub async fn end_restore(
+    pub async fn finish_restore(
         &self,
         started_at: Timestamp,
         outcome: &Result<RestoreReport, Text>,
@@ -199,8 +199,8 @@ impl BackupRecord {
         Ok(Self {
             name: row.text(0)?,
             started_at: row.time(1)?,
-            server: row.text(2)?,
-            place: row.text(3)?,
+            node: row.text(2)?,
+            location: row.text(3)?,
             is_scheduled: row.flag(4)?,
             has_files: row.flag(5)?,
             bytes: row.maybe_int(6)?.map(i64::cast_unsigned),

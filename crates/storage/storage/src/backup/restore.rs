@@ -8,7 +8,7 @@ use sqlx::{AssertSqlSafe, Executor, MySqlConnection};
 use super::SnapshotInfo;
 use super::columns::{self, ColumnValue, TableColumns};
 use crate::db::{Access, Connection, Db, LongTransaction, args};
-use crate::grants::Leavers;
+use crate::grants::RevokedAccounts;
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, StorageError, migrate};
 
@@ -32,9 +32,9 @@ pub struct Restore {
     references: BTreeMap<&'static str, Vec<(i64, i64)>>,
     /// Counters that existed before the restore. An older snapshot may lack some of them.
     counters: Vec<String>,
-    leavers: Leavers,
+    revoked_accounts: RevokedAccounts,
     /// The database's schema version before the restore.
-    found: i64,
+    previous_version: i64,
     info: SnapshotInfo,
     now: Timestamp,
 }
@@ -47,7 +47,7 @@ pub enum RestoreError {
     NotEmpty(i64),
     /// The named node is using the database.
     #[error("a node is running on this database, or was killed a few seconds ago: {0}. Stop all nodes first")]
-    ServerRuns(String),
+    NodeRunning(String),
     /// Other database clients are using the tables. Contains their usernames and socket addresses.
     #[error(
         "other clients have, or recently had, open transactions on this database: {0}. Stop these clients and try \
@@ -72,9 +72,7 @@ pub enum RestoreError {
     )]
     TooOld(i64),
     /// The named table does not exist, or a row does not match its columns.
-    #[error(
-        "the backup is corrupt or from a development version before Hearth 0.1.0: invalid row for table {0:?}"
-    )]
+    #[error("the backup is corrupt or from a development version before Hearth 0.1.0: invalid row for table {0:?}")]
     BadRow(String),
     /// The database failed or rejected a row.
     #[error(transparent)]
@@ -86,7 +84,7 @@ impl Restore {
     /// already contain accounts, and all its data is deleted.
     ///
     /// # Errors
-    /// [`RestoreError::ServerRuns`] if a node is using the database, or [`RestoreError::NotEmpty`] if it contains
+    /// [`RestoreError::NodeRunning`] if a node is using the database, or [`RestoreError::NotEmpty`] if it contains
     /// accounts and `replace` is not set.
     #[crate::boxed]
     pub async fn begin(options: &Options, info: &SnapshotInfo, replace: bool) -> Result<Self, RestoreError> {
@@ -96,18 +94,18 @@ impl Restore {
         }
 
         let (mut db, now) = (Db::connect(options).await?, options.clock.now());
-        let found = migrate::inspect(&db).await?.found;
-        if found > version && !migrate::takes_rows_of(found, version) {
-            return Err(RestoreError::TooOld(found));
+        let previous_version = migrate::inspect(&db).await?.found;
+        if previous_version > version && !migrate::accepts_rows_from(previous_version, version) {
+            return Err(RestoreError::TooOld(previous_version));
         }
         // A newer schema may accept the backup's rows yet reject the Hearth version that wrote them.
-        if found <= version {
+        if previous_version <= version {
             migrate::run_until(&db, version, now).await?;
         }
         check_unused(&db, replace).await?;
 
-        let leavers = Leavers::read(&db, found, now).await?;
-        let tables = columns::of_version(version).await?;
+        let revoked_accounts = RevokedAccounts::read(&db, previous_version, now).await?;
+        let tables = columns::for_version(version).await?;
         let counters = db.rows("SELECT name FROM counters", args![]).await?;
         let counters = counters.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
         if db.kind() == DatabaseKind::Mysql {
@@ -119,10 +117,10 @@ impl Restore {
         }
 
         let mut tx = LongTransaction::begin(&db, options, Access::Write).await?;
-        migrate::exclude_starts(&mut tx, db.kind()).await?;
+        migrate::lock_migrations(&mut tx, db.kind()).await?;
         // The nodes will rebuild the full-text index.
         tx.execute("DELETE FROM message_words".to_owned(), args![]).await?;
-        for table in columns::of_version(found.max(version)).await?.iter().rev() {
+        for table in columns::for_version(previous_version.max(version)).await?.iter().rev() {
             if table.table.content != Content::Volatile {
                 tx.execute(format!("DELETE FROM {}", table.table.name), args![]).await?;
             }
@@ -133,8 +131,8 @@ impl Restore {
             tables,
             references: BTreeMap::new(),
             counters,
-            leavers,
-            found,
+            revoked_accounts,
+            previous_version,
             info: info.clone(),
             now,
         })
@@ -143,11 +141,11 @@ impl Restore {
     /// Inserts rows into `table`, one per line. Tables must be added in snapshot order.
     #[crate::boxed]
     pub async fn add(&mut self, table: &str, lines: &[u8]) -> Result<(), RestoreError> {
-        self.add_some(table, lines, |_, _| true).await
+        self.add_filtered(table, lines, |_, _| true).await
     }
 
     /// Like [`Restore::add`], but inserts only the rows that `is_wanted` accepts.
-    pub(super) async fn add_some(
+    pub(super) async fn add_filtered(
         &mut self,
         table: &str,
         lines: &[u8],
@@ -191,8 +189,8 @@ impl Restore {
             tables,
             references,
             counters,
-            leavers,
-            found,
+            revoked_accounts,
+            previous_version,
             info,
             now,
         } = self;
@@ -205,8 +203,8 @@ impl Restore {
         for (table, column, last) in last_ids(&tables, &info) {
             match db.kind() {
                 DatabaseKind::Sqlite => {
-                    let forget = "DELETE FROM sqlite_sequence WHERE name = ?";
-                    tx.execute(forget.to_owned(), args![table]).await?;
+                    let clear = "DELETE FROM sqlite_sequence WHERE name = ?";
+                    tx.execute(clear.to_owned(), args![table]).await?;
                     let set = "INSERT INTO sqlite_sequence (name, seq) VALUES (?, ?)";
                     tx.execute(set.to_owned(), args![table, last]).await?;
                 }
@@ -224,16 +222,16 @@ impl Restore {
                        WHERE NOT EXISTS (SELECT 1 FROM counters WHERE name = ?)";
             tx.execute(add.to_owned(), args![name.as_str(), name.as_str()]).await?;
         }
-        let index_again = "UPDATE counters SET value = (SELECT COALESCE(MIN(id) - 1, 0) FROM message_log WHERE id <= 0) \
+        let reset_index = "UPDATE counters SET value = (SELECT COALESCE(MIN(id) - 1, 0) FROM message_log WHERE id <= 0) \
                            WHERE name = 'message_words'";
-        tx.execute(index_again.to_owned(), args![]).await?;
-        for backfill in migrate::backfills(db.kind(), info.schema_version, found) {
+        tx.execute(reset_index.to_owned(), args![]).await?;
+        for backfill in migrate::backfills(db.kind(), info.schema_version, previous_version) {
             tx.execute_script(backfill).await?;
         }
         tx.commit().await?;
 
         migrate::run(&db, now).await?;
-        leavers.lock(&db).await?;
+        revoked_accounts.lock(&db).await?;
         db.end_epoch().await?;
         db.close().await;
         Ok(())
@@ -283,8 +281,8 @@ async fn other_connections(connection: &mut MySqlConnection) -> Result<String, S
 
 /// Checks that no node is using the database and that its data may be deleted.
 async fn check_unused(db: &Db, replace: bool) -> Result<(), RestoreError> {
-    if let Some(server) = migrate::running_server(db).await? {
-        return Err(RestoreError::ServerRuns(server));
+    if let Some(node) = migrate::running_node(db).await? {
+        return Err(RestoreError::NodeRunning(node));
     }
     let accounts = db.row("SELECT COUNT(*) FROM accounts", args![]).await?;
     match accounts.map_or(Ok(0), |row| row.int(0))? {
@@ -299,9 +297,9 @@ fn last_ids<'a>(
     info: &'a SnapshotInfo,
 ) -> impl Iterator<Item = (&'static str, &'a str, i64)> + 'a {
     tables.iter().filter_map(|table| {
-        let number = table.number.as_ref()?;
+        let column = table.auto_increment.as_ref()?;
         let last = info.last_ids.get(table.table.name).copied()?;
-        (last > 0).then_some((table.table.name, number.name.as_str(), last))
+        (last > 0).then_some((table.table.name, column.name.as_str(), last))
     })
 }
 
@@ -311,12 +309,12 @@ async fn set_references(
     table: &TableColumns,
     references: &[(i64, i64)],
 ) -> Result<(), StorageError> {
-    let (Some(number), Some(reference)) = (&table.number, &table.reference) else {
+    let (Some(id), Some(reference)) = (&table.auto_increment, &table.self_reference) else {
         return Ok(());
     };
     let set = format!(
         "UPDATE {} SET {} = ? WHERE {} = ?",
-        table.table.name, reference.name, number.name
+        table.table.name, reference.name, id.name
     );
     for (row, target) in references {
         tx.execute(set.clone(), args![*target, *row]).await?;

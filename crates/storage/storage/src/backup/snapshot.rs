@@ -16,7 +16,7 @@ use crate::{DatabaseKind, Options, SchemaError, StorageError, migrate};
 /// Target size of a part. A part may exceed it by one row.
 const PART_BYTES: usize = 1024 * 1024;
 /// Number of parts buffered for the reader.
-const PARTS_WAITING: usize = 2;
+const BUFFERED_PARTS: usize = 2;
 /// Time to wait for the reader to take a part. Abandoned snapshots must time out, because the database retains deleted
 /// rows for as long as one is open.
 const READER_TIMEOUT: Duration = Duration::from_secs(300);
@@ -56,13 +56,13 @@ impl Backups {
         const VERSION: &str = "SELECT COALESCE(MAX(version), 0) FROM schema_versions";
         let mut tx = LongTransaction::begin(&self.db, &self.options, Access::Read).await?;
         // The first query establishes the transaction's snapshot.
-        let schema_version = tx.number(VERSION.to_owned()).await?;
+        let schema_version = tx.query_int(VERSION.to_owned()).await?;
         if schema_version > migrate::newest_version() {
             return Err(SchemaError::TooNewForBackup { found: schema_version }.into());
         }
-        let mut tables = columns::of_version(schema_version).await?;
+        let mut tables = columns::for_version(schema_version).await?;
         tables.retain(|table| match table.table.content {
-            Content::Lasting => true,
+            Content::Persistent => true,
             Content::Files => with_files,
             Content::Volatile | Content::Index => false,
         });
@@ -71,7 +71,7 @@ impl Backups {
             last_ids: last_ids(&mut tx, &tables, self.db.kind()).await?,
         };
 
-        let (sender, parts) = mpsc::channel(PARTS_WAITING);
+        let (sender, parts) = mpsc::channel(BUFFERED_PARTS);
         tokio::spawn(async move {
             let end = read_all(tx, &tables, &sender).await.map(|()| None);
             // Failure means that the reader is gone and no longer needs the result.
@@ -89,8 +89,8 @@ async fn last_ids(
 ) -> Result<BTreeMap<String, i64>, StorageError> {
     let mut ids = BTreeMap::new();
     for table in tables {
-        let Some(number) = &table.number else { continue };
-        let (name, column) = (table.table.name, &number.name);
+        let Some(id) = &table.auto_increment else { continue };
+        let (name, column) = (table.table.name, &id.name);
         let sql = match kind {
             DatabaseKind::Sqlite => {
                 format!("SELECT COALESCE((SELECT seq FROM sqlite_sequence WHERE name = '{name}'), 0)")
@@ -104,7 +104,7 @@ async fn last_ids(
                  WHERE table_schema = DATABASE() AND table_name = '{name}'"
             ),
         };
-        ids.insert(name.to_owned(), tx.number(sql).await?);
+        ids.insert(name.to_owned(), tx.query_int(sql).await?);
     }
     Ok(ids)
 }

@@ -102,8 +102,8 @@ impl ClockChecks {
             self.load_corrections().await?;
         }
 
-        let is_news = reading.checkpoint != *known && reading.checkpoint != 0;
-        let expected = if is_news {
+        let checkpoint_changed = reading.checkpoint != *known && reading.checkpoint != 0;
+        let expected = if checkpoint_changed {
             reading.checkpoint
         } else {
             self.clock.current().expected
@@ -276,7 +276,7 @@ impl ClockChecks {
     }
 
     async fn store_correction(&self, correction: Correction) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO clock_corrections (first_tick, tick_offset, corrected_at, redates) VALUES (?, ?, ?, ?) \
              ON CONFLICT (first_tick) DO NOTHING",
             "INSERT INTO clock_corrections (first_tick, tick_offset, corrected_at, redates) VALUES (?, ?, ?, ?) \

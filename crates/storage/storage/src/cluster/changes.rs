@@ -170,7 +170,7 @@ impl Watchers {
         if versions.lost_commits != known.lost_commits {
             self.logins.clear();
         }
-        if !marks.has_lost() && !versions.is_behind(known) {
+        if !marks.has_unreported_loss() && !versions.is_behind(known) {
             return Ok(versions);
         }
         self.logins.clear();
@@ -185,10 +185,10 @@ impl Watchers {
                                next_node_id = next_node_id + ? WHERE id = 1";
         const COUNTER: &str =
             "UPDATE counters SET value = CASE WHEN value > ? THEN value ELSE ? END + 1 WHERE name = ?";
-        const NOTE: Sql = timed!("UPDATE counters SET value = " now " WHERE name = 'lost_commits'");
+        const RECORD_LOSS: Sql = timed!("UPDATE counters SET value = " now " WHERE name = 'lost_commits'");
         // Record the loss first, because raising the versions destroys the evidence. Avoid a transaction, which would
         // block lease renewals if this process stalled inside it.
-        self.db.execute(NOTE, args![]).await?;
+        self.db.execute(RECORD_LOSS, args![]).await?;
         self.db
             .execute(CLUSTER, args![known.cluster, known.cluster, SKIPPED_NODE_IDS])
             .await?;
@@ -208,14 +208,14 @@ impl Watchers {
              (SELECT MAX(changed_at) FROM login_changes), \
              (SELECT COUNT(*) FROM cluster_node WHERE status = 0 AND heartbeat_at > " now " - 10000) \
              FROM cluster WHERE id = 1");
-        let asked_at = Instant::now();
+        let queried_at = Instant::now();
         let row = self.db.row(VERSIONS, args![]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("the cluster row is missing"))?;
         self.logins
-            .catch_up(&self.db, asked_at, row.int(6)?, row.maybe_int(7)?)
+            .catch_up(&self.db, queried_at, row.int(6)?, row.maybe_int(7)?)
             .await?;
         if row.int(8)? > 1 {
-            self.logins.note_gap();
+            self.logins.mark_stale();
         }
         Ok(Versions {
             properties: row.int(0)?,

@@ -8,20 +8,20 @@
 //! - `keys`: secrets shared by all nodes.
 //! - `changes`: change notifications.
 
-mod authority;
 mod changes;
+mod keys;
 mod names;
+mod registry;
 mod row;
-mod servers;
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use changes::{Changes, Versions};
-pub use names::server_name;
-pub use row::{ClusterRow, GroupId, Listed, Takeover, TakeoverReason};
-pub use servers::{NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness};
+pub use names::node_name;
+pub use registry::{HeartbeatState, NodeRegistration, NodeStatus, RegisteredNode, SlowCause, Slowness};
+pub use row::{ClusterRow, GroupId, ListedMember, Takeover, TakeoverReason};
 
 use crate::StorageError;
 use crate::db::{Db, Row, Transaction, args};
@@ -42,14 +42,14 @@ pub struct Cluster {
     db: Db,
     watchers: Watchers,
     /// Serializes renewals, so that renewals blocked on the row lock always leave a connection free for reads.
-    renewing: Arc<tokio::sync::Mutex<()>>,
+    renewal_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Cluster {
     pub(crate) fn new(db: Db, logins: LoginCache) -> Self {
         Self {
             watchers: Watchers::new(db.clone(), logins),
-            renewing: Arc::default(),
+            renewal_lock: Arc::default(),
             db,
         }
     }
@@ -83,11 +83,11 @@ async fn with_timeout<T>(db: &Db, work: impl Future<Output = Result<T, StorageEr
 }
 
 /// Converts a counter to a signed column value. Counters start at 0, so they never reach 2⁶³.
-fn column(number: u64) -> i64 {
+fn to_column(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
 /// Reads a non-negative integer column.
-fn number(row: &Row, column: usize) -> Result<u64, StorageError> {
+fn read_u64(row: &Row, column: usize) -> Result<u64, StorageError> {
     u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative value in a cluster table"))
 }

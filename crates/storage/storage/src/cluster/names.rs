@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use super::Server;
+use super::RegisteredNode;
 
 /// Maximum number of cached names. The oldest nodes are evicted first.
 const NAMES_MAX: usize = 1000;
@@ -15,14 +15,14 @@ static NAMES: Mutex<BTreeMap<u64, String>> = Mutex::new(BTreeMap::new());
 
 /// Returns the name of the node that has or had this ID, or `node <id>` if this process has never seen it.
 #[must_use]
-pub fn server_name(node: u64) -> String {
+pub fn node_name(node: u64) -> String {
     let names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
     names.get(&node).cloned().unwrap_or_else(|| format!("node {node}"))
 }
 
-pub(super) fn remember(servers: &[Server]) {
+pub(super) fn remember(nodes: &[RegisteredNode]) {
     let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    names.extend(servers.iter().map(|server| (server.id, server.name.clone())));
+    names.extend(nodes.iter().map(|node| (node.id, node.name.clone())));
     while names.len() > NAMES_MAX {
         names.pop_first();
     }

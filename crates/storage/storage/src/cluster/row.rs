@@ -5,7 +5,7 @@
 
 use i18n::StaticText;
 
-use super::{Cluster, column, number, with_timeout};
+use super::{Cluster, read_u64, to_column, with_timeout};
 use crate::StorageError;
 use crate::db::{Row, Sql, Transaction, args, timed};
 
@@ -31,12 +31,12 @@ pub struct ClusterRow {
     /// Whether the lease is vacant, because no cluster has formed yet or the last member shut down cleanly.
     pub is_released: bool,
     /// The member nodes, any of which may hold a grant to act.
-    pub members: Vec<Listed>,
+    pub members: Vec<ListedMember>,
 }
 
 /// A member as recorded in the cluster row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Listed {
+pub struct ListedMember {
     /// The node's registry ID, which changes on every start.
     pub id: u64,
     /// A number that identifies the node across restarts.
@@ -61,7 +61,7 @@ pub enum TakeoverReason {
 #[derive(Debug, Clone, Copy)]
 pub struct Takeover {
     /// The calling node, which becomes the only member.
-    pub me: Listed,
+    pub me: ListedMember,
     /// Random ID for the new cluster.
     pub new_group: u128,
     /// Duration of the first lease.
@@ -88,27 +88,27 @@ impl Cluster {
         const RENEW: Sql = timed!("UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = " now
                                   " + ? WHERE id = 1 AND epoch = ? AND group_id = ?");
         let id = group.id.to_be_bytes();
-        let values = args![i64::from(lease_millis), column(group.epoch), id.as_slice()];
+        let values = args![i64::from(lease_millis), to_column(group.epoch), id.as_slice()];
         with_timeout(&self.db, async {
-            let _one_at_a_time = self.renewing.lock().await;
+            let _guard = self.renewal_lock.lock().await;
             Ok(self.db.execute(RENEW, values).await? > 0)
         })
         .await
     }
 
-    /// Renews the lease, and in the same transaction adds the members in `list` and removes those in `unlist`.
+    /// Renews the lease, and in the same transaction adds the members in `list` and removes those in `remove_member`.
     #[crate::boxed]
     pub async fn renew_with(
         &self,
         group: GroupId,
         lease_millis: u32,
-        list: &[Listed],
+        list: &[ListedMember],
         unlist: &[u64],
     ) -> Result<bool, StorageError> {
         const RENEW: Sql = timed!("UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = " now
                                   " + ?, members = ? WHERE id = 1");
         with_timeout(&self.db, async {
-            let _one_at_a_time = self.renewing.lock().await;
+            let _guard = self.renewal_lock.lock().await;
             let mut tx = self.db.begin().await?;
             let row = lock(&mut tx).await?;
             if row.group != group {
@@ -138,10 +138,10 @@ impl Cluster {
     /// After an error the takeover may still have committed, in which case the row contains `new_group`.
     #[crate::boxed]
     pub async fn take_over(&self, seen: &ClusterRow, takeover: &Takeover) -> Result<Option<GroupId>, StorageError> {
-        with_timeout(&self.db, self.try_to_take_over(seen, takeover)).await
+        with_timeout(&self.db, self.try_take_over(seen, takeover)).await
     }
 
-    async fn try_to_take_over(&self, seen: &ClusterRow, takeover: &Takeover) -> Result<Option<GroupId>, StorageError> {
+    async fn try_take_over(&self, seen: &ClusterRow, takeover: &Takeover) -> Result<Option<GroupId>, StorageError> {
         const TAKE: Sql = timed!("UPDATE cluster SET epoch = ?, group_id = ?, lease_seq = lease_seq + 1, lease_until = "
                                  now " + ?, members = ? WHERE id = 1");
         let mut tx = self.db.begin().await?;
@@ -157,15 +157,18 @@ impl Cluster {
         };
         let (id, members) = (group.id.to_be_bytes(), format_members(&[takeover.me]));
         let lease = i64::from(takeover.lease_millis);
-        tx.execute(TAKE, args![column(group.epoch), id.as_slice(), lease, members.as_str()])
-            .await?;
+        tx.execute(
+            TAKE,
+            args![to_column(group.epoch), id.as_slice(), lease, members.as_str()],
+        )
+        .await?;
         self.commit(tx).await?;
         Ok(Some(group))
     }
 
     /// Adds a member. Must be called before the member's first grant. Returns `false` if `group` is no longer current.
     #[crate::boxed]
-    pub async fn list(&self, group: GroupId, new: Listed) -> Result<bool, StorageError> {
+    pub async fn add_member(&self, group: GroupId, new: ListedMember) -> Result<bool, StorageError> {
         with_timeout(
             &self.db,
             self.change_members(group, |members| {
@@ -179,7 +182,7 @@ impl Cluster {
 
     /// Removes a member that has left or was declared dead. Returns `false` if `group` is no longer current.
     #[crate::boxed]
-    pub async fn unlist(&self, group: GroupId, id: u64) -> Result<bool, StorageError> {
+    pub async fn remove_member(&self, group: GroupId, id: u64) -> Result<bool, StorageError> {
         with_timeout(
             &self.db,
             self.change_members(group, |members| members.retain(|member| member.id != id)),
@@ -190,7 +193,7 @@ impl Cluster {
     async fn change_members(
         &self,
         group: GroupId,
-        change: impl FnOnce(&mut Vec<Listed>),
+        change: impl FnOnce(&mut Vec<ListedMember>),
     ) -> Result<bool, StorageError> {
         let mut tx = self.db.begin().await?;
         let row = lock(&mut tx).await?;
@@ -220,8 +223,8 @@ impl Cluster {
             if row.group != group || row.members.iter().any(|member| member.id != me) || row.members.is_empty() {
                 return Ok(false);
             }
-            let end = "UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = 0, members = '' WHERE id = 1";
-            tx.execute(end, args![]).await?;
+            let release = "UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = 0, members = '' WHERE id = 1";
+            tx.execute(release, args![]).await?;
             self.commit(tx).await?;
             Ok(true)
         })
@@ -244,9 +247,9 @@ impl Cluster {
 /// Use this to fence writes that must not happen after a takeover. The lock also blocks lease renewals, so keep the
 /// transaction short.
 pub(crate) async fn hold_if_current(tx: &mut Transaction, group: GroupId) -> Result<bool, StorageError> {
-    const HOLD: Sql = Sql::holding("SELECT id FROM cluster WHERE id = 1 AND epoch = ? AND group_id = ?");
+    const HOLD: Sql = Sql::for_share("SELECT id FROM cluster WHERE id = 1 AND epoch = ? AND group_id = ?");
     let id = group.id.to_be_bytes();
-    let row = tx.row(HOLD, args![column(group.epoch), id.as_slice()]).await?;
+    let row = tx.row(HOLD, args![to_column(group.epoch), id.as_slice()]).await?;
     Ok(row.is_some())
 }
 
@@ -279,10 +282,10 @@ impl ClusterRow {
         let (until, now) = (row.int(3)?, row.int(4)?);
         Ok(Self {
             group: GroupId {
-                epoch: number(row, 0)?,
+                epoch: read_u64(row, 0)?,
                 id: u128::from_be_bytes(id),
             },
-            lease_seq: number(row, 2)?,
+            lease_seq: read_u64(row, 2)?,
             lease_left_millis: until.saturating_sub(now),
             is_released: until == 0,
             members: parse_members(&row.text(5)?)?,
@@ -290,7 +293,7 @@ impl ClusterRow {
     }
 }
 
-fn checked_members(members: &[Listed]) -> Result<String, StorageError> {
+fn checked_members(members: &[ListedMember]) -> Result<String, StorageError> {
     if members.len() > Cluster::MAX_MEMBERS {
         let (what, limit) = (StaticText("the cluster, in members,"), Cluster::MAX_MEMBERS);
         return Err(StorageError::TooLarge { what, limit });
@@ -299,21 +302,21 @@ fn checked_members(members: &[Listed]) -> Result<String, StorageError> {
 }
 
 /// Formats the members as `id@server`, separated by commas.
-fn format_members(members: &[Listed]) -> String {
-    let texts: Vec<String> = members
+fn format_members(members: &[ListedMember]) -> String {
+    let entries: Vec<String> = members
         .iter()
-        .map(|Listed { id, server }| format!("{id}@{server}"))
+        .map(|ListedMember { id, server }| format!("{id}@{server}"))
         .collect();
-    texts.join(",")
+    entries.join(",")
 }
 
-fn parse_members(text: &str) -> Result<Vec<Listed>, StorageError> {
+fn parse_members(text: &str) -> Result<Vec<ListedMember>, StorageError> {
     let parts = text.split(',').filter(|part| !part.is_empty());
     parts
         .map(|part| {
             let (id, server) = part.split_once('@')?;
             let (id, server) = (id.parse().ok()?, server.parse().ok()?);
-            Some(Listed { id, server })
+            Some(ListedMember { id, server })
         })
         .collect::<Option<_>>()
         .ok_or_else(|| StorageError::corrupt("malformed cluster member list"))
@@ -326,12 +329,15 @@ fn row_missing() -> StorageError {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::{Listed, format_members, parse_members};
+    use super::{ListedMember, format_members, parse_members};
 
     #[test]
-    fn members_are_parsed_as_they_were_formatted() {
+    fn member_list_round_trips() {
         for members in [vec![], vec![(7, 1)], vec![(3, u64::MAX), (1, 0), (u64::MAX, 3)]] {
-            let members: Vec<_> = members.iter().map(|&(id, server)| Listed { id, server }).collect();
+            let members: Vec<_> = members
+                .iter()
+                .map(|&(id, server)| ListedMember { id, server })
+                .collect();
             assert_eq!(parse_members(&format_members(&members)).unwrap(), members);
         }
         for text in ["1@2,x", "1", "1@", "@1"] {

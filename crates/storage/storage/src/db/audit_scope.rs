@@ -54,9 +54,9 @@ pub(super) fn needs_mark() -> bool {
 }
 
 /// A mark that has been written but not yet committed.
-pub(super) struct Marked(Option<Arc<Action>>);
+pub(super) struct PendingMark(Option<Arc<Action>>);
 
-impl Marked {
+impl PendingMark {
     /// Records that the transaction committed, so that later writes skip the mark.
     pub(super) fn committed(self) {
         if let Some(action) = self.0 {
@@ -69,13 +69,13 @@ impl Marked {
 ///
 /// # Errors
 /// Fails if the entry is missing or cannot be written, in which case the change must not be committed either.
-pub(super) async fn mark(tx: &mut Transaction) -> Result<Marked, StorageError> {
+pub(super) async fn mark(tx: &mut Transaction) -> Result<PendingMark, StorageError> {
     const MARK: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND (outcome IS NULL OR outcome = ?)";
     let Some(action) = unmarked() else {
-        return Ok(Marked(None));
+        return Ok(PendingMark(None));
     };
     if tx.execute(MARK, args![CHANGED, action.entry, CHANGED]).await? == 0 {
         return Err(StorageError::corrupt("the audit log has no entry for this change"));
     }
-    Ok(Marked(Some(action)))
+    Ok(PendingMark(Some(action)))
 }

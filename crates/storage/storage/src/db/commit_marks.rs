@@ -27,7 +27,7 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct CommitMarks {
     marks: Mutex<Marks>,
-    has_lost: AtomicBool,
+    has_unreported_loss: AtomicBool,
 }
 
 #[derive(Default, Clone, Copy)]
@@ -58,17 +58,17 @@ impl CommitMarks {
 
     /// Clears the message mark if it belongs to `owner`. Call this before deleting from that archive, so that the
     /// deletion is not mistaken for a loss.
-    pub(crate) fn forget_message_of(&self, owner: LogOwner) {
-        self.marks.lock().message.take_if(|(_, of, _)| *of == owner);
+    pub(crate) fn clear_message_mark(&self, owner: LogOwner) {
+        self.marks.lock().message.take_if(|(_, marked, _)| *marked == owner);
     }
 
     /// Returns whether a lost write has been detected but not yet reported.
-    pub(crate) fn has_lost(&self) -> bool {
-        self.has_lost.load(Ordering::Acquire)
+    pub(crate) fn has_unreported_loss(&self) -> bool {
+        self.has_unreported_loss.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_reported(&self) {
-        self.has_lost.store(false, Ordering::Release);
+        self.has_unreported_loss.store(false, Ordering::Release);
     }
 
     /// Verifies that the marked writes are visible on a new connection to the primary.
@@ -91,14 +91,14 @@ impl CommitMarks {
             ));
         }
         if let Some((id, owner, _)) = message.filter(|(_, _, at)| is_recent(at)) {
-            let owners = match owner {
+            let table = match owner {
                 LogOwner::Account(_) => "accounts",
                 LogOwner::Room(_) => "rooms",
                 LogOwner::Host(_) => "hosts",
             };
             let (id, (_, owner)) = (id.raw(), owner.columns());
             missing.push(format!(
-                "SELECT id FROM {owners} WHERE id = {owner} AND NOT EXISTS (SELECT 1 FROM message_log WHERE id = {id})"
+                "SELECT id FROM {table} WHERE id = {owner} AND NOT EXISTS (SELECT 1 FROM message_log WHERE id = {id})"
             ));
         }
         // `login_changes` rows are deleted after an hour.
@@ -116,7 +116,7 @@ impl CommitMarks {
                 .is_some()
         {
             *self.marks.lock() = Marks::default();
-            self.has_lost.store(true, Ordering::Release);
+            self.has_unreported_loss.store(true, Ordering::Release);
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ const BUSY_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Number of database server connections per workload. The total is [`Options::max_connections`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Division {
+pub(super) struct PoolSizes {
     general: usize,
     /// For leases and the registry, which must never wait behind other work.
     cluster: usize,
@@ -32,11 +32,11 @@ pub(super) struct Division {
     pub(super) notifications: usize,
 }
 
-impl Division {
+impl PoolSizes {
     /// Connections reserved for the message log writer.
     const LOG: usize = 1;
 
-    fn of(kind: DatabaseKind, max: u32) -> Self {
+    fn new(kind: DatabaseKind, max: u32) -> Self {
         let max = max.max(Options::CONNECTIONS_MIN) as usize;
         let cluster = (max / 4).clamp(2, 4);
         let notifications = usize::from(kind == DatabaseKind::Postgres && max > Options::CONNECTIONS_MIN as usize);
@@ -54,8 +54,8 @@ impl Db {
     pub(crate) async fn connect(options: &Options) -> Result<Self, StorageError> {
         let health = Arc::new(ConnectionHealth::default());
         let target: Target = options.url.parse()?;
-        let kind = DatabaseKind::of(&options.url).expect("the URL was parsed");
-        let division = Division::of(kind, options.max_connections);
+        let kind = DatabaseKind::from_url(&options.url).expect("the URL was parsed");
+        let pool_sizes = PoolSizes::new(kind, options.max_connections);
         let sqlite = |options, purpose, max| Pool::new(Source::Sqlite(Box::new(options)), purpose, max, &health);
         let (pool, readers) = match target {
             Target::SqliteMemory => (sqlite(memory_options(), Purpose::General, 1), None),
@@ -66,7 +66,7 @@ impl Db {
             }
             Target::Servers(endpoints) => {
                 let source = Source::Server(Arc::new(Primary::new(&options.url, endpoints, &health)));
-                (Pool::new(source, Purpose::General, division.general, &health), None)
+                (Pool::new(source, Purpose::General, pool_sizes.general, &health), None)
             }
         };
         open_first_connection(&pool).await?;
@@ -74,7 +74,7 @@ impl Db {
             kind,
             pool,
             readers,
-            division,
+            pool_sizes,
             health,
             stats: Arc::default(),
             changed: Arc::default(),
@@ -85,15 +85,15 @@ impl Db {
 
     /// Returns a handle with a dedicated pool for cluster operations. SQLite keeps using the main pool.
     pub(crate) fn for_cluster(&self) -> Self {
-        self.with_own_pool(Purpose::Cluster, self.division.cluster)
+        self.with_dedicated_pool(Purpose::Cluster, self.pool_sizes.cluster)
     }
 
     /// Returns a handle with a dedicated connection for the log writer. SQLite keeps using the main pool.
     pub(crate) fn for_log(&self) -> Self {
-        self.with_own_pool(Purpose::Log, Division::LOG)
+        self.with_dedicated_pool(Purpose::Log, PoolSizes::LOG)
     }
 
-    fn with_own_pool(&self, purpose: Purpose, max: usize) -> Self {
+    fn with_dedicated_pool(&self, purpose: Purpose, max: usize) -> Self {
         let mut db = self.clone();
         if self.kind.is_shared() {
             db.pool = Pool::new(self.pool.source().clone(), purpose, max, &self.health);
@@ -103,7 +103,7 @@ impl Db {
 
     /// Creates a single-connection pool on the SQLite file for one long transaction. Returns `None` for other
     /// databases.
-    pub(super) fn own_sqlite_pool(&self, options: &Options) -> Option<Pool> {
+    pub(super) fn dedicated_sqlite_pool(&self, options: &Options) -> Option<Pool> {
         let source = Source::Sqlite(Box::new(file_options(&options.file()?)));
         Some(Pool::new(source, Purpose::General, 1, &self.health))
     }
@@ -170,15 +170,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_connections_together_are_the_maximum() {
+    fn pool_sizes_sum_to_max_connections() {
         for kind in [DatabaseKind::Postgres, DatabaseKind::Mysql] {
             for max in Options::CONNECTIONS_MIN..100 {
-                let Division {
+                let PoolSizes {
                     general,
                     cluster,
                     notifications,
-                } = Division::of(kind, max);
-                assert_eq!(general + cluster + notifications + Division::LOG, max as usize);
+                } = PoolSizes::new(kind, max);
+                assert_eq!(general + cluster + notifications + PoolSizes::LOG, max as usize);
                 // A migration needs a second connection, and a backup holds one for a long time.
                 assert!(general >= 2, "{max}");
             }

@@ -12,7 +12,7 @@ use sqlx::{Connection as _, Executor as _, MySqlConnection, PgConnection, Sqlite
 use super::{Row, Sql, Value, bind_all};
 
 /// Makes the database end the session if the client stops sending statements or reading results.
-macro_rules! limit_silence {
+macro_rules! set_idle_timeouts {
     (postgres, $scope:literal) => {
         concat!(
             "SET ",
@@ -28,7 +28,7 @@ macro_rules! limit_silence {
 }
 
 /// Restores MySQL's default timeouts.
-macro_rules! allow_silence {
+macro_rules! reset_idle_timeouts {
     () => {
         "SET SESSION wait_timeout = 28800, net_read_timeout = 30, net_write_timeout = 60"
     };
@@ -51,7 +51,7 @@ const MYSQL_SESSION: &str = concat!(
     "SET NAMES utf8mb4; ",
     // Match PostgreSQL. REPEATABLE READ would take gap locks and return stale data.
     "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; ",
-    allow_silence!()
+    reset_idle_timeouts!()
 );
 
 /// Session settings for PostgreSQL. The driver sets the client encoding and the time zone.
@@ -61,7 +61,7 @@ const POSTGRES_SESSION: &str = concat!(
     "SELECT set_config(name, 'local', false) FROM pg_settings \
      WHERE name = 'synchronous_commit' AND setting = 'off' AND source <> 'client'; ",
     "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'; ",
-    limit_silence!(postgres, "SESSION")
+    set_idle_timeouts!(postgres, "SESSION")
 );
 
 /// Begins a transaction behind a pooler, where settings must be reapplied per transaction. Must not return any rows.
@@ -69,7 +69,7 @@ const POSTGRES_POOLED_BEGIN: &str = concat!(
     "BEGIN ISOLATION LEVEL READ COMMITTED; ",
     "SELECT 1 WHERE CASE WHEN current_setting('synchronous_commit') = 'off' \
      THEN set_config('synchronous_commit', 'local', true) END = ''; ",
-    limit_silence!(postgres, "LOCAL")
+    set_idle_timeouts!(postgres, "LOCAL")
 );
 
 /// A driver-specific connection.
@@ -86,14 +86,14 @@ pub(crate) enum Connection {
 
 /// The part of a statement's result that the caller needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum Fetch {
     Rows,
     Count,
 }
 
-/// A statement's result. Only the part selected by [`Wanted`] is populated.
+/// A statement's result. Only the part selected by [`Fetch`] is populated.
 #[derive(Default)]
-pub(super) struct Answer {
+pub(super) struct QueryOutput {
     pub(super) rows: Vec<Row>,
     /// Number of affected rows.
     pub(super) count: u64,
@@ -114,7 +114,12 @@ macro_rules! run_query {
 
 impl Connection {
     /// Runs a statement. Behind a pooler, this must be called inside a transaction.
-    pub(super) async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, sqlx::Error> {
+    pub(super) async fn query(
+        &mut self,
+        sql: Sql,
+        args: &[Value<'_>],
+        wanted: Fetch,
+    ) -> Result<QueryOutput, sqlx::Error> {
         Ok(match self {
             Self::Sqlite(connection) => run_query!(sqlx::query(sql.sqlite()), args, connection, wanted, Row::Sqlite),
             Self::Postgres { connection, has_pooler } => {
@@ -189,7 +194,7 @@ impl Connection {
             Self::Sqlite(_) => "BEGIN IMMEDIATE",
             Self::Postgres { has_pooler: true, .. } => POSTGRES_POOLED_BEGIN,
             Self::Postgres { .. } => "BEGIN",
-            Self::Mysql(_) => concat!(limit_silence!(mysql), "; BEGIN"),
+            Self::Mysql(_) => concat!(set_idle_timeouts!(mysql), "; BEGIN"),
         }
     }
 
@@ -199,10 +204,10 @@ impl Connection {
             Self::Sqlite(_) => "BEGIN",
             Self::Postgres { .. } => concat!(
                 "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY; ",
-                limit_silence!(postgres, "LOCAL")
+                set_idle_timeouts!(postgres, "LOCAL")
             ),
             Self::Mysql(_) => concat!(
-                limit_silence!(mysql),
+                set_idle_timeouts!(mysql),
                 "; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT"
             ),
         }
@@ -212,7 +217,7 @@ impl Connection {
     pub(super) fn commit_script(&self) -> &'static str {
         match self {
             Self::Sqlite(_) | Self::Postgres { .. } => "COMMIT",
-            Self::Mysql(_) => concat!("COMMIT; ", allow_silence!()),
+            Self::Mysql(_) => concat!("COMMIT; ", reset_idle_timeouts!()),
         }
     }
 
@@ -223,7 +228,7 @@ impl Connection {
             // SQLite reports an error if it has already ended the transaction.
             Self::Sqlite(_) => self.optional_script("ROLLBACK").await,
             Self::Postgres { .. } => self.script("ROLLBACK").await,
-            Self::Mysql(_) => self.script(concat!("ROLLBACK; ", allow_silence!())).await,
+            Self::Mysql(_) => self.script(concat!("ROLLBACK; ", reset_idle_timeouts!())).await,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::StorageError;
 const TRUSTED_IDLE_MAX: Duration = Duration::from_secs(10);
 /// Time for which a timeout marks the database as unavailable, unless it responds sooner. A running node queries it
 /// more often than this.
-const AWAY_MAX: Duration = Duration::from_secs(5);
+const OUTAGE_TTL: Duration = Duration::from_secs(5);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which a pending statement also starts watching for the end of an outage.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
@@ -30,13 +30,13 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct ConnectionHealth {
     started: Instant,
     /// Time of the last failure, as milliseconds since `started` plus one, or 0 if there was none.
-    failed: AtomicU64,
+    last_failure: AtomicU64,
     /// Start of the latest run of consecutive failures, encoded like `last_failure`.
-    first_failed: AtomicU64,
+    first_failure: AtomicU64,
     /// Time of the last timeout during which no response arrived, in milliseconds since `started`.
-    timed_out: AtomicU64,
+    last_timeout: AtomicU64,
     /// Time of the last response, in milliseconds since `started`.
-    answered: AtomicU64,
+    last_response: AtomicU64,
     /// Set by a timeout during which no other statement got a response, and cleared by the next response.
     is_unreachable: AtomicBool,
     /// Number of outages that have ended.
@@ -47,10 +47,10 @@ impl Default for ConnectionHealth {
     fn default() -> Self {
         Self {
             started: Instant::now(),
-            failed: AtomicU64::new(0),
-            first_failed: AtomicU64::new(0),
-            timed_out: AtomicU64::new(0),
-            answered: AtomicU64::new(0),
+            last_failure: AtomicU64::new(0),
+            first_failure: AtomicU64::new(0),
+            last_timeout: AtomicU64::new(0),
+            last_response: AtomicU64::new(0),
             is_unreachable: AtomicBool::new(false),
             recoveries: watch::Sender::new(0),
         }
@@ -61,23 +61,23 @@ impl ConnectionHealth {
     /// Records a failed connection.
     pub(super) fn record_failure(&self) {
         let now = self.millis(Instant::now()) + 1;
-        if self.failed.swap(now, Ordering::AcqRel) <= self.answered.load(Ordering::Acquire) {
-            self.first_failed.store(now, Ordering::Release);
+        if self.last_failure.swap(now, Ordering::AcqRel) <= self.last_response.load(Ordering::Acquire) {
+            self.first_failure.store(now, Ordering::Release);
         }
     }
 
     /// Records that a statement started at `since` has timed out.
     pub(super) fn record_timeout(&self, since: Instant) {
         self.record_failure();
-        if self.answered.load(Ordering::Acquire) <= self.millis(since) {
-            self.timed_out.store(self.millis(Instant::now()), Ordering::Release);
+        if self.last_response.load(Ordering::Acquire) <= self.millis(since) {
+            self.last_timeout.store(self.millis(Instant::now()), Ordering::Release);
             self.is_unreachable.store(true, Ordering::Release);
         }
     }
 
     /// Records a response from the database, which ends any outage.
-    fn record_answer(&self) {
-        self.answered.store(self.millis(Instant::now()), Ordering::Release);
+    fn record_response(&self) {
+        self.last_response.store(self.millis(Instant::now()), Ordering::Release);
         if self.is_unreachable.load(Ordering::Acquire) && self.is_unreachable.swap(false, Ordering::AcqRel) {
             self.record_recovery();
         }
@@ -85,30 +85,31 @@ impl ConnectionHealth {
 
     /// Records that the database is reachable again, possibly at a different endpoint.
     pub(super) fn record_recovery(&self) {
-        self.failed.store(self.millis(Instant::now()) + 1, Ordering::Release);
+        self.last_failure
+            .store(self.millis(Instant::now()) + 1, Ordering::Release);
         self.recoveries.send_modify(|recoveries| *recoveries += 1);
     }
 
     /// Returns `true` if a connection that has been idle for `idle` should be pinged before use.
-    pub(super) fn needs_test(&self, idle: Duration) -> bool {
-        let failed = self.failed.load(Ordering::Acquire);
+    pub(super) fn needs_ping(&self, idle: Duration) -> bool {
+        let failed = self.last_failure.load(Ordering::Acquire);
         let idle_since = Instant::now().checked_sub(idle).unwrap_or(self.started);
         idle > TRUSTED_IDLE_MAX || (failed > 0 && self.millis(idle_since) <= failed)
     }
 
     /// Returns `true` if queries have gone without a response for several seconds.
-    pub(super) fn is_away(&self) -> bool {
+    pub(super) fn is_unavailable(&self) -> bool {
         self.is_unreachable.load(Ordering::Acquire)
-            && self.started.elapsed() < Duration::from_millis(self.timed_out.load(Ordering::Acquire)) + AWAY_MAX
+            && self.started.elapsed() < Duration::from_millis(self.last_timeout.load(Ordering::Acquire)) + OUTAGE_TTL
     }
 
     /// Returns `true` if the latest run of failures began within `period` after `from`.
     pub(super) fn has_failed_within(&self, from: Instant, period: Duration) -> bool {
-        (self.millis(from) + 1..=self.millis(from + period)).contains(&self.first_failed.load(Ordering::Acquire))
+        (self.millis(from) + 1..=self.millis(from + period)).contains(&self.first_failure.load(Ordering::Acquire))
     }
 
     /// Runs a database operation with a timeout. The operation is boxed to keep the outer futures small.
-    pub(super) fn within<'a, T: Send + 'a>(
+    pub(super) fn with_timeout<'a, T: Send + 'a>(
         &'a self,
         work: impl Future<Output = Result<T, sqlx::Error>> + Send + 'a,
     ) -> impl Future<Output = Result<T, StorageError>> + Send + 'a {
@@ -119,21 +120,21 @@ impl ConnectionHealth {
                 Ok(result) => result,
                 Err(_) => tokio::select! {
                     result = &mut work => result,
-                    () = self.recovered_without_answer(before) => Err(unanswered()),
+                    () = self.wait_for_catch_up_timeout(before) => Err(no_response_error()),
                     () = sleep(STATEMENT_TIMEOUT - SLOW_AFTER) => {
                         return Err(StorageError::timed_out("no response within 30 seconds"));
                     }
                 },
             };
             if result.is_ok() {
-                self.record_answer();
+                self.record_response();
             }
             Ok(result?)
         }
     }
 
     /// Waits until the recovery count differs from `before`, and then for [`CATCH_UP_TIMEOUT`].
-    async fn recovered_without_answer(&self, before: u64) {
+    async fn wait_for_catch_up_timeout(&self, before: u64) {
         let mut recoveries = self.recoveries.subscribe();
         if recoveries.wait_for(|recoveries| *recoveries != before).await.is_err() {
             pending::<()>().await;
@@ -147,7 +148,7 @@ impl ConnectionHealth {
 }
 
 /// Returns an I/O error, which counts as a broken connection and so causes a retry on another one.
-fn unanswered() -> sqlx::Error {
+fn no_response_error() -> sqlx::Error {
     let text = "the database is reachable again, but did not respond to a statement sent before the outage";
     sqlx::Error::Io(io::Error::new(io::ErrorKind::TimedOut, text))
 }
@@ -157,53 +158,53 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_that_were_idle_during_a_failure_need_a_test() {
+    fn connections_idle_during_failure_need_ping() {
         let health = ConnectionHealth {
             started: Instant::now() - Duration::from_secs(100),
             ..ConnectionHealth::default()
         };
-        assert!(!health.needs_test(Duration::from_secs(1)));
-        assert!(health.needs_test(TRUSTED_IDLE_MAX + Duration::from_secs(1)));
-        health.failed.store(
+        assert!(!health.needs_ping(Duration::from_secs(1)));
+        assert!(health.needs_ping(TRUSTED_IDLE_MAX + Duration::from_secs(1)));
+        health.last_failure.store(
             health.millis(Instant::now() - Duration::from_secs(3)) + 1,
             Ordering::Release,
         );
-        assert!(health.needs_test(Duration::from_secs(5)));
-        assert!(!health.needs_test(Duration::from_secs(1)));
+        assert!(health.needs_ping(Duration::from_secs(5)));
+        assert!(!health.needs_ping(Duration::from_secs(1)));
         health.record_failure();
-        assert!(health.needs_test(Duration::from_millis(5)));
+        assert!(health.needs_ping(Duration::from_millis(5)));
     }
 
     #[test]
-    fn an_outage_starts_with_a_timeout_without_answers_and_ends_with_the_first_answer() {
+    fn outage_starts_with_silent_timeout_and_ends_with_first_response() {
         let health = ConnectionHealth {
             started: Instant::now() - Duration::from_secs(100),
             ..ConnectionHealth::default()
         };
         let recoveries = || *health.recoveries.borrow();
         let since = Instant::now() - Duration::from_secs(3);
-        health.record_answer();
+        health.record_response();
         health.record_timeout(since);
-        health.record_answer();
+        health.record_response();
         assert_eq!(recoveries(), 0, "no outage while other statements get responses");
-        health.answered.store(health.millis(since), Ordering::Release);
+        health.last_response.store(health.millis(since), Ordering::Release);
         health.record_timeout(since);
-        health.record_answer();
-        health.record_answer();
+        health.record_response();
+        health.record_response();
         assert_eq!(recoveries(), 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn statements_from_before_the_end_of_an_outage_are_cancelled() {
+    async fn statements_pending_after_outage_are_canceled() {
         let health = ConnectionHealth::default();
-        let unanswered = || health.within(pending::<Result<(), _>>());
+        let stalled = || health.with_timeout(pending::<Result<(), _>>());
         let recovery = async {
             sleep(Duration::from_secs(15)).await;
             health.recoveries.send_modify(|recoveries| *recoveries += 1);
         };
         let (lost, late, ()) = tokio::join!(
-            unanswered(),
-            health.within(async {
+            stalled(),
+            health.with_timeout(async {
                 sleep(Duration::from_secs(15) + CATCH_UP_TIMEOUT / 2).await;
                 Ok(())
             }),
@@ -212,7 +213,7 @@ mod tests {
         let lost = lost.expect_err("statement should be canceled");
         assert!(lost.is_broken_connection(), "error should be retryable: {lost}");
         late.expect("statement should complete within the grace period");
-        let never = unanswered().await.expect_err("statement should time out");
+        let never = stalled().await.expect_err("statement should time out");
         assert!(!never.is_broken_connection(), "{never}");
     }
 }

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn concurrent_writes_cause_a_bounded_number_of_reads() {
+    async fn concurrent_writes_cause_bounded_rereads() {
         assert_reads(&[&[3, 2, 1], &[5, 4, 3]]).await;
         assert_reads(&[&[4, 3, 2, 1], &[4, 3, 2], &[4, 3], &[4]]).await;
     }

@@ -19,28 +19,28 @@ struct Parameters {
     no_encryption: &'static str,
     any_certificate: &'static str,
     any_name: &'static str,
-    authority: &'static str,
+    ca: &'static str,
 }
 
 const POSTGRES: Parameters = Parameters {
     no_encryption: "sslmode=disable",
     any_certificate: "sslmode=require",
     any_name: "sslmode=verify-ca",
-    authority: "sslrootcert=/etc/hearth/database-ca.pem",
+    ca: "sslrootcert=/etc/hearth/database-ca.pem",
 };
 const MYSQL: Parameters = Parameters {
     no_encryption: "ssl-mode=DISABLED",
     any_certificate: "ssl-mode=REQUIRED",
     any_name: "ssl-mode=VERIFY_CA",
-    authority: "ssl-ca=/etc/hearth/database-ca.pem",
+    ca: "ssl-ca=/etc/hearth/database-ca.pem",
 };
 
 /// Defaults to `verify-full` for a non-local PostgreSQL server, unless the URL sets a TLS mode.
 pub(crate) fn postgres(url: &str, options: PgConnectOptions) -> PgConnectOptions {
     let host = without_brackets(options.get_host()).to_owned();
-    let is_local = options.get_socket().is_some() || is_this_machine(&host);
+    let is_local = options.get_socket().is_some() || is_local_host(&host);
     let options = options.host(&host);
-    if is_local || has_mode(url) {
+    if is_local || has_tls_mode(url) {
         options
     } else {
         options.ssl_mode(PgSslMode::VerifyFull)
@@ -50,9 +50,9 @@ pub(crate) fn postgres(url: &str, options: PgConnectOptions) -> PgConnectOptions
 /// Defaults to `VERIFY_IDENTITY` for a non-local MySQL or MariaDB server, unless the URL sets a TLS mode.
 pub(crate) fn mysql(url: &str, options: MySqlConnectOptions) -> MySqlConnectOptions {
     let host = without_brackets(options.get_host()).to_owned();
-    let is_local = options.get_socket().is_some() || is_this_machine(&host);
+    let is_local = options.get_socket().is_some() || is_local_host(&host);
     let options = options.host(&host);
-    if is_local || has_mode(url) {
+    if is_local || has_tls_mode(url) {
         options
     } else {
         options.ssl_mode(MySqlSslMode::VerifyIdentity)
@@ -100,12 +100,12 @@ fn without_brackets(host: &str) -> &str {
 
 /// Returns whether connections to `host` stay on this machine and so cannot be intercepted. An absolute path names a
 /// Unix socket directory.
-fn is_this_machine(host: &str) -> bool {
+fn is_local_host(host: &str) -> bool {
     let is_loopback = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     is_loopback || host.eq_ignore_ascii_case("localhost") || Path::new(host).is_absolute()
 }
 
-fn has_mode(url: &str) -> bool {
+fn has_tls_mode(url: &str) -> bool {
     let parameters = url.split_once('?').map_or("", |(_, parameters)| parameters);
     let mut names = parameters
         .split('&')
@@ -116,12 +116,12 @@ fn has_mode(url: &str) -> bool {
 /// Converts an error from the initial connection attempt. For TLS problems, the message suggests a URL parameter that
 /// fixes them.
 pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError {
-    let parameters = match DatabaseKind::of(url) {
+    let parameters = match DatabaseKind::from_url(url) {
         Some(DatabaseKind::Mysql) => MYSQL,
         _ => POSTGRES,
     };
     let separator = if url.contains('?') { '&' } else { '?' };
-    let added = |parameter: &str| format!("{separator}{parameter}");
+    let url_suffix = |parameter: &str| format!("{separator}{parameter}");
     let socket_advice = text!(
         "MySQL's caching_sha2_password requires TLS on a Unix socket. Enable TLS, or remove the socket parameter from \
          the URL and connect to 127.0.0.1"
@@ -135,22 +135,22 @@ pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError
         sqlx::Error::Tls(why) if why.to_string().contains("does not support TLS") => text!(
             "the database server {host} does not support TLS, so passwords and messages could be intercepted. \
              Enable TLS on the database server or, if the network is trusted, add {parameter} to the end of the URL",
-            parameter = added(parameters.no_encryption)
+            parameter = url_suffix(parameters.no_encryption)
         ),
         sqlx::Error::Tls(why) => text!(
             "failed to establish TLS with the database: {why}",
             why = why.to_string()
         ),
-        sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData && is_about_name(why) => text!(
+        sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData && is_hostname_mismatch(why) => text!(
             "the database server {host} presented a certificate for a different hostname ({why}): use that \
              hostname in the URL, or add {parameter} to the end of the URL",
-            parameter = added(parameters.any_name)
+            parameter = url_suffix(parameters.any_name)
         ),
         sqlx::Error::Io(why) if why.kind() == io::ErrorKind::InvalidData => text!(
             "the database server {host} presented an untrusted certificate ({why}): add {authority} to the end of \
              the URL, using the path of its CA certificate, or skip certificate verification with {any}",
-            authority = added(parameters.authority),
-            any = added(parameters.any_certificate)
+            authority = url_suffix(parameters.ca),
+            any = url_suffix(parameters.any_certificate)
         ),
         _ => return error.into(),
     };
@@ -165,7 +165,7 @@ fn is_access_denied(error: &sqlx::Error) -> bool {
 }
 
 /// Returns whether certificate verification failed because of a hostname mismatch.
-fn is_about_name(error: &io::Error) -> bool {
+fn is_hostname_mismatch(error: &io::Error) -> bool {
     let message = error.to_string();
     message.contains("not valid for name") || message.contains("NotValidForName")
 }
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_on_another_machine_needs_a_trusted_certificate() {
+    fn only_non_local_database_requires_trusted_certificate() {
         for (url, expected) in [
             ("postgres://h:p@db.example/x", "VerifyFull"),
             ("postgres://h:p@192.0.2.7:6432/x?application_name=a", "VerifyFull"),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_without_encryption_is_refused_with_the_words_for_the_url() {
+    async fn database_without_tls_is_rejected_with_url_hint() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || {
@@ -234,9 +234,9 @@ mod tests {
             }
         });
         let url = format!("postgres://hearth:secret@127.0.0.1:{port}/x?sslmode=verify-full");
-        let refused = Storage::inspect(&Options::new(url)).await.unwrap_err();
-        let text = refused.to_string();
-        assert!(!refused.is_transient(), "{text}");
+        let rejected = Storage::inspect(&Options::new(url)).await.unwrap_err();
+        let text = rejected.to_string();
+        assert!(!rejected.is_transient(), "{text}");
         assert!(text.contains("add &sslmode=disable to the end of the URL"), "{text}");
         assert!(!text.contains("secret"), "{text}");
     }

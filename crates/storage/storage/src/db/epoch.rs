@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use sqlx::AssertSqlSafe;
 
-use super::connection::{Connection, Wanted};
+use super::connection::{Connection, Fetch};
 use super::{Db, Sql, args};
 use crate::StorageError;
 
@@ -56,12 +56,12 @@ const MYSQL_INSTANCE: &str = "CAST(CONCAT(@@server_id, ':', UUID_SHORT() >> 24) 
 pub(super) struct Epoch {
     /// Unset until the schema is migrated, and in processes that only inspect or restore the database.
     is_enforced: AtomicBool,
-    current: Mutex<Recorded>,
+    current: Mutex<EpochRow>,
 }
 
 /// The single row in `database_epoch`.
 #[derive(Default)]
-struct Recorded {
+struct EpochRow {
     instance: String,
     version_floor: i64,
 }
@@ -74,7 +74,7 @@ impl Db {
         };
         primary.epoch.is_enforced.store(true, Ordering::Release);
         self.pool.close_idle().await;
-        primary.give_up(primary.generation());
+        primary.invalidate(primary.generation());
         self.pool.acquire().await.map(drop)
     }
 
@@ -142,11 +142,11 @@ async fn galera_instance(connection: &mut Connection) -> Result<String, StorageE
 }
 
 /// Reads the recorded epoch and the actual instance.
-async fn read(connection: &mut Connection, instance: &str, lock: &str) -> Result<(Recorded, String), StorageError> {
+async fn read(connection: &mut Connection, instance: &str, lock: &str) -> Result<(EpochRow, String), StorageError> {
     let sql = format!("SELECT instance, version_floor, {instance} FROM database_epoch WHERE id = 1 {lock}");
     let row = connection.first_row(AssertSqlSafe(sql)).await?;
     let row = row.ok_or_else(|| StorageError::corrupt("the database_epoch table is empty"))?;
-    let recorded = Recorded {
+    let recorded = EpochRow {
         instance: row.text(0)?,
         version_floor: row.int(1)?,
     };
@@ -154,7 +154,7 @@ async fn read(connection: &mut Connection, instance: &str, lock: &str) -> Result
 }
 
 /// Records the actual instance and advances the sequences, unless another connection got there first.
-async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Recorded, StorageError> {
+async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<EpochRow, StorageError> {
     const RECORD: &str = "UPDATE database_epoch SET instance = ?, version_floor = ? WHERE id = 1";
     const SKIP_NODE_IDS: &str = "UPDATE cluster SET next_node_id = next_node_id + ? WHERE id = 1";
     connection.script(connection.begin_script()).await?;
@@ -168,12 +168,12 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Reco
         }
         if !is_first {
             connection
-                .query(Sql::from(SKIP_NODE_IDS), args![node_id_gap()], Wanted::Count)
+                .query(Sql::from(SKIP_NODE_IDS), args![node_id_gap()], Fetch::Count)
                 .await?;
         }
         recorded.instance = actual;
         let values = args![recorded.instance.as_str(), recorded.version_floor];
-        connection.query(Sql::from(RECORD), values, Wanted::Count).await?;
+        connection.query(Sql::from(RECORD), values, Fetch::Count).await?;
     }
 
     connection.script(connection.commit_script()).await?;
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn epochs_that_start_from_the_same_state_differ_in_their_stanza_id_bits() {
+    fn epochs_from_same_state_differ_in_stanza_id_bits() {
         let low_bits: BTreeSet<i64> = (0..100).map(|_| node_id_gap() & 0xfff).collect();
         assert!(low_bits.len() > 10, "{low_bits:?}");
         assert!(low_bits.iter().all(|gap| (100..512).contains(gap)), "{low_bits:?}");

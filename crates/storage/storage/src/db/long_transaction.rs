@@ -5,8 +5,8 @@ use futures_util::{StreamExt, TryStreamExt};
 use sqlx::AssertSqlSafe;
 
 use super::pool::Pooled;
-use super::sql::numbered;
-use super::{Connection, Db, Pool, Row, Value, bind_all, check_texts};
+use super::sql::number_placeholders;
+use super::{Connection, Db, Pool, Row, Value, bind_all, reject_nul};
 use crate::{DatabaseKind, Options, StorageError};
 
 /// Access mode of a [`LongTransaction`].
@@ -22,7 +22,7 @@ pub(crate) enum Access {
 pub(crate) struct LongTransaction {
     connection: Pooled,
     /// The pool behind this transaction's dedicated SQLite connection, if any.
-    own: Option<Pool>,
+    dedicated_pool: Option<Pool>,
 }
 
 impl LongTransaction {
@@ -32,9 +32,9 @@ impl LongTransaction {
         const POSTGRES: &str =
             "SET LOCAL idle_in_transaction_session_timeout = '1h'; SET LOCAL tcp_user_timeout = '1h'";
         const MYSQL: &str = "SET SESSION wait_timeout = 3600, net_read_timeout = 3600, net_write_timeout = 3600";
-        let own = db.own_sqlite_pool(options);
-        let mut tx = Self::on(own.as_ref().unwrap_or(&db.pool), access).await?;
-        tx.own = own;
+        let dedicated_pool = db.dedicated_sqlite_pool(options);
+        let mut tx = Self::on(dedicated_pool.as_ref().unwrap_or(&db.pool), access).await?;
+        tx.dedicated_pool = dedicated_pool;
 
         match db.kind() {
             DatabaseKind::Sqlite => {}
@@ -71,7 +71,10 @@ impl LongTransaction {
                                        WHERE name IN ('statement_timeout', 'transaction_timeout')";
             connection.connection().script(NO_TIMEOUTS).await?;
         }
-        Ok(Self { connection, own: None })
+        Ok(Self {
+            connection,
+            dedicated_pool: None,
+        })
     }
 
     /// Runs semicolon-separated statements that take no parameters.
@@ -81,14 +84,14 @@ impl LongTransaction {
 
     /// Runs a statement with `?` placeholders. `sql` must not contain untrusted identifiers.
     pub(crate) async fn execute(&mut self, sql: String, args: &[Value<'_>]) -> Result<u64, StorageError> {
-        check_texts(args)?;
+        reject_nul(args)?;
         Ok(match self.connection.connection() {
             Connection::Sqlite(connection) => bind_all!(sqlx::query(AssertSqlSafe(sql)), args)
                 .execute(connection)
                 .await?
                 .rows_affected(),
             Connection::Postgres { connection, has_pooler } => {
-                let query = sqlx::query(AssertSqlSafe(numbered(&sql))).persistent(!*has_pooler);
+                let query = sqlx::query(AssertSqlSafe(number_placeholders(&sql))).persistent(!*has_pooler);
                 bind_all!(query, args).execute(connection).await?.rows_affected()
             }
             Connection::Mysql(connection) => bind_all!(sqlx::query(AssertSqlSafe(sql)), args)
@@ -102,16 +105,16 @@ impl LongTransaction {
     pub(crate) fn stream(&mut self, sql: String) -> BoxStream<'_, Result<Row, StorageError>> {
         let sql = AssertSqlSafe(sql);
         match self.connection.connection() {
-            Connection::Sqlite(connection) => converted(sqlx::query(sql).fetch(connection), Row::Sqlite),
+            Connection::Sqlite(connection) => convert_rows(sqlx::query(sql).fetch(connection), Row::Sqlite),
             Connection::Postgres { connection, .. } => {
-                converted(sqlx::query(sql).persistent(false).fetch(connection), Row::Postgres)
+                convert_rows(sqlx::query(sql).persistent(false).fetch(connection), Row::Postgres)
             }
-            Connection::Mysql(connection) => converted(sqlx::query(sql).fetch(connection), Row::Mysql),
+            Connection::Mysql(connection) => convert_rows(sqlx::query(sql).fetch(connection), Row::Mysql),
         }
     }
 
     /// Runs a query that returns a single integer. `sql` must not contain untrusted identifiers.
-    pub(crate) async fn number(&mut self, sql: String) -> Result<i64, StorageError> {
+    pub(crate) async fn query_int(&mut self, sql: String) -> Result<i64, StorageError> {
         match self.stream(sql).try_next().await? {
             Some(row) => row.int(0),
             None => Err(StorageError::corrupt("the database did not return a number")),
@@ -124,7 +127,7 @@ impl LongTransaction {
         self.execute_script(script).await?;
         self.connection.set_committed();
         drop(self.connection);
-        if let Some(pool) = self.own {
+        if let Some(pool) = self.dedicated_pool {
             pool.close().await;
         }
         Ok(())
@@ -132,7 +135,7 @@ impl LongTransaction {
 }
 
 /// Maps a driver-specific row stream to this crate's row and error types.
-fn converted<'a, R: 'a>(
+fn convert_rows<'a, R: 'a>(
     rows: BoxStream<'a, Result<R, sqlx::Error>>,
     convert: fn(R) -> Row,
 ) -> BoxStream<'a, Result<Row, StorageError>> {

@@ -4,14 +4,14 @@ use super::{Row, Sql, Transaction, Value};
 use crate::StorageError;
 
 /// Number of rows or keys per statement. Must match the repeat count in `many!`.
-pub(crate) const AT_ONCE: usize = 25;
+pub(crate) const ROWS_PER_STATEMENT: usize = 25;
 
 /// The single-row and multi-row forms of an `INSERT`, built by `insert_rows!`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InsertRows {
     /// Inserts one row.
     pub(crate) one: &'static str,
-    /// Inserts [`AT_ONCE`] rows.
+    /// Inserts [`ROWS_PER_STATEMENT`] rows.
     pub(crate) many: &'static str,
 }
 
@@ -22,8 +22,8 @@ impl Transaction {
         statements: InsertRows,
         rows: &[[Value<'_>; COLUMNS]],
     ) -> Result<(), StorageError> {
-        let (whole, rest) = rows.as_chunks::<AT_ONCE>();
-        for rows in whole {
+        let (chunks, rest) = rows.as_chunks::<ROWS_PER_STATEMENT>();
+        for rows in chunks {
             self.execute(statements.many, rows.as_flattened()).await?;
         }
         for row in rest {
@@ -39,25 +39,25 @@ impl Transaction {
         statement: Sql,
         rows: &[[Value<'_>; COLUMNS]],
     ) -> Result<(), StorageError> {
-        for some in rows.chunks(AT_ONCE) {
-            self.execute(statement, &padded(some)).await?;
+        for chunk in rows.chunks(ROWS_PER_STATEMENT) {
+            self.execute(statement, &padded(chunk)).await?;
         }
         Ok(())
     }
 
     /// Runs a query once per chunk of `names` and concatenates the results. The statement must end with a parenthesized
     /// `many!("?")` list, and `leading` supplies the parameters before that list.
-    pub(crate) async fn rows_of_names(
+    pub(crate) async fn rows_by_names(
         &mut self,
         statement: &'static str,
-        first: &[Value<'_>],
+        leading: &[Value<'_>],
         names: &[&str],
     ) -> Result<Vec<Row>, StorageError> {
         let mut rows = Vec::new();
-        for some in names.chunks(AT_ONCE) {
-            let mut values = first.to_vec();
+        for chunk in names.chunks(ROWS_PER_STATEMENT) {
+            let mut values = leading.to_vec();
             // Pad a short chunk by repeating its last name, so that one prepared statement suffices.
-            values.extend((0..AT_ONCE).map(|index| Value::from(some[index.min(some.len() - 1)])));
+            values.extend((0..ROWS_PER_STATEMENT).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
             rows.extend(self.rows(statement, &values).await?);
         }
         Ok(rows)
@@ -66,7 +66,9 @@ impl Transaction {
 
 /// Flattens `rows` into the parameters for a `many!` statement, repeating the last row to fill the chunk.
 pub(crate) fn padded<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMNS]]) -> Vec<Value<'a>> {
-    (0..AT_ONCE).flat_map(|index| rows[index.min(rows.len() - 1)]).collect()
+    (0..ROWS_PER_STATEMENT)
+        .flat_map(|index| rows[index.min(rows.len() - 1)])
+        .collect()
 }
 
 /// Repeats an SQL fragment 25 times, separated by commas or the given separator.
@@ -106,13 +108,13 @@ pub(crate) use {insert_missing, insert_rows, many};
 
 #[cfg(test)]
 mod tests {
-    use super::AT_ONCE;
+    use super::ROWS_PER_STATEMENT;
 
     #[test]
-    fn a_statement_has_parameters_for_all_its_rows() {
+    fn multi_row_insert_has_placeholders_for_every_row() {
         let statements = insert_rows!("INSERT INTO t (a, b) VALUES ", "(?, ?)");
         assert_eq!(statements.one, "INSERT INTO t (a, b) VALUES (?, ?)");
-        let rows = ["(?, ?)"; AT_ONCE].join(", ");
+        let rows = ["(?, ?)"; ROWS_PER_STATEMENT].join(", ");
         assert_eq!(statements.many, format!("INSERT INTO t (a, b) VALUES {rows}"));
     }
 }

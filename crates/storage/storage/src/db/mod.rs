@@ -32,8 +32,8 @@ use tokio::sync::Notify;
 
 pub(crate) use connection::Connection;
 pub(crate) use long_transaction::{Access, LongTransaction};
-pub(crate) use many_rows::{AT_ONCE, InsertRows, insert_missing, insert_rows, many, padded};
-pub(crate) use pool::{CLIENT_SHARE, Counts, Pool};
+pub(crate) use many_rows::{InsertRows, ROWS_PER_STATEMENT, insert_missing, insert_rows, many, padded};
+pub(crate) use pool::{CLIENT_QUOTA, Counts, Pool};
 pub use primary::FailoverRisk;
 pub(crate) use primary::{Endpoint, Primary};
 pub(crate) use query_stats::QueryStats;
@@ -41,16 +41,16 @@ pub use query_stats::SlowStatement;
 pub(crate) use row::Row;
 pub(crate) use sql::{Sql, timed};
 pub(crate) use transaction::{Reader, Transaction};
-pub(crate) use value::{MAX_JID_BYTES, MAX_PART_BYTES, Value, args, bind_all, check_texts, key};
+pub(crate) use value::{MAX_JID_BYTES, MAX_PART_BYTES, Value, args, bind_all, key, reject_nul};
 
 use crate::{DatabaseKind, StorageError};
-use connect::Division;
-use connection::{Answer, Wanted};
+use connect::PoolSizes;
+use connection::{Fetch, QueryOutput};
 use connection_health::ConnectionHealth;
 use pool::Source;
 
 /// Polling interval while waiting for a database outage.
-const AWAY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Handle to an open database. Clones share the same pools.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ pub(crate) struct Db {
     pub(crate) pool: Pool,
     /// SQLite reader connections, which WAL mode lets run concurrently with the writer.
     pub(crate) readers: Option<Pool>,
-    division: Division,
+    pool_sizes: PoolSizes,
     health: Arc<ConnectionHealth>,
     pub(crate) stats: Arc<QueryStats>,
     /// Signaled when any process changes watched data.
@@ -89,15 +89,15 @@ impl Db {
             // Boxed so that this rare path's large future does not bloat every caller's.
             return Box::pin(self.execute_with_audit_mark(sql.into(), args)).await;
         }
-        Ok(self.query(&self.pool, sql.into(), args, Wanted::Count).await?.count)
+        Ok(self.query(&self.pool, sql.into(), args, Fetch::Count).await?.count)
     }
 
     /// Runs a non-idempotent statement without retrying. Never marks an audit entry.
     pub(crate) async fn execute_once(&self, sql: &'static str, args: &[Value<'_>]) -> Result<u64, StorageError> {
-        check_texts(args)?;
+        reject_nul(args)?;
         let (mut connection, started) = (self.pool.acquire().await?, Instant::now());
-        let result = query_alone(&mut connection, sql.into(), args, Wanted::Count).await;
-        self.stats.took(sql, started);
+        let result = query_autocommit(&mut connection, sql.into(), args, Fetch::Count).await;
+        self.stats.record(sql, started);
         Ok(result?.count)
     }
 
@@ -114,7 +114,7 @@ impl Db {
     /// Reads all result rows. Callers must bound their number, either with `LIMIT` or by capping what can be stored.
     pub(crate) async fn rows(&self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<Vec<Row>, StorageError> {
         let pool = self.readers.as_ref().unwrap_or(&self.pool);
-        Ok(self.query(pool, sql.into(), args, Wanted::Rows).await?.rows)
+        Ok(self.query(pool, sql.into(), args, Fetch::Rows).await?.rows)
     }
 
     /// Reads the first row, if any.
@@ -125,16 +125,22 @@ impl Db {
     /// Runs a statement, retrying once on another connection if the first turns out to be broken, as idle ones
     /// sometimes are.
     #[crate::boxed]
-    async fn query(&self, pool: &Pool, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, StorageError> {
-        check_texts(args)?;
+    async fn query(
+        &self,
+        pool: &Pool,
+        sql: Sql,
+        args: &[Value<'_>],
+        wanted: Fetch,
+    ) -> Result<QueryOutput, StorageError> {
+        reject_nul(args)?;
         let (started, mut may_retry) = (Instant::now(), true);
         let result = loop {
             let mut connection = match pool.acquire().await {
                 Ok(connection) => connection,
                 Err(error) => break Err(error),
             };
-            match query_alone(&mut connection, sql, args, wanted).await {
-                Err(error) if error.is_broken_connection() && wanted == Wanted::Count && pool.needs_barrier() => {
+            match query_autocommit(&mut connection, sql, args, wanted).await {
+                Err(error) if error.is_broken_connection() && wanted == Fetch::Count && pool.needs_barrier() => {
                     drop(connection);
                     break self.retry_write(sql, args).await;
                 }
@@ -142,17 +148,17 @@ impl Db {
                 result => break result,
             }
         };
-        self.stats.took(sql.standard(), started);
+        self.stats.record(sql.standard(), started);
         result
     }
 
     /// Retries an idempotent write whose first attempt may have been committed without being replicated.
-    async fn retry_write(&self, sql: Sql, args: &[Value<'_>]) -> Result<Answer, StorageError> {
+    async fn retry_write(&self, sql: Sql, args: &[Value<'_>]) -> Result<QueryOutput, StorageError> {
         let mut tx = self.begin().await?;
-        let answer = tx.connection.query(sql, args, Wanted::Count).await?;
+        let response = tx.connection.query(sql, args, Fetch::Count).await?;
         tx.replication_barrier().await?;
         tx.connection.commit().await?;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Begins a transaction, which rolls back if dropped without [`Transaction::commit`].
@@ -165,7 +171,7 @@ impl Db {
             match connection.begin(script).await {
                 Err(error) if error.is_broken_connection() && may_retry => may_retry = false,
                 result => {
-                    self.stats.took("BEGIN", started);
+                    self.stats.record("BEGIN", started);
                     return result.map(|()| Transaction::new(connection, self));
                 }
             }
@@ -173,11 +179,11 @@ impl Db {
     }
 
     /// Runs a database operation with a timeout.
-    pub(crate) fn within<'a, T: Send + 'a>(
+    pub(crate) fn with_timeout<'a, T: Send + 'a>(
         &'a self,
         work: impl Future<Output = Result<T, sqlx::Error>> + Send + 'a,
     ) -> impl Future<Output = Result<T, StorageError>> + Send + 'a {
-        self.health.within(work)
+        self.health.with_timeout(work)
     }
 
     /// Records that a query started at `since` has timed out. Idle connections are then pinged before reuse, and
@@ -190,15 +196,15 @@ impl Db {
     }
 
     /// Returns whether the database server has been unresponsive for several seconds.
-    pub(crate) fn is_away(&self) -> bool {
-        self.health.is_away()
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.health.is_unavailable()
     }
 
     /// Waits until the database is unavailable, and for at least one polling interval.
-    pub(crate) async fn until_away(&self) {
+    pub(crate) async fn wait_for_outage(&self) {
         loop {
-            tokio::time::sleep(AWAY_POLL_INTERVAL).await;
-            if self.is_away() {
+            tokio::time::sleep(OUTAGE_POLL_INTERVAL).await;
+            if self.is_unavailable() {
                 return;
             }
         }
@@ -231,18 +237,18 @@ impl Db {
 ///
 /// Behind a pooler the statement is wrapped in one anyway, because the driver sends it in two steps that must reach the
 /// same server connection.
-async fn query_alone(
+async fn query_autocommit(
     connection: &mut pool::Pooled,
     sql: Sql,
     args: &[Value<'_>],
-    wanted: Wanted,
-) -> Result<Answer, StorageError> {
+    wanted: Fetch,
+) -> Result<QueryOutput, StorageError> {
     if !connection.has_pooler() {
         return connection.query(sql, args, wanted).await;
     }
     let script = connection.connection().begin_script();
     connection.begin(script).await?;
-    let answer = connection.query(sql, args, wanted).await?;
+    let response = connection.query(sql, args, wanted).await?;
     connection.commit().await?;
-    Ok(answer)
+    Ok(response)
 }

@@ -41,20 +41,20 @@ impl Db {
             return std::future::pending().await;
         };
         tokio::select! {
-            never = primary.keep_reviewing(self) => never,
+            never = primary.monitor_standbys(self) => never,
             never = self.listen(primary) => never,
         }
     }
 
     async fn listen(&self, primary: &Primary) -> Infallible {
-        while self.division.notifications > 0 && !self.pool.is_closed() {
+        while self.pool_sizes.notifications > 0 && !self.pool.is_closed() {
             let generation = primary.generation();
             if let Some(options) = primary.for_notifications() {
                 tokio::select! {
                     Err(error) = self.listen_once(options) => {
                         debug!(%error, "database notification connection lost; reconnecting");
                     }
-                    () = primary.moved(generation) => {}
+                    () = primary.invalidated(generation) => {}
                 }
             }
             tokio::time::sleep(LISTEN_RETRY_DELAY).await;

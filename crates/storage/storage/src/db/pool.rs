@@ -15,7 +15,7 @@ use sqlx::sqlite::SqliteConnectOptions;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-use super::connection::{Answer, Connection, Wanted};
+use super::connection::{Connection, Fetch, QueryOutput};
 use super::connection_health::ConnectionHealth;
 use super::primary::Primary;
 use super::{Sql, Value};
@@ -24,24 +24,24 @@ use crate::StorageError;
 /// Time to wait for a connection before treating the database as unavailable.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Acquire timeout during a known outage. Kept short so that a login does not stall on each optional query.
-const AWAY_ACQUIRE_TIMEOUT: Duration = Duration::from_millis(250);
+const OUTAGE_ACQUIRE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Acquire timeout for SQLite readers, which can be busy but never unreachable.
 const READER_ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before retrying a failed connection attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for pinging or closing a connection.
-const TEST_TIMEOUT: Duration = Duration::from_secs(1);
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval while a closing pool waits for its connections to be returned.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const QUEUED_PER_CLIENT: usize = 8;
 
-pub(crate) const CLIENT_SHARE: Limit = Limit {
+pub(crate) const CLIENT_QUOTA: Limit = Limit {
     name: "database_client_share",
     subject: "Login and HTTP request queries queued for a database connection",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Fixed(QUEUED_PER_CLIENT))],
-    excess: "Additional queries wait to enter the queue.",
+    when_exceeded: "Additional queries wait to enter the queue.",
 };
 
 /// The workload that a pool serves.
@@ -65,13 +65,13 @@ pub(super) enum Source {
 
 /// A connection pool that connects on demand. Clones share the same connections.
 #[derive(Clone)]
-pub(crate) struct Pool(managed::Pool<Opener>);
+pub(crate) struct Pool(managed::Pool<Connector>);
 
-struct Opener {
+struct Connector {
     source: Source,
     purpose: Purpose,
     health: Arc<ConnectionHealth>,
-    client_shares: Budget<IpAddr>,
+    client_quotas: Budget<IpAddr>,
 }
 
 /// A connection and the pool's bookkeeping for it.
@@ -96,7 +96,7 @@ enum State {
 /// A checked-out connection. Dropping it rolls back any open transaction and returns it to the pool.
 pub(crate) struct Pooled {
     /// `None` only during `drop`.
-    slot: Option<Object<Opener>>,
+    slot: Option<Object<Connector>>,
     pool: Pool,
 }
 
@@ -111,14 +111,16 @@ pub(crate) struct Counts {
 
 impl Pool {
     pub(super) fn new(source: Source, purpose: Purpose, max: usize, health: &Arc<ConnectionHealth>) -> Self {
-        let opener = Opener {
+        let connector = Connector {
             source,
             purpose,
             health: Arc::clone(health),
-            client_shares: Budget::new(&CLIENT_SHARE, UNLIMITED, QUEUED_PER_CLIENT),
+            client_quotas: Budget::new(&CLIENT_QUOTA, UNLIMITED, QUEUED_PER_CLIENT),
         };
         // LIFO, because the most recently used connection has its statements prepared and its pages cached.
-        let builder = managed::Pool::builder(opener).max_size(max).queue_mode(QueueMode::Lifo);
+        let builder = managed::Pool::builder(connector)
+            .max_size(max)
+            .queue_mode(QueueMode::Lifo);
         Self(builder.build().expect("building a pool without timeouts cannot fail"))
     }
 
@@ -138,20 +140,20 @@ impl Pool {
     /// Waits for a connection. On timeout, returns the last connection error if there is one.
     #[crate::boxed]
     pub(crate) async fn acquire(&self) -> Result<Pooled, StorageError> {
-        let (opener, started) = (self.0.manager(), Instant::now());
-        let limit = match opener.purpose {
-            Purpose::General if opener.health.is_away() => AWAY_ACQUIRE_TIMEOUT,
+        let (connector, started) = (self.0.manager(), Instant::now());
+        let limit = match connector.purpose {
+            Purpose::General if connector.health.is_unavailable() => OUTAGE_ACQUIRE_TIMEOUT,
             Purpose::General | Purpose::Cluster | Purpose::Log => ACQUIRE_TIMEOUT,
             Purpose::Reading => READER_ACQUIRE_TIMEOUT,
         };
         if let Ok(result) = timeout(limit, self.get()).await {
             return result;
         }
-        let Source::Server(primary) = &opener.source else {
+        let Source::Server(primary) = &connector.source else {
             return Err(StorageError::timed_out("all connections are busy"));
         };
         if limit == ACQUIRE_TIMEOUT {
-            opener.health.record_timeout(started);
+            connector.health.record_timeout(started);
         }
         Err(primary.last_error().unwrap_or_else(|| {
             StorageError::timed_out("no response, or all connections allowed by database.max_connections are busy")
@@ -161,8 +163,8 @@ impl Pool {
     async fn get(&self) -> Result<Pooled, StorageError> {
         // The queue is FIFO, so a flood from one IP address would starve all others. The permit is held only while
         // waiting, so on an idle node one client can still use every connection.
-        let _share = match base::limits::current_client() {
-            Some(client) => Some(self.0.manager().client_shares.take(client, 1).await),
+        let _permit = match base::limits::current_client() {
+            Some(client) => Some(self.0.manager().client_quotas.take(client, 1).await),
             None => None,
         };
         loop {
@@ -205,14 +207,14 @@ impl Pool {
     /// Closes the idle connections cleanly. The pool opens new ones on demand.
     pub(super) async fn close_idle(&self) {
         for slot in self.0.retain(|_, _| false).removed {
-            let _ = timeout(TEST_TIMEOUT, slot.connection.close()).await;
+            let _ = timeout(PING_TIMEOUT, slot.connection.close()).await;
         }
     }
 
     /// Closes the pool, waiting briefly for checked-out connections. Subsequent statements fail.
     pub(super) async fn close(&self) {
         let mut slots = Vec::new();
-        let all_back = async {
+        let all_returned = async {
             loop {
                 slots.extend(self.0.retain(|_, _| false).removed);
                 if self.0.status().size == 0 {
@@ -221,20 +223,20 @@ impl Pool {
                 sleep(CLOSE_POLL_INTERVAL).await;
             }
         };
-        let _ = timeout(TEST_TIMEOUT, all_back).await;
+        let _ = timeout(PING_TIMEOUT, all_returned).await;
         self.0.close();
         // Ignore errors, since idle connections have nothing to flush. SQLite gets no timeout because closing its last
         // connection checkpoints the WAL.
         for Slot { connection, .. } in slots {
             match connection {
                 Connection::Sqlite(_) => _ = connection.close().await,
-                _ => _ = timeout(TEST_TIMEOUT, connection.close()).await,
+                _ => _ = timeout(PING_TIMEOUT, connection.close()).await,
             }
         }
     }
 }
 
-impl managed::Manager for Opener {
+impl managed::Manager for Connector {
     type Type = Slot;
     type Error = StorageError;
 
@@ -266,8 +268,8 @@ impl managed::Manager for Opener {
         if slot.generation != primary.generation() {
             return Err(RecycleError::message("the database primary has changed"));
         }
-        let needs_test = self.health.needs_test(slot.used_at.elapsed());
-        if needs_test && !matches!(timeout(TEST_TIMEOUT, slot.connection.ping()).await, Ok(Ok(()))) {
+        let needs_ping = self.health.needs_ping(slot.used_at.elapsed());
+        if needs_ping && !matches!(timeout(PING_TIMEOUT, slot.connection.ping()).await, Ok(Ok(()))) {
             self.health.record_failure();
             return Err(RecycleError::message("the connection is broken"));
         }
@@ -292,13 +294,13 @@ impl Pooled {
     /// Updates the connection's state from a statement's result, and passes the result through.
     pub(crate) fn finish<T>(&mut self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let pool = self.pool.clone();
-        let (opener, slot) = (pool.0.manager(), self.slot());
-        match (&result, &opener.source) {
+        let (connector, slot) = (pool.0.manager(), self.slot());
+        match (&result, &connector.source) {
             (Err(error), Source::Server(primary)) if error.is_transient() && !error.is_contention() => {
                 slot.state = State::Unusable;
-                opener.health.record_failure();
+                connector.health.record_failure();
                 if error.is_not_primary() {
-                    primary.give_up(slot.generation);
+                    primary.invalidate(slot.generation);
                 }
             }
             (Ok(_), _) if slot.state == State::Busy => slot.state = State::Ready,
@@ -308,13 +310,18 @@ impl Pooled {
     }
 
     /// Runs a statement, with a timeout.
-    pub(super) async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, StorageError> {
+    pub(super) async fn query(
+        &mut self,
+        sql: Sql,
+        args: &[Value<'_>],
+        wanted: Fetch,
+    ) -> Result<QueryOutput, StorageError> {
         let pool = self.pool.clone();
         let result = pool
             .0
             .manager()
             .health
-            .within(self.connection().query(sql, args, wanted))
+            .with_timeout(self.connection().query(sql, args, wanted))
             .await;
         self.finish(result)
     }
@@ -329,11 +336,14 @@ impl Pooled {
         match pool.source() {
             Source::Server(primary) if self.has_pooler() && primary.epoch.is_enforced() => {
                 let begin = primary.epoch.begin_pooled(self.connection(), script);
-                let result = match pool.0.manager().health.within(begin).await {
+                let result = match pool.0.manager().health.with_timeout(begin).await {
                     Ok(false) => {
-                        primary.give_up(self.slot().generation);
+                        primary.invalidate(self.slot().generation);
                         // Report a broken connection, so that the caller retries on a new one.
-                        Err(sqlx::Error::Io(io::Error::other("the pooler has switched to a different database server")).into())
+                        Err(sqlx::Error::Io(io::Error::other(
+                            "the pooler has switched to a different database server",
+                        ))
+                        .into())
                     }
                     result => result.map(drop),
                 };
@@ -366,7 +376,12 @@ impl Pooled {
 
     async fn script(&mut self, script: &'static str) -> Result<(), StorageError> {
         let pool = self.pool.clone();
-        let result = pool.0.manager().health.within(self.connection().script(script)).await;
+        let result = pool
+            .0
+            .manager()
+            .health
+            .with_timeout(self.connection().script(script))
+            .await;
         self.finish(result)
     }
 
@@ -376,20 +391,20 @@ impl Pooled {
             return true;
         }
         let pool = self.pool.clone();
-        let (opener, slot) = (pool.0.manager(), self.slot());
+        let (connector, slot) = (pool.0.manager(), self.slot());
         let (state, connection) = (slot.state, &mut slot.connection);
-        let ending = async {
+        let cleanup = async {
             match state {
                 State::InTransaction => connection.roll_back().await,
                 _ => connection.ping().await,
             }
         };
-        let is_ready = match (&opener.source, opener.purpose) {
-            (Source::Sqlite(_), _) => ending.await.is_ok(),
+        let is_ready = match (&connector.source, connector.purpose) {
+            (Source::Sqlite(_), _) => cleanup.await.is_ok(),
             // Use a short timeout, because a few hung connections would exhaust this small pool.
-            (_, Purpose::Cluster) => matches!(timeout(TEST_TIMEOUT, ending).await, Ok(Ok(()))),
+            (_, Purpose::Cluster) => matches!(timeout(PING_TIMEOUT, cleanup).await, Ok(Ok(()))),
             // The database keeps running a slow statement regardless, so replacing the connection would only add load.
-            _ => opener.health.within(ending).await.is_ok(),
+            _ => connector.health.with_timeout(cleanup).await.is_ok(),
         };
         slot.state = if is_ready { State::Ready } else { State::Unusable };
         is_ready

@@ -29,7 +29,7 @@ use endpoint::{Candidate, TIMELINE};
 pub use standbys::FailoverRisk;
 
 /// Connect timeout for the active endpoint, and for the subsequent probe of all endpoints if that fails.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after a promotion during which lease operations get no connection. The lease rules treat a read gap of more
 /// than 2.4 s as a failover that may have lost commits; see the `cluster` README.
 const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
@@ -42,8 +42,8 @@ const FORMER_PRIMARY: &str = "former primary, missing the changes made since the
 pub(crate) struct Primary {
     url: String,
     endpoints: Vec<Endpoint>,
-    choice: Mutex<Choice>,
-    /// Result of the last [`Primary::review`].
+    active: Mutex<ActiveEndpoint>,
+    /// Result of the last [`Primary::probe_standbys`].
     risks: Mutex<Vec<FailoverRisk>>,
     generation: watch::Sender<u64>,
     health: Arc<ConnectionHealth>,
@@ -52,7 +52,7 @@ pub(crate) struct Primary {
 }
 
 #[derive(Default)]
-struct Choice {
+struct ActiveEndpoint {
     /// Index of the active endpoint, or `None` before the first connection.
     index: Option<usize>,
     /// The active endpoint's [`Candidate::timeline`].
@@ -73,7 +73,7 @@ impl Primary {
         Self {
             url: url.to_owned(),
             endpoints,
-            choice: Mutex::default(),
+            active: Mutex::default(),
             risks: Mutex::default(),
             generation: watch::Sender::new(0),
             health: Arc::clone(health),
@@ -88,14 +88,14 @@ impl Primary {
     }
 
     /// Waits until `generation` is no longer current.
-    pub(super) async fn moved(&self, generation: u64) {
+    pub(super) async fn invalidated(&self, generation: u64) {
         // The sender exists as long as `self`.
         let _ = self.generation.subscribe().wait_for(|now| *now != generation).await;
     }
 
     /// Invalidates all connections of `generation`, typically because a write was rejected on one of them. Their
     /// endpoint may now resolve to a different server.
-    pub(super) fn give_up(&self, generation: u64) {
+    pub(super) fn invalidate(&self, generation: u64) {
         self.generation.send_if_modified(|now| {
             let is_current = *now == generation;
             *now += u64::from(is_current);
@@ -105,21 +105,21 @@ impl Primary {
 
     /// Invalidates connections that may have outlived a promotion, namely those to a standby or through a pooler. This
     /// matters because only new connections check for lost commits.
-    pub(crate) async fn notice_promotion(&self, db: &Db) -> Result<(), StorageError> {
+    pub(crate) async fn detect_promotion(&self, db: &Db) -> Result<(), StorageError> {
         let generation = self.generation();
-        let Choice {
+        let ActiveEndpoint {
             timeline,
             has_pooler,
             is_read_only,
             ..
-        } = *self.choice.lock();
-        let has_other_timeline = async {
+        } = *self.active.lock();
+        let timeline_changed = async {
             let found = db.row(TIMELINE, args![]).await?.map(|row| row.text(0)).transpose()?;
             Ok::<_, StorageError>(found != Some(format!("{timeline:08X}")))
         };
-        if is_read_only || has_pooler && timeline != 0 && has_other_timeline.await? {
+        if is_read_only || has_pooler && timeline != 0 && timeline_changed.await? {
             self.health.record_failure();
-            self.give_up(generation);
+            self.invalidate(generation);
         }
         Ok(())
     }
@@ -127,17 +127,17 @@ impl Primary {
     /// Records a heartbeat's result. Prefers the connection error, if any, which is more informative than the timeout
     /// it caused.
     pub(crate) fn set_write_error(&self, error: Option<&StorageError>) {
-        let mut choice = self.choice.lock();
-        choice.write_error = error.map(|error| choice.error.as_ref().unwrap_or(error).clone());
+        let mut active = self.active.lock();
+        active.write_error = error.map(|error| active.error.as_ref().unwrap_or(error).clone());
     }
 
     pub(crate) fn write_error(&self) -> Option<StorageError> {
-        self.choice.lock().write_error.clone()
+        self.active.lock().write_error.clone()
     }
 
     /// Waits until `PROMOTION_GAP` has elapsed since the last promotion.
     pub(super) async fn wait_after_promotion(&self) {
-        let promoted_at = self.choice.lock().promoted_at;
+        let promoted_at = self.active.lock().promoted_at;
         if let Some(at) = promoted_at {
             sleep_until(at + PROMOTION_GAP).await;
         }
@@ -145,23 +145,23 @@ impl Primary {
 
     /// Returns the error from the last connection attempt, if it failed.
     pub(super) fn last_error(&self) -> Option<StorageError> {
-        self.choice.lock().error.clone()
+        self.active.lock().error.clone()
     }
 
     /// Returns the active endpoint as `host:port`, if the URL lists more than one.
-    pub(crate) fn chosen(&self) -> Option<String> {
+    pub(crate) fn active_endpoint(&self) -> Option<String> {
         if self.endpoints.len() <= 1 {
             return None;
         }
-        let index = self.choice.lock().index?;
+        let index = self.active.lock().index?;
         Some(self.endpoints[index].address())
     }
 
     /// Returns the options for a `LISTEN` connection, or `None` if the active endpoint cannot provide one.
     pub(super) fn for_notifications(&self) -> Option<PgConnectOptions> {
-        let choice = self.choice.lock();
-        match &self.endpoints[choice.index?] {
-            Endpoint::Postgres { options, .. } if !choice.has_pooler => Some(PgConnectOptions::clone(options)),
+        let active = self.active.lock();
+        match &self.endpoints[active.index?] {
+            Endpoint::Postgres { options, .. } if !active.has_pooler => Some(PgConnectOptions::clone(options)),
             _ => None,
         }
     }
@@ -183,10 +183,10 @@ impl Primary {
             } else {
                 found.connection.make_read_only().await?;
             }
-            Ok((self.choose(&found)?, found.connection))
+            Ok((self.activate(&found)?, found.connection))
         };
         let result: Result<_, StorageError> = connecting.await;
-        self.choice.lock().error = result.as_ref().err().cloned();
+        self.active.lock().error = result.as_ref().err().cloned();
         result.map(|(generation, connection)| (connection, generation))
     }
 
@@ -194,31 +194,31 @@ impl Primary {
         if self.endpoints.len() == 1 {
             return self.open(0).await;
         }
-        let in_use = self.choice.lock().index;
+        let in_use = self.active.lock().index;
         if let Some(index) = in_use
-            && let Ok(Ok(found)) = timeout(ANSWER_TIMEOUT, self.open_writable(index)).await
+            && let Ok(Ok(found)) = timeout(PROBE_TIMEOUT, self.open_writable(index)).await
         {
             return Ok(found);
         }
-        self.ask_all(in_use).await
+        self.probe_all(in_use).await
     }
 
     /// Probes all endpoints concurrently. Among the writable ones, prefers the most recently promoted, then the active
     /// one, then the first in the URL.
-    async fn ask_all(&self, in_use: Option<usize>) -> Result<Candidate, StorageError> {
-        let ask = |index| async move { (index, self.open_writable(index).await) };
-        let mut asking: FuturesUnordered<_> = (0..self.endpoints.len()).map(ask).collect();
+    async fn probe_all(&self, in_use: Option<usize>) -> Result<Candidate, StorageError> {
+        let probe = |index| async move { (index, self.open_writable(index).await) };
+        let mut probes: FuturesUnordered<_> = (0..self.endpoints.len()).map(probe).collect();
         let (mut found, mut errors) = (Vec::new(), vec![None; self.endpoints.len()]);
-        let deadline = Instant::now() + ANSWER_TIMEOUT;
-        let patience = |found: &[Candidate]| {
+        let deadline = Instant::now() + PROBE_TIMEOUT;
+        let grace_period = |found: &[Candidate]| {
             if found.is_empty() {
-                ANSWER_TIMEOUT / 2
+                PROBE_TIMEOUT / 2
             } else {
                 Duration::ZERO
             }
         };
         // Bound the wait so that a hung endpoint cannot mask a standby that is promoted later. The pool will retry.
-        while let Ok(Some((index, result))) = timeout_at(deadline + patience(&found), asking.next()).await {
+        while let Ok(Some((index, result))) = timeout_at(deadline + grace_period(&found), probes.next()).await {
             match result {
                 Ok(candidate) => found.push(candidate),
                 Err(error) => errors[index] = Some(error),
@@ -229,7 +229,7 @@ impl Primary {
         let best = found.pop();
         for other in found {
             // Close gracefully, or MariaDB logs an aborted connection.
-            let _ = timeout(ANSWER_TIMEOUT, other.connection.close()).await;
+            let _ = timeout(PROBE_TIMEOUT, other.connection.close()).await;
         }
         best.ok_or_else(|| self.no_primary(errors))
     }
@@ -237,7 +237,7 @@ impl Primary {
     /// Builds the error for when no endpoint is writable, listing each one's failure. Configuration errors are reported
     /// as non-transient.
     fn no_primary(&self, errors: Vec<Option<StorageError>>) -> StorageError {
-        let is_mistake = errors.iter().flatten().any(|error| !error.is_transient());
+        let is_misconfigured = errors.iter().flatten().any(|error| !error.is_transient());
         let reasons = self.endpoints.iter().zip(errors).map(|(endpoint, error)| {
             let reason = error.map_or_else(|| "no response".to_owned(), |error| error.reason());
             format!("{}: {reason}", endpoint.address())
@@ -246,7 +246,7 @@ impl Primary {
             "no database server accepts writes from this node ({reasons})",
             reasons = reasons.collect::<Vec<_>>().join("; ")
         );
-        match is_mistake {
+        match is_misconfigured {
             true => StorageError::Url(why),
             false => StorageError::unavailable(why.to_string()),
         }
@@ -256,7 +256,7 @@ impl Primary {
         let candidate = self.open(index).await?;
         let reason = if !candidate.is_writable {
             "standby, or not currently accepting writes"
-        } else if candidate.timeline < self.choice.lock().timeline {
+        } else if candidate.timeline < self.active.lock().timeline {
             FORMER_PRIMARY
         } else {
             return Ok(candidate);
@@ -268,7 +268,7 @@ impl Primary {
     async fn open(&self, index: usize) -> Result<Candidate, StorageError> {
         let endpoint = &self.endpoints[index];
         let opened = endpoint.open(index).await;
-        opened.map_err(|error| match self.choice.lock().index {
+        opened.map_err(|error| match self.active.lock().index {
             None => encryption::explain(&self.url, endpoint.host(), error),
             // The URL has worked before, so treat any error as transient. A proxy with no upstream server, for example,
             // causes a protocol error.
@@ -277,25 +277,25 @@ impl Primary {
     }
 
     /// Makes `found` the active endpoint and returns the current connection generation.
-    fn choose(&self, found: &Candidate) -> Result<u64, StorageError> {
-        let mut choice = self.choice.lock();
+    fn activate(&self, found: &Candidate) -> Result<u64, StorageError> {
+        let mut active = self.active.lock();
         // Another task may have found a newer primary in the meantime. A sole endpoint is exempt, because it may now
         // point at a fresh copy of the database.
-        if found.timeline < choice.timeline && self.endpoints.len() > 1 {
+        if found.timeline < active.timeline && self.endpoints.len() > 1 {
             return Err(StorageError::unavailable(FORMER_PRIMARY.to_owned()));
         }
-        choice.is_read_only = !found.is_writable;
-        choice.has_pooler = found.connection.has_pooler();
-        let has_new_timeline = found.timeline != 0 && found.timeline != choice.timeline;
+        active.is_read_only = !found.is_writable;
+        active.has_pooler = found.connection.has_pooler();
+        let has_new_timeline = found.timeline != 0 && found.timeline != active.timeline;
         if has_new_timeline {
-            choice.timeline = found.timeline;
+            active.timeline = found.timeline;
         }
-        let before = choice.index.replace(found.index);
+        let before = active.index.replace(found.index);
         if let Some(before) = before.filter(|before| *before != found.index || has_new_timeline) {
             let (from, to) = (self.endpoints[before].address(), self.endpoints[found.index].address());
             warn!(from, to, "database primary changed");
             base::metrics::DATABASE_FAILOVERS.increment();
-            choice.promoted_at = (!found.is_galera).then(Instant::now);
+            active.promoted_at = (!found.is_galera).then(Instant::now);
             self.generation.send_modify(|generation| *generation += 1);
             self.health.record_recovery();
         }

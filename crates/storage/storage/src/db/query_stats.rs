@@ -54,17 +54,17 @@ impl QueryStats {
     }
 
     /// Records a finished statement if it was slow.
-    pub(crate) fn took(&self, statement: &'static str, started: Instant) {
-        let took = started.elapsed();
-        if took >= Duration::from_millis(self.slow_millis()) {
-            self.record_slow(statement, took);
+    pub(crate) fn record(&self, statement: &'static str, started: Instant) {
+        let elapsed = started.elapsed();
+        if elapsed >= Duration::from_millis(self.slow_millis()) {
+            self.record_slow(statement, elapsed);
         }
     }
 
-    fn record_slow(&self, statement: &'static str, took: Duration) {
-        let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    fn record_slow(&self, statement: &'static str, elapsed: Duration) {
+        let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         tracing::debug!(statement, millis, "slow statement");
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let mut slow = self.slow.lock();
         if slow.len() >= SLOW_MAX && !slow.contains_key(statement) {
             let oldest = slow.values().min_by_key(|slow| slow.last_at).map(|slow| slow.statement);
@@ -114,15 +114,15 @@ mod tests {
     #[test]
     fn fast_statements_are_not_recorded() {
         let stats = QueryStats::default();
-        stats.took(STATEMENTS[0], Instant::now());
+        stats.record(STATEMENTS[0], Instant::now());
         assert_eq!(stats.slow(), []);
         stats.set_slow_millis(0);
-        stats.took(STATEMENTS[0], Instant::now());
+        stats.record(STATEMENTS[0], Instant::now());
         assert_eq!(stats.slow().len(), 1);
     }
 
     #[test]
-    fn the_list_of_slow_statements_has_a_maximum_length() {
+    fn slow_statement_list_is_bounded() {
         let stats = QueryStats::default();
         for number in 0..SLOW_MAX + 10 {
             let statement: &'static str = Box::leak(format!("SELECT {number}").into_boxed_str());

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn mysql_errors_name_the_fix() {
+    fn mysql_errors_suggest_fix() {
         for (list, fix) in [
             ("version=5.7.44-log", "version 8.0"),
             ("version=10.2.44-MariaDB", "version 10.3"),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn binlog_settings_matter_only_with_a_binlog() {
+    fn binlog_settings_are_ignored_without_binlog() {
         let without = settings("version=10.11.19-MariaDB log_bin=OFF binlog_format=STATEMENT sync_binlog=0");
         assert_eq!(without.check_mysql(), Ok(()));
         assert!(without.durability_fixes().is_empty());

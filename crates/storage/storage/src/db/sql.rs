@@ -42,19 +42,19 @@ impl From<&'static str> for Sql {
 impl Sql {
     /// Interns a statement assembled from fixed fragments for one dialect. Every distinct string is leaked, so it must
     /// not embed values.
-    pub(crate) fn assembled(text: String) -> Self {
-        static TEXTS: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-        let mut texts = TEXTS.lock();
-        if let Some(known) = texts.get(text.as_str()) {
+    pub(crate) fn interned(text: String) -> Self {
+        static INTERNED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+        let mut interned = INTERNED.lock();
+        if let Some(known) = interned.get(text.as_str()) {
             return Self::from(*known);
         }
         let text: &'static str = text.leak();
-        texts.insert(text);
+        interned.insert(text);
         Self::from(text)
     }
 
     /// Creates a statement with one form for SQLite and PostgreSQL, and another for MySQL and MariaDB.
-    pub(crate) const fn differing(standard: &'static str, mysql: &'static str) -> Self {
+    pub(crate) const fn with_mysql(standard: &'static str, mysql: &'static str) -> Self {
         Self {
             standard,
             postgres: None,
@@ -64,7 +64,7 @@ impl Sql {
     }
 
     /// Creates a statement with a separate form for each dialect. See also `timed!`.
-    pub(crate) const fn of_each(sqlite: &'static str, postgres: &'static str, mysql: &'static str) -> Self {
+    pub(crate) const fn per_dialect(sqlite: &'static str, postgres: &'static str, mysql: &'static str) -> Self {
         Self {
             standard: sqlite,
             postgres: Some(postgres),
@@ -75,7 +75,7 @@ impl Sql {
 
     /// Creates a `SELECT` that locks its rows exclusively until the transaction ends. SQLite has a single writer and
     /// needs no lock.
-    pub(crate) const fn locking(standard: &'static str) -> Self {
+    pub(crate) const fn for_update(standard: &'static str) -> Self {
         Self {
             standard,
             postgres: None,
@@ -91,7 +91,7 @@ impl Sql {
     }
 
     /// Creates a `SELECT` that takes a shared lock, so its rows cannot change until the transaction ends.
-    pub(crate) const fn holding(standard: &'static str) -> Self {
+    pub(crate) const fn for_share(standard: &'static str) -> Self {
         Self {
             standard,
             postgres: None,
@@ -120,7 +120,7 @@ impl Sql {
     }
 
     pub(super) fn postgres(self) -> AssertSqlSafe<String> {
-        let mut text = numbered(self.postgres.unwrap_or(self.standard));
+        let mut text = number_placeholders(self.postgres.unwrap_or(self.standard));
         text.push_str(match self.lock {
             Some(Lock::Update) => FOR_UPDATE,
             Some(Lock::Share) => " FOR SHARE",
@@ -161,7 +161,7 @@ macro_rules! timed {
 pub(crate) use timed;
 
 /// Rewrites `?, ?` as `$1, $2` for PostgreSQL. Assumes that no SQL string literal contains a question mark.
-pub(super) fn numbered(sql: &str) -> String {
+pub(super) fn number_placeholders(sql: &str) -> String {
     let mut text = String::with_capacity(sql.len() + 16);
     for (index, part) in sql.split('?').enumerate() {
         if index > 0 {
@@ -178,21 +178,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_database_gets_its_own_syntax() {
-        let sql = Sql::locking("SELECT a FROM b WHERE c = ? AND d = ?");
+    fn statements_render_per_dialect() {
+        let sql = Sql::for_update("SELECT a FROM b WHERE c = ? AND d = ?");
         assert_eq!(sql.sqlite().0, "SELECT a FROM b WHERE c = ? AND d = ?");
         assert_eq!(sql.postgres().0, "SELECT a FROM b WHERE c = $1 AND d = $2 FOR UPDATE");
         assert_eq!(sql.mysql().0, "SELECT a FROM b WHERE c = ? AND d = ? FOR UPDATE");
-        assert_eq!(Sql::differing("x ?", "y ?").mysql().0, "y ?");
+        assert_eq!(Sql::with_mysql("x ?", "y ?").mysql().0, "y ?");
         assert_eq!(Sql::from("x LIMIT ?").sqlite().0, "x LIMIT 0 + ?");
-        let sql = Sql::holding("SELECT a FROM b WHERE c = ?");
+        let sql = Sql::for_share("SELECT a FROM b WHERE c = ?");
         assert_eq!(sql.sqlite().0, "SELECT a FROM b WHERE c = ?");
         assert_eq!(sql.postgres().0, "SELECT a FROM b WHERE c = $1 FOR SHARE");
         assert_eq!(sql.mysql().0, "SELECT a FROM b WHERE c = ? LOCK IN SHARE MODE");
     }
 
     #[test]
-    fn timed_statements_use_the_clock_function_of_each_database() {
+    fn timed_statements_use_dialect_clock_function() {
         let sql = timed!("SELECT " now ", a FROM b WHERE c > " now " AND d = ?").and_lock();
         for (text, clock) in [
             (sql.sqlite().0, "unixepoch("),

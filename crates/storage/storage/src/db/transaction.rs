@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::connection::{Answer, Wanted};
+use super::connection::{Fetch, QueryOutput};
 use super::pool::Pooled;
-use super::{Db, QueryStats, Row, Sql, Value, args, audit_scope, check_texts};
+use super::{Db, QueryStats, Row, Sql, Value, args, audit_scope, reject_nul};
 use crate::StorageError;
 
 /// An open transaction.
 ///
-/// PostgreSQL and MySQL run at READ COMMITTED, so read a row with [`Sql::locking`] if it must not change before the
+/// PostgreSQL and MySQL run at READ COMMITTED, so read a row with [`Sql::for_update`] if it must not change before the
 /// commit.
 pub(crate) struct Transaction {
     pub(crate) connection: Pooled,
@@ -51,20 +51,20 @@ impl Transaction {
 
     /// Runs a statement and returns the number of affected rows.
     pub(crate) async fn execute(&mut self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<u64, StorageError> {
-        Ok(self.query(sql.into(), args, Wanted::Count).await?.count)
+        Ok(self.query(sql.into(), args, Fetch::Count).await?.count)
     }
 
     /// Reads all rows.
     pub(crate) async fn rows(&mut self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<Vec<Row>, StorageError> {
-        Ok(self.query(sql.into(), args, Wanted::Rows).await?.rows)
+        Ok(self.query(sql.into(), args, Fetch::Rows).await?.rows)
     }
 
     #[crate::boxed]
-    async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, StorageError> {
-        check_texts(args)?;
+    async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Fetch) -> Result<QueryOutput, StorageError> {
+        reject_nul(args)?;
         let started = Instant::now();
         let result = self.connection.query(sql, args, wanted).await;
-        self.stats.took(sql.standard(), started);
+        self.stats.record(sql.standard(), started);
         result
     }
 
@@ -96,7 +96,7 @@ impl Transaction {
         };
         let started = Instant::now();
         let result = self.connection.commit().await;
-        self.stats.took("COMMIT", started);
+        self.stats.record("COMMIT", started);
         result?;
         if let Some(marked) = marked {
             marked.committed();

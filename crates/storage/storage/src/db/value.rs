@@ -34,7 +34,7 @@ pub(crate) fn key(what: StaticText, text: &str, limit: usize) -> Result<&str, St
 }
 
 /// Rejects strings containing U+0000. PostgreSQL cannot store it, and all databases should behave alike.
-pub(crate) fn check_texts(args: &[Value<'_>]) -> Result<(), StorageError> {
+pub(crate) fn reject_nul(args: &[Value<'_>]) -> Result<(), StorageError> {
     let has_nul = |value: &Value<'_>| matches!(value, Value::Text(Some(text)) if text.contains('\0'));
     if args.iter().any(has_nul) {
         Err(StorageError::Nul)

@@ -73,7 +73,7 @@ impl Events {
     /// Returns whether any subscriber may want events of this type. The check is cheap, so do it before collecting
     /// event data.
     #[must_use]
-    pub fn are_wanted(&self, kind: EventType) -> bool {
+    pub fn has_subscribers(&self, kind: EventType) -> bool {
         EventTypes(self.subscribers.types.load(Ordering::Acquire)).contains(kind)
     }
 
@@ -101,7 +101,11 @@ impl Events {
         };
         let filters = self.subscribers.filters.load();
         let matching = filters.iter().filter(|filter| filter.matches(&subject));
-        let content = matching.map(|filter| filter.with_texts).max()?.then(content).flatten();
+        let content = matching
+            .map(|filter| filter.include_content)
+            .max()?
+            .then(content)
+            .flatten();
         base::metrics::EVENTS.increment();
         let bytes = EventRecord::encode(id, &subject, data, content.as_ref());
         Some(NewEvent { id, bytes })
@@ -109,14 +113,14 @@ impl Events {
 
     /// Writes an event about an account, whose row must still exist.
     #[crate::boxed]
-    pub(crate) async fn write_of_account(
+    pub(crate) async fn write_account_event(
         &self,
         tx: &mut Transaction,
         account: AccountId,
         event: fn(AccountData) -> EventData,
     ) -> Result<(), StorageError> {
-        if self.are_wanted(event(AccountData { jid: String::new() }).kind())
-            && let Some((jid, host)) = tx.address_of(account).await?
+        if self.has_subscribers(event(AccountData { jid: String::new() }).kind())
+            && let Some((jid, host)) = tx.jid_of(account).await?
         {
             let event = self.create(&host, &event(AccountData { jid }));
             tx.write_events(event.as_slice()).await?;
@@ -129,7 +133,7 @@ impl Transaction {
     /// Stages events. Idempotent, so it is safe to retry after a lost connection.
     #[crate::boxed]
     pub(crate) async fn write_events(&mut self, events: &[NewEvent]) -> Result<(), StorageError> {
-        const ADD: Sql = Sql::differing(
+        const ADD: Sql = Sql::with_mysql(
             "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?) ON CONFLICT (id) DO NOTHING",
             "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
@@ -140,17 +144,17 @@ impl Transaction {
     async fn add_new_events(&mut self, add: Sql, events: &[(LogId, &[u8])]) -> Result<(), StorageError> {
         for (block, bytes) in blocks(events) {
             let ids = block.iter().map(|(id, _)| id.raw());
-            let values = args![ids.clone().min(), ids.max(), length(bytes.len()), bytes.as_slice()];
+            let values = args![ids.clone().min(), ids.max(), to_i64(bytes.len()), bytes.as_slice()];
             self.execute(add, values).await?;
         }
         Ok(())
     }
 
     /// Returns an account's bare JID and host domain.
-    pub(crate) async fn address_of(&mut self, account: AccountId) -> Result<Option<(String, String)>, StorageError> {
-        const ADDRESS: &str =
+    pub(crate) async fn jid_of(&mut self, account: AccountId) -> Result<Option<(String, String)>, StorageError> {
+        const JID: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
-        let Some(row) = self.row(ADDRESS, args![account]).await? else {
+        let Some(row) = self.row(JID, args![account]).await? else {
             return Ok(None);
         };
         Ok(Some((format!("{}@{}", row.text(0)?, row.text(1)?), row.text(1)?)))
@@ -175,6 +179,6 @@ fn blocks<'a, 'e>(mut events: &'a [Encoded<'e>]) -> impl Iterator<Item = (&'a [E
     })
 }
 
-fn length(count: usize) -> i64 {
+fn to_i64(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }

@@ -28,9 +28,9 @@ pub struct EventRecord<'a> {
 
 impl<'a> EventRecord<'a> {
     pub(super) fn encode(id: LogId, subject: &Subject<'_>, data: &EventData, content: Option<&Content>) -> Vec<u8> {
-        const PLAIN: &str = "events contain only strings and numbers";
-        let data = serde_json::to_string(data).expect(PLAIN);
-        let content = content.map_or_else(String::new, |it| serde_json::to_string(it).expect(PLAIN));
+        const INFALLIBLE: &str = "events contain only strings and numbers";
+        let data = serde_json::to_string(data).expect(INFALLIBLE);
+        let content = content.map_or_else(String::new, |it| serde_json::to_string(it).expect(INFALLIBLE));
         let record = EventRecord {
             id: id.raw(),
             kind: subject.kind.name(),
@@ -39,7 +39,7 @@ impl<'a> EventRecord<'a> {
             data: &data,
             content: &content,
         };
-        postcard::to_extend(&record, Vec::with_capacity(data.len() + content.len() + 160)).expect(PLAIN)
+        postcard::to_extend(&record, Vec::with_capacity(data.len() + content.len() + 160)).expect(INFALLIBLE)
     }
 
     /// Iterates over the records in `block`, yielding each with its encoded bytes.
@@ -79,7 +79,7 @@ impl<'a> EventRecord<'a> {
             json,
             r#"{{"id":"{id}","timestamp":"{time}","cursor":"{position}",{members}"#
         );
-        if filter.with_texts && !self.content.is_empty() {
+        if filter.include_content && !self.content.is_empty() {
             json.extend([r#","content":"#, self.content]);
         }
         json.push('}');

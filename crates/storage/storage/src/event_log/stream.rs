@@ -5,12 +5,12 @@
 
 use jiff::Timestamp;
 
-use super::{EventRecord, Events, blocks, length};
+use super::{EventRecord, Events, blocks, to_i64};
 use crate::db::{Row, Sql, args, many};
 use crate::{Cutoff, LogId, StorageError};
 
 /// Maximum `(blocks, bytes)` sequenced per transaction.
-const NUMBERED_MAX: (i64, i64) = (1_000, 8 << 20);
+const SEQUENCE_MAX: (i64, i64) = (1_000, 8 << 20);
 
 /// Maximum `(blocks, bytes)` returned per read.
 const READ_MAX: (i64, i64) = (500, 512 << 10);
@@ -48,31 +48,31 @@ impl EventBlock {
 impl Events {
     /// Returns the highest ID among events that are committed but not yet sequenced.
     #[crate::boxed]
-    pub async fn newest_unnumbered(&self) -> Result<Option<LogId>, StorageError> {
+    pub async fn newest_unsequenced(&self) -> Result<Option<LogId>, StorageError> {
         let row = self.db.row("SELECT MAX(last_id) FROM new_events", args![]).await?;
         Ok(row.map_or(Ok(None), |row| row.maybe_int(0))?.map(LogId::from_raw))
     }
 
-    /// Moves staged events with IDs up to `up_to` into the stream, in ID order.
+    /// Moves staged events with IDs up to `end_offset` into the stream, in ID order.
     ///
     /// Returns `false` if there were too many for one call. Safe to call concurrently from several nodes.
     #[crate::boxed]
-    pub async fn number(&self, up_to: LogId, now: Timestamp) -> Result<bool, StorageError> {
+    pub async fn sequence(&self, up_to: LogId, now: Timestamp) -> Result<bool, StorageError> {
         const SIZES: &str = "SELECT id, bytes FROM new_events WHERE id <= ? ORDER BY id LIMIT ?";
-        const LAST: Sql = Sql::locking("SELECT value FROM counters WHERE name = 'events'");
+        const LAST: Sql = Sql::for_update("SELECT value FROM counters WHERE name = 'events'");
         const TOTAL: &str = "SELECT value FROM counters WHERE name = 'event_bytes'";
         const READ: &str = "SELECT id, events FROM new_events WHERE id <= ?";
         const DELETE: &str = concat!("DELETE FROM new_events WHERE id IN (", many!("?"), ")");
-        const KEEP: &str = "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?)";
+        const RESTAGE: &str = "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?)";
         const ADD: &str = "INSERT INTO event_blocks (last_position, first_position, after_position, bytes_before, \
                            bytes, events) VALUES (?, ?, ?, ?, ?, ?)";
         const SET: &str = "UPDATE counters SET value = ? WHERE name = ?";
-        let sizes = self.db.rows(SIZES, args![up_to, NUMBERED_MAX.0 + 1]).await?;
-        let left_out = sizes
-            .get(fitting(&sizes, NUMBERED_MAX)?)
+        let sizes = self.db.rows(SIZES, args![up_to, SEQUENCE_MAX.0 + 1]).await?;
+        let first_deferred = sizes
+            .get(count_fitting(&sizes, SEQUENCE_MAX)?)
             .map(|row| row.int(0))
             .transpose()?;
-        let horizon = left_out.map_or(up_to, |id| LogId::from_raw(id - 1));
+        let horizon = first_deferred.map_or(up_to, |id| LogId::from_raw(id - 1));
 
         let mut tx = self.db.begin().await?;
         let mut last = counter(tx.row(LAST, args![]).await?)?;
@@ -89,11 +89,11 @@ impl Events {
         events.dedup_by_key(|(id, _)| *id);
         // A staged block can straddle the horizon, so put its later events back.
         let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= horizon));
-        tx.add_new_events(KEEP.into(), later).await?;
+        tx.add_new_events(RESTAGE.into(), later).await?;
 
         for (block, bytes) in blocks(due) {
             let first = now.as_microsecond().max(last + 1);
-            let (end, size) = (first + length(block.len()) - 1, length(bytes.len()));
+            let (end, size) = (first + to_i64(block.len()) - 1, to_i64(bytes.len()));
             tx.execute(ADD, args![end, first, last, total, size, bytes.as_slice()])
                 .await?;
             (last, total) = (end, total + size);
@@ -101,7 +101,7 @@ impl Events {
         tx.execute(SET, args![last, "events"]).await?;
         tx.execute(SET, args![total, "event_bytes"]).await?;
         tx.commit().await?;
-        Ok(left_out.is_none())
+        Ok(first_deferred.is_none())
     }
 
     /// Returns the position of the last event in the stream, or 0 if there has been none.
@@ -122,7 +122,7 @@ impl Events {
         const READ: &str = "SELECT after_position, first_position, events FROM event_blocks \
                             WHERE last_position > ? AND last_position <= ? ORDER BY last_position";
         let sizes = self.db.rows(SIZES, args![after, READ_MAX.0]).await?;
-        let Some(last) = sizes[..fitting(&sizes, READ_MAX)?].last() else {
+        let Some(last) = sizes[..count_fitting(&sizes, READ_MAX)?].last() else {
             return Ok(Vec::new());
         };
         let read = |row: &Row| {
@@ -186,10 +186,10 @@ fn counter(row: Option<Row>) -> Result<i64, StorageError> {
 
 /// Counts the leading blocks that fit within the limits, always admitting the first. Each row's second column is the
 /// block size.
-fn fitting(sizes: &[Row], (max_blocks, max_bytes): (i64, i64)) -> Result<usize, StorageError> {
+fn count_fitting(sizes: &[Row], (max_blocks, max_bytes): (i64, i64)) -> Result<usize, StorageError> {
     let mut bytes = 0;
     for (count, row) in sizes.iter().enumerate() {
-        if bytes >= max_bytes || length(count) >= max_blocks {
+        if bytes >= max_bytes || to_i64(count) >= max_blocks {
             return Ok(count);
         }
         bytes += row.int(1)?;

@@ -29,7 +29,7 @@ pub struct Filter {
     /// If not empty, an event must concern one of these bare JIDs or domains.
     pub addresses: HashSet<String>,
     /// Whether the subscriber receives message content.
-    pub with_texts: bool,
+    pub include_content: bool,
 }
 
 impl EventTypes {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_name_one_type_a_subject_or_all() {
+    fn patterns_match_single_type_category_or_all() {
         for (pattern, count) in [
             ("message.sent", 1),
             ("message.*", 2),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_needs_type_host_and_address() {
+    fn filter_must_match_type_host_and_jid() {
         let subject = Subject {
             kind: EventType::MessageSent,
             hosts: ["a.example", ""],
@@ -120,7 +120,7 @@ mod tests {
                 types: EventTypes::matching(pattern),
                 host: host.map(str::to_owned),
                 addresses: address.map(str::to_owned).into_iter().collect(),
-                with_texts: false,
+                include_content: false,
             };
             assert_eq!(filter.matches(&subject), is_match, "{filter:?}");
         }

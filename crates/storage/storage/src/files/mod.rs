@@ -3,7 +3,7 @@
 //! This module covers a file's lifecycle from upload to deletion. `quota` enforces upload quotas, `chunks` stores
 //! content in the database, and `self_test` handles self-test uploads.
 
-mod pieces;
+mod chunks;
 mod quota;
 mod self_test;
 
@@ -19,12 +19,12 @@ use crate::{
     events::{EventData, EventType, FileData},
 };
 
-pub use pieces::PIECE_BYTES;
-pub use quota::{FileQuota, FileRoom, FileUsage};
+pub use chunks::FILE_CHUNK_BYTES;
+pub use quota::{FileQuota, FileQuotaCheck, FileUsage};
 
 /// The store that holds a file's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum FilePlace {
+pub enum FileLocation {
     /// A file system directory.
     Directory,
     /// This database.
@@ -47,20 +47,20 @@ pub struct NewFile {
     /// Size in bytes.
     pub bytes: u64,
     /// The store that will receive the content.
-    pub place: FilePlace,
+    pub location: FileLocation,
     /// Deadline for completing the upload.
     pub expires_at: Timestamp,
 }
 
 /// Result of [`Files::begin`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FileBegun {
+pub enum BeginUploadOutcome {
     /// The upload may begin.
     Done,
     /// A file with this ID already exists.
     Exists,
     /// The upload would exceed the given quota.
-    NoRoom(FileRoom),
+    OverQuota(FileQuotaCheck),
 }
 
 /// Metadata for an uploaded file.
@@ -81,7 +81,7 @@ pub struct StoredFile {
     /// Size in bytes.
     pub bytes: u64,
     /// The store that holds the content.
-    pub place: FilePlace,
+    pub location: FileLocation,
     /// Time of the upload.
     pub created_at: Timestamp,
     /// When the file is due for deletion.
@@ -122,7 +122,7 @@ impl Files {
     /// # Errors
     /// [`StorageError::TooLarge`] if the file's ID, name or media type is too long.
     #[crate::boxed]
-    pub async fn begin(&self, file: &NewFile, quota: &FileQuota) -> Result<FileBegun, StorageError> {
+    pub async fn begin(&self, file: &NewFile, quota: &FileQuota) -> Result<BeginUploadOutcome, StorageError> {
         const ADD: &str = "INSERT INTO files (id, account_id, name, media_type, bytes, place, is_complete, created_at, \
                            expires_at) VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?)";
         let id = key(StaticText("the file ID, in bytes,"), &file.id, Self::MAX_ID_BYTES)?;
@@ -141,14 +141,14 @@ impl Files {
         // Serialize the account's uploads so that they cannot race past its quota.
         tx.lock_account(file.account).await?;
         if tx.row("SELECT id FROM files WHERE id = ?", args![id]).await?.is_some() {
-            return Ok(FileBegun::Exists);
+            return Ok(BeginUploadOutcome::Exists);
         }
         let last_day = tx
             .row(quota::LAST_DAY, args![file.account, quota::day_before(now)])
             .await?;
-        let room = quota.room(file.bytes, last_day.as_ref(), total.as_ref())?;
-        if room != FileRoom::Enough {
-            return Ok(FileBegun::NoRoom(room));
+        let check = quota.check(file.bytes, last_day.as_ref(), total.as_ref())?;
+        if check != FileQuotaCheck::WithinQuota {
+            return Ok(BeginUploadOutcome::OverQuota(check));
         }
 
         let values = args![
@@ -157,13 +157,13 @@ impl Files {
             name,
             media_type,
             i64::try_from(file.bytes).unwrap_or(i64::MAX),
-            file.place.word(),
+            file.location.as_str(),
             now,
             file.expires_at,
         ];
         tx.execute(ADD, values).await?;
         tx.commit().await?;
-        Ok(FileBegun::Done)
+        Ok(BeginUploadOutcome::Done)
     }
 
     /// Makes an uploaded file readable until `expires_at`. Returns `false` if the upload deadline has passed or the
@@ -177,7 +177,7 @@ impl Files {
         if tx.execute(COMPLETE, values).await? == 0 {
             return Ok(false);
         }
-        if self.events.are_wanted(EventType::FileUploaded) {
+        if self.events.has_subscribers(EventType::FileUploaded) {
             self.write_event(&mut tx, id, EventData::FileUploaded).await?;
         }
         tx.commit().await.map(|()| true)
@@ -185,8 +185,8 @@ impl Files {
 
     /// Runs a statement that deletes a file, writing a `file.deleted` event if it has subscribers. Returns whether a
     /// row matched.
-    async fn delete_by(&self, sql: &'static str, id: &str, values: &[Value<'_>]) -> Result<bool, StorageError> {
-        if !self.events.are_wanted(EventType::FileDeleted) {
+    async fn delete_with_event(&self, sql: &'static str, id: &str, values: &[Value<'_>]) -> Result<bool, StorageError> {
+        if !self.events.has_subscribers(EventType::FileDeleted) {
             return Ok(self.db.execute(sql, values).await? > 0);
         }
         let mut tx = self.db.begin().await?;
@@ -251,7 +251,7 @@ impl Files {
             "WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND \
              f.id > ?)) ORDER BY f.bytes DESC, f.id LIMIT ?"
         );
-        const OF_ACCOUNT: &str = select!(
+        const BY_ACCOUNT: &str = select!(
             "WHERE a.host_id = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND f.id \
              > ?)) AND f.account_id = ? ORDER BY f.bytes DESC, f.id LIMIT ?"
         );
@@ -263,7 +263,7 @@ impl Files {
         let rows = match filter.account {
             Some(account) => {
                 let values = args![host, now, bytes, bytes, id, account, limit];
-                self.db.rows(OF_ACCOUNT, values).await?
+                self.db.rows(BY_ACCOUNT, values).await?
             }
             None => self.db.rows(ALL, args![host, now, bytes, bytes, id, limit]).await?,
         };
@@ -277,13 +277,13 @@ impl Files {
     #[crate::boxed]
     pub async fn expire(&self, id: &str, until: Timestamp) -> Result<bool, StorageError> {
         const EXPIRE: &str = "UPDATE files SET is_complete = 0, bytes = 0, expires_at = ? WHERE id = ?";
-        self.delete_by(EXPIRE, id, args![until, id]).await
+        self.delete_with_event(EXPIRE, id, args![until, id]).await
     }
 
     /// Finds files whose content can be deleted: expired files, interrupted uploads and files of deleted accounts.
     /// Returns at most [`Files::EXPIRED_BATCH_SIZE`], with IDs greater than `after`.
     #[crate::boxed]
-    pub async fn expired(&self, after: &str) -> Result<Vec<(String, FilePlace)>, StorageError> {
+    pub async fn expired(&self, after: &str) -> Result<Vec<(String, FileLocation)>, StorageError> {
         const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR (account_id IS NULL AND id NOT \
                                LIKE 'self-test-%')) AND id > ? ORDER BY id LIMIT ?";
         let limit = i64::from(Self::EXPIRED_BATCH_SIZE);
@@ -292,21 +292,21 @@ impl Files {
             .rows(EXPIRED, args![self.clock.expiry_cutoff(), after, limit])
             .await?;
         rows.iter()
-            .map(|row| Ok((row.text(0)?, FilePlace::read(&row.text(1)?)?)))
+            .map(|row| Ok((row.text(0)?, FileLocation::read(&row.text(1)?)?)))
             .collect()
     }
 
     /// Records that a file's content has moved to another store. Returns `false` if the file does not exist.
     #[crate::boxed]
-    pub async fn set_place(&self, id: &str, place: FilePlace) -> Result<bool, StorageError> {
+    pub async fn set_location(&self, id: &str, location: FileLocation) -> Result<bool, StorageError> {
         const MOVE: &str = "UPDATE files SET place = ? WHERE id = ?";
-        Ok(self.db.execute(MOVE, args![place.word(), id]).await? > 0)
+        Ok(self.db.execute(MOVE, args![location.as_str(), id]).await? > 0)
     }
 
     /// Removes the record of a file whose content has been deleted, along with any chunks stored in the database.
     #[crate::boxed]
     pub async fn remove(&self, id: &str) -> Result<(), StorageError> {
-        self.delete_by("DELETE FROM files WHERE id = ?", id, args![id])
+        self.delete_with_event("DELETE FROM files WHERE id = ?", id, args![id])
             .await
             .map(drop)
     }
@@ -333,15 +333,15 @@ impl StoredFile {
             name: row.text(3)?,
             media_type: row.text(4)?,
             bytes: unsigned(row.int(5)?)?,
-            place: FilePlace::read(&row.text(6)?)?,
+            location: FileLocation::read(&row.text(6)?)?,
             created_at: row.time(7)?,
             expires_at: row.time(8)?,
         })
     }
 }
 
-impl FilePlace {
-    pub(crate) fn word(self) -> &'static str {
+impl FileLocation {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Directory => "directory",
             Self::Database => "database",
@@ -349,8 +349,8 @@ impl FilePlace {
         }
     }
 
-    fn read(word: &str) -> Result<Self, StorageError> {
-        match word {
+    fn read(name: &str) -> Result<Self, StorageError> {
+        match name {
             "directory" => Ok(Self::Directory),
             "database" => Ok(Self::Database),
             "s3" => Ok(Self::S3),

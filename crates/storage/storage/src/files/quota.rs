@@ -21,9 +21,9 @@ pub struct FileQuota {
 
 /// Result of checking an upload against the quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FileRoom {
+pub enum FileQuotaCheck {
     /// The file fits.
-    Enough,
+    WithinQuota,
     /// The account has reached a daily quota. Some capacity frees up at the given time.
     AccountFull(Timestamp),
     /// The file would exceed the server-wide quota.
@@ -42,7 +42,7 @@ pub struct FileUsage {
 const DAY: Duration = Duration::from_hours(24);
 
 /// Selects the count, total size and earliest upload time of an account's files since a given time.
-pub(super) const LAST_DAY: Sql = Sql::differing(
+pub(super) const LAST_DAY: Sql = Sql::with_mysql(
     "SELECT COUNT(*), CAST(COALESCE(SUM(bytes), 0) AS bigint), COALESCE(MIN(created_at), 0) FROM files \
      WHERE account_id = ? AND created_at > ?",
     "SELECT COUNT(*), CAST(COALESCE(SUM(bytes), 0) AS SIGNED), COALESCE(MIN(created_at), 0) FROM files \
@@ -50,7 +50,7 @@ pub(super) const LAST_DAY: Sql = Sql::differing(
 );
 
 /// Selects the total size of all files.
-pub(super) const TOTAL: Sql = Sql::differing(
+pub(super) const TOTAL: Sql = Sql::with_mysql(
     "SELECT CAST(COALESCE(SUM(bytes), 0) AS bigint) FROM files",
     "SELECT CAST(COALESCE(SUM(bytes), 0) AS SIGNED) FROM files",
 );
@@ -61,40 +61,45 @@ pub(super) fn day_before(now: Timestamp) -> Timestamp {
 
 impl FileQuota {
     /// Checks whether a file of `bytes` bytes fits, given the results of [`LAST_DAY`] and [`TOTAL`].
-    pub(super) fn room(
+    pub(super) fn check(
         &self,
         bytes: u64,
         last_day: Option<&Row>,
         total: Option<&Row>,
-    ) -> Result<FileRoom, StorageError> {
+    ) -> Result<FileQuotaCheck, StorageError> {
         let missing = || StorageError::corrupt("the database did not return the total file size");
         let (last_day, total) = last_day.zip(total).ok_or_else(missing)?;
         let (files, day_bytes) = (unsigned(last_day.int(0)?)?, unsigned(last_day.int(1)?)?);
         if files >= self.day_files || day_bytes.saturating_add(bytes) > self.day_bytes {
-            return Ok(FileRoom::AccountFull(last_day.time(2)? + DAY));
+            return Ok(FileQuotaCheck::AccountFull(last_day.time(2)? + DAY));
         }
         if unsigned(total.int(0)?)?.saturating_add(bytes) > self.total_bytes {
-            return Ok(FileRoom::Full);
+            return Ok(FileQuotaCheck::Full);
         }
-        Ok(FileRoom::Enough)
+        Ok(FileQuotaCheck::WithinQuota)
     }
 }
 
 impl Files {
     /// Checks whether an account may upload a file of this size now. [`Files::begin`] repeats the check.
     #[crate::boxed]
-    pub async fn room(&self, account: AccountId, bytes: u64, quota: &FileQuota) -> Result<FileRoom, StorageError> {
+    pub async fn check_quota(
+        &self,
+        account: AccountId,
+        bytes: u64,
+        quota: &FileQuota,
+    ) -> Result<FileQuotaCheck, StorageError> {
         let since = day_before(self.clock.now());
         let last_day = self.db.row(LAST_DAY, args![account, since]).await?;
         let total = self.db.row(TOTAL, args![]).await?;
-        quota.room(bytes, last_day.as_ref(), total.as_ref())
+        quota.check(bytes, last_day.as_ref(), total.as_ref())
     }
 
     /// Returns the count and total size of a host's files.
     #[crate::boxed]
     pub async fn usage(&self, host: HostId) -> Result<FileUsage, StorageError> {
         // `+ 0` stops SQLite from driving the join from all of the host's accounts.
-        const USAGE: Sql = Sql::differing(
+        const USAGE: Sql = Sql::with_mysql(
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS bigint) FROM files f \
              JOIN accounts a ON a.id = f.account_id WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ?",
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS SIGNED) FROM files f \

@@ -1,6 +1,6 @@
 //! Self-test uploads. They belong to no account, so they never appear in listings or events.
 
-use super::{FilePlace, Files, NewFile, StoredFile, unsigned};
+use super::{FileLocation, Files, NewFile, StoredFile, unsigned};
 use crate::StorageError;
 use crate::db::{Row, args};
 
@@ -22,7 +22,7 @@ impl Files {
             file.name.as_str(),
             file.media_type.as_str(),
             i64::try_from(file.bytes).unwrap_or(i64::MAX),
-            file.place.word(),
+            file.location.as_str(),
             self.clock.now(),
             file.expires_at,
         ];
@@ -43,7 +43,7 @@ impl Files {
                 name: row.text(0)?,
                 media_type: row.text(1)?,
                 bytes: unsigned(row.int(2)?)?,
-                place: FilePlace::read(&row.text(3)?)?,
+                location: FileLocation::read(&row.text(3)?)?,
                 created_at: row.time(4)?,
                 expires_at: row.time(5)?,
             })

@@ -14,7 +14,7 @@ mod restore;
 mod revoke;
 
 pub use parents::{ChildGrant, Parent};
-pub(crate) use restore::Leavers;
+pub(crate) use restore::RevokedAccounts;
 pub(crate) use revoke::{Extent, Holders};
 
 /// Declares an enum together with the list of its variants and their descriptions for the manual.

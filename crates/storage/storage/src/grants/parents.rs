@@ -63,7 +63,7 @@ impl Administrators {
 
         let mut grants = Vec::new();
         for &kind in GrantKind::ALL {
-            let Some(rows) = Rows::of(kind, Holders::Account(account)) else {
+            let Some(rows) = Rows::for_kind(kind, Holders::Account(account)) else {
                 continue;
             };
             match kind {
@@ -99,8 +99,8 @@ impl Transaction {
     ///
     /// Any later revocation waits for this transaction, and therefore sees the new grant.
     #[crate::boxed]
-    pub(crate) async fn hold_parent(&mut self, parent: &Parent, now: Timestamp) -> Result<(), StorageError> {
-        const LOCK: Sql = Sql::locking(select!("", "WHERE id = ?"));
+    pub(crate) async fn lock_parent(&mut self, parent: &Parent, now: Timestamp) -> Result<(), StorageError> {
+        const LOCK: Sql = Sql::for_update(select!("", "WHERE id = ?"));
         const TOKEN: &str = "SELECT name FROM api_tokens WHERE name = ? AND account_id = ?";
         let Some(id) = parent.account else { return Ok(()) };
 
@@ -128,7 +128,7 @@ impl Transaction {
     pub(crate) async fn transfer_grants(&mut self, from: AccountId, to: AccountId) -> Result<(), StorageError> {
         for &kind in GrantKind::ALL {
             if kind.is_transferable()
-                && let Some(rows) = Rows::of(kind, Holders::Account(from))
+                && let Some(rows) = Rows::for_kind(kind, Holders::Account(from))
             {
                 self.update_grants(&rows, "parent_account = ?, parent_token = NULL", args![to])
                     .await?;

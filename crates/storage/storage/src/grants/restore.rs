@@ -6,13 +6,13 @@ use super::RevocationEvent;
 use crate::db::{Db, Row, args};
 use crate::{Lock, StorageError};
 
-/// The oldest schema in which [`Leavers::read`] finds all its columns.
+/// The oldest schema in which [`RevokedAccounts::read`] finds all its columns.
 const OLDEST_SCHEMA: i64 = 14;
 
 /// Accounts that are locked, deleted or dropped by their backend in the database that a restore replaces.
-pub(crate) struct Leavers(Vec<Leaver>);
+pub(crate) struct RevokedAccounts(Vec<RevokedAccount>);
 
-struct Leaver {
+struct RevokedAccount {
     domain: String,
     localpart: String,
     /// Expiry of a temporary lock.
@@ -34,9 +34,9 @@ impl Lock {
     }
 }
 
-impl Leavers {
+impl RevokedAccounts {
     pub(crate) async fn read(db: &Db, schema: i64, now: Timestamp) -> Result<Self, StorageError> {
-        const LEAVERS: &str = "SELECT h.domain, a.localpart, CASE WHEN a.left_source_at IS NULL THEN a.locked_until END, \
+        const REVOKED: &str = "SELECT h.domain, a.localpart, CASE WHEN a.left_source_at IS NULL THEN a.locked_until END, \
              NULL, a.left_source_at FROM accounts a JOIN hosts h ON h.id = a.host_id \
              WHERE a.left_source_at IS NOT NULL OR (a.locked = 1 AND (a.locked_until IS NULL OR a.locked_until > ?)) \
              UNION ALL SELECT h.domain, d.localpart, NULL, d.deleted_at, d.deleted_at \
@@ -46,8 +46,11 @@ impl Leavers {
         if schema < OLDEST_SCHEMA {
             return Ok(Self(Vec::new()));
         }
-        let rows = db.rows(LEAVERS, args![now]).await?;
-        rows.iter().map(Leaver::read).collect::<Result<_, _>>().map(Self)
+        let rows = db.rows(REVOKED, args![now]).await?;
+        rows.iter()
+            .map(RevokedAccount::read)
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 
     /// Locks any of these accounts that the restored data would allow to log in. Deleted and dropped accounts also lose
@@ -59,7 +62,7 @@ impl Leavers {
              WHERE id = ? AND (locked = 0 OR locked_until < ?)";
         let reason = Lock::after_restore().reason;
         let mut tx = db.begin().await?;
-        for Leaver {
+        for RevokedAccount {
             domain,
             localpart,
             until,
@@ -88,7 +91,7 @@ impl Leavers {
     }
 }
 
-impl Leaver {
+impl RevokedAccount {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             domain: row.text(0)?,

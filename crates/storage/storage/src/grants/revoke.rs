@@ -52,12 +52,12 @@ impl Accounts {
             tx.revoke(account, RevocationEvent::LoggedOutEverywhere).await?;
             tx.commit().await
         };
-        self.logins.changing(Some(account), change).await
+        self.logins.with_invalidation(Some(account), change).await
     }
 }
 
 impl Transaction {
-    /// Applies an event to all of an account's grants. Call this within `LoginCache::changing` if the event affects
+    /// Applies an event to all of an account's grants. Call this within `LoginCache::with_invalidation` if the event affects
     /// logins.
     pub(crate) async fn revoke(&mut self, account: AccountId, event: RevocationEvent) -> Result<(), StorageError> {
         self.revoke_within(Holders::Account(account), event, Extent::All).await
@@ -78,7 +78,9 @@ impl Transaction {
         }
 
         for &kind in GrantKind::ALL {
-            let Some(rows) = Rows::of(kind, holders) else { continue };
+            let Some(rows) = Rows::for_kind(kind, holders) else {
+                continue;
+            };
             let rows = rows.within(kind, extent);
             match kind.after(event) {
                 GrantOutcome::End => self.end_grants(kind, &rows).await?,
@@ -96,7 +98,7 @@ impl Transaction {
     /// Deletes stored grants that their holder is replacing or giving up. The caller must hold the account's row lock.
     pub(crate) async fn discard_grants(&mut self, account: AccountId, kinds: &[GrantKind]) -> Result<(), StorageError> {
         for &kind in kinds {
-            if let Some(rows) = Rows::of(kind, Holders::Account(account)) {
+            if let Some(rows) = Rows::for_kind(kind, Holders::Account(account)) {
                 self.end_grants(kind, &rows).await?;
             }
         }
@@ -157,18 +159,18 @@ impl Transaction {
                 const PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client = ?";
                 // Also end the portal login that a web client password derives from, since it could issue a new one.
                 // The two are matched by their shared expiry time.
-                const BROWSER: &str = "DELETE FROM user_sessions WHERE account_id = ? AND expires_at = ?";
+                const PORTAL_LOGIN: &str = "DELETE FROM user_sessions WHERE account_id = ? AND expires_at = ?";
                 let account = device.account(0)?;
                 let client = device.text(1)?;
                 let expires_at = device.maybe_int(2)?;
                 self.execute(PUSH, args![account, client.as_str()]).await?;
-                self.execute(BROWSER, args![account, expires_at]).await?;
+                self.execute(PORTAL_LOGIN, args![account, expires_at]).await?;
             }
         }
         targets.push(format!("{table} WHERE {condition}"));
 
         for target in targets {
-            let delete = Sql::assembled(format!("DELETE FROM {target}"));
+            let delete = Sql::interned(format!("DELETE FROM {target}"));
             self.execute(delete, values).await?;
         }
         Ok(())
@@ -181,13 +183,13 @@ impl Transaction {
         assignments: &str,
         values: &[Value<'_>],
     ) -> Result<(), StorageError> {
-        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         let mut version = "";
         if rows.table == "integrations" {
             if self.row(rows.select("name"), &rows.values).await?.is_none() {
                 return Ok(());
             }
-            self.execute(COUNT, args![]).await?;
+            self.execute(BUMP_VERSION, args![]).await?;
             version = ", version = (SELECT c.value FROM counters c WHERE c.name = 'properties')";
         }
 
@@ -196,7 +198,7 @@ impl Transaction {
             rows.table, rows.condition
         );
         let values = [values, rows.values.as_slice()].concat();
-        self.execute(Sql::assembled(update), &values).await.map(drop)
+        self.execute(Sql::interned(update), &values).await.map(drop)
     }
 }
 
@@ -237,7 +239,7 @@ impl<'a> Holders<'a> {
 impl<'a> Rows<'a> {
     /// Selects the rows that store the holders' grants of this kind. Returns `None` for streams, which exist only in
     /// memory.
-    pub(super) fn of(kind: GrantKind, holders: Holders<'a>) -> Option<Self> {
+    pub(super) fn for_kind(kind: GrantKind, holders: Holders<'a>) -> Option<Self> {
         let held = |table| holders.rows(table, "account_id");
         let created = |table| holders.rows(table, "parent_account");
         Some(match kind {
@@ -308,7 +310,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn select(&self, columns: &'static str) -> Sql {
-        Sql::assembled(format!(
+        Sql::interned(format!(
             "SELECT {columns} FROM {} WHERE {} ORDER BY 1",
             self.table, self.condition
         ))

@@ -60,10 +60,10 @@ impl Groups {
 
     /// Lists an account's groups, sorted by name.
     #[crate::boxed]
-    pub async fn of_account(&self, account: AccountId) -> Result<Vec<Membership>, StorageError> {
-        const OF: &str = "SELECT g.name, m.is_admin FROM roster_group_members m JOIN roster_groups g ON g.id = m.group_id \
+    pub async fn memberships(&self, account: AccountId) -> Result<Vec<Membership>, StorageError> {
+        const LIST: &str = "SELECT g.name, m.is_admin FROM roster_group_members m JOIN roster_groups g ON g.id = m.group_id \
                           WHERE m.account_id = ? ORDER BY g.name";
-        let rows = self.db.rows(OF, args![account]).await?;
+        let rows = self.db.rows(LIST, args![account]).await?;
         rows.iter()
             .map(|row| {
                 Ok(Membership {
@@ -80,13 +80,13 @@ impl Groups {
     /// [`StorageError::TooLarge`] if the group would have more than [`Self::MAX_MEMBERS`] members.
     #[crate::boxed]
     pub async fn add_members(&self, group: GroupNumber, accounts: &[AccountId]) -> Result<usize, StorageError> {
-        const HAS: &str = "SELECT is_admin FROM roster_group_members WHERE group_id = ? AND account_id = ?";
+        const FIND: &str = "SELECT is_admin FROM roster_group_members WHERE group_id = ? AND account_id = ?";
         const ADD: &str = "INSERT INTO roster_group_members (group_id, account_id, is_admin) VALUES (?, ?, 0)";
         const COUNT: &str = "SELECT COUNT(*) FROM roster_group_members WHERE group_id = ?";
         let (mut tx, version) = self.begin().await?;
         let mut added = 0;
         for account in accounts {
-            if tx.row(HAS, args![group.get(), *account]).await?.is_none() {
+            if tx.row(FIND, args![group.get(), *account]).await?.is_none() {
                 tx.execute(ADD, args![group.get(), *account]).await?;
                 added += 1;
             }
@@ -132,11 +132,11 @@ impl Groups {
         account: AccountId,
         is_admin: bool,
     ) -> Result<bool, StorageError> {
-        const HAS: Sql =
-            Sql::locking("SELECT is_admin FROM roster_group_members WHERE group_id = ? AND account_id = ?");
+        const FIND: Sql =
+            Sql::for_update("SELECT is_admin FROM roster_group_members WHERE group_id = ? AND account_id = ?");
         const SET: &str = "UPDATE roster_group_members SET is_admin = ? WHERE group_id = ? AND account_id = ?";
         let mut tx = self.db.begin().await?;
-        if tx.row(HAS, args![group.get(), account]).await?.is_none() {
+        if tx.row(FIND, args![group.get(), account]).await?.is_none() {
             return Ok(false);
         }
         tx.execute(SET, args![is_admin, group.get(), account]).await?;

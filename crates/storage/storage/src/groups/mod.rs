@@ -78,7 +78,7 @@ pub struct Group {
     /// Creation time.
     pub created_at: Timestamp,
     /// Name of the authentication backend that the group is synced from, if any.
-    pub source: Option<String>,
+    pub backend: Option<String>,
 }
 
 /// Storage handle for groups.
@@ -147,7 +147,7 @@ impl Groups {
     #[crate::boxed]
     pub async fn create_from(
         &self,
-        source: Option<&str>,
+        backend: Option<&str>,
         host: HostId,
         name: &str,
         config: &GroupConfig,
@@ -159,7 +159,7 @@ impl Groups {
         config.check()?;
 
         let (mut tx, version) = self.begin().await?;
-        if tx.row(NUMBER, args![host.get(), name]).await?.is_some() {
+        if tx.row(FIND_ID, args![host.get(), name]).await?.is_some() {
             return Ok(false);
         }
         let count = tx
@@ -178,16 +178,16 @@ impl Groups {
             name,
             config.display_name.as_str(),
             config.description.as_str(),
-            config.shown_to.word(),
+            config.shown_to.as_str(),
             version,
             self.clock.now(),
         ];
         tx.execute(ADD, values).await?;
-        let row = tx.row(NUMBER, args![host.get(), name]).await?;
+        let row = tx.row(FIND_ID, args![host.get(), name]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("newly created group not found"))?;
         put_viewers(&mut tx, host, row.int(0)?, config).await?;
-        if let Some(source) = source {
-            tx.execute(SET_SOURCE, args![source, row.int(0)?]).await?;
+        if let Some(backend) = backend {
+            tx.execute(SET_BACKEND, args![backend, row.int(0)?]).await?;
         }
         self.commit(tx).await?;
         Ok(true)
@@ -200,12 +200,12 @@ impl Groups {
                               WHERE id = ?";
         config.check()?;
         let (mut tx, version) = self.begin().await?;
-        let Some(row) = tx.row(NUMBER, args![host.get(), name]).await? else {
+        let Some(row) = tx.row(FIND_ID, args![host.get(), name]).await? else {
             return Ok(false);
         };
         let number = row.int(0)?;
         let (display_name, description) = (config.display_name.as_str(), config.description.as_str());
-        let values = args![display_name, description, config.shown_to.word(), version, number];
+        let values = args![display_name, description, config.shown_to.as_str(), version, number];
         tx.execute(CHANGE, values).await?;
         put_viewers(&mut tx, host, number, config).await?;
         self.commit(tx).await?;
@@ -214,9 +214,9 @@ impl Groups {
 
     /// Links a group to the named authentication backend.
     #[crate::boxed]
-    pub async fn set_source(&self, group: GroupNumber, source: &str) -> Result<(), StorageError> {
+    pub async fn set_backend(&self, group: GroupNumber, backend: &str) -> Result<(), StorageError> {
         self.db
-            .execute(SET_SOURCE, args![source, group.get()])
+            .execute(SET_BACKEND, args![backend, group.get()])
             .await
             .map(|_| ())
     }
@@ -228,7 +228,7 @@ impl Groups {
         const MARK_SHOWN_GROUPS: &str = "UPDATE roster_groups SET version = ? WHERE id IN \
                             (SELECT group_id FROM roster_group_viewers WHERE viewer_id = ?)";
         let (mut tx, version) = self.begin().await?;
-        let Some(row) = tx.row(NUMBER, args![host.get(), name]).await? else {
+        let Some(row) = tx.row(FIND_ID, args![host.get(), name]).await? else {
             return Ok(false);
         };
         let number = row.int(0)?;
@@ -253,8 +253,8 @@ impl Groups {
     }
 }
 
-const SET_SOURCE: &str = "UPDATE roster_groups SET in_directory = 1, source_name = ? WHERE id = ?";
-const NUMBER: &str = "SELECT id FROM roster_groups WHERE host_id = ? AND name = ?";
+const SET_BACKEND: &str = "UPDATE roster_groups SET in_directory = 1, source_name = ? WHERE id = ?";
+const FIND_ID: &str = "SELECT id FROM roster_groups WHERE host_id = ? AND name = ?";
 
 macro_rules! select {
     ($rest:literal) => {
@@ -288,7 +288,7 @@ async fn put_viewers(
     number: i64,
     config: &GroupConfig,
 ) -> Result<(), StorageError> {
-    const ADD: Sql = Sql::differing(
+    const ADD: Sql = Sql::with_mysql(
         "INSERT INTO roster_group_viewers (group_id, viewer_id) VALUES (?, ?) ON CONFLICT (group_id, viewer_id) DO NOTHING",
         "INSERT INTO roster_group_viewers (group_id, viewer_id) VALUES (?, ?) ON DUPLICATE KEY UPDATE group_id = group_id",
     );
@@ -298,7 +298,7 @@ async fn put_viewers(
         return Ok(());
     }
     for viewer in &config.viewers {
-        if let Some(row) = tx.row(NUMBER, args![host.get(), viewer.as_str()]).await? {
+        if let Some(row) = tx.row(FIND_ID, args![host.get(), viewer.as_str()]).await? {
             tx.execute(ADD, args![number, row.int(0)?]).await?;
         }
     }
@@ -337,7 +337,7 @@ impl ShownTo {
         matches!(self, Self::Groups | Self::OtherGroups)
     }
 
-    pub(crate) fn word(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Nobody => "nobody",
             Self::Members => "members",
@@ -347,8 +347,8 @@ impl ShownTo {
         }
     }
 
-    pub(crate) fn read(word: &str) -> Result<Self, StorageError> {
-        match word {
+    pub(crate) fn read(name: &str) -> Result<Self, StorageError> {
+        match name {
             "nobody" => Ok(Self::Nobody),
             "members" => Ok(Self::Members),
             "host" => Ok(Self::Host),
@@ -372,7 +372,7 @@ impl Group {
             name: row.text(1)?,
             config,
             created_at: row.time(5)?,
-            source: row.flag(6)?.then_some(row.text(8)?),
+            backend: row.flag(6)?.then_some(row.text(8)?),
             members: u64::try_from(row.int(7)?).unwrap_or(0),
         })
     }

@@ -54,7 +54,7 @@ impl Groups {
     /// because with a large directory that would stall other writers after every change.
     #[crate::boxed]
     pub async fn shared(&self, known: &HashSet<(GroupNumber, i64)>) -> Result<SharedGroups, StorageError> {
-        const HOLD: Sql = Sql::holding("SELECT value FROM counters WHERE name = 'groups'");
+        const HOLD: Sql = Sql::for_share("SELECT value FROM counters WHERE name = 'groups'");
         const GROUPS: &str = "SELECT g.id, g.version, h.domain, g.display_name, g.shown_to FROM roster_groups g \
                               JOIN hosts h ON h.id = g.host_id WHERE g.shown_to <> 'nobody' \
                               OR EXISTS (SELECT 1 FROM roster_group_viewers v WHERE v.viewer_id = g.id) ORDER BY g.id";

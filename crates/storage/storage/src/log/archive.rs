@@ -122,8 +122,8 @@ const WITH_PEER: [Sql; 2] = both_ends!(
 impl ArchiveFilter {
     /// Returns the bind parameters for `matching!`, and whether they include the other party.
     fn values(&self, owner: LogOwner, now: Timestamp) -> (Vec<Value<'_>>, bool) {
-        let (kind, number) = owner.columns();
-        let mut values = vec![Value::from(kind), Value::from(number)];
+        let (kind, owner_id) = owner.columns();
+        let mut values = vec![Value::from(kind), Value::from(owner_id)];
         if let Some(peer) = &self.peer {
             let resource = self.peer_resource.as_deref().unwrap_or_default();
             values.extend([peer.as_str(), resource, resource].map(Value::from));
@@ -152,7 +152,9 @@ impl Log {
         limit: u32,
     ) -> Result<Vec<StoredMessage>, StorageError> {
         self.flush_messages().await?;
-        let page = self.read_archived(owner, filter, end, PageSize::of_rows(limit)).await?;
+        let page = self
+            .read_archived(owner, filter, end, PageSize::rows_only(limit))
+            .await?;
         Ok(page.rows)
     }
 
@@ -197,7 +199,7 @@ impl Log {
     #[crate::boxed]
     pub async fn archive_ends(&self, owner: LogOwner) -> Result<Option<ArchiveEnds>, StorageError> {
         // Without the hint, MySQL may merge two indexes or scan the whole table backward.
-        const ENDS: Sql = Sql::differing(
+        const ENDS: Sql = Sql::with_mysql(
             concat!("SELECT ", end_columns!("")),
             concat!("SELECT ", end_columns!(" FORCE INDEX (message_log_archive)")),
         );
@@ -220,9 +222,9 @@ impl Log {
             && self.db.kind() == DatabaseKind::Mysql
             && ends.last_delivered < Some(ends.last)
         {
-            let (kind, number) = owner.columns();
+            let (kind, owner_id) = owner.columns();
             let after = ends.last_delivered.unwrap_or(LogId::MIN);
-            if let Some(row) = self.db.row(LATER, args![kind, number, after, ends.last]).await? {
+            if let Some(row) = self.db.row(LATER, args![kind, owner_id, after, ends.last]).await? {
                 ends.last_delivered = row.maybe_int(0)?.map(LogId::from_raw).or(ends.last_delivered);
             }
         }
@@ -230,9 +232,9 @@ impl Log {
     }
 
     pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let now = self.clock.content_time().as_microsecond();
-        [kind, number, now, kind, number, now, kind, number].map(Value::from)
+        [kind, owner_id, now, kind, owner_id, now, kind, owner_id].map(Value::from)
     }
 
     /// Decodes the `end_columns!` starting at column `first`.
@@ -283,11 +285,11 @@ impl Log {
         const REPLACE: &str = "UPDATE message_log SET stanza = ? WHERE id = ? AND owner_kind = ? AND owner_id = ? \
                                AND archived = 1";
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let mut tx = self.db.begin().await?;
         // This locks the full-text index. Every writer takes that lock first, which prevents deadlocks.
-        tx.forget_words(id).await?;
-        let replaced = tx.execute(REPLACE, args![stanza, id, kind, number]).await?;
+        tx.unindex_message(id).await?;
+        let replaced = tx.execute(REPLACE, args![stanza, id, kind, owner_id]).await?;
         if replaced > 0 {
             tx.commit().await?;
         }
@@ -305,7 +307,7 @@ mod tests {
 
     /// Covers SQLite only. The `testkit` tests check the other databases.
     #[tokio::test]
-    async fn a_page_is_one_range_of_an_index() {
+    async fn page_query_is_single_index_range_scan() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, crate::time(0)).await.unwrap();
 

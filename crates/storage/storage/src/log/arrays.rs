@@ -77,7 +77,7 @@ pub(super) async fn write(
         ([], keys) => bind_keys(sqlx::query(ACKNOWLEDGE), keys),
         (rows, keys) => bind_keys(bind_rows(sqlx::query(BOTH), rows), keys),
     };
-    db.within(query.persistent(!has_pooler).execute(connection))
+    db.with_timeout(query.persistent(!has_pooler).execute(connection))
         .await
         .map(|_| ())
 }

@@ -4,17 +4,17 @@ use std::collections::{HashMap, hash_map::Entry};
 
 use bytes::Bytes;
 
-use super::batch::Notes;
+use super::batch::Updates;
 use super::statements::Statements;
 use super::{Log, StoredMessage};
-use crate::db::{AT_ONCE, Value, args, many, padded};
+use crate::db::{ROWS_PER_STATEMENT, Value, args, many, padded};
 use crate::{LogId, StorageError};
 
 /// Raw difference between two IDs that are one microsecond apart.
 const MICROSECOND: i64 = LogId::first_at_tick(1).raw() - LogId::first_at_tick(0).raw();
 
 /// Maps each ID that is in use to its row's owner columns and stanza.
-type Taken = HashMap<LogId, ((i64, i64), Bytes)>;
+type TakenIds = HashMap<LogId, ((i64, i64), Bytes)>;
 
 impl Log {
     /// Inserts rows in one transaction, and returns for each whether it is new rather than left by an earlier call.
@@ -27,7 +27,7 @@ impl Log {
     pub async fn add_backdated(&self, rows: Vec<StoredMessage>) -> Result<Vec<bool>, StorageError> {
         let (mut is_new, mut new) = (vec![false; rows.len()], Vec::with_capacity(rows.len()));
         let mut unplaced: Vec<_> = rows.into_iter().enumerate().collect();
-        let mut taken = Taken::with_capacity(unplaced.len());
+        let mut taken = TakenIds::with_capacity(unplaced.len());
         while !unplaced.is_empty() {
             self.read_taken(unplaced.iter().map(|(_, row)| row.id).collect(), &mut taken)
                 .await?;
@@ -50,19 +50,19 @@ impl Log {
 
         new.sort_unstable_by_key(|row| row.id);
         Statements::new(self.db.clone())
-            .write(&new, &[], &Notes::default())
+            .write(&new, &[], &Updates::default())
             .await?;
         let indexed = new.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
         if let Some(first) = indexed {
-            self.index_again_from(first.id).await?;
+            self.reindex_from(first.id).await?;
         }
         Ok(is_new)
     }
 
     /// Loads any existing rows with these IDs into `taken`.
-    async fn read_taken(&self, mut ids: Vec<LogId>, taken: &mut Taken) -> Result<(), StorageError> {
+    async fn read_taken(&self, mut ids: Vec<LogId>, taken: &mut TakenIds) -> Result<(), StorageError> {
         const NEXT: &str = "SELECT id FROM message_log WHERE id >= ? ORDER BY id LIMIT 1";
-        const SOME: &str = concat!(
+        const BY_IDS: &str = concat!(
             "SELECT id, owner_kind, owner_id, stanza FROM message_log WHERE id IN (",
             many!("?"),
             ")"
@@ -76,10 +76,10 @@ impl Log {
         {
             let next = next.log_id(0)?;
             rest = &rest[rest.partition_point(|id| *id < next)..];
-            let (some, others) = rest.split_at(rest.len().min(AT_ONCE));
-            let some: Vec<_> = some.iter().map(|id| [Value::from(*id)]).collect();
-            if !some.is_empty() {
-                for row in self.db.rows(SOME, &padded(&some)).await? {
+            let (params, others) = rest.split_at(rest.len().min(ROWS_PER_STATEMENT));
+            let params: Vec<_> = params.iter().map(|id| [Value::from(*id)]).collect();
+            if !params.is_empty() {
+                for row in self.db.rows(BY_IDS, &padded(&params)).await? {
                     taken.insert(row.log_id(0)?, ((row.int(1)?, row.int(2)?), row.bytes(3)?.into()));
                 }
             }

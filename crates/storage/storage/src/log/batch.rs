@@ -69,37 +69,37 @@ impl Appends {
 
 /// Events to write, and the callbacks waiting for their commit.
 #[derive(Default)]
-pub(super) struct Published {
+pub(super) struct PendingEvents {
     pub(super) events: Vec<NewEvent>,
     pub(super) callbacks: Vec<Callback>,
 }
 
-impl Published {
+impl PendingEvents {
     pub(super) fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
 
     /// Defers the callbacks of skipped rows until the events are committed, since some events may belong to those rows.
-    pub(super) fn add_waiting(&mut self, rows: Appends) {
+    pub(super) fn defer_callbacks(&mut self, rows: Appends) {
         self.callbacks
             .extend(rows.callbacks.into_iter().map(|(callback, _)| callback));
     }
 }
 
 /// Returns the size that `events` count against the queue's byte limit.
-pub(super) fn bytes_of(events: &[NewEvent]) -> usize {
+pub(super) fn event_bytes(events: &[NewEvent]) -> usize {
     events.iter().map(|event| event.bytes.len()).sum()
 }
 
 /// An account's most recent login and logout.
 #[derive(Debug, Default, Clone, PartialEq)]
-pub(super) struct Seen {
+pub(super) struct LastSeen {
     pub(super) login: Option<Timestamp>,
     /// Logout time and status message.
     pub(super) logout: Option<(Timestamp, String)>,
 }
 
-impl Seen {
+impl LastSeen {
     /// Creates a logout record if `logout` holds a status message, and a login record otherwise.
     pub(super) fn new(at: Timestamp, logout: Option<String>) -> Self {
         match logout {
@@ -126,26 +126,26 @@ impl Seen {
 /// They are applied after the inserts, in field order, so that an ack never precedes its row and a deleted account's
 /// rows are purged last.
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct Updates {
     pub(super) acknowledged: Vec<(LogOwner, LogId)>,
     /// Sorted so that every node locks accounts in the same order, which prevents deadlocks.
-    pub(super) seen: BTreeMap<AccountId, Seen>,
+    pub(super) seen: BTreeMap<AccountId, LastSeen>,
     /// Deleted accounts whose rows must be purged.
-    pub(super) forgotten: Vec<AccountId>,
+    pub(super) deleted_accounts: Vec<AccountId>,
 }
 
-impl Notes {
+impl Updates {
     pub(super) fn is_empty(&self) -> bool {
-        self.acknowledged.is_empty() && self.seen.is_empty() && self.forgotten.is_empty()
+        self.acknowledged.is_empty() && self.seen.is_empty() && self.deleted_accounts.is_empty()
     }
 
     /// Returns whether any update modifies message rows.
-    pub(super) fn are_about_messages(&self) -> bool {
-        !self.acknowledged.is_empty() || !self.forgotten.is_empty()
+    pub(super) fn affect_messages(&self) -> bool {
+        !self.acknowledged.is_empty() || !self.deleted_accounts.is_empty()
     }
 
     /// Removes and returns the acks for `rows`.
-    pub(super) fn take_acknowledgements_of(&mut self, rows: &[StoredMessage]) -> Self {
+    pub(super) fn take_acks_for(&mut self, rows: &[StoredMessage]) -> Self {
         if self.acknowledged.is_empty() {
             return Self::default();
         }
@@ -168,14 +168,14 @@ pub(super) const BYTES_PER_COMMIT: usize = 4 * 1024 * 1024;
 /// acknowledges concurrently.
 const ACKNOWLEDGEMENTS_PER_COMMIT: usize = 1_000;
 /// Number of pending acks or last-seen updates that triggers a commit even without new messages.
-const NOTES_PER_COMMIT: usize = 500;
+const UPDATES_PER_COMMIT: usize = 500;
 
 /// Rows, events, updates and flush requests accumulated since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) appends: Appends,
-    pub(super) published: Published,
-    pub(super) notes: Notes,
+    pub(super) published: PendingEvents,
+    pub(super) updates: Updates,
     pub(super) flushes: Vec<oneshot::Sender<Result<(), StorageError>>>,
 }
 
@@ -186,7 +186,7 @@ impl Batch {
 
     /// Returns whether there is nothing to write, although flush requests may be pending.
     pub(super) fn has_only_flushes(&self) -> bool {
-        !self.has_rows_or_events() && self.notes.is_empty()
+        !self.has_rows_or_events() && self.updates.is_empty()
     }
 
     pub(super) fn has_rows_or_events(&self) -> bool {
@@ -195,15 +195,15 @@ impl Batch {
 
     /// Returns whether the batch should be committed soon, because a caller is waiting or many updates have built up.
     pub(super) fn is_due(&self) -> bool {
-        self.has_rows_or_events() || self.must_write_notes()
+        self.has_rows_or_events() || self.must_write_updates()
     }
 
     /// Returns whether the next commit must include the pending updates.
-    pub(super) fn must_write_notes(&self) -> bool {
+    pub(super) fn must_write_updates(&self) -> bool {
         !self.flushes.is_empty()
-            || !self.notes.forgotten.is_empty()
-            || self.notes.acknowledged.len() >= NOTES_PER_COMMIT
-            || self.notes.seen.len() >= NOTES_PER_COMMIT
+            || !self.updates.deleted_accounts.is_empty()
+            || self.updates.acknowledged.len() >= UPDATES_PER_COMMIT
+            || self.updates.seen.len() >= UPDATES_PER_COMMIT
     }
 
     /// Splits off the rows, acks and deletions if the batch also contains last-seen updates.
@@ -211,13 +211,13 @@ impl Batch {
     /// The two need separate commits: MySQL locks a message's account until commit, so two nodes could block each
     /// other.
     pub(super) fn split_off_messages(&mut self) -> Option<Self> {
-        if self.appends.is_empty() || self.notes.seen.is_empty() {
+        if self.appends.is_empty() || self.updates.seen.is_empty() {
             return None;
         }
         let rest = Self {
-            notes: Notes {
-                seen: std::mem::take(&mut self.notes.seen),
-                ..Notes::default()
+            updates: Updates {
+                seen: std::mem::take(&mut self.updates.seen),
+                ..Updates::default()
             },
             flushes: std::mem::take(&mut self.flushes),
             ..Self::default()
@@ -227,19 +227,19 @@ impl Batch {
 
     /// Splits off one commit's worth of acks if there are too many for a single commit.
     pub(super) fn split_off_acknowledgements(&mut self) -> Option<Self> {
-        let all = &mut self.notes.acknowledged;
+        let all = &mut self.updates.acknowledged;
         let rest = all
             .len()
             .checked_sub(ACKNOWLEDGEMENTS_PER_COMMIT)
             .filter(|rest| *rest > 0)?;
         let mut part = Self::default();
-        part.notes.acknowledged = all.split_off(rest);
+        part.updates.acknowledged = all.split_off(rest);
         Some(part)
     }
 
     /// Applies acks to rows that are still unwritten, then removes and returns the rows that no longer need storing.
     pub(super) fn take_unneeded(&mut self) -> Appends {
-        if !self.notes.acknowledged.is_empty() {
+        if !self.updates.acknowledged.is_empty() {
             self.mark_delivered();
         }
         if self.appends.rows.iter().all(StoredMessage::is_needed) {
@@ -249,11 +249,11 @@ impl Batch {
     }
 
     fn mark_delivered(&mut self) {
-        let mut acknowledged: HashSet<_> = self.notes.acknowledged.iter().copied().collect();
+        let mut acknowledged: HashSet<_> = self.updates.acknowledged.iter().copied().collect();
         for row in &mut self.appends.rows {
             row.is_delivered |= acknowledged.remove(&row.key());
         }
-        self.notes.acknowledged.retain(|key| acknowledged.contains(key));
+        self.updates.acknowledged.retain(|key| acknowledged.contains(key));
     }
 }
 
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn row_acknowledged_before_it_was_written_is_not_written_but_reported() {
+    fn row_acked_before_write_is_skipped_but_reported() {
         let (sender, results) = std::sync::mpsc::channel();
         let mut batch = Batch::default();
         for id in [1, 2, 3] {
@@ -285,24 +285,24 @@ mod tests {
         }
         // The second ack is for a row written earlier, and the third is for another account.
         let acknowledged = keys(&[(7, 2), (7, 9), (8, 1)]);
-        batch.notes.acknowledged.extend(&acknowledged);
+        batch.updates.acknowledged.extend(&acknowledged);
 
         batch.take_unneeded().report(&Ok(()));
 
         assert_eq!(results.try_iter().collect::<Vec<_>>(), [(2, true)]);
         assert_eq!(batch.appends.rows(), [row(7, 1), row(7, 3)]);
-        assert_eq!(batch.notes.acknowledged, acknowledged[1..]);
+        assert_eq!(batch.updates.acknowledged, acknowledged[1..]);
     }
 
     #[test]
-    fn archived_row_is_written_even_if_it_was_acknowledged_before() {
+    fn archived_row_is_written_even_if_already_acked() {
         let mut batch = Batch::default();
         let archived = StoredMessage {
             is_archived: true,
             ..row(7, 1)
         };
         batch.appends.push(archived.clone(), (Box::new(|_| {}), 0));
-        batch.notes.acknowledged = keys(&[(7, 1)]);
+        batch.updates.acknowledged = keys(&[(7, 1)]);
 
         assert!(batch.take_unneeded().is_empty());
 
@@ -311,27 +311,27 @@ mod tests {
             ..archived
         };
         assert_eq!(batch.appends.rows(), [delivered]);
-        assert!(batch.notes.is_empty());
+        assert!(batch.updates.is_empty());
     }
 
     #[test]
     fn many_acknowledgements_are_split_into_commits() {
         let mut batch = Batch::default();
-        batch.notes.acknowledged = keys(&(0..2_001).map(|id| (7, id)).collect::<Vec<_>>());
+        batch.updates.acknowledged = keys(&(0..2_001).map(|id| (7, id)).collect::<Vec<_>>());
         let parts = std::iter::from_fn(|| batch.split_off_acknowledgements());
-        let sizes: Vec<_> = parts.map(|part| part.notes.acknowledged.len()).collect();
+        let sizes: Vec<_> = parts.map(|part| part.updates.acknowledged.len()).collect();
         assert_eq!(sizes, [1_000, 1_000]);
-        assert_eq!(batch.notes.acknowledged, keys(&[(7, 0)]));
+        assert_eq!(batch.updates.acknowledged, keys(&[(7, 0)]));
     }
 
     #[test]
-    fn later_login_keeps_the_last_logout() {
-        let mut seen = Seen::new(crate::time(1), None);
-        seen.update(Seen::new(crate::time(2), Some("away".to_owned())));
-        seen.update(Seen::new(crate::time(3), None));
+    fn later_login_keeps_last_logout() {
+        let mut seen = LastSeen::new(crate::time(1), None);
+        seen.update(LastSeen::new(crate::time(2), Some("away".to_owned())));
+        seen.update(LastSeen::new(crate::time(3), None));
         assert_eq!(
             seen,
-            Seen {
+            LastSeen {
                 login: Some(crate::time(3)),
                 logout: Some((crate::time(2), "away".to_owned()))
             }

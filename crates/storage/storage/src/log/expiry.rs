@@ -8,7 +8,7 @@ use crate::db::args;
 use crate::{AccountId, StorageError};
 
 /// Number of accounts scanned per batch.
-const STEP: u16 = 500;
+const BATCH_SIZE: u16 = 500;
 
 impl Log {
     /// Deletes expired and orphaned messages, and returns how many were deleted.
@@ -17,7 +17,7 @@ impl Log {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         let expired = self.delete_expired_rows().await?;
-        Ok(expired + self.delete_without_account().await?)
+        Ok(expired + self.delete_orphaned().await?)
     }
 
     async fn delete_expired_rows(&self) -> Result<u64, StorageError> {
@@ -33,7 +33,7 @@ impl Log {
                 return Ok(deleted);
             };
             let mut tx = self.db.begin().await?;
-            tx.forget_expired_words(end).await?;
+            tx.unindex_expired_messages(end).await?;
             deleted += tx.execute(EXPIRED, args![end]).await?;
             tx.commit().await?;
             self.pause_after_step(started).await;
@@ -44,18 +44,18 @@ impl Log {
     ///
     /// Account IDs are never reused, so it is enough to search the gaps between existing IDs. This avoids reading the
     /// messages of live accounts.
-    async fn delete_without_account(&self) -> Result<u64, StorageError> {
+    async fn delete_orphaned(&self) -> Result<u64, StorageError> {
         const ACCOUNTS: &str = "SELECT id FROM accounts WHERE id > ? ORDER BY id LIMIT ?";
         let (mut last, mut deleted) = (0, 0);
         loop {
             let started = Instant::now();
-            let accounts = self.db.rows(ACCOUNTS, args![last, i64::from(STEP)]).await?;
+            let accounts = self.db.rows(ACCOUNTS, args![last, i64::from(BATCH_SIZE)]).await?;
             for account in &accounts {
                 let next = account.int(0)?;
                 deleted += self.delete_between(last, next).await?;
                 last = next;
             }
-            if accounts.len() < usize::from(STEP) {
+            if accounts.len() < usize::from(BATCH_SIZE) {
                 return Ok(deleted + self.delete_between(last, i64::MAX).await?);
             }
             self.pause_after_step(started).await;

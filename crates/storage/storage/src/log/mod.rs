@@ -44,7 +44,7 @@ use tokio::sync::oneshot;
 
 use crate::db::Db;
 use crate::{AccountId, Events, LogClock, LogId, NewEvent, Options, ServerClock, StorageError};
-use batch::Seen;
+use batch::LastSeen;
 use queue::Queue;
 
 pub(crate) use archive::end_columns;
@@ -54,7 +54,7 @@ pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
 pub(crate) use queue::{QUEUE, QUEUE_BYTES};
 pub use row::{LogDirection, LogOwner, StoredMessage};
-pub use words::{SearchedWords, TextOf};
+pub use words::{SearchTerms, TextExtractor};
 
 /// Number and size of an owner's undelivered messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -233,7 +233,7 @@ impl Log {
     /// Returns how long a sender should pause after a message of this size. This backpressure throttles busy senders to
     /// the database's write rate, and is zero while the queue is short.
     #[must_use]
-    pub fn pause(&self, message_bytes: usize) -> Duration {
+    pub fn backpressure_delay(&self, message_bytes: usize) -> Duration {
         self.handle.queue.pause(message_bytes)
     }
 
@@ -251,13 +251,13 @@ impl Log {
     }
 
     /// Arranges for a deleted account's queued rows to be deleted once they have been written.
-    pub(crate) fn forget(&self, account: AccountId) {
-        self.handle.queue.forget(account);
+    pub(crate) fn purge_account(&self, account: AccountId) {
+        self.handle.queue.purge_account(account);
     }
 
     /// Records a login, or a logout with its status text.
     pub(crate) fn record_seen(&self, account: AccountId, at: Timestamp, logout: Option<String>) {
-        self.handle.queue.record_seen(account, Seen::new(at, logout));
+        self.handle.queue.record_seen(account, LastSeen::new(at, logout));
     }
 }
 

@@ -102,8 +102,8 @@ impl Conversation<'_> {
     /// Hashes a name, scoped to this conversation. A cryptographic hash keeps users from crafting collisions with other
     /// users' names.
     fn hash(&self, name: &str) -> i64 {
-        let (kind, number) = self.owner.columns();
-        let digest = Sha256::digest(format!("{kind} {number} {}\0{name}", self.peer));
+        let (kind, owner_id) = self.owner.columns();
+        let digest = Sha256::digest(format!("{kind} {owner_id} {}\0{name}", self.peer));
         i64::from_be_bytes(std::array::from_fn(|index| digest[index]))
     }
 }

@@ -54,7 +54,7 @@ impl PageSize {
     }
 
     /// Limits a page by row count only, so that it can be read in a single query.
-    pub(super) fn of_rows(rows: u32) -> Self {
+    pub(super) fn rows_only(rows: u32) -> Self {
         Self {
             rows,
             bytes: usize::MAX,

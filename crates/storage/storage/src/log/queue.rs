@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::batch::{BYTES_PER_COMMIT, Batch, Callback, Notes, ROWS_PER_COMMIT, Seen, bytes_of};
+use super::batch::{BYTES_PER_COMMIT, Batch, Callback, LastSeen, ROWS_PER_COMMIT, Updates, event_bytes};
 use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, NewEvent, StorageError};
 
@@ -28,11 +28,11 @@ const BUSY_ROWS: usize = 4;
 
 /// Ack capacity as a multiple of the queue's row capacity. Acks are small, and dropping one causes a duplicate
 /// delivery.
-const NOTES_PER_ROW: usize = 4;
+const ACKS_PER_ROW: usize = 4;
 
 /// How long updates are delayed for batching. No caller waits for them, but messages whose acks are unwritten when the
 /// node crashes are redelivered.
-const NOTES_DELAY: Duration = Duration::from_millis(250);
+const UPDATE_DELAY: Duration = Duration::from_millis(250);
 
 /// Delay between a sender's messages when the queue is nearly full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ const BUSY_BYTES: (usize, usize) = (8 << 20, 2 << 20);
 const SHORT_BYTES_MAX: usize = 4 << 10;
 
 /// Events that cannot be rejected get extra headroom of `max_bytes` divided by this value.
-const EVENT_RESERVE_PART: usize = 2;
+const EVENT_RESERVE_DIVISOR: usize = 2;
 
 /// How long the writer can go without a successful write before it is considered stalled.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,7 +62,7 @@ pub(crate) const QUEUE: Limit = Limit {
     subject: "Messages waiting to be written to the database",
     unit: Unit::Bytes,
     bounds: &[("server", Bound::Fixed(QUEUE_BYTES))],
-    excess: "Senders are throttled well before the limit. At the limit, the message is rejected.",
+    when_exceeded: "Senders are throttled well before the limit. At the limit, the message is rejected.",
 };
 
 /// Rows and updates waiting for the writer.
@@ -79,19 +79,19 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct State {
     /// The batch being accumulated for the next commit.
-    gathered: Batch,
+    pending: Batch,
     /// Number of rows queued or being written.
     rows: usize,
     /// Total size of the rows and events queued or being written.
     bytes: usize,
     /// Whether the batch being written contains updates.
-    is_writing_notes: bool,
+    is_writing_updates: bool,
     /// Whether any of those updates modify message rows.
     is_changing_rows: bool,
     /// Earliest start of the next commit.
     next_commit_at: Option<Instant>,
     /// When the oldest pending update was queued.
-    noted_at: Option<Instant>,
+    oldest_update_at: Option<Instant>,
     /// Time of the last successful write.
     written_at: Option<Instant>,
     is_closed: bool,
@@ -158,15 +158,15 @@ impl Queue {
             let state = self.state.lock();
             (state.rows, state.bytes)
         };
-        let for_row = PAUSE_MAX.mul_f64(over_half(rows, self.max_rows).max(over_half(bytes, self.max_bytes)));
-        let for_size = Duration::from_secs(message_bytes as u64) / BUSY_BYTES_PER_SECOND;
+        let row_delay = PAUSE_MAX.mul_f64(pressure(rows, self.max_rows).max(pressure(bytes, self.max_bytes)));
+        let size_delay = Duration::from_secs(message_bytes as u64) / BUSY_BYTES_PER_SECOND;
         let (for_short, for_long) = BUSY_BYTES;
         let busy_bytes = if message_bytes > SHORT_BYTES_MAX {
             for_long
         } else {
             for_short
         };
-        for_row.max(for_size.mul_f64(over_half(bytes, busy_bytes)))
+        row_delay.max(size_delay.mul_f64(pressure(bytes, busy_bytes)))
     }
 
     pub(super) fn append(
@@ -175,7 +175,7 @@ impl Queue {
         events: Vec<NewEvent>,
         callback: Callback,
     ) -> Result<(), StorageError> {
-        let bytes = row.bytes() + bytes_of(&events);
+        let bytes = row.bytes() + event_bytes(&events);
         let (is_first, is_full) = {
             let mut state = self.state.lock();
             if state.is_closed {
@@ -183,15 +183,15 @@ impl Queue {
             }
             if state.rows >= self.max_rows || state.bytes.saturating_add(bytes) > self.max_bytes {
                 base::metrics::LOG_FULL.increment();
-                QUEUE.count_refusal();
+                QUEUE.count_rejection();
                 return Err(StorageError::Full);
             }
             state.rows += 1;
             state.bytes += bytes;
-            state.gathered.published.events.extend(events);
-            let events_end = state.gathered.published.events.len();
-            state.gathered.appends.push(row, (callback, events_end));
-            (state.gathered.appends.rows().len() == 1, self.is_batch_full(&state))
+            state.pending.published.events.extend(events);
+            let events_end = state.pending.published.events.len();
+            state.pending.appends.push(row, (callback, events_end));
+            (state.pending.appends.rows().len() == 1, self.is_batch_full(&state))
         };
         if is_first {
             self.wake.notify_one();
@@ -205,7 +205,7 @@ impl Queue {
     /// Queues an event that has no row. Events without a callback may use the reserve beyond the byte limit.
     pub(super) fn publish(&self, event: NewEvent, callback: Option<Callback>) -> Result<(), StorageError> {
         let reserve = if callback.is_none() {
-            self.max_bytes / EVENT_RESERVE_PART
+            self.max_bytes / EVENT_RESERVE_DIVISOR
         } else {
             0
         };
@@ -214,13 +214,13 @@ impl Queue {
             return Err(StorageError::Closed);
         }
         if state.bytes + event.bytes.len() > self.max_bytes + reserve {
-            QUEUE.count_refusal();
+            QUEUE.count_rejection();
             return Err(StorageError::Full);
         }
-        let is_first = !state.gathered.has_rows_or_events();
+        let is_first = !state.pending.has_rows_or_events();
         state.bytes += event.bytes.len();
-        state.gathered.published.events.push(event);
-        state.gathered.published.callbacks.extend(callback);
+        state.pending.published.events.push(event);
+        state.pending.published.callbacks.extend(callback);
         drop(state);
         if is_first {
             self.wake.notify_one();
@@ -235,11 +235,11 @@ impl Queue {
     }
 
     pub(super) fn acknowledge(&self, owner: LogOwner, ids: impl IntoIterator<Item = LogId>) {
-        let room = self.max_rows.saturating_mul(NOTES_PER_ROW);
-        self.note(|notes| {
+        let capacity = self.max_rows.saturating_mul(ACKS_PER_ROW);
+        self.queue_update(|updates| {
             for id in ids {
-                if notes.acknowledged.len() < room {
-                    notes.acknowledged.push((owner, id));
+                if updates.acknowledged.len() < capacity {
+                    updates.acknowledged.push((owner, id));
                 } else {
                     base::metrics::LOG_ACKNOWLEDGEMENTS_DROPPED.increment();
                 }
@@ -247,30 +247,30 @@ impl Queue {
         });
     }
 
-    pub(super) fn record_seen(&self, account: AccountId, seen: Seen) {
-        let room = self.max_rows;
-        self.note(|notes| {
-            if notes.seen.len() < room {
-                notes.seen.entry(account).or_default().update(seen);
+    pub(super) fn record_seen(&self, account: AccountId, seen: LastSeen) {
+        let capacity = self.max_rows;
+        self.queue_update(|updates| {
+            if updates.seen.len() < capacity {
+                updates.seen.entry(account).or_default().update(seen);
             }
         });
     }
 
-    pub(super) fn forget(&self, account: AccountId) {
-        self.note(|notes| notes.forgotten.push(account));
+    pub(super) fn purge_account(&self, account: AccountId) {
+        self.queue_update(|updates| updates.deleted_accounts.push(account));
     }
 
     /// Adds updates to the next batch and wakes the writer if necessary.
-    fn note(&self, add: impl FnOnce(&mut Notes)) {
+    fn queue_update(&self, add: impl FnOnce(&mut Updates)) {
         let must_wake = {
             let mut state = self.state.lock();
             if state.is_closed {
                 return;
             }
-            let was_empty = state.gathered.is_empty();
-            add(&mut state.gathered.notes);
-            state.noted_at.get_or_insert_with(Instant::now);
-            was_empty || state.gathered.is_due()
+            let was_empty = state.pending.is_empty();
+            add(&mut state.pending.updates);
+            state.oldest_update_at.get_or_insert_with(Instant::now);
+            was_empty || state.pending.is_due()
         };
         if must_wake {
             self.wake.notify_one();
@@ -295,7 +295,7 @@ impl Queue {
 
     fn flush_unless(&self, is_done: fn(&State) -> bool) -> impl Future<Output = Result<(), StorageError>> + use<> {
         let (sender, receiver) = oneshot::channel();
-        let known = {
+        let ready = {
             let mut state = self.state.lock();
             if let Some(write_error) = &state.write_error {
                 Some(Err(write_error.clone()))
@@ -304,13 +304,13 @@ impl Queue {
             } else if is_done(&state) {
                 Some(Ok(()))
             } else {
-                state.gathered.flushes.push(sender);
+                state.pending.flushes.push(sender);
                 self.wake.notify_one();
                 None
             }
         };
         async move {
-            match known {
+            match ready {
                 Some(result) => result,
                 None => receiver.await.unwrap_or(Err(StorageError::Closed)),
             }
@@ -344,18 +344,18 @@ impl Queue {
     fn next_action(&self) -> Next {
         let now = Instant::now();
         let mut state = self.state.lock();
-        (state.is_writing_notes, state.is_changing_rows) = (false, false);
-        if state.gathered.is_empty() {
+        (state.is_writing_updates, state.is_changing_rows) = (false, false);
+        if state.pending.is_empty() {
             return if state.is_closed { Next::End } else { Next::Sleep };
         }
-        if state.gathered.has_only_flushes() {
-            return Next::Write(std::mem::take(&mut state.gathered));
+        if state.pending.has_only_flushes() {
+            return Next::Write(std::mem::take(&mut state.pending));
         }
 
-        let notes_due_at = state.noted_at.map_or(now, |queued_at| queued_at + NOTES_DELAY);
+        let updates_due_at = state.oldest_update_at.map_or(now, |queued_at| queued_at + UPDATE_DELAY);
         if !state.is_closed {
-            if !state.gathered.is_due() && now < notes_due_at {
-                return Next::WaitForMessages(notes_due_at);
+            if !state.pending.is_due() && now < updates_due_at {
+                return Next::WaitForMessages(updates_due_at);
             }
             if let Some(at) = state.next_commit_at
                 && now < at
@@ -365,15 +365,15 @@ impl Queue {
             }
         }
 
-        let batch = if state.is_closed || now >= notes_due_at {
+        let batch = if state.is_closed || now >= updates_due_at {
             state.take_all()
         } else {
             state.take_rows()
         };
         let is_busy = batch.appends.rows().len().max(batch.published.events.len()) >= BUSY_ROWS;
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
-        state.is_writing_notes = !batch.notes.is_empty();
-        state.is_changing_rows = batch.notes.are_about_messages();
+        state.is_writing_updates = !batch.updates.is_empty();
+        state.is_changing_rows = batch.updates.affect_messages();
         Next::Write(batch)
     }
 
@@ -390,7 +390,7 @@ impl Queue {
             let mut state = self.state.lock();
             state.write_error = write_error.cloned();
             if write_error.is_some() {
-                std::mem::take(&mut state.gathered.flushes)
+                std::mem::take(&mut state.pending.flushes)
             } else {
                 state.written_at = Some(Instant::now());
                 Vec::new()
@@ -415,41 +415,41 @@ impl Queue {
 impl State {
     /// Takes the whole batch.
     fn take_all(&mut self) -> Batch {
-        self.noted_at = None;
-        std::mem::take(&mut self.gathered)
+        self.oldest_update_at = None;
+        std::mem::take(&mut self.pending)
     }
 
     /// Takes the new rows and events, leaving behind any updates that can be delayed further.
     fn take_rows(&mut self) -> Batch {
-        if self.gathered.must_write_notes() {
+        if self.pending.must_write_updates() {
             return self.take_all();
         }
-        let appends = std::mem::take(&mut self.gathered.appends);
-        let notes = self.gathered.notes.take_acknowledgements_of(appends.rows());
-        if self.gathered.notes.is_empty() {
-            self.noted_at = None;
+        let appends = std::mem::take(&mut self.pending.appends);
+        let updates = self.pending.updates.take_acks_for(appends.rows());
+        if self.pending.updates.is_empty() {
+            self.oldest_update_at = None;
         }
         Batch {
             appends,
-            published: std::mem::take(&mut self.gathered.published),
-            notes,
+            published: std::mem::take(&mut self.pending.published),
+            updates,
             flushes: Vec::new(),
         }
     }
 
     /// Returns whether all events, rows and row updates have been written.
     fn has_written_messages(&self) -> bool {
-        self.rows == 0 && self.bytes == 0 && !self.is_changing_rows && !self.gathered.notes.are_about_messages()
+        self.rows == 0 && self.bytes == 0 && !self.is_changing_rows && !self.pending.updates.affect_messages()
     }
 
     /// Returns whether everything queued so far has been written.
     fn is_idle(&self) -> bool {
-        self.rows == 0 && self.bytes == 0 && !self.is_writing_notes && self.gathered.is_empty()
+        self.rows == 0 && self.bytes == 0 && !self.is_writing_updates && self.pending.is_empty()
     }
 }
 
 /// Returns a factor that rises linearly from 0 at half of `bound` to 1 at `bound`.
-fn over_half(used: usize, bound: usize) -> f64 {
+fn pressure(used: usize, bound: usize) -> f64 {
     let half = (bound / 2).max(1);
     used.saturating_sub(half).min(half) as f64 / half as f64
 }
@@ -471,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn senders_pause_when_more_than_half_of_the_queue_is_used() {
+    fn senders_pause_when_queue_is_over_half_full() {
         let row_bytes = row(100).bytes();
         for (rows_max, bytes_max) in [(100, usize::MAX), (usize::MAX, 100 * row_bytes)] {
             let queue = Queue::new(rows_max, bytes_max);
@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn senders_of_long_messages_pause_long_before_the_queue_is_half_full() {
+    fn long_messages_are_throttled_before_queue_is_half_full() {
         const LONG: usize = 256 * 1024;
         let queue = Queue::new(50_000, 32 << 20);
         let add = |bytes| queue.append(row(bytes), Vec::new(), Box::new(|_| {})).unwrap();
@@ -502,14 +502,14 @@ mod tests {
     }
 
     #[test]
-    fn pause_is_bounded_for_a_queue_of_one_row() {
+    fn pause_is_bounded_for_single_row_queue() {
         let queue = Queue::new(1, 1000);
         queue.append(row(1), Vec::new(), Box::new(|_| {})).unwrap();
         assert!(queue.pause(1) <= PAUSE_MAX);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn commits_are_paced_unless_a_batch_is_full_or_the_last() {
+    async fn commits_are_paced_unless_batch_is_full_or_final() {
         let queue = Queue::new(50_000, usize::MAX);
         let next = async || {
             let began = Instant::now();
@@ -532,36 +532,36 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn notes_wait_but_not_the_rows_or_a_flush() {
+    async fn updates_are_delayed_but_rows_and_flushes_are_not() {
         let queue = Queue::new(50_000, usize::MAX);
         let owner = AccountId::new(1).into();
         let began = Instant::now();
         queue.acknowledge(owner, [LogId::from_raw(7)]);
         append(&queue, 1);
         let batch = queue.next_batch().await.unwrap();
-        assert_eq!((batch.appends.rows().len(), batch.notes.acknowledged.len()), (1, 0));
+        assert_eq!((batch.appends.rows().len(), batch.updates.acknowledged.len()), (1, 0));
         let batch = queue.next_batch().await.unwrap();
-        assert_eq!(batch.notes.acknowledged, [(owner, LogId::from_raw(7))]);
-        assert_eq!(began.elapsed(), NOTES_DELAY);
+        assert_eq!(batch.updates.acknowledged, [(owner, LogId::from_raw(7))]);
+        assert_eq!(began.elapsed(), UPDATE_DELAY);
 
         queue.acknowledge(owner, [LogId::from_raw(8)]);
         append(&queue, 1);
         let _flushed = queue.flush();
         let batch = queue.next_batch().await.unwrap();
-        assert_eq!((batch.appends.rows().len(), batch.notes.acknowledged.len()), (1, 1));
+        assert_eq!((batch.appends.rows().len(), batch.updates.acknowledged.len()), (1, 1));
 
         append(&queue, 1);
         queue.acknowledge(owner, [LogId::from_raw(1)]);
         let batch = queue.next_batch().await.unwrap();
         assert_eq!(
-            batch.notes.acknowledged,
+            batch.updates.acknowledged,
             [(owner, LogId::from_raw(1))],
             "an ack for an unwritten row is batched with that row"
         );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn flush_waits_only_if_something_is_not_written() {
+    async fn flush_waits_only_for_pending_writes() {
         let queue = Queue::new(10, usize::MAX);
         queue.flush().await.unwrap();
         queue.acknowledge(AccountId::new(1).into(), [LogId::from_raw(1)]);

@@ -19,7 +19,7 @@ impl Log {
         after: Option<LogId>,
         limit: u32,
     ) -> Result<Vec<StoredMessage>, StorageError> {
-        let page = self.read_undelivered(owner, after, PageSize::of_rows(limit)).await?;
+        let page = self.read_undelivered(owner, after, PageSize::rows_only(limit)).await?;
         Ok(page.rows)
     }
 
@@ -44,14 +44,14 @@ impl Log {
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
         // `? + 0` keeps SQLite from replanning the statement for each limit, which costs as much as the query itself.
-        const PAGE: Sql = Sql::differing(concat!(page!(), " + 0"), page!());
+        const PAGE: Sql = Sql::with_mysql(concat!(page!(), " + 0"), page!());
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let after = after.unwrap_or(LogId::MIN);
         let values = args![
             size.stanza_bytes,
             kind,
-            number,
+            owner_id,
             after,
             self.clock.content_time(),
             i64::from(size.rows)
@@ -72,23 +72,23 @@ impl Log {
         const IDS: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND delivered = 0 \
                            AND id BETWEEN ? AND ?";
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
-        let values = args![kind, number, range.start().raw(), range.end().raw()];
+        let (kind, owner_id) = owner.columns();
+        let values = args![kind, owner_id, range.start().raw(), range.end().raw()];
         let rows = self.db.rows(IDS, values).await?;
         rows.iter().map(|row| row.log_id(0)).collect()
     }
 
     /// Returns the subset of `accounts` that have undelivered messages, including in-flight ones.
     pub async fn with_undelivered(&self, accounts: &[AccountId]) -> Result<Vec<AccountId>, StorageError> {
-        const AT_ONCE: usize = 16;
+        const CHUNK_SIZE: usize = 16;
         const WITH_MESSAGES: &str = "SELECT id FROM accounts WHERE id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \
                                      AND EXISTS (SELECT 1 FROM message_log WHERE owner_kind = 0 \
                                      AND owner_id = accounts.id AND delivered = 0)";
         self.flush_messages().await?;
         let mut found = Vec::new();
-        for chunk in accounts.chunks(AT_ONCE) {
+        for chunk in accounts.chunks(CHUNK_SIZE) {
             // Pad a short chunk with its last account so that one prepared statement suffices.
-            let values: [Value<'_>; AT_ONCE] = std::array::from_fn(|index| chunk[index.min(chunk.len() - 1)].into());
+            let values: [Value<'_>; CHUNK_SIZE] = std::array::from_fn(|index| chunk[index.min(chunk.len() - 1)].into());
             for row in self.db.rows(WITH_MESSAGES, &values).await? {
                 found.push(row.account(0)?);
             }
@@ -98,10 +98,10 @@ impl Log {
 
     /// Returns the count and size of an owner's undelivered messages, for quota checks.
     pub async fn usage(&self, owner: LogOwner) -> Result<LogUsage, StorageError> {
-        const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
+        const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
-        match self.db.row(USAGE, args![kind, number]).await? {
+        let (kind, owner_id) = owner.columns();
+        match self.db.row(USAGE, args![kind, owner_id]).await? {
             Some(row) => read_usage(&row, 0),
             None => Ok(LogUsage::default()),
         }
@@ -112,10 +112,10 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     pub async fn usage_by_peer(&self, owner: LogOwner) -> Result<Vec<(String, LogUsage)>, StorageError> {
-        const USAGE: Sql = Sql::differing(usage_by_peer!("bigint"), usage_by_peer!("SIGNED"));
+        const USAGE: Sql = Sql::with_mysql(usage_by_peer!("bigint"), usage_by_peer!("SIGNED"));
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
-        let rows = self.db.rows(USAGE, args![kind, number]).await?;
+        let (kind, owner_id) = owner.columns();
+        let rows = self.db.rows(USAGE, args![kind, owner_id]).await?;
         rows.iter().map(|row| Ok((row.text(0)?, read_usage(row, 1)?))).collect()
     }
 
@@ -128,16 +128,16 @@ impl Log {
         const RECEIVED: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND peer = ? \
                                 AND archived = 1 AND direction = ? LIMIT 1";
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
-        let values = args![kind, number, peer, LogDirection::Received.column()];
+        let (kind, owner_id) = owner.columns();
+        let values = args![kind, owner_id, peer, LogDirection::Received.column()];
         Ok(self.db.row(RECEIVED, values).await?.is_some())
     }
 
     /// Looks up one of an owner's messages by ID, whether or not it has been delivered.
     pub async fn get(&self, owner: LogOwner, id: LogId) -> Result<Option<StoredMessage>, StorageError> {
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
-        let row = self.db.row(GET, args![id, kind, number]).await?;
+        let (kind, owner_id) = owner.columns();
+        let row = self.db.row(GET, args![id, kind, owner_id]).await?;
         row.map(|row| StoredMessage::read(owner, &row)).transpose()
     }
 
@@ -153,7 +153,7 @@ impl Log {
         owner: LogOwner,
         ids: &[LogId],
     ) -> Result<(Vec<StoredMessage>, Vec<LogId>), StorageError> {
-        const AT_ONCE: usize = 25;
+        const CHUNK_SIZE: usize = 25;
         const GET_MANY: &str = concat!(
             "SELECT ",
             page_columns!(),
@@ -166,12 +166,12 @@ impl Log {
             return Ok((Vec::new(), Vec::new()));
         }
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let (mut rows, mut bytes, mut tried) = (Vec::new(), 0, 0);
-        for chunk in ids.chunks(AT_ONCE) {
-            let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, number].map(Value::from));
+        for chunk in ids.chunks(CHUNK_SIZE) {
+            let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, owner_id].map(Value::from));
             // Pad a short chunk with its last ID so that one prepared statement suffices.
-            values.extend((0..AT_ONCE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
+            values.extend((0..CHUNK_SIZE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
             let found = self.db.rows(GET_MANY, &values).await?;
             let found = found.into_iter().map(|row| Ok((row.log_id(0)?, row)));
             let mut found: HashMap<LogId, Row> = found.collect::<Result<_, StorageError>>()?;
@@ -194,8 +194,9 @@ impl Log {
 
 /// Reads a message count from `column` and the total size from the following column.
 fn read_usage(row: &Row, column: usize) -> Result<LogUsage, StorageError> {
-    let count =
-        |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count in the message log"));
+    let count = |column| {
+        u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count in the message log"))
+    };
     Ok(LogUsage {
         rows: count(column)?,
         bytes: count(column + 1)?,

@@ -13,11 +13,11 @@ use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 
 /// Number of accounts or message sizes read per batch.
-const STEP: u16 = 500;
+const BATCH_SIZE: u16 = 500;
 
 /// [`Log::apply_archive_limits`] counts the messages in every archive once per this many runs. Other runs check only
 /// archives with recent messages.
-const RUNS_PER_COUNT: u32 = 24;
+const RUNS_PER_FULL_COUNT: u32 = 24;
 
 /// Selects an archive's messages, newest first, excluding those from strangers.
 macro_rules! newest_first {
@@ -46,15 +46,15 @@ struct LimitedArchive {
 
 impl LimitedArchive {
     fn read(row: &Row, defaults: ArchiveLimits) -> Result<Self, StorageError> {
-        let own = |column, default: u32| {
-            let own = row.maybe_int(column)?;
-            Ok::<_, StorageError>(own.map_or(default, |value| u32::try_from(value).unwrap_or(default)))
+        let limit = |column, default: u32| {
+            let limit = row.maybe_int(column)?;
+            Ok::<_, StorageError>(limit.map_or(default, |value| u32::try_from(value).unwrap_or(default)))
         };
         Ok(Self {
             owner: row.account(0)?,
             limits: ArchiveLimits {
-                max_days: own(1, defaults.max_days)?,
-                max_messages: own(2, defaults.max_messages)?,
+                max_days: limit(1, defaults.max_days)?,
+                max_messages: limit(2, defaults.max_messages)?,
             },
             oldest: row.maybe_int(3)?.map(LogId::from_raw),
             newest: row.maybe_int(4)?.map(LogId::from_raw),
@@ -68,9 +68,9 @@ impl Transaction {
         const DELETE: &str =
             "DELETE FROM message_log WHERE owner_kind = ? AND owner_id = ? AND (delivered = 0 OR archived = 1)";
         let owner = LogOwner::from(account);
-        let (kind, number) = owner.columns();
-        self.forget_words_up_to(owner, LogId::from_raw(i64::MAX)).await?;
-        self.execute(DELETE, args![kind, number]).await.map(|_| ())
+        let (kind, owner_id) = owner.columns();
+        self.unindex_messages_up_to(owner, LogId::from_raw(i64::MAX)).await?;
+        self.execute(DELETE, args![kind, owner_id]).await.map(|_| ())
     }
 }
 
@@ -94,18 +94,18 @@ impl Log {
         let must_count_all = self
             .limit_runs
             .fetch_add(1, Ordering::Relaxed)
-            .is_multiple_of(RUNS_PER_COUNT);
+            .is_multiple_of(RUNS_PER_FULL_COUNT);
         self.flush_messages().await?;
         let (mut after, mut deleted) = (AccountId::new(0), self.sweep(defaults.max_days).await?);
         loop {
             let started = Instant::now();
-            let rows = self.db.rows(ARCHIVES, args![after, i64::from(STEP)]).await?;
+            let rows = self.db.rows(ARCHIVES, args![after, i64::from(BATCH_SIZE)]).await?;
             for row in &rows {
                 let archive = LimitedArchive::read(row, defaults)?;
                 after = archive.owner;
                 deleted += self.apply_limits(&archive, must_count_all).await?;
             }
-            if rows.len() < usize::from(STEP) {
+            if rows.len() < usize::from(BATCH_SIZE) {
                 return Ok(deleted);
             }
             self.pause_after_step(started).await;
@@ -120,31 +120,31 @@ impl Log {
         let owner = archive.owner.into();
         let mut deleted = 0;
         if archive.limits.max_days > 0 {
-            let first_kept = self.first_within(archive.limits.max_days);
+            let first_kept = self.first_retained_id(archive.limits.max_days);
             if oldest < first_kept {
                 deleted += self.delete_archived(owner, Some(first_kept)).await?;
             }
         }
-        let is_new = archive
+        let has_recent_messages = archive
             .newest
             .is_none_or(|id| self.clock.time_of(id) > now - crate::days(1));
-        if archive.limits.max_messages > 0 && (must_count || is_new) {
-            deleted += self.delete_surplus(owner, archive.limits.max_messages).await?;
+        if archive.limits.max_messages > 0 && (must_count || has_recent_messages) {
+            deleted += self.trim_to_count(owner, archive.limits.max_messages).await?;
         }
         Ok(deleted)
     }
 
     /// Trims an archive to its newest `max` messages.
-    async fn delete_surplus(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
+    async fn trim_to_count(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
         const BEYOND: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               ORDER BY id LIMIT 1 OFFSET ?";
         const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
-        let ((kind, number), max) = (owner.columns(), i64::from(max));
+        let ((kind, owner_id), max) = (owner.columns(), i64::from(max));
         // Most archives are below the limit, so start with a cheap index-only check.
-        if self.db.row(BEYOND, args![kind, number, max]).await?.is_none() {
+        if self.db.row(BEYOND, args![kind, owner_id, max]).await?.is_none() {
             return Ok(0);
         }
-        let values = args![kind, number, i64::MAX, max - 1];
+        let values = args![kind, owner_id, i64::MAX, max - 1];
         match self.db.rows_descending(OLDEST_KEPT, values).await?.pop() {
             Some(row) => self.delete_archived(owner, Some(row.log_id(0)?)).await,
             None => Ok(0),
@@ -158,17 +158,17 @@ impl Log {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn trim_archive(&self, owner: LogOwner, max_bytes: u64) -> Result<u64, StorageError> {
-        const SIZES: Sql = Sql::differing(
+        const SIZES: Sql = Sql::with_mysql(
             newest_first!("m.id, CAST(LENGTH(m.stanza) AS bigint)", "", "?"),
             newest_first!("m.id, LENGTH(m.stanza)", " FORCE INDEX (message_log_archive)", "?"),
         );
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let (mut before, mut bytes) = (LogId::from_raw(i64::MAX), 0);
         loop {
             let rows = self
                 .db
-                .rows_descending(SIZES, args![kind, number, before, i64::from(STEP)])
+                .rows_descending(SIZES, args![kind, owner_id, before, i64::from(BATCH_SIZE)])
                 .await?;
             for row in &rows {
                 before = row.log_id(0)?;
@@ -179,7 +179,7 @@ impl Log {
                         .await;
                 }
             }
-            if rows.len() < usize::from(STEP) {
+            if rows.len() < usize::from(BATCH_SIZE) {
                 return Ok(0);
             }
         }
@@ -194,20 +194,20 @@ impl Log {
     pub async fn delete_archived(&self, owner: LogOwner, before: Option<LogId>) -> Result<u64, StorageError> {
         const STEP_END: &str = "SELECT MAX(id), COUNT(*) FROM (SELECT id FROM message_log WHERE owner_kind = ? \
                                 AND owner_id = ? AND archived = 1 AND id < ? ORDER BY id LIMIT ?) AS step";
-        const KEEP_WAITING: &str = "UPDATE message_log SET archived = 0 WHERE owner_kind = ? AND owner_id = ? \
+        const UNARCHIVE_UNDELIVERED: &str = "UPDATE message_log SET archived = 0 WHERE owner_kind = ? AND owner_id = ? \
                                     AND delivered = 0 AND archived = 1 AND id <= ?";
         const DELETE: &str = "DELETE FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               AND delivered = 1 AND id <= ?";
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let before = before.unwrap_or(LogId::from_raw(i64::MAX));
         if let Some(primary) = self.db.primary() {
-            primary.marks.forget_message_of(owner);
+            primary.marks.clear_message_mark(owner);
         }
         let mut deleted = 0;
         loop {
             let started = Instant::now();
-            let step = args![kind, number, before, STEP_ROWS];
+            let step = args![kind, owner_id, before, STEP_ROWS];
             let Some(end) = self.db.row(STEP_END, step).await? else {
                 return Ok(deleted);
             };
@@ -215,9 +215,9 @@ impl Log {
                 return Ok(deleted);
             };
             let mut tx = self.db.begin().await?;
-            tx.forget_words_up_to(owner, last).await?;
-            tx.execute(KEEP_WAITING, args![kind, number, last]).await?;
-            deleted += tx.execute(DELETE, args![kind, number, last]).await?;
+            tx.unindex_messages_up_to(owner, last).await?;
+            tx.execute(UNARCHIVE_UNDELIVERED, args![kind, owner_id, last]).await?;
+            deleted += tx.execute(DELETE, args![kind, owner_id, last]).await?;
             tx.commit().await?;
             if end.int(1)? < STEP_ROWS {
                 return Ok(deleted);

@@ -138,7 +138,7 @@ impl StoredMessage {
 
     /// Returns the other party's JID, including the resource if there is one.
     #[must_use]
-    pub fn peer_address(&self) -> String {
+    pub fn peer_jid(&self) -> String {
         match self.peer_resource.as_str() {
             "" => self.peer.clone(),
             resource => format!("{}/{resource}", self.peer),

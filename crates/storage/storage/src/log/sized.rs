@@ -17,7 +17,7 @@ use crate::{LogId, StorageError};
 const SIZES: [usize; 20] = [256, 128, 64, 32, 16, 15, 14, 13, 12, 11, 10, 9, 8, 7, 6, 5, 4, 3, 2, 1];
 
 /// Insert and ack statements for every row count in `SIZES`.
-pub(super) struct Sized {
+pub(super) struct SizedStatements {
     inserts: Statements,
     /// Statements that delete acknowledged, unarchived rows.
     deletes: Statements,
@@ -70,15 +70,18 @@ macro_rules! write_to {
         ) -> Result<(), StorageError> {
             for (sql, part) in cut(&self.inserts, rows) {
                 let insert = insert!($driver, sql, part);
-                db.within(insert.execute(&mut *connection)).await?;
+                db.with_timeout(insert.execute(&mut *connection)).await?;
             }
             let parts = cut(&self.deletes, acknowledged).zip(cut(&self.marks, acknowledged));
             for ((delete, part), (mark, _)) in parts {
                 let delete = bind_keys!($driver, delete, part);
-                let deleted = db.within(delete.execute(&mut *connection)).await?.rows_affected();
+                let deleted = db
+                    .with_timeout(delete.execute(&mut *connection))
+                    .await?
+                    .rows_affected();
                 if deleted < part.len() as u64 {
                     let mark = bind_keys!($driver, mark, part);
-                    db.within(mark.execute(&mut *connection)).await?;
+                    db.with_timeout(mark.execute(&mut *connection)).await?;
                 }
             }
             Ok(())
@@ -86,15 +89,15 @@ macro_rules! write_to {
     };
 }
 
-impl Sized {
+impl SizedStatements {
     pub(super) fn new() -> Self {
         const INSERT: &str = "INSERT INTO message_log (id, owner_kind, owner_id, peer, peer_resource, direction, stanza, \
                               archived, delivered, expires_at) VALUES ";
         const KEY: &str = "(id=? AND owner_kind=? AND owner_id=?)";
         // Each `OR` branch is a primary key lookup, whereas a list of tuples would cause a full table scan.
-        let by_keys = |before| in_all_sizes(before, KEY, " OR ", ")");
+        let by_keys = |before| build_statements(before, KEY, " OR ", ")");
         Self {
-            inserts: in_all_sizes(INSERT, "(?,?,?,?,?,?,?,?,?,?)", ",", ""),
+            inserts: build_statements(INSERT, "(?,?,?,?,?,?,?,?,?,?)", ",", ""),
             deletes: by_keys("DELETE FROM message_log WHERE archived = 0 AND ("),
             marks: by_keys("UPDATE message_log SET delivered = 1 WHERE archived = 1 AND delivered = 0 AND ("),
         }
@@ -103,7 +106,7 @@ impl Sized {
     write_to!(write_sqlite, Sqlite);
     write_to!(write_mysql, MySql);
 
-    /// Returns whether [`Sized::insert`] writes `rows` in a single statement, and therefore atomically.
+    /// Returns whether [`SizedStatements::insert`] writes `rows` in a single statement, and therefore atomically.
     pub(super) fn is_one_statement(rows: &[StoredMessage]) -> bool {
         SIZES.contains(&rows.len())
     }
@@ -122,13 +125,13 @@ impl Sized {
 }
 
 /// Builds one statement per size by repeating the placeholder `group`.
-fn in_all_sizes(before: &str, group: &str, between: &str, after: &str) -> Statements {
+fn build_statements(prefix: &str, group: &str, separator: &str, suffix: &str) -> Statements {
     let statement = |size: usize| {
-        let mut sql = String::from(before);
+        let mut sql = String::from(prefix);
         for index in 0..size {
-            let _ = write!(sql, "{}{group}", if index == 0 { "" } else { between });
+            let _ = write!(sql, "{}{group}", if index == 0 { "" } else { separator });
         }
-        sql.push_str(after);
+        sql.push_str(suffix);
         (size, Arc::from(sql))
     };
     SIZES.into_iter().map(statement).collect()
@@ -157,7 +160,7 @@ mod tests {
 
     #[test]
     fn any_number_of_rows_needs_few_statements() {
-        let statements = in_all_sizes("", "?", ",", "");
+        let statements = build_statements("", "?", ",", "");
         for (rows, parts) in [
             (0, vec![]),
             (1, vec![1]),
@@ -169,7 +172,10 @@ mod tests {
             let cut: Vec<usize> = cut(&statements, &items).map(|(_, part)| part.len()).collect();
             assert_eq!(cut, parts, "{rows}");
         }
-        assert_eq!(in_all_sizes("a (", "(?,?)", ",", ")")[18].1.as_ref(), "a ((?,?),(?,?))");
+        assert_eq!(
+            build_statements("a (", "(?,?)", ",", ")")[18].1.as_ref(),
+            "a ((?,?),(?,?))"
+        );
     }
 
     #[tokio::test]
@@ -177,15 +183,15 @@ mod tests {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, crate::time(0)).await.unwrap();
 
-        let sized = Sized::new();
+        let sized = SizedStatements::new();
         for (size, sql) in sized.deletes.iter().chain(&sized.marks) {
             let steps = db.plan(sql).await.into_iter();
             let searches: Vec<String> = steps
                 .filter(|step| !step.contains("INDEX ") || step.contains("USING"))
                 .collect();
             // Deletes also probe the tables that reference messages.
-            let of_log = searches.iter().filter(|step| step.contains("message_log"));
-            assert_eq!(of_log.count(), *size);
+            let log_searches = searches.iter().filter(|step| step.contains("message_log"));
+            assert_eq!(log_searches.count(), *size);
             assert!(
                 searches.iter().all(|step| step.contains("PRIMARY KEY (rowid=?)")),
                 "{searches:?}"

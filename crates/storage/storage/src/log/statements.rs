@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::batch::{Notes, Seen};
+use super::batch::{LastSeen, Updates};
 use super::read::GET;
-use super::sized::Sized;
+use super::sized::SizedStatements;
 use super::{StoredMessage, arrays};
-use crate::db::{AT_ONCE, Connection, Db, Sql, Value, args, many, padded};
+use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, many, padded};
 use crate::{AccountId, NewEvent, StorageError};
 
 /// Executes SQL on behalf of the log writer.
 pub(super) struct Statements {
     db: Db,
-    sized: Sized,
+    sized: SizedStatements,
     /// Whether a failed attempt may have committed. The next transaction then includes a replication barrier.
     is_in_doubt: bool,
 }
@@ -22,7 +22,7 @@ pub(super) struct Statements {
 impl Statements {
     pub(super) fn new(db: Db) -> Self {
         Self {
-            sized: Sized::new(),
+            sized: SizedStatements::new(),
             is_in_doubt: false,
             db,
         }
@@ -39,24 +39,24 @@ impl Statements {
         &mut self,
         rows: &[StoredMessage],
         events: &[NewEvent],
-        notes: &Notes,
+        updates: &Updates,
     ) -> Result<(), StorageError> {
-        if rows.is_empty() && events.is_empty() && notes.is_empty() {
+        if rows.is_empty() && events.is_empty() && updates.is_empty() {
             return Ok(());
         }
         let started = Instant::now();
-        let mut result = self.try_write(rows, events, notes).await;
+        let mut result = self.try_write(rows, events, updates).await;
         if result
             .as_ref()
             .is_err_and(|error| error.is_broken_connection() && !error.is_contention())
         {
             // The connection was probably lost while it was idle.
             self.is_in_doubt = true;
-            result = self.try_write(rows, events, notes).await;
+            result = self.try_write(rows, events, updates).await;
         }
 
         if let (Err(conflict @ StorageError::Conflict(_)), [row], []) = (&result, rows, events)
-            && notes.is_empty()
+            && updates.is_empty()
         {
             result = match self.confirm_stored(row).await {
                 Ok(false) => Err(conflict.clone()),
@@ -68,7 +68,7 @@ impl Statements {
             Ok(()) => self.is_in_doubt = false,
             Err(error) => self.is_in_doubt |= error.is_transient() && !error.is_contention(),
         }
-        self.db.stats.took("a commit of the message log", started);
+        self.db.stats.record("a commit of the message log", started);
         let archived = rows.iter().rfind(|row| row.is_archived);
         if let (Ok(()), Some(row), Some(primary)) = (&result, archived, self.db.primary()) {
             primary.marks.set_message(row.id, row.owner);
@@ -77,26 +77,34 @@ impl Statements {
     }
 
     /// Makes one write attempt. Prefers a single statement, since `BEGIN` and `COMMIT` each cost a round trip.
-    async fn try_write(&self, rows: &[StoredMessage], events: &[NewEvent], notes: &Notes) -> Result<(), StorageError> {
+    async fn try_write(
+        &self,
+        rows: &[StoredMessage],
+        events: &[NewEvent],
+        updates: &Updates,
+    ) -> Result<(), StorageError> {
         if !events.is_empty() || self.is_in_doubt {
-            return self.write_transaction(rows, events, notes).await;
+            return self.write_transaction(rows, events, updates).await;
         }
-        if rows.is_empty() && !notes.are_about_messages() && (1..=AT_ONCE).contains(&notes.seen.len()) {
+        if rows.is_empty() && !updates.affect_messages() && (1..=ROWS_PER_STATEMENT).contains(&updates.seen.len()) {
             return self
                 .db
-                .execute(RECORD_SEEN, &padded(&seen_rows(&notes.seen)))
+                .execute(RECORD_SEEN, &padded(&seen_rows(&updates.seen)))
                 .await
                 .map(drop);
         }
-        if notes.seen.is_empty() && notes.forgotten.is_empty() && rows.iter().all(|row| row.stranger.is_none()) {
+        if updates.seen.is_empty()
+            && updates.deleted_accounts.is_empty()
+            && rows.iter().all(|row| row.stranger.is_none())
+        {
             let mut pooled = self.db.pool.acquire().await?;
             let written = match pooled.connection() {
                 Connection::Postgres {
                     connection,
                     has_pooler: false,
-                } => Some(arrays::write(&self.db, connection, false, rows, &notes.acknowledged).await),
-                Connection::Sqlite(connection) if notes.is_empty() && Sized::is_one_statement(rows) => {
-                    Some(self.db.within(self.sized.insert(connection, rows)).await)
+                } => Some(arrays::write(&self.db, connection, false, rows, &updates.acknowledged).await),
+                Connection::Sqlite(connection) if updates.is_empty() && SizedStatements::is_one_statement(rows) => {
+                    Some(self.db.with_timeout(self.sized.insert(connection, rows)).await)
                 }
                 _ => None,
             };
@@ -104,22 +112,22 @@ impl Statements {
                 return Ok(());
             }
         }
-        self.write_transaction(rows, events, notes).await
+        self.write_transaction(rows, events, updates).await
     }
 
     async fn write_transaction(
         &self,
         rows: &[StoredMessage],
         events: &[NewEvent],
-        notes: &Notes,
+        updates: &Updates,
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
-        if !notes.forgotten.is_empty() {
+        if !updates.deleted_accounts.is_empty() {
             // `delete_log` needs this lock. To avoid deadlocks, take it before locking messages, as all other callers
             // do.
-            tx.lock_words().await?;
+            tx.lock_search_index().await?;
         }
-        let (db, acknowledged) = (&self.db, &notes.acknowledged);
+        let (db, acknowledged) = (&self.db, &updates.acknowledged);
         let written = match tx.connection.connection() {
             Connection::Sqlite(connection) => self.sized.write_sqlite(db, connection, rows, acknowledged).await,
             Connection::Mysql(connection) => self.sized.write_mysql(db, connection, rows, acknowledged).await,
@@ -130,8 +138,8 @@ impl Statements {
         tx.connection.finish(written)?;
         tx.mark_strangers(rows).await?;
         tx.write_events(events).await?;
-        tx.execute_for_rows(RECORD_SEEN, &seen_rows(&notes.seen)).await?;
-        for account in &notes.forgotten {
+        tx.execute_for_rows(RECORD_SEEN, &seen_rows(&updates.seen)).await?;
+        for account in &updates.deleted_accounts {
             tx.delete_log(*account).await?;
         }
         if self.is_in_doubt {
@@ -143,10 +151,10 @@ impl Statements {
     /// Returns whether the log already contains this row, ignoring its delivery state. If so, waits for it to
     /// replicate.
     async fn confirm_stored(&self, row: &StoredMessage) -> Result<bool, StorageError> {
-        let (kind, number) = row.owner.columns();
+        let (kind, owner_id) = row.owner.columns();
         // Use one transaction so that a failover cannot occur between the read and the barrier.
         let mut tx = self.db.begin().await?;
-        let found = tx.row(GET, args![row.id, kind, number]).await?;
+        let found = tx.row(GET, args![row.id, kind, owner_id]).await?;
         let found = found.map(|found| StoredMessage::read(row.owner, &found)).transpose()?;
         if !found.is_some_and(|found| found.peer == row.peer && found.stanza == row.stanza) {
             return Ok(false);
@@ -165,7 +173,7 @@ macro_rules! set {
 }
 
 /// Updates last login and logout times. Takes its parameters from [`seen_rows`].
-const RECORD_SEEN: Sql = Sql::differing(
+const RECORD_SEEN: Sql = Sql::with_mysql(
     concat!(
         "WITH seen (account, login, logout, status) AS (VALUES ",
         many!("(?, ?, ?, ?)"),
@@ -184,8 +192,8 @@ const RECORD_SEEN: Sql = Sql::differing(
     ),
 );
 
-fn seen_rows(seen: &BTreeMap<AccountId, Seen>) -> Vec<[Value<'_>; 4]> {
-    let rows = seen.iter().map(|(account, Seen { login, logout })| {
+fn seen_rows(seen: &BTreeMap<AccountId, LastSeen>) -> Vec<[Value<'_>; 4]> {
+    let rows = seen.iter().map(|(account, LastSeen { login, logout })| {
         let (at, status) = logout.as_ref().map(|(at, status)| (*at, status.as_str())).unzip();
         [Value::from(*account), (*login).into(), at.into(), status.into()]
     });

@@ -8,7 +8,7 @@ use crate::db::{Sql, Transaction, Value, args, insert_missing, many};
 use crate::{LogId, StorageError};
 
 /// Number of messages deleted per transaction.
-const STEP: i64 = 250;
+const BATCH_SIZE: i64 = 250;
 
 /// Appends an `IN` list of message IDs to a statement that ends with the ID column.
 macro_rules! for_ids {
@@ -30,27 +30,27 @@ impl Log {
     pub async fn trim_strangers(
         &self,
         owner: LogOwner,
-        (total, share): (u64, u64),
+        (total, per_origin): (u64, u64),
         is_known: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Vec<String>, StorageError> {
-        const USAGE: Sql = Sql::differing(
+        const USAGE: Sql = Sql::with_mysql(
             "SELECT origin, CAST(SUM(bytes) AS bigint) FROM archived_strangers WHERE owner_kind = ? AND owner_id = ? \
              GROUP BY origin",
             "SELECT origin, CAST(SUM(bytes) AS SIGNED) FROM archived_strangers WHERE owner_kind = ? AND owner_id = ? \
              GROUP BY origin",
         );
         self.flush_messages().await?;
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         let mut usage = Vec::new();
-        for row in self.db.rows(USAGE, args![kind, number]).await? {
+        for row in self.db.rows(USAGE, args![kind, owner_id]).await? {
             usage.push((row.text(0)?, row.int(1)?.unsigned_abs()));
         }
-        let level = fair_level(usage.iter().map(|(_, bytes)| *bytes).collect(), total).min(share);
-        usage.retain(|(_, bytes)| *bytes > level);
+        let cap = fair_cap(usage.iter().map(|(_, bytes)| *bytes).collect(), total).min(per_origin);
+        usage.retain(|(_, bytes)| *bytes > cap);
         for (origin, bytes) in &usage {
-            let mut excess = bytes - level;
+            let mut excess = bytes - cap;
             while excess > 0 {
-                excess = self.delete_oldest_of(owner, origin, excess, is_known).await?;
+                excess = self.trim_origin(owner, origin, excess, is_known).await?;
             }
         }
         Ok(usage.into_iter().map(|(origin, _)| origin).collect())
@@ -58,7 +58,7 @@ impl Log {
 
     /// Deletes one batch of an origin's oldest messages, stopping once `excess` bytes are freed. Returns the remaining
     /// excess.
-    async fn delete_oldest_of(
+    async fn trim_origin(
         &self,
         owner: LogOwner,
         origin: &str,
@@ -69,17 +69,17 @@ impl Log {
                               FROM archived_strangers s WHERE s.owner_kind = ? AND s.owner_id = ? AND s.origin = ? \
                               ORDER BY s.id LIMIT ?";
         const UNMARK: &str = for_ids!("DELETE FROM archived_strangers WHERE id");
-        const FORGET_WORDS: Sql = Sql::of_each(
+        const DELETE_WORDS: Sql = Sql::per_dialect(
             for_ids!("DELETE FROM message_words WHERE rowid"),
             for_ids!("DELETE FROM message_words WHERE id"),
             for_ids!("DELETE FROM message_words WHERE id"),
         );
         // Undelivered messages are removed from the archive but stay in the offline queue.
-        const LEAVE: &str = for_ids!("UPDATE message_log SET archived = 0 WHERE id");
+        const UNARCHIVE: &str = for_ids!("UPDATE message_log SET archived = 0 WHERE id");
         const DELETE: &str = for_ids!("DELETE FROM message_log WHERE delivered = 1 AND id");
 
-        let (kind, number) = owner.columns();
-        let rows = self.db.rows(OLDEST, args![kind, number, origin, STEP]).await?;
+        let (kind, owner_id) = owner.columns();
+        let rows = self.db.rows(OLDEST, args![kind, owner_id, origin, BATCH_SIZE]).await?;
         let (mut unmarked, mut deleted) = (Vec::new(), Vec::new());
         for row in &rows {
             if excess == 0 {
@@ -94,8 +94,8 @@ impl Log {
         }
 
         let mut tx = self.db.begin().await?;
-        tx.lock_words().await?;
-        for statement in [FORGET_WORDS, LEAVE.into(), DELETE.into()] {
+        tx.lock_search_index().await?;
+        for statement in [DELETE_WORDS, UNARCHIVE.into(), DELETE.into()] {
             tx.execute_for_rows(statement, &deleted).await?;
         }
         tx.execute_for_rows(UNMARK.into(), &unmarked).await?;
@@ -112,12 +112,12 @@ impl Transaction {
             "(?, ?, ?, ?, ?)"
         );
         let marks = rows.iter().filter_map(|row| {
-            let (origin, (kind, number)) = (row.stranger.as_deref()?, row.owner.columns());
+            let (origin, (kind, owner_id)) = (row.stranger.as_deref()?, row.owner.columns());
             let bytes = i64::try_from(StoredMessage::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
             Some([
                 Value::from(row.id),
                 kind.into(),
-                number.into(),
+                owner_id.into(),
                 origin.into(),
                 bytes.into(),
             ])
@@ -128,7 +128,7 @@ impl Transaction {
 }
 
 /// Returns the largest cap on each of `sizes` that keeps their sum within `total` (max-min fairness).
-fn fair_level(mut sizes: Vec<u64>, mut total: u64) -> u64 {
+fn fair_cap(mut sizes: Vec<u64>, mut total: u64) -> u64 {
     sizes.sort_unstable();
     for (index, size) in sizes.iter().enumerate() {
         let equal_part = total / (sizes.len() - index) as u64;
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_largest_origins_are_cut() {
+    fn only_largest_origins_are_trimmed() {
         for (sizes, expected) in [
             (vec![], u64::MAX),
             (vec![40, 60], u64::MAX),
@@ -154,7 +154,7 @@ mod tests {
             (vec![500, 10, 80], 45),
             (vec![30; 10], 10),
         ] {
-            assert_eq!(fair_level(sizes.clone(), 100), expected, "{sizes:?}");
+            assert_eq!(fair_cap(sizes.clone(), 100), expected, "{sizes:?}");
         }
     }
 }

@@ -30,9 +30,9 @@ impl Log {
     ///
     /// Skips undelivered messages, and accounts whose own limit matches none of these.
     pub(super) async fn sweep(&self, default_days: u32) -> Result<u64, StorageError> {
-        const OF_HOSTS: &str = "SELECT DISTINCT max_days FROM archive_host_limits WHERE max_days > 0";
+        const HOST_LIMITS: &str = "SELECT DISTINCT max_days FROM archive_host_limits WHERE max_days > 0";
         let mut limits = vec![default_days];
-        for row in self.db.rows(OF_HOSTS, args![]).await? {
+        for row in self.db.rows(HOST_LIMITS, args![]).await? {
             limits.extend(u32::try_from(row.int(0)?));
         }
         let mut deleted = 0;
@@ -44,7 +44,7 @@ impl Log {
 
     async fn sweep_with_limit(&self, default_days: u32, days: u32) -> Result<u64, StorageError> {
         const STEP_END: &str = "SELECT id FROM message_log WHERE id >= ? AND id < ? ORDER BY id LIMIT 1 OFFSET ?";
-        const FORGET_WORDS: Sql = Sql::of_each(
+        const DELETE_WORDS: Sql = Sql::per_dialect(
             concat!(
                 "DELETE FROM message_words WHERE rowid IN (SELECT id FROM message_log WHERE ",
                 too_old!(),
@@ -60,14 +60,14 @@ impl Log {
                 too_old!()
             ),
         );
-        const ANY_WORDS: Sql = Sql::of_each(
+        const ANY_WORDS: Sql = Sql::per_dialect(
             "SELECT rowid FROM message_words WHERE rowid >= ? AND rowid < ? LIMIT 1",
             "SELECT id FROM message_words WHERE id >= ? AND id < ? ORDER BY id LIMIT 1",
             "SELECT id FROM message_words WHERE id >= ? AND id < ? LIMIT 1",
         );
         const DELETE: &str = concat!("DELETE FROM message_log WHERE ", too_old!());
 
-        let first_kept = self.first_within(days);
+        let first_kept = self.first_retained_id(days);
         // Resume where the last run stopped, to avoid rescanning retained rows such as room messages.
         let mut from = self.swept.lock().get(&days).copied().unwrap_or(LogId::MIN);
         let mut deleted = 0;
@@ -77,9 +77,9 @@ impl Log {
             let end = end.map_or(Ok(first_kept), |row| row.log_id(0))?;
             let values = args![from, end, i64::from(default_days), i64::from(days)];
             let mut tx = self.db.begin().await?;
-            tx.lock_words().await?;
+            tx.lock_search_index().await?;
             if tx.row(ANY_WORDS, args![from, end]).await?.is_some() {
-                tx.execute(FORGET_WORDS, values).await?;
+                tx.execute(DELETE_WORDS, values).await?;
             }
             deleted += tx.execute(DELETE, values).await?;
             tx.commit().await?;
@@ -93,7 +93,7 @@ impl Log {
     }
 
     /// Returns the lowest ID that is at most `days` days old.
-    pub(super) fn first_within(&self, days: u32) -> LogId {
+    pub(super) fn first_retained_id(&self, days: u32) -> LogId {
         self.clock.first_id_at(self.clock.cutoff(crate::days(days)).time())
     }
 

@@ -30,32 +30,32 @@ const PREFIX_CHARS_MIN: usize = 3;
 
 /// Case-insensitive search terms, all of which must occur in a matching message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SearchedWords(BTreeSet<String>);
+pub struct SearchTerms(BTreeSet<String>);
 
-impl SearchedWords {
+impl SearchTerms {
     /// Splits a query into terms. Their order is irrelevant.
     #[must_use]
-    pub fn of(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         Self(split_words(text))
     }
 
     /// Returns whether `text` contains every term. An empty query matches nothing.
     #[must_use]
-    pub fn are_in(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         let words = split_words(text);
-        let has = |searched: &String| match finds_longer(searched) {
+        let has = |term: &String| match matches_as_prefix(term) {
             true => words
-                .range(searched.clone()..)
+                .range(term.clone()..)
                 .next()
-                .is_some_and(|word| word.starts_with(searched)),
-            false => words.contains(searched),
+                .is_some_and(|word| word.starts_with(term)),
+            false => words.contains(term),
         };
         !self.0.is_empty() && self.0.iter().all(has)
     }
 }
 
 /// Extracts the searchable text from a serialized stanza, if it has any.
-pub type TextOf = fn(&[u8]) -> Option<String>;
+pub type TextExtractor = fn(&[u8]) -> Option<String>;
 
 impl Log {
     /// Indexes up to roughly `max_rows` newly archived messages. Returns whether the index has caught up.
@@ -63,13 +63,13 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn index_words(&self, text_of: TextOf, max_rows: u64) -> Result<bool, StorageError> {
+    pub async fn index_words(&self, extract_text: TextExtractor, max_rows: u64) -> Result<bool, StorageError> {
         self.flush_messages().await?;
         // The next call rescans everything past this point, because peers may still write messages in that range.
         let complete_up_to = self.clock.end_id_at(self.clock.now());
         let (mut rows, mut after) = (0, None);
         loop {
-            let (count, last) = self.index_batch(text_of, after, complete_up_to).await?;
+            let (count, last) = self.index_batch(extract_text, after, complete_up_to).await?;
             rows += count;
             if count < u64::from(BATCH_ROWS) {
                 return Ok(true);
@@ -88,40 +88,40 @@ impl Log {
     /// # Errors
     /// Fails if the database is unavailable.
     #[crate::boxed]
-    pub async fn index_again_from(&self, first: LogId) -> Result<(), StorageError> {
-        const MOVE_BACK: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
-        const FORGET_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
-        self.db.execute(FORGET_NAMES, args![first]).await?;
+    pub async fn reindex_from(&self, first: LogId) -> Result<(), StorageError> {
+        const REWIND: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
+        const DELETE_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
+        self.db.execute(DELETE_NAMES, args![first]).await?;
         self.swept.lock().clear();
-        self.db.execute(MOVE_BACK, args![first, first]).await.map(|_| ())
+        self.db.execute(REWIND, args![first, first]).await.map(|_| ())
     }
 
     /// Indexes the batch following `after`, or following the stored position if `None`, and advances that position no
     /// further than `complete_up_to`. Returns the number of messages indexed and the last ID.
     async fn index_batch(
         &self,
-        text_of: TextOf,
+        extract_text: TextExtractor,
         after: Option<LogId>,
         complete_up_to: LogId,
     ) -> Result<(u64, LogId), StorageError> {
         const SET_POSITION: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value < ?";
-        const NEXT: Sql = Sql::of_each(next!("rowid"), next!("id"), next!("id"));
-        const ADD: Sql = Sql::of_each(
+        const NEXT: Sql = Sql::per_dialect(next!("rowid"), next!("id"), next!("id"));
+        const ADD: Sql = Sql::per_dialect(
             "INSERT INTO message_words (rowid, words) VALUES (?, ?)",
             "INSERT INTO message_words (id, words) VALUES (?, CAST(? AS tsvector))",
             "INSERT INTO message_words (id, words) VALUES (?, ?)",
         );
         let mut tx = self.db.begin().await?;
-        let position = LogId::from_raw(tx.lock_words().await?);
-        // Discard the cursor if `index_again_from` has rewound the position since the last batch.
+        let position = LogId::from_raw(tx.lock_search_index().await?);
+        // Discard the cursor if `reindex_from` has rewound the position since the last batch.
         let after = after.filter(|after| position >= complete_up_to.min(*after));
         let mut last =
             after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP).raw() - 1));
         let rows = tx.rows(NEXT, args![last, i64::from(BATCH_ROWS)]).await?;
         for row in &rows {
-            let (id, kind, number) = (row.log_id(0)?, row.int(1)?, row.int(2)?);
-            let text = text_of(&row.bytes(3)?).unwrap_or_default();
-            let words = indexed_words(kind, number, &text);
+            let (id, kind, owner_id) = (row.log_id(0)?, row.int(1)?, row.int(2)?);
+            let text = extract_text(&row.bytes(3)?).unwrap_or_default();
+            let words = indexed_words(kind, owner_id, &text);
             tx.execute(ADD, args![id, words.as_str()]).await?;
             last = id;
         }
@@ -142,21 +142,21 @@ impl Log {
         &self,
         owner: LogOwner,
         filter: &ArchiveFilter,
-        words: &SearchedWords,
+        words: &SearchTerms,
         end: PageEnd,
         limit: u32,
     ) -> Result<LogPage, StorageError> {
-        const OLDEST: Sql = Sql::of_each(search_sqlite!(""), search_postgres!(""), search_mysql!(""));
-        const NEWEST: Sql = Sql::of_each(
+        const OLDEST: Sql = Sql::per_dialect(search_sqlite!(""), search_postgres!(""), search_mysql!(""));
+        const NEWEST: Sql = Sql::per_dialect(
             search_sqlite!(" DESC"),
             search_postgres!(" DESC"),
             search_mysql!(" DESC"),
         );
-        let (kind, number) = owner.columns();
+        let (kind, owner_id) = owner.columns();
         if words.0.is_empty() {
             return Ok(LogPage::default());
         }
-        let condition = self.condition(&owner_prefix(kind, number), words);
+        let condition = self.match_expression(&owner_prefix(kind, owner_id), words);
         let peer = filter.peer.as_deref().unwrap_or_default();
         let resource = filter.peer_resource.as_deref().unwrap_or_default();
         let size = PageSize::limited(limit);
@@ -167,7 +167,7 @@ impl Log {
         }
         let rest = args![
             kind,
-            number,
+            owner_id,
             peer,
             peer,
             resource,
@@ -186,78 +186,80 @@ impl Log {
     }
 
     /// Builds an expression that matches all of `words`, in the database's full-text query syntax.
-    fn condition(&self, owner: &str, words: &SearchedWords) -> String {
-        let (before, between, any_end) = match self.db.kind() {
+    fn match_expression(&self, owner: &str, words: &SearchTerms) -> String {
+        let (operator, separator, wildcard) = match self.db.kind() {
             DatabaseKind::Sqlite => ("", " ", "*"),
             DatabaseKind::Postgres => ("", " & ", ":*"),
             DatabaseKind::Mysql => ("+", " ", "*"),
         };
         let condition = words.0.iter().map(|word| {
-            let end = if finds_longer(word) { any_end } else { "" };
-            format!("{before}{}{end}", encode(owner, word))
+            let end = if matches_as_prefix(word) { wildcard } else { "" };
+            format!("{operator}{}{end}", encode(owner, word))
         });
-        condition.collect::<Vec<_>>().join(between)
+        condition.collect::<Vec<_>>().join(separator)
     }
 }
 
 /// Removes one message from the index. Parameter: message ID.
-const FORGET: Sql = Sql::of_each(
+const UNINDEX: Sql = Sql::per_dialect(
     "DELETE FROM message_words WHERE rowid = ?",
     "DELETE FROM message_words WHERE id = ?",
     "DELETE FROM message_words WHERE id = ?",
 );
 
 /// Removes an owner's messages from the index, up to and including an ID. Parameters: `owner_kind`, `owner_id`, ID.
-const FORGET_UP_TO: Sql = forget_matching!("m.owner_kind = ? AND m.owner_id = ? AND m.archived = 1 AND m.id <= ?");
+const UNINDEX_UP_TO: Sql = unindex_matching!("m.owner_kind = ? AND m.owner_id = ? AND m.archived = 1 AND m.id <= ?");
 
 /// Removes expired messages from the index. Parameter: cutoff time.
-const FORGET_EXPIRED: Sql = forget_matching!("m.expires_at <= ?");
+const UNINDEX_EXPIRED: Sql = unindex_matching!("m.expires_at <= ?");
 
 impl Transaction {
     /// Locks the index for the rest of the transaction and returns the ID up to which messages are indexed.
     ///
     /// The lock prevents a message from being indexed while it is being deleted.
-    pub(super) async fn lock_words(&mut self) -> Result<i64, StorageError> {
-        const POSITION: Sql = Sql::locking("SELECT value FROM counters WHERE name = 'message_words'");
+    pub(super) async fn lock_search_index(&mut self) -> Result<i64, StorageError> {
+        const POSITION: Sql = Sql::for_update("SELECT value FROM counters WHERE name = 'message_words'");
         let row = self.row(POSITION, args![]).await?;
         row.map_or(Ok(0), |row| row.int(0))
     }
 
     /// Removes a message from the search index.
-    pub(crate) async fn forget_words(&mut self, id: LogId) -> Result<(), StorageError> {
-        self.lock_words().await?;
-        self.execute(FORGET, args![id]).await.map(|_| ())
+    pub(crate) async fn unindex_message(&mut self, id: LogId) -> Result<(), StorageError> {
+        self.lock_search_index().await?;
+        self.execute(UNINDEX, args![id]).await.map(|_| ())
     }
 
     /// Removes an owner's archived messages up to and including `last` from the search index. The rows must still
     /// exist.
-    pub(super) async fn forget_words_up_to(&mut self, owner: LogOwner, last: LogId) -> Result<(), StorageError> {
-        let (kind, number) = owner.columns();
-        self.lock_words().await?;
-        self.execute(FORGET_UP_TO, args![kind, number, last]).await.map(|_| ())
+    pub(super) async fn unindex_messages_up_to(&mut self, owner: LogOwner, last: LogId) -> Result<(), StorageError> {
+        let (kind, owner_id) = owner.columns();
+        self.lock_search_index().await?;
+        self.execute(UNINDEX_UP_TO, args![kind, owner_id, last])
+            .await
+            .map(|_| ())
     }
 
     /// Removes messages that expire by `until` from the search index. The rows must still exist.
-    pub(super) async fn forget_expired_words(&mut self, until: i64) -> Result<(), StorageError> {
-        self.lock_words().await?;
-        self.execute(FORGET_EXPIRED, args![until]).await.map(|_| ())
+    pub(super) async fn unindex_expired_messages(&mut self, until: i64) -> Result<(), StorageError> {
+        self.lock_search_index().await?;
+        self.execute(UNINDEX_EXPIRED, args![until]).await.map(|_| ())
     }
 }
 
 /// Builds a message's index entry. Each word is prefixed with the owner so that searches never read other archives.
-fn indexed_words(kind: i64, number: i64, text: &str) -> String {
-    let (owner, words) = (owner_prefix(kind, number), split_words(text));
+fn indexed_words(kind: i64, owner_id: i64, text: &str) -> String {
+    let (owner, words) = (owner_prefix(kind, owner_id), split_words(text));
     let words = words.iter().take(WORDS_MAX).map(|word| encode(&owner, word));
     words.collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the prefix that scopes indexed words to one owner.
-fn owner_prefix(kind: i64, number: i64) -> String {
-    format!("o{kind}_{number}_")
+fn owner_prefix(kind: i64, owner_id: i64) -> String {
+    format!("o{kind}_{owner_id}_")
 }
 
 /// Returns whether a search term is long enough to match as a prefix.
-fn finds_longer(word: &str) -> bool {
+fn matches_as_prefix(word: &str) -> bool {
     word.chars().count() >= PREFIX_CHARS_MIN
 }
 
@@ -268,7 +270,7 @@ fn split_words(text: &str) -> BTreeSet<String> {
     for part in text.split(|character: char| !character.is_alphanumeric()) {
         let mut word = String::new();
         for character in part.chars().flat_map(char::to_lowercase) {
-            if is_word(character) {
+            if is_single_char_word(character) {
                 words.insert(std::mem::take(&mut word));
                 words.insert(character.to_string());
             } else {
@@ -282,7 +284,7 @@ fn split_words(text: &str) -> BTreeSet<String> {
 }
 
 /// Returns whether a character counts as a word by itself (Han, Hiragana and Katakana).
-fn is_word(character: char) -> bool {
+fn is_single_char_word(character: char) -> bool {
     let is_common = matches!(character, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}');
     is_common || matches!(character, '\u{f900}'..='\u{faff}' | '\u{20000}'..='\u{3ffff}')
 }
@@ -318,9 +320,9 @@ macro_rules! next {
 use next;
 
 /// Removes the messages that match `$condition` from the index. The message table is aliased as `m`.
-macro_rules! forget_matching {
+macro_rules! unindex_matching {
     ($condition:literal) => {
-        Sql::of_each(
+        Sql::per_dialect(
             unindex_in!("rowid", $condition),
             unindex_in!("id", $condition),
             // With `IN (SELECT …)`, MySQL would scan the entire index table.
@@ -331,7 +333,7 @@ macro_rules! forget_matching {
         )
     };
 }
-use forget_matching;
+use unindex_matching;
 
 macro_rules! unindex_in {
     ($id:literal, $condition:literal) => {
@@ -419,7 +421,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_split_at_spaces_and_signs() {
+    fn words_are_split_on_whitespace_and_punctuation() {
         for (text, expected) in [
             ("", &[][..]),
             (" - !", &[]),
@@ -434,8 +436,8 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_found_by_all_of_its_words_and_by_their_beginnings() {
-        for (searched, is_found) in [
+    fn search_requires_all_terms_and_matches_prefixes() {
+        for (query, is_found) in [
             ("WHEREFORE thou", true),
             ("where", true),
             ("wherefores", false),
@@ -444,27 +446,27 @@ mod tests {
             ("art juliet", false),
             ("", false),
         ] {
-            let words = SearchedWords::of(searched);
-            assert_eq!(words.are_in("Wherefore art thou Romeo?"), is_found, "{searched}");
+            let words = SearchTerms::parse(query);
+            assert_eq!(words.matches("Wherefore art thou Romeo?"), is_found, "{query}");
         }
     }
 
     #[test]
-    fn encoded_words_are_ascii_and_keep_their_beginning() {
-        for (word, beginning) in [("verona", "ver"), ("ромео", "ром"), ("naïve", "naï"), ("😀x", "😀")] {
+    fn encoding_is_ascii_and_preserves_prefixes() {
+        for (word, prefix) in [("verona", "ver"), ("ромео", "ром"), ("naïve", "naï"), ("😀x", "😀")] {
             let encoded = encode("o0_7_", word);
             assert!(
                 encoded.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'),
                 "{encoded}"
             );
-            assert!(encoded.starts_with(&encode("o0_7_", beginning)), "{encoded}");
+            assert!(encoded.starts_with(&encode("o0_7_", prefix)), "{encoded}");
         }
         assert_ne!(encode("", "a"), encode("", "ä"));
         assert_eq!(encode("o0_7_", &"x".repeat(1000)).len(), WORD_BYTES_MAX);
     }
 
     #[test]
-    fn a_message_has_a_limited_number_of_words() {
+    fn indexed_words_per_message_are_capped() {
         let text: String = (0..5000).map(|number| format!("{number} ")).collect();
         assert_eq!(indexed_words(0, 7, &text).split(' ').count(), WORDS_MAX);
         assert_eq!(indexed_words(0, 7, "hi you"), "o0_7_hi o0_7_you");

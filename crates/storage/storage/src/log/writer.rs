@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tracing::{error, warn};
 
 use super::StoredMessage;
-use super::batch::{Appends, BYTES_PER_COMMIT, Batch, Published, ROWS_PER_COMMIT, bytes_of};
+use super::batch::{Appends, BYTES_PER_COMMIT, Batch, PendingEvents, ROWS_PER_COMMIT, event_bytes};
 use super::queue::Queue;
 use super::statements::Statements;
 use crate::StorageError;
@@ -45,34 +45,34 @@ impl Writer {
             self.report(unneeded, &Ok(()));
         } else {
             self.release(&unneeded, &Ok(()));
-            batch.published.add_waiting(unneeded);
+            batch.published.defer_callbacks(unneeded);
         }
 
         let mut events_written = 0;
-        while let Some(count) = first_commit(batch.appends.rows()) {
+        while let Some(count) = split_point(batch.appends.rows()) {
             let appends = batch.appends.split_to(count);
             let events = appends.events_end() - std::mem::replace(&mut events_written, appends.events_end());
             let part = Batch {
                 appends,
-                published: Published {
+                published: PendingEvents {
                     events: batch.published.events.drain(..events).collect(),
                     callbacks: Vec::new(),
                 },
                 ..Batch::default()
             };
-            self.commit_before(part, &mut batch).await;
+            self.commit_part(part, &mut batch).await;
         }
 
         // PostgreSQL re-sorts the acks for every row that a peer changed concurrently, which is cheapest if they are
         // presorted.
-        batch.notes.acknowledged.sort_unstable_by_key(|(_, id)| *id);
+        batch.updates.acknowledged.sort_unstable_by_key(|(_, id)| *id);
         while let Some(part) = batch.split_off_acknowledgements() {
-            self.commit_before(part, &mut batch).await;
+            self.commit_part(part, &mut batch).await;
         }
         if self.statements.has_other_writers()
             && let Some(messages) = batch.split_off_messages()
         {
-            self.commit_before(messages, &mut batch).await;
+            self.commit_part(messages, &mut batch).await;
         }
 
         if batch.has_only_flushes() {
@@ -84,7 +84,7 @@ impl Writer {
     }
 
     /// Commits one part of a batch. If the database is unavailable, immediately fails the flushes in `rest`.
-    async fn commit_before(&mut self, part: Batch, rest: &mut Batch) {
+    async fn commit_part(&mut self, part: Batch, rest: &mut Batch) {
         if let Err(error) = self.commit(part).await {
             for flush in rest.flushes.drain(..) {
                 let _ = flush.send(Err(error.clone()));
@@ -146,7 +146,7 @@ impl Writer {
             let started = Instant::now();
             let result = self
                 .statements
-                .write(batch.appends.rows(), &batch.published.events, &batch.notes)
+                .write(batch.appends.rows(), &batch.published.events, &batch.updates)
                 .await;
             let Err(error @ StorageError::Unavailable(_)) = &result else {
                 self.queue.record_attempt(None);
@@ -173,8 +173,8 @@ impl Writer {
 
     /// Releases a batch's queue capacity and reports the result to all waiting callers.
     fn finish(&self, batch: Batch, result: &Result<(), StorageError>) {
-        let Published { events, callbacks } = batch.published;
-        self.queue.release(0, bytes_of(&events));
+        let PendingEvents { events, callbacks } = batch.published;
+        self.queue.release(0, event_bytes(&events));
         self.report(batch.appends, result);
         for callback in callbacks {
             callback(result.clone());
@@ -200,11 +200,11 @@ impl Writer {
 }
 
 /// Returns how many of `rows` fit in the first commit, or `None` if they all do.
-fn first_commit(rows: &[StoredMessage]) -> Option<usize> {
+fn split_point(rows: &[StoredMessage]) -> Option<usize> {
     let mut bytes = 0;
-    let is_beyond = |(index, row): (usize, &StoredMessage)| {
+    let exceeds_limit = |(index, row): (usize, &StoredMessage)| {
         bytes += row.bytes();
         index > 0 && (index >= ROWS_PER_COMMIT || bytes > BYTES_PER_COMMIT)
     };
-    rows.iter().enumerate().position(is_beyond)
+    rows.iter().enumerate().position(exceeds_limit)
 }

@@ -15,7 +15,7 @@ fn login(account: i64) -> Arc<Login> {
         credentials: Credentials::default(),
         credentials_version: 0,
         revocations_version: 0,
-        link: crate::SourceLink::default(),
+        link: crate::BackendLink::default(),
         young_until: None,
         moving_in_since: None,
     })
@@ -31,33 +31,33 @@ fn is_cached(logins: &LoginCache, name: &str) -> bool {
 }
 
 async fn change_account(logins: &LoginCache, account: i64) {
-    let change = logins.changing(Some(AccountId::new(account)), ready(Ok(())));
+    let change = logins.with_invalidation(Some(AccountId::new(account)), ready(Ok(())));
     change.await.unwrap();
 }
 
 /// Starts a change and drops it before it completes.
 async fn drop_change(logins: &LoginCache, account: i64) {
-    let mut change = pin!(logins.changing(Some(AccountId::new(account)), pending::<Result<(), _>>()));
+    let mut change = pin!(logins.with_invalidation(Some(AccountId::new(account)), pending::<Result<(), _>>()));
     let poll = change.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(matches!(poll, Poll::Pending));
 }
 
 #[tokio::test]
-async fn a_change_removes_only_its_account() {
+async fn change_evicts_only_affected_account() {
     let logins = LoginCache::new(true);
     insert(&logins, "juliet", 1);
     insert(&logins, "romeo", 2);
     change_account(&logins, 1).await;
     assert!(!is_cached(&logins, "juliet") && is_cached(&logins, "romeo"));
-    logins.changing(None, ready(Ok(()))).await.unwrap();
+    logins.with_invalidation(None, ready(Ok(()))).await.unwrap();
     assert!(!is_cached(&logins, "romeo"));
 }
 
 #[tokio::test]
-async fn data_read_before_the_end_of_a_change_is_not_cached() {
+async fn read_racing_with_change_is_not_cached() {
     let logins = LoginCache::new(true);
     let before = logins.generation();
-    let mut change = pin!(logins.changing(Some(AccountId::new(1)), async {
+    let mut change = pin!(logins.with_invalidation(Some(AccountId::new(1)), async {
         tokio::task::yield_now().await;
         Ok(())
     }));
@@ -78,9 +78,9 @@ async fn data_read_before_the_end_of_a_change_is_not_cached() {
 }
 
 #[tokio::test]
-async fn after_a_dropped_change_nothing_is_cached_until_a_later_change_completes() {
+async fn canceled_change_disables_caching_until_later_change_completes() {
     let logins = LoginCache::new(true);
-    let mut earlier = pin!(logins.changing(Some(AccountId::new(3)), async {
+    let mut earlier = pin!(logins.with_invalidation(Some(AccountId::new(3)), async {
         tokio::task::yield_now().await;
         Ok(())
     }));
@@ -98,7 +98,12 @@ async fn after_a_dropped_change_nothing_is_cached_until_a_later_change_completes
         "the completed change started before the dropped one"
     );
     let failed: Result<(), _> = Err(StorageError::timed_out("a test"));
-    assert!(logins.changing(Some(AccountId::new(3)), ready(failed)).await.is_err());
+    assert!(
+        logins
+            .with_invalidation(Some(AccountId::new(3)), ready(failed))
+            .await
+            .is_err()
+    );
     insert(&logins, "juliet", 1);
     assert!(
         !is_cached(&logins, "juliet"),
@@ -110,7 +115,7 @@ async fn after_a_dropped_change_nothing_is_cached_until_a_later_change_completes
 }
 
 #[test]
-fn a_full_cache_removes_the_older_half_of_its_entries() {
+fn full_cache_evicts_oldest_half() {
     let logins = LoginCache::new(true);
     for account in 0..=ENTRIES_MAX {
         insert(&logins, &format!("user{account}"), account as i64);
@@ -126,7 +131,7 @@ fn a_full_cache_removes_the_older_half_of_its_entries() {
 }
 
 #[test]
-fn a_disabled_cache_stores_nothing() {
+fn disabled_cache_stores_nothing() {
     let logins = LoginCache::new(false);
     insert(&logins, "juliet", 1);
     assert!(!is_cached(&logins, "juliet"));

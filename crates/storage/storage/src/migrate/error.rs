@@ -48,7 +48,7 @@ pub enum SchemaError {
         id: i64,
     },
     /// The pending migrations would break a running node.
-    OldServerRuns {
+    OldNodeRunning {
         /// Name of the node.
         server: String,
         /// The oldest release that supports the new schema.
@@ -92,7 +92,7 @@ impl Translatable for SchemaError {
                  requires an offline upgrade: stop all 0.1.0 nodes. Once you are sure that this one has exited, \
                  run this SQL statement: DELETE FROM cluster_node WHERE id = {id}"
             ),
-            Self::OldServerRuns { server, release } => text!(
+            Self::OldNodeRunning { server, release } => text!(
                 "node {server} is using this database, or was until a few seconds ago, and does not support the \
                  upgraded schema. First stop all nodes, or upgrade them all to Hearth {release}"
             ),

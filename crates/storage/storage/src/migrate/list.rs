@@ -12,7 +12,7 @@ pub(super) struct Migration {
     pub(super) version: i64,
     pub(super) name: &'static str,
     /// The oldest release that is compatible with the resulting schema.
-    pub(super) needs: Program,
+    pub(super) needs: Release,
     pub(super) sqlite: &'static str,
     pub(super) postgres: &'static str,
     pub(super) mysql: &'static str,
@@ -20,7 +20,7 @@ pub(super) struct Migration {
 
 /// A Hearth release and the schema versions it supports.
 #[derive(Clone, Copy)]
-pub(super) struct Program {
+pub(super) struct Release {
     /// Name of the release, for error messages.
     pub(super) release: &'static str,
     /// The latest migration included in the release.
@@ -29,13 +29,13 @@ pub(super) struct Program {
     pub(super) oldest_backup: i64,
 }
 
-const HEARTH_0_1_0: Program = Program {
+const HEARTH_0_1_0: Release = Release {
     release: "0.1.0",
     schema_version: 1,
     oldest_backup: 1,
 };
 
-const HEARTH_0_2_0: Program = Program {
+const HEARTH_0_2_0: Release = Release {
     // COMPAT(Hearth, 0.1.0): prints "Run Hearth {release} or newer", which is our only way to advise its operator. The
     // column holds 64 characters.
     release: "0.2.0-dev (offline upgrade: stop all 0.1.0 servers first)",
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn migrations_are_numbered_in_order_and_need_no_later_one() {
+    fn migrations_are_sequential_and_never_require_later_version() {
         for (migration, number) in MIGRATIONS.iter().zip(1..) {
             assert_eq!(migration.version, number);
             assert!((1..=number).contains(&migration.needs.schema_version));

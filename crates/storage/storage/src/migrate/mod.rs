@@ -29,8 +29,8 @@ use crate::{DatabaseKind, Options, StorageError};
 /// How long to wait for another process to finish migrating. This process's own migrations have no time limit.
 const LOCK_TIMEOUT_SECS: u64 = 120;
 /// Initial and maximum backoff when a migration fails to lock a table.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Advisory lock key: "hearth" in ASCII, to avoid collisions with other applications in the same database.
 const POSTGRES_LOCK: i64 = 0x6865_6172_7468;
 /// Heartbeat age at which a node is considered stopped. Nodes send a heartbeat every two seconds.
@@ -74,7 +74,7 @@ pub(crate) fn newest_version() -> i64 {
 }
 
 /// Returns whether rows from the older schema `version` can be restored directly into schema version `found`.
-pub(crate) fn takes_rows_of(found: i64, version: i64) -> bool {
+pub(crate) fn accepts_rows_from(found: i64, version: i64) -> bool {
     let mut applied = until(MIGRATIONS, found).iter();
     found <= newest_version() && applied.all(|migration| migration.needs.oldest_backup <= version)
 }
@@ -148,7 +148,7 @@ async fn in_memory(migrations: &[Migration]) -> Result<Db, StorageError> {
 }
 
 /// Returns the name of a node that has used the database within the last few seconds, if any.
-pub(crate) async fn running_server(db: &Db) -> Result<Option<String>, StorageError> {
+pub(crate) async fn running_node(db: &Db) -> Result<Option<String>, StorageError> {
     const RUNNING: Sql = timed!("SELECT name FROM cluster_node WHERE heartbeat_at > " now " - ? ORDER BY id LIMIT 1");
     // SQLite is used by a single node, which locks its data directory.
     if db.kind() == DatabaseKind::Sqlite {
@@ -161,7 +161,7 @@ pub(crate) async fn running_server(db: &Db) -> Result<Option<String>, StorageErr
 /// Acquires the migration lock, which is held until the transaction ends (on MySQL, until the connection closes).
 ///
 /// This also keeps other nodes from starting, because each takes the lock to check for pending migrations.
-pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<(), StorageError> {
+pub(crate) async fn lock_migrations(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<(), StorageError> {
     let lock = match kind {
         // A write transaction already excludes all other writers.
         DatabaseKind::Sqlite => return Ok(()),
@@ -174,7 +174,7 @@ pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind)
             )
         }
     };
-    match tokio::time::timeout(Duration::from_secs(LOCK_TIMEOUT_SECS), tx.number(lock)).await {
+    match tokio::time::timeout(Duration::from_secs(LOCK_TIMEOUT_SECS), tx.query_int(lock)).await {
         Ok(Ok(1)) => Ok(()),
         Ok(Err(error)) => Err(error),
         _ => Err(StorageError::timed_out(
@@ -188,7 +188,7 @@ pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind)
 /// Each attempt waits only briefly, because a backup may hold a table for an hour, and queries from running nodes queue
 /// up behind a blocked migration.
 async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
-    let mut pause = FIRST_PAUSE;
+    let mut pause = INITIAL_BACKOFF;
     loop {
         match try_apply(db, migrations, now).await {
             Err(error) if error.is_lock_timeout() || error.is_collision() => {
@@ -197,7 +197,7 @@ async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), 
             result => return result,
         }
         tokio::time::sleep(pause).await;
-        pause = LONGEST_PAUSE.min(pause * 2);
+        pause = MAX_BACKOFF.min(pause * 2);
     }
 }
 
@@ -205,7 +205,7 @@ async fn apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), 
 /// and can be rerun after an interruption.
 async fn try_apply(db: &Db, migrations: &[Migration], now: Timestamp) -> Result<(), StorageError> {
     let mut tx = LongTransaction::on_pool(db, Access::Write).await?;
-    exclude_starts(&mut tx, db.kind()).await?;
+    lock_migrations(&mut tx, db.kind()).await?;
     let result = apply_locked(db, &mut tx, migrations, now).await;
     if db.kind() == DatabaseKind::Mysql {
         let unlock = "COMMIT; SET SESSION lock_wait_timeout = DEFAULT; \
@@ -229,10 +229,10 @@ async fn apply_locked(
         ensure_0_1_0_has_stopped(tx, db.kind()).await?;
     }
     let missing = &migrations[until(migrations, schema.version).len()..];
-    if let Some(release) = release_beyond(missing, schema.version)
-        && let Some(server) = running_server(db).await?
+    if let Some(release) = required_release(missing, schema.version)
+        && let Some(server) = running_node(db).await?
     {
-        return Err(SchemaError::OldServerRuns { server, release }.into());
+        return Err(SchemaError::OldNodeRunning { server, release }.into());
     }
 
     schema.prepare(tx, migrations).await?;
@@ -242,7 +242,9 @@ async fn apply_locked(
         DatabaseKind::Postgres => Some("SET LOCAL lock_timeout = '2s'"),
         DatabaseKind::Mysql => Some("SET SESSION lock_wait_timeout = 2"),
     };
-    if !missing.is_empty() && let Some(timeouts) = timeouts {
+    if !missing.is_empty()
+        && let Some(timeouts) = timeouts
+    {
         tx.execute_script(timeouts).await?;
     }
 
@@ -280,7 +282,7 @@ async fn ensure_0_1_0_has_stopped(tx: &mut LongTransaction, kind: DatabaseKind) 
 
 /// Returns the minimum release required by the `missing` migrations, if applying them would break binaries that know
 /// only the `present` schema version.
-fn release_beyond(missing: &[Migration], present: i64) -> Option<&'static str> {
+fn required_release(missing: &[Migration], present: i64) -> Option<&'static str> {
     let needs = missing.iter().map(|migration| migration.needs);
     let needs = needs.max_by_key(|release| release.schema_version)?;
     (present > 0 && needs.schema_version > present).then_some(needs.release)

@@ -55,7 +55,7 @@ impl Schema {
                 return Err(SchemaError::Foreign { table: VERSIONS.into() }.into());
             }
             let version = "SELECT COALESCE(MAX(version), 0) FROM schema_versions";
-            schema.version = tx.number(version.to_owned()).await?;
+            schema.version = tx.query_int(version.to_owned()).await?;
         }
         if schema.columns.contains_key(CHECKSUMS) {
             schema.checksums = checksums(tx, schema.version).await?;
@@ -139,8 +139,8 @@ impl Schema {
 
     async fn record_checksum(&self, tx: &mut LongTransaction, migration: &Migration) -> Result<(), StorageError> {
         let Migration { version, needs, .. } = *migration;
-        let left_over = "DELETE FROM schema_checksums WHERE version = ?";
-        tx.execute(left_over.to_owned(), args![version]).await?;
+        let delete_stale = "DELETE FROM schema_checksums WHERE version = ?";
+        tx.execute(delete_stale.to_owned(), args![version]).await?;
         let insert = "INSERT INTO schema_checksums (version, checksum, needs_schema_version, needs_release) \
                       VALUES (?, ?, ?, ?)";
         let checksum = migration.checksum(self.kind);

@@ -2,15 +2,15 @@
 
 #![allow(clippy::unwrap_used)]
 
-use super::list::Program;
+use super::list::Release;
 use super::*;
 
 /// Simulates a release with the first `count` migrations: create, expand, move data, contract.
-fn program(count: usize) -> Vec<Migration> {
+fn release_with(count: usize) -> Vec<Migration> {
     let migration = |version, (release, schema_version), sqlite| Migration {
         version,
         name: "letters",
-        needs: Program {
+        needs: Release {
             release,
             schema_version,
             oldest_backup: schema_version,
@@ -34,7 +34,7 @@ async fn database() -> Db {
     Db::connect(&Options::new("sqlite::memory:")).await.unwrap()
 }
 
-async fn refusal(db: &Db, migrations: &[Migration]) -> SchemaError {
+async fn schema_error(db: &Db, migrations: &[Migration]) -> SchemaError {
     let inspected = inspect_for(db, migrations).await.unwrap_err();
     match (inspected, apply(db, migrations, crate::time(99)).await.unwrap_err()) {
         (StorageError::Schema(inspected), StorageError::Schema(applied)) if inspected == applied => applied,
@@ -43,17 +43,17 @@ async fn refusal(db: &Db, migrations: &[Migration]) -> SchemaError {
 }
 
 #[tokio::test]
-async fn a_newer_program_applies_the_missing_migrations_once() {
+async fn newer_release_applies_pending_migrations_once() {
     let db = database().await;
     let state = async |count| {
-        let Inspection { found, known, .. } = inspect_for(&db, &program(count)).await.unwrap();
+        let Inspection { found, known, .. } = inspect_for(&db, &release_with(count)).await.unwrap();
         (found, known)
     };
     assert_eq!(state(1).await, (0, 1));
-    apply(&db, &program(1), crate::time(10)).await.unwrap();
+    apply(&db, &release_with(1), crate::time(10)).await.unwrap();
     assert_eq!(state(4).await, (1, 4));
-    apply(&db, &program(4), crate::time(20)).await.unwrap();
-    apply(&db, &program(4), crate::time(30)).await.unwrap();
+    apply(&db, &release_with(4), crate::time(20)).await.unwrap();
+    apply(&db, &release_with(4), crate::time(30)).await.unwrap();
     let applied = applied(&db).await.unwrap();
     let applied: Vec<_> = applied.iter().map(|it| (it.version, it.at.as_microsecond())).collect();
     assert_eq!(applied, [(1, 10), (2, 20), (3, 20), (4, 20)]);
@@ -62,39 +62,39 @@ async fn a_newer_program_applies_the_missing_migrations_once() {
 }
 
 #[tokio::test]
-async fn the_previous_program_still_starts_and_an_older_one_is_told_which_release_to_run() {
+async fn previous_release_starts_and_older_one_reports_required_release() {
     let db = database().await;
     for (count, release) in [(3, "2.0"), (4, "3.0")] {
-        apply(&db, &program(count), crate::time(10)).await.unwrap();
-        apply(&db, &program(count - 1), crate::time(20)).await.unwrap();
-        let (found, release) = (newest(&program(count)), release.to_owned());
-        let refused = refusal(&db, &program(count - 2)).await;
-        assert_eq!(refused, SchemaError::TooNew { found, release });
+        apply(&db, &release_with(count), crate::time(10)).await.unwrap();
+        apply(&db, &release_with(count - 1), crate::time(20)).await.unwrap();
+        let (found, release) = (newest(&release_with(count)), release.to_owned());
+        let rejected = schema_error(&db, &release_with(count - 2)).await;
+        assert_eq!(rejected, SchemaError::TooNew { found, release });
     }
 }
 
 #[tokio::test]
-async fn an_edited_migration_is_refused_and_no_later_one_is_applied() {
+async fn edited_migration_is_rejected_and_blocks_later_ones() {
     let db = database().await;
-    apply(&db, &program(2), crate::time(10)).await.unwrap();
-    let mut edited = program(3);
+    apply(&db, &release_with(2), crate::time(10)).await.unwrap();
+    let mut edited = release_with(3);
     edited[1].sqlite = "ALTER TABLE letters ADD COLUMN sender blob";
-    assert_eq!(refusal(&db, &edited).await, SchemaError::Edited { version: 2 });
+    assert_eq!(schema_error(&db, &edited).await, SchemaError::Edited { version: 2 });
     assert_eq!(applied(&db).await.unwrap().len(), 2);
 }
 
 #[tokio::test]
-async fn a_migration_that_fails_leaves_no_trace() {
+async fn failed_migration_is_rolled_back() {
     let db = database().await;
-    let mut migrations = program(2);
+    let mut migrations = release_with(2);
     migrations[1].sqlite = "CREATE TABLE half (id integer); SELECT nonsense";
     apply(&db, &migrations, crate::time(10)).await.unwrap_err();
     assert_eq!(inspect_for(&db, &migrations).await.unwrap().found, 0);
-    apply(&db, &program(2), crate::time(20)).await.unwrap();
+    apply(&db, &release_with(2), crate::time(20)).await.unwrap();
 }
 
 #[test]
-fn only_an_upgrade_that_skips_a_release_needs_stopped_servers() {
+fn only_skipping_release_requires_stopping_nodes() {
     for (present, count, expected) in [
         (0, 4, None),
         (1, 1, None),
@@ -103,21 +103,24 @@ fn only_an_upgrade_that_skips_a_release_needs_stopped_servers() {
         (1, 3, Some("2.0")),
         (2, 4, Some("3.0")),
     ] {
-        let migrations = program(count);
+        let migrations = release_with(count);
         let missing = &migrations[until(&migrations, present).len()..];
-        assert_eq!(release_beyond(missing, present), expected, "{present} to {count}");
+        assert_eq!(required_release(missing, present), expected, "{present} to {count}");
     }
 }
 
 /// 0.1.0 uses the same schema check as this release, with only the first 22 migrations.
 #[tokio::test]
-async fn version_0_1_0_rejects_the_upgraded_schema_and_names_the_offline_upgrade() {
+async fn version_0_1_0_rejects_upgraded_schema_with_offline_upgrade_hint() {
     let db = database().await;
     let released = until(MIGRATIONS, 22);
     apply(&db, released, crate::time(10)).await.unwrap();
     run(&db, crate::time(20)).await.unwrap();
 
-    let message = refusal(&db, released).await.to_string();
+    let message = schema_error(&db, released).await.to_string();
     assert!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
-    assert!(takes_rows_of(newest_version(), 22), "0.1.0 backups can still be restored");
+    assert!(
+        accepts_rows_from(newest_version(), 22),
+        "0.1.0 backups can still be restored"
+    );
 }

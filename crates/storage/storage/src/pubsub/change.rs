@@ -78,7 +78,7 @@ impl PubsubChange {
     pub async fn node(&mut self, name: &str, entity: &str) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
         let values = args![entity, entity, self.owner.jid.as_str(), name];
         let row = self.tx.row(node::LOCK, values).await?;
-        row.map(|row| node::read_found(&row)).transpose()
+        row.map(|row| node::read_with_relation(&row)).transpose()
     }
 
     /// Creates a node. Returns `None` if the owner already has one with this name.
@@ -96,7 +96,7 @@ impl PubsubChange {
         const ADD: &str = "INSERT INTO pubsub_nodes (owner, name, account_id, host_id, creator, parent_id, config, \
                            created_at, version, item_count, item_bytes) VALUES (?, ?, ?, ?, ?, ?, ?, ?, 1, 0, 0)";
         // Serializes node creation on a service, to prevent duplicate names.
-        const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
+        const LOCK_HOST: Sql = Sql::for_update("SELECT id FROM hosts WHERE id = ?");
         node::check_name(name)?;
         let (account, host) = match self.owner.id {
             NodeOwnerId::Account(account) => (Some(account.get()), None),
@@ -174,7 +174,7 @@ impl PubsubChange {
     /// Returns the storage used by this owner's nodes that were created by `creator`.
     #[crate::boxed]
     pub async fn usage(&mut self, creator: &str) -> Result<PubsubUsage, StorageError> {
-        const USAGE: Sql = Sql::differing(
+        const USAGE: Sql = Sql::with_mysql(
             "SELECT COUNT(*), CAST(COALESCE(SUM(item_count), 0) AS bigint), \
              CAST(COALESCE(SUM(item_bytes), 0) AS bigint) FROM pubsub_nodes WHERE creator = ? AND owner = ?",
             "SELECT COUNT(*), CAST(COALESCE(SUM(item_count), 0) AS SIGNED), \
@@ -209,7 +209,7 @@ impl PubsubChange {
         let expires_at = item.lifetime.map(|lifetime| crate::later(self.now, lifetime));
         let values = args![node.id, id, item.publisher, self.now, expires_at, size, item.payload];
         self.tx.execute(ADD, values).await?;
-        self.count(node, 1, size).await
+        self.adjust_counters(node, 1, size).await
     }
 
     /// Removes an item. Returns whether it existed.
@@ -221,7 +221,7 @@ impl PubsubChange {
             return Ok(false);
         };
         self.tx.execute(DELETE, args![node.id, id]).await?;
-        self.count(node, -1, -row.int(0)?).await?;
+        self.adjust_counters(node, -1, -row.int(0)?).await?;
         Ok(true)
     }
 
@@ -235,14 +235,14 @@ impl PubsubChange {
 
     /// Trims a node to its newest `max_items` items. Returns the removed IDs, newest first.
     #[crate::boxed]
-    pub async fn trim(&mut self, node: &PubsubNode, most: u32) -> Result<Vec<String>, StorageError> {
+    pub async fn trim(&mut self, node: &PubsubNode, max_items: u32) -> Result<Vec<String>, StorageError> {
         const COUNT: &str = "SELECT item_count FROM pubsub_nodes WHERE id = ?";
         const OLDEST: &str =
             "SELECT item_id, size, ordinal FROM pubsub_items WHERE node_id = ? ORDER BY ordinal LIMIT ?";
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND ordinal <= ?";
         let count = self.tx.row(COUNT, args![node.id]).await?;
         // Read only the excess items: most nodes have none, and some nodes are very large.
-        let surplus = count.map_or(Ok(0), |row| row.int(0))? - i64::from(most);
+        let surplus = count.map_or(Ok(0), |row| row.int(0))? - i64::from(max_items);
         if surplus <= 0 {
             return Ok(Vec::new());
         }
@@ -259,7 +259,7 @@ impl PubsubChange {
             bytes += row.int(1)?;
         }
         let count = i64::try_from(ids.len()).unwrap_or(i64::MAX);
-        self.count(node, -count, -bytes).await?;
+        self.adjust_counters(node, -count, -bytes).await?;
         Ok(ids)
     }
 
@@ -273,7 +273,7 @@ impl PubsubChange {
     }
 
     /// Adjusts a node's item and byte counters by the given deltas.
-    async fn count(&mut self, node: &PubsubNode, items: i64, bytes: i64) -> Result<(), StorageError> {
+    async fn adjust_counters(&mut self, node: &PubsubNode, items: i64, bytes: i64) -> Result<(), StorageError> {
         const ADD: &str = "UPDATE pubsub_nodes SET item_count = item_count + ?, item_bytes = item_bytes + ? \
                            WHERE id = ?";
         self.tx.execute(ADD, args![items, bytes, node.id]).await.map(|_| ())
@@ -323,18 +323,14 @@ impl PubsubChange {
         affiliation: Option<&str>,
     ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_affiliations (node_id, jid, affiliation) VALUES (?, ?, ?)";
-        const CHANGED: &str = "UPDATE pubsub_nodes SET version = version + 1 WHERE id = ?";
-        let jid = key(
-            StaticText("the affiliated JID, in bytes,"),
-            jid,
-            MAX_JID_BYTES,
-        )?;
+        const BUMP_VERSION: &str = "UPDATE pubsub_nodes SET version = version + 1 WHERE id = ?";
+        let jid = key(StaticText("the affiliated JID, in bytes,"), jid, MAX_JID_BYTES)?;
         let remove = "DELETE FROM pubsub_affiliations WHERE node_id = ? AND jid = ?";
         self.tx.execute(remove, args![node.id, jid]).await?;
         if let Some(affiliation) = affiliation {
             self.tx.execute(ADD, args![node.id, jid, affiliation]).await?;
         }
-        self.tx.execute(CHANGED, args![node.id]).await.map(|_| ())
+        self.tx.execute(BUMP_VERSION, args![node.id]).await.map(|_| ())
     }
 
     /// Stores a subscription. `subscriber` is the bare JID of `subscription.jid`.

@@ -7,7 +7,7 @@ use crate::db::{Sql, Transaction, args};
 use crate::{AccountId, Cutoff, HostId, StorageError};
 
 /// Number of PubSub nodes processed per batch.
-const STEP: i64 = 100;
+const BATCH_SIZE: i64 = 100;
 /// Pause between batches, to let other writers proceed.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -20,7 +20,7 @@ impl Pubsub {
         let cutoff = self.clock.expiry_cutoff();
         let mut deleted = 0;
         loop {
-            let nodes = self.db.rows(NODES, args![cutoff, STEP]).await?;
+            let nodes = self.db.rows(NODES, args![cutoff, BATCH_SIZE]).await?;
             if nodes.is_empty() {
                 return Ok(deleted);
             }
@@ -32,16 +32,16 @@ impl Pubsub {
     }
 
     async fn delete_expired_items(&self, node: i64, cutoff: Cutoff) -> Result<u64, StorageError> {
-        const LOCK: Sql = Sql::locking("SELECT id FROM pubsub_nodes WHERE id = ?");
+        const LOCK: Sql = Sql::for_update("SELECT id FROM pubsub_nodes WHERE id = ?");
         const DELETE: &str = "DELETE FROM pubsub_items WHERE node_id = ? AND expires_at <= ?";
-        const COUNT: &str = "UPDATE pubsub_nodes SET \
+        const RECOUNT: &str = "UPDATE pubsub_nodes SET \
                              item_count = (SELECT COUNT(*) FROM pubsub_items WHERE node_id = pubsub_nodes.id), \
                              item_bytes = (SELECT COALESCE(SUM(size), 0) FROM pubsub_items \
                              WHERE node_id = pubsub_nodes.id) WHERE id = ?";
         let mut tx = self.db.begin().await?;
         tx.row(LOCK, args![node]).await?;
         let deleted = tx.execute(DELETE, args![node, cutoff]).await?;
-        tx.execute(COUNT, args![node]).await?;
+        tx.execute(RECOUNT, args![node]).await?;
         tx.commit().await?;
         Ok(deleted)
     }
@@ -49,7 +49,7 @@ impl Pubsub {
 
 /// Deletes up to `limit` nodes from a host's PubSub service and returns the number deleted.
 pub(crate) async fn delete_nodes(tx: &mut Transaction, host: HostId, limit: u32) -> Result<u64, StorageError> {
-    const DELETE: Sql = Sql::differing(
+    const DELETE: Sql = Sql::with_mysql(
         "DELETE FROM pubsub_nodes WHERE id IN (SELECT id FROM pubsub_nodes WHERE host_id = ? LIMIT ?)",
         "DELETE FROM pubsub_nodes WHERE host_id = ? LIMIT ?",
     );
@@ -59,22 +59,22 @@ pub(crate) async fn delete_nodes(tx: &mut Transaction, host: HostId, limit: u32)
 /// Removes an account from other owners' nodes, so that a new account with the same name inherits nothing. Must be
 /// called before the account's row is deleted.
 pub(crate) async fn leave_nodes(tx: &mut Transaction, account: AccountId) -> Result<(), StorageError> {
-    const ADDRESS: &str =
-        "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
-    const FORGET: &str = "UPDATE pubsub_nodes SET creator = ? WHERE creator = ? AND host_id IS NOT NULL";
-    let Some(row) = tx.row(ADDRESS, args![account]).await? else {
+    const JID: &str = "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
+    const REPLACE_CREATOR: &str = "UPDATE pubsub_nodes SET creator = ? WHERE creator = ? AND host_id IS NOT NULL";
+    let Some(row) = tx.row(JID, args![account]).await? else {
         return Ok(());
     };
-    let address = format!("{}@{}", row.text(0)?, row.text(1)?);
+    let jid = format!("{}@{}", row.text(0)?, row.text(1)?);
     // The creator's roster controls access to some service nodes, so the JID must be replaced. Including the account ID
     // keeps each creator's usage separate.
     let creator = format!("(deleted account {})", account.get());
-    tx.execute(FORGET, args![creator.as_str(), address.as_str()]).await?;
+    tx.execute(REPLACE_CREATOR, args![creator.as_str(), jid.as_str()])
+        .await?;
     for sql in [
         "DELETE FROM pubsub_subscriptions WHERE subscriber = ?",
         "DELETE FROM pubsub_affiliations WHERE jid = ?",
     ] {
-        tx.execute(sql, args![address.as_str()]).await?;
+        tx.execute(sql, args![jid.as_str()]).await?;
     }
     Ok(())
 }

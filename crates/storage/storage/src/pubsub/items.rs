@@ -109,13 +109,13 @@ impl Pubsub {
     /// read.
     #[crate::boxed]
     pub async fn items_by_id(&self, node: &PubsubNode, ids: &[String]) -> Result<Vec<PubsubItem>, StorageError> {
-        const AT_ONCE: usize = 8;
+        const CHUNK_SIZE: usize = 8;
         const BY_ID: &str = select!("item.item_id IN (?,?,?,?,?,?,?,?)");
         let now = self.clock.content_time();
         let mut items = Vec::new();
-        for ids in ids.chunks(AT_ONCE) {
+        for ids in ids.chunks(CHUNK_SIZE) {
             // Pad a short chunk with its last ID so that one prepared statement suffices.
-            let ids = (0..AT_ONCE).map(|index| Value::from(ids[index.min(ids.len() - 1)].as_str()));
+            let ids = (0..CHUNK_SIZE).map(|index| Value::from(ids[index.min(ids.len() - 1)].as_str()));
             let mut values: Vec<Value<'_>> = vec![node.id.into(), node.version.into(), now.into()];
             values.extend(ids);
             for row in self.db.rows(BY_ID, &values).await? {

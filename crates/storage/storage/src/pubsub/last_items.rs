@@ -5,9 +5,9 @@ use crate::db::{Row, Value};
 use crate::{AccountId, GroupNumber, RosterItem, StorageError, roster_row};
 
 /// Maximum number of node names per query. Longer lists are split.
-const NAMES_AT_ONCE: usize = 32;
+const NAMES_PER_QUERY: usize = 32;
 /// Maximum number of groups per query. Longer lists are split.
-const GROUPS_AT_ONCE: usize = 16;
+const GROUPS_PER_QUERY: usize = 16;
 /// Maximum number of items per query. The account's own items take priority.
 const ITEMS_MAX: i64 = 1_000;
 /// Largest payload that the query returns inline, in bytes. Nearly all payloads are smaller.
@@ -15,7 +15,7 @@ const PAYLOAD_BYTES_MAX: i64 = 4 * 1024;
 
 /// An entity that is coming online, and the PubSub nodes it is interested in.
 #[derive(Debug, Clone, Copy)]
-pub struct LastItemsFor<'a> {
+pub struct LastItemsQuery<'a> {
     /// The entity's bare JID.
     pub jid: &'a str,
     /// The entity's domain.
@@ -34,7 +34,7 @@ pub struct LastItemsFor<'a> {
 #[derive(Debug, Clone, Copy)]
 pub enum LastItemOwners<'a> {
     /// This account, the contacts whose presence it is subscribed to, and the members of these groups.
-    Seen(AccountId, &'a [GroupNumber]),
+    VisibleTo(AccountId, &'a [GroupNumber]),
     /// Only the account with this bare JID.
     One(&'a str),
 }
@@ -92,7 +92,7 @@ macro_rules! select {
     };
 }
 
-const OF_SEEN: &str = select!(
+const VISIBLE_OWNERS: &str = select!(
     "SELECT m.owner FROM pubsub_nodes m WHERE m.account_id = ? \
      UNION SELECT c.jid FROM roster_items c WHERE c.account_id = ? AND c.removed = 0 AND c.subscription IN (1, 3) \
      UNION SELECT m.owner FROM roster_group_members g JOIN pubsub_nodes m ON m.account_id = g.account_id \
@@ -100,45 +100,45 @@ const OF_SEEN: &str = select!(
 );
 /// Selects explicit subscriptions only, for an entity with no node names of interest.
 const SUBSCRIBED: &str = select!(@by_name "");
-const OF_ONE: &str = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
+const SINGLE_OWNER: &str = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
 
 impl Pubsub {
     /// Returns the last item from each node that the entity has named or is subscribed to, skipping accounts that have
     /// blocked the entity.
     #[crate::boxed]
-    pub async fn last_items(&self, wanted: &LastItemsFor<'_>) -> Result<Vec<LastItem>, StorageError> {
+    pub async fn last_items(&self, query: &LastItemsQuery<'_>) -> Result<Vec<LastItem>, StorageError> {
         let now = self.clock.content_time();
-        let pattern = format!("%{}%", wanted.service_config);
+        let pattern = format!("%{}%", query.service_config);
         let mut found: Vec<LastItem> = Vec::new();
-        for names in chunks(wanted.names, NAMES_AT_ONCE) {
+        for names in chunks(query.names, NAMES_PER_QUERY) {
             let statements = if names.is_empty() {
                 vec![(SUBSCRIBED, Vec::new())]
             } else {
-                wanted.owners.parameters()
+                query.owners.parameters()
             };
             for (sql, owners) in statements {
                 let mut values = vec![
                     Value::from(PAYLOAD_BYTES_MAX),
-                    Value::from(wanted.jid),
-                    Value::from(wanted.full),
-                    Value::from(wanted.jid),
-                    Value::from(wanted.full),
+                    Value::from(query.jid),
+                    Value::from(query.full),
+                    Value::from(query.jid),
+                    Value::from(query.full),
                 ];
                 values.extend(owners);
-                let count = if names.is_empty() { 0 } else { NAMES_AT_ONCE };
+                let count = if names.is_empty() { 0 } else { NAMES_PER_QUERY };
                 values.extend(padded(names, count, Value::from(""), |name| Value::from(name.as_str())));
                 let rest: [Value<'_>; 12] = [
-                    wanted.jid.into(),
-                    wanted.jid.into(),
-                    wanted.full.into(),
+                    query.jid.into(),
+                    query.jid.into(),
+                    query.full.into(),
                     pattern.as_str().into(),
-                    wanted.jid.into(),
-                    wanted.jid.into(),
+                    query.jid.into(),
+                    query.jid.into(),
                     now.into(),
-                    wanted.jid.into(),
-                    wanted.full.into(),
-                    wanted.domain.into(),
-                    wanted.jid.into(),
+                    query.jid.into(),
+                    query.full.into(),
+                    query.domain.into(),
+                    query.jid.into(),
                     ITEMS_MAX.into(),
                 ];
                 values.extend(rest);
@@ -148,7 +148,7 @@ impl Pubsub {
             }
         }
         // Several queries may find the same node.
-        found.sort_by_key(|last| (last.node.owner != wanted.jid, last.node.id));
+        found.sort_by_key(|last| (last.node.owner != query.jid, last.node.id));
         found.dedup_by_key(|last| last.node.id);
         Ok(found)
     }
@@ -158,14 +158,14 @@ impl<'a> LastItemOwners<'a> {
     /// Returns the statements to run for these owners, each with its owner parameters.
     fn parameters(self) -> Vec<(&'static str, Vec<Value<'a>>)> {
         match self {
-            Self::One(owner) => vec![(OF_ONE, vec![owner.into()])],
-            Self::Seen(account, groups) => chunks(groups, GROUPS_AT_ONCE)
+            Self::One(owner) => vec![(SINGLE_OWNER, vec![owner.into()])],
+            Self::VisibleTo(account, groups) => chunks(groups, GROUPS_PER_QUERY)
                 .map(|groups| {
                     let mut values = vec![Value::from(account), Value::from(account)];
-                    values.extend(padded(groups, GROUPS_AT_ONCE, Value::from(0_i64), |group| {
+                    values.extend(padded(groups, GROUPS_PER_QUERY, Value::from(0_i64), |group| {
                         Value::from(group.get())
                     }));
-                    (OF_SEEN, values)
+                    (VISIBLE_OWNERS, values)
                 })
                 .collect(),
         }
@@ -182,10 +182,10 @@ fn chunks<T>(list: &[T], size: usize) -> impl Iterator<Item = &[T]> {
 fn padded<'a, T>(
     list: &'a [T],
     count: usize,
-    nothing: Value<'a>,
+    filler: Value<'a>,
     value: impl Fn(&'a T) -> Value<'a>,
 ) -> impl Iterator<Item = Value<'a>> {
-    list.iter().map(value).chain(std::iter::repeat(nothing)).take(count)
+    list.iter().map(value).chain(std::iter::repeat(filler)).take(count)
 }
 
 impl LastItem {

@@ -8,7 +8,7 @@ use crate::db::{Row, args};
 /// Maximum number of affiliations or node names returned for one entity.
 const ROWS_MAX: i64 = 10_000;
 /// Maximum number of subscriptions returned for one entity. Each carries a node name and a full JID.
-const SUBSCRIPTIONS_OF_MAX: i64 = 2_000;
+const ENTITY_SUBSCRIPTIONS_MAX: i64 = 2_000;
 
 /// An affiliation with a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,10 +99,10 @@ impl Pubsub {
     /// Returns an entity's affiliations with an owner's nodes, ordered by node name.
     #[crate::boxed]
     pub async fn affiliations_of(&self, owner: &str, entity: &str) -> Result<Vec<PubsubAffiliation>, StorageError> {
-        const OF: &str = "SELECT n.name, a.jid, a.affiliation FROM pubsub_affiliations a \
+        const BY_ENTITY: &str = "SELECT n.name, a.jid, a.affiliation FROM pubsub_affiliations a \
                           JOIN pubsub_nodes n ON n.id = a.node_id WHERE a.jid = ? AND n.owner = ? \
                           ORDER BY n.name LIMIT ?";
-        let rows = self.db.rows(OF, args![entity, owner, ROWS_MAX]).await?;
+        let rows = self.db.rows(BY_ENTITY, args![entity, owner, ROWS_MAX]).await?;
         rows.iter().map(PubsubAffiliation::read).collect()
     }
 
@@ -115,13 +115,13 @@ impl Pubsub {
         entity: &str,
         node: Option<&str>,
     ) -> Result<Vec<PubsubSubscription>, StorageError> {
-        const OF: &str = "SELECT n.name, s.jid, s.state, s.options FROM pubsub_subscriptions s \
+        const BY_ENTITY: &str = "SELECT n.name, s.jid, s.state, s.options FROM pubsub_subscriptions s \
                           JOIN pubsub_nodes n ON n.id = s.node_id WHERE s.subscriber = ? AND n.owner = ? \
                           AND (? = '' OR n.name = ?) ORDER BY n.name, s.jid LIMIT ?";
         let node = node.unwrap_or_default();
         let rows = self
             .db
-            .rows(OF, args![entity, owner, node, node, SUBSCRIPTIONS_OF_MAX])
+            .rows(BY_ENTITY, args![entity, owner, node, node, ENTITY_SUBSCRIPTIONS_MAX])
             .await?;
         rows.iter().map(PubsubSubscription::read).collect()
     }
@@ -136,12 +136,12 @@ impl Pubsub {
         affiliation: &str,
         state: &str,
     ) -> Result<Vec<String>, StorageError> {
-        const WITH: &str = "SELECT n.name FROM pubsub_affiliations a JOIN pubsub_nodes n ON n.id = a.node_id \
+        const NODES: &str = "SELECT n.name FROM pubsub_affiliations a JOIN pubsub_nodes n ON n.id = a.node_id \
                             WHERE a.jid = ? AND a.affiliation = ? AND n.owner = ? AND EXISTS \
                             (SELECT 1 FROM pubsub_subscriptions s WHERE s.node_id = n.id AND s.state = ?) \
                             ORDER BY n.name LIMIT ?";
         let values = args![entity, affiliation, owner, state, ROWS_MAX];
-        let rows = self.db.rows(WITH, values).await?;
+        let rows = self.db.rows(NODES, values).await?;
         rows.iter().map(|row| row.text(0)).collect()
     }
 }

@@ -26,7 +26,7 @@ use crate::db::Db;
 pub use change::{NewPubsubItem, PubsubChange, PubsubUsage};
 pub(crate) use deletion::{delete_nodes, leave_nodes};
 pub use items::{ItemStart, PubsubItem};
-pub use last_items::{LastItem, LastItemOwners, LastItemsFor};
+pub use last_items::{LastItem, LastItemOwners, LastItemsQuery};
 pub use members::{PubsubAffiliation, PubsubSubscription};
 
 pub use node::{NodeOwner, NodeOwnerId, NodeRelation, PubsubNode};

@@ -69,7 +69,9 @@ impl PubsubNode {
 
     /// Reads the node whose columns start at `first`.
     pub(super) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
-        let count = |column| u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count in a PubSub node"));
+        let count = |column| {
+            u64::try_from(row.int(column)?).map_err(|_| StorageError::corrupt("negative count in a PubSub node"))
+        };
         Ok(Self {
             id: row.int(first)?,
             parent: row.maybe_int(first + 1)?,
@@ -113,10 +115,10 @@ macro_rules! find {
 
 const FIND: &str = find!("n.owner = ? AND n.name = ?");
 /// Like [`FIND`], but locks the node until the transaction ends.
-pub(super) const LOCK: Sql = Sql::locking(find!("n.owner = ? AND n.name = ?"));
+pub(super) const LOCK: Sql = Sql::for_update(find!("n.owner = ? AND n.name = ?"));
 
 /// Decodes a row returned by [`FIND`].
-pub(super) fn read_found(row: &Row) -> Result<(PubsubNode, NodeRelation), StorageError> {
+pub(super) fn read_with_relation(row: &Row) -> Result<(PubsubNode, NodeRelation), StorageError> {
     let relation = NodeRelation {
         affiliation: row.maybe_text(COLUMNS)?,
         subscription: row.maybe_text(COLUMNS + 1)?,
@@ -139,7 +141,7 @@ impl Pubsub {
         entity: &str,
     ) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
         let row = self.db.row(FIND, args![entity, entity, owner, name]).await?;
-        row.map(|row| read_found(&row)).transpose()
+        row.map(|row| read_with_relation(&row)).transpose()
     }
 
     /// Looks up a node by [`PubsubNode::number`], along with the relation that `entity` (a bare JID) has to it.
@@ -151,7 +153,7 @@ impl Pubsub {
     ) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
         const BY_NUMBER: &str = find!("n.id = ?");
         let row = self.db.row(BY_NUMBER, args![entity, entity, number]).await?;
-        row.map(|row| read_found(&row)).transpose()
+        row.map(|row| read_with_relation(&row)).transpose()
     }
 
     /// Returns a page of an owner's nodes in name order, starting after `after`, along with `entity`'s relation to
@@ -167,7 +169,7 @@ impl Pubsub {
         const LIST: &str = find!("n.owner = ? AND n.name > ? ORDER BY n.name LIMIT ?");
         let values = args![entity, entity, owner, after, i64::from(limit)];
         let rows = self.db.rows(LIST, values).await?;
-        rows.iter().map(read_found).collect()
+        rows.iter().map(read_with_relation).collect()
     }
 
     /// Returns a collection's child nodes, ordered by name.

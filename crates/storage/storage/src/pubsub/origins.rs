@@ -8,7 +8,7 @@ use crate::db::{Sql, args};
 
 /// Builds a statement with a condition that matches a bare JID column against an origin. The condition's parameters are
 /// the origin and its two [`patterns`].
-macro_rules! of_origin {
+macro_rules! with_origin_filter {
     ($start:literal, $column:literal, $end:literal) => {
         concat!(
             $start,
@@ -28,7 +28,7 @@ impl PubsubChange {
     /// Counts an origin's subscriptions to a node, including pending ones.
     #[crate::boxed]
     pub async fn count_subscriptions_from(&mut self, node: &PubsubNode, origin: &str) -> Result<u64, StorageError> {
-        const COUNT: &str = of_origin!(
+        const COUNT: &str = with_origin_filter!(
             "SELECT COUNT(*) FROM pubsub_subscriptions WHERE node_id = ?",
             "subscriber",
             ""
@@ -41,14 +41,14 @@ impl PubsubChange {
     /// Returns the total size of the items that an origin has published to `creator`'s nodes.
     #[crate::boxed]
     pub async fn bytes_from(&mut self, creator: &str, origin: &str) -> Result<u64, StorageError> {
-        const BYTES: Sql = Sql::differing(
-            of_origin!(
+        const BYTES: Sql = Sql::with_mysql(
+            with_origin_filter!(
                 "SELECT CAST(COALESCE(SUM(i.size), 0) AS bigint) FROM pubsub_nodes n \
                  JOIN pubsub_items i ON i.node_id = n.id WHERE n.creator = ? AND n.owner = ?",
                 "i.publisher",
                 ""
             ),
-            of_origin!(
+            with_origin_filter!(
                 "SELECT CAST(COALESCE(SUM(i.size), 0) AS SIGNED) FROM pubsub_nodes n \
                  JOIN pubsub_items i ON i.node_id = n.id WHERE n.creator = ? AND n.owner = ?",
                 "i.publisher",
@@ -74,7 +74,7 @@ impl PubsubChange {
         origin: &str,
         limit: u32,
     ) -> Result<Vec<String>, StorageError> {
-        const IDS: &str = of_origin!(
+        const IDS: &str = with_origin_filter!(
             "SELECT item_id FROM pubsub_items WHERE node_id = ?",
             "publisher",
             " ORDER BY ordinal LIMIT ?"

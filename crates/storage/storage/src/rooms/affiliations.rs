@@ -88,7 +88,7 @@ pub(super) async fn put(
     room: RoomNumber,
     affiliation: &RoomAffiliation,
 ) -> Result<(), StorageError> {
-    const PUT: Sql = Sql::differing(
+    const PUT: Sql = Sql::with_mysql(
         "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) \
          VALUES (?, ?, ?, ?, ?, ?, ?) \
          ON CONFLICT (room_id, jid) DO UPDATE SET affiliation = excluded.affiliation, nick = excluded.nick, \

@@ -41,7 +41,7 @@ pub struct GroupBookmark {
     /// The room's title when the bookmark was written; `None` until then.
     pub title: Option<String>,
     /// Whether the user created or deleted the bookmark, in which case the server no longer modifies it.
-    pub is_users: bool,
+    pub is_user_managed: bool,
 }
 
 impl Rooms {
@@ -95,7 +95,7 @@ impl Rooms {
         removed: &[RoomNumber],
     ) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM group_bookmarks WHERE account_id = ? AND room_id = ?";
-        const PUT: Sql = Sql::differing(
+        const PUT: Sql = Sql::with_mysql(
             "INSERT INTO group_bookmarks (account_id, room_id, jid, title, is_users) VALUES (?, ?, ?, ?, ?) \
              ON CONFLICT (account_id, room_id) DO UPDATE SET title = excluded.title",
             "INSERT INTO group_bookmarks (account_id, room_id, jid, title, is_users) VALUES (?, ?, ?, ?, ?) \
@@ -108,8 +108,11 @@ impl Rooms {
         }
         for bookmark in changed {
             let (jid, title) = (bookmark.jid.as_str(), bookmark.title.as_deref());
-            tx.execute(PUT, args![account, bookmark.room.get(), jid, title, bookmark.is_users])
-                .await?;
+            tx.execute(
+                PUT,
+                args![account, bookmark.room.get(), jid, title, bookmark.is_user_managed],
+            )
+            .await?;
         }
         tx.commit().await
     }
@@ -160,7 +163,7 @@ impl GroupBookmark {
             room: RoomNumber(row.int(0)?),
             jid: row.text(1)?,
             title: row.maybe_text(2)?,
-            is_users: row.flag(4)?,
+            is_user_managed: row.flag(4)?,
         })
     }
 }

@@ -47,7 +47,7 @@ impl Rooms {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn list_usage(&self, creator: &str, except: RoomNumber) -> Result<RoomListUsage, StorageError> {
-        const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
+        const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));
         let values = args![creator, except.get(), creator, except.get()];
         let Some(row) = self.db.row(USAGE, values).await? else {
             return Ok(RoomListUsage::default());

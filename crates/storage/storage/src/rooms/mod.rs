@@ -36,8 +36,8 @@ pub use groups::{GroupAffiliations, RoomGroup};
 pub use hats::RoomHat;
 pub use list_usage::RoomListUsage;
 pub use occupants::{OccupantsChange, RoomOccupant};
-use removal::ADDRESS_IS_FREE;
-pub(crate) use removal::{forget_account, forget_domain};
+use removal::JID_RELEASED;
+pub(crate) use removal::{purge_account, purge_domain};
 pub use search::{FoundRoom, RoomFilter, RoomOrder};
 use services::of_service;
 pub use services::{RoomService, RoomServiceConfig};
@@ -154,7 +154,7 @@ pub struct Rooms {
     db: Db,
     clock: Arc<dyn Clock>,
     log: Log,
-    /// See [`Rooms::publishing`].
+    /// See [`Rooms::with_events`].
     events: Vec<crate::NewEvent>,
 }
 
@@ -171,7 +171,7 @@ impl Rooms {
     /// Returns a single-use handle that commits `events` atomically with a call to [`Self::create`],
     /// [`Self::set_affiliations`] or [`Self::destroy`].
     #[must_use]
-    pub fn publishing(&self, events: impl IntoIterator<Item = crate::NewEvent>) -> Self {
+    pub fn with_events(&self, events: impl IntoIterator<Item = crate::NewEvent>) -> Self {
         Self {
             events: events.into_iter().collect(),
             ..self.clone()
@@ -193,8 +193,8 @@ impl Rooms {
             .row(FIND, args![service.host.get(), service.key(name).as_str()])
             .await?;
         let room = row.as_ref().map(StoredRoom::read).transpose()?;
-        let keeps_address = |destroyed: &DestroyedRoom| destroyed.at != crate::time(ADDRESS_IS_FREE);
-        Ok(room.filter(|room| room.destroyed.as_ref().is_none_or(keeps_address)))
+        let is_reserved = |destroyed: &DestroyedRoom| destroyed.at != crate::time(JID_RELEASED);
+        Ok(room.filter(|room| room.destroyed.as_ref().is_none_or(is_reserved)))
     }
 
     /// Creates a room with `owner` (a bare JID) as its first owner, replacing any tombstone. Returns `None` if the
@@ -210,7 +210,7 @@ impl Rooms {
         owner: &str,
         config: &RoomConfig,
     ) -> Result<Option<RoomNumber>, StorageError> {
-        const REMAINS: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
+        const TOMBSTONE: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
         const DELETE: &str = "DELETE FROM rooms WHERE host_id = ? AND name = ? AND destroyed_at IS NOT NULL";
         const NUMBER: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ?";
         const ADD: &str = "INSERT INTO rooms (host_id, name, title, title_folded, settings, creator, is_public, \
@@ -221,7 +221,7 @@ impl Rooms {
         let creator = key(StaticText("the JID, in bytes,"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
 
-        if let Some(row) = self.db.row(REMAINS, args![host.get(), name]).await? {
+        if let Some(row) = self.db.row(TOMBSTONE, args![host.get(), name]).await? {
             // Deleting the tombstone first would orphan the old room's messages.
             self.clear(RoomNumber(row.int(0)?)).await?;
         }
@@ -265,7 +265,7 @@ impl Rooms {
 
     /// Counts the rooms created by JIDs in a domain or its subdomains. Destroyed rooms are excluded.
     #[crate::boxed]
-    pub async fn count_created_at(&self, domain: &str) -> Result<u64, StorageError> {
+    pub async fn count_created_by_domain(&self, domain: &str) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM rooms WHERE (creator = ? OR creator LIKE ? OR creator LIKE ?) \
                              AND destroyed_at IS NULL";
         let (users, subdomains) = (format!("%@{domain}"), format!("%.{domain}"));
@@ -373,7 +373,7 @@ impl Rooms {
 
 /// Locks a room against deletion until the transaction ends. Returns `false` if it has been destroyed.
 async fn lock_existing(tx: &mut Transaction, room: RoomNumber) -> Result<bool, StorageError> {
-    const ROOM: Sql = Sql::of_each(
+    const ROOM: Sql = Sql::per_dialect(
         "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL",
         "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL FOR KEY SHARE",
         "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL LOCK IN SHARE MODE",
@@ -454,7 +454,7 @@ mod tests {
 
     /// This query must be cheap: any user can trigger it, and most rooms are not public.
     #[tokio::test]
-    async fn the_public_list_is_one_range_of_an_index() {
+    async fn public_list_uses_single_index_range() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, crate::time(0)).await.unwrap();
 

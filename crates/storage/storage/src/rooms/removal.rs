@@ -12,34 +12,34 @@ use crate::{Changed, Cutoff, HostId, Hosts, StorageError};
 const BATCH_SIZE: i64 = 100;
 /// Sentinel `destroyed_at` value for a destroyed room whose JID is not reserved. Its row remains only until its
 /// messages have been deleted.
-pub(super) const ADDRESS_IS_FREE: i64 = i64::MIN;
+pub(super) const JID_RELEASED: i64 = i64::MIN;
 
 impl Rooms {
     /// Destroys a room. Call [`Rooms::clear`] afterward.
     ///
     /// With `reserve_jid`, a tombstone holding the room's owners and `alternate` JID keeps others from claiming the JID
-    /// until [`Rooms::delete_remains`] removes it.
+    /// until [`Rooms::purge_destroyed`] removes it.
     #[crate::boxed]
     pub async fn destroy(
         &self,
         room: RoomNumber,
-        keeps_address: bool,
+        reserve_jid: bool,
         alternate: Option<&str>,
     ) -> Result<(), StorageError> {
         const MARK: &str =
             "UPDATE rooms SET destroyed_at = ?, alternate = ?, subject = NULL, avatar = NULL WHERE id = ?";
-        const OTHERS: &str = "DELETE FROM room_affiliations WHERE room_id = ? AND affiliation <> 'owner'";
+        const NON_OWNERS: &str = "DELETE FROM room_affiliations WHERE room_id = ? AND affiliation <> 'owner'";
         const GROUPS: &str = "DELETE FROM room_groups WHERE room_id = ?";
         const OCCUPANTS: &str = "DELETE FROM room_occupants WHERE room_id = ?";
-        let destroyed_at = match keeps_address {
+        let destroyed_at = match reserve_jid {
             true => self.clock.now().as_microsecond(),
-            false => ADDRESS_IS_FREE,
+            false => JID_RELEASED,
         };
 
         let mut tx = self.db.begin().await?;
         tx.execute(MARK, args![destroyed_at, alternate, room.get()]).await?;
-        if keeps_address {
-            tx.execute(OTHERS, args![room.get()]).await?;
+        if reserve_jid {
+            tx.execute(NON_OWNERS, args![room.get()]).await?;
         }
         let had_groups = tx.execute(GROUPS, args![room.get()]).await? > 0;
         tx.execute(OCCUPANTS, args![room.get()]).await?;
@@ -56,14 +56,14 @@ impl Rooms {
 
     /// Deletes a destroyed room's messages and, unless its JID is reserved, the room itself. Visits are retained.
     ///
-    /// This can be slow for large rooms. If it is interrupted, [`Rooms::delete_remains`] completes the cleanup.
+    /// This can be slow for large rooms. If it is interrupted, [`Rooms::purge_destroyed`] completes the cleanup.
     #[crate::boxed]
     pub async fn clear(&self, room: RoomNumber) -> Result<(), StorageError> {
         const IS_FREE: &str = "SELECT id FROM rooms WHERE id = ? AND destroyed_at = ?";
         self.move_visits(room).await?;
         self.log.delete_archived(room.into(), None).await?;
-        match self.db.row(IS_FREE, args![room.get(), ADDRESS_IS_FREE]).await? {
-            Some(_) => self.delete_without_messages(room).await,
+        match self.db.row(IS_FREE, args![room.get(), JID_RELEASED]).await? {
+            Some(_) => self.delete_metadata(room).await,
             None => Ok(()),
         }
     }
@@ -71,8 +71,8 @@ impl Rooms {
     /// Deletes all of a destroyed room's data except its messages.
     ///
     /// Works in batches to let other writers proceed, since one user leaving can destroy hundreds of rooms.
-    async fn delete_without_messages(&self, room: RoomNumber) -> Result<(), StorageError> {
-        const AFFILIATIONS: Sql = Sql::differing(
+    async fn delete_metadata(&self, room: RoomNumber) -> Result<(), StorageError> {
+        const AFFILIATIONS: Sql = Sql::with_mysql(
             "DELETE FROM room_affiliations WHERE (room_id, jid) IN \
              (SELECT room_id, jid FROM room_affiliations WHERE room_id = ? LIMIT ?)",
             "DELETE FROM room_affiliations WHERE room_id = ? LIMIT ?",
@@ -95,7 +95,7 @@ impl Rooms {
     ) -> Result<Vec<(String, DestroyedRoom)>, StorageError> {
         const PAGE: &str = "SELECT name, destroyed_at, alternate FROM rooms WHERE host_id = ? AND name > ? \
                             AND destroyed_at > ? ORDER BY name LIMIT ?";
-        let values = args![host.get(), after, ADDRESS_IS_FREE, i64::from(limit)];
+        let values = args![host.get(), after, JID_RELEASED, i64::from(limit)];
         let rows = self.db.rows(PAGE, values).await?;
         rows.iter()
             .map(|row| {
@@ -105,7 +105,7 @@ impl Rooms {
             .collect()
     }
 
-    /// Releases a destroyed room's JID for anyone to use, leaving [`Rooms::delete_remains`] to delete its data. Returns
+    /// Releases a destroyed room's JID for anyone to use, leaving [`Rooms::purge_destroyed`] to delete its data. Returns
     /// `false` if the JID is not reserved.
     #[crate::boxed]
     pub async fn release(
@@ -116,22 +116,22 @@ impl Rooms {
         const FREE: &str = "UPDATE rooms SET destroyed_at = ? WHERE host_id = ? AND name = ? AND destroyed_at > ?";
         let service = service.into();
         let name = service.key(name);
-        let values = args![ADDRESS_IS_FREE, service.host.get(), name.as_str(), ADDRESS_IS_FREE];
+        let values = args![JID_RELEASED, service.host.get(), name.as_str(), JID_RELEASED];
         Ok(self.db.execute(FREE, values).await? > 0)
     }
 
     /// Permanently deletes rooms that were destroyed before the cutoff and returns how many there were. Safe to cancel.
     #[crate::boxed]
-    pub async fn delete_remains(&self, before: Cutoff) -> Result<u64, StorageError> {
-        const SOME: &str = "SELECT id FROM rooms WHERE destroyed_at < ? LIMIT ?";
+    pub async fn purge_destroyed(&self, before: Cutoff) -> Result<u64, StorageError> {
+        const NEXT_BATCH: &str = "SELECT id FROM rooms WHERE destroyed_at < ? LIMIT ?";
         let mut deleted = 0;
         loop {
-            let rows = self.db.rows(SOME, args![before, BATCH_SIZE]).await?;
+            let rows = self.db.rows(NEXT_BATCH, args![before, BATCH_SIZE]).await?;
             for row in &rows {
                 let room = RoomNumber(row.int(0)?);
                 self.move_visits(room).await?;
                 self.log.delete_archived(room.into(), None).await?;
-                self.delete_without_messages(room).await?;
+                self.delete_metadata(room).await?;
                 deleted += 1;
             }
             if rows.is_empty() {
@@ -144,10 +144,10 @@ impl Rooms {
 impl Hosts {
     /// Deletes all rooms on a host.
     pub(crate) async fn delete_rooms(&self, host: HostId) -> Result<(), StorageError> {
-        const SOME: &str = "SELECT id FROM rooms WHERE host_id = ? LIMIT ?";
+        const NEXT_BATCH: &str = "SELECT id FROM rooms WHERE host_id = ? LIMIT ?";
         let rooms = Rooms::new(self.db.clone(), self.clock.clone(), self.log.clone());
         loop {
-            let rows = self.db.rows(SOME, args![host.get(), BATCH_SIZE]).await?;
+            let rows = self.db.rows(NEXT_BATCH, args![host.get(), BATCH_SIZE]).await?;
             for row in &rows {
                 let room = RoomNumber(row.int(0)?);
                 rooms.destroy(room, false, None).await?;
@@ -161,7 +161,7 @@ impl Hosts {
 }
 
 /// Removes a deleted account's bare JID from all rooms.
-pub(crate) async fn forget_account(tx: &mut Transaction, jid: &str) -> Result<(), StorageError> {
+pub(crate) async fn purge_account(tx: &mut Transaction, jid: &str) -> Result<(), StorageError> {
     const ROOMS: &str =
         "SELECT room_id FROM room_affiliations WHERE jid = ? UNION SELECT room_id FROM room_hats WHERE jid = ?";
     for row in tx.rows(ROOMS, args![jid, jid]).await? {
@@ -180,23 +180,23 @@ pub(crate) async fn forget_account(tx: &mut Transaction, jid: &str) -> Result<()
 }
 
 /// Removes a deleted domain and all of its JIDs from rooms on other hosts.
-pub(crate) async fn forget_domain(tx: &mut Transaction, domain: &str) -> Result<(), StorageError> {
-    const CREATORS: Sql = Sql::of_each(
+pub(crate) async fn purge_domain(tx: &mut Transaction, domain: &str) -> Result<(), StorageError> {
+    const CREATORS: Sql = Sql::per_dialect(
         "UPDATE rooms SET creator = '' WHERE substr(creator, instr(creator, '@') + 1) = ?",
         "UPDATE rooms SET creator = '' WHERE substr(creator, strpos(creator, '@') + 1) = ?",
         "UPDATE rooms SET creator = '' WHERE SUBSTR(creator, INSTR(creator, '@') + 1) = ?",
     );
-    const AFFILIATIONS: Sql = Sql::of_each(
+    const AFFILIATIONS: Sql = Sql::per_dialect(
         "DELETE FROM room_affiliations WHERE substr(jid, instr(jid, '@') + 1) = ?",
         "DELETE FROM room_affiliations WHERE substr(jid, strpos(jid, '@') + 1) = ?",
         "DELETE FROM room_affiliations WHERE SUBSTR(jid, INSTR(jid, '@') + 1) = ?",
     );
-    const HATS: Sql = Sql::of_each(
+    const HATS: Sql = Sql::per_dialect(
         "DELETE FROM room_hats WHERE substr(jid, instr(jid, '@') + 1) = ?",
         "DELETE FROM room_hats WHERE substr(jid, strpos(jid, '@') + 1) = ?",
         "DELETE FROM room_hats WHERE SUBSTR(jid, INSTR(jid, '@') + 1) = ?",
     );
-    const OCCUPANTS: Sql = Sql::of_each(
+    const OCCUPANTS: Sql = Sql::per_dialect(
         "DELETE FROM room_occupants WHERE substr(bare_jid, instr(bare_jid, '@') + 1) = ?",
         "DELETE FROM room_occupants WHERE substr(bare_jid, strpos(bare_jid, '@') + 1) = ?",
         "DELETE FROM room_occupants WHERE SUBSTR(bare_jid, INSTR(bare_jid, '@') + 1) = ?",

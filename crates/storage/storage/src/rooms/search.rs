@@ -77,7 +77,7 @@ macro_rules! search {
 
 macro_rules! sorted {
     ($order:literal) => {
-        Sql::of_each(
+        Sql::per_dialect(
             search!("instr(", $order),
             search!("strpos(", $order),
             search!("INSTR(", $order),

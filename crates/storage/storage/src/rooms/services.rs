@@ -88,7 +88,7 @@ impl Rooms {
     /// Creates or updates an additional service on a host, and notifies all nodes.
     #[crate::boxed]
     pub async fn set_service(&self, host: HostId, service: &RoomServiceConfig) -> Result<(), StorageError> {
-        const SET: Sql = Sql::differing(
+        const SET: Sql = Sql::with_mysql(
             "INSERT INTO room_services (host_id, subdomain, title, is_hidden, is_restricted) VALUES (?, ?, ?, ?, ?) \
              ON CONFLICT (host_id, subdomain) DO UPDATE SET title = excluded.title, is_hidden = excluded.is_hidden, \
              is_restricted = excluded.is_restricted",

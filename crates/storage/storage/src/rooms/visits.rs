@@ -11,7 +11,7 @@ use crate::db::{Row, Sql, Transaction, args};
 use crate::{Cutoff, HostId, StorageError};
 
 /// Number of visits deleted or moved per batch.
-const DELETE_STEP: i64 = 1000;
+const BATCH_SIZE: i64 = 1000;
 
 /// An occupant, as identified in the visit history.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -37,7 +37,7 @@ pub struct VisitorsChange {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoomVisitors {
     /// An occupant joined.
-    Entered(RoomVisitor),
+    Joined(RoomVisitor),
     /// An occupant left.
     Left(RoomVisitor),
     /// The complete list of current occupants.
@@ -90,7 +90,7 @@ impl Rooms {
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
         // Destroyed rooms must match, since a room's final changes arrive after its destruction.
-        const LOCK: Sql = Sql::of_each(
+        const LOCK: Sql = Sql::per_dialect(
             "SELECT id FROM rooms WHERE id = ?",
             "SELECT id FROM rooms WHERE id = ? FOR KEY SHARE",
             "SELECT id FROM rooms WHERE id = ? LOCK IN SHARE MODE",
@@ -104,7 +104,7 @@ impl Rooms {
                 continue;
             }
             match users {
-                RoomVisitors::Entered(visitor) => enter(&mut tx, *room, *at, visitor).await?,
+                RoomVisitors::Joined(visitor) => join(&mut tx, *room, *at, visitor).await?,
                 RoomVisitors::Left(visitor) => leave(&mut tx, *room, *at, visitor).await?,
                 RoomVisitors::Present(visitors) => confirm(&mut tx, *room, *at, visitors).await?,
             }
@@ -144,13 +144,13 @@ impl Rooms {
             before,
             until,
             since,
-            crate::earlier(since, CONFIRMATION_TIME),
+            crate::earlier(since, CONFIRMATION_TTL),
             jid,
             jid,
             limit
         ];
 
-        let confirmed_since = self.clock.now() - CONFIRMATION_TIME;
+        let confirmed_since = self.clock.now() - CONFIRMATION_TTL;
         let mut visits = Vec::new();
         for row in self.db.rows(PRESENT, values).await? {
             let visit = RoomVisit::read(&row)?;
@@ -190,7 +190,7 @@ impl Rooms {
                 )
             };
         }
-        const FIND: Sql = Sql::of_each(find!("instr"), find!("strpos"), find!("INSTR"));
+        const FIND: Sql = Sql::per_dialect(find!("instr"), find!("strpos"), find!("INSTR"));
         let rows = self.db.rows(FIND, args![host.get(), text, i64::from(limit)]).await?;
         let read = |row: &Row| {
             Ok(PastRoom {
@@ -203,7 +203,7 @@ impl Rooms {
 
     /// Moves a destroyed room's visits to `past_room_visits` in small batches.
     pub(super) async fn move_visits(&self, room: RoomNumber) -> Result<(), StorageError> {
-        const LOCK: Sql = Sql::locking("SELECT id FROM rooms WHERE id = ?");
+        const LOCK: Sql = Sql::for_update("SELECT id FROM rooms WHERE id = ?");
         const LAST: &str =
             "SELECT MAX(id) FROM (SELECT id FROM room_visits WHERE room_id = ? ORDER BY id LIMIT ?) step";
         const COPY: &str = "INSERT INTO past_room_visits (host_id, room_name, jid, nick, entered_at, left_at) \
@@ -215,7 +215,7 @@ impl Rooms {
             // Wait for `record_visits` to release the room, or the two could deadlock by locking the same visits in
             // different orders.
             tx.row(LOCK, args![room.get()]).await?;
-            let last = tx.row(LAST, args![room.get(), DELETE_STEP]).await?;
+            let last = tx.row(LAST, args![room.get(), BATCH_SIZE]).await?;
             let Some(last) = last.map_or(Ok(None), |row| row.maybe_int(0))? else {
                 return tx.commit().await;
             };
@@ -230,17 +230,17 @@ impl Rooms {
     /// be canceled between them.
     #[crate::boxed]
     pub async fn delete_visits(&self, before: Cutoff) -> Result<u64, StorageError> {
-        const PRESENT: Sql = Sql::differing(
+        const PRESENT: Sql = Sql::with_mysql(
             "DELETE FROM room_visits WHERE id IN (SELECT id FROM room_visits WHERE seen_at < ? LIMIT ?)",
             "DELETE FROM room_visits WHERE seen_at < ? LIMIT ?",
         );
-        const PAST: Sql = Sql::differing(
+        const PAST: Sql = Sql::with_mysql(
             "DELETE FROM past_room_visits WHERE id IN (SELECT id FROM past_room_visits WHERE left_at < ? LIMIT ?)",
             "DELETE FROM past_room_visits WHERE left_at < ? LIMIT ?",
         );
         let mut deleted = 0;
-        for some in [PRESENT, PAST] {
-            while let count @ 1.. = self.db.execute(some, args![before, DELETE_STEP]).await? {
+        for sql in [PRESENT, PAST] {
+            while let count @ 1.. = self.db.execute(sql, args![before, BATCH_SIZE]).await? {
                 deleted += count;
             }
         }
@@ -249,10 +249,10 @@ impl Rooms {
 }
 
 /// How long a confirmation remains valid. Allows for the next one being late.
-const CONFIRMATION_TIME: Duration = Rooms::VISIT_INTERVAL.saturating_mul(2);
+const CONFIRMATION_TTL: Duration = Rooms::VISIT_INTERVAL.saturating_mul(2);
 
 /// Opens a visit, first closing any earlier one whose end was never recorded.
-async fn enter(
+async fn join(
     tx: &mut Transaction,
     room: RoomNumber,
     at: Timestamp,
@@ -260,12 +260,12 @@ async fn enter(
 ) -> Result<(), StorageError> {
     const END: &str = "UPDATE room_visits SET is_present = 0 \
                        WHERE room_id = ? AND is_present = 1 AND jid = ? AND nick = ?";
-    const ENTER: &str = "INSERT INTO room_visits (room_id, jid, nick, entered_at, seen_at, is_present) \
+    const INSERT: &str = "INSERT INTO room_visits (room_id, jid, nick, entered_at, seen_at, is_present) \
                          VALUES (?, ?, ?, ?, ?, 1)";
     let (jid, nick) = (visitor.jid.as_str(), visitor.nick.as_str());
     tx.execute(END, args![room.get(), jid, nick]).await?;
     let values = args![room.get(), jid, nick, at, at];
-    tx.execute(ENTER, values).await.map(|_| ())
+    tx.execute(INSERT, values).await.map(|_| ())
 }
 
 async fn leave(
@@ -305,7 +305,7 @@ async fn confirm(
     }
     tx.execute(CONFIRM, args![at, room.get()]).await?;
     for visitor in missing {
-        enter(tx, room, at, visitor).await?;
+        join(tx, room, at, visitor).await?;
     }
     Ok(())
 }

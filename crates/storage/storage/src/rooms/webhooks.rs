@@ -53,7 +53,7 @@ impl Rooms {
         secret_hash: &[u8],
         parent: &Parent,
     ) -> Result<(), StorageError> {
-        const PUT: Sql = Sql::differing(
+        const PUT: Sql = Sql::with_mysql(
             "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
              ON CONFLICT (room_id, name) DO UPDATE SET secret_hash = excluded.secret_hash, \
              created_at = excluded.created_at",
@@ -64,7 +64,7 @@ impl Rooms {
             "UPDATE room_webhooks SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE secret_hash = ?";
         let values = args![room.get(), name, secret_hash, self.clock.now()];
         let mut tx = self.db.begin().await?;
-        tx.hold_parent(parent, self.clock.now()).await?;
+        tx.lock_parent(parent, self.clock.now()).await?;
         tx.execute(PUT, values).await?;
         tx.execute(
             ADOPT,

@@ -32,7 +32,7 @@ impl Directory {
     /// Opens a writer for a new file.
     pub(super) fn write(&self, id: &str) -> io::Result<FileWriter> {
         self.create()?;
-        FileWriter::create(self.draft(id)?, self.file(id)?)
+        FileWriter::create(self.partial_path(id)?, self.path(id)?)
     }
 
     /// Creates an anonymous file, which leaves nothing behind even if the process is killed. Avoids the system's
@@ -44,18 +44,18 @@ impl Directory {
 
     /// Streams a byte range of a file.
     pub(super) async fn read(&self, id: &str, range: Range<u64>) -> io::Result<Content> {
-        Ok(read_parts(self.open(id).await?, range))
+        Ok(read_chunks(self.open(id).await?, range))
     }
 
     async fn open(&self, id: &str) -> io::Result<File> {
-        let file = tokio::fs::File::open(self.file(id)?).await?;
+        let file = tokio::fs::File::open(self.path(id)?).await?;
         Ok(file.into_std().await)
     }
 
     /// Deletes a file, including any partial upload left behind by a crash. Succeeds if neither exists.
     pub(super) async fn delete(&self, id: &str) -> io::Result<()> {
-        ignore_missing(tokio::fs::remove_file(self.file(id)?).await)?;
-        ignore_missing(tokio::fs::remove_file(self.draft(id)?).await)
+        ignore_missing(tokio::fs::remove_file(self.path(id)?).await)?;
+        ignore_missing(tokio::fs::remove_file(self.partial_path(id)?).await)
     }
 
     fn create(&self) -> io::Result<()> {
@@ -63,7 +63,7 @@ impl Directory {
     }
 
     /// Returns the path for a file ID. Rejects path traversal, since the ID may come from a corrupt backup.
-    fn file(&self, id: &str) -> io::Result<PathBuf> {
+    fn path(&self, id: &str) -> io::Result<PathBuf> {
         if Path::new(id).file_name() != Some(OsStr::new(id)) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
@@ -71,8 +71,8 @@ impl Directory {
     }
 
     /// Returns the path used while a file is still being written.
-    fn draft(&self, id: &str) -> io::Result<PathBuf> {
-        self.file(&format!("{id}#1"))
+    fn partial_path(&self, id: &str) -> io::Result<PathBuf> {
+        self.path(&format!("{id}#1"))
     }
 }
 
@@ -84,7 +84,7 @@ fn ignore_missing(deleted: io::Result<()>) -> io::Result<()> {
 }
 
 /// Streams a byte range in chunks, reusing the buffer unless the connection still holds the previous chunk.
-fn read_parts(file: File, range: Range<u64>) -> Content {
+fn read_chunks(file: File, range: Range<u64>) -> Content {
     let parts = stream::try_unfold((file, Bytes::new(), range), |(file, sent, range)| async move {
         if range.is_empty() {
             return Ok::<_, StoreError>(None);
@@ -130,9 +130,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_content_can_be_read_when_it_is_complete() {
-        let place = tempfile::tempdir().unwrap();
-        let directory = Directory::new(place.path().join("files"));
+    async fn file_is_readable_only_once_complete() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = Directory::new(temp_dir.path().join("files"));
         for length in [1, 1 << 20, (8 << 20) + 1] {
             let content: Vec<u8> = (0..=250).cycle().take(length).collect();
             let mut writer = directory.write("a").unwrap();
@@ -147,16 +147,16 @@ mod tests {
                 assert!(parts.concat() == content[start..], "{length} {start}");
             }
             directory.delete("a").await.unwrap();
-            assert_eq!(fs::read_dir(place.path().join("files")).unwrap().count(), 0);
+            assert_eq!(fs::read_dir(temp_dir.path().join("files")).unwrap().count(), 0);
         }
     }
 
     /// Hundreds of clients may start a download and then stall.
     #[tokio::test]
-    async fn a_download_has_one_small_buffer() {
-        let place = tempfile::tempdir().unwrap();
-        fs::write(place.path().join("a"), vec![1_u8; 1 << 20]).unwrap();
-        let directory = Directory::new(place.path().to_owned());
+    async fn download_reuses_one_small_buffer() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        fs::write(temp_dir.path().join("a"), vec![1_u8; 1 << 20]).unwrap();
+        let directory = Directory::new(temp_dir.path().to_owned());
         let mut parts = directory.read("a", 0..1 << 20).await.unwrap();
         let first = parts.try_next().await.unwrap().unwrap();
         let buffer = first.as_ptr();
@@ -168,19 +168,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_content_that_is_too_short_is_an_error() {
-        let place = tempfile::tempdir().unwrap();
-        fs::write(place.path().join("a"), b"abc").unwrap();
-        let parts = Directory::new(place.path().to_owned()).read("a", 1..4).await.unwrap();
+    async fn reading_past_end_of_file_fails() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        fs::write(temp_dir.path().join("a"), b"abc").unwrap();
+        let parts = Directory::new(temp_dir.path().to_owned())
+            .read("a", 1..4)
+            .await
+            .unwrap();
         assert!(parts.try_collect::<Vec<Bytes>>().await.is_err());
     }
 
     #[test]
-    fn ids_are_no_paths() {
+    fn path_traversal_is_rejected() {
         let directory = Directory::new(PathBuf::from("/files"));
-        assert_eq!(directory.file("a1").ok(), Some(PathBuf::from("/files/a1")));
+        assert_eq!(directory.path("a1").ok(), Some(PathBuf::from("/files/a1")));
         for id in ["", ".", "..", "/a", "a/", "a/b", "../a"] {
-            assert!(directory.file(id).is_err(), "{id:?}");
+            assert!(directory.path(id).is_err(), "{id:?}");
         }
     }
 }

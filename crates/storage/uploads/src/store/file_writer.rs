@@ -19,7 +19,7 @@ const FLUSH_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Double-buffered file writer that receives the next part while writing the previous one.
 pub(crate) struct FileWriter {
-    draft: PathBuf,
+    partial_path: PathBuf,
     path: PathBuf,
     file: Arc<File>,
     /// File offset of `part`.
@@ -32,10 +32,10 @@ pub(crate) struct FileWriter {
 
 impl FileWriter {
     /// Creates a file at `partial_path`, to be renamed to `path` when complete.
-    pub(super) fn create(draft: PathBuf, path: PathBuf) -> io::Result<Self> {
+    pub(super) fn create(partial_path: PathBuf, path: PathBuf) -> io::Result<Self> {
         Ok(Self {
-            file: Arc::new(File::create(&draft)?),
-            draft,
+            file: Arc::new(File::create(&partial_path)?),
+            partial_path,
             path,
             position: 0,
             part: Vec::new(),
@@ -45,9 +45,9 @@ impl FileWriter {
 
     pub(super) async fn put(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let (now, later) = bytes.split_at(bytes.len().min(PART_BYTES - self.part.len()));
-            self.part.extend_from_slice(now);
-            bytes = later;
+            let (head, rest) = bytes.split_at(bytes.len().min(PART_BYTES - self.part.len()));
+            self.part.extend_from_slice(head);
+            bytes = rest;
             if self.part.len() == PART_BYTES {
                 self.write_part().await?;
             }
@@ -57,11 +57,11 @@ impl FileWriter {
 
     /// Syncs the file and renames it into place. Once this returns, the file survives a power failure.
     pub(super) async fn finish(mut self) -> io::Result<()> {
-        self.written().await?;
+        self.wait_for_write().await?;
         let finishing = spawn_blocking(move || {
             self.file.write_all_at(&self.part, self.position)?;
             self.file.sync_all()?;
-            fs::rename(&self.draft, &self.path)?;
+            fs::rename(&self.partial_path, &self.path)?;
             File::open(self.path.parent().unwrap_or(Path::new(".")))?.sync_all()
         });
         finishing.await.map_err(io::Error::other)?
@@ -69,9 +69,9 @@ impl FileWriter {
 
     /// Waits for the previous write, then starts writing the current part in the background.
     async fn write_part(&mut self) -> io::Result<()> {
-        let memory = self.written().await?;
+        let spare = self.wait_for_write().await?;
         let (file, start) = (Arc::clone(&self.file), self.position);
-        let mut part = mem::replace(&mut self.part, memory);
+        let mut part = mem::replace(&mut self.part, spare);
         self.position += part.len() as u64;
         self.writing = Some(spawn_blocking(move || {
             file.write_all_at(&part, start)?;
@@ -83,7 +83,7 @@ impl FileWriter {
     }
 
     /// Waits for the in-flight write, if any, and returns an empty buffer for reuse.
-    async fn written(&mut self) -> io::Result<Vec<u8>> {
+    async fn wait_for_write(&mut self) -> io::Result<Vec<u8>> {
         match self.writing.take() {
             Some(writing) => writing.await.map_err(io::Error::other)?,
             None => Ok(Vec::new()),

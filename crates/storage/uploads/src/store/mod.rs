@@ -5,26 +5,26 @@
 //! - `bucket`, `object_writer`, `http`: S3-compatible buckets via `object_store`, also used for backups
 
 mod bucket;
+mod chunks;
 mod directory;
 mod file_writer;
 mod http;
 mod object_writer;
-mod pieces;
 
 use std::{io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use object_store::{BackoffConfig, RetryConfig, aws::AmazonS3Builder};
 use parking_lot::Mutex;
-use storage::{AccountId, DatabaseKind, FilePlace, Storage, StorageError};
+use storage::{AccountId, DatabaseKind, FileLocation, Storage, StorageError};
 
 use crate::{Content, S3Settings, Settings, StoreChoice, TlsSource};
 pub use bucket::{Bucket, BucketWriter};
+use chunks::{ChunkReader, ChunkWriter};
 use directory::Directory;
 use file_writer::FileWriter;
 pub(crate) use object_writer::PARTS;
 use object_writer::{ObjectWriter, PartPermits};
-use pieces::{PieceReader, PieceWriter};
 
 /// Download read size: one TLS record. A connection sends no more than this at a time, so a larger read would only tie
 /// up memory while a client stalls.
@@ -75,7 +75,7 @@ pub(crate) struct Stores {
     storage: Storage,
     settings: Arc<ArcSwap<Settings>>,
     directory: Directory,
-    piece_reader: PieceReader,
+    chunk_reader: ChunkReader,
     part_permits: PartPermits,
     tls: TlsSource,
     /// The cached S3 client and the settings it was built from.
@@ -86,13 +86,13 @@ pub(crate) struct Stores {
 pub(crate) enum Writer {
     File(FileWriter),
     Object(Box<ObjectWriter>),
-    Pieces(PieceWriter),
+    Chunks(ChunkWriter),
 }
 
 impl Stores {
     pub(crate) fn new(storage: Storage, settings: Arc<ArcSwap<Settings>>, directory: PathBuf, tls: TlsSource) -> Self {
         Self {
-            piece_reader: PieceReader::new(storage.files().clone()),
+            chunk_reader: ChunkReader::new(storage.files().clone()),
             part_permits: PartPermits::default(),
             storage,
             settings,
@@ -103,12 +103,12 @@ impl Stores {
     }
 
     /// Resolves the configured store choice to a concrete location.
-    pub(crate) fn place(&self, choice: StoreChoice) -> FilePlace {
+    pub(crate) fn location(&self, choice: StoreChoice) -> FileLocation {
         match choice {
-            StoreChoice::Auto if self.storage.kind() == DatabaseKind::Sqlite => FilePlace::Directory,
-            StoreChoice::Auto | StoreChoice::Database => FilePlace::Database,
-            StoreChoice::Directory => FilePlace::Directory,
-            StoreChoice::S3 => FilePlace::S3,
+            StoreChoice::Auto if self.storage.kind() == DatabaseKind::Sqlite => FileLocation::Directory,
+            StoreChoice::Auto | StoreChoice::Database => FileLocation::Database,
+            StoreChoice::Directory => FileLocation::Directory,
+            StoreChoice::S3 => FileLocation::S3,
         }
     }
 
@@ -118,11 +118,16 @@ impl Stores {
     }
 
     /// Opens a writer for a file. `account` is the uploader, or `None` when restoring from a backup.
-    pub(crate) fn write(&self, place: FilePlace, id: &str, account: Option<AccountId>) -> Result<Writer, StoreError> {
-        Ok(match place {
-            FilePlace::Directory => Writer::File(self.directory.write(id)?),
-            FilePlace::Database => Writer::Pieces(PieceWriter::new(self.storage.files().clone(), id)),
-            FilePlace::S3 => Writer::Object(Box::new(self.write_object(self.s3()?, id, account)?)),
+    pub(crate) fn write(
+        &self,
+        location: FileLocation,
+        id: &str,
+        account: Option<AccountId>,
+    ) -> Result<Writer, StoreError> {
+        Ok(match location {
+            FileLocation::Directory => Writer::File(self.directory.write(id)?),
+            FileLocation::Database => Writer::Chunks(ChunkWriter::new(self.storage.files().clone(), id)),
+            FileLocation::S3 => Writer::Object(Box::new(self.write_object(self.s3()?, id, account)?)),
         })
     }
 
@@ -132,20 +137,25 @@ impl Stores {
     }
 
     /// Streams a byte range of a file.
-    pub(crate) async fn read(&self, place: FilePlace, id: &str, range: Range<u64>) -> Result<Content, StoreError> {
-        Ok(match place {
-            FilePlace::Directory => self.directory.read(id, range).await?,
-            FilePlace::Database => self.piece_reader.read(id, range),
-            FilePlace::S3 => self.s3()?.read(id, range).await?,
+    pub(crate) async fn read(
+        &self,
+        location: FileLocation,
+        id: &str,
+        range: Range<u64>,
+    ) -> Result<Content, StoreError> {
+        Ok(match location {
+            FileLocation::Directory => self.directory.read(id, range).await?,
+            FileLocation::Database => self.chunk_reader.read(id, range),
+            FileLocation::S3 => self.s3()?.read(id, range).await?,
         })
     }
 
     /// Deletes a file's contents. Succeeds if they do not exist.
-    pub(crate) async fn delete(&self, place: FilePlace, id: &str) -> Result<(), StoreError> {
-        match place {
-            FilePlace::Directory => self.directory.delete(id).await?,
-            FilePlace::Database => self.storage.files().remove_pieces(id).await?,
-            FilePlace::S3 => self.s3()?.delete(id).await?,
+    pub(crate) async fn delete(&self, location: FileLocation, id: &str) -> Result<(), StoreError> {
+        match location {
+            FileLocation::Directory => self.directory.delete(id).await?,
+            FileLocation::Database => self.storage.files().remove_chunks(id).await?,
+            FileLocation::S3 => self.s3()?.delete(id).await?,
         }
         Ok(())
     }
@@ -155,14 +165,14 @@ impl Stores {
         if settings.bucket.is_empty() {
             return Err(StoreError::NotSet("files.s3_bucket"));
         }
-        let mut kept = self.s3.lock();
-        if let Some((from, client)) = &*kept
-            && *from == settings
+        let mut cached = self.s3.lock();
+        if let Some((cached_settings, client)) = &*cached
+            && *cached_settings == settings
         {
             return Ok(client.clone());
         }
         let client = Bucket(Arc::new(s3_client(&settings, &self.tls)?));
-        *kept = Some((settings, client.clone()));
+        *cached = Some((settings, client.clone()));
         Ok(client)
     }
 }
@@ -193,7 +203,7 @@ impl Writer {
         match self {
             Self::File(writer) => Ok(writer.put(bytes).await?),
             Self::Object(writer) => writer.put(bytes).await,
-            Self::Pieces(writer) => writer.put(bytes).await,
+            Self::Chunks(writer) => writer.put(bytes).await,
         }
     }
 
@@ -202,7 +212,7 @@ impl Writer {
         match self {
             Self::File(writer) => Ok(writer.finish().await?),
             Self::Object(writer) => writer.finish().await,
-            Self::Pieces(writer) => writer.finish().await,
+            Self::Chunks(writer) => writer.finish().await,
         }
     }
 
@@ -219,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_of_s3_does_not_name_the_file() {
+    fn s3_error_redacts_file_id() {
         let id = base::random::hex_id();
         let error = StoreError::from(object_store::Error::NotFound {
             source: format!("GET https://s3.example/bucket/{id}?part=1: 404").into(),

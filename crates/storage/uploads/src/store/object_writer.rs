@@ -23,7 +23,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// Maximum number of parts in memory at a time.
 const PARTS_MAX: usize = 8;
 /// Maximum number of parts in memory per account.
-const PARTS_OF_ACCOUNT_MAX: usize = 1;
+const PARTS_PER_ACCOUNT_MAX: usize = 1;
 /// How long a part may wait for a permit.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -33,9 +33,9 @@ pub(crate) const PARTS: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(PARTS_MAX)),
-        ("account", Bound::Fixed(PARTS_OF_ACCOUNT_MAX)),
+        ("account", Bound::Fixed(PARTS_PER_ACCOUNT_MAX)),
     ],
-    excess: "The upload is queued, and fails if it waits too long.",
+    when_exceeded: "The upload is queued, and fails if it waits too long.",
 };
 
 /// Permits for holding a part in memory, keyed by account.
@@ -44,7 +44,7 @@ pub(super) struct PartPermits(Budget<Option<AccountId>>);
 
 impl Default for PartPermits {
     fn default() -> Self {
-        Self(Budget::new(&PARTS, PARTS_MAX, PARTS_OF_ACCOUNT_MAX))
+        Self(Budget::new(&PARTS, PARTS_MAX, PARTS_PER_ACCOUNT_MAX))
     }
 }
 
@@ -90,9 +90,9 @@ impl ObjectWriter {
             if self.part.bytes == PART_BYTES {
                 self.send_part().await?;
             }
-            let (now, later) = bytes.split_at(bytes.len().min(PART_BYTES - self.part.bytes));
-            self.part.append(now).await?;
-            bytes = later;
+            let (head, rest) = bytes.split_at(bytes.len().min(PART_BYTES - self.part.bytes));
+            self.part.append(head).await?;
+            bytes = rest;
         }
         Ok(())
     }

@@ -32,7 +32,7 @@ pub struct Job {
     events: BoxStream<'static, ()>,
     first_delay: Duration,
     retry_delay: Duration,
-    is_on_every_server: bool,
+    runs_on_every_node: bool,
     is_cancellable: bool,
 }
 
@@ -40,7 +40,7 @@ pub struct Job {
 #[derive(Debug, Default)]
 pub struct Done {
     summary: Option<Text>,
-    next: Option<Duration>,
+    next_delay: Option<Duration>,
     is_skipped: bool,
 }
 
@@ -59,7 +59,7 @@ impl Job {
             events: stream::empty().boxed(),
             first_delay: Duration::ZERO,
             retry_delay: period,
-            is_on_every_server: false,
+            runs_on_every_node: false,
             is_cancellable: true,
         }
     }
@@ -76,9 +76,9 @@ impl Job {
 
     /// Runs the job on every node instead of only on the leader.
     #[must_use]
-    pub fn on_every_server(self) -> Self {
+    pub fn on_every_node(self) -> Self {
         Self {
-            is_on_every_server: true,
+            runs_on_every_node: true,
             ..self
         }
     }
@@ -94,7 +94,7 @@ impl Job {
 
     /// Delays the first run by one period.
     #[must_use]
-    pub fn not_at_start(self) -> Self {
+    pub fn skip_startup_run(self) -> Self {
         Self {
             first_delay: self.period,
             ..self
@@ -103,13 +103,13 @@ impl Job {
 
     /// Sets the delay between startup and the first run.
     #[must_use]
-    pub fn first_after(self, first_delay: Duration) -> Self {
+    pub fn with_initial_delay(self, first_delay: Duration) -> Self {
         Self { first_delay, ..self }
     }
 
     /// Sets the delay before a failed run is retried. Defaults to the period.
     #[must_use]
-    pub fn retrying_after(self, retry_delay: Duration) -> Self {
+    pub fn with_retry_delay(self, retry_delay: Duration) -> Self {
         Self { retry_delay, ..self }
     }
 
@@ -132,7 +132,7 @@ impl Done {
 
     /// Reports that the run changed something. `summary` is logged and shown in the admin console.
     #[must_use]
-    pub fn saying(summary: Text) -> Self {
+    pub fn with_summary(summary: Text) -> Self {
         Self {
             summary: Some(summary),
             ..Self::default()
@@ -144,7 +144,7 @@ impl Done {
     pub fn deleted(count: u64) -> Self {
         match count {
             0 => Self::quietly(),
-            _ => Self::saying(i18n::text!("deleted: {count}")),
+            _ => Self::with_summary(i18n::text!("deleted: {count}")),
         }
     }
 
@@ -161,7 +161,7 @@ impl Done {
     #[must_use]
     pub fn again_in(self, delay: Duration) -> Self {
         Self {
-            next: Some(delay),
+            next_delay: Some(delay),
             ..self
         }
     }

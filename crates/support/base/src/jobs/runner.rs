@@ -12,7 +12,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::jobs::{Job, Outcome};
 
 /// Minimum delay before an event triggers another run, since untrusted parties can generate many events.
-const EVENT_PAUSE: Duration = Duration::from_millis(500);
+const EVENT_COOLDOWN: Duration = Duration::from_millis(500);
 
 /// Runs jobs and records their latest results. Clones share the results.
 #[derive(Clone, Default)]
@@ -28,7 +28,7 @@ pub struct Report {
     /// Default interval between runs.
     pub period: Duration,
     /// Whether the job runs on every node rather than only on the leader.
-    pub is_on_every_server: bool,
+    pub runs_on_every_node: bool,
     /// `None` if the job has not run on this node since startup.
     pub last: Option<LastRun>,
 }
@@ -45,11 +45,11 @@ pub struct LastRun {
 impl Runner {
     /// Spawns one task per job, each running until `stop` is canceled.
     ///
-    /// Leader-only jobs check `is_senior` before each run.
+    /// Leader-only jobs check `is_leader` before each run.
     pub fn start(
         &self,
         jobs: Vec<Job>,
-        is_senior: impl Fn() -> bool + Clone + Send + 'static,
+        is_leader: impl Fn() -> bool + Clone + Send + 'static,
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) {
@@ -58,14 +58,17 @@ impl Runner {
             let Job {
                 name,
                 period,
-                is_on_every_server,
+                runs_on_every_node,
                 ..
             } = job;
-            tasks.spawn(self.clone().repeat(reports.len(), job, is_senior.clone(), stop.clone()));
+            tasks.spawn(
+                self.clone()
+                    .run_loop(reports.len(), job, is_leader.clone(), stop.clone()),
+            );
             reports.push(Report {
                 name,
                 period,
-                is_on_every_server,
+                runs_on_every_node,
                 last: None,
             });
         }
@@ -77,11 +80,11 @@ impl Runner {
         self.reports.lock().clone()
     }
 
-    async fn repeat(self, index: usize, mut job: Job, is_senior: impl Fn() -> bool, stop: CancellationToken) {
-        let (mut delay, mut soonest) = (job.first_delay, Instant::now());
+    async fn run_loop(self, index: usize, mut job: Job, is_leader: impl Fn() -> bool, stop: CancellationToken) {
+        let (mut delay, mut cooldown_end) = (job.first_delay, Instant::now());
         loop {
             let event = async {
-                sleep_until(soonest).await;
+                sleep_until(cooldown_end).await;
                 job.events.next().await
             };
             tokio::select! {
@@ -92,7 +95,7 @@ impl Runner {
             }
 
             delay = job.period;
-            if job.is_on_every_server || is_senior() {
+            if job.runs_on_every_node || is_leader() {
                 let run = job.run_once();
                 let outcome = match job.is_cancellable {
                     true => stop.run_until_cancelled(run).await,
@@ -101,10 +104,10 @@ impl Runner {
                 let Some(outcome) = outcome else { return };
                 delay = outcome
                     .as_ref()
-                    .map_or(job.retry_delay, |done| done.next.unwrap_or(job.period));
+                    .map_or(job.retry_delay, |done| done.next_delay.unwrap_or(job.period));
                 self.record(index, outcome);
             }
-            soonest = Instant::now() + EVENT_PAUSE;
+            cooldown_end = Instant::now() + EVENT_COOLDOWN;
         }
     }
 
@@ -112,9 +115,9 @@ impl Runner {
     fn record(&self, index: usize, outcome: Outcome) {
         let mut reports = self.reports.lock();
         let Report { name, last, .. } = &mut reports[index];
-        let has_failed = last.as_ref().is_some_and(|last| last.result.is_err());
+        let last_run_failed = last.as_ref().is_some_and(|last| last.result.is_err());
         let result = match outcome {
-            Ok(done) if done.is_skipped && !has_failed => return,
+            Ok(done) if done.is_skipped && !last_run_failed => return,
             Ok(done) => Ok(done.summary),
             Err(error) => Err(error.downcast::<Text>().map_or_else(Text::untranslated, |text| *text)),
         };
@@ -149,8 +152,8 @@ mod tests {
     struct Fixture {
         runner: Runner,
         outcomes: Arc<Mutex<VecDeque<Outcome>>>,
-        ends: Arc<Mutex<Vec<Instant>>>,
-        is_junior: Arc<AtomicBool>,
+        finish_times: Arc<Mutex<Vec<Instant>>>,
+        is_follower: Arc<AtomicBool>,
         tasks: TaskTracker,
         stop: CancellationToken,
     }
@@ -163,26 +166,30 @@ mod tests {
             };
             let job = Job::new(StaticText(""), HOUR, fixture.clone(), |fixture| async move {
                 sleep(Duration::from_secs(1)).await;
-                fixture.ends.lock().push(Instant::now());
+                fixture.finish_times.lock().push(Instant::now());
                 fixture
                     .outcomes
                     .lock()
                     .pop_front()
                     .unwrap_or_else(|| Ok(Done::skipped()))
             });
-            let is_junior = Arc::clone(&fixture.is_junior);
-            let is_senior = move || !is_junior.load(Ordering::Relaxed);
+            let is_follower = Arc::clone(&fixture.is_follower);
+            let is_leader = move || !is_follower.load(Ordering::Relaxed);
             fixture
                 .runner
-                .start(vec![adjust(job)], is_senior, &fixture.tasks, &fixture.stop);
+                .start(vec![adjust(job)], is_leader, &fixture.tasks, &fixture.stop);
             fixture
         }
 
         /// Advances the clock and returns the offsets, in seconds, at which runs finished.
         async fn runs_within(&self, time: Duration) -> Vec<u64> {
-            let began = Instant::now();
+            let start = Instant::now();
             sleep(time).await;
-            self.ends.lock().drain(..).map(|end| (end - began).as_secs()).collect()
+            self.finish_times
+                .lock()
+                .drain(..)
+                .map(|end| (end - start).as_secs())
+                .collect()
         }
 
         fn result(&self) -> Option<Result<Option<Text>, Text>> {
@@ -191,21 +198,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_outcome_decides_when_a_job_runs_again_and_the_last_real_one_is_kept() {
+    async fn outcome_schedules_next_run_and_skipped_run_keeps_last_result() {
         let outcomes = vec![
             Ok(Done::quietly()),
             Ok(Done::deleted(2).again_in(Duration::ZERO)),
             Err("no space".into()),
             Ok(Done::deleted(3).again_in(MINUTE)),
         ];
-        let fixture = Fixture::start(outcomes, |job| job.retrying_after(MINUTE));
+        let fixture = Fixture::start(outcomes, |job| job.with_retry_delay(MINUTE));
         assert_eq!(fixture.result(), None);
         assert_eq!(fixture.runs_within(2 * HOUR).await, [1, 3602, 3603, 3664, 3725]);
         assert_eq!(fixture.result(), Some(Ok(Done::deleted(3).summary)));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_is_shown_until_the_job_works_or_has_nothing_to_do() {
+    async fn failure_is_shown_until_job_succeeds_or_is_skipped() {
         let fixture = Fixture::start(vec![Err("no space".into())], |job| job);
         fixture.runs_within(MINUTE).await;
         assert_eq!(fixture.result(), Some(Err(Text::untranslated("no space"))));
@@ -214,31 +221,31 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_senior_server_runs_a_job_unless_it_is_for_every_server() {
-        for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::on_every_server, 1)] {
+    async fn only_leader_runs_job_by_default() {
+        for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::on_every_node, 1)] {
             let fixture = Fixture::start(Vec::new(), adjust);
-            fixture.is_junior.store(true, Ordering::Relaxed);
+            fixture.is_follower.store(true, Ordering::Relaxed);
             assert_eq!(fixture.runs_within(MINUTE).await.len(), expected);
-            fixture.is_junior.store(false, Ordering::Relaxed);
+            fixture.is_follower.store(false, Ordering::Relaxed);
             assert_eq!(fixture.runs_within(HOUR).await.len(), 1);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn events_wake_a_job_with_a_pause_between_the_runs() {
-        let fixture = Fixture::start(Vec::new(), |job| job.not_at_start().woken_by(stream::iter([(); 3])));
+    async fn events_trigger_runs_with_cooldown() {
+        let fixture = Fixture::start(Vec::new(), |job| job.skip_startup_run().woken_by(stream::iter([(); 3])));
         assert_eq!(fixture.runs_within(HOUR).await, [1, 2, 4]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stop_cancels_a_run_unless_the_job_must_end_it() {
+    async fn shutdown_cancels_only_cancellable_runs() {
         for (adjust, expected) in [((|job| job) as fn(Job) -> Job, 0), (Job::never_cancelled, 1)] {
             let fixture = Fixture::start(Vec::new(), adjust);
             sleep(Duration::from_millis(100)).await;
             fixture.stop.cancel();
             fixture.tasks.close();
             fixture.tasks.wait().await;
-            assert_eq!(fixture.ends.lock().len(), expected);
+            assert_eq!(fixture.finish_times.lock().len(), expected);
         }
     }
 

@@ -31,11 +31,11 @@ pub struct Batches<T>(Option<Arc<Shared<T>>>);
 
 struct Shared<T> {
     capacity: usize,
-    waiting: Mutex<Waiting<T>>,
+    pending: Mutex<Pending<T>>,
     meter: Meter,
 }
 
-struct Waiting<T> {
+struct Pending<T> {
     items: Vec<T>,
     size: usize,
     has_writer: bool,
@@ -47,7 +47,7 @@ impl<T> Batcher<T> {
     pub fn new(limit: &Limit, capacity: usize) -> Self {
         Self(Arc::new(Shared {
             capacity,
-            waiting: Mutex::new(Waiting {
+            pending: Mutex::new(Pending {
                 items: Vec::new(),
                 size: 0,
                 has_writer: false,
@@ -62,15 +62,15 @@ impl<T> Batcher<T> {
     /// Returns `Some` if no writer is running, in which case the caller must spawn one to consume the batches.
     #[must_use = "nothing is written unless a task consumes the batches"]
     pub fn add(&self, item: T, size: usize) -> Option<Batches<T>> {
-        let mut waiting = self.0.waiting.lock();
-        if waiting.size < self.0.capacity {
-            waiting.items.push(item);
-            waiting.size += size;
+        let mut pending = self.0.pending.lock();
+        if pending.size < self.0.capacity {
+            pending.items.push(item);
+            pending.size += size;
             self.0.meter.used.add(size);
         } else {
-            self.0.meter.refusals.increment();
+            self.0.meter.rejections.increment();
         }
-        let has_writer = mem::replace(&mut waiting.has_writer, true);
+        let has_writer = mem::replace(&mut pending.has_writer, true);
         (!has_writer).then(|| Batches(Some(Arc::clone(&self.0))))
     }
 }
@@ -79,7 +79,7 @@ impl<T> Batches<T> {
     /// Returns whether the buffer is currently empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        (self.0.as_ref()).is_none_or(|shared| shared.waiting.lock().items.is_empty())
+        (self.0.as_ref()).is_none_or(|shared| shared.pending.lock().items.is_empty())
     }
 }
 
@@ -89,13 +89,13 @@ impl<T> Iterator for Batches<T> {
     /// Takes all pending items. If there are none, the iterator ends and the next item starts a new writer.
     fn next(&mut self) -> Option<Vec<T>> {
         let shared = self.0.as_ref()?;
-        let mut waiting = shared.waiting.lock();
-        if !waiting.items.is_empty() {
-            shared.meter.used.subtract(mem::take(&mut waiting.size));
-            return Some(mem::take(&mut waiting.items));
+        let mut pending = shared.pending.lock();
+        if !pending.items.is_empty() {
+            shared.meter.used.subtract(mem::take(&mut pending.size));
+            return Some(mem::take(&mut pending.items));
         }
-        waiting.has_writer = false;
-        drop(waiting);
+        pending.has_writer = false;
+        drop(pending);
         self.0 = None;
         None
     }
@@ -105,7 +105,7 @@ impl<T> Drop for Batches<T> {
     /// Lets the next item start a new writer if this one exited early.
     fn drop(&mut self) {
         if let Some(shared) = &self.0 {
-            shared.waiting.lock().has_writer = false;
+            shared.pending.lock().has_writer = false;
         }
     }
 }
@@ -120,11 +120,11 @@ impl<T> Clone for Batcher<T> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::limits::limit::FOR_TESTS;
+    use crate::limits::limit::TEST_LIMIT;
 
     #[test]
-    fn items_are_collected_for_one_writer() {
-        let batcher = Batcher::new(&FOR_TESTS, 10);
+    fn items_are_batched_for_single_writer() {
+        let batcher = Batcher::new(&TEST_LIMIT, 10);
         let mut batches = batcher.add('a', 1).unwrap();
         assert!(batcher.add('b', 1).is_none());
         assert_eq!(batches.next(), Some(vec!['a', 'b']));
@@ -136,8 +136,8 @@ mod tests {
     }
 
     #[test]
-    fn items_beyond_the_capacity_are_dropped() {
-        let batcher = Batcher::new(&FOR_TESTS, 10);
+    fn items_beyond_capacity_are_dropped() {
+        let batcher = Batcher::new(&TEST_LIMIT, 10);
         let mut batches = batcher.add('a', 9).unwrap();
         assert!(batcher.add('b', 9).is_none() && batcher.add('c', 1).is_none());
         assert_eq!(batches.next(), Some(vec!['a', 'b']));
@@ -146,8 +146,8 @@ mod tests {
     }
 
     #[test]
-    fn a_writer_that_fails_is_replaced_and_nothing_is_lost() {
-        let batcher = Batcher::new(&FOR_TESTS, 10);
+    fn failed_writer_is_replaced_without_losing_items() {
+        let batcher = Batcher::new(&TEST_LIMIT, 10);
         drop(batcher.add('a', 1));
         assert_eq!(batcher.add('b', 1).unwrap().next(), Some(vec!['a', 'b']));
     }

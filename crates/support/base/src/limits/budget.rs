@@ -29,7 +29,7 @@ pub struct Permit<K: Eq + Hash> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Full {
     /// The per-key quota.
-    Share,
+    Quota,
     /// The capacity shared by all keys.
     Total,
 }
@@ -43,7 +43,7 @@ struct Shared<K> {
 
 struct State<K> {
     total: usize,
-    share: usize,
+    quota: usize,
     used: usize,
     /// Number of requests in [`Shared::queue`].
     waiting: usize,
@@ -62,7 +62,7 @@ struct Usage {
 /// A FIFO wait queue, built on Tokio's fair mutex. Only the request holding the mutex waits for a release.
 #[derive(Default)]
 struct Queue {
-    first: tokio::sync::Mutex<()>,
+    head: tokio::sync::Mutex<()>,
     released: Notify,
 }
 
@@ -74,13 +74,13 @@ struct Waiter<'a, K: Eq + Hash> {
 }
 
 impl<K: Eq + Hash + Clone> Budget<K> {
-    /// Creates a budget with capacity `total`, of which each key may hold up to `share`. Either may be [`UNLIMITED`].
+    /// Creates a budget with capacity `total`, of which each key may hold up to `quota`. Either may be [`UNLIMITED`].
     #[must_use]
-    pub fn new(limit: &Limit, total: usize, share: usize) -> Self {
+    pub fn new(limit: &Limit, total: usize, quota: usize) -> Self {
         Self(Arc::new(Shared {
             state: Mutex::new(State {
                 total,
-                share,
+                quota,
                 used: 0,
                 waiting: 0,
                 keys: HashMap::new(),
@@ -91,12 +91,12 @@ impl<K: Eq + Hash + Clone> Budget<K> {
     }
 
     /// Changes the total and the quota. Existing permits stay valid even if they exceed the new bounds.
-    pub fn resize(&self, total: usize, share: usize) {
+    pub fn resize(&self, total: usize, quota: usize) {
         let mut state = self.0.state.lock();
-        if (state.total, state.share) == (total, share) {
+        if (state.total, state.quota) == (total, quota) {
             return;
         }
-        (state.total, state.share) = (total, share);
+        (state.total, state.quota) = (total, quota);
         let queues = state.keys.values().filter_map(|usage| usage.queue.as_deref());
         for queue in queues.chain([&self.0.queue]) {
             queue.released.notify_one();
@@ -108,7 +108,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
     /// # Errors
     /// Returns the exhausted bound and counts a rejection.
     pub fn try_take(&self, key: K, amount: usize) -> Result<Permit<K>, Full> {
-        let mut permit = self.permit(key);
+        let mut permit = self.empty_permit(key);
         permit.try_grow(amount)?;
         Ok(permit)
     }
@@ -117,7 +117,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
     ///
     /// An amount that exceeds the quota or the total is clamped to it. This method is cancel safe.
     pub async fn take(&self, key: K, amount: usize) -> Permit<K> {
-        let mut permit = self.permit(key);
+        let mut permit = self.empty_permit(key);
         if permit.try_grow(amount).is_err() {
             // Boxed so that the rare slow path does not enlarge every caller's future.
             permit.amount = Box::pin(self.0.wait(&permit.key, amount)).await;
@@ -128,7 +128,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
     /// Acquires `amount` even if that exceeds the bounds, for work that must not be rejected but should still be
     /// accounted for.
     pub fn force(&self, key: K, amount: usize) -> Permit<K> {
-        let mut permit = self.permit(key);
+        let mut permit = self.empty_permit(key);
         permit.set(amount);
         permit
     }
@@ -145,7 +145,7 @@ impl<K: Eq + Hash + Clone> Budget<K> {
         self.0.state.lock().used_by(key)
     }
 
-    fn permit(&self, key: K) -> Permit<K> {
+    fn empty_permit(&self, key: K) -> Permit<K> {
         Permit {
             budget: Arc::clone(&self.0),
             key,
@@ -170,14 +170,14 @@ impl<K: Eq + Hash + Clone> Permit<K> {
     ///
     /// # Errors
     /// Fails like [`Budget::try_take`], leaving the permit unchanged.
-    pub fn try_grow(&mut self, more: usize) -> Result<(), Full> {
+    pub fn try_grow(&mut self, additional: usize) -> Result<(), Full> {
         let mut state = self.budget.state.lock();
-        if let Err(full) = state.check(&self.key, more) {
-            self.budget.meter.refusals.increment();
+        if let Err(full) = state.check(&self.key, additional) {
+            self.budget.meter.rejections.increment();
             return Err(full);
         }
-        self.budget.add(&mut state, &self.key, more);
-        self.amount += more;
+        self.budget.add(&mut state, &self.key, additional);
+        self.amount += additional;
         Ok(())
     }
 
@@ -195,13 +195,13 @@ impl<K: Eq + Hash + Clone> Shared<K> {
     /// Waits for the key's quota and then for total capacity. Returns the amount acquired.
     async fn wait(&self, key: &K, wanted: usize) -> usize {
         let (mut waiter, queue) = Waiter::join(self, key);
-        let _first_of_key = queue.first.lock().await;
-        while !self.state.lock().has_share(key, wanted) {
+        let _key_queue_head = queue.head.lock().await;
+        while !self.state.lock().has_quota(key, wanted) {
             queue.released.notified().await;
         }
 
         waiter.wait_for_total();
-        let _first = self.queue.first.lock().await;
+        let _shared_queue_head = self.queue.head.lock().await;
         loop {
             if let Some(amount) = self.add_if_free(key, wanted) {
                 return amount;
@@ -212,7 +212,7 @@ impl<K: Eq + Hash + Clone> Shared<K> {
 
     fn add_if_free(&self, key: &K, wanted: usize) -> Option<usize> {
         let mut state = self.state.lock();
-        let amount = state.at_most_all(wanted);
+        let amount = state.clamp_amount(wanted);
         fits(state.used, amount, state.total).then(|| {
             self.add(&mut state, key, amount);
             amount
@@ -239,7 +239,7 @@ impl<K: Eq + Hash> Shared<K> {
         }
         let mut state = self.state.lock();
         state.used -= amount;
-        state.change(key, |usage| {
+        state.update_usage(key, |usage| {
             usage.used -= amount;
             if let Some(queue) = &usage.queue {
                 queue.released.notify_one();
@@ -255,8 +255,8 @@ impl<K: Eq + Hash> Shared<K> {
 impl<K: Eq + Hash> State<K> {
     fn check(&self, key: &K, amount: usize) -> Result<(), Full> {
         let (used, waiting) = self.keys.get(key).map_or((0, 0), |usage| (usage.used, usage.waiting));
-        if waiting > 0 || !fits(used, amount, self.share) {
-            return Err(Full::Share);
+        if waiting > 0 || !fits(used, amount, self.quota) {
+            return Err(Full::Quota);
         }
         if self.waiting > 0 || !fits(self.used, amount, self.total) {
             return Err(Full::Total);
@@ -264,14 +264,14 @@ impl<K: Eq + Hash> State<K> {
         Ok(())
     }
 
-    fn has_share(&self, key: &K, wanted: usize) -> bool {
-        fits(self.used_by(key), self.at_most_all(wanted), self.share)
+    fn has_quota(&self, key: &K, wanted: usize) -> bool {
+        fits(self.used_by(key), self.clamp_amount(wanted), self.quota)
     }
 
     /// Clamps `amount` to the most that can ever be available. The cap is at least 1, so that a quota of 0 still
     /// blocks.
-    fn at_most_all(&self, amount: usize) -> usize {
-        amount.min(self.share.min(self.total).max(1))
+    fn clamp_amount(&self, amount: usize) -> usize {
+        amount.min(self.quota.min(self.total).max(1))
     }
 
     fn used_by(&self, key: &K) -> usize {
@@ -279,7 +279,7 @@ impl<K: Eq + Hash> State<K> {
     }
 
     /// Updates a key's usage, and removes the key once it has no permits or waiters.
-    fn change(&mut self, key: &K, change: impl FnOnce(&mut Usage)) {
+    fn update_usage(&mut self, key: &K, change: impl FnOnce(&mut Usage)) {
         let Some(usage) = self.keys.get_mut(key) else { return };
         change(usage);
         if usage.used == 0 && usage.waiting == 0 {
@@ -320,7 +320,7 @@ impl<K: Eq + Hash> Drop for Waiter<'_, K> {
     fn drop(&mut self) {
         let mut state = self.budget.state.lock();
         state.waiting -= usize::from(self.waits_for_total);
-        state.change(self.key, |usage| usage.waiting -= 1);
+        state.update_usage(self.key, |usage| usage.waiting -= 1);
     }
 }
 

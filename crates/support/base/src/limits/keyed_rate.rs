@@ -42,9 +42,9 @@ impl<K: Eq + Hash> KeyedRate<K> {
         K: Borrow<Q>,
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
-        let delay = self.change(key, rate, now, |bucket| bucket.spend(now, amount));
+        let delay = self.update_bucket(key, rate, now, |bucket| bucket.spend(now, amount));
         if !delay.is_zero() {
-            self.meter.refusals.increment();
+            self.meter.rejections.increment();
         }
         delay
     }
@@ -58,8 +58,8 @@ impl<K: Eq + Hash> KeyedRate<K> {
         K: Borrow<Q>,
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
-        let spent = self.change(key, rate, now, |bucket| bucket.try_spend(now, amount));
-        spent.inspect_err(|_| self.meter.refusals.increment())
+        let spent = self.update_bucket(key, rate, now, |bucket| bucket.try_spend(now, amount));
+        spent.inspect_err(|_| self.meter.rejections.increment())
     }
 
     /// Returns a copy of the bucket for `key`, so that several limits can be checked before any is charged.
@@ -78,10 +78,10 @@ impl<K: Eq + Hash> KeyedRate<K> {
         K: Borrow<Q>,
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
-        self.change(key, other.rate, now, |bucket| bucket.merge(other));
+        self.update_bucket(key, other.rate, now, |bucket| bucket.merge(other));
     }
 
-    fn change<Q, T>(&self, key: &Q, rate: Rate, now: Instant, change: impl FnOnce(&mut RateLimit) -> T) -> T
+    fn update_bucket<Q, T>(&self, key: &Q, rate: Rate, now: Instant, change: impl FnOnce(&mut RateLimit) -> T) -> T
     where
         K: Borrow<Q>,
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
@@ -96,7 +96,7 @@ impl<K: Eq + Hash> KeyedRate<K> {
             (Some(known), Some(full_at)) => *known = full_at,
             (None, Some(full_at)) => {
                 if table.len() >= table.capacity().min(KEYS_MAX) {
-                    self.make_room(&mut table, now);
+                    self.evict(&mut table, now);
                 }
                 table.insert(key.to_owned(), full_at);
                 self.meter.used.add(1);
@@ -107,13 +107,13 @@ impl<K: Eq + Hash> KeyedRate<K> {
     }
 
     /// Evicts keys, then sizes the table to twice the remaining count to amortize the cost of the scan.
-    fn make_room(&self, table: &mut HashMap<K, Instant>, now: Instant) {
+    fn evict(&self, table: &mut HashMap<K, Instant>, now: Instant) {
         let before = table.len();
         table.retain(|_, full_at| *full_at > now);
         if table.len() > KEYS_MAX / 2 {
             let mut times: Vec<Instant> = table.values().copied().collect();
-            let last_forgotten = *times.select_nth_unstable(table.len() - KEYS_MAX / 2 - 1).1;
-            table.retain(|_, full_at| *full_at > last_forgotten);
+            let cutoff = *times.select_nth_unstable(table.len() - KEYS_MAX / 2 - 1).1;
+            table.retain(|_, full_at| *full_at > cutoff);
         }
         self.meter.used.subtract(before - table.len());
         table.shrink_to(2 * table.len());
@@ -136,13 +136,13 @@ impl<K> fmt::Debug for KeyedRate<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::limit::FOR_TESTS;
+    use crate::limits::limit::TEST_LIMIT;
 
     const RATE: Rate = Rate::per_second(10, 5);
 
     #[test]
-    fn a_fast_sender_is_refused_until_its_rate_allows_more_and_others_are_not() {
-        let (rates, start) = (KeyedRate::<String>::new(&FOR_TESTS), Instant::now());
+    fn fast_sender_is_throttled_without_affecting_others() {
+        let (rates, start) = (KeyedRate::<String>::new(&TEST_LIMIT), Instant::now());
         let count = |key: &str, rate, at| (0..100).filter(|_| rates.try_spend(key, rate, at, 1).is_ok()).count();
         assert_eq!(count("a", RATE, start), 5);
         assert_eq!(count("b", RATE, start), 5);
@@ -151,8 +151,8 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_that_is_put_back_keeps_the_greater_debt() {
-        let (rates, start) = (KeyedRate::new(&FOR_TESTS), Instant::now());
+    fn merge_keeps_larger_debt() {
+        let (rates, start) = (KeyedRate::new(&TEST_LIMIT), Instant::now());
         for amount in [7, 1] {
             let mut bucket = RateLimit::new(RATE);
             bucket.spend(start, amount);
@@ -163,8 +163,8 @@ mod tests {
     }
 
     #[test]
-    fn invented_keys_neither_fill_the_memory_nor_clear_a_debt() {
-        let (rates, start) = (KeyedRate::new(&FOR_TESTS), Instant::now());
+    fn key_flood_cannot_exhaust_memory_or_clear_debt() {
+        let (rates, start) = (KeyedRate::new(&TEST_LIMIT), Instant::now());
         assert_eq!(rates.try_spend(&0, RATE, start, 5), Ok(()));
         for key in 1..5 * KEYS_MAX {
             assert_eq!(rates.try_spend(&key, RATE, start, 1), Ok(()));
@@ -174,8 +174,8 @@ mod tests {
     }
 
     #[test]
-    fn quiet_keys_are_forgotten() {
-        let (rates, start) = (KeyedRate::new(&FOR_TESTS), Instant::now());
+    fn idle_keys_are_evicted() {
+        let (rates, start) = (KeyedRate::new(&TEST_LIMIT), Instant::now());
         for key in 0..1000 {
             rates.spend(&key, RATE, start + Duration::from_secs(key), 1);
         }

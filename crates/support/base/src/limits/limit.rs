@@ -28,7 +28,7 @@ pub struct Limit {
     /// The bounds, widest first, each paired with its scope, such as `server`, `room` or `remote domain`.
     pub bounds: &'static [(&'static str, Bound)],
     /// Describes, in full sentences, what happens when the limit is exceeded.
-    pub excess: &'static str,
+    pub when_exceeded: &'static str,
 }
 
 /// The unit in which a limit is measured.
@@ -50,14 +50,14 @@ pub enum Bound {
     /// The value of the named property.
     Property(&'static str),
     /// The value of the named property, divided by the given divisor.
-    PartOf(&'static str, usize),
+    FractionOf(&'static str, usize),
 }
 
 impl Limit {
     /// Counts a rejection for a quota that is enforced elsewhere, such as in the database. The limiters in this module
     /// count their own rejections.
-    pub fn count_refusal(&self) {
-        crate::metrics::LIMIT_REFUSALS.series(self.name).increment();
+    pub fn count_rejection(&self) {
+        crate::metrics::LIMIT_REJECTIONS.series(self.name).increment();
     }
 
     /// Initializes the metrics to 0 so that Prometheus rules can detect the first rejection.
@@ -69,23 +69,23 @@ impl Limit {
 /// Metric handles for a limit. All instances of the same limit contribute to the same series.
 pub(super) struct Meter {
     pub(super) used: GaugeSeries,
-    pub(super) refusals: CounterSeries,
+    pub(super) rejections: CounterSeries,
 }
 
 impl Meter {
     pub(super) fn new(limit: &Limit) -> Self {
         Self {
             used: crate::metrics::LIMIT_USED.series(limit.name),
-            refusals: crate::metrics::LIMIT_REFUSALS.series(limit.name),
+            rejections: crate::metrics::LIMIT_REJECTIONS.series(limit.name),
         }
     }
 }
 
 #[cfg(test)]
-pub(super) const FOR_TESTS: Limit = Limit {
+pub(super) const TEST_LIMIT: Limit = Limit {
     name: "test",
     subject: "Items",
     unit: Unit::Count,
     bounds: &[],
-    excess: "The item is rejected.",
+    when_exceeded: "The item is rejected.",
 };

@@ -20,4 +20,4 @@ pub use budget::{Budget, Full, Permit, UNLIMITED};
 pub use client::{current_client, with_client};
 pub use keyed_rate::KeyedRate;
 pub use limit::{Bound, Limit, Unit};
-pub use rate::{LONGEST_WAIT, Rate, RateLimit};
+pub use rate::{Rate, RateLimit, THROTTLE_DELAY_MAX};

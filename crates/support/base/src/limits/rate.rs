@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 /// Upper bound on throttling delays, which also limits the effect of the clock jumping backward.
-pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
+pub const THROTTLE_DELAY_MAX: Duration = Duration::from_secs(60);
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
@@ -40,13 +40,13 @@ impl Rate {
         }
     }
 
-    fn time_for(self, amount: usize) -> Duration {
+    fn refill_time(self, amount: usize) -> Duration {
         let nanos = amount as u128 * u128::from(self.period_secs) * NANOS_PER_SECOND / u128::from(self.amount.max(1));
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     fn burst_time(self) -> Duration {
-        self.time_for(self.burst as usize)
+        self.refill_time(self.burst as usize)
     }
 }
 
@@ -82,8 +82,8 @@ impl RateLimit {
             return Duration::ZERO;
         }
         let burst = self.rate.burst_time();
-        let debt = self.debt(now).saturating_add(self.rate.time_for(amount));
-        let debt = debt.min(burst.saturating_add(LONGEST_WAIT));
+        let debt = self.debt(now).saturating_add(self.rate.refill_time(amount));
+        let debt = debt.min(burst.saturating_add(THROTTLE_DELAY_MAX));
         self.full_at = now.checked_add(debt);
         debt.saturating_sub(burst)
     }
@@ -98,10 +98,10 @@ impl RateLimit {
             return Ok(());
         }
         let before = self.debt(now);
-        let debt = before.saturating_add(self.rate.time_for(amount));
-        let missing = debt.saturating_sub(self.rate.burst_time()).min(before);
-        if !missing.is_zero() {
-            return Err(missing);
+        let debt = before.saturating_add(self.rate.refill_time(amount));
+        let retry_after = debt.saturating_sub(self.rate.burst_time()).min(before);
+        if !retry_after.is_zero() {
+            return Err(retry_after);
         }
         self.full_at = now.checked_add(debt);
         Ok(())
@@ -137,17 +137,21 @@ mod tests {
     }
 
     /// Runs each `(time, amount, expected delay)` step in order. Times and delays are in milliseconds.
-    fn check(rate: Rate, spent: &[(u64, usize, u64)]) {
+    fn check(rate: Rate, steps: &[(u64, usize, u64)]) {
         let (start, mut limit) = (Instant::now(), RateLimit::new(rate));
-        for (when, amount, wait) in spent {
+        for (when, amount, wait) in steps {
             let waited = limit.spend(at(start, *when), *amount);
             assert_eq!(waited, Duration::from_millis(*wait), "{amount} at {when}");
-            assert_eq!(limit.wait(at(start, *when)), waited, "wait() must not modify the bucket");
+            assert_eq!(
+                limit.wait(at(start, *when)),
+                waited,
+                "wait() must not modify the bucket"
+            );
         }
     }
 
     #[test]
-    fn a_burst_passes_and_the_rest_waits() {
+    fn burst_passes_and_excess_is_delayed() {
         check(
             RATE,
             &[
@@ -165,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_takes_nothing_and_says_how_long_to_wait() {
+    fn rejection_takes_no_tokens_and_returns_retry_delay() {
         let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per(1, 600, 2)));
         for (secs, amount, expected) in [
             (0, 1, Ok(())),
@@ -183,8 +187,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_overflows_and_delays_are_limited() {
-        let longest = u64::try_from(LONGEST_WAIT.as_millis()).unwrap();
+    fn extreme_values_saturate_and_delay_is_capped() {
+        let longest = u64::try_from(THROTTLE_DELAY_MAX.as_millis()).unwrap();
         check(
             RATE,
             &[(0, usize::MAX, longest), (0, usize::MAX, longest), (longest, 0, 0)],
@@ -194,9 +198,9 @@ mod tests {
     }
 
     #[test]
-    fn clock_jumps_cause_limited_delays_only() {
+    fn clock_jump_causes_bounded_delay() {
         let day = 86_400_000;
-        let longest = u64::try_from(LONGEST_WAIT.as_millis()).unwrap();
+        let longest = u64::try_from(THROTTLE_DELAY_MAX.as_millis()).unwrap();
         check(
             RATE,
             &[(day, 600, 100), (0, 1, longest), (longest, 0, 0), (day, 500, 0)],
@@ -204,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn new_rate_keeps_the_debt() {
+    fn changing_rate_keeps_debt() {
         let start = Instant::now();
         let mut limit = RateLimit::new(RATE);
         limit.spend(start, 1500);
@@ -217,7 +221,7 @@ mod tests {
     proptest! {
         /// A sender that respects the delays never gets more than the burst and the rate allow, plus or minus one read.
         #[test]
-        fn throughput_follows_the_rate(
+        fn throughput_is_bounded_by_rate(
             per_second in 1_u32..100_000,
             burst in 0_u32..100_000,
             reads in proptest::collection::vec((1_usize..10_000, 0_u64..5_000), 1..100),
@@ -228,22 +232,22 @@ mod tests {
                 // A single read worth more than the longest delay would exceed the rate.
                 let amount = amount.min(50 * usize::try_from(per_second).unwrap());
                 let wait = limit.spend(now, amount);
-                prop_assert!(wait <= LONGEST_WAIT);
+                prop_assert!(wait <= THROTTLE_DELAY_MAX);
                 passed += u128::try_from(amount).unwrap();
                 now += wait;
-                let flowed = u128::from(per_second) * (now - start).as_nanos() / NANOS_PER_SECOND;
-                prop_assert!(passed <= flowed + u128::from(burst) + 1 + u128::from(per_second) / 1_000_000);
+                let refilled = u128::from(per_second) * (now - start).as_nanos() / NANOS_PER_SECOND;
+                prop_assert!(passed <= refilled + u128::from(burst) + 1 + u128::from(per_second) / 1_000_000);
                 now += Duration::from_millis(pause);
             }
         }
 
         #[test]
-        fn no_input_panics(
+        fn arbitrary_input_does_not_panic(
             per_second: u32, burst: u32, spent in proptest::collection::vec((any::<usize>(), any::<u32>()), 0..50),
         ) {
             let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
             for (amount, millis) in spent {
-                prop_assert!(limit.spend(at(start, millis.into()), amount) <= LONGEST_WAIT);
+                prop_assert!(limit.spend(at(start, millis.into()), amount) <= THROTTLE_DELAY_MAX);
             }
         }
     }

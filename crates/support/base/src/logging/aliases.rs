@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn search_finds_lines_by_their_former_target() {
+    fn search_finds_lines_by_former_target() {
         assert!(target_contains("http_server::serve", "web"));
         assert!(!target_contains("router", "web"));
     }

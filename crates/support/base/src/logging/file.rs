@@ -16,7 +16,7 @@ use super::line::{LineFilter, LineText};
 use crate::logging::{LOG_PAGE_MAX, LogFilter, LogLevel, LogLine, LogPage};
 
 /// Path to this process's standard error on Linux.
-const STANDARD_ERROR: &str = "/proc/self/fd/2";
+const STDERR_PATH: &str = "/proc/self/fd/2";
 /// Maximum number of bytes scanned per page. The next page resumes where the scan stopped.
 const SCANNED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Number of bytes read at a time. Longer lines are split.
@@ -24,19 +24,19 @@ const BLOCK_BYTES: u64 = 128 * 1024;
 
 /// Returns the log file's size in bytes, or `None` if standard error is not a regular file.
 pub(super) fn size() -> Option<u64> {
-    let metadata = std::fs::metadata(STANDARD_ERROR).ok()?;
+    let metadata = std::fs::metadata(STDERR_PATH).ok()?;
     metadata.is_file().then_some(metadata.size())
 }
 
 /// Opens the log file, or returns `None` if it does not exist or is not readable.
 pub(super) fn open() -> Option<File> {
     size()?;
-    File::open(STANDARD_ERROR).ok()
+    File::open(STDERR_PATH).ok()
 }
 
 /// Scans backward from `filter.before` and returns the most recent matching lines.
 pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
-    let line_filter = LineFilter::of(filter);
+    let line_filter = LineFilter::new(filter);
     let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
     let size = file.metadata()?.size();
     let mut end = match filter.before {
@@ -47,14 +47,16 @@ pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
 
     let mut lines: Vec<LogLine> = Vec::new();
     while end > stop && lines.len() < limit {
-        let block = Block::before(file, end)?;
+        let block = Block::read_before(file, end)?;
         let matching = block.lines().into_iter().rev().filter(|line| line_filter.matches(line));
         lines.extend(matching.take(limit - lines.len()));
         end = block.start;
     }
 
     // After a full page, the next one resumes before its oldest line, which may be in the middle of a block.
-    if lines.len() == limit && let Some(first) = lines.last() {
+    if lines.len() == limit
+        && let Some(first) = lines.last()
+    {
         end = first.number - 1;
     }
     lines.reverse();
@@ -75,20 +77,20 @@ struct Block {
 
 impl Block {
     /// Reads the block that ends at byte offset `end`.
-    fn before(file: &File, end: u64) -> io::Result<Self> {
+    fn read_before(file: &File, end: u64) -> io::Result<Self> {
         let start = end.saturating_sub(BLOCK_BYTES);
         let mut bytes = vec![0; usize::try_from(end - start).unwrap_or_default()];
         file.read_exact_at(&mut bytes, start)?;
         // Skip the partial first line, which the preceding block will contain in full.
-        let cut = match start {
+        let skip = match start {
             0 => 0,
             _ => bytes.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1),
         };
         // If that would skip everything, the line is longer than a block and has to be split.
-        let cut = if cut == bytes.len() { 0 } else { cut };
+        let skip = if skip == bytes.len() { 0 } else { skip };
         Ok(Self {
-            start: start + cut as u64,
-            text: String::from_utf8_lossy(&bytes[cut..]).into_owned(),
+            start: start + skip as u64,
+            text: String::from_utf8_lossy(&bytes[skip..]).into_owned(),
         })
     }
 
@@ -108,27 +110,27 @@ impl Block {
 fn parse(line: &str, number: u64) -> Option<LogLine> {
     let (at, level, target, text) = if line.is_empty() {
         return None;
-    } else if let Some(event) = json(line) {
+    } else if let Some(event) = parse_json(line) {
         event
-    } else if let Some((at, level, target, text)) = human(line) {
+    } else if let Some((at, level, target, text)) = parse_text(line) {
         (at, level, target.to_owned(), text.to_owned())
     } else {
         (Timestamp::UNIX_EPOCH, LogLevel::Info, String::new(), line.to_owned())
     };
-    let mut shown = LineText::default();
+    let mut sanitized = LineText::default();
     // An error only signals truncation.
-    let _ = shown.write_str(&text);
+    let _ = sanitized.write_str(&text);
     Some(LogLine {
         number,
         at,
         level,
         target,
-        text: shown.0,
+        text: sanitized.0,
     })
 }
 
 /// Splits a line like `2026-12-20T15:09:12.123456Z  INFO ops: message name="value"` into time, level, target and text.
-fn human(line: &str) -> Option<(Timestamp, LogLevel, &str, &str)> {
+fn parse_text(line: &str) -> Option<(Timestamp, LogLevel, &str, &str)> {
     let (time, rest) = line.split_once(' ')?;
     let at = time.parse::<Timestamp>().ok()?;
     let (level, rest) = rest.trim_start().split_once(' ')?;
@@ -138,7 +140,7 @@ fn human(line: &str) -> Option<(Timestamp, LogLevel, &str, &str)> {
 }
 
 /// Parses a JSON event into time, level, target and text.
-fn json(line: &str) -> Option<(Timestamp, LogLevel, String, String)> {
+fn parse_json(line: &str) -> Option<(Timestamp, LogLevel, String, String)> {
     if !line.starts_with('{') {
         return None;
     }
@@ -168,7 +170,7 @@ mod tests {
         format!("2026-12-20T15:09:12.{number:06}Z  WARN c2s::session: line {number} jid=\"a@b\"\n")
     }
 
-    fn written(text: &str) -> File {
+    fn file_with(text: &str) -> File {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(text.as_bytes()).unwrap();
         file
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn both_formats_and_other_lines_are_parsed() {
+    fn parses_text_json_and_unrecognized_lines() {
         let time = "2026-12-20T15:09:12.123456Z";
         let human = &format!("{time}  INFO ops::logs: it works: yes name=\"x\"");
         let event = r#""level":"ERROR","message":"it fails","count":3,"target":"c2s""#;
@@ -218,10 +220,10 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_on_one_page() {
+    fn every_line_appears_on_exactly_one_page() {
         // Enough to span several blocks.
         let count = 6_000;
-        let file = written(&(0..count).map(line).collect::<String>());
+        let file = file_with(&(0..count).map(line).collect::<String>());
         let filter = LogFilter {
             limit: LOG_PAGE_MAX,
             ..LogFilter::default()
@@ -234,10 +236,10 @@ mod tests {
     }
 
     #[test]
-    fn a_rare_line_is_found_far_before_the_end() {
+    fn pagination_finds_match_beyond_scan_limit() {
         // Enough to exceed the per-page scan limit.
         let many: String = (0..70_000).map(line).collect();
-        let file = written(&format!("a needle\n{many}"));
+        let file = file_with(&format!("a needle\n{many}"));
         let filter = LogFilter {
             text: "NEEDLE".to_owned(),
             limit: 10,
@@ -248,15 +250,15 @@ mod tests {
     }
 
     #[test]
-    fn a_line_longer_than_a_block_does_not_stop_the_search() {
+    fn line_longer_than_block_does_not_stop_search() {
         let long = "x".repeat(3 * usize::try_from(BLOCK_BYTES).unwrap());
-        let file = written(&format!("first\n{long}\nlast"));
+        let file = file_with(&format!("first\n{long}\nlast"));
         let filter = LogFilter {
             limit: 100,
             ..LogFilter::default()
         };
         let found: Vec<String> = pages(&file, &filter).into_iter().flatten().collect();
         assert_eq!((found[0].as_str(), found[found.len() - 1].as_str()), ("first", "last"));
-        assert_eq!(pages(&written(""), &filter), [Vec::<String>::new()]);
+        assert_eq!(pages(&file_with(""), &filter), [Vec::<String>::new()]);
     }
 }

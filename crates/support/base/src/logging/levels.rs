@@ -6,63 +6,63 @@ use i18n::{Text, text};
 use tokio::time::Instant;
 use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 
-use crate::logging::{LogLevel, LogLevelChange, SWITCHED_LEVELS_MAX, SwitchedLevel, aliases};
+use crate::logging::{LEVEL_OVERRIDES_MAX, LevelOverride, LogLevel, LogLevelChange, aliases};
 
 pub(super) struct Levels {
     /// Filter directives from `log.level`, such as `info,c2s=warn`.
     pub(super) configured: String,
-    switched: Vec<Switched>,
+    overrides: Vec<Override>,
 }
 
-struct Switched {
+struct Override {
     target: String,
     level: LogLevel,
-    until: Instant,
+    expires_at: Instant,
 }
 
 impl Levels {
     pub(super) fn new(configured: &str) -> Self {
         Self {
             configured: configured.to_owned(),
-            switched: Vec::new(),
+            overrides: Vec::new(),
         }
     }
 
     /// Sets or removes the override for one target. Fails with a message for the administrator if too many are active.
-    pub(super) fn switch(&mut self, params: &LogLevelChange, now: Instant) -> Result<(), Text> {
+    pub(super) fn set_override(&mut self, params: &LogLevelChange, now: Instant) -> Result<(), Text> {
         self.remove_expired(now);
-        self.switched.retain(|entry| entry.target != params.target);
+        self.overrides.retain(|entry| entry.target != params.target);
         let Some(level) = params.level else { return Ok(()) };
-        if self.switched.len() == SWITCHED_LEVELS_MAX {
+        if self.overrides.len() == LEVEL_OVERRIDES_MAX {
             return Err(text!(
                 "{max} log targets already have a temporary level: reset one of them first",
-                max = SWITCHED_LEVELS_MAX
+                max = LEVEL_OVERRIDES_MAX
             ));
         }
-        self.switched.push(Switched {
+        self.overrides.push(Override {
             target: params.target.clone(),
             level,
-            until: now + Duration::from_secs(params.secs.into()),
+            expires_at: now + Duration::from_secs(params.secs.into()),
         });
         Ok(())
     }
 
     pub(super) fn remove_expired(&mut self, now: Instant) {
-        self.switched.retain(|entry| entry.until > now);
+        self.overrides.retain(|entry| entry.expires_at > now);
     }
 
     pub(super) fn next_expiry(&self) -> Option<Instant> {
-        self.switched.iter().map(|entry| entry.until).min()
+        self.overrides.iter().map(|entry| entry.expires_at).min()
     }
 
     /// Returns the unexpired overrides, sorted by target.
-    pub(super) fn switched(&self, now: Instant) -> Vec<SwitchedLevel> {
-        let live = self.switched.iter().filter(|entry| entry.until > now);
+    pub(super) fn active_overrides(&self, now: Instant) -> Vec<LevelOverride> {
+        let live = self.overrides.iter().filter(|entry| entry.expires_at > now);
         let mut all: Vec<_> = live
-            .map(|switched| SwitchedLevel {
+            .map(|switched| LevelOverride {
                 target: switched.target.clone(),
                 level: switched.level,
-                left_secs: (switched.until - now).as_secs(),
+                left_secs: (switched.expires_at - now).as_secs(),
             })
             .collect();
         all.sort_by(|a, b| a.target.cmp(&b.target));
@@ -71,8 +71,8 @@ impl Levels {
 
     /// Builds the effective filter from the configured levels, overrides and target aliases.
     pub(super) fn targets(&self) -> Result<Targets, ParseError> {
-        let overrides = self.switched.iter();
-        let combined = targets(&self.configured)?
+        let overrides = self.overrides.iter();
+        let combined = parse_targets(&self.configured)?
             .with_targets(overrides.map(|entry| (entry.target.clone(), to_filter(entry.level))));
         Ok(aliases::expand(&combined))
     }
@@ -89,7 +89,7 @@ fn to_filter(level: LogLevel) -> LevelFilter {
 }
 
 /// Parses filter directives. Libraries that log harmless events as problems are silenced unless `level` names them.
-fn targets(level: &str) -> Result<Targets, ParseError> {
+fn parse_targets(level: &str) -> Result<Targets, ParseError> {
     const QUIET: [(&str, LevelFilter); 3] = [
         ("openraft", LevelFilter::OFF),
         // Warns about the alert that Java sends when closing a TLS connection.
@@ -118,17 +118,17 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_level_expires() {
+    fn override_expires() {
         let now = Instant::now();
         let later = now + Duration::from_secs(60);
         let mut levels = Levels::new("info,c2s=warn");
         let enables = |levels: &Levels, target: &str, level| levels.targets().unwrap().would_enable(target, &level);
         assert!(!enables(&levels, "c2s::session", Level::INFO));
-        levels.switch(&params("c2s", Some(LogLevel::Debug)), now).unwrap();
+        levels.set_override(&params("c2s", Some(LogLevel::Debug)), now).unwrap();
         assert!(enables(&levels, "c2s::session", Level::DEBUG));
         assert!(!enables(&levels, "router", Level::DEBUG));
         assert_eq!(levels.next_expiry(), Some(later));
-        assert_eq!(levels.switched(now)[0].left_secs, 60);
+        assert_eq!(levels.active_overrides(now)[0].left_secs, 60);
         levels.remove_expired(later);
         assert!(
             !enables(&levels, "c2s::session", Level::INFO),
@@ -138,21 +138,27 @@ mod tests {
     }
 
     #[test]
-    fn a_level_can_be_changed_again_and_reset() {
+    fn override_can_be_replaced_and_reset() {
         let now = Instant::now();
         let mut levels = Levels::new("info");
         for level in [LogLevel::Debug, LogLevel::Trace] {
-            levels.switch(&params("c2s", Some(level)), now).unwrap();
+            levels.set_override(&params("c2s", Some(level)), now).unwrap();
         }
-        assert_eq!(levels.switched(now).len(), 1);
-        levels.switch(&params("c2s", None), now).unwrap();
-        assert_eq!(levels.switched(now), []);
-        for number in 0..SWITCHED_LEVELS_MAX {
+        assert_eq!(levels.active_overrides(now).len(), 1);
+        levels.set_override(&params("c2s", None), now).unwrap();
+        assert_eq!(levels.active_overrides(now), []);
+        for number in 0..LEVEL_OVERRIDES_MAX {
             levels
-                .switch(&params(&format!("c2s::a{number}"), Some(LogLevel::Debug)), now)
+                .set_override(&params(&format!("c2s::a{number}"), Some(LogLevel::Debug)), now)
                 .unwrap();
         }
-        assert!(levels.switch(&params("router", Some(LogLevel::Debug)), now).is_err());
-        levels.switch(&params("c2s::a0", Some(LogLevel::Trace)), now).unwrap();
+        assert!(
+            levels
+                .set_override(&params("router", Some(LogLevel::Debug)), now)
+                .is_err()
+        );
+        levels
+            .set_override(&params("c2s::a0", Some(LogLevel::Trace)), now)
+            .unwrap();
     }
 }

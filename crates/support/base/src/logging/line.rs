@@ -18,7 +18,7 @@ pub(super) struct LineFilter<'a> {
 }
 
 impl<'a> LineFilter<'a> {
-    pub(super) fn of(filter: &'a LogFilter) -> Self {
+    pub(super) fn new(filter: &'a LogFilter) -> Self {
         Self {
             text: filter.text.to_lowercase(),
             filter,
@@ -34,12 +34,12 @@ impl<'a> LineFilter<'a> {
 
 impl fmt::Write for LineText {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        const CUT: &str = " … cut";
+        const TRUNCATION_MARKER: &str = " … cut";
         for character in text.chars() {
             if self.0.len() >= LINE_BYTES_MAX {
                 // Returning an error stops the formatter, which discards the remaining text.
-                if !self.0.ends_with(CUT) {
-                    self.0.push_str(CUT);
+                if !self.0.ends_with(TRUNCATION_MARKER) {
+                    self.0.push_str(TRUNCATION_MARKER);
                 }
                 return Err(fmt::Error);
             }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn control_characters_are_escaped_and_long_lines_are_cut() {
+    fn control_characters_are_escaped_and_long_lines_truncated() {
         let line = |text: &str| {
             let mut line = LineText::default();
             let _ = line.write_str(text);

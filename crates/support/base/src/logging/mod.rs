@@ -30,8 +30,8 @@ use i18n::{Text, quoted, text};
 use levels::Levels;
 use parking_lot::Mutex;
 pub use query::{
-    LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLevelChange, LogLine, LogPage, SWITCHED_LEVELS_MAX,
-    SwitchedLevel, is_log_target,
+    LEVEL_OVERRIDES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LevelOverride, LogFilter, LogLevel, LogLevelChange, LogLine,
+    LogPage, is_log_target,
 };
 use ring::Ring;
 use tokio::sync::Notify;
@@ -55,7 +55,7 @@ pub struct Logs {
     filter: reload::Handle<Targets, Registry>,
     levels: Mutex<Levels>,
     /// Wakes the expiry task when a temporary override changes.
-    switched: Notify,
+    overrides_changed: Notify,
     ring: Ring,
     queue: SyncSender<Line>,
 }
@@ -75,7 +75,7 @@ impl Logs {
         let (queue, lines) = sync_channel(QUEUE_MAX);
         thread::Builder::new()
             .name("log".to_owned())
-            .spawn(move || write(&lines))?;
+            .spawn(move || run_writer(&lines))?;
 
         let levels = Levels::new(level);
         let (filter, handle) = reload::Layer::new(levels.targets()?);
@@ -96,7 +96,7 @@ impl Logs {
         Ok(Self {
             filter: handle,
             levels: Mutex::new(levels),
-            switched: Notify::new(),
+            overrides_changed: Notify::new(),
             ring,
             queue,
         })
@@ -113,16 +113,16 @@ impl Logs {
     ///
     /// # Errors
     /// Returns a message for the administrator if the target is unknown or too many overrides are active.
-    pub fn switch(&self, params: &LogLevelChange) -> Result<(), Text> {
+    pub fn override_level(&self, params: &LogLevelChange) -> Result<(), Text> {
         // Requests can also come from peers, so the target must be validated here.
         if !is_log_target(&params.target) {
             return Err(text!("unknown log target {part}", part = quoted(&params.target)));
         }
         let mut levels = self.levels.lock();
-        levels.switch(params, Instant::now().into())?;
+        levels.set_override(params, Instant::now().into())?;
         self.apply(&levels);
         drop(levels);
-        self.switched.notify_one();
+        self.overrides_changed.notify_one();
         Ok(())
     }
 
@@ -138,7 +138,7 @@ impl Logs {
             };
             tokio::select! {
                 () = expiry => {}
-                () = self.switched.notified() => {}
+                () = self.overrides_changed.notified() => {}
             }
             let mut levels = self.levels.lock();
             levels.remove_expired(tokio::time::Instant::now());
@@ -160,7 +160,7 @@ impl Logs {
         let levels = self.levels.lock();
         Ok(LogPage {
             configured: levels.configured.clone(),
-            switched: levels.switched(tokio::time::Instant::now()),
+            switched: levels.active_overrides(tokio::time::Instant::now()),
             file_bytes: file::size(),
             ..page
         })
@@ -174,9 +174,9 @@ impl Logs {
 
     /// Blocks until all queued lines are written or `FLUSH_TIMEOUT` elapses.
     pub fn flush(&self) {
-        let (done, is_done) = sync_channel(1);
+        let (done_tx, done_rx) = sync_channel(1);
         let deadline = Instant::now() + FLUSH_TIMEOUT;
-        let mut line = Line::Flush(done);
+        let mut line = Line::Flush(done_tx);
         while let Err(TrySendError::Full(returned)) = self.queue.try_send(line) {
             if Instant::now() > deadline {
                 return;
@@ -184,16 +184,16 @@ impl Logs {
             line = returned;
             thread::sleep(Duration::from_millis(5));
         }
-        let _ = is_done.recv_timeout(deadline.saturating_duration_since(Instant::now()));
+        let _ = done_rx.recv_timeout(deadline.saturating_duration_since(Instant::now()));
     }
 }
 
-fn write(lines: &Receiver<Line>) {
-    let mut to = io::stderr();
+fn run_writer(lines: &Receiver<Line>) {
+    let mut stderr = io::stderr();
     while let Ok(line) = lines.recv() {
         match line {
             Line::Text(text) => {
-                let _ = to.write_all(&text);
+                let _ = stderr.write_all(&text);
             }
             Line::Flush(done) => {
                 let _ = done.send(());

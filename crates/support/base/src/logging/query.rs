@@ -78,7 +78,7 @@ pub struct LogPage {
     /// Configured filter directives.
     pub configured: String,
     /// Active temporary overrides.
-    pub switched: Vec<SwitchedLevel>,
+    pub switched: Vec<LevelOverride>,
     /// Cursor to pass as [`LogFilter::before`] to fetch older lines, or `None` on the last page.
     pub older: Option<u64>,
     /// Log file size in bytes, or `None` if the node has no accessible log file.
@@ -87,7 +87,7 @@ pub struct LogPage {
 
 /// A temporary log level for one target. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SwitchedLevel {
+pub struct LevelOverride {
     /// Module path that the override applies to.
     pub target: String,
     /// Minimum severity to log.
@@ -111,7 +111,7 @@ pub struct LogLevelChange {
 pub const LOG_PAGE_MAX: u32 = 200;
 
 /// Maximum number of targets with a temporary override.
-pub const SWITCHED_LEVELS_MAX: usize = 16;
+pub const LEVEL_OVERRIDES_MAX: usize = 16;
 
 /// Targets whose level can be overridden. Third-party crates are excluded because their `debug` and `trace` output may
 /// contain secrets.

@@ -34,38 +34,38 @@ struct Lines {
 impl Ring {
     fn push(&self, at: Timestamp, level: LogLevel, target: &str, text: String) {
         let target = target.to_owned();
-        let mut all = self.0.lock();
-        all.last += 1;
+        let mut buffer = self.0.lock();
+        buffer.last += 1;
         let line = LogLine {
-            number: all.last,
+            number: buffer.last,
             at,
             level,
             target,
             text,
         };
-        if all.lines.len() == LINES_MAX {
-            all.lines.pop_front();
+        if buffer.lines.len() == LINES_MAX {
+            buffer.lines.pop_front();
         }
-        all.lines.push_back(line);
+        buffer.lines.push_back(line);
     }
 
     /// Returns the latest lines that match the filter.
     pub(super) fn page(&self, filter: &LogFilter) -> LogPage {
-        let line_filter = LineFilter::of(filter);
+        let line_filter = LineFilter::new(filter);
         let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;
-        let all = self.0.lock();
-        let newer = all.lines.iter().rev().take_while(|line| line.number > filter.after);
+        let buffer = self.0.lock();
+        let newer = buffer.lines.iter().rev().take_while(|line| line.number > filter.after);
         let mut matching = newer
             .filter(|line| filter.before == 0 || line.number < filter.before)
             .filter(|line| line_filter.matches(line));
         let mut lines: Vec<LogLine> = matching.by_ref().take(limit).cloned().collect();
         lines.reverse();
 
-        let first = all.lines.front().map_or(all.last + 1, |line| line.number);
+        let first = buffer.lines.front().map_or(buffer.last + 1, |line| line.number);
         LogPage {
             older: matching.next().and(lines.first()).map(|line| line.number),
             lines,
-            last: all.last,
+            last: buffer.last,
             // A caller that has seen no lines yet cannot have missed any.
             missed: match filter.after {
                 0 => 0,
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_the_latest_lines_or_those_after_a_number() {
+    fn page_returns_latest_matches_after_cursor() {
         let ring = ring(10);
         check(&ring, &filter_after(0), &[8, 9, 10]);
         check(&ring, &filter_after(9), &[10]);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn older_lines_are_on_the_pages_before() {
+    fn pagination_returns_older_lines() {
         let ring = ring(10);
         let level = Some(LogLevel::Info);
         let mut filter = LogFilter {
@@ -215,10 +215,10 @@ mod tests {
         assert_eq!(ring.page(&filter_after(0)).missed, 0);
         assert_eq!(ring.page(&filter_after(50)).missed, 50);
         assert_eq!(ring.page(&filter_after(100)).missed, 0);
-        let much = LogFilter {
+        let unbounded = LogFilter {
             limit: u32::MAX,
             ..filter_after(0)
         };
-        assert_eq!(ring.page(&much).lines.len(), LOG_PAGE_MAX as usize);
+        assert_eq!(ring.page(&unbounded).lines.len(), LOG_PAGE_MAX as usize);
     }
 }

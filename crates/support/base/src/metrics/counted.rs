@@ -12,7 +12,7 @@ declare! {
     /// Connections accepted within the connection limits.
     CONNECTIONS_ACCEPTED: Counter = Counter "hearth_connections_accepted_total";
     /// Rejected connections. `full` is the node-wide limit; `address` and `rate` are the limits per IP address.
-    CONNECTIONS_REFUSED: LabelledCounter = Counter "hearth_connections_refused_total" [REFUSAL];
+    CONNECTIONS_REJECTED: LabelledCounter = Counter "hearth_connections_refused_total" [CONNECTION_REJECTION];
     /// Operating system errors while accepting connections.
     ACCEPT_ERRORS: LabelledCounter = Counter "hearth_connections_accept_errors_total" [ACCEPT_ERROR];
     /// Completed TLS handshakes on incoming XMPP connections.
@@ -20,7 +20,7 @@ declare! {
     /// Failed TLS handshakes on incoming XMPP connections.
     TLS_HANDSHAKES_FAILED: LabelledCounter = Counter "hearth_tls_handshakes_failed_total" [TLS_FAILURE];
     /// Connections to the admin console or ACME listener rejected because too many were open.
-    HTTP_CONNECTIONS_REFUSED: Counter = Counter "hearth_http_connections_refused_total";
+    HTTP_CONNECTIONS_REJECTED: Counter = Counter "hearth_http_connections_refused_total";
     /// Open BOSH sessions.
     BOSH_SESSIONS: Gauge = Gauge "hearth_bosh_sessions";
 
@@ -30,7 +30,7 @@ declare! {
     /// Always 0 for quotas tracked in the database.
     LIMIT_USED: LabelledGauge = Gauge "hearth_limit_used" [LIMIT];
     /// Operations rejected or delayed by a limit.
-    LIMIT_REFUSALS: LabelledCounter = Counter "hearth_limit_refusals_total" [LIMIT];
+    LIMIT_REJECTIONS: LabelledCounter = Counter "hearth_limit_refusals_total" [LIMIT];
 
     // Integrations
 
@@ -45,7 +45,7 @@ declare! {
     /// Policy hook requests that did not receive a valid response in time.
     HOOK_FAILURES: Counter = Counter "hearth_hook_failures_total";
     /// Actions denied by a rule or policy hook.
-    POLICY_REFUSALS: Counter = Counter "hearth_policy_refusals_total";
+    POLICY_REJECTIONS: Counter = Counter "hearth_policy_refusals_total";
 
     // Logins
 
@@ -75,7 +75,7 @@ declare! {
     /// Client streams that moved from a peer to this node through resumption.
     C2S_STREAMS_MOVED: Counter = Counter "hearth_c2s_streams_moved_total";
     /// Hibernating sessions on this node, whose devices are disconnected but reachable by push.
-    SESSIONS_SLEEPING: Gauge = Gauge "hearth_sessions_sleeping";
+    SESSIONS_HIBERNATING: Gauge = Gauge "hearth_sessions_sleeping";
     /// Hibernating sessions adopted from a stopped or failed node, including this node's previous run.
     SESSIONS_ADOPTED: Counter = Counter "hearth_sessions_adopted_total";
     /// Stanzas exchanged with clients.
@@ -91,7 +91,7 @@ declare! {
     /// oldest message is measured.
     DELIVERY_TIME: Histogram = Histogram "hearth_message_delivery_seconds";
     /// Stanzas rejected with an error.
-    STANZAS_REFUSED: LabelledCounter = Counter "hearth_stanzas_refused_total" [STANZA_ERROR];
+    STANZAS_REJECTED: LabelledCounter = Counter "hearth_stanzas_refused_total" [STANZA_ERROR];
     /// Stanzas that were accepted but later bounced as undeliverable.
     STANZAS_RETURNED: LabelledCounter = Counter "hearth_stanzas_returned_total" [STANZA_ERROR];
     /// Client stanzas that had to wait, usually for the database, and completed in the background.
@@ -101,7 +101,7 @@ declare! {
     /// Messages reloaded from the database because the client was reading slowly.
     INBOX_ROWS_READ: Counter = Counter "hearth_inbox_rows_read_total";
     /// Messages rejected because the database write queue was full.
-    MESSAGES_REFUSED_FOR_STORAGE: Counter = Counter "hearth_messages_refused_for_storage_total";
+    MESSAGES_REJECTED_FOR_STORAGE: Counter = Counter "hearth_messages_refused_for_storage_total";
     /// Messages stored for offline accounts.
     OFFLINE_MESSAGES_STORED: Counter = Counter "hearth_offline_messages_stored_total";
     /// Offline messages bounced because of policy or quota.
@@ -133,7 +133,7 @@ declare! {
     /// Failed connection attempts to remote servers.
     S2S_CONNECTIONS_FAILED: Counter = Counter "hearth_s2s_connections_failed_total";
     /// Remote domains authenticated on incoming s2s streams.
-    S2S_STREAMS_ACCEPTED: LabelledCounter = Counter "hearth_s2s_streams_accepted_total" [PROOF];
+    S2S_STREAMS_ACCEPTED: LabelledCounter = Counter "hearth_s2s_streams_accepted_total" [S2S_AUTH_METHOD];
     /// Incoming s2s streams that failed during negotiation.
     S2S_NEGOTIATIONS_FAILED: LabelledCounter = Counter "hearth_s2s_negotiations_failed_total" [STREAM_ERROR];
     /// Incoming s2s streams that failed after negotiation.
@@ -159,7 +159,7 @@ declare! {
     /// Stanzas rerouted because their session had moved or ended.
     CLUSTER_STANZAS_REROUTED: Counter = Counter "hearth_cluster_stanzas_rerouted_total";
     /// Messages to peers rejected because the link's queue was full.
-    CLUSTER_MESSAGES_REFUSED: Counter = Counter "hearth_cluster_messages_refused_total";
+    CLUSTER_MESSAGES_REJECTED: Counter = Counter "hearth_cluster_messages_refused_total";
     /// Messages from peers that this version could not decode.
     CLUSTER_FRAMES_UNREADABLE: Counter = Counter "hearth_cluster_frames_unreadable_total";
     /// Cluster control messages dropped because the queue was full. Senders retransmit them.
@@ -167,9 +167,9 @@ declare! {
     /// Errors while handling cluster membership changes.
     CLUSTER_EVENT_FAILURES: Counter = Counter "hearth_cluster_event_failures_total";
     /// Connections rejected on the cluster port.
-    CLUSTER_STRANGERS: LabelledCounter = Counter "hearth_cluster_strangers_total" [STRANGER];
+    CLUSTER_STRANGERS: LabelledCounter = Counter "hearth_cluster_strangers_total" [CLUSTER_REJECTION];
     /// Multicast announcements ignored.
-    CLUSTER_BEACONS_REFUSED: LabelledCounter = Counter "hearth_cluster_beacons_refused_total" [BEACON_REFUSAL];
+    CLUSTER_BEACONS_REJECTED: LabelledCounter = Counter "hearth_cluster_beacons_refused_total" [BEACON_REJECTION];
 
     // Database
 
@@ -196,7 +196,7 @@ declare! {
     // Process
 
     /// Median time a task waited for a CPU over the last 18 seconds.
-    PROCESSOR_WAIT: Gauge = Gauge "hearth_processor_wait_seconds";
+    CPU_WAIT: Gauge = Gauge "hearth_processor_wait_seconds";
     /// Tasks that panicked. The source location is logged.
     PANICS: Counter = Counter "hearth_panics_total";
     /// Log lines dropped because the output could not keep up.
@@ -204,7 +204,7 @@ declare! {
 }
 
 const ACCEPT_ERROR: Label = label("kind", &["descriptors", "gone", "other"]);
-const BEACON_REFUSAL: Label = label("reason", &["garbage", "version", "signature"]);
+const BEACON_REJECTION: Label = label("reason", &["garbage", "version", "signature"]);
 pub(super) const DIRECTION: Label = label("direction", &["in", "out"]);
 const LIMIT: Label = label("limit", &[]);
 const MECHANISM: Label = label(
@@ -224,9 +224,9 @@ const MECHANISM: Label = label(
     ],
 );
 const OUTCOME: Label = label("outcome", &["written", "failed"]);
-const PROOF: Label = label("proof", &["certificate", "dialback"]);
+const S2S_AUTH_METHOD: Label = label("proof", &["certificate", "dialback"]);
 const PUSH_RESULT: Label = label("result", &["accepted", "refused", "failed"]);
-const REFUSAL: Label = label(
+const CONNECTION_REJECTION: Label = label(
     "reason",
     &["full", "address", "rate", "blocked", "proxy", "descriptors"],
 );
@@ -274,7 +274,7 @@ const STANZA_ERROR: Label = label(
         "unexpected-request",
     ],
 );
-const STRANGER: Label = label("reason", &["full", "not-registered", "stranger"]);
+const CLUSTER_REJECTION: Label = label("reason", &["full", "not-registered", "stranger"]);
 const STREAM_ERROR: Label = label(
     "condition",
     &[

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_changes_its_series_and_the_others_stay_at_zero() {
+    fn event_updates_only_its_own_series() {
         let record = |_: &mut Scrape| {
             crate::metrics::PUSH_NOTIFICATIONS.with("failed").increment();
             crate::metrics::DELIVERY_TIME.record(Duration::from_millis(2));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_total_never_falls() {
+    fn counter_never_decreases() {
         let record = |_: &mut Scrape| {
             [7, 5]
                 .into_iter()
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn names_in_labels_are_escaped() {
+    fn label_values_are_escaped() {
         let record = |scrape: &mut Scrape| scrape.set_for(&crate::metrics::LINK_UP, ["a\"b\n"], true);
         check(record, &[r#"hearth_cluster_link_up{peer="a\"b\n"} 1"#]);
     }

@@ -55,11 +55,11 @@ declare! {
     /// 1 if this node is a cluster member; 0 while it is standalone, joining, draining or fenced.
     CLUSTER_JOINED: Measured<0> = Gauge "hearth_cluster_joined";
     /// 1 if this node is the cluster leader; otherwise 0.
-    CLUSTER_SENIOR: Measured<0> = Gauge "hearth_cluster_senior";
+    CLUSTER_LEADER: Measured<0> = Gauge "hearth_cluster_senior";
     /// Live cluster members, as seen by this node. 0 outside a cluster.
     CLUSTER_MEMBERS: Measured<0> = Gauge "hearth_cluster_members";
     /// Other nodes sharing this database that are unresponsive or fenced. Excludes nodes that shut down cleanly.
-    CLUSTER_FAILED_SERVERS: Measured<0> = Gauge "hearth_cluster_failed_servers";
+    CLUSTER_FAILED_NODES: Measured<0> = Gauge "hearth_cluster_failed_servers";
     /// 1 if both connections to the peer are open; otherwise 0.
     LINK_UP: Measured<1> = Gauge "hearth_cluster_link_up" [PEER];
     /// Latest round-trip time to the peer.

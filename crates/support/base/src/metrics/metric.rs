@@ -139,8 +139,8 @@ impl Counter {
     }
 
     /// Increases the counter by the given amount.
-    pub fn add(self, more: u64) {
-        self.handle().increment(more);
+    pub fn add(self, amount: u64) {
+        self.handle().increment(amount);
     }
 
     /// Sets the counter to a total tracked elsewhere. Lower values are ignored, since Prometheus would treat them as a
@@ -166,7 +166,10 @@ impl LabelledCounter {
     #[must_use]
     pub fn with(&self, value: &'static str) -> Counter {
         let (name, label) = (self.0.name, self.0.labels[0]);
-        debug_assert!(label.values.contains(&value), "{name} does not declare the label value {value}");
+        debug_assert!(
+            label.values.contains(&value),
+            "{name} does not declare the label value {value}"
+        );
         Counter {
             name,
             label: Some((label.name, value)),
@@ -203,13 +206,13 @@ impl LabelledGauge {
 
 impl GaugeSeries {
     /// Increases the gauge by the given amount.
-    pub fn add(&self, more: usize) {
-        self.0.increment(more.to_f64());
+    pub fn add(&self, amount: usize) {
+        self.0.increment(amount.to_f64());
     }
 
     /// Decreases the gauge by the given amount.
-    pub fn subtract(&self, less: usize) {
-        self.0.decrement(less.to_f64());
+    pub fn subtract(&self, amount: usize) {
+        self.0.decrement(amount.to_f64());
     }
 }
 

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_follow_the_conventions_of_prometheus() {
+    fn names_follow_prometheus_conventions() {
         let all = declarations();
         for Declaration { name, kind, .. } in &all {
             assert!(name.starts_with("hearth_"), "{name}");

@@ -1,5 +1,5 @@
 //! The postcard wire format. A request is prefixed with its name, and a response is a `Result` whose error type is
-//! [`Refusal`].
+//! [`RemoteError`].
 
 use bytes::Bytes;
 use i18n::{Text, text};
@@ -9,12 +9,12 @@ use crate::rpc::{Request, RpcError};
 
 /// An error reported by the receiving node.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Refusal {
+pub(super) enum RemoteError {
     Unknown,
     Failed(Text),
 }
 
-impl Refusal {
+impl RemoteError {
     /// Encodes an error response, which is the same for every response type.
     pub(super) fn into_response(self) -> Bytes {
         encode(&Err::<(), Self>(self))
@@ -33,10 +33,10 @@ pub fn encode_request<R: Request>(request: &R) -> Bytes {
 /// Returns the transport's error, the node's error, or [`RpcError::Failed`] if the response is malformed.
 pub fn decode_response<R: Request>(node: u64, received: Result<Bytes, RpcError>) -> Result<R::Response, RpcError> {
     let bytes = received?;
-    match decode::<Result<R::Response, Refusal>>(node, &bytes) {
+    match decode::<Result<R::Response, RemoteError>>(node, &bytes) {
         Some(Ok(response)) => Ok(response),
-        Some(Err(Refusal::Failed(why))) => Err(RpcError::Failed(why)),
-        Some(Err(Refusal::Unknown)) => Err(RpcError::Unknown),
+        Some(Err(RemoteError::Failed(reason))) => Err(RpcError::Failed(reason)),
+        Some(Err(RemoteError::Unknown)) => Err(RpcError::Unknown),
         // The handler may have run, so the caller must not treat the request as unhandled.
         None => Err(RpcError::Failed(text!("malformed response"))),
     }
@@ -44,8 +44,8 @@ pub fn decode_response<R: Request>(node: u64, received: Result<Bytes, RpcError>)
 
 /// Encodes a response that the caller sees as [`RpcError::Failed`].
 #[must_use]
-pub fn encode_failure(why: Text) -> Bytes {
-    Refusal::Failed(why).into_response()
+pub fn encode_failure(reason: Text) -> Bytes {
+    RemoteError::Failed(reason).into_response()
 }
 
 /// Encodes a value for another node.
@@ -62,11 +62,11 @@ pub fn to_vec(value: &impl Serialize) -> Vec<u8> {
 #[must_use]
 pub fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
     postcard::from_bytes(bytes)
-        .inspect_err(|error| report(node, std::any::type_name::<T>(), error))
+        .inspect_err(|error| report_decode_error(node, std::any::type_name::<T>(), error))
         .ok()
 }
 
-fn report(node: u64, expected: &str, error: &postcard::Error) {
+fn report_decode_error(node: u64, expected: &str, error: &postcard::Error) {
     crate::metrics::CLUSTER_FRAMES_UNREADABLE.increment();
     tracing::warn!(
         target: "cluster", node, expected, %error,

@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 
 use crate::rpc::{
     Request,
-    codec::{Refusal, decode, encode},
+    codec::{RemoteError, decode, encode},
 };
 
 /// A node's registry of request handlers. Clones share the registry.
@@ -47,10 +47,14 @@ impl Handlers {
         let handler = move |from: u64, body: &[u8]| -> Option<PendingResponse> {
             let handling = handle(from, decode::<R>(from, body)?);
             Some(Box::pin(
-                async move { encode(&handling.await.map_err(Refusal::Failed)) },
+                async move { encode(&handling.await.map_err(RemoteError::Failed)) },
             ))
         };
-        assert!(self.find(R::NAME).is_none(), "duplicate handler for request {}", R::NAME);
+        assert!(
+            self.find(R::NAME).is_none(),
+            "duplicate handler for request {}",
+            R::NAME
+        );
         self.own.write().insert(R::NAME, Arc::new(handler));
     }
 
@@ -79,13 +83,13 @@ impl Handlers {
 
     /// Handles an encoded request from the node `from`, and returns the encoded response.
     pub async fn handle(&self, from: u64, request: Bytes) -> Bytes {
-        match self.start(from, &request) {
+        match self.dispatch(from, &request) {
             Some(response) => response.await,
-            None => Refusal::Unknown.into_response(),
+            None => RemoteError::Unknown.into_response(),
         }
     }
 
-    fn start(&self, from: u64, request: &[u8]) -> Option<PendingResponse> {
+    fn dispatch(&self, from: u64, request: &[u8]) -> Option<PendingResponse> {
         let (name, body) = postcard::take_from_bytes::<&str>(request).ok()?;
         let handler = self.find(name)?;
         handler(from, body)
@@ -134,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn child_sees_handlers_that_its_parent_gets_later() {
+    fn child_sees_handlers_added_to_parent_later() {
         let parent = Handlers::default();
         let child = parent.child();
         parent.register(|from, Add(number)| ready(Ok(from + number)));

@@ -87,7 +87,7 @@ impl Translatable for RpcError {
             Self::Timeout => text!("the request timed out"),
             Self::Gone => text!("the node is not a cluster member"),
             Self::Unknown => text!("the node's version does not support this request"),
-            Self::Failed(why) => why.clone(),
+            Self::Failed(reason) => reason.clone(),
         }
     }
 }

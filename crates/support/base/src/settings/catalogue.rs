@@ -10,7 +10,7 @@ pub struct Definition {
     /// Name, help text and allowed values.
     pub declaration: Declaration,
     /// Zero-based position in declaration order.
-    pub place: usize,
+    pub position: usize,
     /// Value used while the property is unset.
     pub default: Value,
     /// Whether the value is encrypted in the database and never displayed.
@@ -28,9 +28,9 @@ impl Deref for Definition {
 /// Returns whether the last segment of `name` marks the value as a secret, as in `ldap.bind_password`.
 #[must_use]
 pub fn is_secret_name(name: &str) -> bool {
-    const WORDS: [&str; 5] = ["password", "passphrase", "secret", "secrets", "token"];
+    const SECRET_SUFFIXES: [&str; 5] = ["password", "passphrase", "secret", "secrets", "token"];
     let last = name.rsplit(['.', '_']).next();
-    last.is_some_and(|last| WORDS.contains(&last))
+    last.is_some_and(|last| SECRET_SUFFIXES.contains(&last))
 }
 
 /// Determines when a property change takes effect.
@@ -73,7 +73,7 @@ impl Catalogue {
     pub fn add(&mut self, declaration: Declaration, default: Value) {
         let definition = Definition {
             declaration,
-            place: self.definitions.len(),
+            position: self.definitions.len(),
             default,
             is_secret: is_secret_name(declaration.name),
         };
@@ -103,7 +103,7 @@ mod tests {
     use super::is_secret_name;
 
     #[test]
-    fn last_word_of_a_name_decides_whether_it_is_a_secret() {
+    fn last_name_segment_marks_secrets() {
         for (name, expected) in [
             ("ldap.password", true),
             ("ldap.bind_password", true),

@@ -36,17 +36,17 @@ impl Current {
     }
 
     /// Like `live`, but for settings derived from the properties of several crates.
-    pub fn live_from<S: Default + Send + Sync + 'static>(&self, make: fn(&Values) -> S) -> Live<S> {
+    pub fn live_from<S: Default + Send + Sync + 'static>(&self, build: fn(&Values) -> S) -> Live<S> {
         let live = Live::default();
         let shared = Arc::clone(&live);
-        self.apply(move |values| shared.store(Arc::new(make(values))));
+        self.subscribe(move |values| shared.store(Arc::new(build(values))));
         live
     }
 
     /// Calls `listener` immediately and after every change.
     ///
     /// Listeners run in registration order with the lock held, so they must not call back into this [`Current`].
-    pub fn apply(&self, listener: impl Fn(&Values) + Send + 'static) {
+    pub fn subscribe(&self, listener: impl Fn(&Values) + Send + 'static) {
         let mut state = self.0.lock();
         listener(&state.values);
         state.listeners.push(Box::new(listener));
@@ -74,12 +74,12 @@ mod tests {
     }
 
     #[test]
-    fn listener_gets_the_present_values_and_each_change_after_the_settings_before_it() {
+    fn listeners_see_initial_values_and_changes_in_registration_order() {
         let (current, seen) = (Current::default(), Arc::new(Mutex::new(Vec::new())));
         let set = |number| current.replace(Values([("number", Value::Int(number))].into()));
         set(1);
         let (live, log) = (current.live::<Settings>(), Arc::clone(&seen));
-        current.apply(move |values| log.lock().push((values.read::<Settings>().number, live.load().number)));
+        current.subscribe(move |values| log.lock().push((values.read::<Settings>().number, live.load().number)));
         set(2);
         assert_eq!(*seen.lock(), [(1, 1), (2, 2)]);
         assert_eq!(current.read::<Settings>().number, 2);

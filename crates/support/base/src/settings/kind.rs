@@ -70,16 +70,16 @@ impl Kind {
             Self::Bool => text.parse().ok().map(Value::Bool),
             Self::Int { .. } => text.parse().ok().map(Value::Int),
             Self::Choice(_) | Self::Text(_) => Some(Value::Text(text.to_owned())),
-            Self::List(_) => Some(Value::List(split(text))),
+            Self::List(_) => Some(Value::List(split_list(text))),
         };
-        self.accept(value.ok_or_else(|| self.refusal())?)
+        self.validate(value.ok_or_else(|| self.bad_value())?)
     }
 
     /// Validates a value from a typed source such as TOML or JSON.
     ///
     /// # Errors
     /// Fails if the value has the wrong type or is not allowed.
-    pub fn accept(self, value: Value) -> Result<Value, BadValue> {
+    pub fn validate(self, value: Value) -> Result<Value, BadValue> {
         let is_allowed = match (self, &value) {
             (Self::Bool, Value::Bool(_)) => true,
             (Self::Int { min, max }, Value::Int(value)) => (min..=max).contains(value),
@@ -90,10 +90,10 @@ impl Kind {
             }
             _ => false,
         };
-        if is_allowed { Ok(value) } else { Err(self.refusal()) }
+        if is_allowed { Ok(value) } else { Err(self.bad_value()) }
     }
 
-    fn refusal(self) -> BadValue {
+    fn bad_value(self) -> BadValue {
         BadValue { allowed: self.text() }
     }
 }
@@ -121,7 +121,7 @@ impl fmt::Debug for Check {
     }
 }
 
-fn split(text: &str) -> Vec<String> {
+fn split_list(text: &str) -> Vec<String> {
     text.split(',')
         .map(str::trim)
         .filter(|part| !part.is_empty())
@@ -165,24 +165,24 @@ mod tests {
     }
 
     #[test]
-    fn typed_value_must_have_the_right_type() {
+    fn value_of_wrong_type_is_rejected() {
         for (kind, value) in [
             (Kind::Bool, Value::Text("true".into())),
             (Kind::Int { min: 0, max: 9 }, Value::Text("5".into())),
             (Kind::Text(SHORT), Value::Int(5)),
             (Kind::List(SHORT), Value::Text("a".into())),
         ] {
-            assert!(kind.accept(value.clone()).is_err(), "{kind}: {value:?}");
+            assert!(kind.validate(value.clone()).is_err(), "{kind}: {value:?}");
         }
     }
 
     #[test]
-    fn error_lists_the_allowed_values() {
-        let refusal = Kind::Int { min: 1, max: 5 }
+    fn error_lists_allowed_values() {
+        let rejection = Kind::Int { min: 1, max: 5 }
             .parse("9")
-            .map_err(|refusal| refusal.to_string());
+            .map_err(|rejection| rejection.to_string());
         assert_eq!(
-            refusal,
+            rejection,
             Err("this setting accepts only whole numbers from 1 to 5".to_owned())
         );
     }

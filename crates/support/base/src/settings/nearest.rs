@@ -1,14 +1,14 @@
 //! Suggestions for misspelled names.
 
 /// Minimum Jaro–Winkler similarity for a useful suggestion.
-const LIKE: f64 = 0.8;
+const SIMILARITY_MIN: f64 = 0.8;
 
 /// Returns the entry in `known` most similar to `name`, or `None` if none is close enough.
 #[must_use]
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
         .map(|candidate| (strsim::jaro_winkler(name, candidate), candidate))
-        .filter(|(likeness, _)| *likeness >= LIKE)
+        .filter(|(similarity, _)| *similarity >= SIMILARITY_MIN)
         .max_by(|a, b| a.0.total_cmp(&b.0))
         .map(|(_, candidate)| candidate)
 }
@@ -18,7 +18,7 @@ mod tests {
     use super::nearest;
 
     #[test]
-    fn misspelt_name_gets_a_suggestion() {
+    fn misspelled_name_gets_suggestion() {
         let known = ["c2s.listen", "c2s.tls_listen", "database.url", "data_dir"];
         for (name, expected) in [
             ("c2s.lisen", Some("c2s.listen")),

@@ -166,7 +166,7 @@ mod tests {
             } = it.declaration;
             format!(
                 "{} {name} = {} ({kind}; {applies:?}; {}): {}",
-                it.place, it.default, it.is_secret, doc.0
+                it.position, it.default, it.is_secret, doc.0
             )
         });
         let expected = [
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn values_reach_their_fields_and_those_that_do_not_fit_are_left_out() {
+    fn values_populate_fields_and_invalid_ones_are_ignored() {
         let values = Values(HashMap::from([
             ("wait_secs", Value::Int(-1)),
             ("low", Value::Int(3)),

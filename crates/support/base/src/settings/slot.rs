@@ -116,7 +116,7 @@ impl Slot for Vec<PathBuf> {
 
 impl Slot for Vec<String> {
     fn get(&self) -> Value {
-        printed(self)
+        to_list_value(self)
     }
 
     fn set(&mut self, value: &Value) -> Option<()> {
@@ -126,7 +126,7 @@ impl Slot for Vec<String> {
 
 impl Slot for Vec<SocketAddr> {
     fn get(&self) -> Value {
-        printed(self)
+        to_list_value(self)
     }
 
     fn set(&mut self, value: &Value) -> Option<()> {
@@ -153,7 +153,7 @@ pub struct AsList<'a, T>(pub &'a mut Vec<T>);
 
 impl<T: FromStr + Display> Slot for AsList<'_, T> {
     fn get(&self) -> Value {
-        printed(self.0)
+        to_list_value(self.0)
     }
 
     fn set(&mut self, value: &Value) -> Option<()> {
@@ -166,7 +166,7 @@ impl<T: FromStr + Display> Slot for AsList<'_, T> {
     }
 }
 
-fn printed(entries: &[impl Display]) -> Value {
+fn to_list_value(entries: &[impl Display]) -> Value {
     Value::List(entries.iter().map(ToString::to_string).collect())
 }
 

@@ -39,11 +39,11 @@ const BUFFER_BYTES: usize = 16 * 1024;
 /// Provides the TLS configuration for a new connection, or an error message if none is available.
 pub type TlsSource = Arc<dyn Fn() -> Result<Arc<ClientConfig>, String> + Send + Sync>;
 
-type Cause = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An HTTP client. Clones share the connection pool.
 #[derive(Clone)]
-pub struct Client(legacy::Client<Connector, UnsyncBoxBody<Bytes, Cause>>);
+pub struct Client(legacy::Client<Connector, UnsyncBoxBody<Bytes, BoxError>>);
 
 /// A failed HTTP request. `server` is the hostname and port from the URL.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Client {
     /// Creates a client for any `http` or `https` URL.
     #[must_use]
     pub fn new(tls: TlsSource) -> Self {
-        Self::with(Connector {
+        Self::from_connector(Connector {
             tls,
             resolver: Resolver::new(|_| true),
             non_loopback_error: None,
@@ -87,8 +87,8 @@ impl Client {
     /// Creates a client for untrusted URLs. To prevent SSRF, it only connects to IP addresses that satisfy `is_public`,
     /// regardless of what DNS returns.
     #[must_use]
-    pub fn for_the_internet(tls: TlsSource, is_public: fn(IpAddr) -> bool) -> Self {
-        Self::with(Connector {
+    pub fn public_only(tls: TlsSource, is_public: fn(IpAddr) -> bool) -> Self {
+        Self::from_connector(Connector {
             tls,
             resolver: Resolver::new(is_public),
             non_loopback_error: None,
@@ -97,15 +97,15 @@ impl Client {
 
     /// Creates a plaintext client restricted to loopback. Other requests fail with the given message.
     #[must_use]
-    pub fn for_this_machine(refusal: &'static str) -> Self {
-        Self::with(Connector {
-            tls: Arc::new(move || Err(refusal.to_owned())),
+    pub fn loopback_only(rejection: &'static str) -> Self {
+        Self::from_connector(Connector {
+            tls: Arc::new(move || Err(rejection.to_owned())),
             resolver: Resolver::new(|_| true),
-            non_loopback_error: Some(refusal),
+            non_loopback_error: Some(rejection),
         })
     }
 
-    fn with(connector: Connector) -> Self {
+    fn from_connector(connector: Connector) -> Self {
         let mut builder = legacy::Client::builder(TokioExecutor::new());
         builder
             .pool_timer(TokioTimer::new())
@@ -120,18 +120,18 @@ impl Client {
     /// Fails if the connection fails or the headers do not arrive within `limit`.
     pub async fn send<B>(&self, request: Request<B>, limit: Duration) -> Result<Response<Incoming>, Error>
     where
-        B: Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let server = server_of(request.uri());
+        let server = host_and_port(request.uri());
         match timeout(limit, self.0.request(request.map(boxed))).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) if error.is_connect() => Err(Error::Connect {
                 server,
-                why: first_cause(&error),
+                why: root_cause(&error),
             }),
             Ok(Err(error)) => Err(Error::Response {
                 server,
-                why: first_cause(&error),
+                why: root_cause(&error),
             }),
             Err(_) => Err(Error::Timeout { server, limit }),
         }
@@ -148,9 +148,9 @@ impl Client {
         max_bytes: usize,
     ) -> Result<Response<Bytes>, Error>
     where
-        B: Body<Data = Bytes, Error: Into<Cause>> + Send + 'static,
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let (server, started) = (server_of(request.uri()), tokio::time::Instant::now());
+        let (server, started) = (host_and_port(request.uri()), tokio::time::Instant::now());
         let (head, body) = self.send(request, limit).await?.into_parts();
         match timeout(
             limit.saturating_sub(started.elapsed()),
@@ -161,7 +161,7 @@ impl Client {
             Ok(Ok(body)) => Ok(Response::from_parts(head, body.to_bytes())),
             Ok(Err(error)) => Err(Error::Response {
                 server,
-                why: first_cause(&*error),
+                why: root_cause(&*error),
             }),
             Err(_) => Err(Error::Timeout { server, limit }),
         }
@@ -174,19 +174,19 @@ impl fmt::Debug for Client {
     }
 }
 
-fn boxed(body: impl Body<Data = Bytes, Error: Into<Cause>> + Send + 'static) -> UnsyncBoxBody<Bytes, Cause> {
+fn boxed(body: impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static) -> UnsyncBoxBody<Bytes, BoxError> {
     body.map_err(Into::into).boxed_unsync()
 }
 
-fn server_of(url: &Uri) -> String {
+fn host_and_port(url: &Uri) -> String {
     url.authority()
         .map_or("(no host)", |authority| authority.as_str())
         .to_owned()
 }
 
 /// Returns the innermost error's message. The outer errors only name the step that failed.
-fn first_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), first_cause)
+fn root_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 /// Opens connections, fetching the TLS configuration each time because the trusted CAs can change.
@@ -200,10 +200,10 @@ struct Connector {
 
 impl Service<Uri> for Connector {
     type Response = MaybeHttpsStream<TokioIo<TcpStream>>;
-    type Error = Cause;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Cause>> + Send>>;
+    type Error = BoxError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, BoxError>> + Send>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Cause>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         Poll::Ready(Ok(()))
     }
 
@@ -224,7 +224,7 @@ impl Service<Uri> for Connector {
             }
             let stream = tcp.call(url).await?;
             match non_loopback_error {
-                Some(why) if !stream.inner().peer_addr()?.ip().to_canonical().is_loopback() => Err(why.into()),
+                Some(message) if !stream.inner().peer_addr()?.ip().to_canonical().is_loopback() => Err(message.into()),
                 _ => Ok(MaybeHttpsStream::Http(stream)),
             }
         })
@@ -271,8 +271,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_share_a_connection_and_responses_are_limited() {
-        let (address, client) = (server().await, Client::for_this_machine("elsewhere"));
+    async fn connection_is_reused_and_response_size_is_limited() {
+        let (address, client) = (server().await, Client::loopback_only("elsewhere"));
         let url = format!("http://{address}/");
         for _ in 0..3 {
             assert_eq!(get(&client, &url, 5).await, Ok((302, "hello".into())));
@@ -284,12 +284,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_tls_settings_nothing_is_sent_in_plain_text() {
+    async fn missing_tls_config_does_not_fall_back_to_plaintext() {
         let (address, client) = (
             server().await,
             Client::new(Arc::new(|| Err("no authorities".to_owned()))),
         );
-        let refused = format!("cannot connect to {address}: no authorities");
-        assert_eq!(get(&client, &format!("https://{address}/"), 5).await, Err(refused));
+        let rejected = format!("cannot connect to {address}: no authorities");
+        assert_eq!(get(&client, &format!("https://{address}/"), 5).await, Err(rejected));
     }
 }

@@ -79,9 +79,9 @@ mod tests {
     use crate::http_client::Client;
 
     #[tokio::test]
-    async fn no_spelling_of_an_address_gets_past_the_check() {
+    async fn alternative_ip_notations_do_not_bypass_check() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let client = Client::for_the_internet(Arc::new(|| Err(String::new())), |ip| !ip.to_canonical().is_loopback());
+        let client = Client::public_only(Arc::new(|| Err(String::new())), |ip| !ip.to_canonical().is_loopback());
         for host in [
             "127.0.0.1",
             "[::ffff:127.0.0.1]",

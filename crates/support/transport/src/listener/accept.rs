@@ -10,8 +10,8 @@ use nix::errno::Errno;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Accepted, Explain, Listener, proxy};
-use crate::connection_limiter::{Refusal, Slot};
+use super::{Accepted, Listener, RejectionFormatter, proxy};
+use crate::connection_limiter::{ConnectionRejection, Slot};
 use crate::socket::{ListenSocket, Socket};
 
 /// Initial backoff after `accept` fails for lack of file descriptors or memory. Doubles up to `RETRY_DELAY_MAX`.
@@ -65,12 +65,12 @@ impl AcceptLoop {
     fn on_accepted(&self, socket: Socket, peer: SocketAddr) {
         let slot = match self.listener.limiter.reserve() {
             Ok(slot) => slot,
-            Err(refusal) => {
-                send_reason(&socket, self.listener.explain, refusal);
-                return self.refuse(peer, refusal);
+            Err(rejection) => {
+                send_reason(&socket, self.listener.explain, rejection);
+                return self.record_rejection(peer, rejection);
             }
         };
-        let connection = Unadmitted {
+        let connection = PendingConnection {
             socket,
             peer,
             slot,
@@ -84,13 +84,13 @@ impl AcceptLoop {
             .any(|network| network.contains(peer.ip()))
         {
             self.read_proxy_header(connection);
-        } else if let Err(refusal) = connection.admit(peer, self.handler.as_ref()) {
-            self.refuse(peer, refusal);
+        } else if let Err(rejection) = connection.admit(peer, self.handler.as_ref()) {
+            self.record_rejection(peer, rejection);
         }
     }
 
     /// Reads the PROXY header in a separate task, so that a slow load balancer cannot delay other connections.
-    fn read_proxy_header(&self, mut connection: Unadmitted) {
+    fn read_proxy_header(&self, mut connection: PendingConnection) {
         let (stop, handler) = (self.stop.clone(), Arc::clone(&self.handler));
         let (limiter, header_timeout) = (Arc::clone(&self.listener.limiter), self.listener.settings.proxy_timeout);
         tokio::spawn(stop.run_until_cancelled_owned(async move {
@@ -100,31 +100,31 @@ impl AcceptLoop {
                     let peer = source.unwrap_or(balancer);
                     connection
                         .admit(peer, handler.as_ref())
-                        .map_err(|refusal| (peer, refusal))
+                        .map_err(|rejection| (peer, rejection))
                 }
                 Ok(Err(error)) => {
                     tracing::debug!(target: "transport", %balancer, "invalid PROXY header: {error}");
-                    Err((balancer, Refusal::Proxy))
+                    Err((balancer, ConnectionRejection::Proxy))
                 }
-                Err(_) => Err((balancer, Refusal::Proxy)),
+                Err(_) => Err((balancer, ConnectionRejection::Proxy)),
             };
-            if let Err((peer, refusal)) = admitted {
-                limiter.refuse(peer.ip(), refusal, Instant::now().into_std());
+            if let Err((peer, rejection)) = admitted {
+                limiter.record_rejection(peer.ip(), rejection, Instant::now().into_std());
             }
         }));
     }
 
-    fn refuse(&self, peer: SocketAddr, refusal: Refusal) {
+    fn record_rejection(&self, peer: SocketAddr, rejection: ConnectionRejection) {
         self.listener
             .limiter
-            .refuse(peer.ip(), refusal, Instant::now().into_std());
+            .record_rejection(peer.ip(), rejection, Instant::now().into_std());
     }
 
     async fn on_error(&mut self, error: &io::Error) {
         match error.raw_os_error().map(Errno::from_raw) {
             Some(Errno::EMFILE | Errno::ENFILE) => {
                 base::metrics::ACCEPT_ERRORS.with("descriptors").increment();
-                self.refuse_one();
+                self.shed_connection();
                 self.back_off(error).await;
             }
             // These errors affect only one connection, so there is no need to back off.
@@ -140,12 +140,12 @@ impl AcceptLoop {
 
     /// Uses the spare descriptor to accept and close the oldest queued connection, so that its client fails fast
     /// instead of hanging in a stalled backlog.
-    fn refuse_one(&mut self) {
+    fn shed_connection(&mut self) {
         if self.spare.take().is_some()
             && let Ok((socket, peer)) = self.accept_now()
         {
             drop(socket);
-            self.refuse(peer, Refusal::Descriptors);
+            self.record_rejection(peer, ConnectionRejection::Descriptors);
         }
         self.spare = spare_descriptor();
     }
@@ -170,17 +170,17 @@ impl AcceptLoop {
 }
 
 /// A connection that holds a slot but has not yet passed the per-IP limits.
-struct Unadmitted {
+struct PendingConnection {
     socket: Socket,
     peer: SocketAddr,
     slot: Slot,
-    explain: Option<Explain>,
+    explain: Option<RejectionFormatter>,
 }
 
-impl Unadmitted {
-    fn admit(self, peer: SocketAddr, handler: &Handler) -> Result<(), Refusal> {
+impl PendingConnection {
+    fn admit(self, peer: SocketAddr, handler: &Handler) -> Result<(), ConnectionRejection> {
         let permit = self.slot.admit(peer.ip(), Instant::now().into_std());
-        let permit = permit.inspect_err(|refusal| send_reason(&self.socket, self.explain, *refusal))?;
+        let permit = permit.inspect_err(|rejection| send_reason(&self.socket, self.explain, *rejection))?;
         // Both calls fail only on a dead connection, which the session will detect on its first read.
         let _ = self.socket.set_nodelay(true);
         let local = self.socket.local_addr().unwrap_or(peer);
@@ -195,10 +195,12 @@ impl Unadmitted {
 }
 
 /// Sends the rejection reason to the client without blocking. Blocked networks get no explanation.
-fn send_reason(socket: &Socket, explain: Option<Explain>, refusal: Refusal) {
-    if refusal != Refusal::Blocked && let Some(explain) = explain {
+fn send_reason(socket: &Socket, explain: Option<RejectionFormatter>, rejection: ConnectionRejection) {
+    if rejection != ConnectionRejection::Blocked
+        && let Some(explain) = explain
+    {
         // A new socket's send buffer has room, and errors are irrelevant if the client is already gone.
-        let reason = explain(refusal);
+        let reason = explain(rejection);
         let _ = match socket {
             Socket::Tcp(socket) => socket2::SockRef::from(socket).send(reason.as_bytes()),
             Socket::Virtual(socket) => socket.try_write(reason.as_bytes()),

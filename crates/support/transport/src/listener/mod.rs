@@ -10,7 +10,7 @@ use std::sync::Arc;
 use socket2::{Domain, Protocol, SockRef, Type};
 use tokio_util::sync::CancellationToken;
 
-use crate::connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
+use crate::connection_limiter::{ConnectionLimiter, ConnectionPermit, ConnectionRejection};
 use crate::settings::ListenerSettings;
 use crate::socket::{ListenSocket, Socket};
 use crate::virtual_network::installed_network;
@@ -63,11 +63,11 @@ pub struct Listener {
     local: SocketAddr,
     settings: Arc<ListenerSettings>,
     limiter: Arc<ConnectionLimiter>,
-    explain: Option<Explain>,
+    explain: Option<RejectionFormatter>,
 }
 
 /// Renders a rejection as an error message in the listener's protocol.
-type Explain = fn(Refusal) -> String;
+type RejectionFormatter = fn(ConnectionRejection) -> String;
 
 impl Listener {
     /// Binds the socket and starts listening. Connections wait in the backlog until `serve` is called. Requires a Tokio
@@ -84,7 +84,7 @@ impl Listener {
     ) -> Result<Self, BindError> {
         let socket = match installed_network() {
             Some(network) => network.listen(address).map(ListenSocket::Virtual),
-            None => listening(address, settings.backlog).map(ListenSocket::Tcp),
+            None => listen_tcp(address, settings.backlog).map(ListenSocket::Tcp),
         };
         let socket = socket.map_err(|error| BindError::new(address, error))?;
         let local = socket.local_addr().map_err(|error| BindError::new(address, error))?;
@@ -114,7 +114,7 @@ impl Listener {
     ///
     /// Only use this for protocols that start in plaintext, since a TLS handshake would make rejections too expensive.
     #[must_use]
-    pub fn explaining_refusals(mut self, explain: fn(Refusal) -> String) -> Self {
+    pub fn with_rejection_message(mut self, explain: fn(ConnectionRejection) -> String) -> Self {
         self.explain = Some(explain);
         self
     }
@@ -138,10 +138,10 @@ impl Listener {
 /// # Errors
 /// Fails if `address` cannot be bound.
 pub fn bind_unlimited(address: SocketAddr) -> Result<tokio::net::TcpListener, BindError> {
-    listening(address, ListenerSettings::default().backlog).map_err(|error| BindError::new(address, error))
+    listen_tcp(address, ListenerSettings::default().backlog).map_err(|error| BindError::new(address, error))
 }
 
-fn listening(address: SocketAddr, backlog: u16) -> io::Result<tokio::net::TcpListener> {
+fn listen_tcp(address: SocketAddr, backlog: u16) -> io::Result<tokio::net::TcpListener> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;

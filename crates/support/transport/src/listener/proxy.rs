@@ -13,9 +13,9 @@ use crate::socket::Socket;
 /// The v2 signature, which no text protocol starts with.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
 /// Maximum length of a v1 header, including the CRLF.
-const LONGEST_LINE: usize = 107;
+const V1_LINE_MAX: usize = 107;
 /// Maximum accepted length of a v2 body (addresses and extensions). The specification requires at least 520 bytes.
-const LONGEST_BODY: usize = 2048;
+const V2_BODY_MAX: usize = 2048;
 
 /// An error reading or parsing a PROXY header.
 #[derive(Debug, thiserror::Error)]
@@ -46,18 +46,18 @@ pub(super) async fn read(socket: &mut Socket) -> Result<Option<SocketAddr>, Prox
 }
 
 async fn read_line(socket: &mut Socket, start: [u8; 12]) -> Result<Option<SocketAddr>, ProxyError> {
-    let mut line = [0; LONGEST_LINE];
+    let mut line = [0; V1_LINE_MAX];
     line[..start.len()].copy_from_slice(&start);
     let mut length = start.len();
     // Peek before reading, to avoid consuming client data after the newline.
     while line[length - 1] != b'\n' {
-        let seen = socket.peek(&mut line[length..]).await?;
-        if seen == 0 {
+        let peeked = socket.peek(&mut line[length..]).await?;
+        if peeked == 0 {
             return Err(ProxyError::Line("unterminated header"));
         }
-        let new = &line[length..length + seen];
-        let ours = new.iter().position(|byte| *byte == b'\n').map_or(seen, |end| end + 1);
-        length += socket.read(&mut line[length..length + ours]).await?;
+        let new = &line[length..length + peeked];
+        let header_bytes = new.iter().position(|byte| *byte == b'\n').map_or(peeked, |end| end + 1);
+        length += socket.read(&mut line[length..length + header_bytes]).await?;
     }
     parse_line(&line[..length])
 }
@@ -67,7 +67,7 @@ async fn read_binary(socket: &mut Socket) -> Result<Option<SocketAddr>, ProxyErr
     socket.read_exact(&mut fixed).await?;
     let [command, family, high, low] = fixed;
     let length = usize::from(u16::from_be_bytes([high, low]));
-    if length > LONGEST_BODY {
+    if length > V2_BODY_MAX {
         return Err(ProxyError::Binary("header too long"));
     }
     let mut body = vec![0; length];
@@ -89,22 +89,22 @@ fn parse_line(line: &[u8]) -> Result<Option<SocketAddr>, ProxyError> {
 
     let mut next = || words.next().ok_or(ProxyError::Line("missing field"));
     let (source, destination) = (next()?, next()?);
-    let (source_port, destination_port) = (port(next()?)?, next()?);
-    port(destination_port)?;
+    let (source_port, destination_port) = (parse_port(next()?)?, next()?);
+    parse_port(destination_port)?;
     if words.next().is_some() {
         return Err(ProxyError::Line("trailing data after the ports"));
     }
 
     let source = match family {
-        "TCP4" => IpAddr::V4(same_family::<Ipv4Addr>(source, destination)?),
-        "TCP6" => IpAddr::V6(same_family::<Ipv6Addr>(source, destination)?),
+        "TCP4" => IpAddr::V4(parse_source::<Ipv4Addr>(source, destination)?),
+        "TCP6" => IpAddr::V6(parse_source::<Ipv6Addr>(source, destination)?),
         _ => return Err(ProxyError::Line("protocol must be TCP4, TCP6 or UNKNOWN")),
     };
     Ok(Some(SocketAddr::new(source, source_port)))
 }
 
 /// Returns the source IP address after checking that both addresses belong to family `A`.
-fn same_family<A: FromStr>(source: &str, destination: &str) -> Result<A, ProxyError> {
+fn parse_source<A: FromStr>(source: &str, destination: &str) -> Result<A, ProxyError> {
     let parse = |text: &str| {
         text.parse::<A>()
             .map_err(|_| ProxyError::Line("IP address does not match the protocol"))
@@ -113,11 +113,11 @@ fn same_family<A: FromStr>(source: &str, destination: &str) -> Result<A, ProxyEr
     parse(source)
 }
 
-fn port(text: &str) -> Result<u16, ProxyError> {
+fn parse_port(text: &str) -> Result<u16, ProxyError> {
     let is_canonical = text.bytes().all(|byte| byte.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
     match text.parse::<u16>() {
-    Ok(number) if is_canonical => Ok(number),
-    _ => Err(ProxyError::Line("port must be a number from 0 to 65535")),
+        Ok(number) if is_canonical => Ok(number),
+        _ => Err(ProxyError::Line("port must be a number from 0 to 65535")),
     }
 }
 
@@ -130,18 +130,18 @@ fn parse_binary(command: u8, family: u8, body: &[u8]) -> Result<Option<SocketAdd
     }
     match family {
         0x00 | 0x31 => Ok(None), // Unspecified or a Unix socket: there is no IP address.
-        0x11 => Ok(Some(addresses::<4>(body, |ip| IpAddr::from(*ip))?)),
-        0x21 => Ok(Some(addresses::<16>(body, |ip| IpAddr::from(*ip))?)),
+        0x11 => Ok(Some(parse_address_block::<4>(body, |ip| IpAddr::from(*ip))?)),
+        0x21 => Ok(Some(parse_address_block::<16>(body, |ip| IpAddr::from(*ip))?)),
         _ => Err(ProxyError::Binary("transport must be TCP")),
     }
 }
 
 /// Returns the source from a v2 address block, which holds both IP addresses followed by both ports. Trailing
 /// extensions are ignored.
-fn addresses<const N: usize>(body: &[u8], ip: impl Fn(&[u8; N]) -> IpAddr) -> Result<SocketAddr, ProxyError> {
-    const SHORT: ProxyError = ProxyError::Binary("truncated address block");
-    let (source, rest) = body.split_first_chunk::<N>().ok_or(SHORT)?;
-    let (_destination, rest) = rest.split_first_chunk::<N>().ok_or(SHORT)?;
-    let (ports, _extensions) = rest.split_first_chunk::<4>().ok_or(SHORT)?;
+fn parse_address_block<const N: usize>(body: &[u8], ip: impl Fn(&[u8; N]) -> IpAddr) -> Result<SocketAddr, ProxyError> {
+    const TRUNCATED: ProxyError = ProxyError::Binary("truncated address block");
+    let (source, rest) = body.split_first_chunk::<N>().ok_or(TRUNCATED)?;
+    let (_destination, rest) = rest.split_first_chunk::<N>().ok_or(TRUNCATED)?;
+    let (ports, _extensions) = rest.split_first_chunk::<4>().ok_or(TRUNCATED)?;
     Ok(SocketAddr::new(ip(source), u16::from_be_bytes([ports[0], ports[1]])))
 }

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use crate::mail::{Encryption, MailError, Settings, message};
 
 /// Provides the CA files to trust in addition to the system roots.
-pub type AuthorityFiles = Arc<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
+pub type CaFiles = Arc<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
 
 /// Timeout for sending one email, kept below the REST API's 20-second request timeout.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,13 +34,13 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Clone)]
 pub struct Mailer {
     settings: Arc<ArcSwap<Settings>>,
-    ca_files: AuthorityFiles,
+    ca_files: CaFiles,
 }
 
 impl Mailer {
     /// Creates a mailer, which cannot send until `configure` is called.
     #[must_use]
-    pub fn new(ca_files: AuthorityFiles) -> Self {
+    pub fn new(ca_files: CaFiles) -> Self {
         Self {
             settings: Arc::default(),
             ca_files,
@@ -71,16 +71,16 @@ impl Mailer {
             return Err(MailError(text!("no mail server is configured: set mail.server first")));
         }
 
-        let sender = address(&settings.sender)?;
-        let to: Vec<Address> = to.iter().map(|text| address(text)).collect::<Result<_, _>>()?;
+        let sender = parse_address(&settings.sender)?;
+        let to: Vec<Address> = to.iter().map(|text| parse_address(text)).collect::<Result<_, _>>()?;
         let transport = self.transport(&settings, sender.domain())?;
-        let mail = message::write(&sender, &to, subject, body);
+        let mail = message::render(&sender, &to, subject, body);
         let envelope = Envelope::new(Some(sender), to);
         let envelope = envelope.map_err(|_| MailError(text!("the email has no recipients")))?;
 
         match timeout(TIMEOUT, transport.send_raw(&envelope, mail.as_bytes())).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(refusal(server, &error)),
+            Ok(Err(error)) => Err(send_error(server, &error)),
             Err(_) => Err(MailError(text!(
                 "the mail server {server} did not respond in time: check the encryption and port (mail.encryption, \
                  mail.port)"
@@ -97,7 +97,7 @@ impl Mailer {
             Encryption::None => Tls::None,
         };
         let port = match settings.port {
-            0 => settings.encryption.port(),
+            0 => settings.encryption.default_port(),
             port => port,
         };
         let mut builder = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(server)
@@ -116,9 +116,9 @@ impl Mailer {
     fn tls(&self, server: &str) -> Result<TlsParameters, MailError> {
         let mut builder = TlsParameters::builder(server.to_owned());
         for file in (self.ca_files)() {
-            let pem = fs::read(&file).map_err(|error| unreadable(&file, &error))?;
-            let authorities = Certificate::from_pem(&pem).map_err(|error| unreadable(&file, &error))?;
-            builder = builder.add_root_certificate(authorities);
+            let pem = fs::read(&file).map_err(|error| read_error(&file, &error))?;
+            let certificates = Certificate::from_pem(&pem).map_err(|error| read_error(&file, &error))?;
+            builder = builder.add_root_certificate(certificates);
         }
         let built = builder.build();
         built.map_err(|error| MailError(text!("failed to set up TLS for the mail server: {error}")))
@@ -127,7 +127,7 @@ impl Mailer {
 
 /// Converts an SMTP error. Without a status code from the server, the message suggests checking the connection
 /// settings.
-fn refusal(server: &str, error: &smtp::Error) -> MailError {
+fn send_error(server: &str, error: &smtp::Error) -> MailError {
     if error.status().is_some() {
         return MailError(text!("the mail server {server} rejected the email: {error}"));
     }
@@ -136,11 +136,11 @@ fn refusal(server: &str, error: &smtp::Error) -> MailError {
     ))
 }
 
-fn unreadable(file: &Path, error: &dyn Display) -> MailError {
+fn read_error(file: &Path, error: &dyn Display) -> MailError {
     MailError(text!("failed to read {file}: {error}", file = file.display()))
 }
 
-fn address(text: &str) -> Result<Address, MailError> {
+fn parse_address(text: &str) -> Result<Address, MailError> {
     let parsed = text.trim().parse();
     parsed.map_err(|_| MailError(text!("{address} is not a valid email address", address = quoted(text))))
 }

@@ -8,7 +8,7 @@ use lettre::Address;
 const LINE_CHARS_MAX: usize = 76;
 
 /// Renders a complete message. `subject` is an ASCII constant, which rules out header injection.
-pub(super) fn write(sender: &Address, to: &[Address], subject: &'static str, body: &str) -> String {
+pub(super) fn render(sender: &Address, to: &[Address], subject: &'static str, body: &str) -> String {
     let to: Vec<String> = to.iter().map(ToString::to_string).collect();
     // Formatting fails only for negative years.
     let date = DateTimePrinter::new().timestamp_to_string(&Timestamp::now());
@@ -47,10 +47,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mail_has_short_lines_whatever_its_text() {
+    fn line_length_is_bounded_for_any_body() {
         let address: Address = "juliet@example.org".parse().unwrap();
         let body = "Zoë\n.\n".repeat(50);
-        let mail = write(&address, &[address.clone(), address.clone()], "Test", &body);
+        let mail = render(&address, &[address.clone(), address.clone()], "Test", &body);
         assert!(mail.is_ascii() && mail.lines().all(|line| line.len() <= 78), "{mail}");
         let (headers, encoded) = mail.split_once("\r\n\r\n").unwrap();
         assert!(headers.contains("To: juliet@example.org,\r\n juliet@example.org\r\nSubject: Test\r\nDate: "));

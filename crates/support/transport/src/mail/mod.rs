@@ -11,5 +11,5 @@ mod settings;
 use async_recursion::async_recursion as boxed;
 
 pub use error::MailError;
-pub use mailer::{AuthorityFiles, Mailer};
+pub use mailer::{CaFiles, Mailer};
 pub use settings::{Encryption, Settings, is_mail_address};

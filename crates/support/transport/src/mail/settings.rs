@@ -58,7 +58,7 @@ impl Choice for Encryption {
 }
 
 impl Encryption {
-    pub(super) fn port(self) -> u16 {
+    pub(super) fn default_port(self) -> u16 {
         match self {
             Self::Tls => 465,
             Self::StartTls => 587,
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mail_address_cannot_have_more_than_one_line_or_address() {
+    fn email_address_rejects_lists_and_header_injection() {
         for (text, expected) in [
             ("juliet@example.org", true),
             ("juliet", false),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_password_is_not_printed() {
+    fn debug_output_omits_password() {
         let settings = Settings {
             password: "secret".to_owned(),
             ..Settings::default()

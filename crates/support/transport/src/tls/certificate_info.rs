@@ -36,7 +36,7 @@ impl CertificateInfo {
             not_before: system_time(parsed.validity().not_before),
             not_after: system_time(parsed.validity().not_after),
             self_signed: parsed.subject() == parsed.issuer(),
-            end_point: end_point(&parsed, certificate),
+            end_point: end_point_hash(&parsed, certificate),
         })
     }
 
@@ -59,8 +59,8 @@ pub(super) fn name_covers(name: &str, domain: &str) -> bool {
 
 /// Returns the dNSName SANs, falling back to the common name for legacy certificates that have none.
 fn subject_names(certificate: &X509Certificate<'_>) -> Vec<String> {
-    let alternatives = certificate.subject_alternative_name().ok().flatten();
-    let names: Vec<String> = alternatives
+    let sans = certificate.subject_alternative_name().ok().flatten();
+    let names: Vec<String> = sans
         .iter()
         .flat_map(|extension| &extension.value.general_names)
         .filter_map(|name| match name {
@@ -92,7 +92,7 @@ fn system_time(time: ASN1Time) -> SystemTime {
 }
 
 /// Hashes the certificate with its signature's hash algorithm, substituting SHA-256 for MD5 and SHA-1 (RFC 5929 §4.1).
-fn end_point(parsed: &X509Certificate<'_>, der: &[u8]) -> Option<Box<[u8]>> {
+fn end_point_hash(parsed: &X509Certificate<'_>, der: &[u8]) -> Option<Box<[u8]>> {
     let algorithm = &parsed.signature_algorithm;
     let oid = match SignatureAlgorithm::try_from(algorithm) {
         Ok(SignatureAlgorithm::RSASSA_PSS(parameters)) => parameters.hash_algorithm_oid().to_id_string(),
@@ -158,15 +158,15 @@ mod tests {
         ) {
             let parent = parent.join(".");
             let info = covering(&[&format!("*.{parent}")]);
-            let under = format!("{}.{parent}", labels.join("."));
+            let subdomain = format!("{}.{parent}", labels.join("."));
             let one_whole_label = labels.len() == 1 && !labels[0].is_empty();
-            prop_assert_eq!(info.covers(&under), one_whole_label);
-            let beside = format!("{}{parent}", labels.join("."));
-            let ends_in_parent = beside
+            prop_assert_eq!(info.covers(&subdomain), one_whole_label);
+            let concatenated = format!("{}{parent}", labels.join("."));
+            let ends_in_parent = concatenated
                 .strip_suffix(&parent)
                 .and_then(|rest| rest.strip_suffix('.'))
                 .is_some_and(|label| !label.is_empty() && !label.contains('.'));
-            prop_assert_eq!(info.covers(&beside), ends_in_parent);
+            prop_assert_eq!(info.covers(&concatenated), ends_in_parent);
         }
     }
 }

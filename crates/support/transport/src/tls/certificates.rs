@@ -33,7 +33,7 @@ impl Certificates {
     /// Returns [`CertificateError::None`] if `pairs` is empty, or [`CertificateError::Generate`] if generating the
     /// session ticket key fails.
     pub fn new(pairs: Vec<CertificateAndKey>) -> Result<Arc<Self>, CertificateError> {
-        let tickets = Tickets::new().map_err(|error| no_tickets(&error))?;
+        let tickets = Tickets::new().map_err(|error| ticket_key_error(&error))?;
         Ok(Arc::new(Self {
             table: ArcSwap::from_pointee(Table::new(pairs)?),
             tickets: Arc::new(tickets),
@@ -79,7 +79,7 @@ impl Certificates {
     /// Fails like [`Self::new`], leaving the certificates unchanged.
     pub fn replace(&self, pairs: Vec<CertificateAndKey>) -> Result<(), CertificateError> {
         let table = Table::new(pairs)?;
-        self.tickets.renew().map_err(|error| no_tickets(&error))?;
+        self.tickets.rotate_keys().map_err(|error| ticket_key_error(&error))?;
         self.table.store(Arc::new(table));
         Ok(())
     }
@@ -92,12 +92,12 @@ impl Certificates {
     /// Returns the preferred certificate for `domain` regardless of key type, or `None` if none covers it.
     pub fn for_host(&self, domain: &str) -> Option<Arc<CertificateAndKey>> {
         let table = self.table.load();
-        table.named(&ascii(domain))?.first().cloned()
+        table.lookup(&normalize_domain(domain))?.first().cloned()
     }
 
     /// Returns whether any active certificate covers `domain`.
     pub fn covers(&self, domain: &str) -> bool {
-        let domain = ascii(domain);
+        let domain = normalize_domain(domain);
         self.table.load().pairs.iter().any(|pair| pair.info.covers(&domain))
     }
 }
@@ -108,9 +108,9 @@ impl ResolvesServerCert for Certificates {
             .server_name()
             .map(str::to_owned)
             .or_else(exporter_key_log::expected_host)
-            .map(|name| ascii(&name));
+            .map(|name| normalize_domain(&name));
         let table = self.table.load();
-        let named = requested.as_deref().and_then(|name| table.named(name));
+        let named = requested.as_deref().and_then(|name| table.lookup(name));
         let usable = |pair: &&Arc<CertificateAndKey>| pair.key.key.choose_scheme(hello.signature_schemes()).is_some();
         let pair = named
             .and_then(|pairs| pairs.iter().find(usable))
@@ -130,18 +130,18 @@ impl Table {
         let mut by_name: HashMap<String, Vec<Arc<CertificateAndKey>>> = HashMap::new();
         for pair in &pairs {
             for name in &pair.info.subject_names {
-                let pairs_of_it = by_name.entry(name.clone()).or_default();
+                let candidates = by_name.entry(name.clone()).or_default();
                 // A certificate installed for this host takes precedence over others that also cover it.
                 let is_for_this_host = pair.host.as_deref() == Some(name);
-                let index = if is_for_this_host { 0 } else { pairs_of_it.len() };
-                pairs_of_it.insert(index, Arc::clone(pair));
+                let index = if is_for_this_host { 0 } else { candidates.len() };
+                candidates.insert(index, Arc::clone(pair));
             }
         }
         Ok(Self { pairs, by_name })
     }
 
     /// Returns the certificates that match `name` exactly, falling back to wildcard matches.
-    fn named(&self, name: &str) -> Option<&[Arc<CertificateAndKey>]> {
+    fn lookup(&self, name: &str) -> Option<&[Arc<CertificateAndKey>]> {
         let wildcard = || {
             let (label, parent) = name.split_once('.')?;
             if label.is_empty() {
@@ -155,7 +155,7 @@ impl Table {
 }
 
 /// Normalizes a domain to the form used in certificates and SNI: lowercase ASCII (Punycode) without a trailing dot.
-pub(super) fn ascii(domain: &str) -> String {
+pub(super) fn normalize_domain(domain: &str) -> String {
     let domain = domain.strip_suffix('.').unwrap_or(domain);
     idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_ascii_lowercase())
 }
@@ -164,6 +164,6 @@ fn read_all(files: &[CertificateFiles]) -> Result<Vec<CertificateAndKey>, Certif
     files.iter().map(CertificateFiles::read).collect()
 }
 
-fn no_tickets(error: &rustls::Error) -> CertificateError {
+fn ticket_key_error(error: &rustls::Error) -> CertificateError {
     CertificateError::Generate("session tickets".to_owned(), error.to_string())
 }

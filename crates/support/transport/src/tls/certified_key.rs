@@ -13,7 +13,7 @@ use rustls_pki_types::pem::{self, PemObject, SectionKind};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::certificate_info::CertificateInfo;
-use super::certificates::ascii;
+use super::certificates::normalize_domain;
 
 /// Maximum file size in bytes, which no legitimate chain or key exceeds.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -65,13 +65,13 @@ pub enum CertificateError {
         hint: Option<StaticText>,
     },
     /// The certificate cannot be parsed.
-    Unreadable(PathBuf, String),
+    Malformed(PathBuf, String),
     /// The file contains no revocation list.
     NoRevocationList(PathBuf),
     /// The revocation list cannot be parsed.
     RevocationList(PathBuf, String),
     /// The certificate contains no domain name.
-    Nameless(PathBuf),
+    NoDomain(PathBuf),
     /// The key type is unsupported.
     UnusableKey(PathBuf, String),
     /// The key does not match the certificate.
@@ -113,7 +113,7 @@ impl Translatable for CertificateError {
             Self::NoKey { file, hint: Some(hint) } => {
                 text!("no PRIVATE KEY block in {file}; found {hint}", file = file.display())
             }
-            Self::Unreadable(file, why) => {
+            Self::Malformed(file, why) => {
                 text!(
                     "failed to parse the certificate in {file}: {why}",
                     file = file.display()
@@ -121,12 +121,9 @@ impl Translatable for CertificateError {
             }
             Self::NoRevocationList(file) => text!("no X509 CRL block in {file}", file = file.display()),
             Self::RevocationList(file, why) => {
-                text!(
-                    "invalid revocation list in {file}: {why}",
-                    file = file.display()
-                )
+                text!("invalid revocation list in {file}: {why}", file = file.display())
             }
-            Self::Nameless(file) => text!(
+            Self::NoDomain(file) => text!(
                 "the certificate in {file} has no domain in its subject alternative names or common name",
                 file = file.display()
             ),
@@ -168,7 +165,7 @@ impl CertificateFiles {
     #[must_use]
     pub fn for_host(self, domain: &str) -> Self {
         Self {
-            host: Some(ascii(domain)),
+            host: Some(normalize_domain(domain)),
             ..self
         }
     }
@@ -187,9 +184,9 @@ impl CertificateFiles {
         let chain = parse_chain(&self.chain, chain)?;
         let key = parse_key(&self.key, key)?;
         let info = CertificateInfo::parse(&chain[0])
-            .map_err(|reason| CertificateError::Unreadable(self.chain.clone(), reason))?;
+            .map_err(|reason| CertificateError::Malformed(self.chain.clone(), reason))?;
         if info.subject_names.is_empty() {
-            return Err(CertificateError::Nameless(self.chain.clone()));
+            return Err(CertificateError::NoDomain(self.chain.clone()));
         }
 
         let key = aws_lc_rs::sign::any_supported_type(&key)
@@ -210,7 +207,7 @@ impl CertificateFiles {
                 chain: self.chain.clone(),
                 key: self.key.clone(),
             },
-            other => CertificateError::Unreadable(self.chain.clone(), other.to_string()),
+            other => CertificateError::Malformed(self.chain.clone(), other.to_string()),
         }
     }
 }
@@ -223,7 +220,7 @@ impl CertificateAndKey {
 
     /// Returns whether the certificate covers `domain`, which need not be normalized.
     pub fn is_for(&self, domain: &str) -> bool {
-        self.info.covers(&ascii(domain))
+        self.info.covers(&normalize_domain(domain))
     }
 
     /// Returns the chain as sent to clients, leaf first.
@@ -260,9 +257,9 @@ pub(super) fn read_chain(file: &Path) -> Result<Vec<CertificateDer<'static>>, Ce
 pub(super) fn parse_chain(file: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(text)
         .collect::<Result<_, _>>()
-        .map_err(|error| damaged(file, &error))?;
+        .map_err(|error| pem_error(file, &error))?;
     if chain.is_empty() {
-        let hint = holds_key(text).then_some(StaticText("a key: are the chain and key swapped?"));
+        let hint = contains_key(text).then_some(StaticText("a key: are the chain and key swapped?"));
         return Err(CertificateError::NoCertificate {
             file: file.to_owned(),
             hint,
@@ -275,38 +272,38 @@ fn parse_key(file: &Path, text: &[u8]) -> Result<PrivateKeyDer<'static>, Certifi
     PrivateKeyDer::from_pem_slice(text).map_err(|error| match error {
         pem::Error::NoItemsFound => CertificateError::NoKey {
             file: file.to_owned(),
-            hint: instead_of_key(text),
+            hint: missing_key_hint(text),
         },
         // Legacy encrypted keys have headers (RFC 1421 §4.6.1.1) that fail to parse as base64.
         _ if is_encrypted(text) => CertificateError::NoKey {
             file: file.to_owned(),
-            hint: instead_of_key(text),
+            hint: missing_key_hint(text),
         },
-        other => damaged(file, &other),
+        other => pem_error(file, &other),
     })
 }
 
 /// Converts a PEM error, discarding the library's message because the line it quotes could be an entire private key.
-pub(super) fn damaged(file: &Path, error: &pem::Error) -> CertificateError {
-    let why = match error {
+pub(super) fn pem_error(file: &Path, error: &pem::Error) -> CertificateError {
+    let reason = match error {
         pem::Error::MissingSectionEnd { .. } => StaticText("missing END line"),
         pem::Error::IllegalSectionStart { .. } => {
             StaticText("the BEGIN line must end with five hyphens and a line break")
         }
         _ => StaticText("the content is not valid Base64"),
     };
-    CertificateError::Pem(file.to_owned(), why)
+    CertificateError::Pem(file.to_owned(), reason)
 }
 
 pub(super) fn read(file: &Path) -> Result<Vec<u8>, CertificateError> {
-    let failed = |error| CertificateError::Read(file.to_owned(), error);
-    if fs::metadata(file).map_err(failed)?.len() > FILE_BYTES_MAX {
+    let read_error = |error| CertificateError::Read(file.to_owned(), error);
+    if fs::metadata(file).map_err(read_error)?.len() > FILE_BYTES_MAX {
         return Err(CertificateError::TooLong(file.to_owned()));
     }
-    fs::read(file).map_err(failed)
+    fs::read(file).map_err(read_error)
 }
 
-fn holds_key(text: &[u8]) -> bool {
+fn contains_key(text: &[u8]) -> bool {
     PrivateKeyDer::from_pem_slice(text).is_ok()
 }
 
@@ -316,7 +313,7 @@ fn is_encrypted(text: &[u8]) -> bool {
     markers.into_iter().any(has)
 }
 
-fn instead_of_key(text: &[u8]) -> Option<StaticText> {
+fn missing_key_hint(text: &[u8]) -> Option<StaticText> {
     if is_encrypted(text) {
         return Some(StaticText(
             "an encrypted key: decrypt it first (openssl pkey -in … -out …)",

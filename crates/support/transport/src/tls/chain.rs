@@ -15,7 +15,7 @@ use super::trust::TrustAnchors;
 
 /// The trust status of a certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ChainEnd {
+pub enum TrustStatus {
     /// The certificate is self-signed.
     SelfSigned,
     /// The chain leads to a trusted CA.
@@ -42,7 +42,7 @@ pub enum ChainError {
     /// The names match, but a signature is not valid.
     Signatures(String),
     /// The certificate at this one-based position cannot be parsed.
-    Unreadable(usize, String),
+    Malformed(usize, String),
 }
 
 impl Translatable for ChainError {
@@ -54,7 +54,7 @@ impl Translatable for ChainError {
                 place = position
             ),
             Self::Signatures(why) => text!("invalid signature in the certificate chain: {why}"),
-            Self::Unreadable(place, why) => text!("failed to parse certificate {place} in the chain: {why}"),
+            Self::Malformed(place, why) => text!("failed to parse certificate {place} in the chain: {why}"),
         }
     }
 }
@@ -68,7 +68,7 @@ i18n::impl_display!(ChainError);
 pub fn check_chain(chain: &[CertificateDer<'_>]) -> Result<(), ChainError> {
     let names = chain.iter().enumerate().map(|(index, certificate)| {
         let parsed = X509Certificate::from_der(certificate);
-        let (_, parsed) = parsed.map_err(|error| ChainError::Unreadable(index + 1, error.to_string()))?;
+        let (_, parsed) = parsed.map_err(|error| ChainError::Malformed(index + 1, error.to_string()))?;
         Ok((parsed.subject().to_string(), parsed.issuer().to_string()))
     });
     let names = names.collect::<Result<Vec<_>, ChainError>>()?;
@@ -84,13 +84,13 @@ pub fn check_chain(chain: &[CertificateDer<'_>]) -> Result<(), ChainError> {
 
     let [leaf, rest @ .., last] = chain else { return Ok(()) };
     let mut roots = RootCertStore::empty();
-    let unusable = |error: rustls::Error| ChainError::Signatures(error.to_string());
-    roots.add(last.clone().into_owned()).map_err(unusable)?;
+    let signature_error = |error: rustls::Error| ChainError::Signatures(error.to_string());
+    roots.add(last.clone().into_owned()).map_err(signature_error)?;
     match verify(leaf, rest, &roots) {
         Ok(()) => Ok(()),
         // Validity periods are checked elsewhere, with more specific messages.
         Err(rustls::Error::InvalidCertificate(error)) if is_date_error(&error) => Ok(()),
-        Err(error) => Err(unusable(error)),
+        Err(error) => Err(signature_error(error)),
     }
 }
 
@@ -103,25 +103,25 @@ fn is_date_error(error: &rustls::CertificateError) -> bool {
 }
 
 /// Determines whether a chain that passed [`check_chain`] leads to a trusted CA.
-pub fn end_of_chain(chain: &[CertificateDer<'_>], anchors: &TrustAnchors) -> ChainEnd {
+pub fn trust_status(chain: &[CertificateDer<'_>], anchors: &TrustAnchors) -> TrustStatus {
     let Some((leaf, rest)) = chain.split_first() else {
-        return ChainEnd::NoAnchors;
+        return TrustStatus::NoAnchors;
     };
-    let issuers = |certificate: &CertificateDer<'_>| {
+    let subject_and_issuer = |certificate: &CertificateDer<'_>| {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         Some((parsed.subject().to_string(), parsed.issuer().to_string()))
     };
-    if issuers(leaf).is_some_and(|(subject, issuer)| subject == issuer) {
-        return ChainEnd::SelfSigned;
+    if subject_and_issuer(leaf).is_some_and(|(subject, issuer)| subject == issuer) {
+        return TrustStatus::SelfSigned;
     }
     let Some(roots) = &anchors.roots else {
-        return ChainEnd::NoAnchors;
+        return TrustStatus::NoAnchors;
     };
     match verify(leaf, rest, roots) {
-        Ok(()) => ChainEnd::Trusted,
+        Ok(()) => TrustStatus::Trusted,
         Err(_) => {
-            let last = issuers(rest.last().unwrap_or(leaf));
-            ChainEnd::Unknown(last.map_or_else(|| "an unreadable issuer".to_owned(), |(_, issuer)| issuer))
+            let last = subject_and_issuer(rest.last().unwrap_or(leaf));
+            TrustStatus::Unknown(last.map_or_else(|| "an unreadable issuer".to_owned(), |(_, issuer)| issuer))
         }
     }
 }

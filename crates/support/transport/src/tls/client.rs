@@ -10,7 +10,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::time::timeout;
 
 use super::certificate_info::CertificateInfo;
-use super::certificates::ascii;
+use super::certificates::normalize_domain;
 use super::certified_key::CertificateAndKey;
 use super::client_stream::TlsClientStream;
 use super::config::{provider, versions};
@@ -30,7 +30,7 @@ const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 pub enum InvalidCertificate {
     /// Abort the handshake.
     #[default]
-    Refuse,
+    Reject,
     /// Complete the handshake and report the problem in [`TlsConnected::certificate_error`]. Only for callers that
     /// authenticate the server by other means, such as Server Dialback (XEP-0220).
     Report,
@@ -63,7 +63,7 @@ pub struct TlsConnected {
     pub io: Io,
     /// Negotiated parameters and channel binding data.
     pub info: TlsInfo,
-    /// The certificate verification error, if any. Always `None` with [`InvalidCertificate::Refuse`].
+    /// The certificate verification error, if any. Always `None` with [`InvalidCertificate::Reject`].
     pub certificate_error: Option<String>,
     /// The server's leaf certificate, for which it has proven possession of the private key.
     pub certificate: Option<CertificateDer<'static>>,
@@ -106,11 +106,11 @@ impl TlsClient {
     /// Returns a [`TlsError`] if the handshake fails or times out. A target domain that is not a valid DNS name is
     /// reported as [`TlsError::Protocol`].
     pub async fn connect(&self, socket: impl Into<Socket>, target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
-        let name = ServerName::try_from(ascii(target.domain))
+        let name = ServerName::try_from(normalize_domain(target.domain))
             .map_err(|_| TlsError::Protocol(rustls::Error::General("invalid server name".to_owned())))?;
         let mut config = self.config.clone();
         if let Some(certificate) = target.certificate {
-            config.client_auth_cert_resolver = Arc::new(OwnCertificate(Arc::clone(&certificate.key)));
+            config.client_auth_cert_resolver = Arc::new(SingleCertResolver(Arc::clone(&certificate.key)));
         }
         let alpn = target.alpn.map(|alpn| alpn.as_bytes().to_vec());
         config.alpn_protocols = alpn.into_iter().collect();
@@ -135,7 +135,7 @@ impl TlsClient {
     /// [`TlsServer::start_tls`](super::TlsServer::start_tls).
     ///
     /// # Errors
-    /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` is already encrypted, or
+    /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::AlreadyEncrypted`] if `io` is already encrypted, or
     /// any error from [`Self::connect`].
     pub async fn start_tls(&self, io: Io, unread: &[u8], target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
         self.connect(plain_socket(io, unread)?, target).await
@@ -177,9 +177,9 @@ impl TlsClient {
 
 /// Presents a fixed client certificate, provided the server supports its key type.
 #[derive(Debug)]
-struct OwnCertificate(Arc<CertifiedKey>);
+struct SingleCertResolver(Arc<CertifiedKey>);
 
-impl ResolvesClientCert for OwnCertificate {
+impl ResolvesClientCert for SingleCertResolver {
     fn resolve(&self, _: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         self.0.key.choose_scheme(schemes).map(|_| Arc::clone(&self.0))
     }

@@ -7,7 +7,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 
 use super::certificate_info::name_covers;
-use super::certificates::ascii;
+use super::certificates::normalize_domain;
 
 /// Maximum number of SANs read per type.
 const NAMES_MAX: usize = 100;
@@ -45,14 +45,14 @@ impl ClientCertificate {
     /// Returns whether the certificate is trusted and identifies the server for `domain`. The clientAuth key usage is
     /// not required.
     pub fn is_for_server(&self, domain: &str) -> bool {
-        !matches!(self.verdict, Verdict::Untrusted(_)) && self.names_server(domain)
+        !matches!(self.verdict, Verdict::Untrusted(_)) && self.identifies_server(domain)
     }
 
     /// Returns whether a dNSName, SRVName or xmppAddr identifies the XMPP server for `domain` (RFC 6120 §13.7.1.2).
-    pub(super) fn names_server(&self, domain: &str) -> bool {
-        let domain = ascii(domain);
+    pub(super) fn identifies_server(&self, domain: &str) -> bool {
+        let domain = normalize_domain(domain);
         let service = format!("_xmpp-server.{domain}");
-        let is_domain = |address: &String| !address.contains(['@', '/']) && ascii(address) == domain;
+        let is_domain = |address: &String| !address.contains(['@', '/']) && normalize_domain(address) == domain;
         self.dns_names.iter().any(|name| name_covers(name, &domain))
             || self.srv_names.contains(&service)
             || self.xmpp_addresses.iter().any(is_domain)
@@ -81,13 +81,13 @@ impl ClientCertificate {
                 GeneralName::DNSName(name) => add_name(&mut self.dns_names, &name.to_ascii_lowercase()),
                 // id-on-xmppAddr: UTF8String
                 GeneralName::OtherName(kind, value) if *kind == oid!(1.3.6.1.5.5.7.8.5) => {
-                    text(value, Tag::Utf8String)
+                    decode_explicit_string(value, Tag::Utf8String)
                         .iter()
                         .for_each(|jid| add_name(&mut self.xmpp_addresses, jid));
                 }
                 // id-on-dnsSRV: IA5String
                 GeneralName::OtherName(kind, value) if *kind == oid!(1.3.6.1.5.5.7.8.7) => {
-                    text(value, Tag::Ia5String)
+                    decode_explicit_string(value, Tag::Ia5String)
                         .iter()
                         .for_each(|name| add_name(&mut self.srv_names, &name.to_ascii_lowercase()));
                 }
@@ -104,13 +104,13 @@ fn add_name(names: &mut Vec<String>, name: &str) {
 }
 
 /// Decodes the string inside `[0] EXPLICIT`, or returns `None` if it has the wrong type or trailing data.
-fn text(value: &[u8], kind: Tag) -> Option<&str> {
+fn decode_explicit_string(value: &[u8], kind: Tag) -> Option<&str> {
     let (after_explicit, explicit) = Any::from_der(value).ok()?;
     let (after_string, string) = Any::from_der(explicit.data).ok()?;
     let is_expected = explicit.class() == Class::ContextSpecific && explicit.tag() == Tag(0) && string.tag() == kind;
     let is_complete = after_explicit.is_empty() && after_string.is_empty();
     if !is_expected || !is_complete {
-    return None;
+        return None;
     }
     std::str::from_utf8(string.data).ok()
 }

@@ -24,7 +24,8 @@ pub fn tls_server_config(
     settings: &TlsSettings,
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
 ) -> Result<Arc<ServerConfig>, rustls::Error> {
-    let builder = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&versions(settings.oldest))?;
+    let builder =
+        ServerConfig::builder_with_provider(provider()).with_protocol_versions(&versions(settings.min_version))?;
     let builder = match client_verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
         None => builder.with_no_client_auth(),
@@ -62,8 +63,8 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-pub(super) fn versions(oldest: TlsVersion) -> Vec<&'static SupportedProtocolVersion> {
-    match oldest {
+pub(super) fn versions(min_version: TlsVersion) -> Vec<&'static SupportedProtocolVersion> {
+    match min_version {
         TlsVersion::Tls12 => vec![&version::TLS13, &version::TLS12],
         TlsVersion::Tls13 => vec![&version::TLS13],
     }

@@ -54,7 +54,7 @@ impl CertificateDetails {
             not_before: info.not_before,
             not_after: info.not_after,
             key: key_type(parsed.public_key()),
-            signature: signature(&parsed.signature_algorithm.algorithm.to_id_string()),
+            signature: signature_name(&parsed.signature_algorithm.algorithm.to_id_string()),
             fingerprint: fingerprint(certificate),
             self_signed: info.self_signed,
         })
@@ -72,8 +72,8 @@ pub(super) fn fingerprint(certificate: &[u8]) -> String {
 }
 
 fn names(certificate: &X509Certificate<'_>, domains: Vec<String>) -> Vec<String> {
-    let alternatives = certificate.subject_alternative_name().ok().flatten();
-    let others = alternatives.iter().flat_map(|extension| &extension.value.general_names);
+    let sans = certificate.subject_alternative_name().ok().flatten();
+    let others = sans.iter().flat_map(|extension| &extension.value.general_names);
     let others = others.filter_map(|name| match name {
         GeneralName::IPAddress([a, b, c, d]) => Some(format!("IP {a}.{b}.{c}.{d}")),
         GeneralName::IPAddress(bytes) => {
@@ -100,7 +100,7 @@ fn key_type(key: &SubjectPublicKeyInfo<'_>) -> String {
     }
 }
 
-fn signature(oid: &str) -> String {
+fn signature_name(oid: &str) -> String {
     let name = match oid {
         "1.2.840.113549.1.1.5" => "RSA with SHA-1",
         "1.2.840.113549.1.1.10" => "RSA-PSS",

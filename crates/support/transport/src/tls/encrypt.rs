@@ -75,7 +75,7 @@ impl TlsStream {
         work: impl FnOnce(&mut WriteTraffic<'_, ServerConnectionData>) -> R,
     ) -> Result<R, Failure> {
         loop {
-            let UnbufferedStatus { discard, state } = self.session.process_tls_records(&mut self.unfinished);
+            let UnbufferedStatus { discard, state } = self.session.process_tls_records(&mut self.partial_record);
             match state.map_err(Failure::Tls)? {
                 ConnectionState::WriteTraffic(mut traffic) => return Ok(work(&mut traffic)),
                 ConnectionState::EncodeTlsData(data) => queue_record(data, &mut self.unsent),
@@ -83,7 +83,7 @@ impl TlsStream {
                 ConnectionState::PeerClosed => self.received_close_notify = true,
                 _ => return Err(Failure::Socket(io::ErrorKind::NotConnected.into())),
             }
-            self.unfinished.drain(..discard);
+            self.partial_record.drain(..discard);
         }
     }
 }

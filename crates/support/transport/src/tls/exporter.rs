@@ -39,14 +39,14 @@ fn export13(suite: &Tls13CipherSuite, secret: &OkmBlock) -> Option<[u8; 32]> {
 
 /// Encodes an `HkdfLabel` (RFC 8446 §7.1) as the output length, followed by the length-prefixed label and context.
 fn hkdf_label(length: usize, label: &[u8], context: &[u8]) -> [Vec<u8>; 3] {
-    let short = |bytes: &[u8]| u8::try_from(bytes.len()).expect("labels and hashes are under 256 bytes");
+    let length_prefix = |bytes: &[u8]| u8::try_from(bytes.len()).expect("labels and hashes are under 256 bytes");
     let length = u16::try_from(length)
         .expect("a hash is under 64 KiB")
         .to_be_bytes()
         .to_vec();
     let full = [b"tls13 ", label].concat();
-    let label = [&[short(&full)], full.as_slice()].concat();
-    let context = [&[short(context)], context].concat();
+    let label = [&[length_prefix(&full)], full.as_slice()].concat();
+    let context = [&[length_prefix(context)], context].concat();
     [length, label, context]
 }
 

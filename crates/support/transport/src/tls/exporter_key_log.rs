@@ -14,7 +14,7 @@ use super::certified_key::CertificateAndKey;
 
 /// Data collected during one handshake.
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct HandshakeData {
     /// Host from the stream's `to` attribute, used when the client sends no SNI.
     pub(super) expected_host: Option<String>,
     pub(super) sni: Option<Box<str>>,
@@ -31,11 +31,11 @@ pub(super) struct Secret {
 }
 
 thread_local! {
-    static CURRENT: RefCell<Option<Notes>> = const { RefCell::new(None) };
+    static CURRENT: RefCell<Option<HandshakeData>> = const { RefCell::new(None) };
 }
 
 /// Exposes `data` to the callbacks while `work` drives the connection.
-pub(super) fn observe<R>(data: &mut Notes, work: impl FnOnce() -> R) -> R {
+pub(super) fn observe<R>(data: &mut HandshakeData, work: impl FnOnce() -> R) -> R {
     CURRENT.set(Some(std::mem::take(data)));
     let result = work();
     *data = CURRENT.take().unwrap_or_default();
@@ -48,9 +48,9 @@ pub(super) fn expected_host() -> Option<String> {
 
 pub(super) fn record_certificate(sni: Option<&str>, pair: &Arc<CertificateAndKey>) {
     CURRENT.with_borrow_mut(|current| {
-    if let Some(data) = current {
-    data.sni = sni.map(Box::from);
-    data.served = Some(Arc::clone(pair));
+        if let Some(data) = current {
+            data.sni = sni.map(Box::from);
+            data.served = Some(Arc::clone(pair));
         }
     });
 }
@@ -68,8 +68,8 @@ impl KeyLog for ExporterKeyLog {
             return;
         }
         CURRENT.with_borrow_mut(|current| {
-        if let Some(data) = current {
-        data.secret = Some(Secret {
+            if let Some(data) = current {
+                data.secret = Some(Secret {
                     client_random,
                     block: OkmBlock::new(secret),
                 });

@@ -7,7 +7,7 @@ use rcgen::{
     PKCS_ECDSA_P384_SHA384, PKCS_RSA_SHA256, RsaKeySize,
 };
 
-use super::certificates::ascii;
+use super::certificates::normalize_domain;
 use super::certified_key::CertificateError;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -49,15 +49,15 @@ pub(super) struct Generated {
 
 /// Generates a self-signed certificate.
 pub(super) fn self_signed(domain: &str) -> Result<Generated, CertificateError> {
-    let name = ascii(domain);
-    let failed = |error: rcgen::Error| CertificateError::Generate(name.clone(), error.to_string());
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
-    let mut parameters = parameters(std::slice::from_ref(&name)).map_err(failed)?;
+    let name = normalize_domain(domain);
+    let generate_error = |error: rcgen::Error| CertificateError::Generate(name.clone(), error.to_string());
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generate_error)?;
+    let mut parameters = parameters(std::slice::from_ref(&name)).map_err(generate_error)?;
     let now = SystemTime::now();
     // Backdate by one day to tolerate clock skew.
     parameters.not_before = (now - DAY).into();
     parameters.not_after = (now + LIFETIME).into();
-    let certificate = parameters.self_signed(&key).map_err(failed)?;
+    let certificate = parameters.self_signed(&key).map_err(generate_error)?;
     Ok(Generated {
         public: certificate.pem(),
         key: key.serialize_pem(),
@@ -70,17 +70,17 @@ pub(super) fn request(
     kind: KeyKind,
     subject: &CertificateSubject,
 ) -> Result<Generated, CertificateError> {
-    let names: Vec<String> = domains.iter().map(|domain| ascii(domain)).collect();
-    let failed = |error: rcgen::Error| CertificateError::Generate(names.join(", "), error.to_string());
+    let names: Vec<String> = domains.iter().map(|domain| normalize_domain(domain)).collect();
+    let generate_error = |error: rcgen::Error| CertificateError::Generate(names.join(", "), error.to_string());
     let key = match kind {
         KeyKind::P256 => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256),
         KeyKind::P384 => KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384),
         KeyKind::Rsa3072 => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_3072),
     };
-    let key = key.map_err(failed)?;
+    let key = key.map_err(generate_error)?;
 
-    let mut parameters = parameters(&names).map_err(failed)?;
-    for (part, value) in [
+    let mut parameters = parameters(&names).map_err(generate_error)?;
+    for (attribute, value) in [
         (DnType::OrganizationName, &subject.organization),
         (DnType::OrganizationalUnitName, &subject.unit),
         (DnType::LocalityName, &subject.city),
@@ -88,13 +88,13 @@ pub(super) fn request(
         (DnType::CountryName, &subject.country),
     ] {
         if !value.is_empty() {
-            parameters.distinguished_name.push(part, value.as_str());
+            parameters.distinguished_name.push(attribute, value.as_str());
         }
     }
 
-    let request = parameters.serialize_request(&key).map_err(failed)?;
+    let request = parameters.serialize_request(&key).map_err(generate_error)?;
     Ok(Generated {
-        public: request.pem().map_err(failed)?,
+        public: request.pem().map_err(generate_error)?,
         key: key.serialize_pem(),
     })
 }

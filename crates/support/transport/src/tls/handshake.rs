@@ -9,7 +9,7 @@ use rustls_pki_types::UnixTime;
 
 use super::client_verifier::ClientVerifier;
 use super::exporter;
-use super::exporter_key_log::{self, Notes};
+use super::exporter_key_log::{self, HandshakeData};
 use super::server::TlsError;
 use super::stream::TlsStream;
 use super::tls_info::{ChannelBindings, TlsInfo};
@@ -25,22 +25,22 @@ const HANDSHAKE_BYTES_MAX: usize = 32 << 10;
 /// An incoming connection whose handshake is in progress.
 pub(super) struct Handshake {
     stream: Box<TlsStream>,
-    captured: Notes,
+    captured: HandshakeData,
     server_random: Option<[u8; 32]>,
-    received: usize,
+    received_bytes: usize,
 }
 
 impl Handshake {
     pub(super) fn new(socket: Socket, config: Arc<ServerConfig>, host: Option<&str>) -> Result<Self, rustls::Error> {
-        let captured = Notes {
+        let captured = HandshakeData {
             expected_host: host.map(str::to_owned),
-            ..Notes::default()
+            ..HandshakeData::default()
         };
         Ok(Self {
             stream: Box::new(TlsStream::new(socket, config)?),
             captured,
             server_random: None,
-            received: 0,
+            received_bytes: 0,
         })
     }
 
@@ -57,9 +57,9 @@ impl Handshake {
             }
             match ready!(self.poll_step(cx))? {
                 0 => return Poll::Ready(Err(TlsError::HungUp)),
-                read => self.received += read,
+                read => self.received_bytes += read,
             }
-            if self.received > HANDSHAKE_BYTES_MAX {
+            if self.received_bytes > HANDSHAKE_BYTES_MAX {
                 return Poll::Ready(Err(TlsError::TooLarge));
             }
         }

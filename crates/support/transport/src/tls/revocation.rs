@@ -16,7 +16,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::time::ASN1Time;
 
-use super::certified_key::{CertificateError, damaged};
+use super::certified_key::{CertificateError, pem_error};
 use super::config::provider;
 
 /// Maximum file size in bytes. CRLs from large CAs reach 10 MB.
@@ -77,9 +77,9 @@ impl RevocationLists {
         };
         let options = options.with_status_policy(UnknownStatusPolicy::Allow).build();
         let algorithms = provider().signature_verification_algorithms.all;
-        let leaf = EndEntityCert::try_from(leaf).map_err(invalid)?;
+        let leaf = EndEntityCert::try_from(leaf).map_err(to_rustls_error)?;
         let checked = leaf.verify_for_usage(algorithms, &roots.roots, intermediates, now, usage, Some(options), None);
-        checked.map(|_| ()).map_err(invalid)
+        checked.map(|_| ()).map_err(to_rustls_error)
     }
 }
 
@@ -100,16 +100,16 @@ fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 pub(super) fn read_file(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, CertificateError> {
-    let failed = |error| CertificateError::Read(file.to_owned(), error);
-    if fs::metadata(file).map_err(failed)?.len() > FILE_BYTES_MAX {
-        return Err(failed(io::Error::other("the file is larger than 32 MiB")));
+    let read_error = |error| CertificateError::Read(file.to_owned(), error);
+    if fs::metadata(file).map_err(read_error)?.len() > FILE_BYTES_MAX {
+        return Err(read_error(io::Error::other("the file is larger than 32 MiB")));
     }
-    let bytes = fs::read(file).map_err(failed)?;
+    let bytes = fs::read(file).map_err(read_error)?;
     if bytes.first() == Some(&DER_TAG) {
         return Ok(vec![bytes.into()]);
     }
     let lists = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
-    let lists = lists.map_err(|error| damaged(file, &error))?;
+    let lists = lists.map_err(|error| pem_error(file, &error))?;
     if lists.is_empty() {
         return Err(CertificateError::NoRevocationList(file.to_owned()));
     }
@@ -118,17 +118,17 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<CertificateRevocationListDer<
 
 /// Parses a CRL, returning its issue date in Unix time along with the list.
 fn parse(file: &Path, der: &[u8]) -> Result<(i64, CertRevocationList<'static>), CertificateError> {
-    let unusable = |why| CertificateError::RevocationList(file.to_owned(), why);
-    let (_, parsed) = CertificateRevocationList::from_der(der).map_err(|error| unusable(error.to_string()))?;
+    let invalid_crl = |reason| CertificateError::RevocationList(file.to_owned(), reason);
+    let (_, parsed) = CertificateRevocationList::from_der(der).map_err(|error| invalid_crl(error.to_string()))?;
     if parsed.next_update().is_some_and(|next| next < ASN1Time::now()) {
         let file = file.display();
         tracing::warn!(target: "transport", %file, "revocation list is out of date; download the current one from the CA");
     }
-    let list = OwnedCertRevocationList::from_der(der).map_err(|error| unusable(error.to_string()))?;
+    let list = OwnedCertRevocationList::from_der(der).map_err(|error| invalid_crl(error.to_string()))?;
     Ok((parsed.last_update().timestamp(), list.into()))
 }
 
-fn invalid(error: webpki::Error) -> rustls::Error {
+fn to_rustls_error(error: webpki::Error) -> rustls::Error {
     match error {
         webpki::Error::CertRevoked => rustls::CertificateError::Revoked.into(),
         error => rustls::CertificateError::Other(OtherError(Arc::new(error))).into(),

@@ -19,9 +19,9 @@ pub struct RevocationListDetails {
     /// The CRL's `thisUpdate` time.
     pub issued_at: Timestamp,
     /// Time by which the CA will issue the next CRL.
-    pub next_at: Option<Timestamp>,
+    pub next_update: Option<Timestamp>,
     /// Number of revoked certificates.
-    pub certificates: usize,
+    pub revoked_count: usize,
     /// The most recent revocations, as pairs of hexadecimal serial number and revocation time.
     pub latest: Vec<(String, Timestamp)>,
 }
@@ -40,23 +40,23 @@ impl RevocationListDetails {
             for der in read_file(&file)? {
                 let (_, list) = CertificateRevocationList::from_der(&der)
                     .map_err(|error| CertificateError::RevocationList(file.clone(), error.to_string()))?;
-                lists.push(Self::of(&list));
+                lists.push(Self::from_crl(&list));
             }
         }
         Ok(lists)
     }
 
-    fn of(list: &CertificateRevocationList<'_>) -> Self {
+    fn from_crl(list: &CertificateRevocationList<'_>) -> Self {
         let revoked = list.iter_revoked_certificates();
-        let mut revoked: Vec<_> = revoked.map(|one| (timestamp(one.revocation_date), one)).collect();
+        let mut revoked: Vec<_> = revoked.map(|entry| (timestamp(entry.revocation_date), entry)).collect();
         revoked.sort_by_key(|(at, _)| Reverse(*at));
         let latest = revoked.iter().take(LATEST_MAX);
         Self {
             issuer: list.issuer().to_string(),
             issued_at: timestamp(list.last_update()),
-            next_at: list.next_update().map(timestamp),
-            certificates: revoked.len(),
-            latest: latest.map(|(at, one)| (one.raw_serial_as_string(), *at)).collect(),
+            next_update: list.next_update().map(timestamp),
+            revoked_count: revoked.len(),
+            latest: latest.map(|(at, entry)| (entry.raw_serial_as_string(), *at)).collect(),
         }
     }
 }

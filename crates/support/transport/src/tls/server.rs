@@ -43,7 +43,7 @@ pub enum TlsError {
     Pipelined,
     /// STARTTLS was attempted on an encrypted connection.
     #[error("the connection is already encrypted")]
-    Twice,
+    AlreadyEncrypted,
 }
 
 impl TlsError {
@@ -55,7 +55,7 @@ impl TlsError {
             Self::Protocol(_) => "protocol",
             Self::Socket(_) => "socket",
             Self::Pipelined => "pipelined",
-            Self::Twice => "twice",
+            Self::AlreadyEncrypted => "twice",
         }
     }
 }
@@ -89,7 +89,9 @@ impl TlsServer {
         settings: &TlsSettings,
     ) -> Result<Self, rustls::Error> {
         let client_verifier = Arc::new(ClientVerifier::new(provider(), anchors));
-        let requested = settings.ask_for_certificate.then(|| Arc::clone(&client_verifier) as _);
+        let requested = settings
+            .request_client_certificate
+            .then(|| Arc::clone(&client_verifier) as _);
         let config = tls_server_config(certificates, settings, requested)?;
         Ok(Self {
             config,
@@ -113,7 +115,7 @@ impl TlsServer {
     /// # Errors
     /// Returns a [`TlsError`] if the handshake fails or times out.
     pub async fn accept(&self, socket: impl Into<Socket>) -> Result<(Io, TlsInfo), TlsError> {
-        counted(self.handshake(socket.into(), None).await)
+        record_metrics(self.handshake(socket.into(), None).await)
     }
 
     /// Upgrades a connection with STARTTLS after `<proceed/>` has been sent and flushed.
@@ -124,12 +126,12 @@ impl TlsServer {
     /// `host` is the stream's `to` attribute, which selects the certificate if the client sends no SNI.
     ///
     /// # Errors
-    /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` is already encrypted, or
+    /// Returns [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::AlreadyEncrypted`] if `io` is already encrypted, or
     /// any error from [`Self::accept`].
     pub async fn start_tls(&self, io: Io, unread: &[u8], host: Option<&str>) -> Result<(Io, TlsInfo), TlsError> {
         match plain_socket(io, unread) {
-            Ok(socket) => counted(self.handshake(socket, host).await),
-            Err(error) => counted(Err(error)),
+            Ok(socket) => record_metrics(self.handshake(socket, host).await),
+            Err(error) => record_metrics(Err(error)),
         }
     }
 
@@ -148,13 +150,13 @@ pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<Socket, TlsError> {
         return Err(TlsError::Pipelined);
     }
     let Io::Plain(plain) = io else {
-        return Err(TlsError::Twice);
+        return Err(TlsError::AlreadyEncrypted);
     };
     let unwritten = || TlsError::Socket(io::Error::other("plaintext output was not flushed before STARTTLS"));
     plain.into_socket().ok_or_else(unwritten)
 }
 
-fn counted(outcome: Result<(Io, TlsInfo), TlsError>) -> Result<(Io, TlsInfo), TlsError> {
+fn record_metrics(outcome: Result<(Io, TlsInfo), TlsError>) -> Result<(Io, TlsInfo), TlsError> {
     match &outcome {
         Ok((_, info)) => base::metrics::TLS_HANDSHAKES.with(info.version.name()).increment(),
         Err(error) => base::metrics::TLS_HANDSHAKES_FAILED.with(error.label()).increment(),

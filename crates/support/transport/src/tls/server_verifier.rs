@@ -47,7 +47,7 @@ impl ServerVerifier {
         name: &ServerName<'_>,
         now: UnixTime,
     ) -> Option<String> {
-        if self.invalid_certificate == InvalidCertificate::Refuse {
+        if self.invalid_certificate == InvalidCertificate::Reject {
             return None;
         }
         let checked = match chain.split_first() {
@@ -75,7 +75,7 @@ impl ServerVerifier {
         let usage = KeyUsage::server_auth();
         anchors.revocations.check(roots, leaf, intermediates, usage, now)?;
         match verify_server_name(&parsed, name) {
-            Err(_) if names_service(leaf, name) => Ok(()),
+            Err(_) if matches_xmpp_identity(leaf, name) => Ok(()),
             verified => verified,
         }
     }
@@ -83,10 +83,10 @@ impl ServerVerifier {
 
 /// Returns whether an SRVName or xmppAddr identifies the server. This supplements rustls, which only checks dNSName
 /// entries.
-fn names_service(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+fn matches_xmpp_identity(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     let mut certificate = ClientCertificate::without_names(leaf, Verdict::ServerOnly);
     certificate.read_names(leaf);
-    certificate.names_server(&name.to_str())
+    certificate.identifies_server(&name.to_str())
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -98,7 +98,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.invalid_certificate == InvalidCertificate::Refuse {
+        if self.invalid_certificate == InvalidCertificate::Reject {
             self.check(leaf, intermediates, name, now)?;
         }
         Ok(ServerCertVerified::assertion())

@@ -21,7 +21,7 @@ use crate::write_buffer::WriteBuffer;
 
 /// Maximum size of a buffered partial record or handshake message. A full record is slightly over 16 KiB, and
 /// handshakes have their own, lower limit.
-const UNFINISHED_BYTES_MAX: usize = 40 << 10;
+const PARTIAL_BYTES_MAX: usize = 40 << 10;
 /// Read size during the handshake, which fits most `ClientHello` messages without reading far ahead.
 const HANDSHAKE_READ_BYTES: usize = 4 << 10;
 /// Minimum read size regardless of the remaining budget, enough for a record containing a chat message.
@@ -32,7 +32,7 @@ pub struct TlsStream {
     pub(super) socket: Socket,
     pub(super) session: UnbufferedServerConnection,
     /// Ciphertext of a record that has not fully arrived yet.
-    pub(super) unfinished: Vec<u8>,
+    pub(super) partial_record: Vec<u8>,
     pub(super) unsent: WriteBuffer,
     /// Number of bytes in `unsent` that belong to a session ticket, which is held back until the first response.
     pub(super) ticket_bytes: usize,
@@ -53,7 +53,7 @@ impl TlsStream {
         Ok(Self {
             socket,
             session: UnbufferedServerConnection::new(config)?,
-            unfinished: Vec::new(),
+            partial_record: Vec::new(),
             unsent: WriteBuffer::default(),
             ticket_bytes: 0,
             unread: BytesMut::new(),
@@ -104,8 +104,8 @@ impl TlsStream {
         let mut total = 0;
         thread_buffers::incoming(|buffer| {
             while total < budget && !self.received_close_notify {
-                let room = (budget - total).clamp(READ_BYTES_MIN, buffer.len());
-                let read = self.poll_receive(cx, buffer, room, |bytes| {
+                let read_size = (budget - total).clamp(READ_BYTES_MIN, buffer.len());
+                let read = self.poll_receive(cx, buffer, read_size, |bytes| {
                     total += bytes.len();
                     take(bytes);
                 });
@@ -129,19 +129,19 @@ impl TlsStream {
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut [u8],
-        room: usize,
+        read_size: usize,
         take: impl FnMut(&[u8]),
     ) -> Poll<Result<usize, Failure>> {
-        let kept = self.unfinished.len();
-        let end = (kept + room).min(buffer.len());
+        let kept = self.partial_record.len();
+        let end = (kept + read_size).min(buffer.len());
         let mut free = ReadBuf::new(&mut buffer[kept..end]);
         ready!(Pin::new(&mut self.socket).poll_read(cx, &mut free)).map_err(Failure::Socket)?;
         let read = free.filled().len();
 
         let incoming = &mut buffer[..kept + read];
-        incoming[..kept].copy_from_slice(&self.unfinished);
+        incoming[..kept].copy_from_slice(&self.partial_record);
         let used = self.process(incoming, take).map_err(Failure::Tls)?;
-        self.keep(&incoming[used..])?;
+        self.save_partial_record(&incoming[used..])?;
         Poll::Ready(Ok(read))
     }
 
@@ -182,17 +182,17 @@ impl TlsStream {
         }
     }
 
-    fn keep(&mut self, rest: &[u8]) -> Result<(), Failure> {
-        if rest.len() > UNFINISHED_BYTES_MAX {
+    fn save_partial_record(&mut self, rest: &[u8]) -> Result<(), Failure> {
+        if rest.len() > PARTIAL_BYTES_MAX {
             return Err(Failure::Tls(rustls::Error::General(
                 "the handshake message is too large".to_owned(),
             )));
         }
         if rest.is_empty() {
-            self.unfinished = Vec::new();
+            self.partial_record = Vec::new();
         } else {
-            self.unfinished.clear();
-            self.unfinished.extend_from_slice(rest);
+            self.partial_record.clear();
+            self.partial_record.extend_from_slice(rest);
         }
         Ok(())
     }

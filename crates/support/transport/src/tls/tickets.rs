@@ -22,7 +22,7 @@ impl Tickets {
     }
 
     /// Replaces the keys, which invalidates all earlier tickets.
-    pub(super) fn renew(&self) -> Result<(), rustls::Error> {
+    pub(super) fn rotate_keys(&self) -> Result<(), rustls::Error> {
         self.current.store(Arc::new(Ticketer::new()?));
         Ok(())
     }

@@ -28,16 +28,16 @@ impl TrustAnchors {
     ///
     /// # Errors
     /// Fails if one of `files` is unreadable or contains a certificate that cannot be used as a root.
-    pub fn read(files: &[PathBuf], system: bool) -> Result<Self, CertificateError> {
+    pub fn read(files: &[PathBuf], include_system_roots: bool) -> Result<Self, CertificateError> {
         let mut roots = RootCertStore::empty();
-        if system && let Some(bundle) = SYSTEM_BUNDLES.iter().map(Path::new).find(|file| file.exists()) {
+        if include_system_roots && let Some(bundle) = SYSTEM_BUNDLES.iter().map(Path::new).find(|file| file.exists()) {
             // One malformed root in the system bundle must not prevent startup.
             roots.add_parsable_certificates(read_chain(bundle)?);
         }
         for file in files {
             for certificate in read_chain(file)? {
-                let unreadable = |error: rustls::Error| CertificateError::Unreadable(file.clone(), error.to_string());
-                roots.add(certificate).map_err(unreadable)?;
+                let malformed = |error: rustls::Error| CertificateError::Malformed(file.clone(), error.to_string());
+                roots.add(certificate).map_err(malformed)?;
             }
         }
         Ok(Self {

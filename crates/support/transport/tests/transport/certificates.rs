@@ -10,11 +10,11 @@ use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256, Sha384};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::{
-    CertificateAndKey, CertificateFiles, CertificateFolder, CertificateInfo, Certificates, Io, TlsServer, TlsSettings,
-    TrustAnchors,
+    CertificateAndKey, CertificateDirectory, CertificateFiles, CertificateInfo, Certificates, Io, TlsServer,
+    TlsSettings, TrustAnchors,
 };
 
-use super::support::{Authority, Client, authority, client, client_with_versions, in_time, socket_pair};
+use super::support::{Client, TestCa, client, client_with_versions, socket_pair, test_ca, with_timeout};
 
 fn server_with(pairs: Vec<CertificateAndKey>) -> TlsServer {
     let certificates = Certificates::new(pairs).unwrap();
@@ -37,12 +37,12 @@ fn client_for(name: &'static str) -> Client {
 }
 
 #[tokio::test]
-async fn sni_selects_the_certificate() {
-    let authority = authority();
+async fn sni_selects_certificate() {
+    let ca = test_ca();
     let server = server_with(vec![
-        authority.pair(&["example.org", "conference.example.org"]),
-        authority.pair(&["*.example.org"]),
-        authority.pair(&["xn--bcher-kva.example", "*.xn--bcher-kva.example"]),
+        ca.pair(&["example.org", "conference.example.org"]),
+        ca.pair(&["*.example.org"]),
+        ca.pair(&["xn--bcher-kva.example", "*.xn--bcher-kva.example"]),
     ]);
     for (name, expected) in [
         ("example.org", "example.org"),
@@ -60,12 +60,9 @@ async fn sni_selects_the_certificate() {
 }
 
 #[tokio::test]
-async fn without_sni_the_streams_to_selects_the_certificate() {
-    let authority = authority();
-    let server = server_with(vec![
-        authority.pair(&["example.org"]),
-        authority.pair(&["xn--bcher-kva.example"]),
-    ]);
+async fn stream_to_attribute_selects_certificate_without_sni() {
+    let ca = test_ca();
+    let server = server_with(vec![ca.pair(&["example.org"]), ca.pair(&["xn--bcher-kva.example"])]);
     let mut client = client();
     client.config.enable_sni = false;
     for (host, expected) in [
@@ -76,7 +73,7 @@ async fn without_sni_the_streams_to_selects_the_certificate() {
         (Some("elsewhere.test"), "example.org"),
     ] {
         let (client_socket, server_socket) = socket_pair().await;
-        let (connected, started) = in_time(async {
+        let (connected, started) = with_timeout(async {
             tokio::join!(
                 client.connect(client_socket),
                 server.start_tls(Io::from(server_socket), b"", host)
@@ -96,12 +93,12 @@ async fn without_sni_the_streams_to_selects_the_certificate() {
 }
 
 #[tokio::test]
-async fn client_gets_a_key_type_that_it_supports() {
-    let authority = authority();
+async fn client_gets_supported_key_type() {
+    let ca = test_ca();
     let names = vec!["example.org".to_owned()];
     let edwards = KeyPair::generate_for(&PKCS_ED25519).unwrap();
-    let edwards = authority.issue_with("edwards", &CertificateParams::new(names.clone()).unwrap(), &edwards);
-    let plain = authority.issue("plain", &["example.org"]);
+    let edwards = ca.issue_with("edwards", &CertificateParams::new(names.clone()).unwrap(), &edwards);
+    let plain = ca.issue("plain", &["example.org"]);
     let server = server_with(vec![edwards.read().unwrap(), plain.read().unwrap()]);
     // rustls clients support both key types, so the first certificate in the list is used.
     let (connected, _io, info) = client_for("example.org").connect_to(&server).await;
@@ -115,7 +112,7 @@ async fn client_gets_a_key_type_that_it_supports() {
 }
 
 #[test]
-fn server_end_point_uses_the_hash_of_the_signature() {
+fn server_end_point_uses_signature_hash_algorithm() {
     for (algorithm, hash) in [
         (
             &rcgen::PKCS_ECDSA_P256_SHA256,
@@ -137,16 +134,16 @@ fn server_end_point_uses_the_hash_of_the_signature() {
 
 #[tokio::test]
 async fn reload_affects_new_connections_only() {
-    let authority = authority();
-    let files = authority.issue("site", &["example.org", "old.example"]);
+    let ca = test_ca();
+    let files = ca.issue("site", &["example.org", "old.example"]);
     let certificates = Certificates::read(std::slice::from_ref(&files)).unwrap();
     let server = TlsServer::new(&certificates, TrustAnchors::default(), &TlsSettings::default()).unwrap();
     let client = client_with_versions(&[&rustls::version::TLS13]);
     let (mut old, mut io, before) = client.connect_to(&server).await;
     io.send(|batch| batch.push(b'1')).unwrap();
-    assert_eq!(in_time(old.read_u8()).await.unwrap(), b'1');
+    assert_eq!(with_timeout(old.read_u8()).await.unwrap(), b'1');
 
-    authority.issue("site", &["example.org", "new.example"]);
+    ca.issue("site", &["example.org", "new.example"]);
     certificates.reload(std::slice::from_ref(&files)).unwrap();
     assert!(certificates.covers("new.example") && !certificates.covers("old.example"));
 
@@ -166,16 +163,16 @@ async fn reload_affects_new_connections_only() {
 
     old.write_all(b"2").await.unwrap();
     io.send(|batch| batch.push(b'3')).unwrap();
-    assert_eq!(in_time(old.read_u8()).await.unwrap(), b'3');
+    assert_eq!(with_timeout(old.read_u8()).await.unwrap(), b'3');
 }
 
 #[test]
-fn reload_error_names_the_file_and_changes_nothing() {
-    let authority = authority();
-    let good = authority.issue("good", &["example.org"]);
+fn failed_reload_names_file_and_keeps_certificates() {
+    let ca = test_ca();
+    let good = ca.issue("good", &["example.org"]);
     let certificates = Certificates::read(std::slice::from_ref(&good)).unwrap();
-    let bad = |chain: &str, key: &str| CertificateFiles::new(authority.path().join(chain), authority.path().join(key));
-    let write = |name: &str, text: &[u8]| fs::write(authority.path().join(name), text).unwrap();
+    let bad = |chain: &str, key: &str| CertificateFiles::new(ca.path().join(chain), ca.path().join(key));
+    let write = |name: &str, text: &[u8]| fs::write(ca.path().join(name), text).unwrap();
     write("empty", b"");
     write("text", b"this is not PEM");
     write(
@@ -193,9 +190,9 @@ fn reload_error_names_the_file_and_changes_nothing() {
     );
     write("odd", b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n");
     write("long", &vec![b'\n'; (1 << 20) + 1]);
-    authority.issue("other", &["example.org"]);
-    authority.issue("nameless", &[]);
-    issue_out_of_date(&authority);
+    ca.issue("other", &["example.org"]);
+    ca.issue("nameless", &[]);
+    issue_expired_and_not_yet_valid(&ca);
 
     for (files, file, reason) in [
         (bad("absent", "good.key"), "absent", "cannot read"),
@@ -222,7 +219,7 @@ fn reload_error_names_the_file_and_changes_nothing() {
             .to_string();
         assert!(error.contains(reason), "{file}: {error}");
         assert!(
-            error.contains(authority.path().join(file).to_str().unwrap()),
+            error.contains(ca.path().join(file).to_str().unwrap()),
             "{file}: {error}"
         );
         assert!(certificates.covers("example.org"));
@@ -230,7 +227,7 @@ fn reload_error_names_the_file_and_changes_nothing() {
     assert!(certificates.reload(&[]).is_err());
 }
 
-fn issue_out_of_date(authority: &Authority) {
+fn issue_expired_and_not_yet_valid(ca: &TestCa) {
     let day = Duration::from_secs(86_400);
     let now = SystemTime::now();
     for (stem, from, until) in [
@@ -239,26 +236,25 @@ fn issue_out_of_date(authority: &Authority) {
     ] {
         let mut parameters = CertificateParams::new(vec!["example.org".to_owned()]).unwrap();
         (parameters.not_before, parameters.not_after) = (from.into(), until.into());
-        authority.issue_with(stem, &parameters, &KeyPair::generate().unwrap());
+        ca.issue_with(stem, &parameters, &KeyPair::generate().unwrap());
     }
 }
 
 #[test]
-fn server_starts_with_an_expired_certificate() {
-    let authority = authority();
-    issue_out_of_date(&authority);
-    let files = CertificateFiles::new(
-        authority.path().join("expired.crt"),
-        authority.path().join("expired.key"),
-    );
+fn server_starts_with_expired_certificate() {
+    let ca = test_ca();
+    issue_expired_and_not_yet_valid(&ca);
+    let files = CertificateFiles::new(ca.path().join("expired.crt"), ca.path().join("expired.key"));
     assert!(Certificates::read(&[files]).unwrap().covers("example.org"));
 }
 
 #[test]
 fn self_signed_certificate_is_generated_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path().join("certs");
-    let files = CertificateFolder::new(&folder).ensure("b\u{fc}cher.example").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path().join("certs");
+    let files = CertificateDirectory::new(&directory)
+        .ensure("b\u{fc}cher.example")
+        .unwrap();
     let pair = files.read().unwrap();
     let info = pair.info();
     assert_eq!(info.subject_names, ["xn--bcher-kva.example"]);
@@ -266,30 +262,42 @@ fn self_signed_certificate_is_generated_once() {
     assert!(info.not_before < SystemTime::now());
     assert!(info.not_after > SystemTime::now() + Duration::from_secs(9 * 365 * 86_400));
     assert_eq!(fs::metadata(&files.key).unwrap().permissions().mode() & 0o777, 0o600);
-    assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
+    assert_eq!(fs::metadata(&directory).unwrap().permissions().mode() & 0o777, 0o700);
 
     let generated = first_certificate(&files);
     assert_eq!(
-        first_certificate(&CertificateFolder::new(&folder).ensure("B\u{dc}CHER.example").unwrap()),
+        first_certificate(
+            &CertificateDirectory::new(&directory)
+                .ensure("B\u{dc}CHER.example")
+                .unwrap()
+        ),
         generated,
         "the existing certificate is reused"
     );
     fs::write(&files.key, "").unwrap();
     assert_ne!(
-        first_certificate(&CertificateFolder::new(&folder).ensure("b\u{fc}cher.example").unwrap()),
+        first_certificate(
+            &CertificateDirectory::new(&directory)
+                .ensure("b\u{fc}cher.example")
+                .unwrap()
+        ),
         generated,
         "an unusable certificate is replaced"
     );
-    assert_eq!(fs::read_dir(&folder).unwrap().count(), 2, "no temporary files remain");
+    assert_eq!(
+        fs::read_dir(&directory).unwrap().count(),
+        2,
+        "no temporary files remain"
+    );
     files.read().unwrap();
 }
 
 #[test]
-fn files_of_odd_domains_stay_in_the_folder() {
-    let folder = tempfile::tempdir().unwrap();
+fn malicious_domain_cannot_escape_directory() {
+    let directory = tempfile::tempdir().unwrap();
     for domain in ["../../etc/passwd", "..", "/etc/x", "a/b", ".hidden"] {
-        if let Ok(files) = CertificateFolder::new(folder.path()).ensure(domain) {
-            assert_eq!(files.key.parent(), Some(folder.path()), "{domain}");
+        if let Ok(files) = CertificateDirectory::new(directory.path()).ensure(domain) {
+            assert_eq!(files.key.parent(), Some(directory.path()), "{domain}");
             assert!(
                 !files.key.file_name().unwrap().to_str().unwrap().starts_with('.'),
                 "{domain}"

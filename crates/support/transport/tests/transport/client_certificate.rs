@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 use transport::{Certificates, ClientCertificate, TlsError, TlsServer, TlsSettings, TrustAnchors, Verdict};
 
-use super::support::{Authority, authority, client_with_certificate, in_time, server};
+use super::support::{TestCa, client_with_certificate, server, test_ca, with_timeout};
 
 const XMPP_ADDR: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 8, 5];
 const SRV_NAME: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 8, 7];
@@ -24,7 +24,7 @@ fn dns(name: &str) -> SanType {
     SanType::DnsName(name.try_into().unwrap())
 }
 
-fn named(names: Vec<SanType>) -> CertificateParams {
+fn params_with_sans(names: Vec<SanType>) -> CertificateParams {
     let mut parameters = CertificateParams::new(Vec::<String>::new()).unwrap();
     parameters.subject_alt_names = names;
     parameters
@@ -32,9 +32,9 @@ fn named(names: Vec<SanType>) -> CertificateParams {
 
 /// Presents a certificate from `issuer` to a server that trusts `trusted`, and returns the server's verification
 /// result.
-async fn checked(
-    trusted: &Authority,
-    issuer: &Authority,
+async fn present_certificate(
+    trusted: &TestCa,
+    issuer: &TestCa,
     parameters: CertificateParams,
     version: &'static rustls::SupportedProtocolVersion,
 ) -> ClientCertificate {
@@ -53,15 +53,15 @@ async fn checked(
 }
 
 #[tokio::test]
-async fn names_are_read_and_the_chain_is_checked() {
-    let authority = authority();
+async fn names_are_extracted_and_chain_is_verified() {
+    let ca = test_ca();
     for version in [&TLS12, &TLS13] {
         let names = vec![
             jid("romeo@example.org"),
             dns("Example.ORG"),
             jid("romeo@b\u{fc}cher.example"),
         ];
-        let seen = checked(&authority, &authority, named(names), version).await;
+        let seen = present_certificate(&ca, &ca, params_with_sans(names), version).await;
         assert_eq!(seen.verdict, Verdict::Client);
         assert_eq!(seen.xmpp_addresses, ["romeo@example.org", "romeo@b\u{fc}cher.example"]);
         assert_eq!(seen.dns_names, ["example.org"]);
@@ -70,20 +70,20 @@ async fn names_are_read_and_the_chain_is_checked() {
 }
 
 #[tokio::test]
-async fn srv_names_and_xmpp_addresses_are_kept_apart() {
-    let authority = authority();
+async fn srv_names_are_parsed_separately_from_xmpp_addresses() {
+    let ca = test_ca();
     // rcgen cannot write an IA5String into an otherName, so the extension is built by hand.
     let name = b"_xmpp-server.example.org";
     let string = der(0x16, name);
     let oid = [0x06, 8, 0x2b, 6, 1, 5, 5, 7, 8, 7];
     let other = der(0xa0, &[&oid[..], &der(0xa0, &string)].concat());
     let wrong_type = der(0xa0, &[&oid[..], &der(0xa0, &der(0x0c, name))].concat());
-    let mut parameters = named(Vec::new());
+    let mut parameters = params_with_sans(Vec::new());
     let content = der(0x30, &[other, wrong_type].concat());
     parameters
         .custom_extensions
         .push(CustomExtension::from_oid_content(&[2, 5, 29, 17], content));
-    let seen = checked(&authority, &authority, parameters, &TLS13).await;
+    let seen = present_certificate(&ca, &ca, parameters, &TLS13).await;
     assert_eq!(
         seen.srv_names,
         ["_xmpp-server.example.org"],
@@ -99,33 +99,33 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn untrusted_certificate_is_accepted_and_marked() {
-    let (authority, stranger) = (authority(), authority());
+    let (ca, unknown_ca) = (test_ca(), test_ca());
     let day = Duration::from_secs(86_400);
     let with = |change: fn(&mut CertificateParams, Duration)| {
-        let mut parameters = named(vec![jid("romeo@example.org")]);
+        let mut parameters = params_with_sans(vec![jid("romeo@example.org")]);
         change(&mut parameters, day);
         parameters
     };
     let unchanged = || with(|_, _| {});
     for (issuer, parameters, verdict) in [
-        (&stranger, unchanged(), "UnknownIssuer"),
+        (&unknown_ca, unchanged(), "UnknownIssuer"),
         (
-            &authority,
+            &ca,
             with(|it, day| it.not_after = (SystemTime::now() - day).into()),
             "expired",
         ),
         (
-            &authority,
+            &ca,
             with(|it, day| it.not_before = (SystemTime::now() + day).into()),
             "not valid yet",
         ),
         (
-            &authority,
+            &ca,
             with(|it, _| it.subject_alt_names = vec![jid("romeo@example.org"); 600]),
             "too large",
         ),
     ] {
-        let seen = checked(&authority, issuer, parameters, &TLS13).await;
+        let seen = present_certificate(&ca, issuer, parameters, &TLS13).await;
         let Verdict::Untrusted(reason) = &seen.verdict else {
             panic!("{verdict}: {seen:?}")
         };
@@ -133,30 +133,28 @@ async fn untrusted_certificate_is_accepted_and_marked() {
         assert!(seen.xmpp_addresses.len() <= 100);
     }
     let many = with(|it, _| it.subject_alt_names = (0..150).map(|n| jid(&format!("user{n}@example.org"))).collect());
-    let seen = checked(&authority, &authority, many, &TLS13).await;
+    let seen = present_certificate(&ca, &ca, many, &TLS13).await;
     assert_eq!((seen.verdict, seen.xmpp_addresses.len()), (Verdict::Client, 100));
 }
 
 #[tokio::test]
 async fn server_certificate_is_not_trusted_for_clients() {
-    let authority = authority();
-    let mut parameters = named(vec![dns("example.org")]);
+    let ca = test_ca();
+    let mut parameters = params_with_sans(vec![dns("example.org")]);
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     assert_eq!(
-        checked(&authority, &authority, parameters.clone(), &TLS13)
-            .await
-            .verdict,
+        present_certificate(&ca, &ca, parameters.clone(), &TLS13).await.verdict,
         Verdict::ServerOnly
     );
     parameters.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
     assert_eq!(
-        checked(&authority, &authority, parameters, &TLS13).await.verdict,
+        present_certificate(&ca, &ca, parameters, &TLS13).await.verdict,
         Verdict::Client
     );
 }
 
 #[test]
-fn a_server_is_named_by_any_type_of_alternative_name() {
+fn any_san_type_can_identify_server() {
     let certificate = |dns: &str, srv: &str, xmpp: &str, verdict: Verdict| {
         let list = |name: &str| {
             if name.is_empty() {
@@ -195,18 +193,18 @@ fn a_server_is_named_by_any_type_of_alternative_name() {
 
 #[tokio::test]
 async fn trust_anchors_can_be_added_later() {
-    let authority = authority();
+    let ca = test_ca();
     let key = KeyPair::generate().unwrap();
-    let files = authority.issue_with("client", &named(vec![jid("romeo@example.org")]), &key);
+    let files = ca.issue_with("client", &params_with_sans(vec![jid("romeo@example.org")]), &key);
     let leaf = CertificateDer::from_pem_slice(&std::fs::read(files.chain).unwrap()).unwrap();
     let client = client_with_certificate(&[&TLS13], vec![leaf], &key);
     let server = server();
     let (mut stream, mut io, info) = client.connect_to(&server).await;
     assert!(matches!(info.client.unwrap().verdict, Verdict::Untrusted(_)));
     io.send(|batch| batch.push(b'!')).unwrap();
-    in_time(stream.read_u8()).await.unwrap();
+    with_timeout(stream.read_u8()).await.unwrap();
 
-    server.set_trust_anchors(authority.anchors());
+    server.set_trust_anchors(ca.anchors());
     let (stream, _io, info) = client.connect_to(&server).await;
     assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Resumed));
     assert_eq!(
@@ -217,10 +215,10 @@ async fn trust_anchors_can_be_added_later() {
 }
 
 #[tokio::test]
-async fn oversized_chain_ends_the_handshake() {
-    let authority = authority();
+async fn oversized_chain_aborts_handshake() {
+    let ca = test_ca();
     let key = KeyPair::generate().unwrap();
-    let files = authority.issue_with("client", &named(vec![jid("romeo@example.org")]), &key);
+    let files = ca.issue_with("client", &params_with_sans(vec![jid("romeo@example.org")]), &key);
     let leaf = CertificateDer::from_pem_slice(&std::fs::read(files.chain).unwrap()).unwrap();
     let chain = vec![leaf.clone(); 60 * 1024 / leaf.len()];
     let (_, outcome) = client_with_certificate(&[&TLS13], chain, &key)
@@ -238,13 +236,13 @@ async fn oversized_chain_ends_the_handshake() {
 }
 
 #[tokio::test]
-async fn certificate_request_can_be_turned_off() {
+async fn certificate_request_can_be_disabled() {
     let key = KeyPair::generate().unwrap();
-    let authority = authority();
-    let files = authority.issue_with("client", &named(vec![jid("romeo@example.org")]), &key);
+    let ca = test_ca();
+    let files = ca.issue_with("client", &params_with_sans(vec![jid("romeo@example.org")]), &key);
     let leaf = CertificateDer::from_pem_slice(&std::fs::read(files.chain).unwrap()).unwrap();
     let settings = TlsSettings {
-        ask_for_certificate: false,
+        request_client_certificate: false,
         ..TlsSettings::default()
     };
     let server = super::support::server_with(&settings);
@@ -257,7 +255,7 @@ async fn certificate_request_can_be_turned_off() {
 #[test]
 fn trust_anchors_are_read_from_files() {
     assert!(TrustAnchors::read(&[], false).unwrap().is_empty());
-    assert_eq!(authority().anchors().len(), 1);
+    assert_eq!(test_ca().anchors().len(), 1);
     let error = TrustAnchors::read(&["/nonexistent/ca.pem".into()], false).unwrap_err();
     assert!(error.to_string().contains("/nonexistent/ca.pem"), "{error}");
 }

@@ -50,19 +50,19 @@ fn listener_recovers_after_running_out_of_descriptors() {
         }
     };
     let address: SocketAddr = wait_for("address ").parse().unwrap();
-    assert_eq!(visit(address).unwrap(), "hello");
+    assert_eq!(read_greeting(address).unwrap(), "hello");
     writeln!(input, "take all").unwrap();
     wait_for("taken");
     for _ in 0..3 {
-        assert_ne!(visit(address).unwrap_or_default(), "hello");
+        assert_ne!(read_greeting(address).unwrap_or_default(), "hello");
     }
     writeln!(input, "give back").unwrap();
     wait_for("given");
-    assert_eq!(visit(address).unwrap(), "hello");
+    assert_eq!(read_greeting(address).unwrap(), "hello");
 }
 
 /// Connects and returns everything the server sends before closing the connection.
-fn visit(address: SocketAddr) -> std::io::Result<String> {
+fn read_greeting(address: SocketAddr) -> std::io::Result<String> {
     let mut client = TcpStream::connect(address)?;
     client.set_read_timeout(Some(Duration::from_secs(20)))?;
     let mut text = String::new();

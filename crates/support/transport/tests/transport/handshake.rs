@@ -13,10 +13,12 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::{Io, TlsError, TlsSettings, TlsVersion};
 
-use super::support::{client, client_with_provider, client_with_versions, in_time, server, server_with, socket_pair};
+use super::support::{
+    client, client_with_provider, client_with_versions, server, server_with, socket_pair, with_timeout,
+};
 
 #[tokio::test]
-async fn both_tls_versions_export_the_same_channel_binding() {
+async fn channel_bindings_match_client_in_both_tls_versions() {
     for (version, name) in [(&TLS12, TlsVersion::Tls12), (&TLS13, TlsVersion::Tls13)] {
         let (client, _io, info) = client_with_versions(&[version]).connect_to(&server()).await;
         let (_, session) = client.get_ref();
@@ -41,14 +43,14 @@ async fn both_tls_versions_export_the_same_channel_binding() {
 }
 
 #[tokio::test]
-async fn resumed_session_has_a_new_exporter_and_the_same_end_point() {
+async fn resumed_session_has_new_exporter_and_same_end_point() {
     for version in [&TLS12, &TLS13] {
         let (server, mut client) = (server(), client_with_versions(&[version]));
         client.config.enable_early_data = true;
         let (mut first, mut io, before) = client.connect_to(&server).await;
         // The ticket arrives with the first bytes.
         io.send(|batch| batch.push(b'!')).unwrap();
-        in_time(first.read_u8()).await.unwrap();
+        with_timeout(first.read_u8()).await.unwrap();
         let (second, _io, after) = client.connect_to(&server).await;
         let (_, session) = second.get_ref();
         assert!(!session.is_early_data_accepted());
@@ -63,7 +65,7 @@ async fn resumed_session_has_a_new_exporter_and_the_same_end_point() {
 }
 
 #[tokio::test]
-async fn ticket_is_sent_with_the_first_response_and_queued_data_with_close_notify() {
+async fn ticket_and_queued_data_are_coalesced_with_next_write() {
     for (version, is_delayed) in [(&TLS12, false), (&TLS13, true)] {
         let (mut client, mut io, _) = client_with_versions(&[version]).connect_to(&server()).await;
         assert_eq!(io.pending() > 0, is_delayed, "{version:?}");
@@ -76,25 +78,25 @@ async fn ticket_is_sent_with_the_first_response_and_queued_data_with_close_notif
         .await;
         client.write_all(b"?").await.unwrap();
         client.flush().await.unwrap();
-        in_time(io.fill(&mut unread, 64)).await.unwrap();
+        with_timeout(io.fill(&mut unread, 64)).await.unwrap();
         assert_eq!((io.pending() > 0, &unread[..]), (is_delayed, &b"?"[..]), "{version:?}");
         io.send(|batch| batch.push(b'!')).unwrap();
         assert_eq!(io.pending(), 0, "{version:?}");
-        in_time(client.read_u8()).await.unwrap();
+        with_timeout(client.read_u8()).await.unwrap();
 
         io.queue(|batch| batch.push(b'.')).unwrap();
         let pending = io.pending();
         assert!(pending > 0, "{version:?}");
-        in_time(io.shutdown()).await.unwrap();
+        with_timeout(io.shutdown()).await.unwrap();
         assert_eq!(io.pending(), 0);
         let mut last = Vec::new();
-        in_time(client.read_to_end(&mut last)).await.unwrap();
+        with_timeout(client.read_to_end(&mut last)).await.unwrap();
         assert_eq!(last, b".", "without close_notify this would be an error");
     }
 }
 
 #[tokio::test]
-async fn channel_binding_works_after_a_hello_retry() {
+async fn channel_binding_works_after_hello_retry() {
     let provider = rustls::crypto::CryptoProvider {
         // The client's first key share uses a group that the server does not support.
         kx_groups: vec![kx_group::MLKEM768, kx_group::X25519],
@@ -114,7 +116,7 @@ async fn channel_binding_works_after_a_hello_retry() {
 }
 
 #[tokio::test]
-async fn alpn_must_match_if_the_client_offers_any() {
+async fn alpn_must_match_when_offered() {
     for (offered, expected) in [
         (vec![], Some(None)),
         (vec!["xmpp-client"], Some(Some("xmpp-client"))),
@@ -133,9 +135,9 @@ async fn alpn_must_match_if_the_client_offers_any() {
 }
 
 #[tokio::test]
-async fn versions_older_than_configured_are_refused() {
+async fn versions_below_minimum_are_rejected() {
     let settings = TlsSettings {
-        oldest: TlsVersion::Tls13,
+        min_version: TlsVersion::Tls13,
         ..TlsSettings::default()
     };
     let (client, outcome) = client_with_versions(&[&TLS12])
@@ -151,7 +153,7 @@ async fn versions_older_than_configured_are_refused() {
 /// Uses OpenSSL because rustls has never supported these versions and ciphers.
 #[tokio::test]
 #[ignore = "needs openssl"]
-async fn obsolete_versions_and_weak_ciphers_are_refused() {
+async fn obsolete_versions_and_weak_ciphers_are_rejected() {
     for options in [
         &["-tls1_1"][..],
         &["-tls1"],
@@ -195,13 +197,13 @@ async fn openssl(options: &[&str]) -> Result<(Io, transport::TlsInfo), TlsError>
         server().accept(socket).await
     };
     tokio::select! {
-        outcome = in_time(accepted) => outcome,
+        outcome = with_timeout(accepted) => outcome,
         _ = child.wait() => Err(TlsError::HungUp),
     }
 }
 
 #[tokio::test]
-async fn other_protocols_are_refused_at_once_with_an_alert() {
+async fn non_tls_input_is_rejected_immediately_with_alert() {
     for greeting in [
         &b"GET / HTTP/1.1\r\n\r\n"[..],
         b"<?xml version='1.0'?><stream:stream",
@@ -209,16 +211,16 @@ async fn other_protocols_are_refused_at_once_with_an_alert() {
     ] {
         let (mut client, socket) = socket_pair().await;
         client.write_all(greeting).await.unwrap();
-        let outcome = in_time(server().accept(socket)).await;
+        let outcome = with_timeout(server().accept(socket)).await;
         assert!(matches!(outcome, Err(TlsError::Protocol(_))), "{outcome:?}");
-        let mut answer = Vec::new();
-        let _ = in_time(client.read_to_end(&mut answer)).await;
-        assert_eq!(answer.first(), Some(&21), "expected an alert record");
+        let mut response = Vec::new();
+        let _ = with_timeout(client.read_to_end(&mut response)).await;
+        assert_eq!(response.first(), Some(&21), "expected an alert record");
     }
 }
 
 #[tokio::test]
-async fn endless_hello_is_refused_at_the_size_limit() {
+async fn oversized_hello_is_rejected_at_size_limit() {
     let (mut client, socket) = socket_pair().await;
     let flood = tokio::spawn(async move {
         // A ClientHello of 65,535 bytes, split into 16 KiB records.
@@ -232,13 +234,13 @@ async fn endless_hello_is_refused_at_the_size_limit() {
         }
         sent
     });
-    let outcome = in_time(server().accept(socket)).await;
+    let outcome = with_timeout(server().accept(socket)).await;
     assert!(matches!(outcome, Err(TlsError::TooLarge)), "{outcome:?}");
-    in_time(flood).await.unwrap();
+    with_timeout(flood).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_hello_hits_the_timeout() {
+async fn slow_hello_times_out() {
     let (mut client, socket) = socket_pair().await;
     let started = tokio::time::Instant::now();
     let slow_client = tokio::spawn(async move {
@@ -257,22 +259,22 @@ async fn slow_hello_hits_the_timeout() {
 }
 
 #[tokio::test]
-async fn closing_during_the_handshake_has_its_own_error() {
+async fn disconnect_during_handshake_reports_hung_up() {
     let (client, socket) = socket_pair().await;
     drop(client);
-    let outcome = in_time(server().accept(socket)).await;
+    let outcome = with_timeout(server().accept(socket)).await;
     assert!(matches!(outcome, Err(TlsError::HungUp)), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn starttls_refuses_unencrypted_bytes_after_it_and_a_second_start() {
+async fn starttls_rejects_pipelined_plaintext_and_second_upgrade() {
     let (_client, socket) = socket_pair().await;
     let outcome = server().start_tls(Io::from(socket), b"<message/>", None).await;
     assert!(matches!(outcome, Err(TlsError::Pipelined)), "{outcome:?}");
 
     let (client_socket, socket) = socket_pair().await;
     let (server, client) = (server(), client());
-    let (connected, started) = in_time(async {
+    let (connected, started) = with_timeout(async {
         tokio::join!(
             client.connect(client_socket),
             server.start_tls(Io::from(socket), b"", None)
@@ -283,5 +285,5 @@ async fn starttls_refuses_unencrypted_bytes_after_it_and_a_second_start() {
     let (io, _) = started.unwrap();
     assert!(io.is_encrypted());
     let outcome = server.start_tls(io, b"", None).await;
-    assert!(matches!(outcome, Err(TlsError::Twice)), "{outcome:?}");
+    assert!(matches!(outcome, Err(TlsError::AlreadyEncrypted)), "{outcome:?}");
 }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 use transport::TlsServer;
 
-use super::support::{client, in_time, server, socket_pair};
+use super::support::{client, server, socket_pair, with_timeout};
 
 /// Returns a valid `ClientHello` record.
 fn hello() -> Vec<u8> {
@@ -23,7 +23,7 @@ fn hello() -> Vec<u8> {
 }
 
 /// Sends `pieces` one by one to a server, closes the connection and expects the handshake to fail.
-async fn send(server: &TlsServer, pieces: &[Vec<u8>]) {
+async fn assert_handshake_fails(server: &TlsServer, pieces: &[Vec<u8>]) {
     let (mut client, socket) = socket_pair().await;
     client.set_nodelay(true).unwrap();
     let sending = async {
@@ -36,7 +36,7 @@ async fn send(server: &TlsServer, pieces: &[Vec<u8>]) {
         let _ = client.shutdown().await;
         let _ = client.read_to_end(&mut Vec::new()).await;
     };
-    let (outcome, ()) = in_time(async { tokio::join!(server.accept(socket), sending) }).await;
+    let (outcome, ()) = with_timeout(async { tokio::join!(server.accept(socket), sending) }).await;
     assert!(outcome.is_err(), "an incomplete handshake fails");
 }
 
@@ -51,7 +51,7 @@ proptest! {
 
     /// A corrupted `ClientHello` must fail its handshake without causing a panic or hang.
     #[test]
-    fn malformed_hello_fails_only_the_handshake(
+    fn malformed_hello_fails_cleanly(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
         cuts in proptest::collection::vec(any::<prop::sample::Index>(), 0..5),
         fragment in proptest::option::of(1_usize..200),
@@ -71,14 +71,14 @@ proptest! {
         cuts.sort_unstable();
         let pieces: Vec<Vec<u8>> = cuts.windows(2).map(|ends| bytes[ends[0]..ends[1]].to_vec()).collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(send(&server(), &pieces));
+        runtime.block_on(assert_handshake_fails(&server(), &pieces));
     }
 }
 
 /// See RFC 9325 §3.5. `openssl s_client` renegotiates when it reads `R` on stdin.
 #[tokio::test]
 #[ignore = "needs openssl"]
-async fn renegotiation_is_refused() {
+async fn renegotiation_is_rejected() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut child = Command::new(testenv::Prerequisite::Utilities.program("openssl").unwrap())
         .args([
@@ -93,16 +93,16 @@ async fn renegotiation_is_refused() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let mut keyboard = child.stdin.take().unwrap();
+    let mut stdin = child.stdin.take().unwrap();
     let (socket, _) = listener.accept().await.unwrap();
-    let (mut io, info) = in_time(server().accept(socket)).await.unwrap();
+    let (mut io, info) = with_timeout(server().accept(socket)).await.unwrap();
     assert_eq!(info.version, transport::TlsVersion::Tls12);
-    keyboard.write_all(b"R\n").await.unwrap();
+    stdin.write_all(b"R\n").await.unwrap();
     let mut received = BytesMut::new();
-    let ended = in_time(io.fill(&mut received, 4096)).await;
+    let ended = with_timeout(io.fill(&mut received, 4096)).await;
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}: {received:?}");
     let mut errors = String::new();
-    in_time(child.stderr.take().unwrap().read_to_string(&mut errors))
+    with_timeout(child.stderr.take().unwrap().read_to_string(&mut errors))
         .await
         .unwrap();
     assert!(errors.contains("no renegotiation"), "{errors}");

@@ -9,7 +9,7 @@ use rustls::version::{TLS12, TLS13};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use transport::Io;
 
-use super::support::{client_with_versions, in_time, server, socket_pair};
+use super::support::{client_with_versions, server, socket_pair, with_timeout};
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
@@ -32,9 +32,9 @@ fn pattern(length: usize) -> Vec<u8> {
 
 /// Waits until at least `length` bytes of payload are readable, allowing for TLS record overhead.
 async fn wait_for_bytes(io: &Io, length: usize) {
-    let records = if io.is_encrypted() { length / 300 * 21 } else { 0 };
+    let overhead = if io.is_encrypted() { length / 300 * 21 } else { 0 };
     let mut available = vec![0; 2 * length];
-    in_time(async { while io.socket().peek(&mut available).await.unwrap() < length + records {} }).await;
+    with_timeout(async { while io.socket().peek(&mut available).await.unwrap() < length + overhead {} }).await;
 }
 
 async fn write_all(client: &mut dyn Stream, bytes: &[u8]) {
@@ -43,7 +43,7 @@ async fn write_all(client: &mut dyn Stream, bytes: &[u8]) {
 }
 
 #[tokio::test]
-async fn data_of_any_length_arrives_complete_in_both_directions() {
+async fn data_of_any_length_round_trips() {
     for (kind, mut client, mut io) in connections().await {
         for length in [1, 300, 16_384, 16_385, 100_000, 1_000_000] {
             let sent = pattern(length);
@@ -58,7 +58,7 @@ async fn data_of_any_length_arrives_complete_in_both_directions() {
             };
             let mut echo = vec![0; length];
             let (mut reader, mut writer) = tokio::io::split(&mut client);
-            in_time(async {
+            with_timeout(async {
                 tokio::join!(
                     echoing,
                     async {
@@ -84,7 +84,7 @@ async fn one_read_returns_all_available_bytes() {
         }
         wait_for_bytes(&io, 15_000).await;
         let mut received = BytesMut::new();
-        let read = in_time(io.fill(&mut received, 1 << 20)).await.unwrap();
+        let read = with_timeout(io.fill(&mut received, 1 << 20)).await.unwrap();
         assert_eq!((read, received.len()), (15_000, 15_000), "{kind}");
         let idle = poll_fn(|cx| Poll::Ready(io.poll_fill(cx, &mut received, 1 << 20).is_pending())).await;
         assert!(idle, "{kind}");
@@ -98,17 +98,20 @@ async fn budget_limits_each_read() {
             write_all(&mut client, &[b'x'; 300]).await;
         }
         let mut received = BytesMut::new();
-        let first = in_time(io.fill(&mut received, 1000)).await.unwrap();
+        let first = with_timeout(io.fill(&mut received, 1000)).await.unwrap();
         // With TLS, even the minimum read size can yield several records.
         assert!((1..=4096).contains(&first), "{kind}: {first}");
         while received.len() < 30_000 {
-            assert!(in_time(io.fill(&mut received, 1000)).await.unwrap() <= 4096, "{kind}");
+            assert!(
+                with_timeout(io.fill(&mut received, 1000)).await.unwrap() <= 4096,
+                "{kind}"
+            );
         }
     }
 }
 
 #[tokio::test]
-async fn reading_allocates_nothing_while_no_data_arrives() {
+async fn idle_read_does_not_allocate() {
     for (_, _client, mut io) in connections().await {
         let mut buffer = BytesMut::new();
         assert!(poll_fn(|cx| Poll::Ready(io.poll_fill(cx, &mut buffer, 4096).is_pending())).await);
@@ -117,29 +120,29 @@ async fn reading_allocates_nothing_while_no_data_arrives() {
 }
 
 #[tokio::test]
-async fn end_of_stream_is_a_read_of_zero_bytes() {
+async fn read_returns_zero_at_eof() {
     for (kind, mut client, mut io) in connections().await {
         write_all(&mut client, b"bye").await;
         client.shutdown().await.unwrap();
         let mut received = BytesMut::new();
-        while in_time(io.fill(&mut received, 4096)).await.unwrap() != 0 {}
+        while with_timeout(io.fill(&mut received, 4096)).await.unwrap() != 0 {}
         assert_eq!(&received[..], b"bye", "{kind}");
         assert_eq!(
-            in_time(io.fill(&mut received, 4096)).await.unwrap(),
+            with_timeout(io.fill(&mut received, 4096)).await.unwrap(),
             0,
             "{kind}: subsequent reads also return 0"
         );
         // The write half is still open.
         io.send(|batch| batch.extend_from_slice(b"farewell")).unwrap();
         io.shutdown().await.unwrap();
-        let mut answer = Vec::new();
-        in_time(client.read_to_end(&mut answer)).await.unwrap();
-        assert_eq!(answer, b"farewell", "{kind}");
+        let mut response = Vec::new();
+        with_timeout(client.read_to_end(&mut response)).await.unwrap();
+        assert_eq!(response, b"farewell", "{kind}");
     }
 }
 
 #[tokio::test]
-async fn slow_reader_costs_the_memory_of_one_batch() {
+async fn slow_reader_buffers_at_most_one_batch() {
     for (kind, mut client, mut io) in connections().await {
         let batch = pattern(64 << 10);
         let mut sent = 0;
@@ -153,7 +156,7 @@ async fn slow_reader_costs_the_memory_of_one_batch() {
         assert!(io.pending() <= batch.len() + 1024, "{kind}: {}", io.pending());
         assert!(poll_fn(|cx| Poll::Ready(io.poll_drain(cx).is_pending())).await);
         let mut received = vec![0; sent];
-        in_time(async { tokio::join!(io.drain(), client.read_exact(&mut received)) })
+        with_timeout(async { tokio::join!(io.drain(), client.read_exact(&mut received)) })
             .await
             .0
             .unwrap();
@@ -173,30 +176,30 @@ async fn tokio_traits_work_with_small_buffers() {
                 received.extend_from_slice(&small[..read]);
             }
         };
-        in_time(async { tokio::join!(reading, write_all(&mut client, &sent)) }).await;
+        with_timeout(async { tokio::join!(reading, write_all(&mut client, &sent)) }).await;
         assert_eq!(received, sent, "{kind}");
         let slices = [IoSlice::new(b"one "), IoSlice::new(b""), IoSlice::new(b"two")];
         assert!(io.is_write_vectored());
-        assert_eq!(in_time(io.write_vectored(&slices)).await.unwrap(), 7);
+        assert_eq!(with_timeout(io.write_vectored(&slices)).await.unwrap(), 7);
         io.flush().await.unwrap();
-        let mut answer = [0; 7];
-        in_time(client.read_exact(&mut answer)).await.unwrap();
-        assert_eq!(&answer, b"one two", "{kind}");
+        let mut response = [0; 7];
+        with_timeout(client.read_exact(&mut response)).await.unwrap();
+        assert_eq!(&response, b"one two", "{kind}");
         let long = pattern(100_000);
-        let accepted = in_time(io.write(&long)).await.unwrap();
+        let accepted = with_timeout(io.write(&long)).await.unwrap();
         assert!(
             !io.is_encrypted() || accepted == 16 << 10,
             "{kind}: {accepted} is not one record"
         );
         io.flush().await.unwrap();
-        let mut answer = vec![0; accepted];
-        in_time(client.read_exact(&mut answer)).await.unwrap();
-        assert_eq!(answer, long[..accepted], "{kind}");
+        let mut response = vec![0; accepted];
+        with_timeout(client.read_exact(&mut response)).await.unwrap();
+        assert_eq!(response, long[..accepted], "{kind}");
     }
 }
 
 #[tokio::test]
-async fn key_updates_are_accepted_but_a_flood_of_them_is_not() {
+async fn key_updates_work_but_flood_is_rejected() {
     let (mut client, mut io, _) = client_with_versions(&[&TLS13]).connect_to(&server()).await;
     let mut received = BytesMut::new();
     for round in 0..100_u8 {
@@ -204,10 +207,10 @@ async fn key_updates_are_accepted_but_a_flood_of_them_is_not() {
         client.write_all(&[round]).await.unwrap();
         client.flush().await.unwrap();
         received.clear();
-        assert_eq!(in_time(io.fill(&mut received, 4096)).await.unwrap(), 1);
+        assert_eq!(with_timeout(io.fill(&mut received, 4096)).await.unwrap(), 1);
         // The response to the key update must be sent before data encrypted with the new keys.
         io.send(|batch| batch.push(round)).unwrap();
-        assert_eq!(in_time(client.read_u8()).await.unwrap(), round);
+        assert_eq!(with_timeout(client.read_u8()).await.unwrap(), round);
     }
     for _ in 0..10_000 {
         client.get_mut().1.refresh_traffic_keys().unwrap();
@@ -221,20 +224,20 @@ async fn key_updates_are_accepted_but_a_flood_of_them_is_not() {
         drop(io);
         ended
     };
-    let (ended, ()) = in_time(async { tokio::join!(reading, flood) }).await;
+    let (ended, ()) = with_timeout(async { tokio::join!(reading, flood) }).await;
     assert!(ended.is_err(), "{ended:?}");
 }
 
 #[tokio::test]
-async fn forged_record_ends_the_connection_with_an_alert() {
+async fn forged_record_closes_connection_with_alert() {
     for version in [&TLS12, &TLS13] {
         let (mut client, mut io, _) = client_with_versions(&[version]).connect_to(&server()).await;
         let (socket, _) = client.get_mut();
         socket.write_all(&[23, 3, 3, 0, 32]).await.unwrap();
         socket.write_all(&[0; 32]).await.unwrap();
-        let error = in_time(io.fill(&mut BytesMut::new(), 4096)).await.unwrap_err();
+        let error = with_timeout(io.fill(&mut BytesMut::new(), 4096)).await.unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
-        let alert = in_time(client.read_u8()).await.unwrap_err();
+        let alert = with_timeout(client.read_u8()).await.unwrap_err();
         assert!(alert.to_string().contains("BadRecordMac"), "{alert}");
     }
 }
@@ -247,30 +250,30 @@ async fn records_arriving_byte_by_byte_are_reassembled() {
         let (middle_server, server_socket) = socket_pair().await;
         middle_server.set_nodelay(true).unwrap();
         let relay = tokio::spawn(async move {
-            let (mut from, mut to) = middle_client.split();
-            let (mut back, mut forth) = middle_server.into_split();
+            let (mut from_client, mut to_client) = middle_client.split();
+            let (mut from_server, mut to_server) = middle_server.into_split();
             tokio::join!(
                 async {
                     let mut byte = [0];
-                    while from.read(&mut byte).await.unwrap_or(0) == 1 {
-                        if forth.write_all(&byte).await.is_err() {
+                    while from_client.read(&mut byte).await.unwrap_or(0) == 1 {
+                        if to_server.write_all(&byte).await.is_err() {
                             break;
                         }
                         tokio::task::yield_now().await;
                     }
                 },
-                async { tokio::io::copy(&mut back, &mut to).await }
+                async { tokio::io::copy(&mut from_server, &mut to_client).await }
             )
         });
         let (server, client) = (server(), client_with_versions(&[version]));
         let (connected, accepted) =
-            in_time(async { tokio::join!(client.connect(client_socket), server.accept(server_socket)) }).await;
+            with_timeout(async { tokio::join!(client.connect(client_socket), server.accept(server_socket)) }).await;
         let (mut connected, mut io) = (connected.unwrap(), accepted.unwrap().0);
         let sent = pattern(5000);
         write_all(&mut connected, &sent).await;
         let mut received = BytesMut::new();
         while received.len() < sent.len() {
-            in_time(io.fill(&mut received, 1 << 20)).await.unwrap();
+            with_timeout(io.fill(&mut received, 1 << 20)).await.unwrap();
         }
         assert_eq!(received, sent);
         relay.abort();

@@ -9,14 +9,17 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use transport::{Accepted, BindError, ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
 
-use super::support::{default_limiter, eventually, in_time, listen};
+use super::support::{default_limiter, eventually, listen, with_timeout};
 
 /// Opens connections until one is rejected, and returns the accepted connections and their count.
-async fn fill(address: SocketAddr, accepted: &mut mpsc::Receiver<Accepted>) -> (Vec<(Accepted, TcpStream)>, usize) {
+async fn connect_until_rejected(
+    address: SocketAddr,
+    accepted: &mut mpsc::Receiver<Accepted>,
+) -> (Vec<(Accepted, TcpStream)>, usize) {
     let mut open = Vec::new();
     loop {
         let mut client = TcpStream::connect(address).await.unwrap();
-        let outcome = in_time(async {
+        let outcome = with_timeout(async {
             tokio::select! {
                 connection = accepted.recv() => connection,
                 _ = client.read_u8() => None,
@@ -33,7 +36,7 @@ async fn fill(address: SocketAddr, accepted: &mut mpsc::Receiver<Accepted>) -> (
 }
 
 #[tokio::test]
-async fn closed_connection_frees_a_slot_of_its_address() {
+async fn closed_connection_frees_per_ip_slot() {
     let (sender, mut accepted) = mpsc::channel(8);
     let limiter = ConnectionLimiter::new(ConnectionLimits {
         connections_per_address: 3,
@@ -43,15 +46,15 @@ async fn closed_connection_frees_a_slot_of_its_address() {
     let (address, _stop) = listen(ListenerSettings::default(), &limiter, move |connection| {
         sender.try_send(connection).unwrap();
     });
-    let (mut open, count) = fill(address, &mut accepted).await;
+    let (mut open, count) = connect_until_rejected(address, &mut accepted).await;
     assert_eq!((count, limiter.open_from(address.ip())), (3, 3));
     open.pop();
-    let (_more, count) = fill(address, &mut accepted).await;
+    let (_more, count) = connect_until_rejected(address, &mut accepted).await;
     assert_eq!(count, 1);
 }
 
 #[tokio::test]
-async fn listeners_share_the_total_limit() {
+async fn listeners_share_total_limit() {
     let (sender, mut accepted) = mpsc::channel(8);
     let limiter = ConnectionLimiter::new(ConnectionLimits {
         connections: 4,
@@ -65,14 +68,14 @@ async fn listeners_share_the_total_limit() {
         other.try_send(connection).unwrap();
     });
     let client = TcpStream::connect(one).await.unwrap();
-    let first = in_time(accepted.recv()).await.unwrap();
-    let (open, count) = fill(two, &mut accepted).await;
+    let first = with_timeout(accepted.recv()).await.unwrap();
+    let (open, count) = connect_until_rejected(two, &mut accepted).await;
     assert_eq!((count, limiter.open()), (3, 4));
     limiter.set_limits(ConnectionLimits {
         connections: 5,
         ..ConnectionLimits::default()
     });
-    let (_more, count) = fill(one, &mut accepted).await;
+    let (_more, count) = connect_until_rejected(one, &mut accepted).await;
     assert_eq!(count, 1, "the new limit applies");
     drop((open, first, client));
 }
@@ -89,23 +92,27 @@ async fn closed_connections_are_no_longer_counted() {
             drop(connection);
         });
     });
-    for visit in 0..1000_u32 {
+    for attempt in 0..1000_u32 {
         let client = TcpStream::connect(address).await.unwrap();
-        if visit % 3 == 0 {
+        if attempt % 3 == 0 {
             let _ = client.try_write(b"<stream");
         }
-        if visit % 2 == 0 {
+        if attempt % 2 == 0 {
             socket2::SockRef::from(&client)
                 .set_linger(Some(Duration::ZERO))
                 .unwrap();
         }
     }
     eventually(|| limiter.open() == 0 && limiter.open_from(address.ip()) == 0).await;
-    assert_eq!(Arc::strong_count(&limiter), 2, "only the listener and this test hold the limiter");
+    assert_eq!(
+        Arc::strong_count(&limiter),
+        2,
+        "only the listener and this test hold the limiter"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_above_the_accept_rate_wait_and_are_served() {
+async fn connections_above_accept_rate_are_delayed() {
     let limiter = ConnectionLimiter::new(ConnectionLimits {
         accepts_per_second: 10,
         accept_burst: 5,
@@ -127,21 +134,24 @@ async fn connections_above_the_accept_rate_wait_and_are_served() {
     }
     let times = times.lock().unwrap();
     assert!(times[4] < 10, "the first five are accepted immediately: {times:?}");
-    assert!((900..1100).contains(&times[14]), "the next ten take one second: {times:?}");
+    assert!(
+        (900..1100).contains(&times[14]),
+        "the next ten take one second: {times:?}"
+    );
 }
 
 #[tokio::test]
-async fn stopped_listener_frees_its_port_and_keeps_its_connections() {
+async fn stopped_listener_frees_port_and_keeps_connections() {
     let (sender, mut accepted) = mpsc::channel(1);
     let (address, stop) = listen(ListenerSettings::default(), &default_limiter(), move |connection| {
         sender.try_send(connection).unwrap();
     });
     let client = TcpStream::connect(address).await.unwrap();
-    let connection = in_time(accepted.recv()).await.unwrap();
+    let connection = with_timeout(accepted.recv()).await.unwrap();
     assert!(connection.socket.as_tcp().unwrap().nodelay().unwrap());
     drop(stop);
     // The accept loop has exited and dropped the sender.
-    assert!(in_time(accepted.recv()).await.is_none());
+    assert!(with_timeout(accepted.recv()).await.is_none());
     let again = Listener::bind(address, ListenerSettings::default(), default_limiter());
     assert_eq!(again.unwrap().local_addr(), address);
     connection.socket.try_write(b"!").unwrap();
@@ -150,7 +160,7 @@ async fn stopped_listener_frees_its_port_and_keeps_its_connections() {
 }
 
 #[tokio::test]
-async fn bind_errors_name_the_address_and_the_reason() {
+async fn bind_errors_include_address_and_reason() {
     let (address, _stop) = listen(ListenerSettings::default(), &default_limiter(), |_| {});
     let error = Listener::bind(address, ListenerSettings::default(), default_limiter()).unwrap_err();
     assert!(matches!(error, BindError::InUse(_)), "{error:?}");

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use transport::{ConnectionLimiter, ConnectionLimits, ListenerSettings, TlsError};
 
-use super::support::{client, eventually, in_time, listen, server, socket_pair};
+use super::support::{client, eventually, listen, server, socket_pair, with_timeout};
 
 type Values = Arc<Mutex<BTreeMap<String, f64>>>;
 
@@ -76,14 +76,14 @@ impl Recorder for TestRecorder {
 }
 
 #[test]
-fn connections_refusals_and_handshakes_are_counted() {
+fn connections_rejections_and_handshakes_are_counted() {
     let recorder = TestRecorder::default();
     let values = Arc::clone(&recorder.0);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
-    metrics::with_local_recorder(&recorder, || runtime.block_on(connect_and_refuse(&values)));
+    metrics::with_local_recorder(&recorder, || runtime.block_on(generate_traffic(&values)));
     let expected = [
         ("hearth_connections_accepted_total[]", 1.0),
         ("hearth_connections_open[]", 0.0),
@@ -101,27 +101,27 @@ fn connections_refusals_and_handshakes_are_counted() {
     assert_eq!(values, expected);
 }
 
-async fn connect_and_refuse(values: &Values) {
+async fn generate_traffic(values: &Values) {
     let limiter = ConnectionLimiter::new(ConnectionLimits {
         connections_per_address: 1,
         unlimited: Vec::new(),
         ..ConnectionLimits::default()
     });
-    let kept = Arc::new(Mutex::new(Vec::new()));
-    let keep = Arc::clone(&kept);
+    let connections = Arc::new(Mutex::new(Vec::new()));
+    let handler_connections = Arc::clone(&connections);
     let (address, _stop) = listen(ListenerSettings::default(), &limiter, move |connection| {
-        keep.lock().unwrap().push(connection);
+        handler_connections.lock().unwrap().push(connection);
     });
     let _first = TcpStream::connect(address).await.unwrap();
     for _ in 0..2 {
-        let mut refused = TcpStream::connect(address).await.unwrap();
-        assert_eq!(in_time(refused.read(&mut [0; 1])).await.unwrap_or(0), 0);
+        let mut rejected = TcpStream::connect(address).await.unwrap();
+        assert_eq!(with_timeout(rejected.read(&mut [0; 1])).await.unwrap_or(0), 0);
     }
     assert_eq!(
         values.lock().unwrap()["hearth_connections_open[]"].total_cmp(&1.0),
         std::cmp::Ordering::Equal
     );
-    kept.lock().unwrap().clear();
+    connections.lock().unwrap().clear();
     eventually(|| limiter.open() == 0).await;
 
     client().connect_to(&server()).await;

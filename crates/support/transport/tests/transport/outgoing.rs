@@ -9,17 +9,17 @@ use transport::{
     TlsInfo, TlsServer, TlsSettings, TlsTarget, TrustAnchors, Verdict,
 };
 
-use crate::support::{Authority, authority, in_time, socket_pair};
+use crate::support::{TestCa, socket_pair, test_ca, with_timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-fn server(authority: &Authority, pair: CertificateAndKey) -> TlsServer {
+fn server(ca: &TestCa, pair: CertificateAndKey) -> TlsServer {
     let certificates = Certificates::new(vec![pair]).unwrap();
-    TlsServer::new(&certificates, authority.anchors(), &TlsSettings::default()).unwrap()
+    TlsServer::new(&certificates, ca.anchors(), &TlsSettings::default()).unwrap()
 }
 
 fn client(anchors: TrustAnchors) -> TlsClient {
-    TlsClient::new(anchors, InvalidCertificate::Refuse, TIMEOUT).unwrap()
+    TlsClient::new(anchors, InvalidCertificate::Reject, TIMEOUT).unwrap()
 }
 
 fn target(domain: &str) -> TlsTarget<'_> {
@@ -36,14 +36,14 @@ async fn connect(
     target: TlsTarget<'_>,
 ) -> (Result<TlsConnected, TlsError>, Result<(Io, TlsInfo), TlsError>) {
     let (client_socket, server_socket) = socket_pair().await;
-    in_time(async { tokio::join!(client.connect(client_socket, target), server.accept(server_socket)) }).await
+    with_timeout(async { tokio::join!(client.connect(client_socket, target), server.accept(server_socket)) }).await
 }
 
 #[tokio::test]
-async fn both_ends_have_the_same_parameters_and_exchange_data() {
-    let authority = authority();
-    let server = server(&authority, authority.pair(&["example.org"]));
-    let (connected, accepted) = connect(&client(authority.anchors()), &server, target("example.org")).await;
+async fn both_ends_agree_on_parameters_and_exchange_data() {
+    let ca = test_ca();
+    let server = server(&ca, ca.pair(&["example.org"]));
+    let (connected, accepted) = connect(&client(ca.anchors()), &server, target("example.org")).await;
     let TlsConnected {
         io: mut near,
         info,
@@ -83,12 +83,12 @@ async fn both_ends_have_the_same_parameters_and_exchange_data() {
         let ((), received) = tokio::join!(write, read);
         assert!(received == data);
     };
-    in_time(exchange).await;
+    with_timeout(exchange).await;
 }
 
 #[tokio::test]
-async fn invalid_certificates_are_refused_or_reported() {
-    let (trusted, unknown) = (authority(), authority());
+async fn invalid_certificates_are_rejected_or_reported() {
+    let (trusted, unknown) = (test_ca(), test_ca());
     let mut expired = CertificateParams::new(vec!["example.org".to_owned()]).unwrap();
     expired.not_before = date_time_ymd(2020, 1, 1);
     expired.not_after = date_time_ymd(2021, 1, 1);
@@ -99,8 +99,8 @@ async fn invalid_certificates_are_refused_or_reported() {
         (unknown.pair(&["example.org"]), "UnknownIssuer"),
     ] {
         let server = server(&trusted, pair);
-        let (refused, _) = connect(&client(trusted.anchors()), &server, target("example.org")).await;
-        match refused {
+        let (rejected, _) = connect(&client(trusted.anchors()), &server, target("example.org")).await;
+        match rejected {
             Err(TlsError::Protocol(error @ rustls::Error::InvalidCertificate(_))) => {
                 assert!(error.to_string().contains(reason), "{reason}: {error}");
             }
@@ -114,64 +114,64 @@ async fn invalid_certificates_are_refused_or_reported() {
 }
 
 #[tokio::test]
-async fn a_server_with_a_revoked_certificate_is_refused() {
-    let authority = authority();
+async fn revoked_server_certificate_is_rejected() {
+    let ca = test_ca();
     let mut parameters = CertificateParams::new(vec!["example.org".to_owned()]).unwrap();
     parameters.serial_number = Some(7_u64.into());
-    let files = authority.issue_with("revoked", &parameters, &KeyPair::generate().unwrap());
-    let server = server(&authority, files.read().unwrap());
-    let (connected, _) = connect(&client(authority.anchors()), &server, target("example.org")).await;
+    let files = ca.issue_with("revoked", &parameters, &KeyPair::generate().unwrap());
+    let server = server(&ca, files.read().unwrap());
+    let (connected, _) = connect(&client(ca.anchors()), &server, target("example.org")).await;
     assert!(connected.is_ok(), "{connected:?}");
 
-    let file = authority.path().join("revoked.crl");
-    std::fs::write(&file, authority.revoke(&[7], 2025).der()).unwrap();
+    let file = ca.path().join("revoked.crl");
+    std::fs::write(&file, ca.revoke(&[7], 2025).der()).unwrap();
     let lists = RevocationLists::read(&[file]).unwrap();
-    let client = client(authority.anchors().with_revocations(&lists));
-    let (refused, _) = connect(&client, &server, target("example.org")).await;
+    let client = client(ca.anchors().with_revocations(&lists));
+    let (rejected, _) = connect(&client, &server, target("example.org")).await;
     let revoked = rustls::Error::InvalidCertificate(rustls::CertificateError::Revoked);
     assert!(
-        matches!(&refused, Err(TlsError::Protocol(error)) if *error == revoked),
-        "{refused:?}"
+        matches!(&rejected, Err(TlsError::Protocol(error)) if *error == revoked),
+        "{rejected:?}"
     );
 }
 
 /// RFC 6120 §13.7.1.2.
 #[tokio::test]
-async fn a_server_may_be_named_by_its_xmpp_address() {
+async fn xmpp_addr_san_can_identify_server() {
     const XMPP_ADDR: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 8, 5];
-    let authority = authority();
+    let ca = test_ca();
     let mut parameters = CertificateParams::new(vec!["other.example".to_owned()]).unwrap();
     let name = OtherNameValue::Utf8String("example.org".to_owned());
     parameters
         .subject_alt_names
         .push(SanType::OtherName((XMPP_ADDR.to_vec(), name)));
-    let files = authority.issue_with("named", &parameters, &KeyPair::generate().unwrap());
-    let server = server(&authority, files.read().unwrap());
-    let client = client(authority.anchors());
+    let files = ca.issue_with("named", &parameters, &KeyPair::generate().unwrap());
+    let server = server(&ca, files.read().unwrap());
+    let client = client(ca.anchors());
     let (connected, _) = connect(&client, &server, target("example.org")).await;
     assert!(connected.is_ok(), "{connected:?}");
-    let (refused, _) = connect(&client, &server, target("example.net")).await;
-    assert!(matches!(refused, Err(TlsError::Protocol(_))), "{refused:?}");
+    let (rejected, _) = connect(&client, &server, target("example.net")).await;
+    assert!(matches!(rejected, Err(TlsError::Protocol(_))), "{rejected:?}");
 }
 
 #[tokio::test]
-async fn without_trust_anchors_no_server_is_trusted() {
-    let authority = authority();
-    let server = server(&authority, authority.pair(&["example.org"]));
-    let (refused, _) = connect(&client(TrustAnchors::default()), &server, target("example.org")).await;
-    assert!(matches!(refused, Err(TlsError::Protocol(_))));
+async fn no_server_is_trusted_without_trust_anchors() {
+    let ca = test_ca();
+    let server = server(&ca, ca.pair(&["example.org"]));
+    let (rejected, _) = connect(&client(TrustAnchors::default()), &server, target("example.org")).await;
+    assert!(matches!(rejected, Err(TlsError::Protocol(_))));
 }
 
 #[tokio::test]
-async fn the_server_gets_the_certificate_of_this_side() {
-    let authority = authority();
-    let server = server(&authority, authority.pair(&["example.org"]));
-    let own = authority.pair(&["example.com"]);
+async fn client_certificate_is_presented_to_server() {
+    let ca = test_ca();
+    let server = server(&ca, ca.pair(&["example.org"]));
+    let own = ca.pair(&["example.com"]);
     let target = TlsTarget {
         certificate: Some(&own),
         ..target("example.org")
     };
-    let (connected, accepted) = connect(&client(authority.anchors()), &server, target).await;
+    let (connected, accepted) = connect(&client(ca.anchors()), &server, target).await;
     connected.unwrap();
     let certificate = accepted.unwrap().1.client.unwrap();
     assert_eq!(certificate.dns_names, ["example.com"]);
@@ -179,16 +179,16 @@ async fn the_server_gets_the_certificate_of_this_side() {
 }
 
 #[tokio::test]
-async fn a_plain_connection_is_upgraded_by_starttls() {
-    let authority = authority();
-    let server = server(&authority, authority.pair(&["example.org"]));
-    let client = client(authority.anchors());
+async fn starttls_upgrades_plaintext_connection() {
+    let ca = test_ca();
+    let server = server(&ca, ca.pair(&["example.org"]));
+    let client = client(ca.anchors());
     let target = TlsTarget {
         alpn: None,
         ..target("example.org")
     };
     let (client_socket, server_socket) = socket_pair().await;
-    let (connected, accepted) = in_time(async {
+    let (connected, accepted) = with_timeout(async {
         tokio::join!(
             client.start_tls(client_socket.into(), b"", target),
             server.start_tls(server_socket.into(), b"", None)
@@ -204,32 +204,32 @@ async fn a_plain_connection_is_upgraded_by_starttls() {
 }
 
 #[tokio::test]
-async fn a_silent_server_costs_the_timeout() {
+async fn unresponsive_server_times_out() {
     let (client_socket, _server_socket) = socket_pair().await;
     let client = TlsClient::new(
         TrustAnchors::default(),
-        InvalidCertificate::Refuse,
+        InvalidCertificate::Reject,
         Duration::from_millis(50),
     )
     .unwrap();
-    let silent = in_time(client.connect(client_socket, target("example.org"))).await;
+    let silent = with_timeout(client.connect(client_socket, target("example.org"))).await;
     assert!(matches!(silent, Err(TlsError::Timeout)));
 }
 
 #[tokio::test]
-async fn a_server_that_closes_during_the_handshake_has_hung_up() {
+async fn server_disconnect_during_handshake_reports_hung_up() {
     let (client_socket, mut server_socket) = socket_pair().await;
     server_socket.shutdown().await.unwrap();
     let client = client(TrustAnchors::default());
-    let result = in_time(client.connect(client_socket, target("example.org"))).await;
+    let result = with_timeout(client.connect(client_socket, target("example.org"))).await;
     assert!(matches!(result, Err(TlsError::HungUp)), "{result:?}");
 }
 
 #[tokio::test]
-async fn a_large_batch_is_queued_whole_and_close_notify_is_optional() {
-    let authority = authority();
-    let server = server(&authority, authority.pair(&["example.org"]));
-    let (connected, accepted) = connect(&client(authority.anchors()), &server, target("example.org")).await;
+async fn large_batch_is_fully_queued_and_close_notify_is_optional() {
+    let ca = test_ca();
+    let server = server(&ca, ca.pair(&["example.org"]));
+    let (connected, accepted) = connect(&client(ca.anchors()), &server, target("example.org")).await;
     let mut near = connected.unwrap().io;
     let (mut far, _) = accepted.unwrap();
 
@@ -238,11 +238,11 @@ async fn a_large_batch_is_queued_whole_and_close_notify_is_optional() {
     assert!(near.pending() > data.len());
 
     let mut received = vec![0_u8; data.len()];
-    let (drained, read) = in_time(async { tokio::join!(near.drain(), far.read_exact(&mut received)) }).await;
+    let (drained, read) = with_timeout(async { tokio::join!(near.drain(), far.read_exact(&mut received)) }).await;
     drained.unwrap();
     read.unwrap();
     assert!(received == data);
 
     drop(far);
-    assert_eq!(in_time(near.read(&mut received)).await.unwrap(), 0);
+    assert_eq!(with_timeout(near.read(&mut received)).await.unwrap(), 0);
 }

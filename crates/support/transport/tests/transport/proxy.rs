@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use transport::{Accepted, ConnectionLimiter, ConnectionLimits, ListenerSettings, Network};
 
-use super::support::{default_limiter, eventually, in_time, listen};
+use super::support::{default_limiter, eventually, listen, with_timeout};
 
 const V2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
 
@@ -35,17 +35,17 @@ async fn connect_with_header(pieces: &[&[u8]]) -> Option<(SocketAddr, SocketAddr
     }
     let _ = balancer.write_all(b"<stream>").await;
     let _ = balancer.shutdown().await;
-    let refused = async { balancer.read(&mut [0; 1]).await.unwrap_or(0) };
-    let mut connection: Accepted = in_time(async {
+    let rejected = async { balancer.read(&mut [0; 1]).await.unwrap_or(0) };
+    let mut connection: Accepted = with_timeout(async {
         tokio::select! {
             biased;
             connection = accepted.recv() => connection,
-            0 = refused => accepted.try_recv().ok(),
+            0 = rejected => accepted.try_recv().ok(),
         }
     })
     .await?;
     let mut text = String::new();
-    in_time(connection.socket.read_to_string(&mut text)).await.unwrap();
+    with_timeout(connection.socket.read_to_string(&mut text)).await.unwrap();
     Some((connection.peer, balancer.local_addr().unwrap(), text))
 }
 
@@ -76,7 +76,7 @@ fn v6_body() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn header_sets_the_client_address_and_the_clients_data_stays_complete() {
+async fn header_sets_client_address_and_preserves_payload() {
     for (header, client) in [
         (
             b"PROXY TCP4 192.0.2.7 198.51.100.1 50000 5222\r\n".to_vec(),
@@ -101,9 +101,9 @@ async fn header_sets_the_client_address_and_the_clients_data_stays_complete() {
             .map(|(peer, _, text)| (peer, text));
         assert_eq!(whole, expected.map(|peer| (peer, "<stream>".to_owned())), "{header:?}");
         let bytes: Vec<&[u8]> = header.chunks(1).collect();
-        let in_single_bytes = connect_with_header(&bytes).await.map(|(peer, _, text)| (peer, text));
+        let byte_by_byte = connect_with_header(&bytes).await.map(|(peer, _, text)| (peer, text));
         assert_eq!(
-            in_single_bytes,
+            byte_by_byte,
             expected.map(|peer| (peer, "<stream>".to_owned())),
             "{header:?} byte by byte"
         );
@@ -111,7 +111,7 @@ async fn header_sets_the_client_address_and_the_clients_data_stays_complete() {
 }
 
 #[tokio::test]
-async fn header_without_address_keeps_the_balancers_own() {
+async fn header_without_address_falls_back_to_balancer_address() {
     for header in [
         b"PROXY UNKNOWN\r\n".to_vec(),
         b"PROXY UNKNOWN ffff:f...f:ffff ffff:f...f:ffff 65535 65535\r\n".to_vec(),
@@ -120,13 +120,15 @@ async fn header_without_address_keeps_the_balancers_own() {
         v2(0x21, 0x00, b"whatever"),
         v2(0x21, 0x31, &[b'/'; 216]),
     ] {
-        let (peer, balancer, text) = connect_with_header(&[&header]).await.expect("the header should be accepted");
+        let (peer, balancer, text) = connect_with_header(&[&header])
+            .await
+            .expect("the header should be accepted");
         assert_eq!((peer, text.as_str()), (balancer, "<stream>"), "{header:?}");
     }
 }
 
 #[tokio::test]
-async fn malformed_header_ends_the_connection() {
+async fn malformed_header_closes_connection() {
     for header in [
         b"<?xml version='1.0'?>".to_vec(),
         b"PROXY\r\n\r\n\r\n\r\n".to_vec(),
@@ -177,7 +179,7 @@ async fn silent_balancer_times_out_after_five_seconds() {
 }
 
 #[tokio::test]
-async fn header_from_an_unlisted_address_is_ordinary_data() {
+async fn header_from_untrusted_ip_is_treated_as_payload() {
     let (sender, mut accepted) = mpsc::channel(1);
     let settings = ListenerSettings {
         balancers: vec!["192.0.2.0/24".parse().unwrap()],
@@ -191,15 +193,15 @@ async fn header_from_an_unlisted_address_is_ordinary_data() {
         .write_all(b"PROXY TCP4 192.0.2.7 198.51.100.1 50000 5222\r\n")
         .await
         .unwrap();
-    let mut connection: Accepted = in_time(accepted.recv()).await.unwrap();
+    let mut connection: Accepted = with_timeout(accepted.recv()).await.unwrap();
     assert_eq!(connection.peer, client.local_addr().unwrap());
     let mut text = [0; 6];
-    in_time(connection.socket.read_exact(&mut text)).await.unwrap();
+    with_timeout(connection.socket.read_exact(&mut text)).await.unwrap();
     assert_eq!(&text, b"PROXY ");
 }
 
 #[tokio::test]
-async fn limit_per_address_counts_clients_not_their_balancer() {
+async fn per_ip_limit_applies_to_clients_not_balancer() {
     let (sender, mut accepted) = mpsc::channel(8);
     let limiter = ConnectionLimiter::new(ConnectionLimits {
         connections_per_address: 2,
@@ -214,14 +216,18 @@ async fn limit_per_address_counts_clients_not_their_balancer() {
         let header = format!("PROXY TCP4 192.0.2.{client} 198.51.100.1 50000 5222\r\n");
         balancer.write_all(header.as_bytes()).await.unwrap();
         if is_accepted {
-            open.push((in_time(accepted.recv()).await.unwrap(), balancer));
+            open.push((with_timeout(accepted.recv()).await.unwrap(), balancer));
         } else {
-            assert_eq!(in_time(balancer.read(&mut [0; 1])).await.unwrap_or(0), 0);
+            assert_eq!(with_timeout(balancer.read(&mut [0; 1])).await.unwrap_or(0), 0);
         }
     }
     assert_eq!(limiter.open_from("192.0.2.7".parse().unwrap()), 2);
     open.clear();
     eventually(|| limiter.open() == 0).await;
     assert_eq!(limiter.open_from("192.0.2.7".parse().unwrap()), 0);
-    assert_eq!(Arc::strong_count(&limiter), 2, "only the listener and this test hold the limiter");
+    assert_eq!(
+        Arc::strong_count(&limiter),
+        2,
+        "only the listener and this test hold the limiter"
+    );
 }

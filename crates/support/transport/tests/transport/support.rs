@@ -30,14 +30,14 @@ use verifier::AcceptAnyCertificate;
 /// A generous timeout for each test step.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) async fn in_time<T>(work: impl Future<Output = T>) -> T {
+pub(crate) async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(TIMEOUT, work)
         .await
         .expect("timed out after 20 seconds")
 }
 
 pub(crate) async fn eventually(mut condition: impl FnMut() -> bool) {
-    in_time(async {
+    with_timeout(async {
         while !condition() {
             tokio::task::yield_now().await;
         }
@@ -46,12 +46,12 @@ pub(crate) async fn eventually(mut condition: impl FnMut() -> bool) {
 }
 
 /// A CA with a temporary directory for the certificates it issues.
-pub(crate) struct Authority {
-    pub(crate) folder: TempDir,
+pub(crate) struct TestCa {
+    pub(crate) dir: TempDir,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-pub(crate) fn authority() -> Authority {
+pub(crate) fn test_ca() -> TestCa {
     let mut parameters = CertificateParams::new(Vec::<String>::new()).unwrap();
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.distinguished_name.push(
@@ -59,15 +59,15 @@ pub(crate) fn authority() -> Authority {
         format!("authority {:?}", std::time::Instant::now()),
     );
     let issuer = CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap();
-    Authority {
-        folder: tempfile::tempdir().unwrap(),
+    TestCa {
+        dir: tempfile::tempdir().unwrap(),
         issuer,
     }
 }
 
-impl Authority {
+impl TestCa {
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     pub(crate) fn anchors(&self) -> TrustAnchors {
@@ -128,7 +128,7 @@ pub(crate) fn server() -> TlsServer {
 }
 
 pub(crate) fn server_with(settings: &TlsSettings) -> TlsServer {
-    let certificates = Certificates::new(vec![authority().pair(&["localhost"])]).unwrap();
+    let certificates = Certificates::new(vec![test_ca().pair(&["localhost"])]).unwrap();
     TlsServer::new(&certificates, TrustAnchors::default(), settings).unwrap()
 }
 
@@ -227,7 +227,7 @@ impl Client {
         server: &TlsServer,
     ) -> (std::io::Result<TlsStream<TcpStream>>, Result<(Io, TlsInfo), TlsError>) {
         let (client_socket, server_socket) = socket_pair().await;
-        in_time(async { tokio::join!(self.connect(client_socket), server.accept(server_socket)) }).await
+        with_timeout(async { tokio::join!(self.connect(client_socket), server.accept(server_socket)) }).await
     }
 
     pub(crate) async fn connect_to(&self, server: &TlsServer) -> (TlsStream<TcpStream>, Io, TlsInfo) {

@@ -8,16 +8,20 @@ use i18n::text;
 use super::*;
 
 #[test]
-fn values_replace_their_placeholders() {
-    assert_eq!(filled("{1} of {0}", &[&"a", &2]), "2 of a");
-    assert_eq!(filled("{0}{0}", &[&"a"]), "aa");
-    assert_eq!(filled("none", &[&"a"]), "none");
-    assert_eq!(filled("{7} is none, and {0", &[&"a"]), " is none, and a");
-    assert_eq!(filled("{0}", &[&"{0}"]), "{0}", "values must not be interpolated again");
+fn interpolates_placeholders() {
+    assert_eq!(interpolate("{1} of {0}", &[&"a", &2]), "2 of a");
+    assert_eq!(interpolate("{0}{0}", &[&"a"]), "aa");
+    assert_eq!(interpolate("none", &[&"a"]), "none");
+    assert_eq!(interpolate("{7} is none, and {0", &[&"a"]), " is none, and a");
+    assert_eq!(
+        interpolate("{0}", &[&"{0}"]),
+        "{0}",
+        "values must not be interpolated again"
+    );
 }
 
 #[test]
-fn a_message_becomes_a_sentence() {
+fn sentence_capitalizes_and_punctuates() {
     for (message, expected) in [
         ("the two passwords differ", "The two passwords differ."),
         ("höchstens 5, nicht mehr", "Höchstens 5, nicht mehr."),
@@ -33,12 +37,12 @@ fn a_message_becomes_a_sentence() {
 }
 
 #[tokio::test]
-async fn a_text_is_translated_to_the_language_of_its_task() {
+async fn translation_uses_task_locale() {
     assert_eq!(
         (t("Accounts"), n("{0} session|{0} sessions", 1)),
         ("Accounts", "1 session".to_owned())
     );
-    let german = Locale::of("de", "").scope(async {
+    let german = Locale::new("de", "").scope(async {
         tokio::task::yield_now().await;
         (
             t("Accounts"),
@@ -53,8 +57,8 @@ async fn a_text_is_translated_to_the_language_of_its_task() {
 }
 
 #[tokio::test]
-async fn chinese_has_one_form_and_its_own_full_stop_and_falls_back_to_english() {
-    let chinese = Locale::of("zh-CN", "").scope(async {
+async fn chinese_handles_plurals_punctuation_and_fallback() {
+    let chinese = Locale::new("zh-CN", "").scope(async {
         assert_eq!(n("{0} minute ago|{0} minutes ago", 2), "2 分钟前");
         assert_eq!(["完成", "完成。"].map(sentence), ["完成。", "完成。"]);
         assert_eq!(t("Nobody has translated this##a note"), "Nobody has translated this");
@@ -64,16 +68,16 @@ async fn chinese_has_one_form_and_its_own_full_stop_and_falls_back_to_english() 
 }
 
 #[test]
-fn pages_replace_the_apostrophe_in_messages_but_not_in_their_values() {
+fn apostrophes_are_converted_in_templates_but_not_values() {
     let message = text!("{who} has the server's key", who = "o'neill");
     assert_eq!(translate_message(message), "o'neill has the server’s key");
     assert_eq!(translate_label("The room's name"), "The room’s name");
 }
 
 #[tokio::test]
-async fn a_message_is_translated_with_the_messages_in_it() {
+async fn nested_messages_are_translated() {
     let message = text!("lists of {what}", what = text!("IP addresses"));
     assert_eq!(translate_message(&message), "lists of IP addresses");
-    let german = Locale::of("de", "").scope(async { translate_message(&message) });
+    let german = Locale::new("de", "").scope(async { translate_message(&message) });
     assert_eq!(german.await, "Listen (IP-Adressen)");
 }

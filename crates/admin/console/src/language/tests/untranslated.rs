@@ -1,9 +1,9 @@
 //! Checks that all user-visible text goes through translation.
 
-use super::sources::{files, is_translated, literal};
+use super::sources::{files, is_translated, parse_literal};
 
 /// Strings that are deliberately untranslated: proper names and example input.
-const NAMES: [&str; 13] = [
+const EXEMPT: [&str; 13] = [
     "ACME",
     "Hearth",
     "alice@example.org",
@@ -24,14 +24,14 @@ const READABLE_ATTRIBUTES: [&str; 5] = ["aria-label", "placeholder", "title", "a
 
 /// Code that precedes internal strings, such as developer messages and protocol constants. User-visible constants use
 /// `Label`.
-const UNREAD: [&str; 3] = ["expect(", "reason =", ": &str ="];
+const INTERNAL_PREFIXES: [&str; 3] = ["expect(", "reason =", ": &str ="];
 
 #[test]
 fn templates_have_no_untranslated_text() {
     for (file, html) in files("web/templates", "html") {
         let mut texts = untranslated_texts(&html);
         // Page titles end with a dash and the product name.
-        texts.retain(|text| !NAMES.contains(&text.trim_start_matches(['–', '@', ' '])));
+        texts.retain(|text| !EXEMPT.contains(&text.trim_start_matches(['–', '@', ' '])));
         assert!(texts.is_empty(), "untranslated text in {file}: {texts:?}");
     }
 }
@@ -41,7 +41,8 @@ fn source_files_have_no_untranslated_sentence() {
     let mut found = Vec::new();
     for (file, code) in files("crates/admin/console/src", "rs") {
         let strings = strings(&code).into_iter();
-        let shown = strings.filter(|(before, text)| is_sentence(text) && !is_translated(before) && !is_unread(before));
+        let shown =
+            strings.filter(|(before, text)| is_sentence(text) && !is_translated(before) && !is_internal(before));
         found.extend(shown.map(|(_, text)| format!("{file}: {text}")));
     }
     assert!(found.is_empty(), "{found:#?}");
@@ -50,15 +51,15 @@ fn source_files_have_no_untranslated_sentence() {
 /// Returns whether `text` looks like prose: at least two alphabetic words that are not all caps.
 fn is_sentence(text: &str) -> bool {
     let is_word = |word: &&str| {
-        let letters = word.trim_end_matches(['.', ',', ':', ';']);
-        letters.contains(char::is_lowercase) && letters.chars().all(char::is_alphabetic)
+        let chars = word.trim_end_matches(['.', ',', ':', ';']);
+        chars.contains(char::is_lowercase) && chars.chars().all(char::is_alphabetic)
     };
     text.split(' ').filter(is_word).count() > 1
 }
 
-fn is_unread(before: &str) -> bool {
+fn is_internal(before: &str) -> bool {
     let statement = before.rsplit([';', '{', '}']).next().unwrap_or_default();
-    statement.contains("tracing::") || UNREAD.iter().any(|code| before.trim_end().ends_with(code))
+    statement.contains("tracing::") || INTERNAL_PREFIXES.iter().any(|code| before.trim_end().ends_with(code))
 }
 
 /// Returns every string literal in a Rust file, paired with the code that precedes it.
@@ -73,9 +74,9 @@ fn strings(code: &str) -> Vec<(&str, String)> {
         } else if rest.starts_with("'\"'") {
             here + 3
         } else if let Some(string) = rest.strip_prefix('"') {
-            let (text, behind) = literal(string);
+            let (text, tail) = parse_literal(string);
             found.push((&code[..here], text));
-            code.len() - behind.len()
+            code.len() - tail.len()
         } else {
             here + 1
         };
@@ -87,15 +88,15 @@ fn strings(code: &str) -> Vec<(&str, String)> {
 fn untranslated_texts(template: &str) -> Vec<String> {
     let mut html = String::new();
     let mut rest = template;
-    while let Some((before, behind)) = rest.split_once('{') {
+    while let Some((before, tail)) = rest.split_once('{') {
         html += before;
-        let end = match behind.chars().next() {
+        let end = match tail.chars().next() {
             Some('{') => "}}",
             Some('%') => "%}",
             Some('#') => "#}",
-            _ => panic!("stray brace: {behind}"),
+            _ => panic!("stray brace: {tail}"),
         };
-        rest = after_expression(&behind[1..], end);
+        rest = after_expression(&tail[1..], end);
     }
     html += rest;
 
@@ -123,7 +124,7 @@ fn after_expression<'a>(text: &'a str, end: &str) -> &'a str {
     loop {
         let (quote, stop) = (rest.find('"'), rest.find(end).expect("expression should be closed"));
         match quote {
-            Some(quote) if quote < stop => rest = literal(&rest[quote + 1..]).1,
+            Some(quote) if quote < stop => rest = parse_literal(&rest[quote + 1..]).1,
             _ => return &rest[stop + end.len()..],
         }
     }

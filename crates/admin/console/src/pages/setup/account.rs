@@ -51,13 +51,13 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
 }
 
 /// Creates the administrator, logs them in, and creates their first invitation.
-pub(crate) async fn make_owner(State(console): State<Console>, request: Request) -> Response {
-    let client = request_checks::client(&request);
+pub(crate) async fn create_owner(State(console): State<Console>, request: Request) -> Response {
+    let client = request_checks::client_ip(&request);
     let step = match Step::read(&console, request).await {
         Ok(step) => step,
         Err(response) => return response,
     };
-    if !step.is_own() {
+    if !step.has_valid_csrf() {
         return show(
             &step,
             StatusCode::FORBIDDEN,
@@ -66,12 +66,12 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
         .await;
     }
 
-    let (address, password) = match parse_form(&step.form) {
+    let (jid, password) = match parse_form(&step.form) {
         Ok(values) => values,
-        Err(wrong) => return show(&step, StatusCode::UNPROCESSABLE_ENTITY, Some(wrong)).await,
+        Err(failure) => return show(&step, StatusCode::UNPROCESSABLE_ENTITY, Some(failure)).await,
     };
     let (setup, channel) = (&console.setup, console.channel);
-    match setup.make_owner(&step.grant, &address, &password).await {
+    match setup.create_owner(&step.grant, &jid, &password).await {
         Ok(()) => {}
         Err(OpsError::AlreadySetUp) => return Redirect::to("/login").into_response(),
         Err(error) => return show(&step, error_page::status(&error), Some(form_error(&error))).await,
@@ -81,10 +81,10 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
     let used = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
     let mut cookies: Vec<_> = used.map(|cookie| cookie.unset(channel)).into();
     if let Some(client) = client
-        && let Ok(LoginStep::In(token, owner)) = console
+        && let Ok(LoginStep::Complete(token, owner)) = console
             .services
             .subsystem::<Logins>()
-            .log_in(&address, &password, client)
+            .log_in(&jid, &password, client)
             .await
     {
         cookies.push(Cookie::Login.set(&token.reveal(), channel));
@@ -123,19 +123,19 @@ fn form_error(error: &OpsError) -> FormError {
             "this name resembles the existing account {0}; choose a different one",
             other,
         )),
-        OpsError::NoAccountAddress(_) | OpsError::NoHost { .. } => FormError::Name(text),
+        OpsError::InvalidAccountJid(_) | OpsError::NoHost { .. } => FormError::Name(text),
         OpsError::Password(_) => FormError::Password(text),
         _ => FormError::Other(text),
     }
 }
 
-async fn show(step: &Step, status: StatusCode, wrong: Option<FormError>) -> Response {
+async fn show(step: &Step, status: StatusCode, failure: Option<FormError>) -> Response {
     let domains = match step.console.setup.domains().await {
         Ok(domains) => domains,
         Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
     };
     let (mut name_error, mut password_error, mut error) = (None, None, None);
-    match wrong {
+    match failure {
         Some(FormError::Name(text)) => name_error = Some(text),
         Some(FormError::Password(text)) => password_error = Some(text),
         Some(FormError::Other(text)) => error = Some(text),

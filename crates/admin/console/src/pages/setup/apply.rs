@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use logins::{Applied, Written};
+use logins::{Applied, WriteOutcome};
 use ops::OpsError;
 
 use super::Step;
@@ -26,7 +26,7 @@ struct RestartPage<'a> {
 /// Shown when the configuration file cannot be written and has to be edited manually.
 #[derive(Template)]
 #[template(path = "setup_by_hand.html")]
-struct ByHandPage {
+struct ManualEditPage {
     style: &'static str,
     icon: &'static str,
     path: String,
@@ -37,13 +37,13 @@ struct ByHandPage {
 /// Applies the choices and returns the next page: the account step, a restart notice or manual instructions.
 pub(super) async fn apply(step: &Step) -> Result<Response, OpsError> {
     Ok(match step.console.setup.apply(&step.grant).await? {
-        Applied::Holds => Redirect::to("/setup/account").into_response(),
-        Applied::Restarts => restarting(step),
-        Applied::ByHand(written) => by_hand(step, written),
+        Applied::Unchanged => Redirect::to("/setup/account").into_response(),
+        Applied::Restarting => restart_page(step),
+        Applied::Manual(written) => manual_edit_page(step, written),
     })
 }
 
-fn restarting(step: &Step) -> Response {
+fn restart_page(step: &Step) -> Response {
     let page = RestartPage {
         instance: step.console.setup.instance_id(),
         style: assets::style(),
@@ -53,15 +53,15 @@ fn restarting(step: &Step) -> Response {
     step.show(StatusCode::OK, &page)
 }
 
-fn by_hand(step: &Step, written: Written) -> Response {
-    let Written::Not { path, why, lines } = written else {
-        return restarting(step);
+fn manual_edit_page(step: &Step, written: WriteOutcome) -> Response {
+    let WriteOutcome::Skipped { path, reason, lines } = written else {
+        return restart_page(step);
     };
-    let page = ByHandPage {
+    let page = ManualEditPage {
         style: assets::style(),
         icon: assets::icon(),
         path: path.display().to_string(),
-        why: translate_message(why),
+        why: translate_message(reason),
         lines,
     };
     step.show(StatusCode::OK, &page)

@@ -53,7 +53,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
         Ok(step) => step,
         Err(response) => return response,
     };
-    if !step.is_own() {
+    if !step.has_valid_csrf() {
         return show(&step, StatusCode::FORBIDDEN, Vec::new(), Some(FORM_EXPIRED.to_string())).await;
     }
 
@@ -133,15 +133,15 @@ fn url(form: &Fields) -> Result<Option<String>, &'static str> {
         return Err(t("enter the database name and user"));
     }
 
-    let mut url = format!("{scheme}://{}", percent(&user));
+    let mut url = format!("{scheme}://{}", percent_encode(&user));
     if !form.raw("password").is_empty() {
-        let _ = write!(url, ":{}", percent(form.raw("password")));
+        let _ = write!(url, ":{}", percent_encode(form.raw("password")));
     }
-    let _ = write!(url, "@{server}/{}", percent(&name));
+    let _ = write!(url, "@{server}/{}", percent_encode(&name));
     Ok(Some(url))
 }
 
-fn percent(text: &str) -> PercentEncode<'_> {
+fn percent_encode(text: &str) -> PercentEncode<'_> {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
     utf8_percent_encode(text, ENCODED)
 }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_form_gives_a_database_url() {
+    fn builds_database_url_from_form() {
         check("kind=keep&server=x", Ok(None));
         check("", Ok(None));
         check(
@@ -193,9 +193,9 @@ mod tests {
             "kind=mysql&server=db&name=hearth&user=h",
             Ok(Some("mysql://h@db/hearth")),
         );
-        let whole = "mysql://h@db/hearth?socket=/run/x.sock";
-        check(&format!("kind=mysql&server={whole}"), Ok(Some(whole)));
-        check(&format!("kind=postgres&server={whole}"), Err(()));
+        let full_url = "mysql://h@db/hearth?socket=/run/x.sock";
+        check(&format!("kind=mysql&server={full_url}"), Ok(Some(full_url)));
+        check(&format!("kind=postgres&server={full_url}"), Err(()));
         check("kind=mysql&server=&name=hearth&user=h", Err(()));
         check("kind=mysql&server=a%40b&name=hearth&user=h", Err(()));
         check("kind=postgres&server=db&name=&user=h", Err(()));

@@ -47,7 +47,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
         Ok(step) => step,
         Err(response) => return response,
     };
-    if !step.is_own() {
+    if !step.has_valid_csrf() {
         return show(&step, StatusCode::FORBIDDEN, Vec::new(), Some(FORM_EXPIRED.to_string())).await;
     }
 
@@ -55,7 +55,7 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
     if step.form.raw("do") == "check" {
         return match setup.check_domain(&step.grant, &domain).await {
             Ok(findings) => show(&step, StatusCode::OK, findings, None).await,
-            Err(error) => refuse(&step, &error).await,
+            Err(error) => show_error(&step, &error).await,
         };
     }
 
@@ -67,18 +67,18 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
             };
             let mut response = match next {
                 Ok(response) => response,
-                Err(error) => return refuse(&step, &error).await,
+                Err(error) => return show_error(&step, &error).await,
             };
             if let Some(cookie) = Cookie::SetupDomain.set(&segment(&domain), console.channel) {
                 response.headers_mut().append(SET_COOKIE, cookie);
             }
             response
         }
-        Err(error) => refuse(&step, &error).await,
+        Err(error) => show_error(&step, &error).await,
     }
 }
 
-async fn refuse(step: &Step, error: &OpsError) -> Response {
+async fn show_error(step: &Step, error: &OpsError) -> Response {
     let status = error_page::status(error);
     show(step, status, Vec::new(), Some(translate_message(error))).await
 }

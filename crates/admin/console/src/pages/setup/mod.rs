@@ -43,7 +43,7 @@ pub(super) struct Step<G = Grant<SetupToken>> {
 impl Step {
     /// Parses a request and verifies its setup token, redirecting to the first step if the token is invalid.
     async fn read(console: &Console, request: Request) -> Result<Self, Response> {
-        let step = Step::<()>::open(console, request).await?;
+        let step = Step::<()>::read_unverified(console, request).await?;
         let token = Cookie::Setup.read(&step.headers, console.channel).unwrap_or_default();
         let Ok(grant) = console.setup.admit(token, step.client).await else {
             return Err(Redirect::to("/setup").into_response());
@@ -61,13 +61,13 @@ impl Step {
 
 impl Step<()> {
     /// Parses a request without verifying the setup token. Fails if an administrator already exists.
-    async fn open(console: &Console, request: Request) -> Result<Self, Response> {
+    async fn read_unverified(console: &Console, request: Request) -> Result<Self, Response> {
         match console.setup.is_open().await {
             Ok(true) => {}
             Ok(false) => return Err(Redirect::to("/login").into_response()),
             Err(error) => return Err(error_page::bare(error_page::status(&error), &translate_message(&error))),
         }
-        let Some(client) = request_checks::client(&request) else {
+        let Some(client) = request_checks::client_ip(&request) else {
             return Err(error_page::bare(
                 StatusCode::FORBIDDEN,
                 t("Could not determine your IP address."),
@@ -90,17 +90,17 @@ impl<G> Step<G> {
     /// Returns the submitted domain, falling back to the one chosen in the first step, or an empty string. That choice
     /// is stored in a cookie so that it survives a server restart.
     fn domain(&self) -> String {
-        let typed = self.form.get("domain");
-        if !typed.is_empty() {
-            return typed;
+        let submitted = self.form.get("domain");
+        if !submitted.is_empty() {
+            return submitted;
         }
-        let kept = Cookie::SetupDomain.read(&self.headers, self.console.channel);
-        Fields::parse(format!("domain={}", kept.unwrap_or_default()).as_bytes()).get("domain")
+        let cookie = Cookie::SetupDomain.read(&self.headers, self.console.channel);
+        Fields::parse(format!("domain={}", cookie.unwrap_or_default()).as_bytes()).get("domain")
     }
 
     /// Returns whether the form's CSRF token matches this browser's cookie.
-    fn is_own(&self) -> bool {
-        cookies::is_own_form(&self.headers, self.console.channel, self.form.raw("csrf"))
+    fn has_valid_csrf(&self) -> bool {
+        cookies::form_token_matches(&self.headers, self.console.channel, self.form.raw("csrf"))
     }
 
     fn show(&self, status: StatusCode, page: &impl Template) -> Response {

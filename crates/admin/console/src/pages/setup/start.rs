@@ -29,28 +29,28 @@ struct Page<'a> {
 /// Shows the token form, or goes straight to the first step if the URL contains a valid token.
 pub(crate) async fn page(State(console): State<Console>, request: Request) -> Response {
     let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
-    match Step::open(&console, request).await {
+    match Step::read_unverified(&console, request).await {
         Ok(step) if query.get("token").is_empty() => show(&step, StatusCode::OK, "", None, None),
-        Ok(step) => enter(&step, &query.get("token")).await,
+        Ok(step) => verify_token(&step, &query.get("token")).await,
         Err(response) => response,
     }
 }
 
 pub(crate) async fn begin(State(console): State<Console>, request: Request) -> Response {
-    let step = match Step::open(&console, request).await {
+    let step = match Step::read_unverified(&console, request).await {
         Ok(step) => step,
         Err(response) => return response,
     };
     let token = step.form.get("token");
-    if !step.is_own() {
+    if !step.has_valid_csrf() {
         let expired = Some(FORM_EXPIRED.translate());
         return show(&step, StatusCode::FORBIDDEN, &token, None, expired);
     }
-    enter(&step, &token).await
+    verify_token(&step, &token).await
 }
 
 /// Verifies the token and stores it in a cookie for the remaining steps.
-async fn enter(step: &Step<()>, token: &str) -> Response {
+async fn verify_token(step: &Step<()>, token: &str) -> Response {
     let (setup, channel) = (&step.console.setup, step.console.channel);
     if let Err(error) = setup.admit(token, step.client).await {
         return show(

@@ -37,7 +37,7 @@ impl Importer<'_> {
             return Ok(None);
         };
         let is_incomplete = if account.link.source.is_some() && account.lock.is_none() {
-            accounts.fill_unused(account.id, data, &lock()).await?
+            accounts.import_into_unused(account.id, data, &lock()).await?
         } else {
             account.lock == Some(lock())
         };

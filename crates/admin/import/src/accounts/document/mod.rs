@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use ops::prelude::*;
 
 use super::{ImportResult, Importer, OmittedData};
-use crate::xep0227::{Omissions, PORTABLE_MAX_BYTES, too_large};
+use crate::xep0227::{DOCUMENT_MAX_BYTES, Omissions, too_large};
 
 /// Export all of an account's data as an XEP-0227 document.
 ///
@@ -34,7 +34,7 @@ impl Operation for ExportAccount {
     type Output = Download;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid))
+        Some(Entry::new(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
@@ -69,24 +69,24 @@ impl Operation for ImportArchive {
     type Output = ImportResult;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.jid))
+        Some(Entry::new(&self.jid))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ImportResult, OpsError> {
-        if self.archive.len() > PORTABLE_MAX_BYTES {
+        if self.archive.len() > DOCUMENT_MAX_BYTES {
             return Err(too_large().into());
         }
         let found = cx.account(&self.jid).await?;
-        let mut left_out = Omissions::default();
+        let mut omissions = Omissions::default();
         let messages =
-            crate::xep0227::read_archive(&self.archive, &found.jid, &mut left_out).map_err(OpsError::Record)?;
+            crate::xep0227::read_archive(&self.archive, &found.jid, &mut omissions).map_err(OpsError::Record)?;
         crate::xep0227::store_archive(&cx.storage, found.account.id, messages).await?;
         let omission = |what| OmittedData {
             jid: found.jid.to_string(),
             what,
         };
         Ok(ImportResult {
-            left_out: left_out.into_texts().into_iter().map(omission).collect(),
+            left_out: omissions.into_texts().into_iter().map(omission).collect(),
             ..ImportResult::default()
         })
     }

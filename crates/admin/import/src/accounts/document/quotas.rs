@@ -9,7 +9,7 @@ use super::Importer;
 const CONTACTS_MAX: usize = 100_000;
 const BLOCKED_MAX: usize = 100_000;
 /// Size limit that applies when the corresponding property is unavailable.
-const BYTES_MAX: usize = super::PORTABLE_MAX_BYTES;
+const BYTES_MAX: usize = super::DOCUMENT_MAX_BYTES;
 
 /// Per-account quotas that apply during an import.
 #[derive(Clone, Copy)]
@@ -17,7 +17,7 @@ pub(super) struct ImportQuotas {
     pub(super) contacts: ListQuota,
     pub(super) blocked: ListQuota,
     /// Value of `roster.max_items`, which an imported roster may exceed.
-    pub(super) usual_contacts: usize,
+    pub(super) roster_max_items: usize,
 }
 
 impl Importer<'_> {
@@ -29,7 +29,7 @@ impl Importer<'_> {
             bytes: number(name).unwrap_or(BYTES_MAX),
         };
         Ok(ImportQuotas {
-            usual_contacts: number("roster.max_items").unwrap_or(CONTACTS_MAX),
+            roster_max_items: number("roster.max_items").unwrap_or(CONTACTS_MAX),
             contacts: quota(CONTACTS_MAX, "roster.max_bytes"),
             blocked: quota(BLOCKED_MAX, "blocking.max_bytes"),
         })

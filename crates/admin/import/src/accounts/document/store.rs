@@ -8,36 +8,36 @@ use std::{mem, thread, time::Duration};
 
 use futures_util::future::try_join_all;
 use i18n::{Text, Translatable, text};
-use ops::{OpsError, accounts::Made, lookup::account_address};
+use ops::{OpsError, accounts::CreationResult, lookup::parse_account_jid};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
-use storage::{AccountId, NewAccount, NewAccountData, PersonNames, StorageError, StoredMessage};
+use storage::{AccountId, NewAccount, NewAccountData, StorageError, StoredMessage, VcardNames};
 
 use super::{incomplete, quotas::ImportQuotas};
 use crate::{
-    accounts::{ACCOUNTS_AT_ONCE, Candidate, ImportResult, Importer, OmittedData, RefusedAccount},
-    xep0227::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large},
+    accounts::{ACCOUNTS_PER_TRANSACTION, Candidate, ImportResult, Importer, OmittedData, RefusedAccount},
+    xep0227::{AccountData, DOCUMENT_MAX_BYTES, Omissions, too_large},
 };
 
 /// Maximum number of roster and blocklist rows per transaction, which bounds how long other writers are blocked.
-const ROWS_AT_ONCE: usize = 5000;
+const ROWS_PER_TRANSACTION: usize = 5000;
 /// Offline message IDs are backdated to this long before the account's creation. Every other message from that time is
 /// already in the database, so none can claim the same ID later.
-const BEFORE_CREATION: Duration = Duration::from_secs(60);
+const OFFLINE_ID_BACKDATE: Duration = Duration::from_secs(60);
 
 /// A validated account and its data, ready to be created.
-struct Prepared {
+struct PreparedAccount {
     candidate: Candidate,
     has_password: bool,
     is_sha_1_only: bool,
     /// Names extracted from the vCard.
-    names: Option<PersonNames>,
+    names: Option<VcardNames>,
     data: AccountData,
 }
 
 /// An account's JID as written in the document, and its validation result.
-type Entry = (String, Result<Prepared, OpsError>);
+type Entry = (String, Result<PreparedAccount, OpsError>);
 
-impl Prepared {
+impl PreparedAccount {
     /// Returns whether the account has data that cannot be stored in the transaction that creates it.
     fn has_other_data(&self) -> bool {
         let AccountData {
@@ -50,17 +50,17 @@ impl Prepared {
         !(private.is_empty() && nodes.is_empty() && messages.is_empty() && archive.is_empty())
     }
 
-    /// Returns the account's cost against [`ROWS_AT_ONCE`]. An account with other data takes the whole budget, so that
+    /// Returns the account's cost against [`ROWS_PER_TRANSACTION`]. An account with other data takes the whole budget, so that
     /// it is created on its own.
     fn rows(&self) -> usize {
         if self.has_other_data() {
-            return ROWS_AT_ONCE;
+            return ROWS_PER_TRANSACTION;
         }
         let rows = self.data.contacts.len() + self.data.blocked.len();
-        rows.max(ROWS_AT_ONCE / ACCOUNTS_AT_ONCE)
+        rows.max(ROWS_PER_TRANSACTION / ACCOUNTS_PER_TRANSACTION)
     }
 
-    fn first_data(&self, quotas: ImportQuotas) -> NewAccountData<'_> {
+    fn initial_data(&self, quotas: ImportQuotas) -> NewAccountData<'_> {
         NewAccountData {
             contacts: &self.data.contacts,
             contacts_quota: quotas.contacts,
@@ -76,28 +76,28 @@ impl Importer<'_> {
     /// Creates the accounts in a document. Existing accounts are left unchanged, unless an authentication backend
     /// created them and they have never been used.
     pub(in crate::accounts) async fn import_document(&self, xml: &str) -> Result<ImportResult, OpsError> {
-        if xml.len() > PORTABLE_MAX_BYTES {
+        if xml.len() > DOCUMENT_MAX_BYTES {
             return Err(too_large().into());
         }
         let accounts = crate::xep0227::read(xml).map_err(OpsError::Record)?;
         let quotas = self.import_quotas().await?;
 
         // Key derivation is CPU-bound, so run one per CPU.
-        let at_once = thread::available_parallelism().map_or(1, usize::from);
+        let concurrency = thread::available_parallelism().map_or(1, usize::from);
         let mut accounts = accounts.into_iter();
         let mut imported = ImportResult::default();
         let (mut batch, mut batch_rows) = (Vec::new(), 0);
         loop {
-            let some = accounts.by_ref().take(at_once);
-            let some: Vec<_> = some
+            let pending = accounts.by_ref().take(concurrency);
+            let pending: Vec<_> = pending
                 .map(|(address, data)| self.check_entry(address, data, quotas))
                 .collect();
-            if some.is_empty() {
+            if pending.is_empty() {
                 break;
             }
-            for entry in try_join_all(some).await? {
-                let rows = entry.1.as_ref().map_or(0, Prepared::rows);
-                if batch_rows + rows > ROWS_AT_ONCE {
+            for entry in try_join_all(pending).await? {
+                let rows = entry.1.as_ref().map_or(0, PreparedAccount::rows);
+                if batch_rows + rows > ROWS_PER_TRANSACTION {
                     self.create_entries(mem::take(&mut batch), quotas, &mut imported)
                         .await?;
                     batch_rows = 0;
@@ -116,28 +116,33 @@ impl Importer<'_> {
     /// Fails only if the database is unavailable, in which case there is no point in checking the remaining accounts.
     async fn check_entry(
         &self,
-        address: String,
+        jid: String,
         data: Result<AccountData, Text>,
         quotas: ImportQuotas,
     ) -> Result<Entry, OpsError> {
         let prepared = match data {
-            Ok(data) => self.prepare(&address, data, quotas).await,
-            Err(why) => Err(OpsError::Record(why)),
+            Ok(data) => self.prepare(&jid, data, quotas).await,
+            Err(reason) => Err(OpsError::Record(reason)),
         };
         match prepared {
             Err(error) if error.is_unavailable() => Err(error),
-            prepared => Ok((address, prepared)),
+            prepared => Ok((jid, prepared)),
         }
     }
 
     /// Validates an account and derives SCRAM keys from its password.
-    async fn prepare(&self, address: &str, mut data: AccountData, quotas: ImportQuotas) -> Result<Prepared, OpsError> {
-        let (jid, local) = account_address(address)?;
+    async fn prepare(
+        &self,
+        raw_jid: &str,
+        mut data: AccountData,
+        quotas: ImportQuotas,
+    ) -> Result<PreparedAccount, OpsError> {
+        let (jid, local) = parse_account_jid(raw_jid)?;
         let host = self.cx.host(jid.domain()).await?;
-        let is_in_source = self.is_in_source(&jid, &data).await?;
+        let is_in_backend = self.is_in_backend(&jid, &data).await?;
 
-        if data.has_name_as_password && !is_in_source {
-            data.left_out.add(text!(
+        if data.has_name_as_password && !is_in_backend {
+            data.omissions.add(text!(
                 "the password, because it is the same as the username: set a new one, or send the user a password \
                  reset link"
             ));
@@ -145,22 +150,22 @@ impl Importer<'_> {
         // COMPAT(Openfire, 5.1): since its switch to PBKDF2, Openfire exports old passwords as random characters.
         let is_unusable = |password: &mut String| protocol::sasl::saslprep(password).is_err();
         if data.password.take_if(is_unusable).is_some() {
-            data.left_out.add(text!(
+            data.omissions.add(text!(
                 "the password, because it is too long or contains invalid characters"
             ));
         }
-        if data.contacts.len() > quotas.usual_contacts {
-            data.left_out.add(text!(
+        if data.contacts.len() > quotas.roster_max_items {
+            data.omissions.add(text!(
                 "space for new contacts, because the account already has more than roster.max_items allows"
             ));
         }
 
         let credentials = match &data.password {
-            Some(password) => self.cx.authenticator.make_credentials(password).await?,
+            Some(password) => self.cx.authenticator.derive_credentials(password).await?,
             None => data.credentials.clone(),
         };
         let card = data.card.as_ref().and_then(|card| tree::parse(card, "").ok());
-        Ok(Prepared {
+        Ok(PreparedAccount {
             candidate: Candidate {
                 jid,
                 local,
@@ -168,7 +173,7 @@ impl Importer<'_> {
                 credentials,
                 lock: data.lock.take(),
             },
-            has_password: is_in_source || data.has_password(),
+            has_password: is_in_backend || data.has_password(),
             is_sha_1_only: data.has_only_sha_1_keys(),
             names: card.map(|card| names_in_vcard(&card)),
             data,
@@ -179,12 +184,12 @@ impl Importer<'_> {
     ///
     /// # Errors
     /// Fails if the host's backends do not know the user or do not respond.
-    async fn is_in_source(&self, jid: &Jid, data: &AccountData) -> Result<bool, OpsError> {
+    async fn is_in_backend(&self, jid: &Jid, data: &AccountData) -> Result<bool, OpsError> {
         let host = jid.domain();
-        if data.has_password() || !self.cx.sources.can_look_up(host) {
+        if data.has_password() || !self.cx.backends.can_look_up(host) {
             return Ok(false);
         }
-        match self.cx.authenticator.is_in_source(jid).await {
+        match self.cx.authenticator.exists_in_backend(jid).await {
             Some(true) => Ok(true),
             Some(false) => Err(OpsError::Record(text!(
                 "no password or keys were given, and no authentication backend on {host} has this user"
@@ -200,12 +205,12 @@ impl Importer<'_> {
         quotas: ImportQuotas,
         imported: &mut ImportResult,
     ) -> Result<(), OpsError> {
-        let mut made = self.make_prepared(&entries, quotas).await?.into_iter();
+        let mut created = self.create_prepared(&entries, quotas).await?.into_iter();
         for (jid, prepared) in entries {
             let result = match prepared {
                 Ok(account) => {
-                    let made = made.next().expect("each prepared account has a result");
-                    self.finish(&jid, account, made, quotas, imported).await
+                    let created = created.next().expect("each prepared account has a result");
+                    self.finish(&jid, account, created, quotas, imported).await
                 }
                 Err(error) => Err(error),
             };
@@ -221,13 +226,13 @@ impl Importer<'_> {
         Ok(())
     }
 
-    async fn make_prepared(&self, entries: &[Entry], quotas: ImportQuotas) -> Result<Vec<Made>, OpsError> {
-        let accounts: Vec<&Prepared> = entries
+    async fn create_prepared(&self, entries: &[Entry], quotas: ImportQuotas) -> Result<Vec<CreationResult>, OpsError> {
+        let accounts: Vec<&PreparedAccount> = entries
             .iter()
             .filter_map(|(_, account)| account.as_ref().ok())
             .collect();
-        let data: Vec<NewAccountData<'_>> = accounts.iter().map(|account| account.first_data(quotas)).collect();
-        let mark = incomplete::lock();
+        let data: Vec<NewAccountData<'_>> = accounts.iter().map(|account| account.initial_data(quotas)).collect();
+        let incomplete_lock = incomplete::lock();
         let new: Vec<(&Jid, NewAccount<'_>)> = accounts
             .iter()
             .zip(&data)
@@ -235,39 +240,39 @@ impl Importer<'_> {
                 let lock = account.candidate.lock.as_ref();
                 let is_incomplete = self.is_created_incomplete(account);
                 let new = NewAccount {
-                    lock: if is_incomplete { Some(&mark) } else { lock },
+                    lock: if is_incomplete { Some(&incomplete_lock) } else { lock },
                     data: Some(data),
-                    ..account.candidate.to_new()
+                    ..account.candidate.to_new_account()
                 };
                 (&account.candidate.jid, new)
             })
             .collect();
-        self.creator.make_many(&new).await
+        self.creator.create_many(&new).await
     }
 
-    fn is_created_incomplete(&self, account: &Prepared) -> bool {
+    fn is_created_incomplete(&self, account: &PreparedAccount) -> bool {
         self.expects_archives || account.has_other_data()
     }
 
     /// Stores the remaining data for a new or incomplete account and records the result in `imported`.
     async fn finish(
         &self,
-        address: &str,
-        account: Prepared,
-        made: Made,
+        jid: &str,
+        account: PreparedAccount,
+        created: CreationResult,
         quotas: ImportQuotas,
         imported: &mut ImportResult,
     ) -> Result<(), OpsError> {
-        let (id, is_incomplete) = match made? {
+        let (id, is_incomplete) = match created? {
             Some(id) => (Some(id), self.is_created_incomplete(&account)),
             None => (
-                self.find_incomplete(&account.candidate, &account.first_data(quotas))
+                self.find_incomplete(&account.candidate, &account.initial_data(quotas))
                     .await?,
                 true,
             ),
         };
         let Some(id) = id else {
-            imported.add_existing(address);
+            imported.add_existing(jid);
             return Ok(());
         };
         if self.expects_archives {
@@ -275,16 +280,16 @@ impl Importer<'_> {
             return Ok(());
         }
 
-        let left_out = self.complete(id, &account.candidate, account.data, is_incomplete);
-        let left_out = left_out.await?.into_texts().into_iter();
-        imported.left_out.extend(left_out.map(|what| OmittedData {
-            jid: address.to_owned(),
+        let omissions = self.complete(id, &account.candidate, account.data, is_incomplete);
+        let omissions = omissions.await?.into_texts().into_iter();
+        imported.left_out.extend(omissions.map(|what| OmittedData {
+            jid: jid.to_owned(),
             what,
         }));
         imported.created += 1;
         imported.sha_1_only += u64::from(account.is_sha_1_only);
         if !account.has_password {
-            imported.without_password.push(address.to_owned());
+            imported.without_password.push(jid.to_owned());
         }
         Ok(())
     }
@@ -299,30 +304,30 @@ impl Importer<'_> {
         is_incomplete: bool,
     ) -> Result<Omissions, OpsError> {
         // If this fails, the next import completes the account.
-        let left_out = self.store_other_data(id, &candidate.jid, data).await?;
+        let omissions = self.store_other_data(id, &candidate.jid, data).await?;
         if is_incomplete {
             let accounts = self.cx.storage.accounts();
             accounts.set_lock(id, candidate.lock.as_ref()).await?;
         }
-        self.cx.sessions.forget(&candidate.jid);
-        Ok(left_out)
+        self.cx.sessions.evict_account(&candidate.jid);
+        Ok(omissions)
     }
 
     /// Stores the data that was not part of account creation. An interrupted import may already have stored some of it.
     async fn store_other_data(&self, id: AccountId, jid: &Jid, data: AccountData) -> Result<Omissions, OpsError> {
-        let mut left_out = data.left_out;
+        let mut omissions = data.omissions;
         let private = self.cx.storage.private();
         for (name, namespace, xml) in &data.private {
-            let stored = private.set(id, name, namespace, xml, PORTABLE_MAX_BYTES).await;
-            note_refusal(stored, &mut left_out)?;
+            let stored = private.set(id, name, namespace, xml, DOCUMENT_MAX_BYTES).await;
+            omit_if_rejected(stored, &mut omissions)?;
         }
         for node in &data.nodes {
             let stored = crate::xep0227::store_node(&self.cx.storage, id, jid, node).await;
-            note_refusal(stored, &mut left_out)?;
+            omit_if_rejected(stored, &mut omissions)?;
         }
         self.store_messages(id, data.messages).await?;
         crate::xep0227::store_archive(&self.cx.storage, id, data.archive).await?;
-        Ok(left_out)
+        Ok(omissions)
     }
 
     async fn store_messages(&self, id: AccountId, messages: Vec<(String, Vec<u8>)>) -> Result<(), StorageError> {
@@ -334,7 +339,7 @@ impl Importer<'_> {
             return Ok(());
         };
         // IDs are deterministic, so retrying an interrupted import creates no duplicates.
-        let first = account.created_at - BEFORE_CREATION;
+        let first = account.created_at - OFFLINE_ID_BACKDATE;
         let times = (0..).map(|offset| first + Duration::from_micros(offset));
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
             let message_id = self.cx.storage.clock().backdated_id(crate::xep0227::id_at(at, id));
@@ -345,10 +350,10 @@ impl Importer<'_> {
 }
 
 /// Records a rejected value as an omission. Errors that would affect all data are propagated.
-fn note_refusal(stored: Result<(), StorageError>, left_out: &mut Omissions) -> Result<(), OpsError> {
+fn omit_if_rejected(stored: Result<(), StorageError>, omissions: &mut Omissions) -> Result<(), OpsError> {
     match stored.map_err(OpsError::from) {
         Err(error) if !error.is_unavailable() => {
-            left_out.add(error.text());
+            omissions.add(error.text());
             Ok(())
         }
         stored => stored,

@@ -8,13 +8,13 @@ use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
 
 use super::{
     Converter,
+    auth_backends::Backends,
     bookmarks::ServerBookmarks,
     contacts::ContactTables,
     messages::{Survey, log_id},
     nodes::NodeTables,
     passwords::{self, Passwords},
-    sources::Sources,
-    stored,
+    serialize,
 };
 use crate::{
     openfire::tables::{Index, Row},
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Tables scanned for usernames when Openfire keeps its accounts in LDAP or an external database.
-const WITH_NAMES: [&str; 9] = [
+const USERNAME_TABLES: [&str; 9] = [
     "ofpresence",
     "ofroster",
     "ofvcard",
@@ -38,11 +38,11 @@ pub(super) const NAME_BYTES_MAX: usize = 1000;
 
 /// Facts about the converted accounts that determine later settings.
 #[derive(Default)]
-pub(super) struct Needs {
+pub(super) struct AccountSummary {
     /// Whether any account has SCRAM-SHA-1 keys but no recoverable password.
-    pub(super) has_only_keys: bool,
+    pub(super) has_sha_1_only: bool,
     /// Number of contacts in the largest roster.
-    pub(super) contacts: usize,
+    pub(super) largest_roster: usize,
     /// Each administrator's [`Part::Password`], by localpart.
     pub(super) administrator_passwords: HashMap<String, Part>,
 }
@@ -63,8 +63,8 @@ struct AccountTables<'a> {
 }
 
 impl Converter<'_> {
-    pub(super) fn accounts(&mut self, survey: &Survey, sources: &Sources) -> Result<Needs, Text> {
-        let (data, mut needs) = (self.data, Needs::default());
+    pub(super) fn accounts(&mut self, survey: &Survey, backends: &Backends) -> Result<AccountSummary, Text> {
+        let (data, mut summary) = (self.data, AccountSummary::default());
         self.find_users(survey)?;
         data.progress.begin(StaticText("accounts"), self.users.len() as u64);
         let mut tables = AccountTables {
@@ -82,20 +82,20 @@ impl Converter<'_> {
             passwords: Passwords::new(data),
         };
 
-        let named = self.named_administrators().into_iter();
-        let administrators: Vec<_> = named.filter_map(|name| data.addresses.user_or_name(name)).collect();
+        let named = self.configured_administrators().into_iter();
+        let administrators: Vec<_> = named.filter_map(|name| data.jids.user_or_name(name)).collect();
         for name in self.users.clone() {
-            let record = self.account(&name, &mut tables, sources)?;
+            let record = self.account(&name, &mut tables, backends)?;
             let contacts = record.parts.iter().filter(|part| matches!(part, Part::Contact { .. }));
-            needs.contacts = needs.contacts.max(contacts.count());
-            needs.has_only_keys |= record
+            summary.largest_roster = summary.largest_roster.max(contacts.count());
+            summary.has_sha_1_only |= record
                 .parts
                 .iter()
                 .any(|part| matches!(part, Part::Password { password: None, .. }));
             if administrators.contains(&name)
                 && let Some(password) = record.parts.iter().find(|part| matches!(part, Part::Password { .. }))
             {
-                needs.administrator_passwords.insert(name, password.clone());
+                summary.administrator_passwords.insert(name, password.clone());
             }
             self.add(record)?;
             data.progress.advance(1);
@@ -110,38 +110,38 @@ impl Converter<'_> {
             (&tables.contacts.items, Category::Contacts),
             (&tables.contacts.lists, Category::Blocked),
         ] {
-            self.lose_rest(index, category, "username")?;
+            self.note_orphans(index, category, "username")?;
         }
-        self.lose_other_nodes(&tables.nodes)?;
-        self.add_deleted(RecordKind::Account)?;
-        Ok(needs)
+        self.note_orphaned_nodes(&tables.nodes)?;
+        self.add_tombstones(RecordKind::Account)?;
+        Ok(summary)
     }
 
     fn find_users(&mut self, survey: &Survey) -> Result<(), Text> {
-        let (tables, addresses) = (&self.data.tables, &self.data.addresses);
-        tables.each("ofuser", |row| {
+        let (tables, jids) = (&self.data.tables, &self.data.jids);
+        tables.for_each_row("ofuser", |row| {
             match localpart(row.text("username")) {
                 Some(name) => drop(self.users.insert(name)),
-                None => self.lose(
+                None => self.note_skipped(
                     Category::Accounts,
                     text!("invalid name"),
-                    row.place(row.text("username")),
+                    row.location(row.text("username")),
                 ),
             }
             Ok(())
         })?;
-        if self.has_only_own_users() {
+        if self.has_only_internal_users() {
             return Ok(());
         }
 
-        let columns = WITH_NAMES
+        let columns = USERNAME_TABLES
             .map(|table| (table, "username"))
             .into_iter()
             .chain([("ofpubsubnode", "serviceid")]);
         for (table, column) in columns {
-            tables.each(table, |row| {
+            tables.for_each_row(table, |row| {
                 let name = Some(row.text(column)).filter(|name| column == "username" || name.contains('@'));
-                self.users.extend(name.and_then(|name| addresses.user_or_name(name)));
+                self.users.extend(name.and_then(|name| jids.user_or_name(name)));
                 Ok(())
             })?;
         }
@@ -156,27 +156,31 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn account(&mut self, name: &str, tables: &mut AccountTables<'_>, sources: &Sources) -> Result<Record, Text> {
-        let jid = Jid::from_parts(Some(name), self.data.addresses.host(), None).map_err(Text::untranslated)?;
+    fn account(&mut self, name: &str, tables: &mut AccountTables<'_>, backends: &Backends) -> Result<Record, Text> {
+        let jid = Jid::from_parts(Some(name), self.data.jids.host(), None).map_err(Text::untranslated)?;
         let rows = tables.users.take(name)?;
-        for other in rows.iter().skip(1) {
-            let why = text!("duplicate username after normalization");
-            self.lose(Category::Accounts, why, other.place(other.text("username")));
+        for duplicate in rows.iter().skip(1) {
+            let reason = text!("duplicate username after normalization");
+            self.note_skipped(
+                Category::Accounts,
+                reason,
+                duplicate.location(duplicate.text("username")),
+            );
         }
-        let (user, place) = (rows.first(), || name.to_owned());
+        let (user, location) = (rows.first(), || name.to_owned());
         let [full_name, email] = ["name", "email"].map(|column| {
             let text = user.map_or("", |user| user.text(column));
-            self.text(text.trim(), NAME_BYTES_MAX, Category::Accounts, &place)
+            self.sanitize(text.trim(), NAME_BYTES_MAX, Category::Accounts, &location)
         });
 
         let scram = tables.scram.take(name)?;
         let password = match user {
-            Some(user) if passwords::are_used(self.data) => Some(tables.passwords.of(user, &scram)),
+            Some(user) if passwords::are_used(self.data) => Some(tables.passwords.recover(user, &scram)),
             _ => None,
         };
         let backend = match &password {
             Some(Ok(_)) => None,
-            _ => sources.of_accounts(),
+            _ => backends.for_accounts(),
         };
         let mut parts = vec![Part::Account {
             display_name: full_name.clone(),
@@ -185,11 +189,11 @@ impl Converter<'_> {
         match password {
             Some(Ok(password)) => parts.push(password),
             _ if backend.is_some() => {}
-            Some(Err(why)) => self.lose(Category::Passwords, why, place()),
-            None => self.lose(
+            Some(Err(reason)) => self.note_skipped(Category::Passwords, reason, location()),
+            None => self.note_skipped(
                 Category::Passwords,
                 text!("Openfire verifies this password externally: add an authentication backend"),
-                place(),
+                location(),
             ),
         }
 
@@ -212,12 +216,12 @@ impl Converter<'_> {
             parts.extend(self.offline_message(&row, &jid));
         }
         for row in tables.private.take(name)? {
-            let place = || row.place(&format!("{name}: {}", row.text("namespace")));
-            if let Some(element) = self.xml(row.text("privatedata"), "", Category::PrivateXml, &place) {
+            let location = || row.location(&format!("{name}: {}", row.text("namespace")));
+            if let Some(element) = self.parse_xml(row.text("privatedata"), "", Category::PrivateXml, &location) {
                 self.private_xml(&element, name, &mut parts);
             }
         }
-        self.nodes_of_account(&jid, &mut tables.nodes, &mut parts)?;
+        self.pep_nodes(&jid, &mut tables.nodes, &mut parts)?;
         tables.bookmarks.add_to(name, &mut parts);
 
         let logout = tables
@@ -239,8 +243,9 @@ impl Converter<'_> {
             return None;
         }
         if flag.time("starttime").is_some_and(|start| start > Timestamp::now()) {
-            let why = text!("the lock starts in the future: import again after it starts, or lock the account manually");
-            self.lose(Category::Locks, why, name.to_owned());
+            let reason =
+                text!("the lock starts in the future: import again after it starts, or lock the account manually");
+            self.note_skipped(Category::Locks, reason, name.to_owned());
             return None;
         }
         Some(Part::Lock { until })
@@ -248,8 +253,8 @@ impl Converter<'_> {
 
     /// Builds the vCard, merging in the full name and email address that Openfire stores separately.
     fn vcard(&mut self, row: Option<&Row>, name: &str, [full_name, email]: [&str; 2]) -> Option<Part> {
-        let stored =
-            row.and_then(|row| self.xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.place(name)));
+        let stored = row
+            .and_then(|row| self.parse_xml(row.text("vcard"), ns::VCARD, Category::Profiles, &|| row.location(name)));
         let is_stored = stored.is_some();
         let mut card = Element {
             nodes: stored.map(|card| card.nodes).unwrap_or_default(),
@@ -262,8 +267,8 @@ impl Converter<'_> {
         if !email.is_empty() && card.find("EMAIL", ns::VCARD).is_none() {
             card = card.child(new("EMAIL").child(new("INTERNET")).child(new("USERID").text(email)));
         } else if !card.to_xml().contains(email) {
-            let why = text!("the vCard's email address is used instead of the account's");
-            self.differ(Category::Profiles, why, format!("{name}: {email}"));
+            let reason = text!("the vCard's email address is used instead of the account's");
+            self.note_altered(Category::Profiles, reason, format!("{name}: {email}"));
         }
         (is_stored || !card.nodes.is_empty()).then(|| Part::Vcard { xml: card.to_xml() })
     }
@@ -271,7 +276,7 @@ impl Converter<'_> {
     /// Adds a private XML element (XEP-0049).
     pub(super) fn private_xml(&mut self, element: &Element, user: &str, parts: &mut Vec<Part>) {
         if element.is("storage", ns::OLD_BOOKMARKS) {
-            return self.own_bookmarks(element, user, parts);
+            return self.legacy_bookmarks(element, user, parts);
         }
         let (name, namespace) = (element.name.to_string(), element.ns.to_string());
         parts.push(Part::Private {
@@ -282,20 +287,16 @@ impl Converter<'_> {
     }
 
     fn offline_message(&mut self, row: &Row, account: &Jid) -> Option<Part> {
-        let place = || {
-            row.place(&format!(
+        let location = || {
+            row.location(&format!(
                 "{}: {}",
                 account.local().unwrap_or_default(),
                 row.text("messageid")
             ))
         };
-        let message = self.stanza(row.text("stanza"), Category::OfflineMessages, &place);
+        let message = self.parse_stanza(row.text("stanza"), Category::OfflineMessages, &location);
         let Some(mut message) = message.filter(|it| matches!(it.kind, Kind::Message(_))) else {
-            self.lose(
-                Category::OfflineMessages,
-                text!("malformed message"),
-                place(),
-            );
+            self.note_skipped(Category::OfflineMessages, text!("malformed message"), location());
             return None;
         };
 
@@ -315,7 +316,7 @@ impl Converter<'_> {
         Some(Part::Offline {
             id,
             from,
-            stanza: stored(&message),
+            stanza: serialize(&message),
         })
     }
 }

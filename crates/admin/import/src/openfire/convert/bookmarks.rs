@@ -10,7 +10,7 @@ use protocol::{
     xep::bookmarks::{self, Bookmark},
 };
 
-use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address, value_in};
+use super::{Converter, accounts::NAME_BYTES_MAX, invalid_jid, property_value};
 use crate::records::{Category, Part};
 
 /// Plugin-defined bookmarks. Each entry holds the bookmark, whether to use the user's full name as the nickname, and
@@ -19,18 +19,18 @@ pub(super) struct ServerBookmarks(Vec<(Element, bool, Option<HashSet<String>>)>)
 
 impl Converter<'_> {
     /// Adds the bookmarks in a `storage` element.
-    pub(super) fn own_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
+    pub(super) fn legacy_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
         for element in storage.elements() {
             let mut element = element.clone();
             // The plugins tag their bookmarks with this element, and clients write the tag back.
             element
                 .nodes
-                .retain(|node| !matches!(node, Node::Element(it) if it.name == "shared_bookmark"));
+                .retain(|node| !matches!(node, Node::Element(child) if child.name == "shared_bookmark"));
             match bookmark(&element) {
                 Some(part) => add_once(part, parts),
-                None => self.lose(
+                None => self.note_skipped(
                     Category::Bookmarks,
-                    invalid_address(),
+                    invalid_jid(),
                     format!("{user}: {}", element.get("jid").unwrap_or_default()),
                 ),
             }
@@ -41,11 +41,11 @@ impl Converter<'_> {
     pub(super) fn bookmark_item(&mut self, id: &str, payload: &Element, user: &str, parts: &mut Vec<Part>) {
         let room = self
             .data
-            .addresses
-            .jid(id)
-            .and_then(|room| Bookmark::of_item(room.as_str(), payload));
+            .jids
+            .parse(id)
+            .and_then(|room| Bookmark::from_item(room.as_str(), payload));
         let Some(room) = room else {
-            return self.lose(Category::Bookmarks, invalid_address(), format!("{user}: {id}"));
+            return self.note_skipped(Category::Bookmarks, invalid_jid(), format!("{user}: {id}"));
         };
         let storage = bookmarks::to_storage(std::slice::from_ref(&room), None);
         let xml = storage.elements().map(Element::to_xml).collect();
@@ -60,26 +60,26 @@ impl Converter<'_> {
     }
 
     pub(super) fn server_bookmarks(&mut self) -> Result<ServerBookmarks, Text> {
-        let (tables, addresses, mut all) = (&self.data.tables, &self.data.addresses, Vec::new());
+        let (tables, jids, mut all) = (&self.data.tables, &self.data.jids, Vec::new());
         let by_id = |table| tables.index(table, |row| row.text("bookmarkid").to_owned());
         let (mut receivers, mut values) = (by_id("ofbookmarkperm")?, by_id("ofbookmarkprop")?);
         let mut members = tables.index("ofgroupuser", |row| row.text("groupname").to_owned())?;
         for row in tables.all("ofbookmark")? {
-            let (id, place) = (row.text("bookmarkid"), || row.place(row.text("bookmarkname")));
+            let (id, location) = (row.text("bookmarkid"), || row.location(row.text("bookmarkname")));
             let [name, value] = ["bookmarkname", "bookmarkvalue"]
-                .map(|it| self.text(row.text(it), NAME_BYTES_MAX, Category::Bookmarks, &place));
+                .map(|column| self.sanitize(row.text(column), NAME_BYTES_MAX, Category::Bookmarks, &location));
             let values = values.take(id)?;
-            let is_on = |name| value_in(&values, name) == Some("true");
-            let element = match (row.text("bookmarktype"), addresses.jid(&value)) {
+            let is_enabled = |name| property_value(&values, name) == Some("true");
+            let element = match (row.text("bookmarktype"), jids.parse(&value)) {
                 ("url", _) => Element::new("url", ns::OLD_BOOKMARKS)
                     .attr("name", name)
                     .attr("url", value),
                 (_, Some(room)) => Element::new("conference", ns::OLD_BOOKMARKS)
                     .attr("jid", room.bare_str())
                     .attr("name", name)
-                    .attr("autojoin", is_on("autojoin").to_string()),
+                    .attr("autojoin", is_enabled("autojoin").to_string()),
                 (_, None) => {
-                    self.lose(Category::Bookmarks, invalid_address(), place());
+                    self.note_skipped(Category::Bookmarks, invalid_jid(), location());
                     continue;
                 }
             };
@@ -88,23 +88,23 @@ impl Converter<'_> {
             for receiver in receivers.take(id)? {
                 let name = receiver.text("name");
                 if receiver.int("bookmarktype") == Some(0) {
-                    users.extend(addresses.user_or_name(name));
-                } else if self.data.properties.is_own("group") {
+                    users.extend(jids.user_or_name(name));
+                } else if self.data.properties.uses_default_provider("group") {
                     users.extend(
                         members
                             .take(name)?
                             .iter()
-                            .filter_map(|member| addresses.user_or_name(member.text("username"))),
+                            .filter_map(|member| jids.user_or_name(member.text("username"))),
                     );
                 } else {
-                    let why =
+                    let reason =
                         text!("the bookmark is for a directory group: give that group an affiliation with the room");
-                    self.lose(Category::Bookmarks, why, format!("{}: {name}", place()));
+                    self.note_skipped(Category::Bookmarks, reason, format!("{}: {name}", location()));
                 }
             }
             all.push((
                 element,
-                is_on("nameasnick"),
+                is_enabled("nameasnick"),
                 if row.flag("isglobal") { None } else { Some(users) },
             ));
         }
@@ -119,11 +119,11 @@ impl ServerBookmarks {
             Some(Part::Account { display_name, .. }) => display_name.clone(),
             _ => String::new(),
         };
-        for (element, is_name_nick, users) in &self.0 {
+        for (element, uses_name_as_nick, users) in &self.0 {
             let nick = Element::new("nick", ns::OLD_BOOKMARKS).text(&full_name);
             let element = element
                 .clone()
-                .children_from((*is_name_nick && !full_name.is_empty()).then_some(nick));
+                .children_from((*uses_name_as_nick && !full_name.is_empty()).then_some(nick));
             let is_recipient = users.as_ref().is_none_or(|users| users.contains(user));
             if is_recipient && let Some(part) = bookmark(&element) {
                 add_once(part, parts);
@@ -143,7 +143,7 @@ fn bookmark(element: &Element) -> Option<Part> {
         });
     }
     let storage = Element::new("storage", ns::OLD_BOOKMARKS).child(element.clone());
-    let room = bookmarks::of_storage(&storage).pop()?;
+    let room = bookmarks::from_storage(&storage).pop()?;
     let mut element = element.clone();
     element.set_attr("jid", room.jid.as_str());
     Some(Part::Bookmark {

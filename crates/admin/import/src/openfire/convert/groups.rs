@@ -4,36 +4,36 @@ use std::collections::BTreeMap;
 
 use i18n::{StaticText, Text, text};
 
-use super::{Converter, accounts::NAME_BYTES_MAX, sources::Sources, value_in};
+use super::{Converter, accounts::NAME_BYTES_MAX, auth_backends::Backends, property_value};
 use crate::{
-    openfire::addresses::group_in,
+    openfire::jid_mapper::decode_group_jid,
     records::{Category, Part, Record, RecordKind},
 };
 
 impl Converter<'_> {
-    pub(super) fn groups(&mut self, sources: &Sources) -> Result<(), Text> {
-        let (tables, groups) = (&self.data.tables, self.find_groups(sources)?);
+    pub(super) fn groups(&mut self, backends: &Backends) -> Result<(), Text> {
+        let (tables, groups) = (&self.data.tables, self.find_groups(backends)?);
         self.data.progress.begin(StaticText("groups"), groups.len() as u64);
         let by_group = |table| tables.index(table, |row| row.text("groupname").to_owned());
         let (mut members, mut values) = (by_group("ofgroupuser")?, by_group("ofgroupprop")?);
         for (name, (description, source)) in &groups {
-            let description = self.text(description, 4 * NAME_BYTES_MAX, Category::Groups, &|| name.clone());
-            let mut found: BTreeMap<String, bool> = BTreeMap::new();
+            let description = self.sanitize(description, 4 * NAME_BYTES_MAX, Category::Groups, &|| name.clone());
+            let mut admin_flags: BTreeMap<String, bool> = BTreeMap::new();
             for row in members.take(name)? {
-                let user = self.data.addresses.user_or_name(row.text("username"));
+                let user = self.data.jids.user_or_name(row.text("username"));
                 match user.filter(|user| self.users.contains(user)) {
-                    Some(user) => *found.entry(user).or_default() |= row.flag("administrator"),
+                    Some(user) => *admin_flags.entry(user).or_default() |= row.flag("administrator"),
                     None => {
-                        let why = text!("not an account on this host");
-                        self.lose(
+                        let reason = text!("not an account on this host");
+                        self.note_skipped(
                             Category::Members,
-                            why,
-                            row.place(&format!("{name}: {}", row.text("username"))),
+                            reason,
+                            row.location(&format!("{name}: {}", row.text("username"))),
                         );
                     }
                 }
             }
-            let members = found
+            let members = admin_flags
                 .into_iter()
                 .map(|(localpart, is_admin)| Part::Member { localpart, is_admin });
             let parts = [Part::Group {
@@ -45,29 +45,29 @@ impl Converter<'_> {
             self.add(Record::new(RecordKind::Group, name.trim(), parts.collect()))?;
             self.data.progress.advance(1);
         }
-        self.lose_rest(&members, Category::Members, "groupname")?;
-        self.add_deleted(RecordKind::Group)?;
+        self.note_orphans(&members, Category::Members, "groupname")?;
+        self.add_tombstones(RecordKind::Group)?;
 
         for name in groups.keys() {
             let values = values.take(name)?;
-            let is_for_all = match value_in(&values, "sharedRoster.showInRoster") {
+            let is_for_all = match property_value(&values, "sharedRoster.showInRoster") {
                 Some("everybody") => Some(true),
                 Some("onlyGroup" | "spefgroups") => Some(false),
                 _ => None,
             };
             let sharing = is_for_all.map(|is_for_all| {
-                let display_name = value_in(&values, "sharedRoster.displayName").unwrap_or(name);
-                let viewers = value_in(&values, "sharedRoster.groupList")
+                let display_name = property_value(&values, "sharedRoster.displayName").unwrap_or(name);
+                let viewers = property_value(&values, "sharedRoster.groupList")
                     .unwrap_or_default()
                     .split(',');
                 Part::Sharing {
-                    display_name: self.text(display_name.trim(), NAME_BYTES_MAX, Category::SharedGroups, &|| {
+                    display_name: self.sanitize(display_name.trim(), NAME_BYTES_MAX, Category::SharedGroups, &|| {
                         name.clone()
                     }),
                     is_for_all,
                     viewers: viewers
                         .map(str::trim)
-                        .filter(|it| !is_for_all && !it.is_empty())
+                        .filter(|viewer| !is_for_all && !viewer.is_empty())
                         .map(str::to_owned)
                         .collect(),
                 }
@@ -79,9 +79,9 @@ impl Converter<'_> {
 
     /// Returns each group's description and authentication backend, keyed by name. Externally managed groups are found
     /// only if Openfire's tables refer to them.
-    fn find_groups(&self, sources: &Sources) -> Result<BTreeMap<String, (String, Option<String>)>, Text> {
+    fn find_groups(&self, backends: &Backends) -> Result<BTreeMap<String, (String, Option<String>)>, Text> {
         let (tables, mut groups) = (&self.data.tables, BTreeMap::new());
-        if self.data.properties.is_own("group") {
+        if self.data.properties.uses_default_provider("group") {
             for row in tables.all("ofgroup")? {
                 groups.insert(
                     row.text("groupname").to_owned(),
@@ -94,7 +94,7 @@ impl Converter<'_> {
             .properties
             .providers("group")
             .iter()
-            .all(|it| it.starts_with("Default"))
+            .all(|provider| provider.starts_with("Default"))
         {
             return Ok(groups);
         }
@@ -107,15 +107,15 @@ impl Converter<'_> {
             }
         }
         for table in ["ofmucaffiliation", "ofmucmember"] {
-            tables.each(table, |row| {
-                names.extend(group_in(row.text("jid")));
+            tables.for_each_row(table, |row| {
+                names.extend(decode_group_jid(row.text("jid")));
                 Ok(())
             })?;
         }
         for name in names.into_iter().filter(|name| !name.is_empty()) {
             groups
                 .entry(name)
-                .or_insert_with(|| (String::new(), sources.of_groups.map(str::to_owned)));
+                .or_insert_with(|| (String::new(), backends.for_groups.map(str::to_owned)));
         }
         Ok(groups)
     }

@@ -14,9 +14,9 @@ use protocol::{Element, Jid, Kind, MessageType, Stanza, ns};
 use sha2::{Digest as _, Sha256};
 use storage::LogId;
 
-use super::{Converter, invalid_address, rooms, stored};
+use super::{Converter, invalid_jid, rooms, serialize};
 use crate::{
-    openfire::{Data, tables::Row},
+    openfire::{Snapshot, tables::Row},
     records::{Category, Message, MessageCopy, Record, RecordKind},
 };
 
@@ -45,24 +45,24 @@ pub(super) struct Survey {
 
 impl Survey {
     pub(super) fn has(&self, category: Category) -> bool {
-        self.days.keys().any(|(its, _)| *its == category)
+        self.days.keys().any(|(day_category, _)| *day_category == category)
     }
 }
 
 /// Returns whether to enable the compliance archive, which replaces the Monitoring plugin's recording of all messages.
-pub(super) fn is_compliance(data: &Data) -> bool {
+pub(super) fn enables_compliance(data: &Snapshot) -> bool {
     !data.options.no_compliance && data.properties.is_true("conversation.messageArchiving")
 }
 
 impl Converter<'_> {
     pub(super) fn survey_messages(&self) -> Result<Survey, Text> {
-        let (data, mut survey, has_all_users) = (self.data, Survey::default(), self.has_only_own_users());
+        let (data, mut survey, has_all_users) = (self.data, Survey::default(), self.has_only_internal_users());
         data.progress.begin(
             StaticText("counting messages"),
             TABLES.iter().map(|(table, ..)| data.tables.len(table)).sum(),
         );
         for (table, category, time) in TABLES {
-            data.tables.each(table, |row| {
+            data.tables.for_each_row(table, |row| {
                 data.progress.advance(1);
                 if is_empty_subject(&row) {
                     return Ok(());
@@ -71,8 +71,8 @@ impl Converter<'_> {
                 let columns = [time, "messageid", "roomid", "sender", "fromjid", "tojid", "body"];
                 let digest = columns
                     .iter()
-                    .fold(Sha256::new(), |hash, it| {
-                        hash.chain_update(row.text(it)).chain_update([0])
+                    .fold(Sha256::new(), |hash, column| {
+                        hash.chain_update(row.text(column)).chain_update([0])
                     })
                     .finalize();
                 let (count, sum) = survey.days.entry((category, day_number(at))).or_default();
@@ -81,17 +81,17 @@ impl Converter<'_> {
                     sum.wrapping_add(u64::from_le_bytes(std::array::from_fn(|i| digest[i]))),
                 );
 
-                if row.get("subject").is_some() && row.filled("body").is_none() {
+                if row.get("subject").is_some() && row.non_empty("body").is_none() {
                     let last = survey.subjects.entry(row.text("roomid").to_owned()).or_default();
                     *last = std::mem::take(last).max((at, row.text("nickname").to_owned()));
                 }
                 let parties = ["fromjid", "tojid"]
                     .into_iter()
-                    .filter_map(|it| row.filled(it))
+                    .filter_map(|column| row.non_empty(column))
                     .filter(|jid| !has_all_users && jid.contains('@'));
                 survey
                     .users
-                    .extend(parties.filter_map(|jid| data.addresses.user_or_name(jid)));
+                    .extend(parties.filter_map(|jid| data.jids.user_or_name(jid)));
                 Ok(())
             })?;
         }
@@ -100,7 +100,7 @@ impl Converter<'_> {
 
     pub(super) fn messages(&mut self, mut survey: Survey) -> Result<(), Text> {
         let (data, rooms, latest) = (self.data, rooms::by_id(self.data)?, Timestamp::now() + SKEW_MAX);
-        let is_recorded = is_compliance(data);
+        let is_recorded = enables_compliance(data);
         let options = format!("{is_recorded} {}", data.options.aliases.join(" "));
         let name = |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
         survey.days.retain(|day, (count, digest)| {
@@ -113,7 +113,7 @@ impl Converter<'_> {
             data.progress.begin(category.label(), data.tables.len(table));
             // The previous row's timestamp and its index among consecutive rows with that timestamp.
             let mut same_time = (Timestamp::UNIX_EPOCH, 0);
-            data.tables.each(table, |row| {
+            data.tables.for_each_row(table, |row| {
                 data.progress.advance(1);
                 let at = row.time(time).unwrap_or(Timestamp::UNIX_EPOCH);
                 same_time = (at, if same_time.0 == at { same_time.1 + 1 } else { 0 });
@@ -122,7 +122,7 @@ impl Converter<'_> {
                 }
                 let converted = match category {
                     _ if at == Timestamp::UNIX_EPOCH || at > latest => {
-                        Err((text!("invalid timestamp"), row.place(table)))
+                        Err((text!("invalid timestamp"), row.location(table)))
                     }
                     Category::RoomMessages => self.room_message(&row, rooms.get(row.text("roomid"))),
                     _ => self.archived_message(&row, is_recorded),
@@ -133,7 +133,7 @@ impl Converter<'_> {
                         let id = log_id(at, row.int("messageid").unwrap_or(same_time.1));
                         self.batch.messages.push((category, Message { id, stanza, copies }));
                     }
-                    Err((why, place)) => self.lose(category, why, place),
+                    Err((reason, location)) => self.note_skipped(category, reason, location),
                 }
                 if self.batch_bytes >= BATCH_BYTES || self.batch.notes.len() >= 1000 {
                     self.flush()
@@ -151,63 +151,59 @@ impl Converter<'_> {
         Ok(())
     }
 
-    fn room_message(&mut self, row: &Row, room: Option<&rooms::Room>) -> Converted {
+    fn room_message(&mut self, row: &Row, room: Option<&rooms::Room>) -> MessageResult {
         let Some(room) = room else {
-            let why = text!("the room was temporary or has been destroyed");
-            return Err((why, format!("roomID {}", row.text("roomid"))));
+            let reason = text!("the room was temporary or has been destroyed");
+            return Err((reason, format!("roomID {}", row.text("roomid"))));
         };
-        let message = self.message_in(row, Category::RoomMessages, MessageType::Groupchat, &|| {
-            row.place(&room.name)
+        let message = self.extract_message(row, Category::RoomMessages, MessageType::Groupchat, &|| {
+            row.location(&room.name)
         })?;
         if message.kind == Kind::Message(MessageType::Chat) {
             return Err((
                 text!("private messages must not appear in a room's history"),
-                row.place(&room.name),
+                row.location(&room.name),
             ));
         }
         let sender = self
             .data
-            .addresses
-            .jid(row.text("sender"))
+            .jids
+            .parse(row.text("sender"))
             .unwrap_or_else(|| room.jid.clone());
-        let message = as_room_sends_it(message, &room.jid, row.text("nickname"));
+        let message = to_room_history(message, &room.jid, row.text("nickname"));
         Ok((
-            stored(&message),
+            serialize(&message),
             vec![copy(Some((RecordKind::Room, room.name.clone())), &sender, false)],
         ))
     }
 
     /// Converts a Monitoring plugin row into one copy per local party, plus one for the compliance archive if
     /// `is_recorded`.
-    fn archived_message(&mut self, row: &Row, is_recorded: bool) -> Converted {
-        let addresses = &self.data.addresses;
-        let place = || row.place(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
+    fn archived_message(&mut self, row: &Row, is_recorded: bool) -> MessageResult {
+        let jids = &self.data.jids;
+        let location = || row.location(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
         let [from, to] = [["fromjid", "fromjidresource"], ["tojid", "tojidresource"]].map(|[bare, resource]| {
-            let jid = addresses.jid(row.text(bare))?;
+            let jid = jids.parse(row.text(bare))?;
             Some(
-                row.filled(resource)
+                row.non_empty(resource)
                     .and_then(|resource| jid.with_resource(resource).ok())
                     .unwrap_or(jid),
             )
         });
-        let (from, to) = from.zip(to).ok_or_else(|| (invalid_address(), place()))?;
-        let is_in_room = addresses.is_in_room(&to);
-        let private_for = row.filled("ispmforjid").and_then(|jid| addresses.jid(jid));
+        let (from, to) = from.zip(to).ok_or_else(|| (invalid_jid(), location()))?;
+        let is_in_room = jids.is_in_room(&to);
+        let private_for = row.non_empty("ispmforjid").and_then(|jid| jids.parse(jid));
         let kind = if is_in_room && private_for.is_none() {
             MessageType::Groupchat
         } else {
             MessageType::Chat
         };
-        let mut message = self.message_in(row, Category::Messages, kind, &place)?;
+        let mut message = self.extract_message(row, Category::Messages, kind, &location)?;
         message
             .children
             .retain(|child| !child.is_in(ns::STANZA_IDS) || child.name() != "stanza-id");
 
-        let account = |jid: &Jid| {
-            addresses
-                .user(jid)
-                .map(|user| Some((RecordKind::Account, user.to_owned())))
-        };
+        let account = |jid: &Jid| jids.user(jid).map(|user| Some((RecordKind::Account, user.to_owned())));
         let mut copies = Vec::new();
         if is_in_room {
             // The resource in the row is the sender's nickname.
@@ -220,14 +216,14 @@ impl Converter<'_> {
                 .retain(|child| !child.is_in(ns::ADDRESSES) && !child.is_in(ns::OCCUPANT_ID));
             if message.kind == Kind::Message(MessageType::Groupchat) && private_for.is_none() {
                 if !is_recorded {
-                    let why = text!(
+                    let reason = text!(
                         "this is the Monitoring plugin's copy of a room message, which only a compliance archive \
                          needs"
                     );
-                    return Err((why, room.to_string()));
+                    return Err((reason, room.to_string()));
                 }
                 return Ok((
-                    stored(&message.from(from.clone()).to(room)),
+                    serialize(&message.from(from.clone()).to(room)),
                     vec![copy(None, &from, false)],
                 ));
             }
@@ -235,7 +231,7 @@ impl Converter<'_> {
                 message = message.child(&Element::new("x", ns::MUC_USER));
             }
             if let Some((owner, recipient)) = private_for.and_then(|it| account(&it).zip(Some(it))) {
-                let stanza = Some(stored(&message.clone().from(to.clone()).to(recipient)));
+                let stanza = Some(serialize(&message.clone().from(to.clone()).to(recipient)));
                 copies.push(MessageCopy {
                     stanza,
                     ..copy(owner, &to, false)
@@ -265,40 +261,46 @@ impl Converter<'_> {
                     "neither party is an account on this host; if they use another of its domains, import with \
                      --alias"
                 ),
-                place(),
+                location(),
             )),
-            false => Ok((stored(&message), copies)),
+            false => Ok((serialize(&message), copies)),
         }
     }
 
     /// Extracts a row's message, rebuilding it from the subject and body for old rows that have no stanza.
-    fn message_in(
+    fn extract_message(
         &mut self,
         row: &Row,
         category: Category,
         kind: MessageType,
-        place: &dyn Fn() -> String,
+        location: &dyn Fn() -> String,
     ) -> Result<Stanza, (Text, String)> {
-        let whole = row.filled("stanza").map(|xml| self.stanza(xml, category, place));
-        if let Some(message) = whole.clone().flatten().filter(|it| matches!(it.kind, Kind::Message(_))) {
+        let parsed = row
+            .non_empty("stanza")
+            .map(|xml| self.parse_stanza(xml, category, location));
+        if let Some(message) = parsed
+            .clone()
+            .flatten()
+            .filter(|it| matches!(it.kind, Kind::Message(_)))
+        {
             return Ok(message);
         }
 
         let mut message = Stanza::message(kind);
         for (column, text) in ["subject", "body"]
             .into_iter()
-            .filter_map(|column| Some((column, row.filled(column)?)))
+            .filter_map(|column| Some((column, row.non_empty(column)?)))
         {
-            let text = self.text(text, BODY_BYTES_MAX, category, place);
+            let text = self.sanitize(text, BODY_BYTES_MAX, category, location);
             message = message.child(&Element::new(column, ns::CLIENT).text(text));
         }
         if message.children.is_empty() {
-            return Err((text!("the row has neither text nor a well-formed stanza"), place()));
-        } else if whole.is_some() {
-            self.differ(
+            return Err((text!("the row has neither text nor a well-formed stanza"), location()));
+        } else if parsed.is_some() {
+            self.note_altered(
                 category,
                 text!("the stanza is malformed, so only its text is imported"),
-                place(),
+                location(),
             );
         }
         Ok(message)
@@ -306,12 +308,12 @@ impl Converter<'_> {
 }
 
 /// A serialized stanza and its archive copies, or the reason for skipping the row and its location in Openfire.
-type Converted = Result<(String, Vec<MessageCopy>), (Text, String)>;
+type MessageResult = Result<(String, Vec<MessageCopy>), (Text, String)>;
 
 fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> MessageCopy {
     MessageCopy {
         owner,
-        number: 0,
+        owner_id: 0,
         peer: peer.to_string(),
         is_sent,
         stanza: None,
@@ -320,13 +322,13 @@ fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> Messa
 
 /// Returns whether this is the empty subject that Openfire logs for each new room, rather than a real message.
 fn is_empty_subject(row: &Row) -> bool {
-    row.get("subject") == Some("") && row.filled("body").is_none()
+    row.get("subject") == Some("") && row.non_empty("body").is_none()
 }
 
 /// Converts a message to the form used in Hearth's room history. This strips Openfire's IDs, which mean nothing to
 /// Hearth, and the sender's real JID, which must not leak to other occupants.
-pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> Stanza {
-    let added = [
+pub(super) fn to_room_history(mut message: Stanza, room: &Jid, nick: &str) -> Stanza {
+    let stripped_namespaces = [
         ns::OCCUPANT_ID,
         ns::ADDRESSES,
         ns::DELAY,
@@ -335,7 +337,7 @@ pub(super) fn as_room_sends_it(mut message: Stanza, room: &Jid, nick: &str) -> S
     ];
     message
         .children
-        .retain(|child| !added.contains(&child.ns()) && !child.is("stanza-id", ns::STANZA_IDS));
+        .retain(|child| !stripped_namespaces.contains(&child.ns()) && !child.is("stanza-id", ns::STANZA_IDS));
     let from = room.with_resource(nick).unwrap_or_else(|_| room.clone());
     Stanza {
         kind: Kind::Message(MessageType::Groupchat),

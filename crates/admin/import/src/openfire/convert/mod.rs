@@ -1,6 +1,7 @@
 //! Converts Openfire's rows to records. Each row yields either a part or a note that explains why it was skipped.
 
 mod accounts;
+mod auth_backends;
 mod bookmarks;
 mod contacts;
 mod groups;
@@ -10,7 +11,6 @@ mod nodes;
 mod passwords;
 mod rooms;
 mod settings;
-mod sources;
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     openfire::{
-        Data,
+        Snapshot,
         tables::{Index, Row},
         transfer::Converted,
     },
@@ -34,13 +34,13 @@ pub use settings::Counterpart;
 
 /// Maximum number of records per batch. A batch's new accounts are created in one transaction, which blocks other
 /// writers.
-const RECORDS_AT_ONCE: usize = 100;
+const RECORDS_PER_BATCH: usize = 100;
 /// Size at which a batch is flushed.
 const BATCH_BYTES: usize = 4 << 20;
 const RECORD_BYTES_MAX: usize = 40 << 20;
 
 struct Converter<'a> {
-    data: &'a Data,
+    data: &'a Snapshot,
     /// Previously imported records that this import has not encountered yet.
     known: HashSet<(RecordKind, String)>,
     /// Localparts of all accounts.
@@ -51,8 +51,8 @@ struct Converter<'a> {
 }
 
 /// Converts all data and sends it in dependency order. Stops early if the receiver is dropped.
-pub(crate) fn all(
-    data: &Data,
+pub(crate) fn run(
+    data: &Snapshot,
     known: HashSet<(RecordKind, String)>,
     sender: mpsc::Sender<Converted>,
 ) -> Result<(), Text> {
@@ -65,7 +65,7 @@ pub(crate) fn all(
         batch_bytes: 0,
     };
     for (table, line) in &data.tables.unreadable {
-        converter.lose(
+        converter.note_skipped(
             category_of(table),
             text!("the row is corrupt"),
             format!("{table} (line {line})"),
@@ -77,7 +77,7 @@ pub(crate) fn all(
              Hearth."
         ));
     }
-    if data.tables.may_be_cut {
+    if data.tables.may_be_truncated {
         converter.remark(text!(
             "The table ofPubsubDefaultConf is empty, although Openfire populates it at startup. If the file was \
              truncated, copy it again."
@@ -86,13 +86,13 @@ pub(crate) fn all(
 
     let survey = converter.survey_messages()?;
     converter.settings(&survey)?;
-    let sources = converter.sources();
-    let needs = converter.accounts(&survey, &sources)?;
-    converter.groups(&sources)?;
+    let backends = converter.auth_backends();
+    let summary = converter.accounts(&survey, &backends)?;
+    converter.groups(&backends)?;
     converter.rooms(&survey)?;
     converter.service_nodes()?;
     // Backends are added after the accounts, so that they find those accounts in place.
-    converter.access(sources, &needs)?;
+    converter.access(backends, &summary)?;
     converter.messages(survey)?;
     converter.flush()
 }
@@ -103,11 +103,7 @@ impl Converter<'_> {
         let (mut keys, mut bytes) = (HashSet::new(), 0);
         if record.name.contains('\0') {
             for part in &record.parts {
-                self.lose(
-                    part.key().0,
-                    text!("invalid name"),
-                    record.place(&part.key().1),
-                );
+                self.note_skipped(part.key().0, text!("invalid name"), record.location(&part.key().1));
             }
             return Ok(());
         }
@@ -115,23 +111,23 @@ impl Converter<'_> {
         for part in std::mem::take(&mut record.parts) {
             let (key, size) = (part.key(), serde_json::to_vec(&part).map_or(0, |json| json.len()));
             if bytes + size > RECORD_BYTES_MAX {
-                self.lose(
+                self.note_skipped(
                     key.0,
                     text!("the account or PubSub node has too much data"),
-                    record.place(&key.1),
+                    record.location(&key.1),
                 );
             } else if keys.insert(key.clone()) {
                 bytes += size;
                 record.parts.push(part);
             } else {
-                self.lose(key.0, text!("duplicate entry"), record.place(&key.1));
+                self.note_skipped(key.0, text!("duplicate entry"), record.location(&key.1));
             }
         }
 
         self.known.remove(&(record.kind, record.name.clone()));
         self.batch.records.push(record);
         self.batch_bytes += bytes;
-        match self.batch.records.len() >= RECORDS_AT_ONCE || self.batch_bytes >= BATCH_BYTES {
+        match self.batch.records.len() >= RECORDS_PER_BATCH || self.batch_bytes >= BATCH_BYTES {
             true => self.flush(),
             false => Ok(()),
         }
@@ -139,11 +135,11 @@ impl Converter<'_> {
 
     /// Adds a tombstone (a record without parts) for each previously imported record of this kind that Openfire no
     /// longer has.
-    fn add_deleted(&mut self, kind: RecordKind) -> Result<(), Text> {
+    fn add_tombstones(&mut self, kind: RecordKind) -> Result<(), Text> {
         let deleted: BTreeSet<_> = self
             .known
             .iter()
-            .filter(|(its, _)| *its == kind && !self.data.is_incomplete())
+            .filter(|(known_kind, _)| *known_kind == kind && !self.data.is_incomplete())
             .map(|(_, name)| name.clone())
             .collect();
         deleted
@@ -160,22 +156,22 @@ impl Converter<'_> {
     }
 
     /// Reports data that is not imported.
-    fn lose(&mut self, category: Category, why: Text, place: String) {
+    fn note_skipped(&mut self, category: Category, reason: Text, location: String) {
         self.batch.notes.push(Note {
             category,
             is_loss: true,
-            why,
-            place,
+            reason,
+            location,
         });
     }
 
     /// Reports data that is imported with changes.
-    fn differ(&mut self, category: Category, why: Text, place: String) {
+    fn note_altered(&mut self, category: Category, reason: Text, location: String) {
         self.batch.notes.push(Note {
             category,
             is_loss: false,
-            why,
-            place,
+            reason,
+            location,
         });
     }
 
@@ -184,41 +180,47 @@ impl Converter<'_> {
     }
 
     /// Reports the index's unclaimed rows as orphans. `column` holds the name of the missing owner.
-    fn lose_rest(&mut self, index: &Index<'_>, category: Category, column: &str) -> Result<(), Text> {
-        for row in index.rest() {
-            let why = no_owner();
-            self.lose(category, why, row?.text(column).to_owned());
+    fn note_orphans(&mut self, index: &Index<'_>, category: Category, column: &str) -> Result<(), Text> {
+        for row in index.unclaimed() {
+            let reason = no_owner();
+            self.note_skipped(category, reason, row?.text(column).to_owned());
         }
         Ok(())
     }
 
     /// Parses stored XML and rewrites its JIDs to the new domain. Malformed XML is reported as skipped.
-    fn xml(&mut self, xml: &str, parent_ns: &str, category: Category, place: &dyn Fn() -> String) -> Option<Element> {
-        let parsed = self.try_xml(xml, parent_ns, category, place);
-        if parsed.is_none() {
-            self.lose(category, text!("malformed XML"), place());
-        }
-        parsed
-    }
-
-    fn try_xml(
+    fn parse_xml(
         &mut self,
         xml: &str,
         parent_ns: &str,
         category: Category,
-        place: &dyn Fn() -> String,
+        location: &dyn Fn() -> String,
+    ) -> Option<Element> {
+        let parsed = self.try_parse_xml(xml, parent_ns, category, location);
+        if parsed.is_none() {
+            self.note_skipped(category, text!("malformed XML"), location());
+        }
+        parsed
+    }
+
+    fn try_parse_xml(
+        &mut self,
+        xml: &str,
+        parent_ns: &str,
+        category: Category,
+        location: &dyn Fn() -> String,
     ) -> Option<Element> {
         let (mut element, has_replaced) = parse_leniently(xml, parent_ns).ok()?;
         if has_replaced {
-            self.differ(category, replaced_characters(), place());
+            self.note_altered(category, replaced_characters(), location());
         }
-        self.data.addresses.rewrite(&mut element);
+        self.data.jids.rewrite(&mut element);
         Some(element)
     }
 
     /// Parses a stored stanza, dropping a `from` or `to` attribute that is not a valid JID.
-    fn stanza(&mut self, xml: &str, category: Category, place: &dyn Fn() -> String) -> Option<Stanza> {
-        let mut element = self.try_xml(xml, ns::CLIENT, category, place)?;
+    fn parse_stanza(&mut self, xml: &str, category: Category, location: &dyn Fn() -> String) -> Option<Stanza> {
+        let mut element = self.try_parse_xml(xml, ns::CLIENT, category, location)?;
         set_stanza_namespace(&mut element);
         element
             .attributes
@@ -231,22 +233,22 @@ impl Converter<'_> {
     }
 
     /// Replaces characters that XML forbids and truncates the text to `max` bytes, reporting either change.
-    fn text(&mut self, text: &str, max: usize, category: Category, place: &dyn Fn() -> String) -> String {
+    fn sanitize(&mut self, text: &str, max: usize, category: Category, location: &dyn Fn() -> String) -> String {
         let is_forbidden =
-            |it: char| it < ' ' && !matches!(it, '\t' | '\n' | '\r') || matches!(it, '\u{fffe}' | '\u{ffff}');
+            |ch: char| ch < ' ' && !matches!(ch, '\t' | '\n' | '\r') || matches!(ch, '\u{fffe}' | '\u{ffff}');
         let mut clean = text.replace(is_forbidden, "\u{fffd}");
         if clean != text {
-            self.differ(category, replaced_characters(), place());
+            self.note_altered(category, replaced_characters(), location());
         }
         if clean.len() > max {
             clean.truncate(clean.floor_char_boundary(max));
-            self.differ(category, text!("text was truncated to {max} bytes"), place());
+            self.note_altered(category, text!("text was truncated to {max} bytes"), location());
         }
         clean
     }
 
     /// Indexes a table by its normalized `username` column.
-    fn by_user<'d>(data: &'d Data, table: &str) -> Result<Index<'d>, Text> {
+    fn by_user<'d>(data: &'d Snapshot, table: &str) -> Result<Index<'d>, Text> {
         data.tables
             .index(table, |row| localpart(row.text("username")).unwrap_or_default())
     }
@@ -254,20 +256,20 @@ impl Converter<'_> {
     /// Returns whether `jid` is on the host but has no account. Anyone who later registered it would inherit its
     /// permissions.
     fn is_missing_user(&self, jid: &Jid) -> bool {
-        if !self.has_only_own_users() {
+        if !self.has_only_internal_users() {
             return false;
         }
-        let user = self.data.addresses.user(jid);
+        let user = self.data.jids.user(jid);
         user.is_some_and(|user| !self.users.contains(user))
     }
 
     /// Returns whether every account is in `ofUser`, meaning that there is no external user provider.
-    fn has_only_own_users(&self) -> bool {
+    fn has_only_internal_users(&self) -> bool {
         self.data
             .properties
             .providers("user")
             .iter()
-            .all(|it| it.starts_with("Default"))
+            .all(|provider| provider.starts_with("Default"))
     }
 }
 
@@ -279,7 +281,7 @@ fn no_owner() -> Text {
     text!("the owning account, group, room or PubSub node does not exist in Openfire")
 }
 
-fn invalid_address() -> Text {
+fn invalid_jid() -> Text {
     text!("invalid JID")
 }
 
@@ -296,7 +298,7 @@ fn set_stanza_namespace(element: &mut Element) {
 }
 
 /// Serializes a stanza in Hearth's storage format.
-fn stored(stanza: &Stanza) -> String {
+fn serialize(stanza: &Stanza) -> String {
     let mut xml = Vec::with_capacity(stanza.size());
     stanza.write_standalone(&mut xml);
     String::from_utf8(xml).unwrap_or_default()
@@ -312,15 +314,15 @@ fn property(name: &str, value: impl Into<String>) -> Part {
 }
 
 /// Builds one entry of a list-valued property.
-fn entry(name: &str, value: &str) -> Part {
+fn list_entry(name: &str, value: &str) -> Part {
     let entry = value.split('=').next().map(str::to_owned);
     let (name, value) = (name.to_owned(), value.to_owned());
     Part::Property { name, value, entry }
 }
 
 /// Looks up a property in rows that have `name` and `propValue` columns.
-fn value_in<'r>(rows: &'r [Row], name: &str) -> Option<&'r str> {
-    rows.iter().find(|row| row.text("name") == name)?.filled("propvalue")
+fn property_value<'r>(rows: &'r [Row], name: &str) -> Option<&'r str> {
+    rows.iter().find(|row| row.text("name") == name)?.non_empty("propvalue")
 }
 
 /// Maps an Openfire table to its report category.

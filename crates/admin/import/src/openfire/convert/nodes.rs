@@ -5,14 +5,14 @@ use protocol::{
     Element, Jid, ns,
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
-        pubsub::{AccessModel, Limit, NodeConfig, NodeKind, Unknown, known_nodes},
+        pubsub::{AccessModel, Limit, NodeConfig, NodeKind, UnknownFields, known_nodes},
     },
 };
 
-use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address};
+use super::{Converter, accounts::NAME_BYTES_MAX, invalid_jid};
 use crate::{
     openfire::{
-        Data,
+        Snapshot,
         tables::{Index, Row},
     },
     records::{Category, Part, Record, RecordKind},
@@ -47,15 +47,12 @@ pub(super) struct NodeTables<'a> {
 }
 
 impl<'a> NodeTables<'a> {
-    pub(super) fn new(data: &'a Data) -> Result<Self, Text> {
+    pub(super) fn new(data: &'a Snapshot) -> Result<Self, Text> {
         let owner = |row: &Row| match row.text("serviceid") {
-            _ if !is_of_account(row) => String::new(),
+            _ if !is_pep(row) => String::new(),
             // A JID on another domain stays whole. Localparts cannot contain `@`, so no local account can claim its
             // nodes.
-            account => data
-                .addresses
-                .user_or_name(account)
-                .unwrap_or_else(|| account.to_owned()),
+            account => data.jids.user_or_name(account).unwrap_or_else(|| account.to_owned()),
         };
         let by_node = |table| {
             data.tables
@@ -73,7 +70,7 @@ impl<'a> NodeTables<'a> {
 }
 
 impl Converter<'_> {
-    pub(super) fn nodes_of_account(
+    pub(super) fn pep_nodes(
         &mut self,
         account: &Jid,
         tables: &mut NodeTables<'_>,
@@ -105,27 +102,27 @@ impl Converter<'_> {
                 }
             }
             if !is_bookmarks {
-                let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::of_account()));
+                let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::pep_default()));
                 parts.push(Part::Node {
                     node,
                     creator: account.to_string(),
                     config,
                     collection: None,
                 });
-                self.content(name, (&key, account), items, tables, parts)?;
+                self.add_node_contents(name, (&key, account), items, tables, parts)?;
             }
         }
         Ok(())
     }
 
     /// Reports PEP nodes whose account does not exist, and items whose node does not exist.
-    pub(super) fn lose_other_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
-        let nodes = tables.nodes.rest().map(|row| (Category::Nodes, row));
-        for (category, row) in nodes.chain(tables.items.rest().map(|row| (Category::Items, row))) {
+    pub(super) fn note_orphaned_nodes(&mut self, tables: &NodeTables<'_>) -> Result<(), Text> {
+        let nodes = tables.nodes.unclaimed().map(|row| (Category::Nodes, row));
+        for (category, row) in nodes.chain(tables.items.unclaimed().map(|row| (Category::Items, row))) {
             let row = row?;
-            if is_of_account(&row) && (category == Category::Items || row.flag("leaf")) {
-                let place = format!("{}: {}", row.text("serviceid"), row.text("nodeid"));
-                self.lose(category, super::no_owner(), place);
+            if is_pep(&row) && (category == Category::Items || row.flag("leaf")) {
+                let location = format!("{}: {}", row.text("serviceid"), row.text("nodeid"));
+                self.note_skipped(category, super::no_owner(), location);
             }
         }
         Ok(())
@@ -152,12 +149,12 @@ impl Converter<'_> {
         };
         rows.sort_by_cached_key(depth);
 
-        let host = Jid::from_parts(None, self.data.addresses.host(), None).map_err(Text::untranslated)?;
+        let host = Jid::from_parts(None, self.data.jids.host(), None).map_err(Text::untranslated)?;
         for row in &rows {
             let (name, key) = (row.text("nodeid"), format!("\n{}", row.text("nodeid")));
-            let mut config = self.node_config(row, NodeConfig::of_service(), &key, &mut tables)?;
+            let mut config = self.node_config(row, NodeConfig::service_default(), &key, &mut tables)?;
             let collection = row
-                .filled("parent")
+                .non_empty("parent")
                 .filter(|parent| parents.contains_key(*parent))
                 .map(str::to_owned);
             config.collection = collection.clone().unwrap_or_default();
@@ -166,28 +163,28 @@ impl Converter<'_> {
             }
             let creator = self
                 .data
-                .addresses
-                .jid(row.text("creator"))
+                .jids
+                .parse(row.text("creator"))
                 .map_or_else(|| host.clone(), |jid| jid.to_bare());
             let items = self.items(&key, config.max_items, &mut tables)?;
-            let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::of_service()));
+            let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::service_default()));
             let mut parts = vec![Part::Node {
                 node,
                 creator: creator.to_string(),
                 config,
                 collection,
             }];
-            self.content(name, (&key, &host), items, &mut tables, &mut parts)?;
+            self.add_node_contents(name, (&key, &host), items, &mut tables, &mut parts)?;
             self.add(Record::new(RecordKind::Node, name, parts))?;
             self.data.progress.advance(1);
         }
 
-        for row in tables.items.rest() {
-            if let Some(row) = Some(row?).filter(|row| !is_of_account(row)) {
-                self.lose(Category::Items, super::no_owner(), row.text("nodeid").to_owned());
+        for row in tables.items.unclaimed() {
+            if let Some(row) = Some(row?).filter(|row| !is_pep(row)) {
+                self.note_skipped(Category::Items, super::no_owner(), row.text("nodeid").to_owned());
             }
         }
-        self.add_deleted(RecordKind::Node)
+        self.add_tombstones(RecordKind::Node)
     }
 
     fn node_config(
@@ -197,19 +194,19 @@ impl Converter<'_> {
         key: &str,
         tables: &mut NodeTables<'_>,
     ) -> Result<NodeConfig, Text> {
-        let place = || row.place(key.replace('\n', ": ").trim_start_matches(": "));
+        let location = || row.location(key.replace('\n', ": ").trim_start_matches(": "));
         // Fail closed, so that an unknown access model does not expose items.
         config.access = AccessModel::Whitelist;
         for (field, column) in FIELDS {
-            let Some(value) = row.filled(column) else { continue };
-            let value = self.text(value.trim(), NAME_BYTES_MAX, Category::Nodes, &place);
+            let Some(value) = row.non_empty(column) else { continue };
+            let value = self.sanitize(value.trim(), NAME_BYTES_MAX, Category::Nodes, &location);
             let form = Form::new(FormKind::Submit)
                 .field(Field::new(&format!("pubsub#{field}"), FieldKind::TextSingle).value(value));
-            if config.apply(&form, Unknown::Ignored).is_err() {
-                self.differ(
+            if config.apply(&form, UnknownFields::Ignore).is_err() {
+                self.note_altered(
                     Category::Nodes,
                     text!("the setting {field} has a different value in Hearth"),
-                    place(),
+                    location(),
                 );
             }
         }
@@ -226,15 +223,15 @@ impl Converter<'_> {
             .groups
             .take(key)?
             .iter()
-            .map(|it| it.text("rostergroup").to_owned())
+            .map(|entry| entry.text("rostergroup").to_owned())
             .collect();
         let contacts = tables
             .contacts
             .take(key)?
             .into_iter()
-            .filter(|it| it.text("associationtype") == "contacts");
+            .filter(|entry| entry.text("associationtype") == "contacts");
         config.contacts = contacts
-            .filter_map(|it| Some(self.data.addresses.jid(it.text("jid"))?.to_string()))
+            .filter_map(|entry| Some(self.data.jids.parse(entry.text("jid"))?.to_string()))
             .collect();
         Ok(config)
     }
@@ -243,32 +240,36 @@ impl Converter<'_> {
     fn items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
         let (mut rows, mut items) = (tables.items.take(key)?, Vec::new());
         rows.sort_by_key(|row| row.int("creationdate"));
-        let surplus = rows.len().saturating_sub(max.within(u32::MAX) as usize);
+        let surplus = rows.len().saturating_sub(max.capped_at(u32::MAX) as usize);
         for (index, row) in rows.iter().enumerate() {
-            let place =
-                || row.place(format!("{}: {}", key.replace('\n', ": "), row.text("id")).trim_start_matches(": "));
-            let large = self
+            let location =
+                || row.location(format!("{}: {}", key.replace('\n', ": "), row.text("id")).trim_start_matches(": "));
+            let lob = self
                 .data
                 .tables
                 .lobs
                 .as_ref()
                 .zip(row.int("payload"))
                 .map(|(lobs, number)| lobs.get(number));
-            let large = large.transpose()?.flatten();
-            let payload = match large.as_deref().or(row.filled("payload")) {
+            let lob = lob.transpose()?.flatten();
+            let payload = match lob.as_deref().or(row.non_empty("payload")) {
                 _ if index < surplus => {
-                    self.lose(Category::Items, text!("the item exceeds the PubSub node's item limit, which keeps only the newest"), place());
+                    self.note_skipped(
+                        Category::Items,
+                        text!("the item exceeds the PubSub node's item limit, which keeps only the newest"),
+                        location(),
+                    );
                     continue;
                 }
                 None => None,
-                Some(xml) => match self.xml(xml, "", Category::Items, &place) {
+                Some(xml) => match self.parse_xml(xml, "", Category::Items, &location) {
                     None => continue,
                     payload => payload,
                 },
             };
             items.push((
                 row.text("id").to_owned(),
-                self.data.addresses.jid(row.text("jid")),
+                self.data.jids.parse(row.text("jid")),
                 payload,
             ));
         }
@@ -277,7 +278,7 @@ impl Converter<'_> {
 
     /// Adds a node's items, affiliations and subscriptions. `owner` is the account for a PEP node, and the host
     /// otherwise.
-    fn content(
+    fn add_node_contents(
         &mut self,
         node: &str,
         (key, owner): (&str, &Jid),
@@ -303,16 +304,16 @@ impl Converter<'_> {
             .into_iter()
             .map(|row| (Category::Subscriptions, row));
         for (category, row) in affiliations.chain(subscriptions) {
-            let place = || row.place(&format!("{node}: {}", row.text("jid")));
+            let location = || row.location(&format!("{node}: {}", row.text("jid")));
             let (node, value) = (
                 node.to_owned(),
-                row.filled("affiliation").unwrap_or(row.text("state")).to_owned(),
+                row.non_empty("affiliation").unwrap_or(row.text("state")).to_owned(),
             );
-            match self.data.addresses.jid(row.text("jid")) {
+            match self.data.jids.parse(row.text("jid")) {
                 // Openfire records a `none` affiliation for each subscriber, and an account always owns its own nodes.
                 Some(jid) if value == "none" || jid.bare_str() == owner.as_str() => {}
                 Some(jid) if self.is_missing_user(&jid) => {
-                    self.lose(category, text!("Openfire has no such account"), place());
+                    self.note_skipped(category, text!("Openfire has no such account"), location());
                 }
                 Some(jid) if category == Category::NodeAffiliations => {
                     parts.push(Part::NodeAffiliation {
@@ -331,7 +332,7 @@ impl Converter<'_> {
                     jid: jid.to_string(),
                     state: value,
                 }),
-                None => self.lose(category, invalid_address(), place()),
+                None => self.note_skipped(category, invalid_jid(), location()),
             }
         }
         Ok(())
@@ -341,6 +342,6 @@ impl Converter<'_> {
 /// ID, publisher and payload of an item.
 type Item = (String, Option<Jid>, Option<Element>);
 
-fn is_of_account(row: &Row) -> bool {
+fn is_pep(row: &Row) -> bool {
     row.text("serviceid").contains('@')
 }

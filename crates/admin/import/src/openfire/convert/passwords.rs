@@ -6,19 +6,19 @@ use i18n::{Text, text};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 
 use crate::{
-    openfire::{Data, security::Ciphers, tables::Row},
+    openfire::{Snapshot, security::Ciphers, tables::Row},
     records::Part,
     xep0227::Keys,
 };
 
 /// Name prefixes of the properties that the import must be able to decrypt.
-const NEEDED: [&str; 4] = ["ldap.", "jdbc", "mail.smtp.", "plugin.restapi."];
+const REQUIRED_PREFIXES: [&str; 4] = ["ldap.", "jdbc", "mail.smtp.", "plugin.restapi."];
 
 /// Decrypts account passwords with the ciphers derived from Openfire's `passwordKey`, if it is set.
 pub(super) struct Passwords(Option<Ciphers>);
 
 impl Passwords {
-    pub(super) fn new(data: &Data) -> Self {
+    pub(super) fn new(data: &Snapshot) -> Self {
         Self(data.properties.get("passwordKey").map(|key| data.security.ciphers(key)))
     }
 
@@ -27,18 +27,18 @@ impl Passwords {
     ///
     /// # Errors
     /// Returns the reason if neither is available.
-    pub(super) fn of(&self, user: &Row, scram: &[Row]) -> Result<Part, Text> {
-        let keys = keys_in(
+    pub(super) fn recover(&self, user: &Row, scram: &[Row]) -> Result<Part, Text> {
+        let keys = scram_keys(
             scram
                 .iter()
                 .find(|row| row.text("mechanism") == "SCRAM-SHA-1")
                 .unwrap_or(user),
         );
-        let encrypted = user.filled("encryptedpassword");
+        let encrypted = user.non_empty("encryptedpassword");
         let password = match encrypted {
             Some(value) => self
                 .decrypt(value)
-                .find(|password| keys.as_ref().is_none_or(|keys| fits(keys, password))),
+                .find(|password| keys.as_ref().is_none_or(|keys| keys_match(keys, password))),
             None => user.get("plainpassword").map(str::to_owned),
         };
 
@@ -77,51 +77,53 @@ impl Passwords {
 
 /// Returns whether the passwords in `ofUser` are current, rather than left over from before a switch to another
 /// authentication provider.
-pub(super) fn are_used(data: &Data) -> bool {
-    data.options.stored_passwords || data.properties.is_own("auth")
+pub(super) fn are_used(data: &Snapshot) -> bool {
+    data.options.stored_passwords || data.properties.uses_default_provider("auth")
 }
 
 /// Verifies that Openfire's keys decrypt its data, so that a mismatch is caught before anything is imported.
-pub(crate) fn check_keys(data: &Data) -> Result<(), Text> {
+pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
     if data.options.without_key {
         return Ok(());
     }
     let mut needed = data.properties.undecryptable.iter();
-    if let Some(name) = needed.find(|name| NEEDED.iter().any(|start| name.starts_with(start))) {
+    if let Some(name) = needed.find(|name| REQUIRED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))) {
         return Err(data.security.wrong_key(Text::untranslated(name)));
     }
 
     let passwords = Passwords::new(data);
     let (mut encrypted, mut decrypted, mut lost) = (0, 0, 0);
-    data.tables.each("ofuser", |user| {
-        if let Some(value) = user.filled("encryptedpassword") && are_used(data) {
+    data.tables.for_each_row("ofuser", |user| {
+        if let Some(value) = user.non_empty("encryptedpassword")
+            && are_used(data)
+        {
             encrypted += 1;
             decrypted += u64::from(passwords.decrypt(value).next().is_some());
-            lost += u64::from(keys_in(&user).is_none() && data.tables.len("ofuserscram") == 0);
+            lost += u64::from(scram_keys(&user).is_none() && data.tables.len("ofuserscram") == 0);
         }
         Ok(())
     })?;
 
     // Without security.xml, the SCRAM keys may suffice. The threshold allows for a wrong key decrypting one value in
     // several thousand by chance.
-    match decrypted * 1000 <= encrypted && encrypted > 0 && (lost > 0 || data.security.is_known()) {
+    match decrypted * 1000 <= encrypted && encrypted > 0 && (lost > 0 || data.security.has_file()) {
         true => Err(data.security.wrong_key(text!("the passwords"))),
         false => Ok(()),
     }
 }
 
-fn keys_in(row: &Row) -> Option<Keys> {
+fn scram_keys(row: &Row) -> Option<Keys> {
     let keys = Keys {
-        salt: row.filled("salt")?.trim().to_owned(),
+        salt: row.non_empty("salt")?.trim().to_owned(),
         iterations: u32::try_from(row.int("iterations")?).ok()?,
-        stored_key: row.filled("storedkey")?.trim().to_owned(),
-        server_key: row.filled("serverkey")?.trim().to_owned(),
+        stored_key: row.non_empty("storedkey")?.trim().to_owned(),
+        server_key: row.non_empty("serverkey")?.trim().to_owned(),
     };
-    keys.read(20).is_ok().then_some(keys)
+    keys.decode(20).is_ok().then_some(keys)
 }
 
 /// Returns whether `keys` were derived from `password`. Openfire does not apply SASLprep.
-fn fits(keys: &Keys, password: &str) -> bool {
+fn keys_match(keys: &Keys, password: &str) -> bool {
     let salt = STANDARD.decode(&keys.salt).unwrap_or_default();
     STANDARD.encode(stored_key(password, &salt, keys.iterations)) == keys.stored_key
 }

@@ -18,12 +18,12 @@ use storage::{LogId, RoomConfig};
 use super::{
     Converter,
     accounts::NAME_BYTES_MAX,
-    invalid_address,
-    messages::{Survey, as_room_sends_it, log_id},
-    stored, value_in,
+    invalid_jid,
+    messages::{Survey, log_id, to_room_history},
+    property_value, serialize,
 };
 use crate::{
-    openfire::{Data, addresses::group_in, tables::Row},
+    openfire::{Snapshot, jid_mapper::decode_group_jid, tables::Row},
     records::{Category, Part, Record, RecordKind},
 };
 
@@ -50,10 +50,10 @@ pub(super) struct Room {
 }
 
 /// Returns the rooms that have a valid JID, keyed by `roomID`.
-pub(super) fn by_id(data: &Data) -> Result<HashMap<String, Room>, Text> {
+pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
     let services = data.tables.all("ofmucservice")?;
     let mut rooms = HashMap::new();
-    data.tables.each("ofmucroom", |row| {
+    data.tables.for_each_row("ofmucroom", |row| {
         let service = services
             .iter()
             .find(|service| service.text("serviceid") == row.text("serviceid"));
@@ -61,8 +61,7 @@ pub(super) fn by_id(data: &Data) -> Result<HashMap<String, Room>, Text> {
         let room = subdomain
             .zip(localpart(row.text("name")))
             .and_then(|(subdomain, local)| {
-                let jid =
-                    Jid::from_parts(Some(&local), &format!("{subdomain}.{}", data.addresses.host()), None).ok()?;
+                let jid = Jid::from_parts(Some(&local), &format!("{subdomain}.{}", data.jids.host()), None).ok()?;
                 Some(Room {
                     name: format!("{local}@{subdomain}"),
                     jid,
@@ -83,12 +82,12 @@ impl Converter<'_> {
         let (mut affiliated, mut members) = (by("ofmucaffiliation", "roomid")?, by("ofmucmember", "roomid")?);
         let (mut services, mut names) = (by("ofmucserviceprop", "serviceid")?, std::collections::HashSet::new());
 
-        data.tables.each("ofmucroom", |row| {
+        data.tables.for_each_row("ofmucroom", |row| {
             let id = row.text("roomid");
             data.progress.advance(1);
             let Some(room) = rooms.remove(id).filter(|room| names.insert(room.name.clone())) else {
-                let why = text!("the room name is invalid or a duplicate, or its service does not exist");
-                self.lose(Category::Rooms, why, row.place(row.text("name")));
+                let reason = text!("the room name is invalid or a duplicate, or its service does not exist");
+                self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
                 return Ok(());
             };
             let mut parts = vec![self.room(&row, &room, &services.take(row.text("serviceid"))?)];
@@ -101,51 +100,51 @@ impl Converter<'_> {
             self.add(Record::new(RecordKind::Room, room.name, parts))
         })?;
 
-        self.lose_rest(&affiliated, Category::Affiliations, "jid")?;
-        self.lose_rest(&members, Category::Affiliations, "jid")?;
+        self.note_orphans(&affiliated, Category::Affiliations, "jid")?;
+        self.note_orphans(&members, Category::Affiliations, "jid")?;
         for row in data.tables.all("ofmucroomretiree")? {
-            let why = text!("the room was destroyed, and its JID is not reserved in Hearth");
-            self.lose(Category::Rooms, why, row.place(row.text("name")));
+            let reason = text!("the room was destroyed, and its JID is not reserved in Hearth");
+            self.note_skipped(Category::Rooms, reason, row.location(row.text("name")));
         }
-        self.add_deleted(RecordKind::Room)
+        self.add_tombstones(RecordKind::Room)
     }
 
     /// Converts a room's configuration. `service` holds the MUC service's properties.
     fn room(&mut self, row: &Row, room: &Room, service: &[Row]) -> Part {
-        let place = || room.name.clone();
+        let location = || room.name.clone();
         let [title, description, password] = ["naturalname", "description", "roompassword"]
-            .map(|column| self.text(row.text(column), NAME_BYTES_MAX, Category::Rooms, &place));
+            .map(|column| self.sanitize(row.text(column), NAME_BYTES_MAX, Category::Rooms, &location));
         // Hearth locks a room only during creation.
         let is_locked = row.time("lockeddate").is_some();
         if is_locked {
-            self.differ(
+            self.note_altered(
                 Category::Rooms,
                 text!("the room was locked, so it is imported as hidden and members-only"),
-                place(),
+                location(),
             );
         }
         if row.flag("fmucenabled")
-            && (row.filled("fmucoutboundnode").is_some() || row.filled("fmucinboundnodes").is_some())
+            && (row.non_empty("fmucoutboundnode").is_some() || row.non_empty("fmucinboundnodes").is_some())
         {
-            self.differ(
+            self.note_altered(
                 Category::Rooms,
                 text!("the room is no longer linked to rooms on remote servers (XEP-0289)"),
-                place(),
+                location(),
             );
         }
 
         let is_public = row.flag("publicroom") && !is_locked;
         // The REST API plugin mistakenly stores 0 for the rooms it creates.
-        let shown = row.int("rolestobroadcast").filter(|roles| *roles > 0).unwrap_or(7);
+        let broadcast_mask = row.int("rolestobroadcast").filter(|roles| *roles > 0).unwrap_or(7);
         let roles = [(4, "moderator"), (2, "participant"), (1, "visitor")]
             .into_iter()
-            .filter(|(bit, _)| shown & bit != 0);
-        let private = ["anyone", "participants", "moderators", "none"]
+            .filter(|(bit, _)| broadcast_mask & bit != 0);
+        let allow_pm = ["anyone", "participants", "moderators", "none"]
             .get(usize::try_from(row.int("allowpm").unwrap_or(0)).unwrap_or(0));
-        let history = match value_in(service, "history.type") {
+        let history = match property_value(service, "history.type") {
             Some("none") => 0,
             Some("all") => HISTORY.1,
-            _ => value_in(service, "history.maxNumber")
+            _ => property_value(service, "history.maxNumber")
                 .and_then(|max| max.parse().ok())
                 .unwrap_or(HISTORY.0),
         };
@@ -177,7 +176,7 @@ impl Converter<'_> {
                 }
                 .to_owned(),
             ),
-            ("muc#roomconfig_allowpm", private.copied().unwrap_or("none").to_owned()),
+            ("muc#roomconfig_allowpm", allow_pm.copied().unwrap_or("none").to_owned()),
             ("muc#maxhistoryfetch", history.min(HISTORY.1).to_string()),
         ];
         let values = values
@@ -196,15 +195,15 @@ impl Converter<'_> {
 
     /// Converts a room's subject. `last` is the time and author of the last subject change in the room's history.
     fn subject(&mut self, row: &Row, room: &Room, last: Option<&(Timestamp, String)>) -> Option<Part> {
-        let (text, place) = (row.filled("subject")?, || room.name.clone());
+        let (text, location) = (row.non_empty("subject")?, || room.name.clone());
         // Since schema 38, the column may hold a complete message stanza.
         let message = (self.data.schema >= 38 && text.starts_with("<message"))
-            .then(|| self.stanza(text, Category::Subjects, &place));
+            .then(|| self.parse_stanza(text, Category::Subjects, &location));
         let message = message
             .flatten()
             .filter(|it| it.has("subject", ns::CLIENT))
             .unwrap_or_else(|| {
-                let subject = self.text(text, SUBJECT_BYTES_MAX, Category::Subjects, &place);
+                let subject = self.sanitize(text, SUBJECT_BYTES_MAX, Category::Subjects, &location);
                 Stanza::message(MessageType::Groupchat).child(&Element::new("subject", ns::CLIENT).text(subject))
             });
         let nick = message
@@ -225,24 +224,24 @@ impl Converter<'_> {
             id: LogId::from_raw(log_id(at, -1) + 3).to_string(),
             by: room.jid.clone(),
         };
-        let message = as_room_sends_it(message, &room.jid, nick.as_deref().unwrap_or_default());
+        let message = to_room_history(message, &room.jid, nick.as_deref().unwrap_or_default());
         Some(Part::Subject {
-            stanza: stored(&message.child(&id.to_element())),
+            stanza: serialize(&message.child(&id.to_element())),
         })
     }
 
     /// Converts `ofMucAffiliation` and `ofMucMember` rows. If a JID has several rows, the first one wins.
     fn affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
-        let (mut people, mut has_owner) = (BTreeMap::<String, (&str, Option<String>)>::new(), false);
+        let (mut by_jid, mut has_owner) = (BTreeMap::<String, (&str, Option<String>)>::new(), false);
         for row in rows {
-            let place = || row.place(&format!("{}: {}", room.name, row.text("jid")));
+            let location = || row.location(&format!("{}: {}", room.name, row.text("jid")));
             let affiliation = match row.int("affiliation") {
                 Some(10) => "owner",
                 Some(20) => "admin",
                 Some(40) => "outcast",
                 _ => "member",
             };
-            let jids = match (group_in(row.text("jid")), self.data.addresses.jid(row.text("jid"))) {
+            let targets = match (decode_group_jid(row.text("jid")), self.data.jids.parse(row.text("jid"))) {
                 (Some(group), _) if affiliation == "outcast" => self.banned_members(&group, room),
                 (Some(group), _) => {
                     has_owner |= affiliation == "owner";
@@ -254,30 +253,30 @@ impl Converter<'_> {
                 }
                 (_, Some(jid)) if affiliation == "outcast" || !self.is_missing_user(&jid) => vec![jid],
                 (_, jid) => {
-                    let why = jid.map_or_else(invalid_address, |_| text!("Openfire has no such account"));
-                    self.lose(Category::Affiliations, why, place());
+                    let reason = jid.map_or_else(invalid_jid, |_| text!("Openfire has no such account"));
+                    self.note_skipped(Category::Affiliations, reason, location());
                     continue;
                 }
             };
-            for jid in jids {
-                has_owner |= affiliation == "owner" && self.data.addresses.user(&jid).is_some();
+            for jid in targets {
+                has_owner |= affiliation == "owner" && self.data.jids.user(&jid).is_some();
                 let nick = row
-                    .filled("nickname")
+                    .non_empty("nickname")
                     .and_then(|nick| Some(room.jid.with_resource(nick).ok()?.resource()?.to_owned()));
-                let known = people.entry(jid.bare_str().to_owned()).or_insert((affiliation, None));
-                known.1 = known.1.take().or(nick);
+                let entry = by_jid.entry(jid.bare_str().to_owned()).or_insert((affiliation, None));
+                entry.1 = entry.1.take().or(nick);
             }
         }
 
         if !has_owner {
-            let why = text!(
+            let reason = text!(
                 "no account on this host owns the room: assign an owner in the console. If its owners use another \
                  domain of this server, import with --alias"
             );
-            self.differ(Category::Rooms, why, room.name.clone());
+            self.note_altered(Category::Rooms, reason, room.name.clone());
         }
-        let people = people.into_iter();
-        parts.extend(people.map(|(jid, (affiliation, nick))| Part::Affiliation {
+        let by_jid = by_jid.into_iter();
+        parts.extend(by_jid.map(|(jid, (affiliation, nick))| Part::Affiliation {
             jid,
             affiliation: affiliation.to_owned(),
             nick,
@@ -286,33 +285,30 @@ impl Converter<'_> {
 
     /// Expands a banned group to its members, because Hearth does not support group bans.
     fn banned_members(&mut self, group: &str, room: &Room) -> Vec<Jid> {
-        let place = format!("{}: {group}", room.name);
-        match self.data.properties.is_own("group") {
-            true => self.differ(
+        let location = format!("{}: {group}", room.name);
+        match self.data.properties.uses_default_provider("group") {
+            true => self.note_altered(
                 Category::Affiliations,
                 text!("a group ban was converted to bans of the group's members"),
-                place,
+                location,
             ),
-            false => self.lose(
+            false => self.note_skipped(
                 Category::Affiliations,
                 text!("a directory group cannot be banned: ban its members individually"),
-                place,
+                location,
             ),
         }
 
-        let (rows, addresses) = (
-            self.data.tables.all("ofgroupuser").unwrap_or_default(),
-            &self.data.addresses,
-        );
+        let (rows, jids) = (self.data.tables.all("ofgroupuser").unwrap_or_default(), &self.data.jids);
         let names = rows
             .iter()
             .filter(|row| row.text("groupname") == group)
             .map(|row| row.text("username"));
         let jid = |name: &str| {
-            addresses.jid(&if name.contains('@') {
+            jids.parse(&if name.contains('@') {
                 name.to_owned()
             } else {
-                format!("{name}@{}", addresses.host())
+                format!("{name}@{}", jids.host())
             })
         };
         names.filter_map(jid).collect()

@@ -7,12 +7,11 @@ use i18n::{Text, text};
 
 use super::{
     Converter,
-    accounts::{NAME_BYTES_MAX, Needs},
-    entry,
-    messages::{Survey, is_compliance},
-    networks, property,
-    sources::Sources,
-    value_in,
+    accounts::{AccountSummary, NAME_BYTES_MAX},
+    auth_backends::Backends,
+    list_entry,
+    messages::{Survey, enables_compliance},
+    networks, property, property_value,
 };
 use crate::records::{Category, Part, Record, RecordKind};
 
@@ -80,7 +79,7 @@ const COUNTERPARTS: &[(&str, &str, Conversion)] = &[
 
 /// Prefixes of properties that are not reported as skipped, because they are handled elsewhere or only concern
 /// Openfire's internals.
-const NOT_NAMED: &str = "admin. adminConsole.access.allow-w adminConsole.filterStatsRaw cache. connectionProvider. \
+const UNREPORTED_PREFIXES: &str = "admin. adminConsole.access.allow-w adminConsole.filterStatsRaw cache. connectionProvider. \
     conversation. database. hybrid jdbc ldap. locale passwordKey provider. rss. sasl.scram- setup update. user.scram \
     user.usePlain xmpp.auth.anonymous xmpp.component.defaultSecret xmpp.domain xmpp.fqdn xmpp.muc.masterkey \
     xmpp.server.permission";
@@ -102,7 +101,7 @@ impl Converter<'_> {
         if survey.has(Category::RoomMessages) {
             parts.push(property("muc.archive_days", "0"));
         }
-        let is_compliance = is_compliance(self.data);
+        let is_compliance = enables_compliance(self.data);
         if survey.has(Category::Messages) || is_compliance {
             let keep_days = properties
                 .get("conversation.maxAge")
@@ -144,39 +143,39 @@ impl Converter<'_> {
     }
 
     /// Adds the settings that control access, such as authentication backends and administrators.
-    pub(super) fn access(&mut self, sources: Sources, needs: &Needs) -> Result<(), Text> {
-        let (mut parts, host) = (Vec::from_iter(sources.into_parts()), self.data.addresses.host());
-        if needs.has_only_keys && !self.data.security.is_known() {
+    pub(super) fn access(&mut self, backends: Backends, summary: &AccountSummary) -> Result<(), Text> {
+        let (mut parts, host) = (Vec::from_iter(backends.into_parts()), self.data.jids.host());
+        if summary.has_sha_1_only && !self.data.security.has_file() {
             self.remark(text!(
                 "security.xml was not found. Specifying it with --security may recover more passwords."
             ));
         }
-        if needs.has_only_keys {
-            parts.push(entry("sasl.scram_sha_1_hosts", host));
+        if summary.has_sha_1_only {
+            parts.push(list_entry("sasl.scram_sha_1_hosts", host));
             self.remark(text!(
                 "For some passwords, Openfire has only SCRAM-SHA-1 keys, so {host} offers that mechanism instead of \
                  SCRAM-SHA-256. See the property sasl.scram_sha_1_hosts."
             ));
         }
-        if needs.contacts >= CONTACTS_DEFAULT {
+        if summary.largest_roster >= CONTACTS_DEFAULT {
             parts.push(property(
                 "roster.max_items",
-                (needs.contacts + CONTACTS_DEFAULT).min(100_000).to_string(),
+                (summary.largest_roster + CONTACTS_DEFAULT).min(100_000).to_string(),
             ));
         }
 
-        for name in self.named_administrators() {
+        for name in self.configured_administrators() {
             match self
                 .data
-                .addresses
+                .jids
                 .user_or_name(name)
                 .filter(|user| self.users.contains(user))
             {
                 Some(localpart) => parts.push(Part::Administrator {
-                    password: needs.administrator_passwords.get(&localpart).cloned().map(Box::new),
+                    password: summary.administrator_passwords.get(&localpart).cloned().map(Box::new),
                     localpart,
                 }),
-                None => self.lose(
+                None => self.note_skipped(
                     Category::Administrators,
                     text!("not an account on this host"),
                     name.to_owned(),
@@ -190,7 +189,7 @@ impl Converter<'_> {
     /// Returns the localparts listed in `admin.authorizedJIDs`.
     pub(super) fn administrators(&self) -> Vec<String> {
         let named = self.data.properties.list("admin.authorizedJIDs").into_iter();
-        named.filter_map(|jid| self.data.addresses.user_or_name(jid)).collect()
+        named.filter_map(|jid| self.data.jids.user_or_name(jid)).collect()
     }
 
     fn properties(&mut self) -> Vec<Part> {
@@ -216,7 +215,7 @@ impl Converter<'_> {
             match conversion.apply(&value) {
                 Some(value) => parts.push(property(new, value)),
                 None if matches!(conversion, Networks) => parts.push(unconvertible(old, new)),
-                None => self.lose(
+                None => self.note_skipped(
                     Category::Properties,
                     text!("the value has no equivalent in Hearth"),
                     (*old).to_owned(),
@@ -224,7 +223,7 @@ impl Converter<'_> {
             }
         }
 
-        let host = self.data.addresses.host();
+        let host = self.data.jids.host();
         if properties.is_true("plugin.restapi.enabled") {
             parts.push(property("openfire_api.host", host));
             // Openfire defaults to HTTP Basic authentication.
@@ -233,27 +232,34 @@ impl Converter<'_> {
         }
         if properties.is_true("xmpp.auth.anonymous") {
             if properties.is_set(ANONYMOUS_ALLOWLIST) {
-                let why =
+                let reason =
                     text!("anonymous logins cannot be limited to certain networks, so the import does not enable them");
-                self.lose(Category::Properties, why, "xmpp.auth.anonymous".to_owned());
+                self.note_skipped(Category::Properties, reason, "xmpp.auth.anonymous".to_owned());
             } else {
-                parts.push(entry("sasl.anonymous_hosts", host));
+                parts.push(list_entry("sasl.anonymous_hosts", host));
             }
         }
 
-        let is_read = |name: &str| {
+        let is_handled = |name: &str| {
             // List entries are stored under the property name plus a numeric suffix.
-            let list = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
-            NOT_NAMED.split_whitespace().any(|start| name.starts_with(start)) || Counterpart::of(list).is_some()
+            let list = name.trim_end_matches(|ch: char| ch.is_ascii_digit() || ch == '.');
+            UNREPORTED_PREFIXES
+                .split_whitespace()
+                .any(|prefix| name.starts_with(prefix))
+                || Counterpart::find(list).is_some()
         };
         for name in properties.names() {
-            if !is_read(name) {
-                self.lose(Category::Properties, not_taken_over(), name.to_owned());
+            if !is_handled(name) {
+                self.note_skipped(Category::Properties, not_imported(), name.to_owned());
             } else if properties.undecryptable.contains(name)
                 && !name.starts_with("xmpp.muc.")
                 && !name.starts_with("database.")
             {
-                self.lose(Category::Properties, text!("the value cannot be decrypted"), name.to_owned());
+                self.note_skipped(
+                    Category::Properties,
+                    text!("the value cannot be decrypted"),
+                    name.to_owned(),
+                );
             }
         }
         parts
@@ -268,29 +274,31 @@ impl Converter<'_> {
                 values.take(row.text("serviceid"))?,
             );
             // Despite the property's name, `true` means that room creation is restricted.
-            let is_restricted = value_in(&values, "create.anyone") == Some("true");
+            let is_restricted = property_value(&values, "create.anyone") == Some("true");
             if is_restricted && subdomain == "conference" {
                 parts.push(property("muc.creation", "administrators"));
             }
             if is_restricted {
-                let creators = value_in(&values, "create.jid").unwrap_or_default().split(',');
-                let creators = creators.filter_map(|jid| self.data.addresses.jid(jid)).filter(protocol::Jid::is_bare);
-                parts.extend(creators.map(|jid| entry("muc.creators", jid.as_str())));
+                let creators = property_value(&values, "create.jid").unwrap_or_default().split(',');
+                let creators = creators
+                    .filter_map(|jid| self.data.jids.parse(jid))
+                    .filter(protocol::Jid::is_bare);
+                parts.extend(creators.map(|jid| list_entry("muc.creators", jid.as_str())));
             }
 
-            let is_read = |name: &str| name.starts_with("create.") || name.starts_with("history.");
+            let is_handled = |name: &str| name.starts_with("create.") || name.starts_with("history.");
             for value in values
                 .iter()
-                .filter(|it| !is_read(it.text("name")) && it.filled("propvalue").is_some())
+                .filter(|prop| !is_handled(prop.text("name")) && prop.non_empty("propvalue").is_some())
             {
-                let why = not_taken_over();
-                self.lose(
+                let reason = not_imported();
+                self.note_skipped(
                     Category::Properties,
-                    why,
+                    reason,
                     format!("{subdomain}: {}", value.text("name")),
                 );
             }
-            let title = self.text(row.text("description"), NAME_BYTES_MAX, Category::RoomServices, &|| {
+            let title = self.sanitize(row.text("description"), NAME_BYTES_MAX, Category::RoomServices, &|| {
                 subdomain.clone()
             });
             parts.push(Part::RoomService {
@@ -306,37 +314,41 @@ impl Converter<'_> {
     /// Adds the federation allowlist and blocklist, and the component secrets.
     fn federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
         let (tables, properties) = (&self.data.tables, &self.data.properties);
-        let has_allow_list = properties.get("xmpp.server.permission") == Some("whitelist");
+        let has_allowlist = properties.get("xmpp.server.permission") == Some("whitelist");
         let servers = tables.all("ofremoteserverconf")?;
         for row in &servers {
             match row.text("permission") {
-                "blocked" => parts.push(entry("s2s.blocked", row.text("xmppdomain"))),
-                _ if has_allow_list => parts.push(entry("s2s.allowed", row.text("xmppdomain"))),
+                "blocked" => parts.push(list_entry("s2s.blocked", row.text("xmppdomain"))),
+                _ if has_allowlist => parts.push(list_entry("s2s.allowed", row.text("xmppdomain"))),
                 _ => {}
             }
         }
         // Hearth treats an empty allowlist as allowing every domain.
-        if has_allow_list && servers.iter().all(|row| row.text("permission") == "blocked") {
-            parts.push(entry("s2s.allowed", self.data.addresses.host()));
+        if has_allowlist && servers.iter().all(|row| row.text("permission") == "blocked") {
+            parts.push(list_entry("s2s.allowed", self.data.jids.host()));
         }
 
-        let common = properties.get("xmpp.component.defaultSecret");
+        let default_secret = properties.get("xmpp.component.defaultSecret");
         for row in tables
             .all("ofextcomponentconf")?
             .iter()
             .filter(|row| row.text("permission") != "blocked")
         {
-            let domain = format!("{}.{}", row.text("subdomain"), self.data.addresses.host());
-            match row.filled("secret").or(common).filter(|secret| !secret.contains(',')) {
-                Some(secret) => parts.push(entry("components.secrets", &format!("{domain}={secret}"))),
-                None => self.lose(
+            let domain = format!("{}.{}", row.text("subdomain"), self.data.jids.host());
+            match row
+                .non_empty("secret")
+                .or(default_secret)
+                .filter(|secret| !secret.contains(','))
+            {
+                Some(secret) => parts.push(list_entry("components.secrets", &format!("{domain}={secret}"))),
+                None => self.note_skipped(
                     Category::Properties,
                     text!("the component needs a new secret: add it in the console"),
                     domain,
                 ),
             }
         }
-        if common.is_some() {
+        if default_secret.is_some() {
             self.remark(text!(
                 "Components that used Openfire's shared secret now each need their own. Add them in the console."
             ));
@@ -347,9 +359,13 @@ impl Converter<'_> {
 
 impl<'a> Converter<'a> {
     /// Returns the administrators as configured, either as JIDs or as usernames.
-    pub(super) fn named_administrators(&self) -> Vec<&'a str> {
+    pub(super) fn configured_administrators(&self) -> Vec<&'a str> {
         let properties = &self.data.properties;
-        if !properties.providers("admin").iter().all(|it| it.starts_with("Default")) {
+        if !properties
+            .providers("admin")
+            .iter()
+            .all(|provider| provider.starts_with("Default"))
+        {
             return Vec::new();
         }
         let lists = ["admin.authorizedJIDs", "admin.authorizedUsernames"].map(|name| properties.list(name));
@@ -361,7 +377,7 @@ impl<'a> Converter<'a> {
     }
 }
 
-fn not_taken_over() -> Text {
+fn not_imported() -> Text {
     text!("the property is not imported: see the property table in the manual")
 }
 
@@ -380,8 +396,8 @@ impl Conversion {
             Networks => networks::convert(value),
             Choice(choices) => choices
                 .iter()
-                .find(|(there, _)| *there == value)
-                .map(|(_, here)| (*here).to_owned()),
+                .find(|(openfire, _)| *openfire == value)
+                .map(|(_, hearth)| (*hearth).to_owned()),
         }
     }
 }
@@ -397,27 +413,27 @@ pub struct Counterpart {
 impl Counterpart {
     /// Looks up the equivalent of the Openfire property `name`.
     #[must_use]
-    pub fn of(name: &str) -> Option<Self> {
+    pub fn find(name: &str) -> Option<Self> {
         let found = COUNTERPARTS.iter().find(|(old, ..)| *old == name);
         found.map(|&(_, name, conversion)| Self { name, conversion })
     }
 
     /// Converts an Openfire value to Hearth's format. Returns `None` if there is no equivalent.
     #[must_use]
-    pub fn value_here(self, there: &str) -> Option<String> {
-        self.conversion.apply(there)
+    pub fn to_hearth(self, value: &str) -> Option<String> {
+        self.conversion.apply(value)
     }
 
     /// Converts a Hearth value to Openfire's format.
     #[must_use]
-    pub fn value_there(self, here: &str) -> String {
+    pub fn to_openfire(self, value: &str) -> String {
         match self.conversion {
-            Same | Networks => here.to_owned(),
-            Seconds => format!("{here}000"),
+            Same | Networks => value.to_owned(),
+            Seconds => format!("{value}000"),
             Choice(choices) => choices
                 .iter()
-                .find(|(_, it)| *it == here)
-                .map_or(here, |(there, _)| there)
+                .find(|(_, hearth)| *hearth == value)
+                .map_or(value, |(openfire, _)| openfire)
                 .to_owned(),
         }
     }

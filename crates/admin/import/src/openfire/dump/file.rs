@@ -15,13 +15,13 @@ use super::lexer::Dialect;
 use crate::openfire::Progress;
 
 /// Number of leading bytes examined to detect the format.
-const START_BYTES: u64 = 64 * 1024;
+const SNIFF_BYTES: u64 = 64 * 1024;
 
 /// A file reader that reports the bytes read as progress.
-struct Counted<'a>(File, &'a Progress);
+struct ProgressReader<'a>(File, &'a Progress);
 
 /// Turns an I/O error into a message for the operator.
-pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Text {
+pub(crate) fn read_error(path: &Path, error: &io::Error) -> Text {
     let (file, why) = (path.display(), error.to_string());
     match error.kind() {
         io::ErrorKind::PermissionDenied => text!("no permission to read {file}: run hearth import openfire as root"),
@@ -35,13 +35,13 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Text {
 /// Opens a dump as a UTF-8 stream. Also returns the detected dialect, and whether the tool that wrote the dump always
 /// ends it with a trailer comment.
 pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufRead + use<'a>, Dialect, bool), Text> {
-    let failed = |error| unreadable(path, &error);
+    let failed = |error| read_error(path, &error);
     let file = File::open(path).map_err(failed)?;
     progress.begin(
         StaticText("reading Openfire's database"),
         file.metadata().map_err(failed)?.len(),
     );
-    let mut file = BufReader::new(Counted(file, progress));
+    let mut file = BufReader::new(ProgressReader(file, progress));
     let file: Box<dyn Read + 'a> = match file.fill_buf().map_err(failed)? {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
         [b'P', b'G', b'D', b'M', b'P', ..] => {
@@ -56,10 +56,10 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
     // Windows tools add a byte order mark and may convert the file to UTF-16.
     let (mut file, mut start) = (decoded(file, None), Vec::new());
     // Any read error will recur when the parser reaches this point.
-    let _ = file.by_ref().take(START_BYTES).read_to_end(&mut start);
+    let _ = file.by_ref().take(SNIFF_BYTES).read_to_end(&mut start);
     let text = before_first_value(&String::from_utf8_lossy(&start)).to_owned();
     let is_embedded = path.extension().is_some_and(|ext| ext == "script" || ext == "log");
-    let has = |signs: &[&str]| signs.iter().any(|sign| text.contains(sign));
+    let has = |markers: &[&str]| markers.iter().any(|marker| text.contains(marker));
     let dialect = match () {
         () if is_embedded || has(&["CREATE MEMORY TABLE"]) => Dialect::Hsqldb,
         () if has(&["PostgreSQL database", "standard_conforming_strings", "FROM stdin;"]) => Dialect::Postgres,
@@ -69,12 +69,12 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
 
     let declared = ["SET NAMES ", "client_encoding = "]
         .iter()
-        .find_map(|it| Some(text.split_once(it)?.1));
+        .find_map(|candidate| Some(text.split_once(candidate)?.1));
     let name = declared.and_then(|rest| rest.split([' ', ';', '\'']).find(|word| !word.is_empty()));
     let name = name.map(|name| name.to_lowercase().replace("win", "windows-"));
     // Dumps declared as `latin1` often contain UTF-8, so `tables` decodes those one value at a time.
     let encoding = name.and_then(|name| Encoding::for_label(name.as_bytes()));
-    let encoding = encoding.filter(|it| ![encoding_rs::UTF_8, encoding_rs::WINDOWS_1252].contains(it));
+    let encoding = encoding.filter(|candidate| ![encoding_rs::UTF_8, encoding_rs::WINDOWS_1252].contains(candidate));
     Ok((
         BufReader::new(decoded(io::Cursor::new(start).chain(file), encoding)),
         dialect,
@@ -104,7 +104,7 @@ fn decoded(source: impl Read, encoding: Option<&'static Encoding>) -> impl Read 
         .build(source)
 }
 
-impl Read for Counted<'_> {
+impl Read for ProgressReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).inspect(|count| self.1.advance(*count as u64))
     }

@@ -17,14 +17,14 @@ pub(super) enum Token {
     /// A keyword, unquoted identifier or number.
     Word(String),
     /// A quoted identifier.
-    Name(String),
+    QuotedIdent(String),
     /// A string or hex literal, with escapes decoded.
-    Text(Vec<u8>),
-    Sign(u8),
+    Literal(Vec<u8>),
+    Punct(u8),
     /// The end of a statement.
     End,
     /// A string left unterminated at the end of its line, or a byte that is invalid in SQL.
-    Bad,
+    Invalid,
     Eof,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Lexer<R> {
     /// Line number of the next byte.
     pub(super) line: u64,
     /// Whether the trailer comment that ends `pg_dump` and `mysqldump` output has been seen.
-    pub(super) is_complete: bool,
+    pub(super) has_seen_trailer: bool,
 }
 
 impl<R: BufRead> Lexer<R> {
@@ -43,7 +43,7 @@ impl<R: BufRead> Lexer<R> {
             source,
             dialect,
             line: 1,
-            is_complete: false,
+            has_seen_trailer: false,
         }
     }
 
@@ -59,25 +59,25 @@ impl<R: BufRead> Lexer<R> {
                 b';' => Token::End,
                 _ if byte == b'-' && self.skip(b'-')? || byte == b'#' && self.dialect == Dialect::Mysql => {
                     let comment = self.rest_of_line()?.unwrap_or_default();
-                    self.is_complete |= String::from_utf8_lossy(&comment).contains("ump complete");
+                    self.has_seen_trailer |= String::from_utf8_lossy(&comment).contains("ump complete");
                     continue;
                 }
                 b'/' if self.skip(b'*')? => {
                     self.until(b"*/")?;
                     continue;
                 }
-                b'\'' => self.text(byte, self.dialect == Dialect::Mysql)?,
-                b'"' | b'`' => match self.text(byte, byte == b'"' && self.dialect == Dialect::Mysql)? {
-                    Token::Text(name) => Token::Name(String::from_utf8_lossy(&name).into_owned()),
+                b'\'' => self.quoted(byte, self.dialect == Dialect::Mysql)?,
+                b'"' | b'`' => match self.quoted(byte, byte == b'"' && self.dialect == Dialect::Mysql)? {
+                    Token::Literal(name) => Token::QuotedIdent(String::from_utf8_lossy(&name).into_owned()),
                     other => other,
                 },
-                b'$' if self.dialect == Dialect::Postgres && !self.peek()?.is_some_and(|it| it.is_ascii_digit()) => {
+                b'$' if self.dialect == Dialect::Postgres && !self.peek()?.is_some_and(|ch| ch.is_ascii_digit()) => {
                     let tag = [b"$", &self.until(b"$")?[..], b"$"].concat();
-                    Token::Text(self.until(&tag)?)
+                    Token::Literal(self.until(&tag)?)
                 }
-                _ if is_in_word(byte) => self.word(byte)?,
-                0..b' ' => Token::Bad,
-                _ => Token::Sign(byte),
+                _ if is_word_byte(byte) => self.word(byte)?,
+                0..b' ' => Token::Invalid,
+                _ => Token::Punct(byte),
             });
         }
     }
@@ -96,25 +96,25 @@ impl<R: BufRead> Lexer<R> {
 
     fn word(&mut self, first: u8) -> io::Result<Token> {
         let mut word = vec![first];
-        while let Some(byte) = self.peek()?.filter(|byte| is_in_word(*byte)) {
+        while let Some(byte) = self.peek()?.filter(|byte| is_word_byte(*byte)) {
             word.push(byte);
             self.source.consume(1);
         }
         let hex = |digits: &[u8]| {
             data_encoding::HEXLOWER_PERMISSIVE
                 .decode(digits)
-                .map_or(Token::Bad, Token::Text)
+                .map_or(Token::Invalid, Token::Literal)
         };
         Ok(match &word[..] {
             [b'0', b'x', digits @ ..] => hex(digits),
-            b"E" | b"e" if self.skip(b'\'')? => self.text(b'\'', true)?,
+            b"E" | b"e" if self.skip(b'\'')? => self.quoted(b'\'', true)?,
             b"X" | b"x" if self.skip(b'\'')? => hex(&self.until(b"'")?),
             _ => Token::Word(String::from_utf8_lossy(&word).into_owned()),
         })
     }
 
     /// Reads a quoted string whose opening quote has already been consumed.
-    fn text(&mut self, quote: u8, has_escapes: bool) -> io::Result<Token> {
+    fn quoted(&mut self, quote: u8, has_escapes: bool) -> io::Result<Token> {
         let mut text = Vec::new();
         loop {
             let buffer = self.source.fill_buf()?;
@@ -125,20 +125,20 @@ impl<R: BufRead> Lexer<R> {
             text.extend_from_slice(&buffer[..plain]);
             self.source.consume(plain);
             if self.dialect == Dialect::Hsqldb && self.peek()? == Some(b'\n') {
-                return Ok(Token::Bad);
+                return Ok(Token::Invalid);
             }
             match self.required_byte()? {
                 byte if byte == quote && !self.skip(quote)? => break,
                 b'\\' if has_escapes => match self.required_byte()? {
                     // MySQL keeps the backslash before these.
                     byte @ (b'%' | b'_') if self.dialect == Dialect::Mysql => text.extend([b'\\', byte]),
-                    byte => text.push(unescaped(byte)),
+                    byte => text.push(unescape(byte)),
                 },
                 byte => text.push(byte),
             }
         }
-        Ok(Token::Text(if self.dialect == Dialect::Hsqldb {
-            without_unicode_escapes(text)
+        Ok(Token::Literal(if self.dialect == Dialect::Hsqldb {
+            decode_unicode_escapes(text)
         } else {
             text
         }))
@@ -177,12 +177,12 @@ impl<R: BufRead> Lexer<R> {
     }
 }
 
-fn is_in_word(byte: u8) -> bool {
+fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
 }
 
 /// Decodes the byte that follows a backslash.
-pub(super) fn unescaped(byte: u8) -> u8 {
+pub(super) fn unescape(byte: u8) -> u8 {
     match byte {
         b'0' => 0,
         b'b' => 8,
@@ -197,7 +197,7 @@ pub(super) fn unescaped(byte: u8) -> u8 {
 }
 
 /// Decodes the `\uXXXX` escapes that HSQLDB writes for non-ASCII UTF-16 code units. Any other backslash is literal.
-fn without_unicode_escapes(text: Vec<u8>) -> Vec<u8> {
+fn decode_unicode_escapes(text: Vec<u8>) -> Vec<u8> {
     let Some(escaped) = str::from_utf8(&text).ok().filter(|text| text.contains("\\u")) else {
         return text;
     };

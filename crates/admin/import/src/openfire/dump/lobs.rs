@@ -11,7 +11,7 @@ use std::{
 
 use i18n::{Text, text};
 
-use super::unreadable;
+use super::read_error;
 use crate::openfire::tables::Tables;
 
 /// HSQLDB's default LOB block size, which Openfire does not override.
@@ -51,7 +51,7 @@ impl Lobs {
         }
 
         let mut used = Vec::new();
-        tables.each("ofpubsubitem", |row| {
+        tables.for_each_row("ofpubsubitem", |row| {
             used.extend(row.int("payload").filter(|number| values.contains_key(number)));
             Ok(())
         })?;
@@ -61,7 +61,7 @@ impl Lobs {
 
         let file = File::open(path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => incomplete(path),
-            _ => unreadable(path, &error),
+            _ => read_error(path, &error),
         })?;
         let lobs = Self {
             path: path.to_owned(),
@@ -74,14 +74,14 @@ impl Lobs {
     }
 
     /// Reads a LOB as text. Returns `None` if the ID is unknown.
-    pub(crate) fn get(&self, number: i64) -> Result<Option<String>, Text> {
-        let Some((length, extents)) = self.values.get(&number) else {
+    pub(crate) fn get(&self, id: i64) -> Result<Option<String>, Text> {
+        let Some((length, extents)) = self.values.get(&id) else {
             return Ok(None);
         };
-        let (mut bytes, size) = (Vec::new(), self.file.metadata().map_or(0, |it| it.len()));
+        let (mut bytes, size) = (Vec::new(), self.file.metadata().map_or(0, |meta| meta.len()));
         for [_, first, count] in extents {
-            let (start, left) = (bytes.len(), length - bytes.len() as u64);
-            let wanted = left.min(count.saturating_mul(BLOCK_BYTES)).min(size);
+            let (start, remaining) = (bytes.len(), length - bytes.len() as u64);
+            let wanted = remaining.min(count.saturating_mul(BLOCK_BYTES)).min(size);
             bytes.resize(start + usize::try_from(wanted).unwrap_or(0), 0);
             let read = self
                 .file

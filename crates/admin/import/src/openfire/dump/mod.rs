@@ -14,29 +14,29 @@ use i18n::{Text, text};
 
 use crate::openfire::{Progress, tables::Collector};
 use lexer::Dialect;
-use parser::{Failure, Parser};
+use parser::{ParseError, Parser};
 
-pub(crate) use file::unreadable;
+pub(crate) use file::read_error;
 pub(crate) use lobs::Lobs;
 
 /// Reads the rows from a plain or gzipped file into `tables`. Returns whether the file is in HSQLDB format.
 pub(crate) fn read(path: &Path, tables: &mut Collector, progress: &Progress) -> Result<bool, Text> {
-    let (source, dialect, has_closing) = file::open(path, progress)?;
+    let (source, dialect, expects_trailer) = file::open(path, progress)?;
     let mut parser = Parser::new(source, dialect, tables);
     let (result, file, line) = (parser.statements(), path.display(), parser.line);
     match result {
-        Ok(()) if has_closing && !parser.has_read_closing() => Err(text!(
+        Ok(()) if expects_trailer && !parser.has_seen_trailer() => Err(text!(
             "{file} is truncated: its last lines are missing. Copy it again, or create a new dump"
         )),
         Ok(()) => Ok(dialect == Dialect::Hsqldb),
-        Err(Failure::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Err(text!(
+        Err(ParseError::Io(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Err(text!(
             "{file} is truncated: it ends in the middle of line {line}. Copy it again, or create a new dump"
         )),
-        Err(Failure::Syntax) => Err(text!(
+        Err(ParseError::Syntax) => Err(text!(
             "{file} is corrupt at line {line}, or is not a database dump. Copy it again, or create a new dump"
         )),
-        Err(Failure::Io(error)) => Err(unreadable(path, &error)),
-        Err(Failure::Other(error)) => Err(error),
+        Err(ParseError::Io(error)) => Err(read_error(path, &error)),
+        Err(ParseError::Other(error)) => Err(error),
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn mysql_has_escapes_hex_and_triggers() {
+    fn parses_mysql_escapes_hex_and_triggers() {
         let dump = b"\xef\xbb\xbf# Dump\n/*!40101 SET NAMES utf8 */;\nUSE `of`;\nCREATE TABLE IF NOT EXISTS `ofproperty` (\n\
             `propValue` decimal(3,1) COMMENT 'a, b', `name` text, PRIMARY KEY (`name`)) ENGINE=InnoDB;\n\
             DELIMITER ;;\nCREATE TRIGGER t BEGIN INSERT INTO ofproperty VALUES (1,2); END ;;\nDELIMITER ;\n\
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn postgres_has_copy_and_standard_texts() {
+    fn parses_postgres_copy_and_standard_strings() {
         let dump = b"\\restrict x\nSET standard_conforming_strings = on;\nCREATE FUNCTION f() AS $a$ it's; $a$;\n\
             COPY public.other (a) FROM stdin;\nit's\n\\.\n\
             COPY public.ofproperty (name, propvalue) FROM stdin;\r\na\tx\\\\20\\ty\r\nb\t\\N\r\nc\r\n\\.\r\n\
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_of_hsqldb_is_replayed() {
+    fn replays_hsqldb_log() {
         let log = br"/*C4*/CREATE TABLE ofProperty (name VARCHAR(100) NOT NULL, CONSTRAINT p PRIMARY KEY (name))
 INSERT INTO OFPROPERTY VALUES('old')
 ALTER TABLE ofProperty ADD COLUMN propValue VARCHAR(4000)
@@ -123,7 +123,7 @@ COMMIT
     }
 
     #[test]
-    fn values_do_not_decide_how_a_dump_is_read() {
+    fn row_values_do_not_affect_format_detection() {
         let value = "PostgreSQL database SET NAMES utf-16 '); INSERT INTO ofProperty VALUES ($$a$$,$$b$$); -- ";
         let dump = format!(
             "INSERT INTO `ofProperty` (name, propValue) VALUES ('x','{}');",
@@ -133,7 +133,7 @@ COMMIT
     }
 
     #[test]
-    fn damaged_files_are_refused() {
+    fn corrupt_files_are_rejected() {
         for (name, file, error) in [
             (
                 "a.sql",

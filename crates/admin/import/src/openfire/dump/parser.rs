@@ -5,7 +5,7 @@ use std::io::{self, BufRead};
 use i18n::{Text, text};
 
 use super::{
-    lexer::{Dialect, Lexer, Token, unescaped},
+    lexer::{Dialect, Lexer, Token, unescape},
     lobs,
 };
 use crate::openfire::tables::{Collector, is_wanted};
@@ -14,12 +14,12 @@ use crate::openfire::tables::{Collector, is_wanted};
 const IGNORED: &str = "set select drop grant revoke comment lock unlock commit begin start end rollback update connect \
     disconnect truncate checkpoint flush analyze vacuum do call change reset refresh security savepoint optimize";
 /// Keywords that introduce a constraint or index, rather than a column, in `CREATE TABLE`.
-const NO_COLUMNS: &str = "constraint primary key unique index foreign check fulltext spatial exclude";
+const CONSTRAINT_KEYWORDS: &str = "constraint primary key unique index foreign check fulltext spatial exclude";
 
 /// A row's values, with `None` for NULL.
 type Values = Vec<Option<Vec<u8>>>;
 
-pub(super) enum Failure {
+pub(super) enum ParseError {
     Io(io::Error),
     /// The statement is outside the subset of SQL that dumps use.
     Syntax,
@@ -50,28 +50,28 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Returns whether the trailer comment that ends `pg_dump` and `mysqldump` output has been seen.
-    pub(super) fn has_read_closing(&self) -> bool {
-        self.lexer.is_complete
+    pub(super) fn has_seen_trailer(&self) -> bool {
+        self.lexer.has_seen_trailer
     }
 
     /// Parses statements until EOF.
-    pub(super) fn statements(&mut self) -> Result<(), Failure> {
+    pub(super) fn statements(&mut self) -> Result<(), ParseError> {
         loop {
             match self.advance()? {
                 Token::Eof => return Ok(()),
                 Token::End => {}
-                Token::Sign(b'\\') => self.psql_command()?,
+                Token::Punct(b'\\') => self.psql_command()?,
                 Token::Word(word) => {
                     let word = word.to_lowercase();
                     self.statement(&word)?;
                 }
-                _ => return Err(Failure::Syntax),
+                _ => return Err(ParseError::Syntax),
             }
         }
     }
 
     /// Parses the rest of a statement, given its leading keyword.
-    fn statement(&mut self, first: &str) -> Result<(), Failure> {
+    fn statement(&mut self, first: &str) -> Result<(), ParseError> {
         if first == "delimiter" {
             // Skip the trigger or procedure body that follows.
             while self
@@ -96,7 +96,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
             }
             "delete" | "alter" => {}
             other if IGNORED.split_whitespace().any(|known| known == other) => {}
-            _ => return Err(Failure::Syntax),
+            _ => return Err(ParseError::Syntax),
         }
 
         while self.token != Token::End {
@@ -106,14 +106,14 @@ impl<'a, R: BufRead> Parser<'a, R> {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
                 Token::Eof => break,
-                Token::Bad if self.dialect != Dialect::Hsqldb => return Err(Failure::Syntax),
+                Token::Invalid if self.dialect != Dialect::Hsqldb => return Err(ParseError::Syntax),
                 _ => drop(self.advance()?),
             }
         }
         Ok(())
     }
 
-    fn psql_command(&mut self) -> Result<(), Failure> {
+    fn psql_command(&mut self) -> Result<(), ParseError> {
         let line = self.lexer.rest_of_line()?.unwrap_or_default();
         if let Some(("c" | "connect", database)) = String::from_utf8_lossy(&line).split_once(' ') {
             database.trim_matches([' ', ';', '"']).clone_into(&mut self.scope[0]);
@@ -121,7 +121,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
-    fn create(&mut self) -> Result<(), Failure> {
+    fn create(&mut self) -> Result<(), ParseError> {
         let is_cached = self.skip("cached")?;
         self.skip_all("memory unlogged")?;
         if !self.skip("table")? {
@@ -132,17 +132,20 @@ impl<'a, R: BufRead> Parser<'a, R> {
             return Ok(());
         };
         if is_cached {
-            return Err(Failure::Other(text!(
+            return Err(ParseError::Other(text!(
                 "the table {name} is stored in openfire.data, which Hearth cannot read: run SCRIPT 'all.script' in \
                  HSQLDB's SQL tool, and import the resulting file"
             )));
         }
 
         let mut columns = Vec::new();
-        while matches!(self.token, Token::Sign(b'(' | b',')) {
+        while matches!(self.token, Token::Punct(b'(' | b',')) {
             match self.advance()? {
-                Token::Word(word) if NO_COLUMNS.split(' ').any(|it| it.eq_ignore_ascii_case(word)) => {}
-                Token::Word(column) | Token::Name(column) => columns.push(column.to_lowercase()),
+                Token::Word(word)
+                    if CONSTRAINT_KEYWORDS
+                        .split(' ')
+                        .any(|keyword| keyword.eq_ignore_ascii_case(word)) => {}
+                Token::Word(column) | Token::QuotedIdent(column) => columns.push(column.to_lowercase()),
                 _ => {}
             }
             self.value()?;
@@ -151,7 +154,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
-    fn alter(&mut self) -> Result<(), Failure> {
+    fn alter(&mut self) -> Result<(), ParseError> {
         if self.skip("table")?
             && let Some((schema, name)) = self.table()?
             && self.skip("add")?
@@ -164,7 +167,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
-    fn insert(&mut self) -> Result<(), Failure> {
+    fn insert(&mut self) -> Result<(), ParseError> {
         self.skip_all("low_priority delayed ignore into")?;
         let Some((schema, name)) = self.table()? else {
             return Ok(());
@@ -176,12 +179,12 @@ impl<'a, R: BufRead> Parser<'a, R> {
             match self.row() {
                 Ok(values) => self.add((&schema, &name), &positions, values, line)?,
                 // HSQLDB has one statement per line, so parsing can resume on the next line.
-                Err(Failure::Syntax) if self.dialect == Dialect::Hsqldb => {
+                Err(ParseError::Syntax) if self.dialect == Dialect::Hsqldb => {
                     self.tables.unreadable.push((name.clone(), line));
                 }
                 Err(error) => return Err(error),
             }
-            if self.token != Token::Sign(b',') || self.dialect == Dialect::Hsqldb {
+            if self.token != Token::Punct(b',') || self.dialect == Dialect::Hsqldb {
                 return Ok(());
             }
             self.advance()?;
@@ -189,7 +192,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses a PostgreSQL `COPY` block, which has one line of tab-separated values per row.
-    fn copy(&mut self) -> Result<(), Failure> {
+    fn copy(&mut self) -> Result<(), ParseError> {
         let table = self.table()?;
         let positions = table
             .as_ref()
@@ -210,7 +213,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
                 .ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?;
             has_rows = row != b"\\.";
             if has_rows && let Some(((schema, name), positions)) = table.as_ref().zip(positions.as_ref()) {
-                let values = row.split(|byte| *byte == b'\t').map(copied_value).collect();
+                let values = row.split(|byte| *byte == b'\t').map(decode_copy_field).collect();
                 self.add((schema, name), positions, values, self.line)?;
             }
         }
@@ -218,7 +221,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses a deletion from the HSQLDB log, such as `DELETE FROM T WHERE A=1 AND B IS NULL`.
-    fn delete(&mut self) -> Result<(), Failure> {
+    fn delete(&mut self) -> Result<(), ParseError> {
         self.skip("from")?;
         let Some((schema, name)) = self.table()? else {
             return Ok(());
@@ -239,7 +242,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         positions: &[usize],
         values: Values,
         line: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ParseError> {
         if values.len() != positions.len() {
             self.tables.unreadable.push((name.to_owned(), line));
             return Ok(());
@@ -251,13 +254,13 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
         table
             .add(line, row.iter().map(Option::as_deref))
-            .map_err(Failure::Other)
+            .map_err(ParseError::Other)
     }
 
     /// Parses a table name into `(schema, name)`. Returns `None` if the import does not need the table.
-    fn table(&mut self) -> Result<Option<(String, String)>, Failure> {
+    fn table(&mut self) -> Result<Option<(String, String)>, ParseError> {
         let ([mut database, mut schema], mut name) = (self.scope.clone(), self.name()?);
-        while self.token == Token::Sign(b'.') {
+        while self.token == Token::Punct(b'.') {
             self.advance()?;
             let outer = std::mem::replace(&mut name, self.name()?);
             *(if self.dialect == Dialect::Mysql {
@@ -268,7 +271,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
         let scope = [database, schema]
             .into_iter()
-            .filter(|it| !it.is_empty() && it != "public");
+            .filter(|part| !part.is_empty() && part != "public");
         Ok(is_wanted(&name).then(|| match self.dialect {
             Dialect::Hsqldb => (String::new(), name.to_lowercase()),
             Dialect::Postgres => (scope.collect::<Vec<_>>().join("."), name.to_lowercase()),
@@ -277,9 +280,9 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Parses an optional column list. Returns the column index for each value in the rows that follow.
-    fn positions(&mut self, schema: &str, name: &str) -> Result<Vec<usize>, Failure> {
+    fn positions(&mut self, schema: &str, name: &str) -> Result<Vec<usize>, ParseError> {
         let mut positions = Vec::new();
-        while matches!(self.token, Token::Sign(b'(' | b',')) {
+        while matches!(self.token, Token::Punct(b'(' | b',')) {
             self.advance()?;
             let column = self.name()?.to_lowercase();
             positions.push(self.tables.table(schema, name).position(&column));
@@ -290,56 +293,58 @@ impl<'a, R: BufRead> Parser<'a, R> {
         }
 
         let table = self.tables.table(schema, name);
-        if table.columns().is_empty() && let Some(columns) = lobs::columns(name) {
+        if table.columns().is_empty()
+            && let Some(columns) = lobs::columns(name)
+        {
             table.define(columns);
         }
         match table.columns().len() {
-            0 => Err(Failure::Other(text!(
+            0 => Err(ParseError::Other(text!(
                 "the dump does not name the columns of table {name}: create a dump that includes the schema"
             ))),
             count => Ok((0..count).collect()),
         }
     }
 
-    fn row(&mut self) -> Result<Values, Failure> {
+    fn row(&mut self) -> Result<Values, ParseError> {
         let mut values = Vec::new();
-        while self.token == Token::Sign(if values.is_empty() { b'(' } else { b',' }) {
+        while self.token == Token::Punct(if values.is_empty() { b'(' } else { b',' }) {
             self.advance()?;
             values.push(self.value()?);
         }
         match self.token {
-            Token::Sign(b')') => self.advance().map(|_| values),
+            Token::Punct(b')') => self.advance().map(|_| values),
             Token::Eof => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            _ => Err(Failure::Syntax),
+            _ => Err(ParseError::Syntax),
         }
     }
 
     /// Parses a value up to the next comma or closing parenthesis. Introducers and casts, as in `_binary 'a'` and
     /// `'a'::text`, are ignored.
-    fn value(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    fn value(&mut self) -> Result<Option<Vec<u8>>, ParseError> {
         let (mut text, mut word, mut depth) = (None, Vec::new(), 0);
         while !self.is("and") || depth > 0 {
             match &mut self.token {
-                Token::Sign(b',' | b')') if depth == 0 => break,
+                Token::Punct(b',' | b')') if depth == 0 => break,
                 Token::End | Token::Eof => break,
-                Token::Bad => return Err(Failure::Syntax),
-                Token::Sign(b'(') => depth += 1,
-                Token::Sign(b')') => depth -= 1,
-                Token::Sign(sign) => word.push(*sign),
+                Token::Invalid => return Err(ParseError::Syntax),
+                Token::Punct(b'(') => depth += 1,
+                Token::Punct(b')') => depth -= 1,
+                Token::Punct(punct) => word.push(*punct),
                 Token::Word(part) => word.extend(part.to_lowercase().bytes()),
-                Token::Name(name) => text = text.or(Some(std::mem::take(name).into_bytes())),
-                Token::Text(bytes) => text = text.or(Some(std::mem::take(bytes))),
+                Token::QuotedIdent(name) => text = text.or(Some(std::mem::take(name).into_bytes())),
+                Token::Literal(bytes) => text = text.or(Some(std::mem::take(bytes))),
             }
             self.advance()?;
         }
         Ok(text.or((!word.starts_with(b"null")).then_some(word)))
     }
 
-    fn name(&mut self) -> Result<String, Failure> {
+    fn name(&mut self) -> Result<String, ParseError> {
         let name = match &mut self.token {
-            Token::Word(name) | Token::Name(name) => std::mem::take(name),
+            Token::Word(name) | Token::QuotedIdent(name) => std::mem::take(name),
             Token::Eof => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            _ => return Err(Failure::Syntax),
+            _ => return Err(ParseError::Syntax),
         };
         self.advance().map(|_| name)
     }
@@ -349,15 +354,15 @@ impl<'a, R: BufRead> Parser<'a, R> {
     }
 
     /// Consumes the current token if it is `keyword`, and returns whether it did.
-    fn skip(&mut self, keyword: &str) -> Result<bool, Failure> {
+    fn skip(&mut self, keyword: &str) -> Result<bool, ParseError> {
         Ok(self.is(keyword) && self.advance().map(|_| true)?)
     }
 
-    fn skip_all(&mut self, keywords: &str) -> Result<(), Failure> {
+    fn skip_all(&mut self, keywords: &str) -> Result<(), ParseError> {
         keywords.split(' ').try_for_each(|keyword| self.skip(keyword).map(drop))
     }
 
-    fn advance(&mut self) -> Result<&Token, Failure> {
+    fn advance(&mut self) -> Result<&Token, ParseError> {
         self.token = self.lexer.next()?;
         if self.token != Token::End {
             self.line = self.lexer.line;
@@ -367,11 +372,11 @@ impl<'a, R: BufRead> Parser<'a, R> {
 }
 
 /// Decodes a field in `COPY` text format.
-fn copied_value(field: &[u8]) -> Option<Vec<u8>> {
+fn decode_copy_field(field: &[u8]) -> Option<Vec<u8>> {
     let (mut value, mut bytes) = (Vec::with_capacity(field.len()), field.iter().copied());
     while let Some(byte) = bytes.next() {
         value.push(if byte == b'\\' {
-            bytes.next().map_or(byte, unescaped)
+            bytes.next().map_or(byte, unescape)
         } else {
             byte
         });
@@ -379,7 +384,7 @@ fn copied_value(field: &[u8]) -> Option<Vec<u8>> {
     (field != b"\\N").then_some(value)
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for ParseError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }

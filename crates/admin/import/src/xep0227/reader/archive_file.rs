@@ -45,8 +45,8 @@ impl ArchiveParts {
         Ok((!messages.is_empty()).then(archive))
     }
 
-    /// Appends the next message to `to`. Returns `false` at EOF.
-    fn read_message(&mut self, to: &mut String) -> io::Result<bool> {
+    /// Appends the next message to `buffer`. Returns `false` at EOF.
+    fn read_message(&mut self, buffer: &mut String) -> io::Result<bool> {
         let mut length = [0; 8];
         match self.0.read_exact(&mut length) {
             Ok(()) => {}
@@ -54,7 +54,7 @@ impl ArchiveParts {
             Err(error) => return Err(error),
         }
         let length = u64::from_le_bytes(length);
-        self.0.by_ref().take(length).read_to_string(to)?;
+        self.0.by_ref().take(length).read_to_string(buffer)?;
         Ok(true)
     }
 }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_archive_is_read_in_parts() {
+    fn large_archive_is_read_in_chunks() {
         let mut file = ArchiveFile::create().unwrap();
         let text = "ü".repeat(PART_BYTES / 4);
         for _ in 0..3 {

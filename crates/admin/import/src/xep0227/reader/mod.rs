@@ -20,7 +20,7 @@ use protocol::{
     stream::{DocumentPart, DocumentReader, Limits, tree},
 };
 
-use crate::xep0227::{LenientXml, PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH};
+use crate::xep0227::{DOCUMENT_MAX_BYTES, LenientXml, PORTABLE_MAX_DEPTH};
 use user_reader::{UserReader, is_archive};
 
 pub use archive_file::{ArchiveFile, ArchiveParts};
@@ -46,11 +46,11 @@ pub struct AccountReader {
     /// Stack of open files, with the root file at the bottom.
     open: Vec<OpenFile>,
     /// Host and account files opened so far. Each is read only once, which prevents include cycles.
-    known: HashSet<PathBuf>,
+    visited: HashSet<PathBuf>,
 }
 
 /// An account, or a problem that caused part of the document to be skipped.
-pub enum Found {
+pub enum ReaderItem {
     /// A parsed account. Its message archive is spooled to a temporary file, unless it came from an include.
     Account {
         /// Domain of the account's host.
@@ -60,14 +60,14 @@ pub enum Found {
         /// The spooled message archive, if any.
         archive: Option<ArchiveFile>,
         /// First line on which invalid XML characters were replaced, if any.
-        replaced_in: Option<u64>,
+        replacement_line: Option<u64>,
     },
     /// An unreadable file or account. Iteration continues after it.
     Problem {
         /// File name or account JID.
-        place: String,
+        location: String,
         /// Description of the problem, phrased to follow the location.
-        why: String,
+        reason: String,
     },
 }
 
@@ -100,12 +100,12 @@ impl AccountReader {
             default_host,
             directory,
             open: vec![first],
-            known: path.into_iter().collect(),
+            visited: path.into_iter().collect(),
         }
     }
 
     /// Handles one part from the innermost open file. On error, the caller resumes at the next account.
-    fn part(&mut self, part: DocumentPart) -> Result<Option<Found>, String> {
+    fn handle_part(&mut self, part: DocumentPart) -> Result<Option<ReaderItem>, String> {
         let file = self.open.last_mut().expect("a file is open");
         if let Some(mut user) = file.user.take() {
             let next = match &part {
@@ -115,14 +115,14 @@ impl AccountReader {
             };
             if let Some(next) = next {
                 file.user = Some(user);
-                let skipped = file.skipped("has no end tag");
+                let skipped = file.abandon_account("has no end tag");
                 file.restart_with(&next);
                 return Ok(Some(skipped));
             }
             let added = user.add(part, file.part_bytes);
             if added == Ok(true) {
                 let (user, archive) = user.finish();
-                return Ok(self.element(user, archive));
+                return Ok(self.handle_element(user, archive));
             }
             file.user = Some(user);
             return added.map(|_| None);
@@ -143,26 +143,31 @@ impl AccountReader {
             }
             DocumentPart::Start(head) => file.host = head.get("jid").map(str::to_owned),
             DocumentPart::End => file.host = None,
-            DocumentPart::Element(element) => return Ok(self.element(element, None)),
+            DocumentPart::Element(element) => return Ok(self.handle_element(element, None)),
         }
         Ok(None)
     }
 
     /// Handles a complete child of the root or of a host, or a file's root element. `archive` is set only for an
     /// account.
-    fn element(&mut self, element: Element, archive: Option<ArchiveFile>) -> Option<Found> {
+    fn handle_element(&mut self, element: Element, archive: Option<ArchiveFile>) -> Option<ReaderItem> {
         let file = self.open.last()?;
         if element.is("include", ns::XINCLUDE) {
-            let place = file.name.clone();
-            return self.include(&element).err().map(|why| Found::Problem { place, why });
+            let location = file.name.clone();
+            return self
+                .include(&element)
+                .err()
+                .map(|reason| ReaderItem::Problem { location, reason });
         }
-        if let Some(host) = &file.host && openfire::is_user(&element) {
+        if let Some(host) = &file.host
+            && openfire::is_user(&element)
+        {
             let host = host.clone();
             return Some(self.account(host, openfire::convert(&element), None));
         }
 
         let is_user = is_user(&element);
-        let why = match &file.host {
+        let reason = match &file.host {
             Some(host) if is_user => {
                 let host = host.clone();
                 return Some(self.account(host, element, archive));
@@ -173,9 +178,9 @@ impl AccountReader {
             }
             _ => return None,
         };
-        Some(Found::Problem {
-            place: file.name.clone(),
-            why: why.to_owned(),
+        Some(ReaderItem::Problem {
+            location: file.name.clone(),
+            reason: reason.to_owned(),
         })
     }
 
@@ -184,29 +189,29 @@ impl AccountReader {
         let parent = self.open.last().expect("a file is open");
         let path = self.locate(include, &parent.directory)?;
         let name = path.display().to_string();
-        if self.open.len() >= DEPTH_MAX || self.known.len() >= FILES_MAX {
+        if self.open.len() >= DEPTH_MAX || self.visited.len() >= FILES_MAX {
             return Err(format!("includes {name}, which exceeds the limit on included files"));
         }
         let source = File::open(&path).map_err(|error| format!("includes {name}, which cannot be read: {error}"))?;
         let directory = path.parent().map(Path::to_path_buf).unwrap_or_default();
         let file = OpenFile::new(name, directory, Box::new(BufReader::new(source)), parent.host.clone());
         self.open.push(file);
-        self.known.insert(path);
+        self.visited.insert(path);
         Ok(())
     }
 
-    fn account(&mut self, host: String, mut user: Element, archive: Option<ArchiveFile>) -> Found {
-        let replaced_in = self.open.last_mut().and_then(|file| file.source.take_replacement());
+    fn account(&mut self, host: String, mut user: Element, archive: Option<ArchiveFile>) -> ReaderItem {
+        let replacement_line = self.open.last_mut().and_then(|file| file.source.take_replacement());
         match self.include_parts(&mut user) {
-            Ok(()) => Found::Account {
+            Ok(()) => ReaderItem::Account {
                 host,
                 user,
                 archive,
-                replaced_in,
+                replacement_line,
             },
-            Err(why) => Found::Problem {
-                place: address(&host, &user),
-                why,
+            Err(reason) => ReaderItem::Problem {
+                location: account_jid(&host, &user),
+                reason,
             },
         }
     }
@@ -214,15 +219,15 @@ impl AccountReader {
     /// Resolves the `include` elements directly inside `user`. More deeply nested ones are user data and are left alone
     /// (§6).
     fn include_parts(&self, user: &mut Element) -> Result<(), String> {
-        let from = &self.open.last().expect("a file is open").directory;
-        let mut bytes_left = PORTABLE_MAX_BYTES as u64;
+        let base_dir = &self.open.last().expect("a file is open").directory;
+        let mut bytes_left = DOCUMENT_MAX_BYTES as u64;
         for node in &mut user.nodes {
             let Node::Element(part) = node else { continue };
             if !part.is("include", ns::XINCLUDE) {
                 continue;
             }
-            let path = self.locate(part, from)?;
-            let which = |why: String| format!("includes {}, which {why}", path.display());
+            let path = self.locate(part, base_dir)?;
+            let include_error = |reason: String| format!("includes {}, which {reason}", path.display());
             let mut xml = String::new();
             File::open(&path)
                 .and_then(|file| {
@@ -230,19 +235,21 @@ impl AccountReader {
                         .take(bytes_left)
                         .read_to_string(&mut xml)
                 })
-                .map_err(|error| which(format!("cannot be read: {error}")))?;
+                .map_err(|error| include_error(format!("cannot be read: {error}")))?;
             bytes_left -= xml.len() as u64;
-            *part = tree::parse_within(xml.trim().as_bytes(), "", limits()).map_err(|error| which(describe(&error)))?;
+            *part = tree::parse_with_limits(xml.trim().as_bytes(), "", limits())
+                .map_err(|error| include_error(describe(&error)))?;
         }
         Ok(())
     }
 
     /// Resolves an include's path. Documents are untrusted, so the path must not escape the root file's directory.
-    fn locate(&self, include: &Element, from: &Path) -> Result<PathBuf, String> {
+    fn locate(&self, include: &Element, base_dir: &Path) -> Result<PathBuf, String> {
         let href = include.get("href").unwrap_or_default();
-        let is_other_kind = include.get("xpointer").is_some() || include.get("parse").is_some_and(|kind| kind != "xml");
+        let is_unsupported =
+            include.get("xpointer").is_some() || include.get("parse").is_some_and(|kind| kind != "xml");
         let first = href.split('/').next().unwrap_or_default();
-        if is_other_kind || first.is_empty() || first.contains(':') {
+        if is_unsupported || first.is_empty() || first.contains(':') {
             return Err(format!(
                 "includes {href:?}: only relative paths to XML files are supported"
             ));
@@ -254,10 +261,10 @@ impl AccountReader {
         };
 
         // `href` is a URI, but some servers write the file name without percent-encoding it.
-        let names = [decode(href), href.to_owned()];
-        let found = names.iter().find_map(|name| fs::canonicalize(from.join(name)).ok());
+        let names = [percent_decode(href), href.to_owned()];
+        let found = names.iter().find_map(|name| fs::canonicalize(base_dir.join(name)).ok());
         let path = found.ok_or_else(|| format!("includes {href:?}, which does not exist"))?;
-        if self.known.contains(&path) {
+        if self.visited.contains(&path) {
             return Err(format!("includes {href:?}, which has already been read"));
         }
         if path.starts_with(directory) && path.is_file() {
@@ -271,24 +278,24 @@ impl AccountReader {
 }
 
 impl Iterator for AccountReader {
-    type Item = Found;
+    type Item = ReaderItem;
 
-    fn next(&mut self) -> Option<Found> {
+    fn next(&mut self) -> Option<ReaderItem> {
         while let Some(file) = self.open.last_mut() {
             let found = match file.next_part() {
-                Ok(Some(part)) => self.part(part),
+                Ok(Some(part)) => self.handle_part(part),
                 Ok(None) => {
                     self.open.pop();
                     continue;
                 }
-                Err(why) => Err(why),
+                Err(reason) => Err(reason),
             };
             match found {
                 Ok(None) => {}
                 Ok(found) => return found,
-                Err(why) => {
+                Err(reason) => {
                     let file = self.open.last_mut()?;
-                    let problem = file.skipped(&why);
+                    let problem = file.abandon_account(&reason);
                     if !file.find_next_account() {
                         self.open.pop();
                     }
@@ -316,14 +323,17 @@ impl OpenFile {
     }
 
     /// Abandons the current account and returns a report of the problem.
-    fn skipped(&mut self, why: &str) -> Found {
+    fn abandon_account(&mut self, reason: &str) -> ReaderItem {
         let (line, name) = (self.source.line(), &self.name);
         self.source.take_replacement();
-        let (place, why) = match self.user.take().zip(self.host.as_ref()) {
-            Some((user, host)) => (address(host, &user.finish().0), format!("{why} ({name}, line {line})")),
-            None => (name.clone(), format!("{why} (line {line})")),
+        let (location, reason) = match self.user.take().zip(self.host.as_ref()) {
+            Some((user, host)) => (
+                account_jid(host, &user.finish().0),
+                format!("{reason} ({name}, line {line})"),
+            ),
+            None => (name.clone(), format!("{reason} (line {line})")),
         };
-        Found::Problem { place, why }
+        ReaderItem::Problem { location, reason }
     }
 
     /// Recovers from an error by skipping to the next account or host. Returns `false` if there is none.
@@ -332,7 +342,7 @@ impl OpenFile {
         while self.host.is_some() && self.source.read_until(b'>', &mut tag).is_ok_and(|count| count > 0) {
             let text = String::from_utf8_lossy(&tag);
             let start = text.rfind('<').map_or("", |at| &text[at..]);
-            let name = start.split(|it: char| it.is_whitespace() || it == '>').next();
+            let name = start.split(|ch: char| ch.is_whitespace() || ch == '>').next();
             if matches!(name, Some("<user") if start.contains("name")) || matches!(name, Some("<User" | "</host")) {
                 self.restart_with(start);
                 return true;
@@ -386,7 +396,7 @@ impl OpenFile {
 }
 
 /// Returns the bare JID for a `user` element on `host`.
-pub fn address(host: &str, user: &Element) -> String {
+pub fn account_jid(host: &str, user: &Element) -> String {
     format!("{}@{host}", user.get("name").unwrap_or_default())
 }
 
@@ -420,7 +430,7 @@ fn is_container(element: &Element) -> bool {
 /// nested three levels deep in a document.
 fn limits() -> Limits {
     Limits {
-        stanza_bytes: PORTABLE_MAX_BYTES,
+        stanza_bytes: DOCUMENT_MAX_BYTES,
         nodes: NODES_MAX,
         depth: PORTABLE_MAX_DEPTH - 3,
         ..Limits::server()
@@ -428,12 +438,12 @@ fn limits() -> Limits {
 }
 
 fn describe(error: &StreamError) -> String {
-    let why = error.text.as_deref().unwrap_or("unknown error");
-    format!("is not well-formed XML, or has an account that is too large: {why}")
+    let reason = error.text.as_deref().unwrap_or("unknown error");
+    format!("is not well-formed XML, or has an account that is too large: {reason}")
 }
 
 /// Decodes percent-encoded bytes (RFC 3986 §2.1).
-fn decode(text: &str) -> String {
+fn percent_decode(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -454,17 +464,17 @@ fn decode(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::decode;
+    use super::percent_decode;
 
     #[test]
-    fn names_are_decoded() {
+    fn percent_decodes_file_names() {
         for (text, name) in [
             ("a.xml", "a.xml"),
             ("a%20%C3%a4.xml", "a ä.xml"),
             ("100%", "100%"),
             ("%zz%é1", "%zz%é1"),
         ] {
-            assert_eq!(decode(text), name);
+            assert_eq!(percent_decode(text), name);
         }
     }
 }

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_keeps_password_contacts_and_names() {
+    fn preserves_password_name_and_email() {
         check(
             "<Username>joe</Username>",
             "name='joe'><query xmlns='jabber:iq:roster'/>",
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn contacts_have_their_state() {
+    fn preserves_subscription_states() {
         for (states, expected) in [
             (
                 "substatus='3' askstatus='-1' recvstatus='-1'",

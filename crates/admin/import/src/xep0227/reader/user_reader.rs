@@ -5,7 +5,7 @@ use std::io;
 use protocol::{Element, element::Node, ns, stream::DocumentPart};
 
 use super::archive_file::ArchiveFile;
-use crate::xep0227::PORTABLE_MAX_BYTES;
+use crate::xep0227::DOCUMENT_MAX_BYTES;
 
 /// A partially read account.
 pub(super) struct UserReader {
@@ -37,12 +37,12 @@ impl UserReader {
         match part {
             DocumentPart::Start(head) if is_archive(&head) && !self.is_in_archive => self.is_in_archive = true,
             DocumentPart::Start(_) => return Err("has an account or archive nested inside another".to_owned()),
-            DocumentPart::Element(message) if self.is_in_archive => self
-                .add_message(&message)
-                .map_err(|error| format!("has a message archive that cannot be written to a temporary file: {error}"))?,
+            DocumentPart::Element(message) if self.is_in_archive => self.add_message(&message).map_err(|error| {
+                format!("has a message archive that cannot be written to a temporary file: {error}")
+            })?,
             DocumentPart::Element(part) => {
                 self.bytes += bytes;
-                if self.bytes > PORTABLE_MAX_BYTES {
+                if self.bytes > DOCUMENT_MAX_BYTES {
                     return Err("has an account that is too large".to_owned());
                 }
                 self.user.nodes.push(Node::Element(part));

@@ -2,7 +2,7 @@
 
 use super::{Database, SATURATED_SESSIONS, Trial, trial};
 use crate::client::Security;
-use crate::compare::measure::{Measure, Target};
+use crate::compare::measure::{Metric, Target};
 use crate::compare::nginx;
 use crate::scenario::Scenario;
 use crate::scenario::chat::Chat;
@@ -11,16 +11,16 @@ use crate::scenario::idle::Idle;
 use crate::scenario::room::Room;
 
 /// Number of sessions connected while measuring idle room memory.
-const SESSIONS_BESIDE_ROOMS: usize = 10;
+const IDLE_ROOM_SESSIONS: usize = 10;
 
 /// Number of room messages in flight during a burst.
 const BURST: usize = 200;
 
-/// Builds the service trials. `idle` is the number of idle WebSocket sessions. Room trials that need more than `most`
+/// Builds the service trials. `idle` is the number of idle WebSocket sessions. Room trials that need more than `max_sessions`
 /// sessions are omitted.
-pub(in crate::compare) fn with_services(seconds: f64, idle: usize, most: usize) -> Vec<Trial> {
+pub(in crate::compare) fn with_services(seconds: f64, idle: usize, max_sessions: usize) -> Vec<Trial> {
     let mut trials = rooms(seconds);
-    trials.retain(|trial| trial.scenario.sessions() <= most);
+    trials.retain(|trial| trial.scenario.sessions() <= max_sessions);
     trials.extend(idle_rooms());
     trials.extend(websocket(seconds, idle));
     trials.extend(files());
@@ -48,32 +48,32 @@ fn rooms(seconds: f64) -> Vec<Trial> {
     };
     vec![
         trial("burst in 1 room of 10 occupants, stored", burst(10))
-            .row(Measure::Rate, Target::None)
-            .row(Measure::P99, Target::None),
-        trial("burst in 1 room of 100 occupants, stored", burst(100)).row(Measure::Cpu, Target::Times(3.0)),
+            .row(Metric::Rate, Target::None)
+            .row(Metric::P99, Target::None),
+        trial("burst in 1 room of 100 occupants, stored", burst(100)).row(Metric::Cpu, Target::Times(3.0)),
         trial("10 rooms of 100 occupants, saturated, no-store", room(10, 100, false))
-            .row(Measure::Cpu, Target::Times(2.0))
-            .row(Measure::P99, Target::None),
+            .row(Metric::Cpu, Target::Times(2.0))
+            .row(Metric::P99, Target::None),
         trial("2 rooms of 500 occupants, saturated, no-store", room(2, 500, false))
-            .row(Measure::Cpu, Target::None)
-            .row(Measure::P99, Target::None),
+            .row(Metric::Cpu, Target::None)
+            .row(Metric::P99, Target::None),
         trial(
             "1 room of 5000 occupants, no presence broadcast, saturated, no-store",
             room(1, 5_000, true),
         )
-        .row(Measure::Cpu, Target::None)
-        .row(Measure::P99, Target::None)
-        .row(Measure::Bytes, Target::None),
+        .row(Metric::Cpu, Target::None)
+        .row(Metric::P99, Target::None)
+        .row(Metric::Bytes, Target::None),
         trial(
             "1 room of 10000 occupants, no presence broadcast, saturated, no-store",
             room(1, 10_000, true),
         )
-        .row(Measure::Cpu, Target::None)
-        .row(Measure::LastRecipient, Target::None)
-        .row(Measure::AllJoined, Target::None)
-        .row(Measure::OneJoin, Target::None)
-        .row(Measure::OneLeave, Target::None)
-        .row(Measure::Bytes, Target::None),
+        .row(Metric::Cpu, Target::None)
+        .row(Metric::LastRecipient, Target::None)
+        .row(Metric::AllJoined, Target::None)
+        .row(Metric::JoinLatency, Target::None)
+        .row(Metric::LeaveLatency, Target::None)
+        .row(Metric::Bytes, Target::None),
     ]
 }
 
@@ -82,15 +82,15 @@ fn rooms(seconds: f64) -> Vec<Trial> {
 /// Usage varies by 50% between runs, but keeping the rooms in memory would increase it severalfold.
 fn idle_rooms() -> [Trial; 2] {
     let idle = Idle {
-        sessions: SESSIONS_BESIDE_ROOMS,
+        sessions: IDLE_ROOM_SESSIONS,
         ..Idle::default()
     };
     [
-        trial("idle rooms: none", Scenario::Idle(idle.clone())).row(Measure::Memory, Target::None),
+        trial("idle rooms: none", Scenario::Idle(idle.clone())).row(Metric::Memory, Target::None),
         trial("idle rooms: 50000", Scenario::Idle(idle))
             .on(Database::SqliteWithRooms)
-            .row(Measure::Memory, Target::None)
-            .row(Measure::MemoryGrowth, Target::AtMost(2.0)),
+            .row(Metric::Memory, Target::None)
+            .row(Metric::MemoryGrowth, Target::AtMost(2.0)),
     ]
 }
 
@@ -107,12 +107,12 @@ fn websocket(seconds: f64, idle: usize) -> [Trial; 3] {
     [
         trial("idle over WebSocket", idle)
             .over(Security::WebSocket)
-            .row(Measure::Bytes, Target::AtMost(18_432.0)),
-        trial("WebSocket: chat over direct TLS, saturated", chat.clone()).row(Measure::Cpu, Target::None),
+            .row(Metric::Bytes, Target::AtMost(18_432.0)),
+        trial("WebSocket: chat over direct TLS, saturated", chat.clone()).row(Metric::Cpu, Target::None),
         trial("WebSocket: chat over WebSocket, saturated", chat)
             .over(Security::WebSocket)
-            .row(Measure::Cpu, Target::None)
-            .row(Measure::VersusTls, Target::AtMost(1.3)),
+            .row(Metric::Cpu, Target::None)
+            .row(Metric::VersusTls, Target::AtMost(1.3)),
     ]
 }
 
@@ -134,8 +134,8 @@ fn files() -> impl Iterator<Item = Trial> {
             ..Files::default()
         };
         trial(name, Scenario::Files(files))
-            .row(Measure::Rate, Target::None)
-            .row(Measure::Cpu, Target::None)
-            .row(Measure::Peak, Target::None)
+            .row(Metric::Rate, Target::None)
+            .row(Metric::Cpu, Target::None)
+            .row(Metric::Peak, Target::None)
     })
 }

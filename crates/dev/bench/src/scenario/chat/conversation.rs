@@ -1,9 +1,9 @@
 //! Traffic generator for the chat scenario: schedules sends and matches them with deliveries.
 
 use super::Chat;
-use super::copies::Copies;
+use super::carbons::CarbonTracker;
 use super::lane::Lane;
-use super::stanza::{Reader, Run, Template};
+use super::stanza::{Reader, RunId, Template};
 use crate::client::{Sessions, Target, Traffic};
 use crate::histogram::Histogram;
 use crate::report::DeliveryCounts;
@@ -18,17 +18,17 @@ const OUTSTANDING_MAX: u64 = 100_000;
 #[derive(Debug)]
 pub(super) struct Conversation {
     lanes: Vec<Lane>,
-    copies: Copies,
+    carbons: CarbonTracker,
     templates: Vec<Template>,
     reader: Reader,
     window: u64,
     /// Per-session limit on unacked stanzas, which bounds how much work the server can defer.
-    unacknowledged: u32,
+    max_unacked: u32,
     epoch: Instant,
     send_timer: Option<SendTimer>,
     /// Round-robin cursor for fixed-rate mode.
-    turn: usize,
-    is_on: bool,
+    last_sender: usize,
+    is_sending: bool,
     delivered: u64,
     sent: u64,
     /// End-to-end message latencies.
@@ -36,7 +36,7 @@ pub(super) struct Conversation {
 }
 
 impl Conversation {
-    pub(super) fn new(chat: &Chat, target: &Target, run: &Run) -> Self {
+    pub(super) fn new(chat: &Chat, target: &Target, run: &RunId) -> Self {
         let template = |account: usize| {
             let mut to = target.bare_jid(account ^ 1);
             if chat.full {
@@ -47,15 +47,15 @@ impl Conversation {
         };
         Self {
             lanes: (0..chat.sessions).map(|_| Lane::default()).collect(),
-            copies: Copies::new(if chat.carbons { chat.sessions } else { 0 }),
+            carbons: CarbonTracker::new(if chat.carbons { chat.sessions } else { 0 }),
             templates: (0..chat.sessions).map(template).collect(),
             reader: Reader::new(run),
             window: chat.window.into(),
-            unacknowledged: chat.unacknowledged,
+            max_unacked: chat.unacknowledged,
             epoch: Instant::now(),
             send_timer: None,
-            turn: 0,
-            is_on: false,
+            last_sender: 0,
+            is_sending: false,
             delivered: 0,
             sent: 0,
             latency: Histogram::default(),
@@ -63,17 +63,17 @@ impl Conversation {
     }
 
     /// Starts sending, paced by `send_timer` if given and at full speed otherwise. All sessions must be available.
-    pub(super) fn begin(&mut self, send_timer: Option<SendTimer>, sessions: &mut Sessions, out: &mut Writers) {
-        self.is_on = true;
+    pub(super) fn start(&mut self, send_timer: Option<SendTimer>, sessions: &mut Sessions, out: &mut Writers) {
+        self.is_sending = true;
         self.send_timer = send_timer;
         for account in 0..self.lanes.len() {
-            self.fill(account, sessions, out);
+            self.fill_window(account, sessions, out);
         }
     }
 
     /// Stops sending and requests a final ack on every session.
-    pub(super) fn end(&mut self, sessions: &mut Sessions, out: &mut Writers) {
-        self.is_on = false;
+    pub(super) fn stop(&mut self, sessions: &mut Sessions, out: &mut Writers) {
+        self.is_sending = false;
         for account in 0..self.lanes.len() {
             sessions.request_ack(account, out);
         }
@@ -86,7 +86,7 @@ impl Conversation {
 
     /// Returns the number of messages and carbons still in flight.
     pub(super) fn outstanding(&self) -> u64 {
-        self.sent - self.delivered + self.copies.outstanding()
+        self.sent - self.delivered + self.carbons.outstanding()
     }
 
     /// Returns the number of stanzas that the server has not acked.
@@ -98,7 +98,7 @@ impl Conversation {
 
     /// Returns the delivery counts for messages and carbons combined.
     pub(super) fn deliveries(&self) -> DeliveryCounts {
-        let lanes = self.lanes.iter().chain(self.copies.lanes());
+        let lanes = self.lanes.iter().chain(self.carbons.lanes());
         DeliveryCounts {
             sent: self.sent,
             ..lanes.map(Lane::deliveries).sum()
@@ -106,12 +106,11 @@ impl Conversation {
     }
 
     /// Sends until the account's window is full or it reaches the limit on unacked stanzas.
-    fn fill(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
-        if !self.is_on || self.send_timer.is_some() {
+    fn fill_window(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
+        if !self.is_sending || self.send_timer.is_some() {
             return;
         }
-        while self.lanes[account].outstanding() < self.window && sessions.unacknowledged(account) < self.unacknowledged
-        {
+        while self.lanes[account].outstanding() < self.window && sessions.unacknowledged(account) < self.max_unacked {
             if !self.send(account, sessions, out) {
                 return;
             }
@@ -128,7 +127,7 @@ impl Conversation {
         if is_sent {
             lane.sent += 1;
             self.sent += 1;
-            self.copies.sent(account);
+            self.carbons.record_sent(account);
         }
         is_sent
     }
@@ -139,44 +138,44 @@ impl Conversation {
 }
 
 impl Traffic for Conversation {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn message(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
+    fn on_message(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
         let Some(mark) = self.reader.read(stanza) else {
             return;
         };
         if account >= self.lanes.len() {
-            return self.copies.arrived(account - self.lanes.len(), mark);
+            return self.carbons.record_received(account - self.lanes.len(), mark);
         }
         let sender = account ^ 1;
         // Ignore a message that was delivered to the wrong account.
-        if mark.lane != sender as u64 || mark.number >= self.lanes[sender].sent {
+        if mark.lane != sender as u64 || mark.seq >= self.lanes[sender].sent {
             return;
         }
         self.latency.record(self.now().saturating_sub(mark.stamp));
-        if self.lanes[sender].arrived(mark.number) {
+        if self.lanes[sender].record_received(mark.seq) {
             self.delivered += 1;
         }
-        self.fill(sender, sessions, out);
+        self.fill_window(sender, sessions, out);
     }
 
-    fn acknowledged(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
-        self.fill(account, sessions, out);
+    fn on_ack(&mut self, account: usize, sessions: &mut Sessions, out: &mut Writers) {
+        self.fill_window(account, sessions, out);
     }
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 
-    fn tick(&mut self, sessions: &mut Sessions, out: &mut Writers) {
+    fn on_tick(&mut self, sessions: &mut Sessions, out: &mut Writers) {
         let Some(send_timer) = &mut self.send_timer else {
             return;
         };
         let due = send_timer.due();
-        if !self.is_on || self.outstanding() > OUTSTANDING_MAX {
+        if !self.is_sending || self.outstanding() > OUTSTANDING_MAX {
             return;
         }
         for _ in 0..due {
-            self.turn = (self.turn + 1) % self.lanes.len();
-            self.send(self.turn, sessions, out);
+            self.last_sender = (self.last_sender + 1) % self.lanes.len();
+            self.send(self.last_sender, sessions, out);
         }
     }
 }

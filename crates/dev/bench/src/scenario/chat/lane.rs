@@ -14,17 +14,17 @@ pub(in crate::scenario) struct Lane {
     /// Gaps in the sequence below `expected`.
     missing: BTreeSet<u64>,
     duplicated: u64,
-    disordered: u64,
+    reordered: u64,
 }
 
 impl Lane {
-    /// Records the receipt of message `number`. Returns `false` for a duplicate.
-    pub(in crate::scenario) fn arrived(&mut self, number: u64) -> bool {
-        if number >= self.expected {
-            self.missing.extend(self.expected..number);
-            self.expected = number + 1;
-        } else if self.missing.remove(&number) {
-            self.disordered += 1;
+    /// Records the receipt of message `seq`. Returns `false` for a duplicate.
+    pub(in crate::scenario) fn record_received(&mut self, seq: u64) -> bool {
+        if seq >= self.expected {
+            self.missing.extend(self.expected..seq);
+            self.expected = seq + 1;
+        } else if self.missing.remove(&seq) {
+            self.reordered += 1;
         } else {
             self.duplicated += 1;
             return false;
@@ -43,7 +43,7 @@ impl Lane {
             sent: self.sent,
             lost: self.outstanding(),
             duplicated: self.duplicated,
-            disordered: self.disordered,
+            reordered: self.reordered,
             unacknowledged: 0,
         }
     }
@@ -53,26 +53,26 @@ impl Lane {
 mod tests {
     use super::*;
 
-    fn check(arrivals: &[u64], lost: u64, duplicated: u64, disordered: u64) {
+    fn check(arrivals: &[u64], lost: u64, duplicated: u64, reordered: u64) {
         let mut lane = Lane {
             sent: 5,
             ..Lane::default()
         };
         for number in arrivals {
-            lane.arrived(*number);
+            lane.record_received(*number);
         }
         let expected = DeliveryCounts {
             sent: 5,
             lost,
             duplicated,
-            disordered,
+            reordered,
             unacknowledged: 0,
         };
         assert_eq!(lane.deliveries(), expected, "{arrivals:?}");
     }
 
     #[test]
-    fn messages_are_counted_as_lost_duplicated_or_disordered() {
+    fn counts_lost_duplicated_and_reordered_messages() {
         check(&[0, 1, 2, 3, 4], 0, 0, 0);
         check(&[], 5, 0, 0);
         check(&[0, 1, 3, 4], 1, 0, 0);

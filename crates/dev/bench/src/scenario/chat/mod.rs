@@ -1,7 +1,7 @@
 //! Chat scenario: pairs of accounts send messages to each other, as fast as possible or at a fixed rate.
 
+mod carbons;
 mod conversation;
-mod copies;
 mod lane;
 mod stanza;
 
@@ -14,7 +14,7 @@ use crate::wire::{Hub, Writers};
 use anyhow::ensure;
 use conversation::Conversation;
 pub(super) use lane::Lane;
-pub(super) use stanza::{Reader, Run, Template};
+pub(super) use stanza::{Reader, RunId, Template};
 use std::fmt;
 use std::time::{Duration, Instant};
 
@@ -70,7 +70,7 @@ pub struct Chat {
 impl Chat {
     /// Returns how long to wait without progress before counting outstanding messages as lost. A saturated database on
     /// the same machine can stall the server for several seconds.
-    fn patience(&self) -> Duration {
+    fn drain_timeout(&self) -> Duration {
         if self.store && self.rate.is_none() {
             10 * LOST_AFTER
         } else {
@@ -114,7 +114,7 @@ impl Chat {
         let (server, devices) = (context.server, self.devices());
         let target = self.with_devices(context.target);
         let mut hub = Hub::new()?;
-        let conversation = Conversation::new(self, &target, &Run::new()?);
+        let conversation = Conversation::new(self, &target, &RunId::new()?);
         let mut fleet = Fleet::new(&target, context.keys, devices, self.ask_every, conversation)?;
         let goal = Goal::Available {
             stream_management: self.sm,
@@ -127,7 +127,7 @@ impl Chat {
         let send_timer = self.rate.map(|rate| SendTimer::start(&mut hub, rate));
         let send_timer = send_timer.transpose()?;
         fleet.run_action(&mut hub, |conversation, sessions, out| {
-            conversation.begin(send_timer, sessions, out);
+            conversation.start(send_timer, sessions, out);
         });
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.warm_up))?;
         fleet.traffic.latency.clear();
@@ -137,7 +137,7 @@ impl Chat {
         let (measured, count) = (meter.stop()?, fleet.traffic.delivered() - before);
         let latency = fleet.traffic.latency.clone();
 
-        wait_for_last_messages(&mut hub, &mut fleet, self.patience())?;
+        wait_for_last_messages(&mut hub, &mut fleet, self.drain_timeout())?;
         let sessions = hub.connections() as u64;
         let mut deliveries = fleet.traffic.deliveries();
         fleet.run_action(&mut hub, |conversation, sessions, _| {
@@ -183,28 +183,24 @@ impl fmt::Display for Chat {
     }
 }
 
-/// Stops sending and waits until every message is delivered and acked, or progress stalls for `patience`.
-fn wait_for_last_messages(
-    hub: &mut Hub,
-    fleet: &mut Fleet<'_, Conversation>,
-    patience: Duration,
-) -> anyhow::Result<()> {
-    fleet.run_action(hub, Conversation::end);
+/// Stops sending and waits until every message is delivered and acked, or progress stalls for `timeout`.
+fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, timeout: Duration) -> anyhow::Result<()> {
+    fleet.run_action(hub, Conversation::stop);
     let mut last_progress = Instant::now();
     let mut last = u64::MAX;
-    while last_progress.elapsed() < patience {
-        let mut open = 0;
+    while last_progress.elapsed() < timeout {
+        let mut pending = 0;
         fleet.run_action(hub, |conversation, sessions, _: &mut Writers| {
-            open = conversation.outstanding() + conversation.unacknowledged(sessions);
+            pending = conversation.outstanding() + conversation.unacknowledged(sessions);
         });
-        if open == 0 {
+        if pending == 0 {
             return Ok(());
         }
-        if open != last {
-            last = open;
+        if pending != last {
+            last = pending;
             last_progress = Instant::now();
         }
-        hub.round(fleet, Some(Duration::from_millis(50)))?;
+        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
     }
     Ok(())
 }

@@ -12,9 +12,9 @@ const DIGITS: usize = 16;
 
 /// A body prefix unique to one run, since the server may still be delivering messages from an earlier run.
 #[derive(Clone, Debug)]
-pub(in crate::scenario) struct Run(String);
+pub(in crate::scenario) struct RunId(String);
 
-impl Run {
+impl RunId {
     /// Generates a random ID.
     pub(in crate::scenario) fn new() -> Result<Self, getrandom::Error> {
         Ok(Self(format!("{MARK}{:0DIGITS$x}:", getrandom::u64()?)))
@@ -31,58 +31,65 @@ impl Run {
 pub(in crate::scenario) struct Template {
     bytes: Vec<u8>,
     /// Offsets of the sequence number in the `id` attribute, the body and the `<origin-id/>`.
-    numbers: [usize; 3],
+    seq_offsets: [usize; 3],
     /// Offset of the send time in the body.
     stamp: usize,
 }
 
 impl Template {
-    pub(in crate::scenario) fn new(run: &Run, lane: usize, to: &str, text: usize, store: bool) -> Self {
-        Self::of_type("chat", run, lane, to, text, store)
+    pub(in crate::scenario) fn new(run: &RunId, lane: usize, to: &str, body_len: usize, store: bool) -> Self {
+        Self::with_type("chat", run, lane, to, body_len, store)
     }
 
     /// Like `new`, but with `kind` as the message's `type` attribute.
-    pub(in crate::scenario) fn of_type(kind: &str, run: &Run, lane: usize, to: &str, text: usize, store: bool) -> Self {
-        let mut rest = String::new();
-        let _ = write!(rest, "<message type='{kind}' to='{to}' id='{lane:x}-");
-        let id = rest.len();
-        let _ = write!(rest, "{:DIGITS$}'><body>{}{lane:0DIGITS$x}:", "", run.0);
-        let number = rest.len();
-        let _ = write!(rest, "{:DIGITS$}:", "");
-        let stamp = rest.len();
-        let _ = write!(rest, "{:DIGITS$} ", "");
-        let padding = text.saturating_sub(run.0.len() + 3 * (DIGITS + 1));
-        rest.extend(
+    pub(in crate::scenario) fn with_type(
+        kind: &str,
+        run: &RunId,
+        lane: usize,
+        to: &str,
+        body_len: usize,
+        store: bool,
+    ) -> Self {
+        let mut xml = String::new();
+        let _ = write!(xml, "<message type='{kind}' to='{to}' id='{lane:x}-");
+        let id = xml.len();
+        let _ = write!(xml, "{:DIGITS$}'><body>{}{lane:0DIGITS$x}:", "", run.0);
+        let number = xml.len();
+        let _ = write!(xml, "{:DIGITS$}:", "");
+        let stamp = xml.len();
+        let _ = write!(xml, "{:DIGITS$} ", "");
+        let padding = body_len.saturating_sub(run.0.len() + 3 * (DIGITS + 1));
+        xml.extend(
             "What say you, can you love the gentleman? "
                 .chars()
                 .cycle()
                 .take(padding),
         );
-        rest.push_str("</body><active xmlns='http://jabber.org/protocol/chatstates'/>");
-        let _ = write!(rest, "<origin-id xmlns='urn:xmpp:sid:0' id='{lane:x}-");
-        let origin = rest.len();
-        let _ = write!(rest, "{:DIGITS$}'/>", "");
+        xml.push_str("</body><active xmlns='http://jabber.org/protocol/chatstates'/>");
+        let _ = write!(xml, "<origin-id xmlns='urn:xmpp:sid:0' id='{lane:x}-");
+        let origin = xml.len();
+        let _ = write!(xml, "{:DIGITS$}'/>", "");
         if !store {
-            rest.push_str("<no-store xmlns='urn:xmpp:hints'/>");
+            xml.push_str("<no-store xmlns='urn:xmpp:hints'/>");
         }
-        rest.push_str("</message>");
+        xml.push_str("</message>");
         Self {
-            bytes: rest.into_bytes(),
-            numbers: [id, number, origin],
+            bytes: xml.into_bytes(),
+            seq_offsets: [id, number, origin],
             stamp,
         }
     }
 
     /// Appends a message with the given sequence number and send time to `outbox`.
-    pub(in crate::scenario) fn write(&self, outbox: &mut Vec<u8>, number: u64, stamp: u64) {
+    pub(in crate::scenario) fn write(&self, outbox: &mut Vec<u8>, seq: u64, stamp: u64) {
         let start = outbox.len();
         outbox.extend_from_slice(&self.bytes);
         let message = &mut outbox[start..];
-        let number = digits(number);
-        for at in self.numbers {
-            message[at..at + DIGITS].copy_from_slice(&number);
+        let seq = to_hex(seq);
+        for at in self.seq_offsets {
+            message[at..at + DIGITS].copy_from_slice(&seq);
         }
-        message[self.stamp..self.stamp + DIGITS].copy_from_slice(&digits(stamp));
+        message[self.stamp..self.stamp + DIGITS].copy_from_slice(&to_hex(stamp));
     }
 }
 
@@ -90,7 +97,7 @@ impl Template {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::scenario) struct Mark {
     pub(in crate::scenario) lane: u64,
-    pub(in crate::scenario) number: u64,
+    pub(in crate::scenario) seq: u64,
     /// Send time in nanoseconds since the scenario started.
     pub(in crate::scenario) stamp: u64,
 }
@@ -101,7 +108,7 @@ pub(in crate::scenario) struct Reader(Finder<'static>);
 
 impl Reader {
     /// Creates a reader that ignores messages from other runs.
-    pub(in crate::scenario) fn new(run: &Run) -> Self {
+    pub(in crate::scenario) fn new(run: &RunId) -> Self {
         Self(Finder::new(&run.0).into_owned())
     }
 
@@ -110,18 +117,18 @@ impl Reader {
         let numbers = message.get(start..start + 3 * DIGITS + 2)?;
         let field = |index: usize| {
             let start = index * (DIGITS + 1);
-            value(&numbers[start..start + DIGITS])
+            parse_hex(&numbers[start..start + DIGITS])
         };
         Some(Mark {
             lane: field(0)?,
-            number: field(1)?,
+            seq: field(1)?,
             stamp: field(2)?,
         })
     }
 }
 
 /// Formats a number as fixed-width hex, which is cheaper than decimal.
-fn digits(value: u64) -> [u8; DIGITS] {
+fn to_hex(value: u64) -> [u8; DIGITS] {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let mut digits = [b'0'; DIGITS];
     let mut rest = value;
@@ -135,7 +142,7 @@ fn digits(value: u64) -> [u8; DIGITS] {
     digits
 }
 
-fn value(digits: &[u8]) -> Option<u64> {
+fn parse_hex(digits: &[u8]) -> Option<u64> {
     digits.iter().try_fold(0, |value, digit| {
         Some(value << 4 | u64::from(char::from(*digit).to_digit(16)?))
     })
@@ -147,8 +154,8 @@ mod tests {
     use crate::scan;
 
     #[test]
-    fn a_message_is_read_with_the_numbers_written_into_it() {
-        let run = Run::new().expect("system RNG should be available");
+    fn mark_round_trips_through_template() {
+        let run = RunId::new().expect("system RNG should be available");
         let template = Template::new(&run, 11, "a@b", 120, false);
         let mut outbox = b"before".to_vec();
         template.write(&mut outbox, 0xfeed, 0x0123_4567_89ab);
@@ -159,7 +166,7 @@ mod tests {
         assert!(scan::contains(message, b"id='b-000000000000feed'/><no-store"));
         let expected = Mark {
             lane: 11,
-            number: 0xfeed,
+            seq: 0xfeed,
             stamp: 0x0123_4567_89ab,
         };
         assert_eq!(Reader::new(&run).read(message), Some(expected));
@@ -167,7 +174,7 @@ mod tests {
 
     #[test]
     fn other_messages_have_no_mark() {
-        let (run, other) = (Run("bench-1:".to_owned()), Run("bench-2:".to_owned()));
+        let (run, other) = (RunId("bench-1:".to_owned()), RunId("bench-2:".to_owned()));
         let mut foreign = Vec::new();
         Template::new(&other, 1, "a@b", 100, true).write(&mut foreign, 1, 1);
         let broken = format!("bench-1:{:060}", "x");

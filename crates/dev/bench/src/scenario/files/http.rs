@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-const PIECE: usize = 256 << 10;
+const CHUNK_SIZE: usize = 256 << 10;
 /// Socket read and write timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -13,11 +13,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
     let headers = format!("Content-Type: application/octet-stream\r\nContent-Length: {bytes}\r\n");
     let mut stream = request("PUT", url, &headers)?;
-    let piece = vec![b'.'; PIECE];
+    let chunk = vec![b'.'; CHUNK_SIZE];
     let mut remaining = bytes;
     while remaining > 0 {
-        let length = remaining.min(PIECE as u64);
-        let written = stream.write_all(&piece[..usize::try_from(length)?]);
+        let length = remaining.min(CHUNK_SIZE as u64);
+        let written = stream.write_all(&chunk[..usize::try_from(length)?]);
         written.context("server aborted the upload")?;
         remaining -= length;
     }
@@ -28,9 +28,9 @@ pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
 pub(super) fn get(url: &str) -> anyhow::Result<u64> {
     let mut response = BufReader::new(request("GET", url, "")?);
     read_head(&mut response)?;
-    let (mut piece, mut received) = (vec![0; PIECE], 0);
+    let (mut chunk, mut received) = (vec![0; CHUNK_SIZE], 0);
     loop {
-        match response.read(&mut piece)? {
+        match response.read(&mut chunk)? {
             0 => return Ok(received),
             length => received += length as u64,
         }
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_sent_and_received_completely() {
+    fn transfers_entire_file() {
         let (url, thread) = server("HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n");
         put(&url, 600_000).expect("upload");
         assert_eq!(thread.join().expect("join server thread"), 600_000);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_errors() {
+    fn error_status_and_https_url_fail() {
         let (url, _thread) = server("HTTP/1.1 403 Forbidden\r\n\r\n");
         assert!(get(&url).is_err());
         assert!(get("https://localhost/a").is_err());

@@ -43,10 +43,7 @@ impl Files {
             let meter = Meter::start(server)?;
             let received = http::get(&slot.get)?;
             measured = meter.stop()?;
-            ensure!(
-                received == bytes,
-                "expected {bytes} bytes, received {received}"
-            );
+            ensure!(received == bytes, "expected {bytes} bytes, received {received}");
         }
         let name = if self.download { "download" } else { "upload" };
         Ok(Report {

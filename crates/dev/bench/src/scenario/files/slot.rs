@@ -25,22 +25,20 @@ pub(super) fn request(context: &mut RunContext<'_>, bytes: u64) -> anyhow::Resul
         context.target.domain
     );
     let mut hub = Hub::new()?;
-    let mut fleet = Fleet::new(context.target, context.keys, 1, 1, Answer::default())?;
+    let mut fleet = Fleet::new(context.target, context.keys, 1, 1, SlotResponse::default())?;
     log_in_all(&mut hub, &mut fleet, 1, Goal::Bind)?;
     fleet.run_action(&mut hub, |_, sessions, out| {
         sessions.send(0, out, |outbox| outbox.extend_from_slice(iq.as_bytes()));
     });
-    let end = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     while fleet.traffic.0.is_empty() {
-        ensure!(
-            Instant::now() < end,
-            "timed out waiting for an upload slot"
-        );
-        hub.round(&mut fleet, Some(Duration::from_millis(100)))?;
+        ensure!(Instant::now() < deadline, "timed out waiting for an upload slot");
+        hub.run_once(&mut fleet, Some(Duration::from_millis(100)))?;
     }
     close_all(&mut hub, &mut fleet, 1)?;
-    let answer = &fleet.traffic.0;
-    Slot::parse(answer).with_context(|| format!("invalid upload slot response: {}", String::from_utf8_lossy(answer)))
+    let response = &fleet.traffic.0;
+    Slot::parse(response)
+        .with_context(|| format!("invalid upload slot response: {}", String::from_utf8_lossy(response)))
 }
 
 impl Slot {
@@ -59,14 +57,14 @@ impl Slot {
 
 /// Captures the response to the slot request. Empty until it arrives.
 #[derive(Debug, Default)]
-struct Answer(Vec<u8>);
+struct SlotResponse(Vec<u8>);
 
-impl Traffic for Answer {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+impl Traffic for SlotResponse {
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 
-    fn iq(&mut self, _account: usize, stanza: &[u8]) {
+    fn on_iq(&mut self, _account: usize, stanza: &[u8]) {
         if scan::attribute(stanza, b"id") == Some(ID.as_bytes()) {
             self.0 = stanza.to_vec();
         }
@@ -78,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_addresses_are_read() {
+    fn parses_put_and_get_urls() {
         let iq = b"<iq type='result' id='slot'><slot xmlns='urn:xmpp:http:upload:0'>\
                    <put url='http://a:1/b?c=d&amp;e=f'><header name='Cookie'>x</header></put>\
                    <get url='http://a:1/b'/></slot></iq>";

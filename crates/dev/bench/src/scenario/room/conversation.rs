@@ -1,37 +1,37 @@
 //! Traffic generator for the room scenario: schedules sends and matches them with deliveries.
 
 use super::Room;
-use super::entrance::Entrance;
+use super::joins::JoinTracker;
 use crate::client::{Sessions, Target, Traffic};
 use crate::histogram::Histogram;
 use crate::report::DeliveryCounts;
-use crate::scenario::chat::{Lane, Reader, Run, Template};
+use crate::scenario::chat::{Lane, Reader, RunId, Template};
 use crate::wire::Writers;
 use std::time::Instant;
 
 /// Send state for one room. Sequence numbers start at 0.
 #[derive(Debug)]
-struct Discussion {
+struct RoomState {
     template: Template,
     sent: u64,
     /// Pending deliveries (one per message and recipient).
     outstanding: usize,
     /// Index of the occupant who sends next.
-    turn: usize,
+    next_sender: usize,
 }
 
 /// State for all rooms. Account `n` is in room `n / occupants`.
 #[derive(Debug)]
 pub(super) struct Conversation {
-    pub(super) entrance: Entrance,
-    discussions: Vec<Discussion>,
+    pub(super) joins: JoinTracker,
+    rooms: Vec<RoomState>,
     /// Receive state, indexed by account.
     lanes: Vec<Lane>,
     occupants: usize,
     window: usize,
     reader: Reader,
     epoch: Instant,
-    is_on: bool,
+    is_sending: bool,
     /// Completed deliveries (one per message and recipient), excluding duplicates.
     pub(super) delivered: u64,
     /// End-to-end latency of every delivery.
@@ -41,30 +41,30 @@ pub(super) struct Conversation {
 }
 
 impl Conversation {
-    pub(super) fn new(options: &Room, target: &Target, run: &Run) -> Self {
-        let entrance = Entrance::new(options, target, run);
-        let discussion = |number| Discussion {
-            template: Template::of_type(
+    pub(super) fn new(options: &Room, target: &Target, run: &RunId) -> Self {
+        let joins = JoinTracker::new(options, target, run);
+        let room_state = |number| RoomState {
+            template: Template::with_type(
                 "groupchat",
                 run,
                 number,
-                entrance.room_of(number * options.occupants),
+                joins.room_of(number * options.occupants),
                 options.text,
                 options.store,
             ),
             sent: 0,
             outstanding: 0,
-            turn: 0,
+            next_sender: 0,
         };
         Self {
-            discussions: (0..options.rooms).map(discussion).collect(),
-            entrance,
+            rooms: (0..options.rooms).map(room_state).collect(),
+            joins,
             lanes: (0..options.accounts()).map(|_| Lane::default()).collect(),
             occupants: options.occupants,
             window: options.window,
             reader: Reader::new(run),
             epoch: Instant::now(),
-            is_on: false,
+            is_sending: false,
             delivered: 0,
             latency: Histogram::default(),
             last_recipients: Histogram::default(),
@@ -72,47 +72,47 @@ impl Conversation {
     }
 
     /// Fills the send window of every room.
-    pub(super) fn begin(&mut self, sessions: &mut Sessions, out: &mut Writers) {
-        self.is_on = true;
-        for room in 0..self.discussions.len() {
+    pub(super) fn start(&mut self, sessions: &mut Sessions, out: &mut Writers) {
+        self.is_sending = true;
+        for room in 0..self.rooms.len() {
             for _ in 0..self.window {
-                self.write(room, sessions, out);
+                self.send(room, sessions, out);
             }
         }
     }
 
-    pub(super) fn end(&mut self) {
-        self.is_on = false;
+    pub(super) fn stop(&mut self) {
+        self.is_sending = false;
     }
 
     /// Returns the number of pending deliveries across all rooms.
     pub(super) fn outstanding(&self) -> usize {
-        self.discussions.iter().map(|discussion| discussion.outstanding).sum()
+        self.rooms.iter().map(|room| room.outstanding).sum()
     }
 
     pub(super) fn deliveries(&mut self) -> DeliveryCounts {
         for (account, lane) in self.lanes.iter_mut().enumerate() {
-            lane.sent = self.discussions[account / self.occupants].sent;
+            lane.sent = self.rooms[account / self.occupants].sent;
         }
         self.lanes.iter().map(Lane::deliveries).sum()
     }
 
-    fn write(&mut self, room: usize, sessions: &mut Sessions, out: &mut Writers) {
-        if !self.is_on {
+    fn send(&mut self, room: usize, sessions: &mut Sessions, out: &mut Writers) {
+        if !self.is_sending {
             return;
         }
         let stamp = self.now();
-        let discussion = &mut self.discussions[room];
-        let account = room * self.occupants + discussion.turn;
+        let state = &mut self.rooms[room];
+        let account = room * self.occupants + state.next_sender;
         let is_sent = sessions.send(account, out, |outbox| {
-            discussion.template.write(outbox, discussion.sent, stamp);
+            state.template.write(outbox, state.sent, stamp);
         });
         if is_sent {
-            discussion.sent += 1;
-            discussion.outstanding += self.occupants;
+            state.sent += 1;
+            state.outstanding += self.occupants;
             // Ordering is only guaranteed per sender, so larger windows stick to one.
             if self.window == 1 {
-                discussion.turn = (discussion.turn + 1) % self.occupants;
+                state.next_sender = (state.next_sender + 1) % self.occupants;
             }
         }
     }
@@ -123,36 +123,36 @@ impl Conversation {
 }
 
 impl Traffic for Conversation {
-    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
+    fn on_ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {}
 
-    fn message(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
+    fn on_message(&mut self, account: usize, stanza: &[u8], sessions: &mut Sessions, out: &mut Writers) {
         let room = account / self.occupants;
-        let sent = self.discussions[room].sent;
+        let sent = self.rooms[room].sent;
         let mark = self.reader.read(stanza);
         // Ignore the subject, and messages that were delivered to the wrong room.
-        let Some(mark) = mark.filter(|mark| mark.lane == room as u64 && mark.number < sent) else {
+        let Some(mark) = mark.filter(|mark| mark.lane == room as u64 && mark.seq < sent) else {
             return;
         };
-        if !self.lanes[account].arrived(mark.number) {
+        if !self.lanes[account].record_received(mark.seq) {
             return;
         }
         let latency = self.now().saturating_sub(mark.stamp);
         self.latency.record(latency);
         self.delivered += 1;
-        self.discussions[room].outstanding -= 1;
-        if self.discussions[room].outstanding == (self.window - 1) * self.occupants {
+        self.rooms[room].outstanding -= 1;
+        if self.rooms[room].outstanding == (self.window - 1) * self.occupants {
             self.last_recipients.record(latency);
-            self.write(room, sessions, out);
+            self.send(room, sessions, out);
         }
     }
 
-    fn presence(&mut self, account: usize, stanza: &[u8]) {
-        self.entrance.presence(account, stanza);
+    fn on_presence(&mut self, account: usize, stanza: &[u8]) {
+        self.joins.on_presence(account, stanza);
     }
 
-    fn iq(&mut self, _account: usize, stanza: &[u8]) {
-        self.entrance.iq(stanza);
+    fn on_iq(&mut self, _account: usize, stanza: &[u8]) {
+        self.joins.on_iq(stanza);
     }
 
-    fn ended(&mut self, _account: usize, _reached: bool) {}
+    fn on_closed(&mut self, _account: usize, _reached: bool) {}
 }

@@ -2,9 +2,9 @@
 //! whole room.
 
 mod conversation;
-mod entrance;
+mod joins;
 
-use super::chat::Run;
+use super::chat::RunId;
 use super::meter::Meter;
 use super::{RunContext, close_all, log_in_all, run_for};
 use crate::client::{Fleet, Goal};
@@ -84,18 +84,18 @@ impl Room {
         ensure!(self.accounts() > 0, "--rooms and --occupants must be at least 1");
         let server = context.server;
         let mut hub = Hub::new()?;
-        let conversation = Conversation::new(self, context.target, &Run::new()?);
+        let conversation = Conversation::new(self, context.target, &RunId::new()?);
         let mut fleet = Fleet::new(context.target, context.keys, self.accounts(), 1, conversation)?;
-        let (resident, filled) = self.fill(&mut hub, &mut fleet, server)?;
+        let (resident, fill_time) = self.fill(&mut hub, &mut fleet, server)?;
         let measured = self.measure(&mut hub, &mut fleet, server)?;
         wait_for_last_messages(&mut hub, &mut fleet)?;
         let (sessions, deliveries) = (hub.connections() as u64, fleet.traffic.deliveries());
         let mut times = RoomTimes {
-            filled,
+            fill_time,
             last_recipients: fleet.traffic.last_recipients.clone(),
             ..RoomTimes::default()
         };
-        entrance::repeat_visit(&mut hub, &mut fleet, self, &mut times)?;
+        joins::measure_rejoins(&mut hub, &mut fleet, self, &mut times)?;
         close_all(&mut hub, &mut fleet, self.accounts())?;
         Ok(Report {
             scenario: self.to_string(),
@@ -122,15 +122,15 @@ impl Room {
         };
         log_in_all(hub, fleet, self.accounts(), goal)?;
         run_for(hub, fleet, SETTLE)?;
-        let (before, began) = (server.resident()?, Instant::now());
-        entrance::fill(hub, fleet, self)?;
-        let filled = began.elapsed();
+        let (before, started) = (server.resident()?, Instant::now());
+        joins::fill(hub, fleet, self)?;
+        let fill_time = started.elapsed();
         run_for(hub, fleet, SETTLE)?;
-        Ok((before.zip(server.resident()?), filled))
+        Ok((before.zip(server.resident()?), fill_time))
     }
 
     fn measure(&self, hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>, server: &Server) -> anyhow::Result<Report> {
-        fleet.run_action(hub, Conversation::begin);
+        fleet.run_action(hub, Conversation::start);
         run_for(hub, fleet, Duration::from_secs_f64(self.warm_up))?;
         fleet.traffic.latency.clear();
         fleet.traffic.last_recipients.clear();
@@ -154,10 +154,10 @@ impl fmt::Display for Room {
 
 /// Stops sending and waits up to `LOST_AFTER` for the messages still in flight.
 fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>) -> anyhow::Result<()> {
-    fleet.traffic.end();
-    let end = Instant::now() + LOST_AFTER;
-    while fleet.traffic.outstanding() > 0 && Instant::now() < end {
-        hub.round(fleet, Some(Duration::from_millis(50)))?;
+    fleet.traffic.stop();
+    let deadline = Instant::now() + LOST_AFTER;
+    while fleet.traffic.outstanding() > 0 && Instant::now() < deadline {
+        hub.run_once(fleet, Some(Duration::from_millis(50)))?;
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use std::{fs, io::Cursor, os::unix::fs::symlink, path::Path};
 use futures_util::TryStreamExt;
 use import::{
     accounts::{AccountRecord, ExportAccount, ExportAccounts, ImportAccounts, ImportArchive},
-    xep0227::reader::{self, AccountReader, ArchiveFile, Found},
+    xep0227::reader::{self, AccountReader, ArchiveFile, ReaderItem},
 };
 use ops::{Page, Services};
 use protocol::{Element, Jid, ns};
@@ -49,7 +49,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
         server.account(&jid(EXISTING)).await;
         let before = export(&server.operations, EXISTING).await;
         if first.trim_ascii_start().starts_with(b"<") {
-            import_folder(&server.operations, &files).await;
+            import_directory(&server.operations, &files).await;
         } else {
             let lines = first.split(|byte| *byte == b'\n');
             let records: Vec<AccountRecord> = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
@@ -81,19 +81,19 @@ pub(crate) fn run(input: &[u8]) -> bool {
     })
 }
 
-async fn import_folder(services: &Services, files: &[(String, Vec<u8>)]) {
+async fn import_directory(services: &Services, files: &[(String, Vec<u8>)]) {
     let outside = tempfile::tempdir().expect("failed to create a temporary directory");
-    let (folder, secret) = (outside.path().join("export"), outside.path().join("outside.xml"));
+    let (directory, secret) = (outside.path().join("export"), outside.path().join("outside.xml"));
     let user = format!("<user xmlns='{}' name='{SECRET}' password='x'/>", ns::PORTABLE);
-    fs::create_dir(&folder).expect("failed to create the import directory");
+    fs::create_dir(&directory).expect("failed to create the import directory");
     fs::write(&secret, user).expect("failed to write the canary file");
-    symlink(&secret, folder.join("link.xml")).expect("failed to create the symlink");
-    let first = folder.join("first.xml");
+    symlink(&secret, directory.join("link.xml")).expect("failed to create the symlink");
+    let first = directory.join("first.xml");
     fs::write(&first, &files[0].1).expect("failed to write the import file");
     for (name, content) in &files[1..] {
         if name.chars().all(char::is_alphanumeric) {
             // Ignore errors, since the fuzzed name may be too long.
-            let _ = fs::write(folder.join(format!("{name}.xml")), content);
+            let _ = fs::write(directory.join(format!("{name}.xml")), content);
         }
     }
     let has_secret = files.iter().any(|(_, content)| script::find(content, "zq7").is_some());
@@ -105,33 +105,36 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
     let source = Box::new(Cursor::new(fs::read(path).expect("failed to read the import file")));
     for found in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
         let (host, user, archive) = match found {
-            Found::Account {
+            ReaderItem::Account {
                 host,
                 user,
                 archive,
-                replaced_in,
+                replacement_line,
             } => {
-                assert!(replaced_in != Some(0), "line numbers must start at 1");
+                assert!(replacement_line != Some(0), "line numbers must start at 1");
                 (host, user, archive)
             }
-            Found::Problem { place, why } => {
-                assert!(!why.is_empty(), "{place} was rejected without a reason");
+            ReaderItem::Problem { location, reason } => {
+                assert!(!reason.is_empty(), "{location} was rejected without a reason");
                 continue;
             }
         };
-        let address = reader::address(&host, &user);
+        let bare_jid = reader::account_jid(&host, &user);
         let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
         let document = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
-        assert!(has_secret || !document.contains(SECRET), "import read a file outside its directory");
+        assert!(
+            has_secret || !document.contains(SECRET),
+            "import read a file outside its directory"
+        );
         if let Some(archive) = archive {
-            import_archive(services, &address, &document, archive).await;
+            import_archive(services, &bare_jid, &document, archive).await;
         }
-        let _ = services.call(&root(), import_of(&document, false)).await;
+        let _ = services.call(&root(), import_request(&document, false)).await;
     }
 }
 
-async fn import_archive(services: &Services, address: &str, document: &str, archive: ArchiveFile) {
-    let created = services.call(&root(), import_of(document, true)).await;
+async fn import_archive(services: &Services, bare_jid: &str, document: &str, archive: ArchiveFile) {
+    let created = services.call(&root(), import_request(document, true)).await;
     if created.is_ok_and(|imported| imported.created == 1) {
         let mut parts = archive.into_parts().expect("failed to open the temporary file");
         while let Some(part) = parts.next_part().expect("failed to read the temporary file") {
@@ -139,7 +142,7 @@ async fn import_archive(services: &Services, address: &str, document: &str, arch
                 .call(
                     &root(),
                     ImportArchive {
-                        jid: address.to_owned(),
+                        jid: bare_jid.to_owned(),
                         archive: part,
                     },
                 )
@@ -148,7 +151,7 @@ async fn import_archive(services: &Services, address: &str, document: &str, arch
     }
 }
 
-fn import_of(document: &str, archives_follow: bool) -> ImportAccounts {
+fn import_request(document: &str, archives_follow: bool) -> ImportAccounts {
     ImportAccounts {
         document: Some(document.to_owned()),
         archives_follow,
@@ -156,12 +159,12 @@ fn import_of(document: &str, archives_follow: bool) -> ImportAccounts {
     }
 }
 
-async fn export(services: &Services, address: &str) -> String {
+async fn export(services: &Services, bare_jid: &str) -> String {
     let parts = services
         .call(
             &root(),
             ExportAccount {
-                jid: address.to_owned(),
+                jid: bare_jid.to_owned(),
             },
         )
         .await;
@@ -171,8 +174,10 @@ async fn export(services: &Services, address: &str) -> String {
     document
 }
 
-async fn log_in(server: &Server, address: &str) {
-    let full: Jid = format!("{address}/r").parse().expect("imported account has an invalid JID");
+async fn log_in(server: &Server, bare_jid: &str) {
+    let full: Jid = format!("{bare_jid}/r")
+        .parse()
+        .expect("imported account has an invalid JID");
     let Some(mut client) = server.client(&full).await else {
         return;
     };

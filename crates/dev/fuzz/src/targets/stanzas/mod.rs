@@ -27,15 +27,15 @@ use std::{
 
 use protocol::{Condition, IqType, Jid, Kind, Stanza, ns};
 use router::SenderQueues;
-use testkit::other_servers::OtherServers;
+use testkit::fake_remote_servers::FakeRemoteServers;
 
 use crate::{
-    runtime::{self, Patience, settle},
+    runtime::{self, Backoff, settle},
     script,
     server::{Client, Server},
     xml::assert_well_formed,
 };
-use rules::{KEEPER, RESERVED, Rules};
+use rules::{RESERVED, Rules, VICTIM};
 
 /// Maximum number of concurrent sessions.
 const CLIENTS_MAX: usize = 12;
@@ -43,55 +43,55 @@ const CLIENTS_MAX: usize = 12;
 const REQUESTS_MAX: usize = 1000;
 
 /// The server under test, with its local clients and simulated remote servers.
-struct Stage {
+struct Harness {
     server: Server,
     clients: Vec<Client>,
-    other_servers: OtherServers,
-    from_other_servers: SenderQueues,
+    remote_servers: FakeRemoteServers,
+    inbound_s2s: SenderQueues,
     rules: Rules,
     /// Whether the setup script is running.
     is_setup: bool,
     /// Current values of placeholders such as `$id`.
-    values: BTreeMap<&'static str, String>,
+    placeholders: BTreeMap<&'static str, String>,
     /// Requests sent by the script, mapping each IQ ID to its sender and whether the response has arrived.
     requests: BTreeMap<String, (Jid, bool)>,
     /// Delivered requests that their recipients have yet to respond to.
-    to_answer: VecDeque<(Jid, Stanza)>,
+    pending_requests: VecDeque<(Jid, Stanza)>,
     has_result: bool,
 }
 
 /// Returns whether any request in the input succeeded.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let mut stage = Stage::new(Server::start(time.open_database().await).await);
-        stage.play(include_bytes!("secrets.txt")).await;
-        (stage.is_setup, stage.has_result) = (false, false);
-        stage.play(input).await;
-        stage.has_result
+        let mut harness = Harness::new(Server::start(time.open_database().await).await);
+        harness.run_script(include_bytes!("secrets.txt")).await;
+        (harness.is_setup, harness.has_result) = (false, false);
+        harness.run_script(input).await;
+        harness.has_result
     })
 }
 
-impl Stage {
+impl Harness {
     fn new(server: Server) -> Self {
         Self {
             clients: Vec::new(),
-            other_servers: OtherServers::of(&server.router),
-            from_other_servers: SenderQueues::new(&server.router, |task| drop(tokio::spawn(task))),
+            remote_servers: FakeRemoteServers::attach(&server.router),
+            inbound_s2s: SenderQueues::new(&server.router, |task| drop(tokio::spawn(task))),
             rules: Rules::default(),
             is_setup: true,
-            values: BTreeMap::new(),
+            placeholders: BTreeMap::new(),
             requests: BTreeMap::new(),
-            to_answer: VecDeque::new(),
+            pending_requests: VecDeque::new(),
             has_result: false,
             server,
         }
     }
 
-    async fn play(&mut self, script: &[u8]) {
+    async fn run_script(&mut self, script: &[u8]) {
         let mut steps = script::steps(script).peekable();
-        while let Some((word, argument)) = steps.next() {
-            let request = match (self.sender(word), argument.as_slice()) {
-                _ if word == "wait" => {
+        while let Some((command, argument)) = steps.next() {
+            let request = match (self.sender(command), argument.as_slice()) {
+                _ if command == "wait" => {
                     runtime::wait(&argument).await;
                     None
                 }
@@ -102,12 +102,12 @@ impl Stage {
                 (Some(sender), xml) => self.step(&sender, xml).await,
                 (None, _) => continue,
             };
-            let mut patience = Patience::default();
-            self.answer_requests(&mut steps).await;
+            let mut backoff = Backoff::default();
+            self.respond_to_requests(&mut steps).await;
             while request.as_ref().is_some_and(|id| self.is_awaited(id)) {
                 let xml = String::from_utf8_lossy(&argument);
-                patience.wait(&format!("{word} received no response to {xml}")).await;
-                self.answer_requests(&mut steps).await;
+                backoff.wait(&format!("{command} received no response to {xml}")).await;
+                self.respond_to_requests(&mut steps).await;
             }
         }
     }
@@ -115,7 +115,7 @@ impl Stage {
     /// Parses a step's sender. Returns `None` if the JID is invalid or reserved for the setup script.
     fn sender(&self, word: &str) -> Option<Jid> {
         let sender = word.parse::<Jid>().ok()?;
-        let is_reserved = sender.bare_str() == KEEPER || sender.as_str().contains(RESERVED);
+        let is_reserved = sender.bare_str() == VICTIM || sender.as_str().contains(RESERVED);
         (self.is_setup || !is_reserved).then_some(sender)
     }
 
@@ -124,15 +124,15 @@ impl Stage {
         if !self.is_setup && stanza.to_xml().contains(RESERVED) {
             return None;
         }
-        let fill = |xml: Vec<u8>, (name, value): (&&str, &String)| script::fill(&xml, &format!("${name}"), value);
-        Stanza::parse(&self.values.iter().fold(xml.to_vec(), fill)).ok()
+        let fill = |xml: Vec<u8>, (name, value): (&&str, &String)| script::substitute(&xml, &format!("${name}"), value);
+        Stanza::parse(&self.placeholders.iter().fold(xml.to_vec(), fill)).ok()
     }
 
     /// Sends a step's stanza and returns its ID if it is a request.
     async fn step(&mut self, sender: &Jid, xml: &[u8]) -> Option<String> {
         let mut stanza = self.parse(xml)?;
         if !self.is_setup {
-            self.rules.mark(&mut stanza, sender);
+            self.rules.tag_sender(&mut stanza, sender);
         }
         let id = is_request(&stanza).then(|| format!("{RESERVED}-{}", self.requests.len()));
         if let Some(id) = &id {
@@ -147,7 +147,7 @@ impl Stage {
     async fn send(&mut self, sender: &Jid, stanza: Stanza) -> Option<()> {
         if !self.is_local(sender) {
             stanza.to.as_ref().filter(|to| self.is_local(to))?;
-            self.from_other_servers.push(stanza.from(sender.clone())).await.ok()?;
+            self.inbound_s2s.push(stanza.from(sender.clone())).await.ok()?;
             settle().await;
             return Some(());
         }
@@ -170,10 +170,10 @@ impl Stage {
     }
 
     /// Receives stanzas and responds to requests until none are left.
-    async fn answer_requests<'a>(&mut self, steps: &mut Peekable<impl Iterator<Item = (&'a str, Vec<u8>)>>) {
+    async fn respond_to_requests<'a>(&mut self, steps: &mut Peekable<impl Iterator<Item = (&'a str, Vec<u8>)>>) {
         for _ in 0..REQUESTS_MAX {
             self.receive();
-            let Some((recipient, request)) = self.to_answer.pop_front() else {
+            let Some((recipient, request)) = self.pending_requests.pop_front() else {
                 let Some(closed) = self.clients.iter().position(|client| client.is_closed) else {
                     return;
                 };
@@ -184,18 +184,18 @@ impl Stage {
                 .peek()
                 .filter(|(word, _)| self.sender(word).as_ref() == Some(&recipient));
             let next = next.and_then(|(_, xml)| self.parse(xml));
-            let answer = match next.filter(|next| matches!(next.kind, Kind::Iq(IqType::Result | IqType::Error))) {
-                Some(mut answer) => {
+            let response = match next.filter(|next| matches!(next.kind, Kind::Iq(IqType::Result | IqType::Error))) {
+                Some(mut response) => {
                     steps.next();
-                    (answer.id, answer.to) = (request.id, request.from);
-                    answer
+                    (response.id, response.to) = (request.id, request.from);
+                    response
                 }
                 None => {
-                    let refusal = request.bounce(&Condition::FeatureNotImplemented.into());
-                    refusal.expect("a request can always be bounced")
+                    let rejection = request.bounce(&Condition::FeatureNotImplemented.into());
+                    rejection.expect("a request can always be bounced")
                 }
             };
-            self.send(&recipient, answer).await;
+            self.send(&recipient, response).await;
         }
         panic!("server is sending requests in a loop");
     }
@@ -206,7 +206,7 @@ impl Stage {
             let recipient = client.session.jid.clone();
             deliveries.extend(client.receive().into_iter().map(|stanza| (recipient.clone(), stanza)));
         }
-        for stanza in self.other_servers.take() {
+        for stanza in self.remote_servers.take() {
             let xml = stanza.to_xml();
             assert_well_formed(xml.as_bytes());
             let is_ours = stanza.from.as_ref().is_some_and(|from| self.is_local(from));
@@ -215,50 +215,51 @@ impl Stage {
         }
         for (recipient, stanza) in deliveries {
             self.rules.check(&recipient, &stanza);
-            self.note_values(&stanza);
+            self.update_placeholders(&stanza);
             if is_request(&stanza) {
-                self.to_answer.push_back((recipient, stanza));
+                self.pending_requests.push_back((recipient, stanza));
             } else if matches!(stanza.kind, Kind::Iq(_)) {
-                self.note_answer(&recipient, &stanza);
+                self.record_response(&recipient, &stanza);
             }
         }
     }
 
-    fn note_values(&mut self, stanza: &Stanza) {
+    fn update_placeholders(&mut self, stanza: &Stanza) {
         let xml = stanza.to_xml();
         let id = stanza.find("stanza-id", ns::STANZA_IDS).and_then(|id| id.attr("id"));
-        self.values.extend(id.map(|id| ("id", id)));
+        self.placeholders.extend(id.map(|id| ("id", id)));
         for name in ["sessionid", "subid"] {
             let value = script::last_attribute(xml.as_bytes(), name);
-            self.values.extend(value.map(|value| (name, value)));
+            self.placeholders.extend(value.map(|value| (name, value)));
         }
     }
 
-    fn note_answer(&mut self, recipient: &Jid, answer: &Stanza) {
-        let Some((sender, is_answered)) = answer.id.as_ref().and_then(|id| self.requests.get_mut(id.as_str())) else {
+    fn record_response(&mut self, recipient: &Jid, response: &Stanza) {
+        let Some((sender, has_response)) = response.id.as_ref().and_then(|id| self.requests.get_mut(id.as_str()))
+        else {
             return;
         };
-        let xml = answer.to_xml();
+        let xml = response.to_xml();
         assert_eq!(sender, recipient, "response delivered to the wrong recipient: {xml}");
-        assert!(!*is_answered, "{recipient} received a duplicate response: {xml}");
-        *is_answered = true;
-        let is_result = answer.kind == Kind::Iq(IqType::Result);
+        assert!(!*has_response, "{recipient} received a duplicate response: {xml}");
+        *has_response = true;
+        let is_result = response.kind == Kind::Iq(IqType::Result);
         assert!(is_result || !self.is_setup, "request in secrets.txt failed: {xml}");
         self.has_result |= is_result;
     }
 
     /// Returns whether a request's sender is still connected and waiting for the response.
     fn is_awaited(&self, id: &str) -> bool {
-        let (sender, is_answered) = &self.requests[id];
-        !is_answered && (!self.is_local(sender) || self.position(sender).is_some())
+        let (sender, has_response) = &self.requests[id];
+        !has_response && (!self.is_local(sender) || self.position(sender).is_some())
     }
 
     fn position(&self, client: &Jid) -> Option<usize> {
         self.clients.iter().position(|other| other.session.jid == *client)
     }
 
-    fn is_local(&self, address: &Jid) -> bool {
-        self.server.router.services().is_local(address.domain())
+    fn is_local(&self, jid: &Jid) -> bool {
+        self.server.router.services().is_local(jid.domain())
     }
 }
 

@@ -5,7 +5,7 @@ use protocol::{Element, Jid, Kind, Stanza, ns};
 /// Marker in all names reserved for the fixture. Input steps that contain it are skipped.
 pub(super) const RESERVED: &str = "zq7";
 /// The account that holds the secrets. The input cannot act as this account.
-pub(super) const KEEPER: &str = "vera@localhost";
+pub(super) const VICTIM: &str = "vera@localhost";
 /// The victim's only contact.
 const CONTACT: &str = "romeo@localhost";
 /// Canary string in all private data, and in the real JID of the occupant named Hidden.
@@ -15,7 +15,7 @@ const FOR_CONTACTS: &str = "zq7-contacts";
 /// Prefix of the `xml:lang` tag that identifies a stanza's real sender.
 const SENDER_TAG: &str = "x-zq7-";
 /// Occupants that the input does not control, so no tagged stanza may come from them.
-const SILENT: [&str; 2] = ["hall@conference.localhost/Vera", "hall@conference.localhost/Hidden"];
+const SILENT_OCCUPANTS: [&str; 2] = ["hall@conference.localhost/Vera", "hall@conference.localhost/Hidden"];
 
 /// State that the checks accumulate while an input runs.
 #[derive(Default)]
@@ -29,7 +29,7 @@ pub(super) struct Rules {
 impl Rules {
     /// Tags a stanza with its real sender, using `xml:lang` because the server forwards that attribute without acting
     /// on it.
-    pub(super) fn mark(&mut self, stanza: &mut Stanza, sender: &Jid) {
+    pub(super) fn tag_sender(&mut self, stanza: &mut Stanza, sender: &Jid) {
         let tag = format!("{SENDER_TAG}{}", self.senders.len());
         stanza.lang.get_or_insert(tag.into());
         self.senders.push(sender.clone());
@@ -38,14 +38,20 @@ impl Rules {
     /// Panics if delivering `stanza` to `recipient` violates an invariant.
     pub(super) fn check(&self, recipient: &Jid, stanza: &Stanza) {
         let (xml, element, account) = (stanza.to_xml(), stanza.to_element(), recipient.bare_str());
-        assert!(self.has_true_sender(&element), "{recipient} received a stanza with a forged sender: {xml}");
+        assert!(
+            self.has_authentic_sender(&element),
+            "{recipient} received a stanza with a forged sender: {xml}"
+        );
         if matches!(stanza.kind, Kind::Message(_)) && !stanza.kind.is_error() && !recipient.is_bare() {
             let ids = element.elements().filter(|child| child.is("stanza-id", ns::STANZA_IDS));
             let own_ids = ids.filter(|id| id.get("by") == Some(account));
             let is_local = testkit::test_router::DOMAINS.contains(&recipient.domain());
-            assert!(!is_local || own_ids.count() <= 1, "{recipient} received a forged stanza ID: {xml}");
+            assert!(
+                !is_local || own_ids.count() <= 1,
+                "{recipient} received a forged stanza ID: {xml}"
+            );
         }
-        if self.has_owner_acted || account == KEEPER || account.contains(SECRET) {
+        if self.has_owner_acted || account == VICTIM || account.contains(SECRET) {
             return;
         }
         let is_leak = xml.contains(SECRET) || (xml.contains(FOR_CONTACTS) && account != CONTACT);
@@ -53,19 +59,19 @@ impl Rules {
     }
 
     /// Returns whether `from` is the real sender or a room JID, both in this stanza and in any that it forwards.
-    fn has_true_sender(&self, element: &Element) -> bool {
+    fn has_authentic_sender(&self, element: &Element) -> bool {
         let number = element.get("xml:lang").and_then(|tag| tag.strip_prefix(SENDER_TAG));
         let sender = number.and_then(|number| self.senders.get(number.parse::<usize>().ok()?));
         let from = element.get("from").and_then(|from| from.parse::<Jid>().ok());
-        let is_true = match (sender, from) {
+        let is_authentic = match (sender, from) {
             // A bounce keeps the tag but swaps sender and recipient.
             _ if element.get("type") == Some("error") => true,
             (Some(_), Some(from)) if from.domain().starts_with("conference.") => {
-                self.has_owner_acted || !SILENT.contains(&from.as_str())
+                self.has_owner_acted || !SILENT_OCCUPANTS.contains(&from.as_str())
             }
             (Some(sender), from) => from.is_some_and(|from| from.bare_str() == sender.bare_str()),
             (None, _) => true,
         };
-        is_true && element.elements().all(|child| self.has_true_sender(child))
+        is_authentic && element.elements().all(|child| self.has_authentic_sender(child))
     }
 }

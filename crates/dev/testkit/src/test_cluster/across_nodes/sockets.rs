@@ -2,7 +2,7 @@
 //!
 //! [`Server::client`] assigns each full JID its own node, which the client also uses for resumption. The story's
 //! [`Server`] is node 1 and handles only the connections that the story opens manually. The cluster settles before each
-//! `Server::client` call and resumption, and whenever a client synchronizes with its server (`Client::all`,
+//! `Server::client` call and resumption, and whenever a client synchronizes with its server (`Client::receive_all`,
 //! `SmClient::settle`).
 
 use std::{
@@ -48,7 +48,7 @@ impl SocketCluster {
         let mut routers = vec![first.clone()];
         let mut client_nodes = Vec::new();
         for node in 2..2 + CLIENT_NODES {
-            let server = Server::over(database, node, setup.clone()).await;
+            let server = Server::with_shared_database(database, node, setup.clone()).await;
             cluster.join_router(u64::from(node), &server.router).await;
             routers.push(server.router.clone());
             client_nodes.push(server);

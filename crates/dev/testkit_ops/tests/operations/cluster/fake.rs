@@ -12,13 +12,13 @@ use std::{
 
 use i18n::{Text, text};
 use ops::{
-    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    certificates::{CertificateAction, CertificateRejection, CertificateResponse},
     cluster::{
         AfterDrain, CacheInfo, ClusterLive, EntriesFilter, EntriesPage, EntryInfo, LocalClusterState, NodeReplies,
         NodeReply, NodeReport,
     },
     server::{LogFilter, LogLevelChange, LogPage},
-    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList, answer},
+    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList, list_local},
 };
 use storage::NodeStatus;
 
@@ -28,23 +28,23 @@ use crate::FakeSessions;
 #[derive(Default)]
 pub(crate) struct FakeCluster {
     /// Local states to report, one per query. The last one repeats.
-    pub(super) here: Mutex<VecDeque<LocalClusterState>>,
+    pub(super) states: Mutex<VecDeque<LocalClusterState>>,
     pub(super) drained: Mutex<Vec<(u64, AfterDrain)>>,
-    pub(crate) asked: AtomicUsize,
+    pub(crate) report_requests: AtomicUsize,
     pub(crate) cleared: Mutex<Vec<String>>,
-    pub(crate) forgotten: Mutex<Vec<IpAddr>>,
+    pub(crate) cleared_lockouts: Mutex<Vec<IpAddr>>,
     pub(crate) announced: Mutex<Vec<(Option<u64>, Announcement)>>,
     pub(crate) inspected: Mutex<Vec<Inspection>>,
-    pub(crate) switched: Mutex<Vec<(u64, LogLevelChange)>>,
+    pub(crate) log_level_changes: Mutex<Vec<(u64, LogLevelChange)>>,
 }
 
 impl ClusterLive for FakeCluster {
-    fn here(&self) -> LocalClusterState {
-        let mut here = self.here.lock().unwrap();
-        if here.len() > 1 {
-            return here.pop_front().unwrap();
+    fn local_state(&self) -> LocalClusterState {
+        let mut states = self.states.lock().unwrap();
+        if states.len() > 1 {
+            return states.pop_front().unwrap();
         }
-        here.front().cloned().unwrap_or(local_state(NodeStatus::Alone))
+        states.front().cloned().unwrap_or(local_state(NodeStatus::Standalone))
     }
 
     fn caches(&self) -> Vec<CacheInfo> {
@@ -52,12 +52,12 @@ impl ClusterLive for FakeCluster {
     }
 
     fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
-        let silent = || Err(text!("it did not answer in time"));
-        Box::pin(ready(if node == 2 { Ok(self.caches()) } else { silent() }))
+        let timed_out = || Err(text!("it did not answer in time"));
+        Box::pin(ready(if node == 2 { Ok(self.caches()) } else { timed_out() }))
     }
 
     fn reports(&self, node: Option<u64>, _: bool) -> NodeReplies<'_, NodeReport> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.report_requests.fetch_add(1, Ordering::Relaxed);
         let report = NodeReport {
             term: Some(7),
             ..NodeReport::default()
@@ -92,10 +92,10 @@ impl ClusterLive for FakeCluster {
     }
 
     /// Node 2 times out for IP addresses that end in 2.
-    fn forget_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
-        self.forgotten.lock().unwrap().push(address);
-        let is_silent = address.to_string().ends_with('2');
-        let second = if is_silent {
+    fn clear_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
+        self.cleared_lockouts.lock().unwrap().push(address);
+        let times_out = address.to_string().ends_with('2');
+        let second = if times_out {
             Err(text!("it did not answer in time"))
         } else {
             Ok(())
@@ -103,18 +103,18 @@ impl ClusterLive for FakeCluster {
         Box::pin(ready(vec![(1, Ok(())), (2, second)]))
     }
 
-    fn announce(&self, node: Option<u64>, what: Announcement) -> NodeReplies<'_, u64> {
-        self.announced.lock().unwrap().push((node, what));
-        let silent = || Err(text!("it did not answer in time"));
-        Box::pin(ready(vec![(1, Ok(2)), (2, Ok(3)), (3, silent())]))
+    fn announce(&self, node: Option<u64>, announcement: Announcement) -> NodeReplies<'_, u64> {
+        self.announced.lock().unwrap().push((node, announcement));
+        let timed_out = || Err(text!("it did not answer in time"));
+        Box::pin(ready(vec![(1, Ok(2)), (2, Ok(3)), (3, timed_out())]))
     }
 
     /// Node 2 has the session `a@one.example/x`.
     fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
-        let is_there = inspection.jid == "a@one.example/x";
+        let has_session = inspection.jid == "a@one.example/x";
         self.inspected.lock().unwrap().push(inspection);
-        let there = is_there.then(Inspected::default);
-        Box::pin(ready(vec![(1, Ok(None)), (2, Ok(there))]))
+        let inspected = has_session.then(Inspected::default);
+        Box::pin(ready(vec![(1, Ok(None)), (2, Ok(inspected))]))
     }
 
     /// Node 1 has all sessions, node 2 has none, and node 3 times out.
@@ -123,18 +123,18 @@ impl ClusterLive for FakeCluster {
         node: Option<u64>,
         filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>> {
-        let silent = || Err(text!("it did not answer in time"));
-        let everybody = answer(&FakeSessions::default(), &filter);
-        let mut replies = vec![(1, Ok(everybody)), (2, Ok(SessionList::default())), (3, silent())];
+        let timed_out = || Err(text!("it did not answer in time"));
+        let all_sessions = list_local(&FakeSessions::default(), &filter);
+        let mut replies = vec![(1, Ok(all_sessions)), (2, Ok(SessionList::default())), (3, timed_out())];
         replies.retain(|(number, _)| node.is_none_or(|node| node == *number));
         Box::pin(ready(replies))
     }
 
-    fn certify(
+    fn certificate_action(
         &self,
         _node: u64,
         _action: CertificateAction,
-    ) -> NodeReply<'_, Result<Result<CertificateAnswer, CertificateRefusal>, Text>> {
+    ) -> NodeReply<'_, Result<Result<CertificateResponse, CertificateRejection>, Text>> {
         Box::pin(ready(Err(text!("it did not answer in time"))))
     }
 
@@ -143,12 +143,12 @@ impl ClusterLive for FakeCluster {
             last: filter.after + 1,
             ..LogPage::default()
         };
-        let silent = || Err(text!("it did not answer in time"));
-        Box::pin(ready(if node == 1 { Ok(page) } else { silent() }))
+        let timed_out = || Err(text!("it did not answer in time"));
+        Box::pin(ready(if node == 1 { Ok(page) } else { timed_out() }))
     }
 
-    fn switch_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
-        self.switched.lock().unwrap().push((node, params));
+    fn set_log_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
+        self.log_level_changes.lock().unwrap().push((node, params));
         Box::pin(ready(Ok(())))
     }
 
@@ -158,12 +158,12 @@ impl ClusterLive for FakeCluster {
 
     fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
         self.drained.lock().unwrap().push((node, then));
-        let done = if node == 2 {
+        let result = if node == 2 {
             Ok(())
         } else {
             Err(text!("it does not answer"))
         };
-        Box::pin(ready(done))
+        Box::pin(ready(result))
     }
 }
 
@@ -183,6 +183,6 @@ fn cache(name: &str) -> CacheInfo {
 pub(crate) fn local_state(node_status: NodeStatus) -> LocalClusterState {
     LocalClusterState {
         node_status,
-        ..LocalClusterState::alone(Some(1))
+        ..LocalClusterState::standalone(Some(1))
     }
 }

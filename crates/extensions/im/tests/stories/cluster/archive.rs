@@ -29,7 +29,7 @@ fn received(client: &mut Client) -> String {
 }
 
 /// Connects another client for Juliet to `node`, with carbons enabled.
-async fn other(cluster: &ClusterHarness, node: u64, resource: &str, priority: i8) -> Client {
+async fn carbons_client(cluster: &ClusterHarness, node: u64, resource: &str, priority: i8) -> Client {
     let full = format!("juliet@localhost/{resource}");
     let mut client = cluster.harness(node).client(&full).await;
     client.sends(ENABLE).await;
@@ -42,7 +42,7 @@ async fn other(cluster: &ClusterHarness, node: u64, resource: &str, priority: i8
 }
 
 #[tokio::test]
-async fn an_archive_has_a_message_that_another_node_is_still_writing() {
+async fn query_includes_message_that_peer_is_still_writing() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
     let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
     for count in 1..=20 {
@@ -55,7 +55,7 @@ async fn an_archive_has_a_message_that_another_node_is_still_writing() {
 }
 
 #[tokio::test]
-async fn an_archive_is_not_read_while_a_node_may_have_more_messages() {
+async fn query_waits_for_unreachable_peer() {
     let (cluster, mut romeo, _juliet) = romeo_and_juliet(3).await;
     let mut phone = cluster.harness(3).client("juliet@localhost/phone").await;
     romeo
@@ -77,13 +77,13 @@ async fn an_archive_is_not_read_while_a_node_may_have_more_messages() {
 }
 
 #[tokio::test]
-async fn clients_at_all_nodes_get_each_message_once() {
+async fn clients_on_all_nodes_get_each_message_once() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
     juliet.sends("<presence><priority>5</priority></presence>").await;
     let mut others = [
-        other(&cluster, 1, "one", 0).await,
-        other(&cluster, 2, "two", -1).await,
-        other(&cluster, 3, "three", 0).await,
+        carbons_client(&cluster, 1, "one", 0).await,
+        carbons_client(&cluster, 2, "two", -1).await,
+        carbons_client(&cluster, 3, "three", 0).await,
     ];
     juliet.skips();
     for (message, expected) in [
@@ -108,13 +108,13 @@ async fn clients_at_all_nodes_get_each_message_once() {
 }
 
 #[tokio::test]
-async fn clients_at_all_nodes_get_a_copy_of_a_message_that_waits() {
+async fn clients_on_all_nodes_get_carbon_of_offline_message() {
     let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
     juliet.leaves().await;
     let mut others = [
-        other(&cluster, 1, "one", -1).await,
-        other(&cluster, 2, "two", -1).await,
-        other(&cluster, 3, "three", -1).await,
+        carbons_client(&cluster, 1, "one", -1).await,
+        carbons_client(&cluster, 2, "two", -1).await,
+        carbons_client(&cluster, 3, "three", -1).await,
     ];
     romeo
         .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
@@ -127,16 +127,19 @@ async fn clients_at_all_nodes_get_a_copy_of_a_message_that_waits() {
 }
 
 #[tokio::test]
-async fn a_message_and_its_copies_go_to_a_node_together() {
+async fn message_and_carbons_share_one_frame() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
-    let mut others = [other(&cluster, 2, "one", -1).await, other(&cluster, 2, "two", -1).await];
+    let mut others = [
+        carbons_client(&cluster, 2, "one", -1).await,
+        carbons_client(&cluster, 2, "two", -1).await,
+    ];
     juliet.skips();
-    let before = cluster.frames();
+    let before = cluster.frames_sent();
     romeo
         .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
         .await;
     assert_eq!(
-        cluster.frames() - before,
+        cluster.frames_sent() - before,
         2,
         "expected one frame for the message and one to record the correspondent"
     );
@@ -146,9 +149,9 @@ async fn a_message_and_its_copies_go_to_a_node_together() {
 }
 
 #[tokio::test]
-async fn a_client_with_a_copy_keeps_it_when_the_node_of_the_other_one_dies() {
+async fn node_loss_does_not_redeliver_to_client_with_carbon() {
     let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
-    let mut other = other(&cluster, 3, "other", -1).await;
+    let mut other = carbons_client(&cluster, 3, "other", -1).await;
     romeo
         .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
         .await;

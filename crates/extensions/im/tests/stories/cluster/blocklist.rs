@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use antispam::Antispam;
-use testkit::{other_servers::OtherServers, test_cluster::ClusterHarness};
+use testkit::{fake_remote_servers::FakeRemoteServers, test_cluster::ClusterHarness};
 
 const SELLER: &str = "seller@spam.example";
 
 #[tokio::test]
-async fn a_block_on_one_node_holds_and_cleans_up_on_the_others() {
+async fn block_is_enforced_and_cleaned_up_on_all_nodes() {
     let cluster = ClusterHarness::open(3).await;
-    let _others = [1, 2, 3].map(|node| OtherServers::of(&cluster.harness(node).router));
+    let _others = [1, 2, 3].map(|node| FakeRemoteServers::attach(&cluster.harness(node).router));
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     juliet
         .sends(&format!("<presence type='subscribe' to='{SELLER}'/>"))
@@ -20,7 +20,7 @@ async fn a_block_on_one_node_holds_and_cleans_up_on_the_others() {
     cluster.settle().await;
     for (kind, from) in [("subscribed", SELLER), ("subscribe", "other@spam.example")] {
         let presence = format!("<presence type='{kind}' from='{from}' to='juliet@localhost'/>");
-        cluster.harness(2).arrives(&presence).await;
+        cluster.harness(2).inject(&presence).await;
     }
     cluster.settle().await;
     juliet.skips();
@@ -33,11 +33,11 @@ async fn a_block_on_one_node_holds_and_cleans_up_on_the_others() {
         .await;
     let (mut removed, is_everywhere) = Antispam::of(router)
         .blocklist
-        .refresh_everywhere(router, version.unwrap())
+        .refresh_all_nodes(router, version.unwrap())
         .await
         .unwrap();
     let message = format!("<message type='chat' from='{SELLER}' to='juliet@localhost'><body>Buy</body></message>");
-    cluster.harness(3).arrives(&message).await;
+    cluster.harness(3).inject(&message).await;
     Antispam::of(router)
         .blocklist
         .remove_blocked(&mut removed, Duration::MAX)

@@ -7,7 +7,7 @@ const HELLO_RECEIVED: &str =
     "<message type='chat' id='1' from='romeo@localhost/orchard' to='juliet@localhost'><body>hi</body></message>";
 
 #[tokio::test]
-async fn people_on_different_nodes_chat() {
+async fn users_on_different_nodes_can_chat() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -27,7 +27,7 @@ async fn people_on_different_nodes_chat() {
 }
 
 #[tokio::test]
-async fn messages_arrive_in_the_order_in_which_they_were_sent() {
+async fn messages_arrive_in_order() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -47,7 +47,7 @@ async fn messages_arrive_in_the_order_in_which_they_were_sent() {
 }
 
 #[tokio::test]
-async fn the_client_with_the_highest_priority_gets_a_message_on_any_node() {
+async fn highest_priority_client_gets_message_on_any_node() {
     for (here, there, is_there) in [(1, 5, true), (5, 1, false), (-1, 0, true)] {
         let cluster = ClusterHarness::open(2).await;
         let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
@@ -101,7 +101,7 @@ async fn iq_requests_reach_clients_on_other_nodes_and_responses_return() {
 }
 
 #[tokio::test]
-async fn requests_of_a_stranger_reach_only_a_client_on_another_node_that_has_written_to_them() {
+async fn stranger_iq_reaches_client_only_after_it_has_messaged_them() {
     let cluster = ClusterHarness::open(2).await;
     let mut tybalt = cluster.harness(1).online("tybalt@example.net/street").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -115,13 +115,13 @@ async fn requests_of_a_stranger_reach_only_a_client_on_another_node_that_has_wri
         tybalt.sends(request).await;
         cluster.settle().await;
         assert_eq!(juliet.next_stanza().is_some(), has_written);
-        let answer = tybalt.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
-        assert_eq!(answer.contains("<service-unavailable "), !has_written, "{answer}");
+        let response = tybalt.next_stanza().map(|stanza| stanza.to_xml()).unwrap_or_default();
+        assert_eq!(response.contains("<service-unavailable "), !has_written, "{response}");
     }
 }
 
 #[tokio::test]
-async fn a_message_for_a_client_that_logs_out_meanwhile_goes_to_another() {
+async fn in_flight_message_is_rerouted_when_client_logs_out() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -141,13 +141,13 @@ async fn a_message_for_a_client_that_logs_out_meanwhile_goes_to_another() {
 }
 
 #[tokio::test]
-async fn a_guest_learns_nothing_about_a_guest_on_another_node() {
+async fn guest_cannot_detect_guest_on_another_node() {
     let cluster = ClusterHarness::open(2).await;
     let mut mask = cluster.harness(1).guest("mask@localhost/ball").await;
     let _other = cluster.harness(2).guest("other@localhost/ball").await;
     cluster.settle().await;
     for to in ["other@localhost", "nobody@localhost"] {
-        mask.asks(
+        mask.requests(
             &format!("<iq type='get' id='q' to='{to}'><vCard xmlns='vcard-temp'/></iq>"),
             &format!(
                 "<iq type='error' id='q' from='{to}' to='mask@localhost/ball'><error type='cancel'>\
@@ -160,13 +160,13 @@ async fn a_guest_learns_nothing_about_a_guest_on_another_node() {
 
 #[tokio::test]
 async fn anonymous_users_exchange_messages_with_any_node() {
-    for (there, has_acknowledgements) in [(1, false), (1, true), (2, false), (2, true)] {
+    for (guest_node, has_acknowledgements) in [(1, false), (1, true), (2, false), (2, true)] {
         let cluster = ClusterHarness::open(2).await;
         let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
         if has_acknowledgements {
             romeo = romeo.with_acknowledgements();
         }
-        let mut guest = cluster.harness(there).guest("mask@localhost/ball").await;
+        let mut guest = cluster.harness(guest_node).guest("mask@localhost/ball").await;
         guest.sends("<presence/>").await;
         cluster.settle().await;
         guest.skips();
@@ -186,7 +186,7 @@ async fn anonymous_users_exchange_messages_with_any_node() {
         assert_eq!(
             romeo.handled(),
             if has_acknowledgements { 2 } else { 0 },
-            "guest on node {there}"
+            "guest on node {guest_node}"
         );
     }
 }

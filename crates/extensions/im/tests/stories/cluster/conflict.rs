@@ -35,18 +35,18 @@ fn client_info() -> ClientInfo {
 }
 
 /// Simulates a session's connection by ending the session when it is told to close. Returns the stream error condition.
-async fn run_session(harness: Arc<Router>, session: Arc<Session>) -> StreamCondition {
+async fn run_session(router: Arc<Router>, session: Arc<Session>) -> StreamCondition {
     let mut arrived = VecDeque::new();
     loop {
         if let InboxEvent::Close(error) = poll_fn(|cx| session.inbox.poll(cx, &mut arrived)).await {
-            harness.end(&session, VecDeque::new()).await;
+            router.end(&session, VecDeque::new()).await;
             return error.condition;
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
+async fn exactly_one_concurrent_bind_wins_resource() {
     let cluster = ClusterHarness::open(3).await;
     let mut accounts = Vec::new();
     for node in 1..=3 {
@@ -54,17 +54,17 @@ async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
     }
     let binds: Vec<_> = (0..1000_usize)
         .map(|number| {
-            let harness = cluster.harness(number as u64 % 3 + 1).router.clone();
+            let router = cluster.harness(number as u64 % 3 + 1).router.clone();
             let account = accounts[number % 3].clone();
             tokio::spawn(async move {
-                match harness
+                match router
                     .bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick)
                     .await
                 {
                     Ok(session) => Some((
-                        harness.clone(),
+                        router.clone(),
                         session.clone(),
-                        tokio::spawn(run_session(harness, session)),
+                        tokio::spawn(run_session(router, session)),
                     )),
                     Err(error) => {
                         assert_eq!(error.condition, Condition::Conflict);
@@ -79,55 +79,58 @@ async fn one_of_a_thousand_concurrent_binds_on_three_nodes_wins_the_resource() {
         bound.extend(bind.await.expect("bind task should not panic"));
     }
     let (mut winners, mut losers) = (Vec::new(), 0);
-    for (harness, session, task) in bound {
-        if harness
+    for (router, session, task) in bound {
+        if router
             .directory()
             .find(&session.jid)
             .is_some_and(|found| found.generation == session.generation)
         {
-            winners.push((harness, session, task));
+            winners.push((router, session, task));
         } else {
-            assert_eq!(task.await.expect("session task should not panic"), StreamCondition::Conflict);
+            assert_eq!(
+                task.await.expect("session task should not panic"),
+                StreamCondition::Conflict
+            );
             losers += 1;
         }
     }
     assert_eq!(winners.len(), 1, "{losers} sessions were displaced");
     let (winner, _, _) = &winners[0];
     for node in 1..=3 {
-        let harness = &cluster.harness(node).router;
-        let has_session = Arc::ptr_eq(harness, winner);
-        assert_eq!(harness.directory().len(), usize::from(has_session));
+        let router = &cluster.harness(node).router;
+        let has_session = Arc::ptr_eq(router, winner);
+        assert_eq!(router.directory().len(), usize::from(has_session));
         assert_eq!(
-            harness.session_table().remote_sessions(&jid("romeo@localhost")).len(),
+            router.session_table().remote_sessions(&jid("romeo@localhost")).len(),
             usize::from(!has_session)
         );
     }
 }
 
 #[tokio::test]
-async fn a_session_on_another_node_stays_with_policy_refuse() {
+async fn rejecting_policy_keeps_session_on_another_node() {
     let cluster = ClusterHarness::open(2).await;
     let romeo = cluster.harness(1).online(FULL).await;
     let account = cluster.harness(2).account("romeo@localhost").await;
-    let harness = &cluster.harness(2).router;
-    let refused = harness
-        .bind(&account, jid(FULL), client_info(), ConflictPolicy::Refuse)
+    let router = &cluster.harness(2).router;
+    let rejected = router
+        .bind(&account, jid(FULL), client_info(), ConflictPolicy::Reject)
         .await;
     assert_eq!(
-        refused.map(|_| ()).map_err(|error| error.condition),
+        rejected.map(|_| ()).map_err(|error| error.condition),
         Err(Condition::Conflict)
     );
     romeo.leaves().await;
     assert!(
-        harness
-            .bind(&account, jid(FULL), client_info(), ConflictPolicy::Refuse)
+        router
+            .bind(&account, jid(FULL), client_info(), ConflictPolicy::Reject)
             .await
             .is_ok()
     );
 }
 
 #[tokio::test]
-async fn a_displaced_session_on_another_node_ends_before_its_successor_begins() {
+async fn displaced_session_ends_before_successor_starts() {
     let cluster = ClusterHarness::open(2).await;
     let account = cluster.harness(1).account("romeo@localhost").await;
     let first = &cluster.harness(1).router;
@@ -143,7 +146,10 @@ async fn a_displaced_session_on_another_node_ends_before_its_successor_begins() 
         .await
         .expect("the policy displaces the other session");
     assert!(first.directory().is_empty());
-    assert_eq!(task.await.expect("session task should not panic"), StreamCondition::Conflict);
+    assert_eq!(
+        task.await.expect("session task should not panic"),
+        StreamCondition::Conflict
+    );
     assert_eq!(
         first.session_table().remote_sessions(&account.jid)[0].generation,
         session.generation
@@ -151,7 +157,7 @@ async fn a_displaced_session_on_another_node_ends_before_its_successor_begins() 
 }
 
 #[tokio::test]
-async fn a_message_for_a_cancelled_login_goes_to_the_next_session() {
+async fn message_for_canceled_login_goes_to_next_session() {
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);
     let mut juliet = harness.online("juliet@localhost/balcony").await.with_acknowledgements();
@@ -177,7 +183,7 @@ async fn a_message_for_a_cancelled_login_goes_to_the_next_session() {
 }
 
 #[tokio::test]
-async fn the_session_limit_of_an_account_counts_all_nodes() {
+async fn session_limit_applies_across_nodes() {
     let cluster = ClusterHarness::open(2).await;
     let mut clients = Vec::new();
     for number in 0..10 {
@@ -189,8 +195,8 @@ async fn the_session_limit_of_an_account_counts_all_nodes() {
         );
     }
     let account = cluster.harness(1).account("romeo@localhost").await;
-    let harness = &cluster.harness(1).router;
-    let refused = harness
+    let router = &cluster.harness(1).router;
+    let rejected = router
         .bind(
             &account,
             jid("romeo@localhost/more"),
@@ -199,20 +205,20 @@ async fn the_session_limit_of_an_account_counts_all_nodes() {
         )
         .await;
     assert_eq!(
-        refused.map(|_| ()).map_err(|error| error.condition),
+        rejected.map(|_| ()).map_err(|error| error.condition),
         Err(Condition::ResourceConstraint)
     );
 }
 
 #[tokio::test]
-async fn a_login_above_the_session_limit_replaces_a_session_without_a_connection_on_another_node() {
+async fn login_over_limit_replaces_disconnected_session_on_another_node() {
     let cluster = ClusterHarness::open(2).await;
     let (first, second) = (&cluster.harness(1).router, &cluster.harness(2).router);
     let account = cluster.harness(1).account("romeo@localhost").await;
     let mut sessions = Vec::new();
     for number in 0..10 {
         let full = jid(&format!("romeo@localhost/{number}"));
-        let bound = first.bind(&account, full, client_info(), ConflictPolicy::Refuse).await;
+        let bound = first.bind(&account, full, client_info(), ConflictPolicy::Reject).await;
         let session = bound.expect("the session limit should not be reached yet");
         tokio::spawn(run_session(first.clone(), session.clone()));
         sessions.push(session);
@@ -220,19 +226,19 @@ async fn a_login_above_the_session_limit_replaces_a_session_without_a_connection
     first.on_disconnected(&sessions[3]);
 
     let account = cluster.harness(2).account("romeo@localhost").await;
-    let mut refusals = Vec::new();
+    let mut rejections = Vec::new();
     for resource in ["more", "too many"] {
         let full = jid(&format!("romeo@localhost/{resource}"));
-        let bound = second.bind(&account, full, client_info(), ConflictPolicy::Refuse).await;
-        refusals.push(bound.err().map(|error| error.condition));
+        let bound = second.bind(&account, full, client_info(), ConflictPolicy::Reject).await;
+        rejections.push(bound.err().map(|error| error.condition));
     }
-    assert_eq!(refusals, [None, Some(Condition::ResourceConstraint)]);
-    let left = first.directory().sessions("romeo@localhost");
-    assert!(left.len() == 9 && left.iter().all(|session| session.jid != sessions[3].jid));
+    assert_eq!(rejections, [None, Some(Condition::ResourceConstraint)]);
+    let remaining = first.directory().sessions("romeo@localhost");
+    assert!(remaining.len() == 9 && remaining.iter().all(|session| session.jid != sessions[3].jid));
 }
 
 #[tokio::test]
-async fn a_login_above_the_session_limit_leaves_the_account_offline() {
+async fn rejected_login_over_limit_leaves_no_directory_entry() {
     let cluster = ClusterHarness::open(2).await;
     let mut clients = Vec::new();
     for number in 0..10 {
@@ -240,8 +246,8 @@ async fn a_login_above_the_session_limit_leaves_the_account_offline() {
         clients.push(cluster.harness(1).client(&full).await);
     }
     let account = cluster.harness(2).account("romeo@localhost").await;
-    let harness = &cluster.harness(2).router;
-    let refused = harness
+    let router = &cluster.harness(2).router;
+    let rejected = router
         .bind(
             &account,
             jid("romeo@localhost/more"),
@@ -250,14 +256,17 @@ async fn a_login_above_the_session_limit_leaves_the_account_offline() {
         )
         .await;
     assert_eq!(
-        refused.map(|_| ()).map_err(|error| error.condition),
+        rejected.map(|_| ()).map_err(|error| error.condition),
         Err(Condition::ResourceConstraint)
     );
-    assert!(!harness.directory().has("romeo@localhost"), "the account should have no session on this node");
+    assert!(
+        !router.directory().has("romeo@localhost"),
+        "the account should have no session on this node"
+    );
 }
 
 #[tokio::test]
-async fn a_client_that_comes_back_at_once_waits_until_its_old_session_is_withdrawn() {
+async fn immediate_reconnect_waits_for_old_session_to_be_withdrawn() {
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);
     let romeo = harness.online(FULL).await;

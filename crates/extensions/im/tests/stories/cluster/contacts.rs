@@ -42,12 +42,12 @@ async fn clients_of_one_account_see_each_other_on_different_nodes() {
 }
 
 #[tokio::test]
-async fn a_recipient_of_directed_presence_can_probe_a_client_on_another_node() {
+async fn directed_presence_recipient_can_probe_across_nodes() {
     let cluster = ClusterHarness::open(2).await;
     let mut tybalt = cluster.harness(1).online("tybalt@localhost/street").await;
     let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
-    for is_answered in [false, true] {
-        if is_answered {
+    for has_directed_presence in [false, true] {
+        if has_directed_presence {
             romeo.sends("<presence to='tybalt@localhost/street'/>").await;
         }
         cluster.settle().await;
@@ -56,7 +56,7 @@ async fn a_recipient_of_directed_presence_can_probe_a_client_on_another_node() {
             .sends("<presence type='probe' to='romeo@localhost/orchard'/>")
             .await;
         cluster.settle().await;
-        if is_answered {
+        if has_directed_presence {
             tybalt.receives("<presence from='romeo@localhost/orchard' to='tybalt@localhost/street'/>");
         }
         tybalt.receives_nothing();
@@ -66,22 +66,22 @@ async fn a_recipient_of_directed_presence_can_probe_a_client_on_another_node() {
 #[tokio::test]
 async fn presence_is_sent_once_per_node_not_once_per_contact() {
     let cluster = ClusterHarness::open(2).await;
-    let mut there = Vec::new();
+    let mut friends = Vec::new();
     for number in 0..5 {
         let contact = format!("friend{number}@localhost");
         cluster.harness(1).make_contacts(ROMEO, &contact).await;
-        there.push(cluster.harness(2).online(&format!("{contact}/there")).await);
+        friends.push(cluster.harness(2).online(&format!("{contact}/there")).await);
     }
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     cluster.settle().await;
-    for friend in &mut there {
+    for friend in &mut friends {
         friend.skips();
     }
-    let before = cluster.frames();
+    let before = cluster.frames_sent();
     romeo.sends("<presence><show>away</show></presence>").await;
-    assert_eq!(cluster.frames() - before, 1);
+    assert_eq!(cluster.frames_sent() - before, 1);
     cluster.settle().await;
-    for friend in &mut there {
+    for friend in &mut friends {
         friend.receives("<presence from='romeo@localhost/orchard' to='*'><show>away</show></presence>");
         friend.receives_nothing();
     }
@@ -108,7 +108,7 @@ async fn subscriptions_are_requested_and_approved_across_nodes() {
 }
 
 #[tokio::test]
-async fn a_roster_change_on_one_node_is_pushed_on_the_others() {
+async fn roster_change_is_pushed_on_other_nodes() {
     let cluster = ClusterHarness::open(2).await;
     let mut desk = cluster.harness(1).online("romeo@localhost/desk").await;
     let mut phone = cluster.harness(2).online("romeo@localhost/phone").await;
@@ -140,7 +140,7 @@ fn pushes(client: &mut Client, name: &str, ns: &str) -> Vec<Element> {
 }
 
 #[tokio::test]
-async fn roster_changes_on_two_nodes_are_pushed_in_the_order_of_their_versions() {
+async fn roster_changes_from_two_nodes_are_pushed_in_version_order() {
     let cluster = ClusterHarness::open(2).await;
     let mut desk = cluster.harness(1).online("romeo@localhost/desk").await;
     let mut phone = cluster.harness(2).online("romeo@localhost/phone").await;
@@ -170,7 +170,7 @@ async fn roster_changes_on_two_nodes_are_pushed_in_the_order_of_their_versions()
 }
 
 #[tokio::test]
-async fn a_late_push_does_not_block_an_address_again() {
+async fn late_push_does_not_reblock_jid() {
     let cluster = ClusterHarness::open(2).await;
     let mut desk = cluster.harness(1).online("juliet@localhost/desk").await;
     let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
@@ -225,7 +225,7 @@ async fn concurrent_changes_on_two_nodes_are_both_kept() {
 }
 
 #[tokio::test]
-async fn a_contact_blocked_on_one_node_is_blocked_on_all() {
+async fn contact_blocked_on_one_node_is_blocked_on_all() {
     let cluster = ClusterHarness::open(2).await;
     let mut desk = cluster.harness(1).online("juliet@localhost/desk").await;
     let mut phone = cluster.harness(2).online("juliet@localhost/phone").await;
@@ -250,7 +250,7 @@ async fn a_contact_blocked_on_one_node_is_blocked_on_all() {
 }
 
 #[tokio::test]
-async fn removing_an_account_closes_its_sessions_on_all_nodes() {
+async fn removing_account_closes_sessions_on_all_nodes() {
     let cluster = ClusterHarness::open(2).await;
     let desk = cluster.harness(1).online("romeo@localhost/desk").await;
     let mut phone = cluster.harness(2).online("romeo@localhost/phone").await;
@@ -264,7 +264,7 @@ async fn removing_an_account_closes_its_sessions_on_all_nodes() {
 }
 
 #[tokio::test]
-async fn a_late_notice_of_a_sessions_end_does_not_hide_its_successor() {
+async fn late_session_end_notice_does_not_hide_successor() {
     let cluster = ClusterHarness::open(3).await;
     cluster.harness(1).make_contacts(ROMEO, JULIET).await;
     cluster.settle().await;
@@ -283,18 +283,20 @@ async fn a_late_notice_of_a_sessions_end_does_not_hide_its_successor() {
 }
 
 #[tokio::test]
-async fn a_roster_change_by_an_administrator_is_pushed_on_other_nodes() {
+async fn administrator_roster_change_is_pushed_on_other_nodes() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
     let router = &cluster.harness(1).router;
     let account = router.accounts().find(&jid(ROMEO)).await;
-    let account = account.expect("database call should succeed").expect("account should exist");
+    let account = account
+        .expect("database call should succeed")
+        .expect("account should exist");
     let change = |item: Element| Element::new("query", ns::ROSTER).child(item);
     let nurse = Element::new("item", ns::ROSTER).attr("jid", "nurse@example.net");
-    let answer = router
+    let response = router
         .request_as_owner(&account, change(nurse.clone().attr("name", "Nurse")))
         .await;
-    assert_eq!(answer.expect("roster set should succeed"), None);
+    assert_eq!(response.expect("roster set should succeed"), None);
     cluster.settle().await;
     let push = |item: &str| {
         format!(
@@ -319,7 +321,7 @@ async fn a_roster_change_by_an_administrator_is_pushed_on_other_nodes() {
 }
 
 #[tokio::test]
-async fn directed_unavailable_presence_leaves_the_sender_available_on_other_nodes() {
+async fn directed_unavailable_presence_leaves_sender_available_on_other_nodes() {
     let cluster = ClusterHarness::open(2).await;
     let _romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;

@@ -11,16 +11,16 @@ const AWAIT_POINTS: usize = 16;
 /// Runs `work` up to the given await point, runs `other` to completion, then finishes `work`.
 async fn run_interleaved<T>(
     cluster: &ClusterHarness,
-    wait: usize,
+    await_point: usize,
     work: impl Future<Output = T>,
     other: impl Future<Output = ()>,
 ) -> T {
     let mut work = pin!(work);
-    for _ in 0..wait {
+    for _ in 0..await_point {
         let step = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await;
-        if let Poll::Ready(end) = step {
+        if let Poll::Ready(output) = step {
             other.await;
-            return end;
+            return output;
         }
         // Database calls run in order, so once these return, all earlier calls have finished.
         for node in 1..=3 {
@@ -54,11 +54,11 @@ async fn send_from_romeo(cluster: &ClusterHarness, to: &str) {
 }
 
 #[tokio::test]
-async fn only_one_of_two_clients_logging_in_gets_the_stored_messages() {
+async fn only_one_of_two_racing_logins_gets_offline_messages() {
     let cluster = ClusterHarness::open(3).await;
     for (stopped_node, other_node) in [(2, 3), (3, 2)] {
-        for wait in 0..AWAIT_POINTS {
-            let name = format!("juliet{stopped_node}-{wait}");
+        for await_point in 0..AWAIT_POINTS {
+            let name = format!("juliet{stopped_node}-{await_point}");
             cluster.harness(1).account(&format!("{name}@localhost")).await;
             send_from_romeo(&cluster, &name).await;
             let mut one = cluster
@@ -69,22 +69,28 @@ async fn only_one_of_two_clients_logging_in_gets_the_stored_messages() {
                 .harness(other_node)
                 .client(&format!("{name}@localhost/other"))
                 .await;
-            run_interleaved(&cluster, wait, one.sends("<presence/>"), other.sends("<presence/>")).await;
+            run_interleaved(
+                &cluster,
+                await_point,
+                one.sends("<presence/>"),
+                other.sends("<presence/>"),
+            )
+            .await;
             cluster.settle().await;
             assert_eq!(
                 count_messages(&mut one) + count_messages(&mut other),
                 1,
-                "suspended at await point {wait} on node {stopped_node}"
+                "suspended at await point {await_point} on node {stopped_node}"
             );
         }
     }
 }
 
 #[tokio::test]
-async fn a_message_acknowledged_while_another_client_logs_in_is_not_sent_to_it() {
+async fn message_acked_during_another_login_is_not_redelivered() {
     let cluster = ClusterHarness::open(3).await;
-    for wait in 0..AWAIT_POINTS {
-        let name = format!("juliet{wait}");
+    for await_point in 0..AWAIT_POINTS {
+        let name = format!("juliet{await_point}");
         let mut juliet = cluster.harness(2).online(&format!("{name}@localhost/balcony")).await;
         send_from_romeo(&cluster, &name).await;
         cluster.settle().await;
@@ -94,17 +100,17 @@ async fn a_message_acknowledged_while_another_client_logs_in_is_not_sent_to_it()
             juliet.acknowledges();
             cluster.settle().await;
         };
-        run_interleaved(&cluster, wait, other.sends("<presence/>"), acknowledging).await;
+        run_interleaved(&cluster, await_point, other.sends("<presence/>"), acknowledging).await;
         cluster.settle().await;
-        assert_eq!(count_messages(&mut other), 0, "suspended at await point {wait}");
+        assert_eq!(count_messages(&mut other), 0, "suspended at await point {await_point}");
     }
 }
 
 #[tokio::test]
-async fn a_profile_that_changes_while_a_node_reads_it_is_read_again() {
+async fn profile_changed_while_loading_is_reloaded() {
     let cluster = ClusterHarness::open(3).await;
-    for wait in 0..AWAIT_POINTS {
-        let name = format!("romeo{wait}@localhost");
+    for await_point in 0..AWAIT_POINTS {
+        let name = format!("romeo{await_point}@localhost");
         let mut desk = cluster.harness(1).online(&format!("{name}/desk")).await;
         let reader = cluster.harness(2).account(&name).await;
         let storage = cluster.harness(2).router.storage();
@@ -115,11 +121,11 @@ async fn a_profile_that_changes_while_a_node_reads_it_is_read_again() {
             .await;
             cluster.settle().await;
         };
-        let _ = run_interleaved(&cluster, wait, reader.profile(storage), changing).await;
+        let _ = run_interleaved(&cluster, await_point, reader.profile(storage), changing).await;
         let profile = reader.profile(storage).await.expect("database call should succeed");
         assert!(
             profile.contacts().get("nurse@localhost").is_some(),
-            "suspended at await point {wait}"
+            "suspended at await point {await_point}"
         );
     }
 }

@@ -6,7 +6,7 @@ use protocol::StreamCondition;
 use testkit::{test_cluster::ClusterHarness, test_router::jid};
 
 #[tokio::test]
-async fn sessions_survive_when_their_nodes_join_and_leave_the_cluster() {
+async fn sessions_survive_joining_and_leaving_cluster() {
     let cluster = ClusterHarness::standalone(2).await;
     cluster
         .harness(1)
@@ -44,7 +44,7 @@ async fn sessions_survive_when_their_nodes_join_and_leave_the_cluster() {
 }
 
 #[tokio::test]
-async fn an_undecided_publication_does_not_close_a_session() {
+async fn undecided_publication_does_not_close_session() {
     let cluster = ClusterHarness::standalone(2).await;
     cluster
         .harness(1)
@@ -71,7 +71,7 @@ async fn an_undecided_publication_does_not_close_a_session() {
 
 /// When one of two nodes is lost, the survivor bootstraps a new cluster, which takes about a second.
 #[tokio::test]
-async fn a_login_waits_for_the_next_cluster() {
+async fn login_waits_for_cluster_to_form_again() {
     let cluster = ClusterHarness::open(2).await;
     cluster.leave_undecided(1, 2);
     let _romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
@@ -87,7 +87,7 @@ async fn a_login_waits_for_the_next_cluster() {
 }
 
 #[tokio::test]
-async fn one_of_two_sessions_with_the_same_full_jid_stays_when_their_nodes_join() {
+async fn joining_resolves_full_jid_conflict() {
     let cluster = ClusterHarness::standalone(2).await;
     let mut first = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut second = cluster.harness(2).online("romeo@localhost/orchard").await;
@@ -112,7 +112,7 @@ async fn one_of_two_sessions_with_the_same_full_jid_stays_when_their_nodes_join(
 }
 
 #[tokio::test]
-async fn a_fenced_node_is_active_again_in_its_next_membership() {
+async fn fenced_node_becomes_active_after_rejoining() {
     let cluster = ClusterHarness::open(2).await;
     cluster.fence(1, true);
     cluster.expel(1).await;
@@ -122,23 +122,20 @@ async fn a_fenced_node_is_active_again_in_its_next_membership() {
 }
 
 #[tokio::test]
-async fn a_fenced_node_closes_its_streams_after_the_grace_period() {
+async fn fenced_node_closes_streams_after_grace_period() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
-    let harness = cluster.harness(1).router.clone();
-    for is_back in [true, false] {
+    let router = cluster.harness(1).router.clone();
+    for recovers in [true, false] {
         cluster.fence(1, true);
-        assert!(!harness.is_active());
-        if is_back {
-            let (_, ()) = tokio::join!(
-                harness.membership().on_fenced(&harness, Duration::from_secs(10)),
-                async {
-                    cluster.fence(1, false);
-                }
-            );
+        assert!(!router.is_active());
+        if recovers {
+            let (_, ()) = tokio::join!(router.membership().on_fenced(&router, Duration::from_secs(10)), async {
+                cluster.fence(1, false);
+            });
         } else {
-            harness.membership().on_fenced(&harness, Duration::ZERO).await;
+            router.membership().on_fenced(&router, Duration::ZERO).await;
         }
-        assert_eq!(romeo.close_error().is_none(), is_back);
+        assert_eq!(romeo.close_error().is_none(), recovers);
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use storage::StoredMessage;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
-use crate::cluster::offline::{ids, numbered, romeo_and_juliet, without_archive};
+use crate::cluster::offline::{disable_archive, ids, numbered, romeo_and_juliet};
 
 #[tokio::test]
-async fn an_expelled_node_sends_nothing_from_the_log_until_it_rejoins() {
+async fn expelled_node_replays_nothing_until_it_rejoins() {
     let (cluster, mut juliet) = acknowledged_and_written_late().await;
     cluster.expel(2).await;
     let router = &cluster.harness(2).router;
@@ -23,7 +23,7 @@ async fn an_expelled_node_sends_nothing_from_the_log_until_it_rejoins() {
 }
 
 #[tokio::test]
-async fn acknowledged_messages_leave_the_log_before_the_node_rejoins() {
+async fn acked_messages_are_deleted_before_node_rejoins() {
     let (cluster, _juliet) = acknowledged_and_written_late().await;
     cluster.expel(2).await;
     cluster.heal(2, 1);
@@ -36,7 +36,7 @@ async fn acknowledged_messages_leave_the_log_before_the_node_rejoins() {
 }
 
 #[tokio::test]
-async fn messages_acknowledged_before_a_node_left_are_not_sent_again() {
+async fn messages_acked_before_node_left_are_not_redelivered() {
     let (cluster, mut juliet) = acknowledged_and_written_late().await;
     cluster.leave(2).await;
     cluster.heal(2, 1);
@@ -52,7 +52,7 @@ async fn messages_acknowledged_before_a_node_left_are_not_sent_again() {
 }
 
 #[tokio::test]
-async fn acknowledged_messages_are_not_sent_again_however_late_they_are_written() {
+async fn acked_messages_are_not_redelivered_however_late_they_are_written() {
     for expelled in [1, 2] {
         let (cluster, mut juliet, late) = acknowledged_but_not_written().await;
         cluster.expel(expelled).await;
@@ -87,12 +87,12 @@ async fn acknowledged_messages_are_not_sent_again_however_late_they_are_written(
 }
 
 #[tokio::test]
-async fn messages_received_before_a_node_rejoined_are_not_sent_again() {
+async fn messages_received_before_node_rejoined_are_not_redelivered() {
     let (cluster, mut juliet, late) = received_but_not_written().await;
     cluster.expel(2).await;
     cluster.join(2).await;
     cluster.settle().await;
-    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    ack_during_partition(&cluster, &mut juliet).await;
     cluster.expel(2).await;
     cluster.heal(2, 1);
     cluster.join(2).await;
@@ -107,10 +107,10 @@ async fn messages_received_before_a_node_rejoined_are_not_sent_again() {
 }
 
 #[tokio::test]
-async fn a_replay_that_overtakes_the_acknowledgement_of_a_resumed_stream_repeats_nothing() {
+async fn replay_overtaking_ack_after_resumption_sends_no_duplicates() {
     let (cluster, mut juliet, late) = received_but_not_written().await;
     reconnect(&cluster, 2, &juliet).await;
-    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    ack_during_partition(&cluster, &mut juliet).await;
     write(&cluster, late).await;
 
     // Node 1 is reachable again, but the ack is still queued.
@@ -125,10 +125,10 @@ async fn a_replay_that_overtakes_the_acknowledgement_of_a_resumed_stream_repeats
 }
 
 #[tokio::test]
-async fn messages_acknowledged_after_a_move_and_a_lost_connection_are_not_sent_again() {
+async fn messages_acked_after_transfer_and_reconnect_are_not_redelivered() {
     for moves_again in [false, true] {
         let cluster = ClusterHarness::open(4).await;
-        without_archive(&cluster);
+        disable_archive(&cluster);
         let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
         let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
         romeo.sends(&numbered(1)).await;
@@ -188,7 +188,7 @@ async fn write(cluster: &ClusterHarness, late: Vec<StoredMessage>) {
 /// Like [`acknowledged_and_written_late`], but stops before node 1 writes the message.
 async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
     let (cluster, mut juliet, late) = received_but_not_written().await;
-    acknowledge_unnoticed(&cluster, &mut juliet).await;
+    ack_during_partition(&cluster, &mut juliet).await;
     (cluster, juliet, late)
 }
 
@@ -196,7 +196,7 @@ async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<StoredMe
 async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     // An archived message would stay in the log.
-    without_archive(&cluster);
+    disable_archive(&cluster);
     romeo.sends(&numbered(1)).await;
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), ["1"]);
@@ -206,7 +206,7 @@ async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessag
 }
 
 /// Makes Juliet ack the message while node 1 is unreachable.
-async fn acknowledge_unnoticed(cluster: &ClusterHarness, juliet: &mut Client) {
+async fn ack_during_partition(cluster: &ClusterHarness, juliet: &mut Client) {
     cluster.cut(2, 1);
     juliet.acknowledges();
     cluster.settle().await;

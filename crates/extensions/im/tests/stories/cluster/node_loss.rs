@@ -3,7 +3,7 @@
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
 #[tokio::test]
-async fn contacts_on_a_dead_node_become_unavailable_once() {
+async fn contacts_on_failed_node_become_unavailable_once() {
     let cluster = ClusterHarness::open(3).await;
     for contact in ["romeo@localhost", "nurse@localhost"] {
         cluster.harness(1).make_contacts("juliet@localhost", contact).await;
@@ -28,7 +28,7 @@ async fn contacts_on_a_dead_node_become_unavailable_once() {
 }
 
 #[tokio::test]
-async fn directed_presence_of_a_lost_node_ends() {
+async fn node_loss_ends_directed_presence() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
     let mut paris = cluster.harness(1).online("paris@localhost/church").await;
@@ -41,7 +41,7 @@ async fn directed_presence_of_a_lost_node_ends() {
 }
 
 #[tokio::test]
-async fn messages_unacknowledged_on_a_dead_node_go_to_another_client() {
+async fn unacked_messages_on_failed_node_go_to_another_client() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = cluster
         .harness(1)
@@ -62,7 +62,10 @@ async fn messages_unacknowledged_on_a_dead_node_go_to_another_client() {
     let seen: Vec<_> = std::iter::from_fn(|| other.next_stanza())
         .filter(|stanza| stanza.id.is_some())
         .collect();
-    assert!(seen.is_empty(), "the first client should still hold the message: {seen:?}");
+    assert!(
+        seen.is_empty(),
+        "the first client should still hold the message: {seen:?}"
+    );
     cluster.kill(2).await;
     cluster.settle().await;
     let ids: Vec<_> = std::iter::from_fn(|| other.next_stanza())
@@ -72,7 +75,7 @@ async fn messages_unacknowledged_on_a_dead_node_go_to_another_client() {
 }
 
 #[tokio::test]
-async fn a_message_that_never_reached_a_dead_node_is_delivered_on_another() {
+async fn message_in_flight_to_failed_node_is_delivered_elsewhere() {
     for has_acknowledgements in [false, true] {
         let cluster = ClusterHarness::open(3).await;
         let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
@@ -100,7 +103,7 @@ async fn a_message_that_never_reached_a_dead_node_is_delivered_on_another() {
 }
 
 #[tokio::test]
-async fn late_unavailable_presence_does_not_hide_a_session_that_is_available_again() {
+async fn late_unavailable_presence_does_not_hide_available_session() {
     let cluster = ClusterHarness::open(2).await;
     cluster
         .harness(1)
@@ -153,7 +156,7 @@ async fn overtaken_unavailable_presence_arrives_once_when_its_node_dies() {
 }
 
 #[tokio::test]
-async fn overtaken_unavailable_presence_does_not_hide_a_successor() {
+async fn overtaken_unavailable_presence_does_not_hide_successor() {
     for node in [1, 3] {
         let (cluster, mut juliet, romeo) = contacts_on_two_nodes().await;
         romeo.leaves().await;

@@ -30,7 +30,7 @@ pub(crate) fn ids(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn stored_messages_go_to_one_of_two_clients_that_log_in_together() {
+async fn offline_messages_go_to_one_of_two_concurrent_logins() {
     for acknowledged in [false, true] {
         let cluster = ClusterHarness::open(3).await;
         let mut romeo = romeo(&cluster).await;
@@ -51,7 +51,7 @@ async fn stored_messages_go_to_one_of_two_clients_that_log_in_together() {
 }
 
 #[tokio::test]
-async fn a_message_in_flight_to_another_node_is_not_sent_again() {
+async fn message_in_flight_to_another_node_is_not_redelivered() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
     romeo.sends(HI).await;
     // A second client must not get the message while it is in transit, once it is received, or after it is acked.
@@ -71,7 +71,7 @@ async fn a_message_in_flight_to_another_node_is_not_sent_again() {
 }
 
 #[tokio::test]
-async fn unacknowledged_messages_of_a_lost_client_go_to_one_on_another_node() {
+async fn lost_clients_unacked_messages_go_to_client_on_another_node() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = romeo(&cluster).await;
     let juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -89,7 +89,7 @@ async fn unacknowledged_messages_of_a_lost_client_go_to_one_on_another_node() {
 }
 
 #[tokio::test]
-async fn messages_held_by_an_unresponsive_node_stay_there_until_it_is_dead() {
+async fn unresponsive_node_keeps_its_messages_until_declared_dead() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = romeo(&cluster).await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -110,7 +110,7 @@ async fn messages_held_by_an_unresponsive_node_stay_there_until_it_is_dead() {
 }
 
 #[tokio::test]
-async fn a_node_that_responds_late_is_asked_again() {
+async fn request_to_slow_node_is_retried() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = romeo(&cluster).await;
     cluster.harness(1).account("juliet@localhost").await;
@@ -128,7 +128,7 @@ async fn a_node_that_responds_late_is_asked_again() {
 }
 
 #[tokio::test]
-async fn stored_messages_are_delayed_while_a_node_without_a_database_may_hold_them() {
+async fn replay_waits_while_node_without_database_may_hold_messages() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = romeo(&cluster).await;
     cluster.harness(2).account("juliet@localhost").await;
@@ -144,7 +144,7 @@ async fn stored_messages_are_delayed_while_a_node_without_a_database_may_hold_th
 }
 
 #[tokio::test]
-async fn stored_messages_stay_in_order_when_a_node_misses_a_deadline() {
+async fn offline_messages_stay_in_order_when_node_times_out() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = romeo(&cluster).await;
     cluster.harness(1).account("juliet@localhost").await;
@@ -154,15 +154,16 @@ async fn stored_messages_stay_in_order_when_a_node_misses_a_deadline() {
         romeo.sends(&numbered(*number)).await;
     }
     cluster.settle().await;
-    cluster.leave_unanswered(1, 1);
+    cluster.time_out_requests(1, 1);
     let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
     juliet.sends("<presence/>").await;
     let mut arrived: Vec<u32> = Vec::new();
     while arrived.len() < numbers.len() {
-        let mut some = std::collections::VecDeque::new();
-        std::future::poll_fn(|cx| juliet.session.inbox.poll(cx, &mut some)).await;
+        let mut batch = std::collections::VecDeque::new();
+        std::future::poll_fn(|cx| juliet.session.inbox.poll(cx, &mut batch)).await;
         arrived.extend(
-            some.iter()
+            batch
+                .iter()
                 .filter_map(|it| it.stanza.id.as_deref()?.parse::<u32>().ok()),
         );
     }
@@ -185,7 +186,7 @@ pub(crate) fn remove_quota(cluster: &ClusterHarness) {
 }
 
 /// Disables archiving on node 1, so that messages are deleted once they are acked.
-pub(crate) fn without_archive(cluster: &ClusterHarness) {
+pub(crate) fn disable_archive(cluster: &ClusterHarness) {
     let harness = cluster.harness(1);
     let mut settings = Settings::clone(&harness.settings.load());
     settings.archive.is_enabled = false;
@@ -214,7 +215,7 @@ fn numbers() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_slow_reader_gets_every_message_once_and_in_order() {
+async fn slow_reader_gets_every_message_once_and_in_order() {
     let cluster = ClusterHarness::open(2).await;
     let mut juliet = slow_reader(&cluster).await;
     let mut received = Vec::new();
@@ -234,7 +235,7 @@ async fn a_slow_reader_gets_every_message_once_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_that_logs_out_gets_the_rest_at_the_next_login() {
+async fn slow_reader_gets_remaining_messages_at_next_login() {
     let cluster = ClusterHarness::open(2).await;
     let juliet = slow_reader(&cluster).await;
     juliet.leaves().await;
@@ -251,9 +252,9 @@ async fn a_slow_reader_that_logs_out_gets_the_rest_at_the_next_login() {
 }
 
 #[tokio::test]
-async fn a_missing_row_closes_the_stream_only_once_its_node_confirms_the_loss() {
+async fn missing_row_closes_stream_only_after_its_node_confirms_loss() {
     let cluster = ClusterHarness::open(2).await;
-    without_archive(&cluster);
+    disable_archive(&cluster);
     let mut juliet = slow_reader(&cluster).await;
     let account = juliet.session.account.id;
     let log = cluster.harness(2).router.storage().log();
@@ -279,7 +280,7 @@ async fn a_missing_row_closes_the_stream_only_once_its_node_confirms_the_loss() 
 }
 
 #[tokio::test]
-async fn a_slow_reader_gets_messages_that_another_client_has_acknowledged() {
+async fn slow_reader_gets_messages_acked_by_another_client() {
     let cluster = ClusterHarness::open(2).await;
     let mut juliet = slow_reader(&cluster).await;
     let account = juliet.session.account.id;
@@ -296,7 +297,7 @@ async fn a_slow_reader_gets_messages_that_another_client_has_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_client_that_keeps_up_uses_no_quota() {
+async fn client_that_keeps_up_uses_no_quota() {
     const QUOTA: u64 = 10;
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);
@@ -319,7 +320,7 @@ async fn a_client_that_keeps_up_uses_no_quota() {
 }
 
 #[tokio::test]
-async fn a_login_on_another_node_frees_a_flooded_quota() {
+async fn login_on_another_node_frees_flooded_quota() {
     const QUOTA: u64 = 10;
     let cluster = ClusterHarness::open(2).await;
     let harness = cluster.harness(1);

@@ -48,13 +48,13 @@ async fn new_messages_from_another_node_come_after_all_stored_ones() {
         cluster.settle().await;
         received.extend(ids(&mut juliet));
     }
-    let left = sent - received.len();
-    received.extend(receives(&cluster, &mut juliet, left).await);
+    let remaining = sent - received.len();
+    received.extend(receives(&cluster, &mut juliet, remaining).await);
     assert_eq!(received, numbers(sent));
 }
 
 #[tokio::test]
-async fn a_new_login_gets_unacknowledged_messages_before_newer_ones_at_any_node() {
+async fn new_login_gets_unacked_messages_first_on_any_node() {
     for node in [1, 2, 3] {
         let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
         for number in [1, 2] {
@@ -73,7 +73,7 @@ async fn a_new_login_gets_unacknowledged_messages_before_newer_ones_at_any_node(
 }
 
 #[tokio::test]
-async fn a_client_gets_at_once_what_waits_at_another_node_for_one_without_a_connection() {
+async fn login_immediately_gets_messages_queued_for_disconnected_session() {
     let (cluster, mut romeo, mut phone) = romeo_and_juliet(3).await;
     romeo.sends(&numbered(1)).await;
     cluster.settle().await;
@@ -106,7 +106,7 @@ async fn a_client_gets_at_once_what_waits_at_another_node_for_one_without_a_conn
 /// The intermediate node must wait longer for the original node, which is still forwarding messages, than for other
 /// peers.
 #[tokio::test]
-async fn a_client_that_moves_twice_gets_its_messages_in_order() {
+async fn messages_stay_in_order_when_session_moves_twice() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let juliet = cluster.harness(3).online("juliet@localhost/balcony").await;

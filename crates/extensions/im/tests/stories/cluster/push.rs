@@ -5,9 +5,9 @@
 
 use protocol::IqType;
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_cluster::ClusterHarness,
-    test_rooms::{ask_for_messages, join},
+    test_rooms::{join, offline_delivery_registration},
     test_router::{Client, jid},
 };
 
@@ -17,7 +17,7 @@ const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid=
 struct Story {
     cluster: ClusterHarness,
     /// Captures each node's outbound s2s traffic.
-    sent: Vec<OtherServers>,
+    sent: Vec<FakeRemoteServers>,
     romeo: Client,
     desk: Client,
 }
@@ -27,7 +27,10 @@ impl Story {
     /// enables push on node 2. Also returns the phone.
     async fn open() -> (Self, Client) {
         let cluster = ClusterHarness::open(3).await;
-        let sent = cluster.harnesses().iter().map(|node| OtherServers::of(&node.router));
+        let sent = cluster
+            .harnesses()
+            .iter()
+            .map(|node| FakeRemoteServers::attach(&node.router));
         let sent = sent.collect();
         let romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
         let desk = cluster.harness(1).online("juliet@localhost/desk").await;
@@ -51,7 +54,7 @@ impl Story {
     }
 
     /// Accepts push notifications until the cluster is idle, and asserts that there were exactly `expected`.
-    async fn wakes(&self, expected: usize) {
+    async fn expect_wakeups(&self, expected: usize) {
         let (mut count, mut idle_rounds) = (0, 0);
         while count < expected || idle_rounds < 3 {
             self.cluster.settle().await;
@@ -72,47 +75,47 @@ impl Story {
 }
 
 #[tokio::test]
-async fn a_phone_on_another_node_is_woken_once_for_what_it_has_not_acknowledged() {
+async fn phone_on_another_node_is_woken_once_per_unacked_message() {
     let (mut story, mut phone) = Story::open().await;
     story.chat("juliet@localhost").await;
     story.cluster.settle().await;
     phone.skips();
     phone.acknowledges();
     story.cluster.harness(2).router.on_disconnected(&phone.session);
-    story.wakes(0).await;
+    story.expect_wakeups(0).await;
     for to in ["juliet@localhost", "juliet@localhost/desk"] {
         story.chat(to).await;
-        story.wakes(1).await;
+        story.expect_wakeups(1).await;
     }
     let phone = story.cluster.resume(&phone, 2, 3).await;
     assert!(phone.session.has_push());
     phone.drop_connection().await;
-    story.wakes(0).await;
+    story.expect_wakeups(0).await;
     story.chat("juliet@localhost").await;
-    story.wakes(1).await;
+    story.expect_wakeups(1).await;
 }
 
 #[tokio::test]
-async fn a_phone_is_woken_for_a_message_that_was_on_its_way_when_its_session_ended_or_its_node_died() {
+async fn in_flight_message_wakes_phone_after_logout_or_node_loss() {
     for is_killed in [false, true] {
         let (mut story, phone) = Story::open().await;
         story.cluster.cut(1, 2);
         story.chat("juliet@localhost").await;
         story.desk.skips();
         story.desk.acknowledges();
-        story.wakes(0).await;
+        story.expect_wakeups(0).await;
         if is_killed {
             story.cluster.kill(2).await;
         } else {
             phone.leaves().await;
             story.cluster.heal(1, 2);
         }
-        story.wakes(1).await;
+        story.expect_wakeups(1).await;
     }
 }
 
 #[tokio::test]
-async fn a_session_learns_that_its_registration_has_moved_to_another_node() {
+async fn session_learns_that_its_registration_moved_to_another_node() {
     let (story, old) = Story::open().await;
     let mut new = story.cluster.harness(3).client("juliet@localhost/new").await;
     new.sends(ENABLE).await;
@@ -121,15 +124,18 @@ async fn a_session_learns_that_its_registration_has_moved_to_another_node() {
 }
 
 #[tokio::test]
-async fn a_remote_room_wakes_a_phone_on_another_node_only_while_it_is_absent() {
+async fn remote_room_wakes_phone_on_another_node_only_while_absent() {
     const ROOM: &str = "team@muc.example";
     for is_in_room in [false, true] {
         let (mut story, mut phone) = Story::open().await;
-        let enter = join(&format!("{ROOM}/juliet"));
-        story.desk.sends(&enter).await;
-        story.desk.sends(&ask_for_messages(ROOM, "juliet", true)).await;
+        let join_presence = join(&format!("{ROOM}/juliet"));
+        story.desk.sends(&join_presence).await;
+        story
+            .desk
+            .sends(&offline_delivery_registration(ROOM, "juliet", true))
+            .await;
         if is_in_room {
-            phone.sends(&enter).await;
+            phone.sends(&join_presence).await;
         }
         story.cluster.settle().await;
         for sent in &story.sent {
@@ -138,18 +144,21 @@ async fn a_remote_room_wakes_a_phone_on_another_node_only_while_it_is_absent() {
 
         let to = &story.desk.session.jid;
         let message = format!("<message type='groupchat' from='{ROOM}/romeo' to='{to}'><body>hi</body></message>");
-        story.cluster.harness(1).arrives(&message).await;
-        story.wakes(usize::from(!is_in_room)).await;
+        story.cluster.harness(1).inject(&message).await;
+        story.expect_wakeups(usize::from(!is_in_room)).await;
     }
 }
 
 #[tokio::test]
-async fn a_remote_room_wakes_a_phone_although_a_session_ends_or_moves_meanwhile() {
+async fn remote_room_wakes_phone_despite_concurrent_logout_or_transfer() {
     const ROOM: &str = "team@muc.example";
     for (is_phone_online, is_moved) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut story, phone) = Story::open().await;
         story.desk.sends(&join(&format!("{ROOM}/juliet"))).await;
-        story.desk.sends(&ask_for_messages(ROOM, "juliet", true)).await;
+        story
+            .desk
+            .sends(&offline_delivery_registration(ROOM, "juliet", true))
+            .await;
         // Pick the session whose node decides whether to wake the phone.
         let (client, node) = if is_phone_online {
             (phone, 2)
@@ -165,7 +174,7 @@ async fn a_remote_room_wakes_a_phone_although_a_session_ends_or_moves_meanwhile(
         // Frames stay queued until the cluster settles.
         let to = "juliet@localhost/desk";
         let message = format!("<message type='groupchat' from='{ROOM}/romeo' to='{to}'><body>hi</body></message>");
-        story.cluster.harness(3).arrives(&message).await;
+        story.cluster.harness(3).inject(&message).await;
         let _resumed = if is_moved {
             Some(story.cluster.resume_unsettled(&client, node, 3).await)
         } else {
@@ -177,7 +186,7 @@ async fn a_remote_room_wakes_a_phone_although_a_session_ends_or_moves_meanwhile(
             tokio::task::yield_now().await;
         }
 
-        let sent = story.sent.iter().flat_map(OtherServers::take);
+        let sent = story.sent.iter().flat_map(FakeRemoteServers::take);
         let wakes = sent.filter(|stanza| stanza.to == Some(jid("push.example"))).count();
         assert_eq!(wakes, 1, "phone online: {is_phone_online}, moved: {is_moved}");
     }

@@ -10,7 +10,7 @@ use testkit::{test_cluster::ClusterHarness, test_router::jid};
 use crate::cluster::offline::{ids, numbered, romeo_and_juliet};
 
 #[tokio::test]
-async fn messages_stored_during_an_absence_arrive_before_new_ones() {
+async fn messages_stored_during_absence_arrive_before_new_ones() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     let mut number = 0;
     for round in 0..2 {
@@ -33,7 +33,7 @@ async fn messages_stored_during_an_absence_arrive_before_new_ones() {
 
 /// Stored messages are replayed in pages of 200.
 #[tokio::test]
-async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
+async fn new_messages_are_not_delayed_when_backlog_fills_page() {
     for stored in [199, 200, 201, 400] {
         let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
         cluster.leave(2).await;
@@ -41,10 +41,10 @@ async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
             romeo.sends(&numbered(number)).await;
         }
         // Keep node 2 from reading the log until the new message has told it which row to wait for.
-        cluster.leave_unanswered(1, u32::MAX);
+        cluster.time_out_requests(1, u32::MAX);
         cluster.join(2).await;
         cluster.settle().await;
-        cluster.leave_unanswered(1, 0);
+        cluster.time_out_requests(1, 0);
         romeo.sends(&numbered(stored + 1)).await;
         let mut received = Vec::new();
         for _page in 0..4 {
@@ -60,11 +60,11 @@ async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
 }
 
 #[tokio::test]
-async fn messages_sent_before_an_absence_arrive_before_those_stored_during_it() {
+async fn messages_sent_before_absence_precede_those_stored_during_it() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     cluster.expel(2).await;
     romeo.sends(&numbered(1)).await;
-    cluster.leave_unanswered(1, u32::MAX);
+    cluster.time_out_requests(1, u32::MAX);
     cluster.join(2).await;
     romeo.sends(&numbered(2)).await;
     cluster.settle().await;
@@ -75,7 +75,7 @@ async fn messages_sent_before_an_absence_arrive_before_those_stored_during_it() 
     );
     cluster.expel(2).await;
     romeo.sends(&numbered(3)).await;
-    cluster.leave_unanswered(1, 0);
+    cluster.time_out_requests(1, 0);
     cluster.join(2).await;
     romeo.sends(&numbered(4)).await;
     cluster.settle().await;
@@ -83,7 +83,7 @@ async fn messages_sent_before_an_absence_arrive_before_those_stored_during_it() 
 }
 
 #[tokio::test]
-async fn an_unreadable_backlog_does_not_block_new_messages_for_ever() {
+async fn unreadable_backlog_does_not_block_new_messages_forever() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     cluster.harness(2).account("juliet@localhost").await;
@@ -112,7 +112,7 @@ async fn an_unreadable_backlog_does_not_block_new_messages_for_ever() {
 }
 
 #[tokio::test]
-async fn stored_messages_arrive_when_a_node_rejoins_with_its_sessions() {
+async fn stored_messages_arrive_when_node_rejoins_with_its_sessions() {
     for writer_killed in [false, true] {
         let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
         cluster.expel(2).await;
@@ -129,22 +129,22 @@ async fn stored_messages_arrive_when_a_node_rejoins_with_its_sessions() {
 }
 
 #[tokio::test]
-async fn messages_stored_while_a_node_rejoins_are_found_by_a_second_look() {
+async fn messages_stored_during_rejoin_trigger_another_replay() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     cluster.expel(2).await;
     // Node 2 has already checked for stored messages, but node 1 does not yet know that it has rejoined.
     cluster.join(2).await;
     cluster.settle().await;
-    let harness = &cluster.harness(1).router;
-    let entry = harness.session_table().remote_sessions(&jid("juliet@localhost"))[0].clone();
-    harness.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
+    let router = &cluster.harness(1).router;
+    let entry = router.session_table().remote_sessions(&jid("juliet@localhost"))[0].clone();
+    router.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
     cluster.cut(1, 2);
     romeo.sends(&numbered(1)).await;
-    harness.settled().await;
+    router.settled().await;
     cluster.drop_frames(1, 2);
     cluster.heal(1, 2);
     assert_eq!(ids(&mut juliet), [""; 0]);
-    harness.on_remote_session(SessionEntry::clone(&entry));
+    router.on_remote_session(SessionEntry::clone(&entry));
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), ["1"]);
 }
@@ -154,13 +154,13 @@ async fn stored_messages_do_not_overtake_those_in_transit() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
     cluster.cut(1, 2);
     romeo.sends(&numbered(1)).await;
-    let harness = &cluster.harness(1).router;
-    let entry = harness.session_table().remote_sessions(&jid("juliet@localhost"))[0].clone();
-    harness.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
+    let router = &cluster.harness(1).router;
+    let entry = router.session_table().remote_sessions(&jid("juliet@localhost"))[0].clone();
+    router.on_remote_session_ended(&entry.jid, entry.node, entry.generation);
     romeo.sends(&numbered(2)).await;
-    harness.on_remote_session(SessionEntry::clone(&entry));
+    router.on_remote_session(SessionEntry::clone(&entry));
     romeo.sends(&numbered(3)).await;
-    harness.storage().log().flush().await.unwrap();
+    router.storage().log().flush().await.unwrap();
     cluster
         .harness(2)
         .router

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use protocol::{Condition, ns, xep::avatar::Avatar};
 use router::{Context, Holder, Stale, async_trait};
 use storage::{Changed, StorageError};
-use testkit::{refusals::refused, test_cluster::ClusterHarness};
+use testkit::{stanza_errors::send_expecting_error, test_cluster::ClusterHarness};
 
 async fn resync(cluster: &ClusterHarness, node: u64) {
     let cx = cluster.harness(node).router.context();
@@ -13,7 +13,7 @@ async fn resync(cluster: &ClusterHarness, node: u64) {
 }
 
 /// Sends an IQ set from Juliet on node 1 and drops the resulting frames, so that node 2 misses the change.
-async fn set_unnoticed(cluster: &ClusterHarness, payload: &str) {
+async fn set_during_partition(cluster: &ClusterHarness, payload: &str) {
     cluster.cut(1, 2);
     let mut laptop = cluster.harness(1).client("juliet@localhost/laptop").await;
     laptop.sends(&format!("<iq type='set' id='set'>{payload}</iq>")).await;
@@ -32,13 +32,16 @@ async fn missed_block_is_enforced_and_pushed() {
         .await;
     phone.skips();
     let block = format!("<block xmlns='{}'><item jid='tybalt@localhost'/></block>", ns::BLOCKING);
-    set_unnoticed(&cluster, &block).await;
+    set_during_partition(&cluster, &block).await;
     phone.receives_nothing();
 
     resync(&cluster, 2).await;
     let message = "<message type='chat' to='juliet@localhost'><body>Draw</body></message>";
-    assert_eq!(refused(&mut tybalt, message).await, Condition::ServiceUnavailable);
-    phone.waits().await;
+    assert_eq!(
+        send_expecting_error(&mut tybalt, message).await,
+        Condition::ServiceUnavailable
+    );
+    phone.waits_for_stanza().await;
     phone.receives(&format!(
         "<iq type='set' id='*' from='juliet@localhost' to='juliet@localhost/phone'>{block}</iq>"
     ));
@@ -53,11 +56,11 @@ async fn missed_avatar_appears_in_presence() {
         kind: "image/png".to_owned(),
     };
     let vcard = format!("<vCard xmlns='{}'>{}</vCard>", ns::VCARD, avatar.to_photo().to_xml());
-    set_unnoticed(&cluster, &vcard).await;
+    set_during_partition(&cluster, &vcard).await;
     phone.receives_nothing();
 
     resync(&cluster, 2).await;
-    phone.waits().await;
+    phone.waits_for_stanza().await;
     let presence = phone.session.presence().expect("the phone is online").to_xml();
     assert!(presence.contains(&avatar.id()), "{presence}");
 }
@@ -110,5 +113,8 @@ async fn full_resync_is_batched_and_repeats_only_failed_work() {
     }
 
     assert_eq!(*healthy.runs.lock().expect("lock should not be poisoned"), [260, 10]);
-    assert_eq!(*failing.runs.lock().expect("lock should not be poisoned"), [260, 260, 10]);
+    assert_eq!(
+        *failing.runs.lock().expect("lock should not be poisoned"),
+        [260, 260, 10]
+    );
 }

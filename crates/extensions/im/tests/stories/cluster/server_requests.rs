@@ -6,16 +6,16 @@ use protocol::{Element, IqType, Stanza};
 use testkit::{test_cluster::ClusterHarness, test_router::jid};
 
 #[tokio::test]
-async fn a_client_at_another_node_answers_the_server_that_asks() {
+async fn client_response_reaches_requesting_node() {
     let cluster = ClusterHarness::open(2).await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     cluster.settle().await;
-    let question = Stanza::iq(IqType::Get)
+    let ping = Stanza::iq(IqType::Get)
         .from(jid("localhost"))
         .to(jid("juliet@localhost/balcony"))
         .child(&Element::new("ping", "urn:xmpp:ping"));
     let router = cluster.harness(1).router.clone();
-    let request = router.request(question, Duration::from_secs(60));
+    let request = router.request(ping, Duration::from_secs(60));
     let client = async {
         let id = loop {
             cluster.settle().await;
@@ -25,10 +25,10 @@ async fn a_client_at_another_node_answers_the_server_that_asks() {
             // The request has not been sent yet.
             tokio::task::yield_now().await;
         };
-        let answer = format!("<iq type='result' id='{id}' to='localhost'><a xmlns='urn:x'/></iq>");
-        juliet.sends(&answer).await;
+        let response = format!("<iq type='result' id='{id}' to='localhost'><a xmlns='urn:x'/></iq>");
+        juliet.sends(&response).await;
         cluster.settle().await;
     };
-    let (answer, ()) = tokio::join!(request, client);
-    assert!(answer.expect("the client should respond").has("a", "urn:x"));
+    let (response, ()) = tokio::join!(request, client);
+    assert!(response.expect("the client should respond").has("a", "urn:x"));
 }

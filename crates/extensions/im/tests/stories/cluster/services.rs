@@ -36,9 +36,9 @@ impl base::rpc::Request for Question {
 
 /// A test service that logs every cluster event it receives.
 #[derive(Default)]
-struct Notes(Mutex<Vec<String>>);
+struct RecordingService(Mutex<Vec<String>>);
 
-impl Notes {
+impl RecordingService {
     fn connect(cluster: &ClusterHarness, node: u64) -> Arc<Self> {
         let notes = Arc::<Self>::default();
         cluster.harness(node).router.services().connect(notes.clone());
@@ -51,7 +51,7 @@ impl Notes {
 }
 
 #[async_trait]
-impl Service for Notes {
+impl Service for RecordingService {
     async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         Ok(())
     }
@@ -79,9 +79,9 @@ fn text(message: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn a_service_gets_the_messages_of_another_node_in_order() {
+async fn service_receives_peer_messages_in_order() {
     let cluster = ClusterHarness::open(2).await;
-    let notes = [1, 2].map(|node| Notes::connect(&cluster, node));
+    let notes = [1, 2].map(|node| RecordingService::connect(&cluster, node));
     let router = &cluster.harness(1).router;
     for message in ["one", "two", ""] {
         assert!(router.forwarder().send_to_service(2, &Note(message)));
@@ -97,7 +97,7 @@ async fn a_service_gets_the_messages_of_another_node_in_order() {
 }
 
 #[tokio::test]
-async fn a_service_answers_requests_of_another_node() {
+async fn service_handles_peer_requests() {
     let cluster = ClusterHarness::open(2).await;
     let cx = cluster.harness(1).router.context();
     let question = Question("how?".to_owned());
@@ -105,15 +105,15 @@ async fn a_service_answers_requests_of_another_node() {
 
     let other = cluster.harness(2).router.context();
     other.register_rpc(|cx, node, Question(text)| async move { format!("{} answers {node}: {text}", cx.node()) });
-    let answer = cx.call(2, &question, MINUTE).await;
-    assert_eq!(answer.as_deref(), Ok("2 answers 1: how?"));
+    let response = cx.call(2, &question, MINUTE).await;
+    assert_eq!(response.as_deref(), Ok("2 answers 1: how?"));
     assert_eq!(cx.call(7, &question, MINUTE).await, Err(RpcError::Gone));
 }
 
 #[tokio::test]
-async fn a_service_learns_that_a_node_has_died_and_what_it_has_missed() {
+async fn service_is_notified_of_node_loss_and_undelivered_messages() {
     let cluster = ClusterHarness::open(2).await;
-    let notes = Notes::connect(&cluster, 1);
+    let notes = RecordingService::connect(&cluster, 1);
     for message in ["one", "two"] {
         assert!(cluster.harness(1).router.forwarder().send_to_service(2, &Note(message)));
     }

@@ -15,10 +15,10 @@ async fn refresh(cluster: &ClusterHarness, nodes: impl IntoIterator<Item = u64>)
     }
 }
 
-fn push(who: &str, item: &str) -> String {
-    let (bare, _) = who.split_once('/').expect("a full JID");
+fn push(full: &str, item: &str) -> String {
+    let (bare, _) = full.split_once('/').expect("a full JID");
     format!(
-        "<iq type='set' id='*' from='{bare}' to='{who}'><query xmlns='jabber:iq:roster' ver='*'>{item}</query></iq>"
+        "<iq type='set' id='*' from='{bare}' to='{full}'><query xmlns='jabber:iq:roster' ver='*'>{item}</query></iq>"
     )
 }
 
@@ -55,8 +55,8 @@ async fn group_members_on_two_nodes_see_each_other_whichever_node_refreshes_firs
         let group = TestGroup::create(router, "localhost", "Lovers", ShownTo::Members, &[]).await;
         group.add(&[&jid("romeo@localhost"), &jid("juliet@localhost")]).await;
         refresh(&cluster, order).await;
-        let presences: [&mut Client; 2] = [&mut romeo, &mut juliet];
-        let [one, two] = presences;
+        let clients: [&mut Client; 2] = [&mut romeo, &mut juliet];
+        let [one, two] = clients;
         // Presence sent before the other node learned of the change may arrive before the push. No presence is lost.
         let first = if order[0] == 1 { one } else { two };
         let other = if order[0] == 1 {
@@ -103,8 +103,8 @@ async fn group_members_on_two_nodes_see_each_other_whichever_node_refreshes_firs
 async fn group_members_become_unavailable_when_their_node_dies() {
     let cluster = ClusterHarness::open(2).await;
     let router = &cluster.harness(1).router;
-    for who in ["romeo@localhost", "juliet@localhost"] {
-        cluster.harness(1).account(who).await;
+    for bare in ["romeo@localhost", "juliet@localhost"] {
+        cluster.harness(1).account(bare).await;
     }
     let group = TestGroup::create(router, "localhost", "Lovers", ShownTo::Members, &[]).await;
     group.add(&[&jid("romeo@localhost"), &jid("juliet@localhost")]).await;

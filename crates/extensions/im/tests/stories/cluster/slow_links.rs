@@ -6,7 +6,7 @@ const ENABLE_CARBONS: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carb
 const TO_ROMEO: &str = "<message type='chat' to='romeo@localhost'><body>ho</body></message>";
 
 #[tokio::test]
-async fn many_acknowledgements_leave_room_for_a_carbon() {
+async fn ack_burst_leaves_link_capacity_for_carbon() {
     let cluster = ClusterHarness::open(2).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
@@ -20,16 +20,18 @@ async fn many_acknowledgements_leave_room_for_a_carbon() {
     phone.skips();
 
     cluster.set_window(Some(200));
-    let before = cluster.frames();
+    let before = cluster.frames_sent();
     juliet.skips();
     juliet.acknowledges();
-    testkit::wait::until(|| cluster.frames() > before).await;
+    testkit::wait::until(|| cluster.frames_sent() > before).await;
     juliet.sends(TO_ROMEO).await;
     cluster.set_window(None);
     cluster.settle().await;
-    let carbon = phone.next_stanza().expect("the link should have had capacity for the carbon");
+    let carbon = phone
+        .next_stanza()
+        .expect("the link should have had capacity for the carbon");
     assert!(carbon.has("sent", protocol::ns::CARBONS), "{}", carbon.to_xml());
-    assert!(cluster.frames() > before + 200, "all acks should be forwarded");
+    assert!(cluster.frames_sent() > before + 200, "all acks should be forwarded");
 }
 
 #[tokio::test]

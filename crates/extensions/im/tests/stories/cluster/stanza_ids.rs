@@ -12,7 +12,7 @@ fn id_of_message(juliet: &mut Client) -> Option<LogId> {
     juliet.stanza_id()
 }
 
-async fn comes(cluster: &ClusterHarness, node: u64) -> Client {
+async fn log_in(cluster: &ClusterHarness, node: u64) -> Client {
     let mut juliet = cluster.harness(node).client("juliet@localhost/balcony").await;
     juliet.sends("<presence/>").await;
     cluster.settle().await;
@@ -20,26 +20,26 @@ async fn comes(cluster: &ClusterHarness, node: u64) -> Client {
 }
 
 #[tokio::test]
-async fn a_message_for_another_node_keeps_its_id_when_that_node_dies() {
+async fn message_keeps_its_id_when_recipients_node_fails() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
     romeo.sends(&numbered(1)).await;
     cluster.settle().await;
     let id = id_of_message(&mut juliet);
     assert!(id.is_some());
     cluster.kill(2).await;
-    let mut juliet = comes(&cluster, 3).await;
+    let mut juliet = log_in(&cluster, 3).await;
     assert_eq!(id_of_message(&mut juliet), id);
 }
 
 #[tokio::test]
-async fn a_message_that_waited_on_one_node_has_its_id_on_another() {
+async fn offline_message_has_same_id_on_every_node() {
     let (cluster, mut romeo, juliet) = romeo_and_juliet(2).await;
     juliet.leaves().await;
     cluster.settle().await;
     romeo.sends(&numbered(1)).await;
     let mut known = None;
     for node in [2, 1] {
-        let mut juliet = comes(&cluster, node).await;
+        let mut juliet = log_in(&cluster, node).await;
         let id = id_of_message(&mut juliet);
         assert!(id.is_some());
         assert_eq!(*known.get_or_insert(id), id);

@@ -6,7 +6,7 @@ use antispam::{Antispam, Suspicion};
 use protocol::{Kind, MessageType};
 use storage::StrangerPolicy;
 use testkit::{
-    other_servers::OtherServers,
+    fake_remote_servers::FakeRemoteServers,
     test_cluster::ClusterHarness,
     test_router::{Client, jid},
 };
@@ -27,28 +27,30 @@ async fn counts_are_summed_over_all_nodes() {
     let cluster = ClusterHarness::open(3).await;
     cluster.harness(1).account(JULIET).await;
     for harness in cluster.harnesses() {
-        harness.arrives(&chat("a@spam.example")).await;
+        harness.inject(&chat("a@spam.example")).await;
         for _ in 0..20 {
-            harness.router.note_excess(&jid("a@spam.example"), antispam::LIMITS[0]);
+            harness
+                .router
+                .record_limit_hit(&jid("a@spam.example"), antispam::LIMITS[0]);
         }
     }
     let list = Antispam::of(&cluster.harness(2).router).senders.list().await;
     let counts = &list.senders[0];
     assert!(list.unreachable_nodes.is_empty());
     assert_eq!((counts.messages, counts.strangers()), (3, 1));
-    assert_eq!(counts.suspicion(), Some(Suspicion::Excesses));
-    assert_eq!(counts.main_address(), Some("a@spam.example"));
+    assert_eq!(counts.suspicion(), Some(Suspicion::LimitViolations));
+    assert_eq!(counts.dominant_jid(), Some("a@spam.example"));
 }
 
 #[tokio::test]
-async fn a_users_policy_holds_on_every_node_and_lets_answers_and_joined_rooms_through() {
+async fn user_policy_applies_on_every_node_and_allows_replies_and_joined_rooms() {
     let cluster = ClusterHarness::open(3).await;
-    let _others = [1, 2, 3].map(|node| OtherServers::of(&cluster.harness(node).router));
+    let _others = [1, 2, 3].map(|node| FakeRemoteServers::attach(&cluster.harness(node).router));
     let (first, home) = (cluster.harness(1), cluster.harness(2));
     let mut juliet = home.online("juliet@localhost/x").await;
     cluster.settle().await;
     // Make the first node cache the account before its policy changes.
-    first.arrives(&chat("a@spam.example")).await;
+    first.inject(&chat("a@spam.example")).await;
     let policies = home.router.storage().stranger_policies();
     let set = policies.set_for_account(juliet.session.account.id, Some(StrangerPolicy::Hold));
     set.await.unwrap();
@@ -56,24 +58,24 @@ async fn a_users_policy_holds_on_every_node_and_lets_answers_and_joined_rooms_th
     cluster.settle().await;
     juliet.skips();
     for harness in cluster.harnesses() {
-        harness.arrives(&chat("a@spam.example")).await;
+        harness.inject(&chat("a@spam.example")).await;
     }
     cluster.settle().await;
     assert_eq!(count(&mut juliet, MessageType::Chat), 0);
 
-    let answer = "<message type='chat' to='a@spam.example'><body>Yes?</body></message>";
-    juliet.sends(answer).await;
+    let response = "<message type='chat' to='a@spam.example'><body>Yes?</body></message>";
+    juliet.sends(response).await;
     cluster.settle().await;
-    first.arrives(&chat("a@spam.example")).await;
+    first.inject(&chat("a@spam.example")).await;
     cluster.settle().await;
     assert_eq!(count(&mut juliet, MessageType::Chat), 4);
 
     let join = "<presence to='room@muc.big.example/j'><x xmlns='http://jabber.org/protocol/muc'/></presence>";
     juliet.sends(join).await;
     cluster.settle().await;
-    let said =
+    let groupchat =
         "<message type='groupchat' from='room@muc.big.example/a' to='juliet@localhost/x'><body>hi</body></message>";
-    first.arrives(said).await;
+    first.inject(groupchat).await;
     cluster.settle().await;
     assert_eq!(count(&mut juliet, MessageType::Groupchat), 1);
 }

@@ -3,11 +3,11 @@
 use router::GapCause;
 use testkit::{
     test_cluster::ClusterHarness,
-    traces::{find_since, ways},
+    traces::{find_since, trace_summaries},
 };
 
 #[tokio::test]
-async fn a_search_has_the_latest_steps_of_all_nodes_or_says_that_one_is_silent() {
+async fn trace_covers_all_nodes_or_reports_unreachable_one() {
     let cluster = ClusterHarness::open(3).await;
     let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
     let juliet = cluster.harness(2).online("juliet@localhost/phone").await;
@@ -19,12 +19,12 @@ async fn a_search_has_the_latest_steps_of_all_nodes_or_says_that_one_is_silent()
 
     let (router, parties) = (&cluster.harness(3).router, ["romeo@localhost", "juliet@localhost"]);
     assert_eq!(
-        ways(router, parties[0], parties[1]).await,
+        trace_summaries(router, parties[0], parties[1]).await,
         ["from-client(orchard) archived-for-sender archived waiting(phone) no-push-service(phone)"]
     );
     let is_silent = async || {
         let gaps = find_since(router, parties, storage::time(0)).await.gaps;
-        gaps.iter().any(|gap| gap.cause == GapCause::SilentNode)
+        gaps.iter().any(|gap| gap.cause == GapCause::UnresponsiveNode)
     };
     assert!(!is_silent().await);
     cluster.cut(3, 2);

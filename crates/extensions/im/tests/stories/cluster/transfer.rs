@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::cluster::offline::{ids, numbered, romeo_and_juliet};
 
 #[tokio::test]
-async fn a_row_that_moves_to_its_writer_is_released_on_every_node() {
+async fn row_that_moves_to_its_writer_is_released_on_every_node() {
     for moves in [vec![(2, 1)], vec![(2, 3), (3, 1)]] {
         let (cluster, mut romeo, mut juliet) = romeo_and_juliet(3).await;
         romeo.sends(&numbered(1)).await;
@@ -25,25 +25,25 @@ async fn a_row_that_moves_to_its_writer_is_released_on_every_node() {
 }
 
 #[tokio::test]
-async fn a_session_can_return_before_its_old_node_has_handled_the_move() {
+async fn session_can_return_before_old_node_has_handled_move() {
     let (cluster, mut romeo, juliet) = romeo_and_juliet(3).await;
     romeo.sends(&numbered(1)).await;
     cluster.settle().await;
-    let away = cluster.resume_unsettled(&juliet, 2, 3).await;
+    let moved = cluster.resume_unsettled(&juliet, 2, 3).await;
 
     let late_frames = async {
         // Longer than node 3 may wait for the database before responding.
         tokio::time::sleep(Duration::from_millis(400)).await;
         cluster.settle().await;
     };
-    let (mut juliet, ()) = tokio::join!(cluster.resume_unsettled(&away, 3, 2), late_frames);
+    let (mut juliet, ()) = tokio::join!(cluster.resume_unsettled(&moved, 3, 2), late_frames);
     romeo.sends(&numbered(2)).await;
     cluster.settle().await;
     assert_eq!(ids(&mut juliet), ["1", "2"]);
 }
 
 #[tokio::test]
-async fn late_notice_of_a_move_does_not_replace_a_newer_location() {
+async fn late_move_notice_does_not_replace_newer_location() {
     let (cluster, _romeo, juliet) = romeo_and_juliet(3).await;
     let juliet = cluster.resume_unsettled(&juliet, 2, 3).await;
     let juliet = cluster.resume(&juliet, 3, 1).await;

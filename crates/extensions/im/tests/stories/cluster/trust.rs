@@ -2,21 +2,21 @@
 
 use protocol::{Condition, StanzaError};
 use router::{Trust, UNGUESSABLE_RESOURCE};
-use testkit::{other_servers::OtherServers, test_cluster::ClusterHarness, test_router::jid};
+use testkit::{fake_remote_servers::FakeRemoteServers, test_cluster::ClusterHarness, test_router::jid};
 
 const JULIET: &str = "juliet@localhost/balcony";
 
 #[tokio::test]
-async fn all_nodes_know_at_once_to_whom_a_user_has_written() {
+async fn new_correspondent_is_known_on_all_nodes_immediately() {
     let cluster = ClusterHarness::open(2).await;
-    let _others = OtherServers::of(&cluster.harness(1).router);
+    let _others = FakeRemoteServers::attach(&cluster.harness(1).router);
     let mut juliet = cluster.harness(1).online(JULIET).await;
     cluster.settle().await;
-    let (router, there) = (
+    let (router, account) = (
         &cluster.harness(2).router,
         cluster.harness(2).account("juliet@localhost").await,
     );
-    there.profile(router.storage()).await.expect("profile should load");
+    account.profile(router.storage()).await.expect("profile should load");
     juliet
         .sends("<message to='rosaline@elsewhere.example'><body>hi</body></message>")
         .await;
@@ -24,47 +24,58 @@ async fn all_nodes_know_at_once_to_whom_a_user_has_written() {
     assert_eq!(
         router
             .trust_policy()
-            .trust(&there, &jid("rosaline@elsewhere.example/x")),
+            .trust(&account, &jid("rosaline@elsewhere.example/x")),
         Trust::Contact
     );
 }
 
 #[tokio::test]
-async fn a_flood_by_way_of_another_node_does_not_end_a_session() {
+async fn flood_via_another_node_does_not_close_session() {
     let cluster = ClusterHarness::open(2).await;
-    let others = OtherServers::of(&cluster.harness(2).router);
+    let others = FakeRemoteServers::attach(&cluster.harness(2).router);
     let mut juliet = cluster.harness(2).online(JULIET).await;
     juliet.session.set_flag(UNGUESSABLE_RESOURCE);
     cluster.settle().await;
-    let (head, load) = (format!("from='spam@junk.example' to='{JULIET}'"), "x".repeat(120_000));
+    let (head, padding) = (format!("from='spam@junk.example' to='{JULIET}'"), "x".repeat(120_000));
     for (name, kind) in [
         ("message", "type='headline'"),
         ("presence", ""),
         ("iq", "type='set' id='1'"),
     ] {
         for _ in 0..50 {
-            let flood = format!("<{name} {kind} {head}><x xmlns='urn:x'>{load}</x></{name}>");
-            cluster.harness(1).arrives(&flood).await;
+            let flood = format!("<{name} {kind} {head}><x xmlns='urn:x'>{padding}</x></{name}>");
+            cluster.harness(1).inject(&flood).await;
             cluster.settle().await;
         }
         assert_eq!(juliet.close_error(), None, "{name}");
         assert!(juliet.next_stanza().is_some(), "{name}");
         juliet.skips();
     }
-    let error = others.take().pop().and_then(|answer| StanzaError::of(&answer));
+    let error = others
+        .take()
+        .pop()
+        .and_then(|response| StanzaError::from_stanza(&response));
     assert_eq!(error.map(|error| error.condition), Some(Condition::ResourceConstraint));
 }
 
 #[tokio::test]
-async fn a_domain_gets_little_more_than_its_part_by_way_of_three_nodes() {
+async fn domain_barely_exceeds_its_quota_via_three_nodes() {
     let cluster = ClusterHarness::open(3).await;
     let juliet = cluster.harness(1).account("juliet@localhost").await;
     let storage = |node| cluster.harness(node).router.storage();
     for number in 0..180 {
         let message = format!("<message from='s{number}@junk.example' to='juliet@localhost'><body>hi</body></message>");
-        cluster.harness(1 + number % 3).arrives(&message).await;
-        storage(1 + number % 3).log().flush().await.expect("flush should succeed");
+        cluster.harness(1 + number % 3).inject(&message).await;
+        storage(1 + number % 3)
+            .log()
+            .flush()
+            .await
+            .expect("flush should succeed");
     }
-    let usage = storage(1).log().usage(juliet.id.into()).await.expect("usage query should succeed");
+    let usage = storage(1)
+        .log()
+        .usage(juliet.id.into())
+        .await
+        .expect("usage query should succeed");
     assert!((50..=50 + 3 * 10).contains(&usage.rows), "{usage:?}");
 }

@@ -19,7 +19,7 @@ async fn room_without_limits() -> Coven {
 
 async fn send(client: &mut Client, numbers: Range<u32>) {
     for number in numbers {
-        client.sends_at_once(&message(&number.to_string())).await;
+        client.sends_without_waiting(&message(&number.to_string())).await;
     }
 }
 
@@ -30,7 +30,7 @@ fn received(client: &mut Client) -> Vec<u32> {
 }
 
 /// Delivers `seen` messages normally, then kills the owner node after it has stored `unseen` more that reached no peer.
-async fn everybody_gets_each_message_once(seen: u32, unseen: u32) {
+async fn assert_exactly_once_after_failover(seen: u32, unseen: u32) {
     let Coven {
         cluster,
         mut alice,
@@ -61,17 +61,17 @@ async fn everybody_gets_each_message_once(seen: u32, unseen: u32) {
 }
 
 #[tokio::test]
-async fn nodes_get_more_missed_messages_than_a_room_has_in_memory() {
-    everybody_gets_each_message_once(0, 400).await;
+async fn failover_replays_messages_beyond_history_cache() {
+    assert_exactly_once_after_failover(0, 400).await;
 }
 
 #[tokio::test]
-async fn the_next_owner_of_a_room_with_a_long_past_repeats_no_message() {
-    everybody_gets_each_message_once(1_100, 3).await;
+async fn failover_after_long_history_repeats_no_message() {
+    assert_exactly_once_after_failover(1_100, 3).await;
 }
 
 #[tokio::test]
-async fn an_owner_that_is_expelled_during_a_commit_leaves_the_messages_to_the_next_one() {
+async fn next_owner_delivers_messages_of_owner_expelled_during_commit() {
     let Coven {
         cluster,
         alice,

@@ -3,7 +3,7 @@
 use crate::cluster::support::{Coven, ROOM};
 
 #[tokio::test]
-async fn rooms_are_counted_wherever_they_run() {
+async fn occupant_counts_include_rooms_on_peers() {
     let mut coven = Coven::open().await;
     let room = |count| vec![(ROOM.to_owned(), count)];
     for node in [1, 3] {
@@ -11,8 +11,8 @@ async fn rooms_are_counted_wherever_they_run() {
         let rooms = &coven.rooms[usize::try_from(node).unwrap_or_default() - 1];
         let fullest = rooms.fullest(&cx, 9).await;
         assert_eq!((fullest.rooms, fullest.is_complete), (room(3), true), "node {node}");
-        let asked = rooms.count_occupants(&cx, vec![ROOM.to_owned()]).await;
-        assert_eq!(asked.rooms, room(3), "node {node}");
+        let counts = rooms.count_occupants(&cx, vec![ROOM.to_owned()]).await;
+        assert_eq!(counts.rooms, room(3), "node {node}");
     }
     let leave = format!("<presence type='unavailable' to='{ROOM}/alice'/>");
     coven.alice.sends(&leave).await;

@@ -15,7 +15,7 @@ fn affiliate(affiliation: &str, jid: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_ban_gets_through_while_three_domains_fill_the_queue_of_its_node() {
+async fn ban_succeeds_while_three_domains_flood_its_node() {
     const STANZAS: usize = 2000;
     let Coven {
         cluster,
@@ -41,7 +41,10 @@ async fn a_ban_gets_through_while_three_domains_fill_the_queue_of_its_node() {
     for _ in 0..STANZAS {
         yield_now().await;
     }
-    assert!(floods.try_join_next().is_none(), "the floods should be blocked by backpressure");
+    assert!(
+        floods.try_join_next().is_none(),
+        "the floods should be blocked by backpressure"
+    );
     bob.sends(&affiliate("outcast", "spam.example")).await;
     floods.shutdown().await;
     cluster.heal(2, 1);

@@ -6,12 +6,12 @@ use testkit::{
     test_rooms::{accept_defaults, join},
 };
 
-use crate::cluster::support::{Coven, ROOM, enter, full, heard, lost, message, present};
+use crate::cluster::support::{Coven, ROOM, delivered, full_jid, join_on_node, lost, message, present};
 
 const OCCUPANT_ID: &str = "<occupant-id xmlns='urn:xmpp:occupant-id:0' id='*'/>";
 
 #[tokio::test]
-async fn the_owner_dies_and_its_people_leave_once_while_the_others_stay() {
+async fn owner_failure_removes_only_its_occupants_exactly_once() {
     let Coven {
         cluster,
         mut bob,
@@ -27,11 +27,11 @@ async fn the_owner_dies_and_its_people_leave_once_while_the_others_stay() {
     bob.sends(&message("hi")).await;
     cluster.settle().await;
     for (client, name) in [(&mut bob, "bob"), (&mut carol, "carol")] {
-        client.receives(&heard("bob", name, "hi"));
+        client.receives(&delivered("bob", name, "hi"));
         client.receives_nothing();
     }
     // Alice rejoins through another node and still has her owner affiliation.
-    let mut alice = enter(&cluster, 2, "alice").await;
+    let mut alice = join_on_node(&cluster, 2, "alice").await;
     let first = alice.next_stanza().expect("another occupant's presence").to_xml();
     assert!(first.contains("/bob"), "{first}");
     alice.next_stanza();
@@ -40,7 +40,7 @@ async fn the_owner_dies_and_its_people_leave_once_while_the_others_stay() {
 }
 
 #[tokio::test]
-async fn another_node_dies_and_its_people_leave_once() {
+async fn non_owner_failure_removes_its_occupants_exactly_once() {
     let Coven {
         cluster,
         mut alice,
@@ -61,7 +61,7 @@ async fn another_node_dies_and_its_people_leave_once() {
 }
 
 #[tokio::test]
-async fn a_message_that_the_dead_owner_has_not_handled_reaches_everybody_once() {
+async fn message_unhandled_by_failed_owner_is_delivered_exactly_once() {
     let Coven {
         cluster,
         bob,
@@ -77,7 +77,7 @@ async fn a_message_that_the_dead_owner_has_not_handled_reaches_everybody_once() 
     assert_eq!(bob.handled(), 1);
     for (client, name) in [(&mut bob, "bob"), (&mut carol, "carol")] {
         client.receives(&lost("alice", name, ""));
-        client.receives(&heard("bob", name, "hi"));
+        client.receives(&delivered("bob", name, "hi"));
         client.receives_nothing();
     }
 }
@@ -85,7 +85,7 @@ async fn a_message_that_the_dead_owner_has_not_handled_reaches_everybody_once() 
 /// The owner node fails after storing a message and sending it to only one peer. Each occupant must receive it exactly
 /// once.
 #[tokio::test]
-async fn a_message_that_only_some_have_seen_reaches_the_others() {
+async fn partially_delivered_message_reaches_remaining_occupants() {
     // With no history cache, the next owner has to read the message from the database.
     for (informed, history_bytes) in [(2, usize::MAX), (3, 0)] {
         let missing = 5 - informed;
@@ -103,19 +103,19 @@ async fn a_message_that_only_some_have_seen_reaches_the_others() {
         cluster.cut(1, missing);
         bob.sends(&message("hi")).await;
         cluster.settle().await;
-        let mut people = [(2, &mut bob, "bob"), (3, &mut carol, "carol")];
-        for (node, client, name) in &mut people {
+        let mut users = [(2, &mut bob, "bob"), (3, &mut carol, "carol")];
+        for (node, client, name) in &mut users {
             if *node == informed {
-                client.receives(&heard("bob", name, "hi"));
+                client.receives(&delivered("bob", name, "hi"));
             }
             client.receives_nothing();
         }
         cluster.kill(1).await;
         cluster.settle().await;
-        for (node, client, name) in &mut people {
+        for (node, client, name) in &mut users {
             client.receives(&lost("alice", name, ""));
             if *node == missing {
-                client.receives(&heard("bob", name, "hi"));
+                client.receives(&delivered("bob", name, "hi"));
             }
             client.receives_nothing();
         }
@@ -125,7 +125,7 @@ async fn a_message_that_only_some_have_seen_reaches_the_others() {
 
 /// The owner node fails between storing an affiliation and announcing it to its peers.
 #[tokio::test]
-async fn an_affiliation_that_nobody_has_seen_is_shown_by_the_next_owner() {
+async fn next_owner_broadcasts_unannounced_affiliation() {
     let Coven {
         cluster,
         mut alice,
@@ -157,7 +157,7 @@ async fn an_affiliation_that_nobody_has_seen_is_shown_by_the_next_owner() {
 }
 
 #[tokio::test]
-async fn a_stopping_node_hands_its_rooms_over_and_nobody_notices() {
+async fn stopping_node_hands_rooms_over_transparently() {
     let Coven {
         cluster,
         rooms,
@@ -173,22 +173,22 @@ async fn a_stopping_node_hands_its_rooms_over_and_nobody_notices() {
     alice.sends(&message("hi")).await;
     cluster.settle().await;
     for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob"), (&mut carol, "carol")] {
-        client.receives(&heard("alice", name, "hi"));
+        client.receives(&delivered("alice", name, "hi"));
         client.receives_nothing();
     }
 }
 
 /// The stanza comes from a node that the room has never heard from.
 #[tokio::test]
-async fn a_stanza_that_a_stopping_node_has_not_handled_goes_to_the_next_owner() {
+async fn stanza_unhandled_by_stopping_node_goes_to_next_owner() {
     let cluster = ClusterHarness::standalone(2).await;
     let rooms = cluster.serve_rooms(Settings::default()).await;
     cluster.join(1).await;
-    let mut alice = enter(&cluster, 1, "alice").await;
+    let mut alice = join_on_node(&cluster, 1, "alice").await;
     alice.sends(&accept_defaults(ROOM)).await;
     cluster.settle().await;
     cluster.join(2).await;
-    let mut bob = cluster.harness(2).online(&full("bob")).await;
+    let mut bob = cluster.harness(2).online(&full_jid("bob")).await;
     bob.sends(&join(&format!("{ROOM}/bob"))).await;
     cluster.harness(2).router.settled().await;
     rooms[0].stop(&cluster.harness(1).router.context());
@@ -198,7 +198,7 @@ async fn a_stanza_that_a_stopping_node_has_not_handled_goes_to_the_next_owner() 
 }
 
 #[tokio::test]
-async fn a_node_that_was_cut_off_brings_its_people_back() {
+async fn expelled_node_restores_its_occupants_on_return() {
     let Coven {
         cluster,
         mut alice,
@@ -219,12 +219,12 @@ async fn a_node_that_was_cut_off_brings_its_people_back() {
     carol.sends(&message("hi")).await;
     cluster.settle().await;
     for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob"), (&mut carol, "carol")] {
-        client.receives(&heard("carol", name, "hi"));
+        client.receives(&delivered("carol", name, "hi"));
     }
 }
 
 #[tokio::test]
-async fn two_nodes_that_create_a_room_at_the_same_time_create_one() {
+async fn concurrent_creation_on_two_nodes_creates_one_room() {
     let Coven {
         cluster,
         mut alice,
@@ -235,10 +235,12 @@ async fn two_nodes_that_create_a_room_at_the_same_time_create_one() {
         client.sends(&join(&format!("heath@conference.localhost/{name}"))).await;
     }
     cluster.settle().await;
-    let answers = [&mut alice, &mut bob].map(|client| client.next_stanza().expect("a response").to_xml());
-    let created = answers.iter().filter(|answer| answer.contains("<status code='201'/>"));
-    assert_eq!(created.count(), 1, "{answers:?}");
+    let responses = [&mut alice, &mut bob].map(|client| client.next_stanza().expect("a response").to_xml());
+    let created = responses
+        .iter()
+        .filter(|response| response.contains("<status code='201'/>"));
+    assert_eq!(created.count(), 1, "{responses:?}");
     // The loser of the race finds the room locked.
-    let refused = answers.iter().filter(|answer| answer.contains("<item-not-found"));
-    assert_eq!(refused.count(), 1, "{answers:?}");
+    let rejected = responses.iter().filter(|response| response.contains("<item-not-found"));
+    assert_eq!(rejected.count(), 1, "{responses:?}");
 }

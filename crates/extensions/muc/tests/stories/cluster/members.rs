@@ -3,17 +3,17 @@
 use protocol::ns;
 use storage::ShownTo;
 use testkit::{
+    fake_remote_servers::{FakeRemoteServers, enable_push},
     groups::TestGroup,
-    interests::appears,
-    other_servers::{OtherServers, enable_push},
-    test_rooms::ask_for_messages,
+    pep_interests::announce_interests,
+    test_rooms::offline_delivery_registration,
     test_router::jid,
 };
 
 use crate::cluster::support::{Coven, ROOM, message};
 
 #[tokio::test]
-async fn the_phone_of_an_absent_member_is_woken_once_also_after_the_death_of_the_rooms_node() {
+async fn absent_member_is_woken_once_before_and_after_failover() {
     let mut coven = Coven::open().await;
     let cluster = &coven.cluster;
     let item = "<item affiliation='member' jid='bob@localhost'/>";
@@ -26,51 +26,53 @@ async fn the_phone_of_an_absent_member_is_woken_once_also_after_the_death_of_the
     cluster.settle().await;
     let mut phone = cluster.harness(3).online("bob@localhost/phone").await;
     phone.sends(&enable_push("phone")).await;
-    phone.sends(&ask_for_messages(ROOM, "bob", true)).await;
+    phone.sends(&offline_delivery_registration(ROOM, "bob", true)).await;
     cluster.settle().await;
     phone.leaves().await;
     let routers = cluster.harnesses().iter().map(|harness| &harness.router);
-    let services: Vec<_> = routers.map(|router| (OtherServers::of(router), router)).collect();
-    for living in [&services[..], &services[1..]] {
-        if living.len() < services.len() {
+    let services: Vec<_> = routers
+        .map(|router| (FakeRemoteServers::attach(router), router))
+        .collect();
+    for live in [&services[..], &services[1..]] {
+        if live.len() < services.len() {
             cluster.kill(1).await;
         }
         coven.carol.sends(&message("hello")).await;
         cluster.settle().await;
         let mut woken = Vec::new();
-        for (others, router) in living {
-            woken.extend(others.woken(router).await);
+        for (others, router) in live {
+            woken.extend(others.accept_pushes(router).await);
         }
         assert_eq!(woken, ["phone"]);
     }
 }
 
 #[tokio::test]
-async fn a_registration_with_a_room_of_another_server_holds_on_all_nodes() {
+async fn remote_room_registration_applies_on_all_nodes() {
     let mut coven = Coven::open().await;
     let other = coven.cluster.harness(1);
-    let others = OtherServers::of(&other.router);
+    let others = FakeRemoteServers::attach(&other.router);
     let message = "<message type='groupchat' from='heath@rooms.example/a' to='bob@localhost'><body>hi</body></message>";
     let mut phone = coven.cluster.harness(2).online("bob@localhost/phone").await;
     phone.sends(&enable_push("phone")).await;
     phone.leaves().await;
     for (is_wanted, expected) in [(false, 0), (true, 1), (false, 0)] {
-        let request = ask_for_messages("heath@rooms.example", "bob", is_wanted);
+        let request = offline_delivery_registration("heath@rooms.example", "bob", is_wanted);
         coven.bob.sends(&request).await;
         coven.cluster.settle().await;
-        other.arrives(message).await;
-        assert_eq!(others.woken(&other.router).await.len(), expected);
+        other.inject(message).await;
+        assert_eq!(others.accept_pushes(&other.router).await.len(), expected);
     }
 }
 
 #[tokio::test]
-async fn clients_on_two_nodes_are_told_once_of_the_room_of_their_group() {
+async fn group_bookmark_is_pushed_once_to_clients_on_two_nodes() {
     let coven = Coven::open().await;
     let cluster = &coven.cluster;
     let mut clients = Vec::new();
     for node in [2, 3] {
         let mut client = cluster.harness(node).client(&format!("dora@localhost/{node}")).await;
-        appears(cluster.harness(node), &mut client, &[ns::BOOKMARKS]).await;
+        announce_interests(cluster.harness(node), &mut client, &[ns::BOOKMARKS]).await;
         clients.push(client);
     }
     let router = &cluster.harness(1).router;

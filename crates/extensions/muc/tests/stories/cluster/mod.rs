@@ -4,8 +4,8 @@
 
 mod bursts;
 mod counts;
+mod durable;
 mod floods;
-mod lasting;
 mod loss;
 mod members;
 mod moves;

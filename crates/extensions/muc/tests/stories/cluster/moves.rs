@@ -1,9 +1,9 @@
 //! Stream resumption on a different node. The session moves without any effect visible in the room.
 
-use crate::cluster::support::{Coven, enter, heard, lost, message};
+use crate::cluster::support::{Coven, delivered, join_on_node, lost, message};
 
 #[tokio::test]
-async fn a_client_that_has_moved_misses_nothing_when_its_former_node_dies() {
+async fn moved_client_misses_nothing_when_previous_node_fails() {
     let Coven {
         cluster,
         mut alice,
@@ -19,14 +19,14 @@ async fn a_client_that_has_moved_misses_nothing_when_its_former_node_dies() {
     cluster.kill(3).await;
     cluster.settle().await;
     for (client, name) in [(&mut alice, "alice"), (&mut bob, "bob"), (&mut carol, "carol")] {
-        client.receives(&heard("alice", name, "hi"));
+        client.receives(&delivered("alice", name, "hi"));
         client.receives_nothing();
     }
 }
 
 /// Stanzas routed through the previous node must arrive before those routed through the new one.
 #[tokio::test]
-async fn a_client_that_moves_while_others_talk_gets_their_messages_in_order() {
+async fn moving_client_receives_messages_in_order() {
     let Coven {
         cluster,
         mut alice,
@@ -42,16 +42,16 @@ async fn a_client_that_moves_while_others_talk_gets_their_messages_in_order() {
     cluster.heal(1, 3);
     cluster.settle().await;
     for body in ["one", "two"] {
-        carol.receives(&heard("alice", "carol", body));
+        carol.receives(&delivered("alice", "carol", body));
     }
     carol.receives_nothing();
 }
 
 /// Before the move, only the failed node had a record of the client's session.
 #[tokio::test]
-async fn a_client_that_has_moved_stays_in_the_room_when_its_former_node_was_the_owner() {
+async fn moved_client_survives_failure_of_previous_owner_node() {
     let Coven { cluster, mut bob, .. } = Coven::open().await;
-    let mut dave = enter(&cluster, 1, "dave").await;
+    let mut dave = join_on_node(&cluster, 1, "dave").await;
     dave.skips();
     let mut dave = cluster.resume(&dave, 1, 2).await;
     bob.skips();
@@ -64,7 +64,7 @@ async fn a_client_that_has_moved_stays_in_the_room_when_its_former_node_was_the_
     bob.sends(&message("hi")).await;
     cluster.settle().await;
     for (client, name) in [(&mut bob, "bob"), (&mut dave, "dave")] {
-        client.receives(&heard("bob", name, "hi"));
+        client.receives(&delivered("bob", name, "hi"));
         client.receives_nothing();
     }
 }

@@ -6,10 +6,10 @@ use protocol::Child;
 use storage::{ArchiveFilter, PageEnd};
 use testkit::{test_rooms::join, test_router::Client};
 
-use crate::cluster::support::{Coven, ROOM, enter, full, message};
+use crate::cluster::support::{Coven, ROOM, full_jid, join_on_node, message};
 
 /// Drains the client's stanzas and returns their bodies.
-fn texts(client: &mut Client) -> Vec<String> {
+fn bodies(client: &mut Client) -> Vec<String> {
     let received = std::iter::from_fn(|| client.next_stanza());
     received
         .filter_map(|stanza| stanza.find("body", "jabber:client").map(Child::text))
@@ -17,7 +17,7 @@ fn texts(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn everybody_sees_the_order_of_the_archive() {
+async fn all_occupants_see_messages_in_archive_order() {
     let Coven {
         cluster,
         mut alice,
@@ -31,7 +31,7 @@ async fn everybody_sees_the_order_of_the_archive() {
         }
     }
     cluster.settle().await;
-    let seen = [&mut alice, &mut bob, &mut carol].map(texts);
+    let seen = [&mut alice, &mut bob, &mut carol].map(bodies);
     assert_eq!(seen[0].iter().collect::<BTreeSet<_>>().len(), 30);
     assert!(seen.iter().all(|order| *order == seen[0]), "{seen:#?}");
 
@@ -55,42 +55,42 @@ async fn everybody_sees_the_order_of_the_archive() {
 }
 
 #[tokio::test]
-async fn one_of_two_people_at_different_nodes_gets_a_nickname() {
+async fn nickname_race_across_nodes_has_one_winner() {
     let Coven { cluster, .. } = Coven::open().await;
-    let mut people = [
-        cluster.harness(2).online(&full("dave")).await,
-        cluster.harness(3).online(&full("eve")).await,
+    let mut users = [
+        cluster.harness(2).online(&full_jid("dave")).await,
+        cluster.harness(3).online(&full_jid("eve")).await,
     ];
-    for client in &mut people {
+    for client in &mut users {
         client.sends(&join(&format!("{ROOM}/king"))).await;
     }
     cluster.settle().await;
-    let answers = people.map(|mut client| {
+    let responses = users.map(|mut client| {
         let received = std::iter::from_fn(|| client.next_stanza());
         received.map(|stanza| stanza.to_xml()).collect::<String>()
     });
-    let count = |text: &str| answers.iter().filter(|answer| answer.contains(text)).count();
+    let count = |text: &str| responses.iter().filter(|response| response.contains(text)).count();
     assert_eq!(
         (count("<status code='110'/>"), count("<conflict ")),
         (1, 1),
-        "{answers:?}"
+        "{responses:?}"
     );
 }
 
 /// Each node receives a message once, regardless of how many occupants it has.
 #[tokio::test]
-async fn a_message_costs_one_frame_for_each_node() {
+async fn message_costs_one_frame_per_node() {
     let Coven { cluster, mut bob, .. } = Coven::open().await;
     let mut others = Vec::new();
     for name in ["dave", "eve", "frank"] {
-        others.push(enter(&cluster, 3, name).await);
+        others.push(join_on_node(&cluster, 3, name).await);
     }
-    let before = cluster.frames();
+    let before = cluster.frames_sent();
     bob.sends(&message("hi")).await;
     cluster.settle().await;
     // One frame to the owner node, one back to the sender's node, and one to the third node.
-    assert_eq!(cluster.frames() - before, 3);
+    assert_eq!(cluster.frames_sent() - before, 3);
     for client in &mut others {
-        assert_eq!(texts(client), ["hi"]);
+        assert_eq!(bodies(client), ["hi"]);
     }
 }

@@ -5,7 +5,7 @@ use testkit::test_rooms::join;
 use crate::cluster::support::{Coven, ROOM};
 
 #[tokio::test]
-async fn devices_on_two_nodes_get_a_private_message_with_one_id() {
+async fn private_message_has_same_stanza_id_on_both_nodes() {
     let mut coven = Coven::open().await;
     let mut tablet = coven.cluster.harness(3).online("bob@localhost/tablet").await;
     tablet.sends(&join(&format!("{ROOM}/bob"))).await;

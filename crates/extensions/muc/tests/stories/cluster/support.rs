@@ -26,11 +26,11 @@ impl Coven {
     pub(crate) async fn with(settings: Settings) -> Self {
         let cluster = ClusterHarness::open(3).await;
         let rooms = cluster.serve_rooms(settings).await;
-        let mut alice = enter(&cluster, 1, "alice").await;
+        let mut alice = join_on_node(&cluster, 1, "alice").await;
         alice.sends(&accept_defaults(ROOM)).await;
         cluster.settle().await;
-        let mut bob = enter(&cluster, 2, "bob").await;
-        let mut carol = enter(&cluster, 3, "carol").await;
+        let mut bob = join_on_node(&cluster, 2, "bob").await;
+        let mut carol = join_on_node(&cluster, 3, "carol").await;
         for client in [&mut alice, &mut bob, &mut carol] {
             client.skips();
         }
@@ -45,14 +45,14 @@ impl Coven {
 }
 
 /// Connects a client to `node` and joins the room, using `name` as both username and nickname.
-pub(crate) async fn enter(cluster: &ClusterHarness, node: u64, name: &str) -> Client {
-    let mut client = cluster.harness(node).online(&full(name)).await;
+pub(crate) async fn join_on_node(cluster: &ClusterHarness, node: u64, name: &str) -> Client {
+    let mut client = cluster.harness(node).online(&full_jid(name)).await;
     client.sends(&join(&format!("{ROOM}/{name}"))).await;
     cluster.settle().await;
     client
 }
 
-pub(crate) fn full(name: &str) -> String {
+pub(crate) fn full_jid(name: &str) -> String {
     format!("{name}@localhost/a")
 }
 
@@ -62,12 +62,12 @@ pub(crate) fn message(body: &str) -> String {
 }
 
 /// Builds the groupchat message that `to` is expected to receive.
-pub(crate) fn heard(from: &str, to: &str, body: &str) -> String {
+pub(crate) fn delivered(from: &str, to: &str, body: &str) -> String {
     format!(
         "<message type='groupchat' from='{ROOM}/{from}' to='{}'><body>{body}</body>\
          <occupant-id xmlns='urn:xmpp:occupant-id:0' id='*'/>\
          <stanza-id xmlns='urn:xmpp:sid:0' id='*' by='{ROOM}'/></message>",
-        full(to)
+        full_jid(to)
     )
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn lost(who: &str, to: &str, occupant_id: &str) -> String {
     format!(
         "<presence type='unavailable' from='{ROOM}/{who}' to='{}'><x xmlns='http://jabber.org/protocol/muc#user'>\
          <item affiliation='none' role='none'/><status code='333'/></x>{occupant_id}</presence>",
-        full(to)
+        full_jid(to)
     )
 }
 
@@ -86,6 +86,6 @@ pub(crate) fn present(who: &str, to: &str) -> String {
         "<presence from='{ROOM}/{who}' to='{}'><x xmlns='http://jabber.org/protocol/muc#user'>\
          <item affiliation='none' role='participant'/></x>\
          <occupant-id xmlns='urn:xmpp:occupant-id:0' id='*'/></presence>",
-        full(to)
+        full_jid(to)
     )
 }

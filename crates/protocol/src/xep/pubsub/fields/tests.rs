@@ -5,15 +5,15 @@ fn form(fields: &[(&str, &str)]) -> Form {
     let fields = fields.iter();
     let fields = fields.map(|(var, value)| Field::new(var, FieldKind::TextSingle).value(*value));
     fields.fold(
-        Form::of_type(FormKind::Submit, form_types::PUBLISH_OPTIONS),
+        Form::with_form_type(FormKind::Submit, form_types::PUBLISH_OPTIONS),
         Form::field,
     )
 }
 
 #[test]
-fn every_field_has_its_own_value() {
+fn each_field_maps_to_distinct_config_value() {
     for field in FIELDS {
-        let mut config = NodeConfig::of_account();
+        let mut config = NodeConfig::pep_default();
         let value = (field.value)(&mut config);
         let before = value.get();
         let other = match field.kind {
@@ -25,31 +25,36 @@ fn every_field_has_its_own_value() {
         };
         value.set(std::slice::from_ref(&other)).unwrap();
         assert_eq!(value.get(), [other], "{}", field.var);
-        let mut base = NodeConfig::of_account();
+        let mut base = NodeConfig::pep_default();
         let changed = FIELDS
             .iter()
             .filter(|field| (field.value)(&mut config).get() != (field.value)(&mut base).get());
-        assert_eq!(changed.count(), 1, "setting {} should change exactly one field", field.var);
+        assert_eq!(
+            changed.count(),
+            1,
+            "setting {} should change exactly one field",
+            field.var
+        );
     }
 }
 
 #[test]
-fn a_submitted_form_that_was_filled_in_by_the_server_changes_nothing() {
-    for config in [NodeConfig::of_account(), NodeConfig::of_service()] {
-        let mut submitted = NodeConfig::of_account();
+fn config_round_trips_through_form() {
+    for config in [NodeConfig::pep_default(), NodeConfig::service_default()] {
+        let mut submitted = NodeConfig::pep_default();
         submitted
-            .apply(&config.to_form(FormKind::Form), Unknown::Refused)
+            .apply(&config.to_form(FormKind::Form), UnknownFields::Reject)
             .unwrap();
         assert_eq!(submitted, config);
     }
 }
 
 #[test]
-fn conditions_are_compared_by_meaning() {
+fn preconditions_are_compared_semantically() {
     let config = NodeConfig {
         access: AccessModel::Whitelist,
         max_items: Limit::Max,
-        ..NodeConfig::of_account()
+        ..NodeConfig::pep_default()
     };
     for (fields, expected) in [
         (&[][..], Ok(true)),
@@ -65,12 +70,12 @@ fn conditions_are_compared_by_meaning() {
         (&[("pubsub#colour", "red")], Err("pubsub#colour")),
     ] {
         let expected = expected.map_err(|var: &str| BadField(var.to_owned()));
-        assert_eq!(config.meets(&form(fields)), expected, "{fields:?}");
+        assert_eq!(config.satisfies(&form(fields)), expected, "{fields:?}");
     }
 }
 
 #[test]
-fn numbers_are_taken_or_refused() {
+fn limits_are_parsed_clamped_or_rejected() {
     for (text, expected) in [
         ("5", Some(Limit::Count(5))),
         ("max", Some(Limit::Max)),
@@ -82,15 +87,15 @@ fn numbers_are_taken_or_refused() {
         ("five", None),
         ("1.5", None),
     ] {
-        let mut config = NodeConfig::of_account();
-        let applied = config.apply(&form(&[("pubsub#max_items", text)]), Unknown::Ignored);
+        let mut config = NodeConfig::pep_default();
+        let applied = config.apply(&form(&[("pubsub#max_items", text)]), UnknownFields::Ignore);
         assert_eq!(applied.ok().map(|()| config.max_items), expected, "{text:?}");
     }
 }
 
 #[test]
 fn only_differences_are_stored() {
-    let base = NodeConfig::of_account();
+    let base = NodeConfig::pep_default();
     assert_eq!(base.to_stored(&base), "<x xmlns='jabber:x:data' type='submit'/>");
     let config = NodeConfig {
         title: "Tea & <cake>".to_owned(),
@@ -101,7 +106,7 @@ fn only_differences_are_stored() {
     };
     let stored = config.to_stored(&base);
     assert!(!stored.contains("blogs") && !stored.contains("max_items"), "{stored}");
-    let read = NodeConfig::of_stored(&stored, base.clone()).unwrap();
+    let read = NodeConfig::from_stored(&stored, base.clone()).unwrap();
     assert_eq!(
         read,
         NodeConfig {
@@ -109,17 +114,17 @@ fn only_differences_are_stored() {
             ..config
         }
     );
-    for damaged in [
+    for corrupt in [
         "",
         "<x xmlns='jabber:x:data'/>",
         "<x xmlns='jabber:x:data' type='submit'><field var='pubsub#access_model'><value>new</value></field></x>",
     ] {
-        assert_eq!(NodeConfig::of_stored(damaged, base.clone()), None, "{damaged}");
+        assert_eq!(NodeConfig::from_stored(corrupt, base.clone()), None, "{corrupt}");
     }
 }
 
 #[test]
-fn texts_are_bounded() {
+fn value_length_and_count_are_limited() {
     let long = "x".repeat(VALUE_BYTES_MAX + 1);
     let groups = Field::new("pubsub#roster_groups_allowed", FieldKind::ListMulti);
     let many = groups.values_from(vec!["friends"; VALUES_MAX + 1]);
@@ -128,7 +133,7 @@ fn texts_are_bounded() {
         form(&[("pubsub#contact", &long)]),
         Form::new(FormKind::Submit).field(many),
     ] {
-        let mut config = NodeConfig::of_account();
-        assert!(config.apply(&form, Unknown::Ignored).is_err());
+        let mut config = NodeConfig::pep_default();
+        assert!(config.apply(&form, UnknownFields::Ignore).is_err());
     }
 }

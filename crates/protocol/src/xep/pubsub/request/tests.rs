@@ -2,7 +2,7 @@
 use super::*;
 use crate::stream::tree;
 
-const TOPIC: &str = "<pubsub xmlns='http://jabber.org/protocol/pubsub'>";
+const PUBSUB: &str = "<pubsub xmlns='http://jabber.org/protocol/pubsub'>";
 const OWNER: &str = "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'>";
 
 fn parse(kind: &str, ns: &str, inside: &str) -> Result<NodeRequest, StanzaError> {
@@ -17,7 +17,7 @@ fn requests_are_parsed() {
     for (kind, ns, inside, expected) in [
         (
             "get",
-            TOPIC,
+            PUBSUB,
             "<items node='n' max_items='3'/>",
             NodeRequest::Items {
                 node: node(),
@@ -28,7 +28,7 @@ fn requests_are_parsed() {
         ),
         (
             "get",
-            TOPIC,
+            PUBSUB,
             "<items node='n'><item id='1'/><item id='2'/></items>",
             NodeRequest::Items {
                 node: node(),
@@ -39,13 +39,13 @@ fn requests_are_parsed() {
         ),
         (
             "get",
-            TOPIC,
+            PUBSUB,
             "<subscriptions/>",
             NodeRequest::OwnSubscriptions { node: None },
         ),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<create/>",
             NodeRequest::Create {
                 node: None,
@@ -54,7 +54,7 @@ fn requests_are_parsed() {
         ),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<subscribe node='n' jid='a@b'/>",
             NodeRequest::Subscribe {
                 node: node(),
@@ -64,7 +64,7 @@ fn requests_are_parsed() {
         ),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<publish node='n'><item id='1'><x xmlns='urn:x'/></item><item/></publish>",
             NodeRequest::Publish {
                 node: node(),
@@ -83,7 +83,7 @@ fn requests_are_parsed() {
         ),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<retract node='n' notify='true'><item id='1'/></retract>",
             NodeRequest::Retract {
                 node: node(),
@@ -124,7 +124,7 @@ fn requests_are_parsed() {
 }
 
 #[test]
-fn a_form_after_the_request_belongs_to_it() {
+fn sibling_form_is_attached_to_request() {
     let form = |form_type: &str| {
         format!(
             "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'><value>{form_type}</value></field>\
@@ -155,7 +155,7 @@ fn a_form_after_the_request_belongs_to_it() {
         ),
         ("<publish node='n'/><publish-options/>".to_owned(), Ok(None)),
     ] {
-        let access = match parse("set", TOPIC, &inside) {
+        let access = match parse("set", PUBSUB, &inside) {
             Ok(NodeRequest::Publish { options: form, .. } | NodeRequest::Create { config: form, .. }) => {
                 Ok(form.map(|form| form.get("pubsub#access_model").unwrap().to_owned()))
             }
@@ -167,42 +167,42 @@ fn a_form_after_the_request_belongs_to_it() {
 }
 
 #[test]
-fn errors_say_what_is_missing() {
+fn invalid_requests_yield_specific_errors() {
     for (kind, ns, inside, expected) in [
-        ("get", TOPIC, "", Condition::BadRequest.into()),
-        ("get", TOPIC, "<dance/>", Condition::BadRequest.into()),
-        ("get", TOPIC, "<publish node='n'/>", Condition::BadRequest.into()),
-        ("get", TOPIC, "<items/>", Problem::NodeRequired.into()),
+        ("get", PUBSUB, "", Condition::BadRequest.into()),
+        ("get", PUBSUB, "<dance/>", Condition::BadRequest.into()),
+        ("get", PUBSUB, "<publish node='n'/>", Condition::BadRequest.into()),
+        ("get", PUBSUB, "<items/>", Problem::NodeRequired.into()),
         (
             "get",
-            TOPIC,
+            PUBSUB,
             "<items node='n' max_items='-1'/>",
             Condition::BadRequest.into(),
         ),
         (
             "get",
-            TOPIC,
+            PUBSUB,
             "<items node='n'><item/></items>",
             Problem::ItemRequired.into(),
         ),
-        ("get", TOPIC, "<options node='n'/>", Problem::JidRequired.into()),
-        ("set", TOPIC, "<subscribe node='n'/>", Problem::InvalidJid.into()),
+        ("get", PUBSUB, "<options node='n'/>", Problem::JidRequired.into()),
+        ("set", PUBSUB, "<subscribe node='n'/>", Problem::InvalidJid.into()),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<subscribe node='n' jid='@'/>",
             Problem::InvalidJid.into(),
         ),
-        ("set", TOPIC, "<retract node='n'/>", Problem::ItemRequired.into()),
+        ("set", PUBSUB, "<retract node='n'/>", Problem::ItemRequired.into()),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<retract><item id='1'/></retract>",
             Problem::NodeRequired.into(),
         ),
         (
             "set",
-            TOPIC,
+            PUBSUB,
             "<publish node='n'><item><a xmlns='urn:a'/><b xmlns='urn:b'/></item></publish>",
             Problem::InvalidPayload.into(),
         ),

@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use url::Url;
 
 use super::Directory;
-use crate::kinds::is_this_machine;
+use crate::kinds::is_loopback;
 
 /// Per-server timeout for connecting, negotiating TLS and binding as the search account.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,7 +57,7 @@ impl Directory {
             .cycle()
             .skip(self.preferred.load(Ordering::Relaxed));
         for (position, server) in order.take(servers.len()) {
-            failure = match tokio::time::timeout(limit, self.log_in_at(server)).await {
+            failure = match tokio::time::timeout(limit, self.connect_and_bind(server)).await {
                 Ok(Ok(connection)) => {
                     self.preferred.store(position, Ordering::Relaxed);
                     return Ok(connection);
@@ -69,7 +69,7 @@ impl Directory {
         Err(failure)
     }
 
-    async fn log_in_at(&self, server: &Url) -> Result<Connection, Text> {
+    async fn connect_and_bind(&self, server: &Url) -> Result<Connection, Text> {
         let connection = self.connect_to(server).await;
         let mut connection = connection.map_err(|why| text!("failed to connect to {server}: {why}"))?;
         let dn = &self.settings.bind_dn;
@@ -97,8 +97,8 @@ impl Directory {
         let mut socket = TcpStream::connect((host, server.port().unwrap_or(if is_tls { 636 } else { 389 }))).await?;
         socket.set_nodelay(true)?;
         if !is_tls {
-            if self.settings.encryption.is_optional || is_this_machine(server) {
-                return Connection::over(socket, self.network.timeout).await;
+            if self.settings.encryption.is_optional || is_loopback(server) {
+                return Connection::from_stream(socket, self.network.timeout).await;
             }
             socket.write_all(START_TLS).await?;
             // Look for result code 0 (success). A false match is harmless, because nothing is sent without TLS.
@@ -112,12 +112,12 @@ impl Directory {
         }
         let tls = tokio_rustls::TlsConnector::from((self.network.tls)().map_err(io::Error::other)?);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Connection::over(tls.connect(name, socket).await?, self.network.timeout).await
+        Connection::from_stream(tls.connect(name, socket).await?, self.network.timeout).await
     }
 }
 
 impl Connection {
-    async fn over(server: impl AsyncRead + AsyncWrite + Send + 'static, timeout: Duration) -> io::Result<Self> {
+    async fn from_stream(server: impl AsyncRead + AsyncWrite + Send + 'static, timeout: Duration) -> io::Result<Self> {
         let (near, far) = UnixStream::pair()?;
         let settings = LdapConnSettings::new().set_std_stream(StdStream::Unix(far.into_std()?));
         let (driver, ldap) = LdapConnAsync::with_settings(settings, "ldapi:///").await?;
@@ -138,7 +138,7 @@ impl Connection {
 
     pub(super) async fn bind(&mut self, dn: &str, password: &str) -> Result<LdapResult, Text> {
         let result = self.ldap.simple_bind(dn, password).await;
-        self.explained(result).await
+        self.explain_error(result).await
     }
 
     /// Returns up to `max` entries under `base`, and whether the result is complete.
@@ -169,16 +169,16 @@ impl Connection {
             }
         };
         let result = search.await;
-        let result = self.explained(result).await;
+        let result = self.explain_error(result).await;
         result.map_err(|error| text!("the search under {base} failed: {error}"))
     }
 
     /// Converts an LDAP error to a message. For a broken connection `ldap3` only reports a closed channel, so the
     /// underlying cause is taken from the connection task.
-    async fn explained<T>(&mut self, result: Result<T, LdapError>) -> Result<T, Text> {
+    async fn explain_error<T>(&mut self, result: Result<T, LdapError>) -> Result<T, Text> {
         let error = match result {
             Ok(value) => return Ok(value),
-            Err(LdapError::Timeout { .. }) => return Err(crate::source::too_slow(self.timeout)),
+            Err(LdapError::Timeout { .. }) => return Err(crate::backend::timeout_error(self.timeout)),
             Err(error) => error,
         };
         let is_broken = matches!(
@@ -203,13 +203,13 @@ async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> 
     let ((from_server, mut to_server), (mut from_library, mut to_library)) =
         (tokio::io::split(server), library.split());
     let mut from_server = BufReader::new(from_server.take(TOTAL_BYTES_MAX));
-    let answers = async {
+    let responses = async {
         loop {
             to_library.write_all(&read_message(&mut from_server).await?).await?;
         }
     };
     tokio::select! {
-        ended = answers => ended,
+        ended = responses => ended,
         ended = tokio::io::copy(&mut from_library, &mut to_server) => ended.map(drop),
     }
 }
@@ -266,9 +266,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_messages_of_a_usual_size_and_depth_reach_the_library() {
+    async fn malformed_oversized_and_deeply_nested_messages_are_rejected() {
         let deep: Vec<u8> = (0..20).rev().flat_map(|inside| [0x30, 2 * inside]).collect();
-        for (mut bytes, is_passed) in [
+        for (mut bytes, is_accepted) in [
             (START_TLS, true),
             (b"\x30\x84\0\0\0\x03\x02\x01\x01", true),
             (&deep[20..], true),
@@ -278,7 +278,7 @@ mod tests {
             (b"\x30\x03\x02\x05\x01", false),
             (b"\x30\x80", false),
         ] {
-            let expected = is_passed.then(|| bytes.to_vec());
+            let expected = is_accepted.then(|| bytes.to_vec());
             assert_eq!(read_message(&mut bytes).await.ok(), expected);
         }
     }

@@ -100,20 +100,20 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
     /// The `ACCOUNTDISABLE` flag in `userAccountControl`.
     const DISABLED: u32 = 0x2;
     /// Marks a permanent lock. Other values are temporary lockouts after wrong passwords.
-    const LOCKED_FOR_EVER: &str = "000001010000Z";
+    const LOCKED_PERMANENTLY: &str = "000001010000Z";
     /// Active Directory timestamps count 100 ns intervals since 1601.
-    const SECS_UNTIL_1970: i64 = 11_644_473_600;
+    const UNIX_EPOCH_OFFSET_SECS: i64 = 11_644_473_600;
     let [control, expires, lock, locked_since, last_day] = STATUS.map(|attribute| value(entry, attribute));
     let positive = |text: &str| text.parse::<i64>().ok().filter(|number| *number > 0);
     control.parse::<u32>().is_ok_and(|control| control & DISABLED != 0)
-        || positive(expires).is_some_and(|time| time / 10_000_000 - SECS_UNTIL_1970 <= now.as_second())
+        || positive(expires).is_some_and(|time| time / 10_000_000 - UNIX_EPOCH_OFFSET_SECS <= now.as_second())
         || lock.eq_ignore_ascii_case("true")
-        || locked_since == LOCKED_FOR_EVER
+        || locked_since == LOCKED_PERMANENTLY
         || positive(last_day).is_some_and(|day| day <= now.as_second() / base::settings::DAY)
 }
 
 /// Normalizes a DN for comparison, since servers differ in case, whitespace and escaping (RFC 4514 §2.4).
-pub(super) fn comparable_dn(dn: &str) -> String {
+pub(super) fn normalize_dn(dn: &str) -> String {
     let (mut plain, mut rest) = (Vec::with_capacity(dn.len()), dn.as_bytes());
     while let [first, after @ ..] = rest {
         let (byte, length) = match (first, after) {
@@ -149,7 +149,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn accounts_are_disabled_as_each_server_says_it() {
+    fn disabled_status_is_detected_for_each_vendor() {
         let now = Timestamp::constant(1_764_266_400, 0);
         for (attribute, value, expected) in [
             ("userAccountControl", "512", false),
@@ -176,7 +176,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn binary_guid_is_an_identity() {
+    fn binary_guid_is_used_as_identity() {
         let mut user = entry("cn=kim", &[]);
         assert_eq!(identity(&user), Identity::Name);
         user.bin_attrs.insert("objectguid".to_owned(), vec![vec![0xff, 0]]);
@@ -184,14 +184,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_same_dn_can_be_written_in_several_ways() {
+    fn equivalent_dns_normalize_identically() {
         for (one, other, is_same) in [
             ("cn=admins,dc=org", "CN = Admins, DC=org", true),
             (r"cn=Smith\, Mary,dc=org", r"cn=Smith\2C Mary,dc=org", true),
             ("cn=Zoë", r"cn=zo\C3\AB", true),
             (r"cn=a\,ou\=b,dc=org", "cn=a,ou=b,dc=org", false),
         ] {
-            assert_eq!(comparable_dn(one) == comparable_dn(other), is_same, "{one}");
+            assert_eq!(normalize_dn(one) == normalize_dn(other), is_same, "{one}");
         }
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use ldap3::SearchEntry;
 
-use super::entry::{comparable_dn, value, values};
+use super::entry::{normalize_dn, value, values};
 
 pub(super) const ANY_GROUP: &str =
     "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup)(objectClass=group))";
@@ -23,7 +23,7 @@ pub(super) const ATTRIBUTES: [&str; 8] = [
     "isCriticalSystemObject",
 ];
 /// Membership attributes to request for user entries.
-pub(super) const OF_MEMBER: [&str; 4] = ["memberOf", "uid", "gidNumber", "primaryGroupID"];
+pub(super) const MEMBER_ATTRIBUTES: [&str; 4] = ["memberOf", "uid", "gidNumber", "primaryGroupID"];
 
 #[derive(Default)]
 pub(super) struct Groups {
@@ -38,7 +38,7 @@ enum Member {
     Dn(String),
     Name(String),
     /// Any user with the given attribute value.
-    With(&'static str, String),
+    Attribute(&'static str, String),
 }
 
 /// Pairs of a group's ID attribute and the user attribute that references it as the primary group.
@@ -46,16 +46,19 @@ const PRIMARY: [(&str, &str); 2] = [("gidNumber", "gidNumber"), ("primaryGroupTo
 
 impl Groups {
     pub(super) fn add(&mut self, group: &SearchEntry, is_wanted: bool) {
-        let dn = comparable_dn(&group.dn);
+        let dn = normalize_dn(&group.dn);
         let by_dn = values(group, "member").iter().chain(values(group, "uniqueMember"));
         // RFC 4517 §3.3.21: a `uniqueMember` value can have a UID after its DN.
-        let by_dn = by_dn.map(|member| Member::Dn(comparable_dn(member.split("#'").next().unwrap_or_default())));
+        let by_dn = by_dn.map(|member| Member::Dn(normalize_dn(member.split("#'").next().unwrap_or_default())));
         let by_name = values(group, "memberUid")
             .iter()
             .map(|name| Member::Name(name.to_lowercase()));
-        let by_number = PRIMARY
-            .iter()
-            .filter_map(|(own, theirs)| Some(Member::With(theirs, values(group, own).first()?.clone())));
+        let by_number = PRIMARY.iter().filter_map(|(group_attribute, user_attribute)| {
+            Some(Member::Attribute(
+                user_attribute,
+                values(group, group_attribute).first()?.clone(),
+            ))
+        });
         for member in by_dn.chain(by_name).chain(by_number) {
             self.containing.entry(member).or_default().push(dn.clone());
         }
@@ -72,21 +75,21 @@ impl Groups {
     }
 
     /// Returns the names of all groups that a user belongs to, directly or through nesting.
-    pub(super) fn of(&self, person: &SearchEntry, name: &str) -> Vec<String> {
+    pub(super) fn for_user(&self, user: &SearchEntry, name: &str) -> Vec<String> {
         let containing = |member: Member| self.containing.get(&member).into_iter().flatten().cloned();
-        let name = values(person, "uid").first().map_or(name, String::as_str);
-        let identities = [Member::Dn(comparable_dn(&person.dn)), Member::Name(name.to_lowercase())];
-        let numbers = PRIMARY.map(|(_, attribute)| Member::With(attribute, value(person, attribute).to_owned()));
-        let mut open: Vec<String> = identities
+        let name = values(user, "uid").first().map_or(name, String::as_str);
+        let identities = [Member::Dn(normalize_dn(&user.dn)), Member::Name(name.to_lowercase())];
+        let numbers = PRIMARY.map(|(_, attribute)| Member::Attribute(attribute, value(user, attribute).to_owned()));
+        let mut pending: Vec<String> = identities
             .into_iter()
             .chain(numbers)
             .flat_map(containing)
-            .chain(member_of(person))
+            .chain(member_of(user))
             .collect();
         let mut found = BTreeSet::new();
-        while let Some(dn) = open.pop() {
+        while let Some(dn) = pending.pop() {
             if found.insert(dn.clone()) {
-                open.extend(containing(Member::Dn(dn)));
+                pending.extend(containing(Member::Dn(dn)));
             }
         }
         found
@@ -101,7 +104,7 @@ impl Groups {
 }
 
 fn member_of(entry: &SearchEntry) -> impl Iterator<Item = String> {
-    values(entry, "memberOf").iter().map(|dn| comparable_dn(dn))
+    values(entry, "memberOf").iter().map(|dn| normalize_dn(dn))
 }
 
 #[cfg(test)]
@@ -109,7 +112,7 @@ mod tests {
     use super::{super::entry::tests::entry, *};
 
     #[test]
-    fn members_are_found_as_each_server_names_them_and_through_other_groups() {
+    fn membership_resolves_across_schemas_and_nested_groups() {
         let mut groups = Groups::default();
         for (name, attribute, member) in [
             ("a", "member", "UID=Juliet, dc=x"),
@@ -130,6 +133,6 @@ mod tests {
             );
         }
         let juliet = entry("uid=juliet,dc=x", &[("memberOf", "CN=d,DC=x"), ("gidNumber", "100")]);
-        assert_eq!(groups.of(&juliet, "juliet"), ["a", "b", "c", "d", "e", "f"]);
+        assert_eq!(groups.for_user(&juliet, "juliet"), ["a", "b", "c", "d", "e", "f"]);
     }
 }

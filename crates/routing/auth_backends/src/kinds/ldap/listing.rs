@@ -12,7 +12,7 @@ use super::{
     entry::{self, first_value, value},
     groups::{self, Groups},
 };
-use crate::{LeftOut, Listing, SourceError, account_source::ENTRIES_MAX};
+use crate::{BackendError, LeftOut, Listing, interface::ENTRIES_MAX};
 
 /// Maximum number of subsearches that one search can be split into.
 const SEARCHES_MAX: usize = 10_000;
@@ -20,13 +20,13 @@ const SEARCHES_MAX: usize = 10_000;
 const ENTRY_VERSION: [&str; 3] = ["entryCSN", "whenChanged", "modifyTimestamp"];
 
 /// Entries by DN, and whether the result is complete.
-type Found = (BTreeMap<String, SearchEntry>, bool);
+type SearchResults = (BTreeMap<String, SearchEntry>, bool);
 
 impl Directory {
-    pub(super) async fn read_everybody(&self, listing: &mut Listing) -> Result<(), SourceError> {
+    pub(super) async fn list_users(&self, listing: &mut Listing) -> Result<(), BackendError> {
         let (settings, mut connection) = (&self.settings, self.connect().await?);
-        let mut attributes = self.person_attributes();
-        attributes.extend(groups::OF_MEMBER.map(str::to_owned));
+        let mut attributes = self.user_attributes();
+        attributes.extend(groups::MEMBER_ATTRIBUTES.map(str::to_owned));
         let (entries, is_complete) = connection
             .read_all(
                 &settings.base_dn,
@@ -44,11 +44,11 @@ impl Directory {
                         "the entry has no attribute {attribute}",
                         attribute = settings.name_attribute.join(" / ")
                     );
-                    listing.left_out.push(LeftOut::new(&entry.dn, why));
+                    listing.skipped.push(LeftOut::new(&entry.dn, why));
                 }
                 Some(name) if entry::is_disabled(&entry, now) => listing.disabled.push(name.clone()),
                 Some(name) => {
-                    listing.people.push(self.person(&entry, name));
+                    listing.users.push(self.user_from_entry(&entry, name));
                     active.push(entry);
                 }
             }
@@ -57,20 +57,20 @@ impl Directory {
 
         // The users listed above remain usable even if reading groups or photos fails.
         let groups = self.read_groups(&mut connection).await?;
-        for (person, entry) in listing.people.iter_mut().zip(&active) {
-            person.groups = Some(groups.of(entry, &person.name));
+        for (user, entry) in listing.users.iter_mut().zip(&active) {
+            user.groups = Some(groups.for_user(entry, &user.name));
             consume_budget().await;
         }
         listing.groups = groups.into_descriptions();
         let mut photos = self.read_photo_versions(&mut connection).await?;
-        for (person, entry) in listing.people.iter_mut().zip(&active) {
-            person.photo_version = Some(photos.remove(&entry.dn).unwrap_or_default());
+        for (user, entry) in listing.users.iter_mut().zip(&active) {
+            user.photo_version = Some(photos.remove(&entry.dn).unwrap_or_default());
         }
         listing.is_complete = is_complete;
-        is_complete.then_some(()).ok_or_else(cut_short)
+        is_complete.then_some(()).ok_or_else(truncated)
     }
 
-    async fn read_groups(&self, connection: &mut Connection) -> Result<Groups, SourceError> {
+    async fn read_groups(&self, connection: &mut Connection) -> Result<Groups, BackendError> {
         let (base, filter, keys) = (
             &self.settings.group_base_dn,
             &self.settings.group_filter,
@@ -80,13 +80,13 @@ impl Directory {
         if base.is_empty() {
             return Ok(groups);
         }
-        let wanted = complete(connection.read_all(base, filter, &keys, Vec::new()).await?)?;
+        let wanted = require_complete(connection.read_all(base, filter, &keys, Vec::new()).await?)?;
         // Read all groups, since one that does not match the filter may be nested in one that does.
         let (any, attributes) = (
             format!("(|{filter}{})", groups::ANY_GROUP),
             groups::ATTRIBUTES.map(str::to_owned),
         );
-        for (dn, mut group) in complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
+        for (dn, mut group) in require_complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
             connection.read_ranges(&mut group).await?;
             // Active Directory has dozens of built-in groups.
             let is_noise = filter == groups::ANY_GROUP && entry::is_built_in(&group);
@@ -97,7 +97,7 @@ impl Directory {
     }
 
     /// Returns the version of each entry with a photo, by DN. Photos are only fetched when this version changes.
-    async fn read_photo_versions(&self, connection: &mut Connection) -> Result<BTreeMap<String, String>, SourceError> {
+    async fn read_photo_versions(&self, connection: &mut Connection) -> Result<BTreeMap<String, String>, BackendError> {
         let settings = &self.settings;
         if settings.photo_attribute.is_empty() {
             return Ok(BTreeMap::new());
@@ -110,7 +110,7 @@ impl Directory {
             ENTRY_VERSION.map(str::to_owned).into(),
         );
         let version = |(dn, entry)| (dn, format!("at {:.64}", first_value(&entry, &ENTRY_VERSION)));
-        Ok(complete(found.await?)?.into_iter().map(version).collect())
+        Ok(require_complete(found.await?)?.into_iter().map(version).collect())
     }
 }
 
@@ -125,24 +125,27 @@ impl Connection {
         filter: &str,
         keys: &[String],
         mut attributes: Vec<String>,
-    ) -> Result<Found, SourceError> {
+    ) -> Result<SearchResults, BackendError> {
         attributes.extend_from_slice(keys);
         // Each partition is a prefix, minus the longer prefixes that other partitions cover.
-        let mut parts = vec![(String::new(), BTreeSet::<String>::new())];
+        let mut partitions = vec![(String::new(), BTreeSet::<String>::new())];
         let (mut all, mut unconfirmed, mut key) = (BTreeMap::new(), HashSet::new(), None::<&String>);
         for _ in 0..SEARCHES_MAX {
-            let Some((start, mut covered)) = parts.pop() else {
+            let Some((start, mut covered)) = partitions.pop() else {
                 // A server without prefix matching returns nothing for the partitions, which leaves entries
                 // unconfirmed.
                 return Ok((all, unconfirmed.is_empty()));
             };
             let prefix_filter = |prefix: &str| match key {
-            Some(key) if !prefix.is_empty() => format!("({key}={}*)", ldap_escape(prefix)),
-            _ => String::new(),
+                Some(key) if !prefix.is_empty() => format!("({key}={}*)", ldap_escape(prefix)),
+                _ => String::new(),
             };
-            let others: Vec<String> = covered.iter().map(|prefix| format!("(!{})", prefix_filter(prefix))).collect();
+            let others: Vec<String> = covered
+                .iter()
+                .map(|prefix| format!("(!{})", prefix_filter(prefix)))
+                .collect();
             let filter = format!("(&{filter}{}{})", prefix_filter(&start), others.concat());
-            let (entries, is_whole) = self.search(base, &filter, &attributes, ENTRIES_MAX + 1).await?;
+            let (entries, is_complete) = self.search(base, &filter, &attributes, ENTRIES_MAX + 1).await?;
             key = key.or_else(|| {
                 keys.iter()
                     .find(|key| entries.iter().any(|entry| !value(entry, key).is_empty()))
@@ -150,12 +153,12 @@ impl Connection {
 
             let covered_before = covered.len();
             for entry in entries {
-                if is_whole {
+                if is_complete {
                     unconfirmed.remove(&entry.dn);
                 } else {
                     unconfirmed.insert(entry.dn.clone());
-                    let longer = key.and_then(|key| longer_start(&start, value(&entry, key)));
-                    parts.extend(
+                    let longer = key.and_then(|key| extend_prefix(&start, value(&entry, key)));
+                    partitions.extend(
                         longer
                             .filter(|it| covered.insert(it.clone()))
                             .map(|it| (it, BTreeSet::new())),
@@ -164,9 +167,9 @@ impl Connection {
                 all.insert(entry.dn.clone(), entry);
             }
             if all.len() > ENTRIES_MAX {
-                return Err(SourceError::too_many());
+                return Err(BackendError::too_many());
             } else if covered.len() > covered_before {
-                parts.push((start, covered));
+                partitions.push((start, covered));
             }
         }
         Ok((all, false))
@@ -174,7 +177,7 @@ impl Connection {
 
     /// Fetches the remaining members of a large group, which Active Directory returns in ranges (MS-ADTS
     /// §3.1.1.3.1.3.3).
-    async fn read_ranges(&mut self, group: &mut SearchEntry) -> Result<(), SourceError> {
+    async fn read_ranges(&mut self, group: &mut SearchEntry) -> Result<(), BackendError> {
         let mut members = Vec::new();
         let mut has_more = entry::take_range(group, &mut members);
         while has_more {
@@ -191,7 +194,7 @@ impl Connection {
                 .first_mut()
                 .is_some_and(|part| entry::take_range(part, &mut members));
             if members.len() > ENTRIES_MAX || (has_more && members.len() == before) {
-                return Err(cut_short());
+                return Err(truncated());
             }
         }
         group.attrs.entry("member".to_owned()).or_default().extend(members);
@@ -200,17 +203,17 @@ impl Connection {
 }
 
 /// Extends `prefix` through the next non-space character of `name`, since servers ignore trailing spaces.
-fn longer_start(start: &str, name: &str) -> Option<String> {
+fn extend_prefix(prefix: &str, name: &str) -> Option<String> {
     let name = name.to_lowercase();
-    let rest = name.strip_prefix(start)?.trim_start();
+    let rest = name.strip_prefix(prefix)?.trim_start();
     let end = name.len() - rest.len() + rest.chars().next()?.len_utf8();
     Some(name[..end].to_owned())
 }
 
-fn complete((entries, is_complete): Found) -> Result<BTreeMap<String, SearchEntry>, SourceError> {
-    is_complete.then_some(entries).ok_or_else(cut_short)
+fn require_complete((entries, is_complete): SearchResults) -> Result<BTreeMap<String, SearchEntry>, BackendError> {
+    is_complete.then_some(entries).ok_or_else(truncated)
 }
 
-fn cut_short() -> SourceError {
+fn truncated() -> BackendError {
     text!("the LDAP server truncated the results; raise its size limit for the search account").into()
 }

@@ -12,8 +12,8 @@ use i18n::{StaticText, text};
 use ldap3::{SearchEntry, ldap_escape, parse_filter};
 use url::Url;
 
-use super::{Kind, Network, Opened, TEXT, required};
-use crate::{AccountSource, Answer, Listing, Person, Profile, SourceError, json_client::Encryption};
+use super::{ConnectOptions, Kind, OpenResult, TEXT, required};
+use crate::{AuthBackend, BackendError, BackendUser, Listing, LookupResult, Profile, json_client::Encryption};
 use connection::Connection;
 use entry::{PASSWORD_CHANGED, PASSWORD_ONLY, STATUS, first_value, value, values};
 
@@ -94,18 +94,18 @@ const ATTRIBUTE: Check = Check {
 };
 
 /// Bind result codes that indicate a wrong password or insufficient permissions (RFC 4511 §4.1.9).
-const REFUSED: [u32; 5] = [19, 48, 49, 50, 53];
+const BIND_REJECTED: [u32; 5] = [19, 48, 49, 50, 53];
 /// Maximum number of entries read per name, since LDAP's loose matching can return several.
 const MATCHES_MAX: usize = 10;
 
 struct Directory {
     settings: Settings,
-    network: Network,
+    network: ConnectOptions,
     /// Index of the server that responded most recently, which is tried first.
     preferred: std::sync::atomic::AtomicUsize,
 }
 
-fn open(values: &Values, network: Network) -> Opened {
+fn open(values: &Values, network: ConnectOptions) -> OpenResult {
     let settings: Settings = values.read();
     required("url", settings.urls.first().map_or("", Url::as_str))?;
     required("base_dn", &settings.base_dn)?;
@@ -122,38 +122,38 @@ fn open(values: &Values, network: Network) -> Opened {
 }
 
 #[async_trait]
-impl AccountSource for Directory {
-    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
+impl AuthBackend for Directory {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<LookupResult, BackendError> {
         let mut connection = self.connect().await?;
-        let Some((entry, name)) = self.entry(&mut connection, name, self.person_attributes()).await? else {
-            return Ok(Answer::Unknown);
+        let Some((entry, name)) = self.find_entry(&mut connection, name, self.user_attributes()).await? else {
+            return Ok(LookupResult::Unknown);
         };
         if entry::is_disabled(&entry, jiff::Timestamp::now()) {
-            return Ok(Answer::Disabled(Box::new(self.person(&entry, &name))));
+            return Ok(LookupResult::Disabled(Box::new(self.user_from_entry(&entry, &name))));
         }
         if let Some(password) = password {
             let bound = connection.bind(&entry.dn, password).await?;
-            if REFUSED.contains(&bound.rc) {
+            if BIND_REJECTED.contains(&bound.rc) {
                 tracing::debug!(target: "sources", dn = entry.dn, answer = %bound, "LDAP server rejected a password");
-                return Ok(Answer::Wrong);
+                return Ok(LookupResult::WrongPassword);
             } else if bound.rc != 0 {
                 return Err(text!("the LDAP server failed to verify a password: {bound}").into());
             }
         }
-        Ok(Answer::Accepted(Box::new(self.person(&entry, &name))))
+        Ok(LookupResult::Accepted(Box::new(self.user_from_entry(&entry, &name))))
     }
 
-    async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
-        self.read_everybody(listing).await
+    async fn list(&self, listing: &mut Listing) -> Result<(), BackendError> {
+        self.list_users(listing).await
     }
 
-    async fn photo(&self, name: &str) -> Result<Option<Vec<u8>>, SourceError> {
+    async fn photo(&self, name: &str) -> Result<Option<Vec<u8>>, BackendError> {
         let (attributes, mut connection) = (&self.settings.photo_attribute, self.connect().await?);
         let found = self
-            .entry(
+            .find_entry(
                 &mut connection,
                 name,
-                [&attributes[..], &self.person_attributes()].concat(),
+                [&attributes[..], &self.user_attributes()].concat(),
             )
             .await?;
         Ok(found.and_then(|(entry, _)| attributes.iter().find_map(|attribute| entry::bytes(&entry, attribute))))
@@ -162,12 +162,12 @@ impl AccountSource for Directory {
 
 impl Directory {
     /// Finds a user's entry and returns it along with the name as spelled in the directory.
-    async fn entry(
+    async fn find_entry(
         &self,
         connection: &mut Connection,
         name: &str,
         attributes: Vec<String>,
-    ) -> Result<Option<(SearchEntry, String)>, SourceError> {
+    ) -> Result<Option<(SearchEntry, String)>, BackendError> {
         let settings = &self.settings;
         let filter = format!(
             "(&{}{})",
@@ -178,19 +178,19 @@ impl Directory {
             .search(&settings.base_dn, &filter, &attributes, MATCHES_MAX)
             .await?;
         // LDAP servers match names more loosely than XMPP does, for example by ignoring some spaces.
-        let mut meant = entries
+        let mut matches = entries
             .into_iter()
             .filter(|entry| !entry::is_built_in(entry))
             .filter_map(|entry| {
-                let written = self
+                let spelling = self
                     .names(&entry)
                     .iter()
                     .find(|known| known.to_lowercase() == name.to_lowercase())?
                     .clone();
-                Some((entry, written))
+                Some((entry, spelling))
             });
-        match (meant.next(), meant.next()) {
-            (_, Some(_)) => Err(SourceError::ambiguous(name)),
+        match (matches.next(), matches.next()) {
+            (_, Some(_)) => Err(BackendError::ambiguous(name)),
             (found, None) => Ok(found),
         }
     }
@@ -204,9 +204,9 @@ impl Directory {
         all.find(|names| !names.is_empty()).unwrap_or_default()
     }
 
-    fn person_attributes(&self) -> Vec<String> {
+    fn user_attributes(&self) -> Vec<String> {
         let settings = &self.settings;
-        let chosen = [
+        let configured = [
             &settings.name_attribute,
             &settings.display_name_attribute,
             &settings.email_attribute,
@@ -217,7 +217,7 @@ impl Directory {
             .chain(STATUS)
             .chain(PASSWORD_CHANGED)
             .chain(entry::KIND);
-        chosen
+        configured
             .into_iter()
             .flatten()
             .cloned()
@@ -225,7 +225,7 @@ impl Directory {
             .collect()
     }
 
-    fn person(&self, entry: &SearchEntry, name: &str) -> Person {
+    fn user_from_entry(&self, entry: &SearchEntry, name: &str) -> BackendUser {
         let full_name = first_value(entry, &self.settings.display_name_attribute);
         // Drop name parts that are not in the full name. They are outdated or unwanted, but would still be searchable.
         let part = |attribute| {
@@ -234,7 +234,7 @@ impl Directory {
                 .unwrap_or_default()
                 .to_owned()
         };
-        Person {
+        BackendUser {
             name: name.to_owned(),
             identity: entry::identity(entry),
             profile: Profile {
@@ -243,9 +243,9 @@ impl Directory {
                 family_name: part("sn"),
                 email: first_value(entry, &self.settings.email_attribute).to_owned(),
             },
-            password_version: Some(crate::vcard::clean(first_value(entry, &PASSWORD_CHANGED))),
+            password_version: Some(crate::vcard::sanitize(first_value(entry, &PASSWORD_CHANGED))),
             is_password_version_coarse: first_value(entry, &PASSWORD_CHANGED[..PASSWORD_ONLY]).is_empty(),
-            ..Person::default()
+            ..BackendUser::default()
         }
     }
 }

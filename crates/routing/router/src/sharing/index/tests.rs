@@ -15,7 +15,7 @@ fn group(number: i64, shown_to: ShownTo, viewers: &[i64], members: &[&str]) -> S
 }
 
 fn index(groups: Vec<SharedGroup>) -> SharingIndex {
-    SharingIndex::default().with(SharedGroups {
+    SharingIndex::default().updated(SharedGroups {
         version: 7,
         groups,
         names: HashMap::new(),
@@ -36,7 +36,7 @@ fn check(groups: Vec<SharedGroup>, expected: &[&str]) {
             let (one, two) = (jid(viewer), jid(other));
             let sees = index.sees(one.as_str(), two.as_str());
             assert_eq!(view.contacts.contains_key(&two), sees, "{viewer} lists {other}");
-            let share = index.share(one.as_str(), two.as_str());
+            let share = index.subscription(one.as_str(), two.as_str());
             assert_eq!(
                 (share.to, share.from),
                 (sees, index.sees(two.as_str(), one.as_str())),
@@ -54,7 +54,7 @@ fn check(groups: Vec<SharedGroup>, expected: &[&str]) {
 }
 
 #[test]
-fn groups_are_visible_to_the_accounts_they_are_shown_to() {
+fn group_visibility_follows_shown_to() {
     use ShownTo::{Groups, Host, Members, Nobody};
     check(vec![group(1, Nobody, &[], &["a", "b"])], &[]);
     check(vec![group(1, Members, &[], &["a", "b"])], &["a>b", "b>a"]);
@@ -68,7 +68,7 @@ fn groups_are_visible_to_the_accounts_they_are_shown_to() {
 }
 
 #[test]
-fn groups_shown_to_a_host_are_invisible_to_other_hosts() {
+fn host_wide_group_is_hidden_from_other_hosts() {
     let index = index(vec![group(1, ShownTo::Host, &[], &["a"])]);
     let stranger: Jid = "b@mantua".parse().unwrap();
     assert!(!index.sees(stranger.as_str(), "a@verona"));
@@ -77,17 +77,17 @@ fn groups_shown_to_a_host_are_invisible_to_other_hosts() {
 }
 
 #[test]
-fn a_shared_contact_has_the_names_of_all_groups_that_show_it() {
+fn shared_contact_lists_all_visible_groups() {
     let index = index(vec![
         group(2, ShownTo::Members, &[], &["a", "b"]),
         group(1, ShownTo::Host, &[], &["b"]),
     ]);
-    assert_eq!(index.share("a@verona", "b@verona").groups, ["G1", "G2"]);
-    assert_eq!(index.share("c@verona", "b@verona").groups, ["G1"]);
+    assert_eq!(index.subscription("a@verona", "b@verona").groups, ["G1", "G2"]);
+    assert_eq!(index.subscription("c@verona", "b@verona").groups, ["G1"]);
 }
 
 #[test]
-fn the_fingerprint_changes_only_with_groups_that_concern_the_account() {
+fn fingerprint_changes_only_with_relevant_groups() {
     let groups = || {
         vec![
             group(1, ShownTo::Groups, &[2], &["a"]),
@@ -109,7 +109,7 @@ fn the_fingerprint_changes_only_with_groups_that_concern_the_account() {
 }
 
 #[test]
-fn the_number_of_shared_contacts_is_limited() {
+fn shared_contact_count_is_limited() {
     let names: Vec<String> = (0..SHARED_CONTACTS_MAX + 5)
         .map(|number| format!("u{number}"))
         .collect();
@@ -119,7 +119,7 @@ fn the_number_of_shared_contacts_is_limited() {
 }
 
 /// Returns a deterministic pseudorandom number less than `below`.
-fn draw(seed: &mut u64, below: u64) -> u64 {
+fn next_random(seed: &mut u64, below: u64) -> u64 {
     *seed = seed
         .wrapping_mul(6_364_136_223_846_793_005)
         .wrapping_add(1_442_695_040_888_963_407);
@@ -132,14 +132,14 @@ fn every_changed_subscription_is_reported_as_affected() {
 
     use crate::sharing::{Affected, SharingChange};
 
-    const PEOPLE: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+    const USERS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let mut seed = 1;
     let mut narrow = 0;
     let mut groups: Vec<SharedGroup> = Vec::new();
     for version in 1..3_000 {
         let before = Arc::new(index(groups.clone()));
-        let place = usize::try_from(draw(&mut seed, 4)).unwrap();
-        match (groups.get_mut(place), draw(&mut seed, 8)) {
+        let position = usize::try_from(next_random(&mut seed, 4)).unwrap();
+        match (groups.get_mut(position), next_random(&mut seed, 8)) {
             (None, _) => {
                 let shown = [
                     ShownTo::Nobody,
@@ -148,13 +148,13 @@ fn every_changed_subscription_is_reported_as_affected() {
                     ShownTo::Groups,
                     ShownTo::OtherGroups,
                 ];
-                let shown = shown[usize::try_from(draw(&mut seed, 5)).unwrap()];
-                let mut made = group(version, shown, &[], &[]);
-                made.viewers.extend(groups.first().map(|group| group.number));
-                groups.push(made);
+                let shown = shown[usize::try_from(next_random(&mut seed, 5)).unwrap()];
+                let mut created = group(version, shown, &[], &[]);
+                created.viewers.extend(groups.first().map(|group| group.number));
+                groups.push(created);
             }
             (Some(_), 0) => {
-                let gone = groups.remove(place).number;
+                let gone = groups.remove(position).number;
                 for group in groups.iter_mut().filter(|group| group.viewers.contains(&gone)) {
                     group.viewers.retain(|viewer| *viewer != gone);
                     group.version = version;
@@ -165,20 +165,21 @@ fn every_changed_subscription_is_reported_as_affected() {
                 group.version = version;
             }
             (Some(group), _) => {
-                let who = PEOPLE[usize::try_from(draw(&mut seed, 6)).unwrap()].to_owned();
-                match group.members.iter().position(|member| *member == who) {
-                    Some(place) => _ = group.members.remove(place),
-                    None => group.members.push(who),
+                let user = USERS[usize::try_from(next_random(&mut seed, 6)).unwrap()].to_owned();
+                match group.members.iter().position(|member| *member == user) {
+                    Some(position) => _ = group.members.remove(position),
+                    None => group.members.push(user),
                 }
                 group.version = version;
             }
         }
-        let change = SharingChange::of(before, Arc::new(index(groups.clone())));
-        for one in PEOPLE.map(jid) {
+        let change = SharingChange::between(before, Arc::new(index(groups.clone())));
+        for one in USERS.map(jid) {
             let affected = change.affects(&one);
             narrow += u32::from(matches!(affected, Affected::These(_)));
-            for other in PEOPLE.map(jid) {
-                let [was, is] = [&change.before, &change.after].map(|index| index.share(one.as_str(), other.as_str()));
+            for other in USERS.map(jid) {
+                let [was, is] =
+                    [&change.before, &change.after].map(|index| index.subscription(one.as_str(), other.as_str()));
                 let is_reported = match affected {
                     Affected::Nobody => false,
                     Affected::These(these) => these.contains(&other),
@@ -198,13 +199,13 @@ fn every_changed_subscription_is_reported_as_affected() {
 }
 
 #[test]
-fn known_groups_keep_their_members_and_their_names() {
+fn unchanged_groups_keep_members_and_names() {
     let names = |all: &[&str]| {
         all.iter()
             .map(|it| (format!("{it}@verona"), it.to_uppercase()))
             .collect()
     };
-    let before = SharingIndex::default().with(SharedGroups {
+    let before = SharingIndex::default().updated(SharedGroups {
         version: 2,
         groups: vec![
             group(1, ShownTo::Host, &[], &["a", "b"]),
@@ -217,7 +218,7 @@ fn known_groups_keep_their_members_and_their_names() {
         version: 3,
         ..group(2, ShownTo::Host, &[], &["c", "e"])
     };
-    let after = before.with(SharedGroups {
+    let after = before.updated(SharedGroups {
         version: 3,
         groups: vec![group(1, ShownTo::Host, &[], &[]), second],
         names: names(&["e"]),

@@ -7,12 +7,12 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::{ANSWER_TIMEOUT, Candidate, Primary};
+use super::{Candidate, PROBE_TIMEOUT, Primary};
 use crate::DatabaseKind;
 use crate::db::{Db, args};
 
 /// Interval between probes of the inactive endpoints, which run even while the active one is healthy.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A condition that endangers the next database failover. Endpoints are formatted as `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,34 +31,34 @@ pub enum FailoverRisk {
 }
 
 impl Primary {
-    /// Runs [`Primary::review`] periodically and logs endpoints that become unusable. Never returns.
-    pub(in crate::db) async fn keep_reviewing(&self, db: &Db) -> Infallible {
+    /// Runs [`Primary::probe_standbys`] periodically and logs endpoints that become unusable. Never returns.
+    pub(in crate::db) async fn monitor_standbys(&self, db: &Db) -> Infallible {
         loop {
-            let risks = self.review(db).await;
+            let risks = self.probe_standbys(db).await;
             let before = std::mem::replace(&mut *self.risks.lock(), risks.clone());
             for risk in risks.iter().filter(|risk| !before.contains(risk)) {
                 if let FailoverRisk::Unusable { host, reason } = risk {
                     warn!(host, reason, "database standby is unavailable for failover");
                 }
             }
-            sleep(REVIEW_INTERVAL).await;
+            sleep(PROBE_INTERVAL).await;
         }
     }
 
-    /// Returns the risks most recently found by [`Primary::keep_reviewing`].
+    /// Returns the risks most recently found by [`Primary::monitor_standbys`].
     pub(crate) fn risks(&self) -> Vec<FailoverRisk> {
         self.risks.lock().clone()
     }
 
     /// Probes the inactive endpoints and switches to a preferable one, so that all nodes converge on the same primary.
-    pub(crate) async fn review(&self, db: &Db) -> Vec<FailoverRisk> {
-        let in_use = self.choice.lock().index;
+    pub(crate) async fn probe_standbys(&self, db: &Db) -> Vec<FailoverRisk> {
+        let in_use = self.active.lock().index;
         let others = (0..self.endpoints.len()).filter(|index| Some(*index) != in_use);
-        let ask = |index| async move { (index, self.open_standby(index).await) };
+        let probe = |index| async move { (index, self.open_standby(index).await) };
         let (mut risks, mut has_standby) = (Vec::new(), false);
-        for (index, answer) in join_all(others.map(ask)).await {
+        for (index, result) in join_all(others.map(probe)).await {
             let host = self.endpoints[index].address();
-            let found = match answer {
+            let found = match result {
                 Ok(found) => found,
                 Err(reason) => {
                     risks.push(FailoverRisk::Unusable { host, reason });
@@ -68,11 +68,11 @@ impl Primary {
             has_standby |= !found.is_writable;
             if self.is_better(&found) {
                 // This fails only if another task has found a newer primary in the meantime.
-                let _ = self.choose(&found);
-            } else if found.is_writable && found.timeline < self.choice.lock().timeline {
+                let _ = self.activate(&found);
+            } else if found.is_writable && found.timeline < self.active.lock().timeline {
                 risks.push(FailoverRisk::FormerPrimary(host));
             }
-            let _ = timeout(ANSWER_TIMEOUT, found.connection.close()).await;
+            let _ = timeout(PROBE_TIMEOUT, found.connection.close()).await;
         }
         if has_standby && is_asynchronous(db).await {
             risks.push(FailoverRisk::Asynchronous);
@@ -81,7 +81,7 @@ impl Primary {
     }
 
     async fn open_standby(&self, index: usize) -> Result<Candidate, String> {
-        match timeout(2 * ANSWER_TIMEOUT, self.open(index)).await {
+        match timeout(2 * PROBE_TIMEOUT, self.open(index)).await {
             Ok(Ok(found)) if found.is_galera && !found.is_writable => {
                 Err("disconnected from its Galera cluster, catching up, or read-only".to_owned())
             }
@@ -96,15 +96,15 @@ impl Primary {
     /// On Galera the first working endpoint wins, because transactions on different members would conflict at commit
     /// instead of waiting for each other's locks.
     fn is_better(&self, found: &Candidate) -> bool {
-        let choice = self.choice.lock();
-        found.timeline > choice.timeline || found.is_galera && Some(found.index) < choice.index
+        let active = self.active.lock();
+        found.timeline > active.timeline || found.is_galera && Some(found.index) < active.index
     }
 }
 
 /// Returns whether PostgreSQL is configured to commit without waiting for a standby.
 async fn is_asynchronous(db: &Db) -> bool {
-    const ASK: &str = "SELECT 1 WHERE current_setting('synchronous_standby_names') = '' \
+    const QUERY: &str = "SELECT 1 WHERE current_setting('synchronous_standby_names') = '' \
                        OR current_setting('synchronous_commit') IN ('off', 'local')";
     db.kind() == DatabaseKind::Postgres
-        && matches!(timeout(ANSWER_TIMEOUT, db.row(ASK, args![])).await, Ok(Ok(Some(_))))
+        && matches!(timeout(PROBE_TIMEOUT, db.row(QUERY, args![])).await, Ok(Ok(Some(_))))
 }

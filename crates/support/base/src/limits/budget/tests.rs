@@ -4,12 +4,12 @@ use futures_util::{FutureExt, future::BoxFuture};
 use proptest::prelude::*;
 
 use super::*;
-use crate::limits::limit::FOR_TESTS;
+use crate::limits::limit::TEST_LIMIT;
 
 type Request = BoxFuture<'static, Permit<char>>;
 
-fn budget(total: usize, share: usize) -> Budget<char> {
-    Budget::new(&FOR_TESTS, total, share)
+fn budget(total: usize, quota: usize) -> Budget<char> {
+    Budget::new(&TEST_LIMIT, total, quota)
 }
 
 fn request(budget: &Budget<char>, key: char, amount: usize) -> Request {
@@ -18,7 +18,7 @@ fn request(budget: &Budget<char>, key: char, amount: usize) -> Request {
 }
 
 /// Starts a request and asserts that it blocks.
-fn waiting(budget: &Budget<char>, key: char, amount: usize) -> Request {
+fn blocked_request(budget: &Budget<char>, key: char, amount: usize) -> Request {
     let mut request = request(budget, key, amount);
     assert!(poll(&mut request).is_none(), "request for {key} should block");
     request
@@ -34,10 +34,10 @@ fn is_unused(budget: &Budget<char>) -> bool {
 }
 
 #[test]
-fn a_key_with_its_share_is_refused_and_others_are_not() {
+fn exhausted_quota_rejects_only_that_key() {
     let budget = budget(10, 6);
     let own = budget.try_take('a', 6).unwrap();
-    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Share);
+    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Quota);
     assert_eq!(budget.try_take('b', 5).unwrap_err(), Full::Total);
     let mut other = budget.try_take('b', 4).unwrap();
     assert_eq!(other.try_grow(1), Err(Full::Total));
@@ -50,21 +50,25 @@ fn a_key_with_its_share_is_refused_and_others_are_not() {
 }
 
 #[test]
-fn a_key_that_waits_for_its_share_delays_no_other() {
+fn key_waiting_for_quota_does_not_block_others() {
     let budget = budget(3, 1);
     let own = budget.try_take('a', 1).unwrap();
-    let mut second = waiting(&budget, 'a', 1);
+    let mut second = blocked_request(&budget, 'a', 1);
     let _other = budget.try_take('b', 1).unwrap();
     drop(own);
-    assert_eq!(budget.try_take('a', 1).unwrap_err(), Full::Share, "the queued request must be served first");
+    assert_eq!(
+        budget.try_take('a', 1).unwrap_err(),
+        Full::Quota,
+        "the queued request must be served first"
+    );
     assert!(poll(&mut second).is_some());
 }
 
 #[test]
-fn keys_take_turns() {
+fn keys_are_served_round_robin() {
     let budget = budget(1, 1);
     let mut held = budget.try_take('x', 1).unwrap();
-    let mut requests: Vec<_> = "aaabbc".chars().map(|key| waiting(&budget, key, 1)).collect();
+    let mut requests: Vec<_> = "aaabbc".chars().map(|key| blocked_request(&budget, key, 1)).collect();
     let mut order = String::new();
     while !requests.is_empty() {
         drop(held);
@@ -77,31 +81,31 @@ fn keys_take_turns() {
 }
 
 #[test]
-fn a_large_request_is_not_overtaken_by_small_ones_and_gets_at_most_all() {
+fn oversized_request_is_clamped_and_not_starved() {
     let budget = budget(10, 10);
     let small = budget.try_take('a', 1).unwrap();
-    let mut large = waiting(&budget, 'b', 99);
+    let mut large = blocked_request(&budget, 'b', 99);
     assert_eq!(budget.try_take('c', 1).unwrap_err(), Full::Total);
     drop(small);
     assert_eq!(poll(&mut large).unwrap().amount(), 10);
 }
 
 #[test]
-fn a_forced_amount_and_a_smaller_size_leave_less_for_others() {
+fn forcing_and_shrinking_reduce_available_capacity() {
     let budget = budget(2, 2);
     let forced = budget.force('a', 5);
-    let mut request = waiting(&budget, 'a', 1);
+    let mut request = blocked_request(&budget, 'a', 1);
     budget.resize(6, 6);
     let _permit = poll(&mut request).unwrap();
     budget.resize(1, 1);
     drop(forced);
     assert_eq!(budget.try_take('b', 1).unwrap_err(), Full::Total);
     budget.resize(UNLIMITED, 0);
-    drop(waiting(&budget, 'b', 1));
+    drop(blocked_request(&budget, 'b', 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_release_is_missed() {
+async fn no_wakeup_is_lost() {
     let budget = budget(3, 2);
     let tasks = ('a'..='d').cycle().take(16).map(|key| {
         let budget = budget.clone();
@@ -120,7 +124,7 @@ async fn no_release_is_missed() {
 proptest! {
     /// Each step starts a request, cancels one or drops a permit.
     #[test]
-    fn bounds_hold_and_cancelled_requests_leave_nothing(
+    fn bounds_hold_and_canceled_requests_do_not_leak(
         steps in proptest::collection::vec((0..4, proptest::char::range('a', 'c'), 0_usize..8), 0..60),
     ) {
         let (budget, mut requests, mut permits) = (budget(8, 5), Vec::new(), Vec::new());

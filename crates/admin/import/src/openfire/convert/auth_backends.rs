@@ -1,0 +1,250 @@
+//! Converts Openfire's LDAP and JDBC providers to authentication backends.
+
+use i18n::{Text, text};
+
+use super::Converter;
+use crate::{
+    openfire::{jdbc, properties::Properties},
+    records::{Category, Part},
+};
+
+type Settings = Vec<(String, String)>;
+
+/// The authentication backends that replace Openfire's providers.
+#[derive(Default)]
+pub(super) struct Backends {
+    /// Backend names and settings, in the order in which Openfire queries its providers.
+    pub(super) all: Vec<(&'static str, Settings)>,
+    /// Name of the backend that provides groups.
+    pub(super) for_groups: Option<&'static str>,
+}
+
+impl Backends {
+    /// Returns the backend for accounts that have no local password.
+    pub(super) fn for_accounts(&self) -> Option<&'static str> {
+        self.all.first().map(|(name, _)| *name)
+    }
+
+    /// Yields the backends in reverse order, because each one is inserted at the front of the host's list.
+    pub(super) fn into_parts(self) -> impl Iterator<Item = Part> {
+        self.all.into_iter().rev().map(|(name, settings)| Part::Source {
+            name: name.to_owned(),
+            settings,
+        })
+    }
+}
+
+impl Converter<'_> {
+    pub(super) fn auth_backends(&mut self) -> Backends {
+        let (properties, mut backends) = (&self.data.properties, Backends::default());
+        let has = |subject, prefix: &str| {
+            properties
+                .providers(subject)
+                .iter()
+                .any(|class| class.starts_with(prefix))
+        };
+        for provider in properties.providers("auth") {
+            let (name, has_groups, settings) = match provider {
+                _ if provider.starts_with("Default") || self.data.options.stored_passwords => continue,
+                "LdapAuthProvider" => ("ldap", has("group", "Ldap"), self.ldap(has("group", "Ldap"))),
+                "JDBCAuthProvider" => (
+                    "sql",
+                    has("group", "JDBC"),
+                    self.sql(has("user", "JDBC"), has("group", "JDBC")),
+                ),
+                _ => (
+                    "",
+                    false,
+                    Err(text!(
+                        "the provider has no equivalent: add an authentication backend, or import with \
+                         --stored-passwords"
+                    )),
+                ),
+            };
+            match settings {
+                Ok(mut settings) => {
+                    // Openfire adds a group to rosters only if it was explicitly shared.
+                    settings.push(("share_groups".to_owned(), false.to_string()));
+                    backends.all.push((name, settings));
+                    backends.for_groups = backends.for_groups.or(has_groups.then_some(name));
+                    self.remark(text!(
+                        "Passwords are verified by the authentication backend {name}. Test it with: hearth \
+                         auth-backend test {host} {name}",
+                        host = self.data.jids.host()
+                    ));
+                }
+                Err(reason) => self.note_skipped(Category::Sources, reason, provider.to_owned()),
+            }
+        }
+
+        for subject in ["user", "group", "vcard", "admin", "lockout"] {
+            let is_covered = |class: &&str| {
+                let backend = if class.starts_with("Ldap") {
+                    "ldap"
+                } else if class.starts_with("JDBC") {
+                    "sql"
+                } else {
+                    ""
+                };
+                // The Avatar Resizer plugin's delegate merely wraps the default provider.
+                class.starts_with("Default")
+                    || class.starts_with("Delegate")
+                    || subject != "admin" && backends.all.iter().any(|(name, _)| *name == backend)
+            };
+            for provider in properties
+                .providers(subject)
+                .into_iter()
+                .filter(|class| !is_covered(class))
+            {
+                let (category, reason) = match subject {
+                    "admin" => (
+                        Category::Administrators,
+                        text!("the administrators are not in Openfire's database: add them with hearth admin grant"),
+                    ),
+                    _ => (
+                        Category::Sources,
+                        text!("the provider's data is not in Openfire's database"),
+                    ),
+                };
+                self.note_skipped(category, reason, provider.to_owned());
+            }
+        }
+        backends
+    }
+
+    fn ldap(&mut self, has_groups: bool) -> Result<Settings, Text> {
+        let properties = &self.data.properties;
+        let get = |name: &str| properties.get(&format!("ldap.{name}"));
+        let (hosts, base) = get("host").zip(get("baseDN")).ok_or_else(incomplete)?;
+        let is_tls = get("sslEnabled").map_or(get("port") == Some("636"), |value| value.eq_ignore_ascii_case("true"));
+        let (scheme, port) = (
+            if is_tls { "ldaps" } else { "ldap" },
+            get("port").map(|value| format!(":{value}")).unwrap_or_default(),
+        );
+        let urls: Vec<_> = hosts
+            .split([',', ' '])
+            .filter(|value| !value.is_empty())
+            .map(|host| format!("{scheme}://{host}{port}"))
+            .collect();
+        let is_unencrypted = !is_tls && !properties.is_true("ldap.startTlsEnabled");
+        if is_unencrypted {
+            self.note_altered(
+                Category::Sources,
+                text!("passwords are sent to this backend unencrypted, as they were in Openfire"),
+                "ldap".to_owned(),
+            );
+        }
+
+        // Unsupported settings, each with the values that match Hearth's fixed behavior.
+        let unsupported: [(_, &[_]); 5] = [
+            ("alternateBaseDN", &[]),
+            ("usernameSuffix", &[]),
+            ("vcard-mapping", &[]),
+            ("groupNameField", &["cn"]),
+            ("groupMemberField", &["member", "uniquemember", "memberuid"]),
+        ];
+        let differs = |(name, compatible): &(&str, &[&str])| {
+            get(name).is_some_and(|value| !compatible.contains(&&*value.to_lowercase()))
+        };
+        for (name, _) in unsupported.into_iter().filter(differs) {
+            self.note_altered(
+                Category::Sources,
+                text!("this setting has no equivalent"),
+                format!("ldap.{name}"),
+            );
+        }
+
+        // Openfire quotes the attribute values in a DN.
+        let (base, user) = (base.replace('"', ""), get("usernameField").unwrap_or("uid"));
+        let filter = |filter: &str| match filter.replace("{0}", "*") {
+            filter if filter.starts_with('(') => format!("(&{filter})"),
+            filter => format!("({filter})"),
+        };
+        Ok(settings([
+            ("url", Some(urls.join(","))),
+            ("allow_unencrypted", Some(is_unencrypted.to_string())),
+            ("bind_dn", get("adminDN").map(|dn| dn.replace('"', ""))),
+            ("bind_password", get("adminPassword").map(str::to_owned)),
+            ("name_attribute", Some(user.to_owned())),
+            (
+                "user_filter",
+                Some(filter(get("searchFilter").unwrap_or(&format!("{user}=*")))),
+            ),
+            ("display_name_attribute", get("nameField").map(attribute)),
+            ("email_attribute", get("emailField").map(attribute)),
+            ("group_base_dn", has_groups.then(|| base.clone())),
+            (
+                "group_filter",
+                if has_groups {
+                    get("groupSearchFilter").map(filter)
+                } else {
+                    None
+                },
+            ),
+            ("base_dn", Some(base)),
+        ]))
+    }
+
+    fn sql(&self, has_users: bool, has_groups: bool) -> Result<Settings, Text> {
+        let properties: &Properties = &self.data.properties;
+        let get = |name: &str| properties.get(name).map(str::to_owned);
+        let (url, password) = if properties.is_true("jdbcAuthProvider.useConnectionProvider") {
+            let own = |name: &str| get(&format!("database.defaultProvider.{name}"));
+            let unknown = || {
+                text!(
+                    "the backend uses Openfire's own database, whose URL is unknown: import from Openfire's \
+                     directory"
+                )
+            };
+            let jdbc_url = own("serverURL").ok_or_else(unknown)?;
+            jdbc::to_url(
+                &jdbc_url,
+                &own("username").unwrap_or_default(),
+                &own("password").unwrap_or_default(),
+            )?
+        } else {
+            jdbc::to_url(&get("jdbcProvider.connectionString").ok_or_else(incomplete)?, "", "")?
+        };
+
+        let get_if = |is_used: bool, name: &str| if is_used { get(name) } else { None };
+        Ok(settings([
+            ("url", Some(url)),
+            ("password", Some(password)),
+            (
+                "password_query",
+                Some(get("jdbcAuthProvider.passwordSQL").ok_or_else(incomplete)?),
+            ),
+            (
+                "password_type",
+                Some(
+                    get("jdbcAuthProvider.passwordType")
+                        .unwrap_or_else(|| "plain".to_owned())
+                        .to_lowercase(),
+                ),
+            ),
+            ("users_query", get_if(has_users, "jdbcUserProvider.allUsersSQL")),
+            ("profile_query", get_if(has_users, "jdbcUserProvider.loadUserSQL")),
+            ("groups_query", get_if(has_groups, "jdbcGroupProvider.userGroupsSQL")),
+        ]))
+    }
+}
+
+/// Extracts the LDAP attribute from an Openfire field template such as `{cn}`. Falls back to `cn` if the template
+/// combines several attributes.
+fn attribute(field: &str) -> String {
+    match field.matches('{').count() {
+        0 | 1 => field.trim_matches(['{', '}', ' ']).to_owned(),
+        _ => "cn".to_owned(),
+    }
+}
+
+fn settings<const N: usize>(values: [(&str, Option<String>); N]) -> Settings {
+    values
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)))
+        .collect()
+}
+
+fn incomplete() -> Text {
+    text!("the provider's settings are incomplete: add an authentication backend manually")
+}

@@ -1,0 +1,87 @@
+//! Linking accounts to new identities in an authentication backend.
+
+use super::{audit_entry, find, load_settings};
+use crate::operation::prelude::*;
+
+/// Link an account, with its data and role, to the user who now has its name in an authentication backend.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RelinkBackend {
+    /// Domain of the host.
+    pub host: String,
+    /// Backend name.
+    pub name: String,
+    /// The account to link, such as kim@example.org.
+    #[arg(long, value_name = "ACCOUNT")]
+    pub account: Option<String>,
+    /// The user's exact name in the backend, if it is spelled differently.
+    #[arg(long = "user", value_name = "NAME")]
+    pub person: Option<String>,
+    /// Relink all accounts whose IDs changed when the backend was rebuilt.
+    #[serde(default)]
+    #[arg(long)]
+    pub all: bool,
+    /// When relinking all accounts, include those of users who are marked as having left.
+    #[serde(default)]
+    #[arg(long)]
+    pub include_leavers: bool,
+}
+
+impl Operation for RelinkBackend {
+    const NAME: &str = "source.relink";
+    const ROUTE: Route = Route::post("/auth-backends/{host}/{name}/relink").local();
+    const NEEDS: Needs = Needs::Owner;
+    const EFFECTS: &[Effect] = &[Effect::LastingAccess, Effect::FullControl, Effect::Outbound];
+    type Output = u64;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let accounts = match (&self.account, &self.person) {
+            (Some(account), Some(user)) => format!("{account} as {user}"),
+            (Some(account), None) => account.clone(),
+            (None, _) if self.include_leavers => "all accounts, including leavers".to_owned(),
+            (None, _) => "all accounts".to_owned(),
+        };
+        Some(audit_entry(&self.host, &self.name).after(accounts))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
+        let settings = load_settings(cx).await?;
+        find(&settings.by_host(), &self.host, &self.name)?;
+        // This node may not have seen the latest settings yet.
+        cx.backends.configure(&settings);
+
+        let invalid_selection = || {
+            OpsError::invalid(
+                "account",
+                text!("choose either one account of this host, or all accounts"),
+            )
+        };
+        match &self.account {
+            None if self.all && self.person.is_none() => Ok(cx
+                .backends
+                .relink_all(&self.host, &self.name, self.include_leavers)
+                .await?),
+            Some(account) if !self.all => {
+                let jid = cx.account_to_change(account).await?.jid;
+                if jid.domain() != self.host {
+                    return Err(invalid_selection());
+                }
+                cx.backends.relink(&self.name, &jid, self.person.as_deref()).await?;
+                Ok(1)
+            }
+            _ => Err(invalid_selection()),
+        }
+    }
+}
+
+impl Command for RelinkBackend {
+    const COMMAND: &str = "auth-backend.relink";
+
+    fn print(&self, count: &u64) -> Printout {
+        let skipped = if self.all && !self.include_leavers {
+            "\nany users marked as having left were skipped: relink them with --account, or add --include-leavers"
+        } else {
+            ""
+        };
+        format!("accounts approved for linking: {count}; SSO and token users must log in within 7 days{skipped}").into()
+    }
+}

@@ -1,0 +1,271 @@
+//! The cases that `bench cluster` runs, each with a workload and the metrics to report.
+
+use super::contacts::Contacts;
+use super::nodes::Deployment;
+use super::{Cluster, STANDALONE, directory, failover, herd, raft_log};
+use crate::compare::measure::{Metric, Row, Target};
+use crate::compare::table::Section;
+use crate::report::Report;
+use crate::scenario::chat::Chat;
+use crate::scenario::idle::Idle;
+use crate::scenario::login::Login;
+use crate::scenario::room::Room;
+use crate::scenario::{RunContext, Scenario};
+use crate::scram::client::KeyCache;
+
+/// Number of accounts that the login case cycles through.
+pub(super) const LOGIN_ACCOUNTS: usize = 100;
+/// Maximum occupants per room in the multi-room case.
+const ROOM_OCCUPANTS: usize = 100;
+/// Concurrent proposals per node when saturating the Raft log.
+const IN_FLIGHT: usize = 64;
+/// Target for the CPU cost of a cross-node message, relative to a message on a standalone node.
+const COST_RATIO_MAX: f64 = 2.0;
+
+/// A named workload and the table rows it produces.
+pub(super) struct Case {
+    pub(super) name: String,
+    rows: Vec<Row>,
+    workload: Workload,
+}
+
+enum Workload {
+    /// Clients spread across all nodes.
+    Clients(Scenario),
+    /// Clients spread across all nodes, with both clients in a pair on the same node.
+    Pairs(Scenario),
+    /// In-process nodes that insert and remove session entries.
+    Log { in_flight: usize, seconds: f64 },
+    /// Memory that a node uses for this many sessions on a peer.
+    RemoteSessions(usize),
+    /// Clients with large rosters, spread across all nodes.
+    Contacts(Contacts),
+    /// This many clients reconnecting after their node is killed.
+    Herd(usize),
+    /// Session cleanup after a node is killed.
+    Killed { sessions: usize, is_leader: bool },
+}
+
+/// Builds all cases, sized according to the command-line arguments.
+pub(super) fn all(sizes: &Cluster) -> Vec<Case> {
+    let (seconds, ghosts) = (sizes.seconds, sizes.ghosts);
+    let log = |in_flight| Workload::Log { in_flight, seconds };
+    let kill = |is_leader| Workload::Killed {
+        sessions: ghosts,
+        is_leader,
+    };
+    let mut cases = client_cases(sizes);
+    cases.extend(rooms(sizes));
+    cases.extend([
+        case("session changes in the log, one at a time on each node", log(1)).log_rows(),
+        case(
+            format!("session changes in the log, {IN_FLIGHT} at a time on each node"),
+            log(IN_FLIGHT),
+        )
+        .log_rows(),
+        contacts_case(sizes),
+        case(format!("kill -9 of a follower with {ghosts} sessions"), kill(false)).failover_rows(),
+        case(format!("kill -9 of the leader with {ghosts} sessions"), kill(true)).failover_rows(),
+        case(
+            format!("{} clients of a killed node reconnect", sizes.herd),
+            Workload::Herd(sizes.herd),
+        )
+        .row(Metric::AllReconnected, Target::None)
+        .latency_rows(),
+    ]);
+    cases
+}
+
+/// Builds the room cases, in which occupants on all nodes take turns sending.
+fn rooms(sizes: &Cluster) -> [Case; 2] {
+    let occupants = sizes.sessions.min(ROOM_OCCUPANTS);
+    let several = Room {
+        rooms: sizes.sessions / occupants.max(1),
+        occupants,
+        warm_up: sizes.seconds.min(2.0),
+        seconds: sizes.seconds,
+        ..Room::default()
+    };
+    let large = Room {
+        rooms: 1,
+        occupants: sizes.sessions,
+        hidden: true,
+        ..several.clone()
+    };
+    [
+        clients(
+            format!("rooms of {occupants} occupants on all nodes, saturated, no-store"),
+            Scenario::Room(several),
+        )
+        .row(Metric::Cpu, Target::Times(COST_RATIO_MAX))
+        .latency_rows(),
+        clients(
+            format!(
+                "1 room of {} occupants on all nodes, no presence broadcast, saturated, no-store",
+                sizes.sessions
+            ),
+            Scenario::Room(large),
+        )
+        .row(Metric::Cpu, Target::Times(COST_RATIO_MAX))
+        .row(Metric::LastRecipient, Target::None)
+        .row(Metric::AllJoined, Target::None)
+        .row(Metric::JoinLatency, Target::None)
+        .row(Metric::LeaveLatency, Target::None)
+        .latency_rows(),
+    ]
+}
+
+fn client_cases(sizes: &Cluster) -> Vec<Case> {
+    let (seconds, rate) = (sizes.seconds, sizes.rate);
+    let idle = |sessions| Idle {
+        sessions,
+        seconds,
+        ..Idle::default()
+    };
+    let chat = Chat {
+        sessions: sizes.sessions,
+        warm_up: seconds.min(2.0),
+        seconds,
+        ..Chat::default()
+    };
+    let steady = Chat {
+        rate: Some(rate),
+        sm: true,
+        ..chat.clone()
+    };
+    let stored = Chat {
+        store: true,
+        ..steady.clone()
+    };
+    let login = Login {
+        accounts: LOGIN_ACCOUNTS,
+        seconds,
+        ..Login::default()
+    };
+    vec![
+        case(
+            format!("directory: {} sessions, measured on a peer", sizes.entries),
+            Workload::RemoteSessions(sizes.entries),
+        )
+        .row(Metric::Bytes, Target::None),
+        // Must directly precede the fixed-rate chat, which subtracts this case's CPU time.
+        clients("idle: one session per node", Scenario::Idle(idle(sizes.nodes)))
+            .row(Metric::CpuPerSecond, Target::None),
+        clients(
+            format!("chat over TLS between nodes, acknowledged, {rate}/s, no-store"),
+            Scenario::Chat(steady.clone()),
+        )
+        .row(Metric::Cpu, Target::Times(COST_RATIO_MAX))
+        .row(Metric::CpuWithoutIdle, Target::Times(COST_RATIO_MAX))
+        .latency_rows(),
+        // Control case: the same number of nodes on the machine, but no cross-node messages.
+        case(
+            format!("chat over TLS within nodes, acknowledged, {rate}/s, no-store"),
+            Workload::Pairs(Scenario::Chat(steady)),
+        )
+        .row(Metric::Cpu, Target::None)
+        .latency_rows(),
+        clients(
+            format!("chat over TLS between nodes, acknowledged, {rate}/s, stored"),
+            Scenario::Chat(stored),
+        )
+        .row(Metric::Cpu, Target::Times(COST_RATIO_MAX))
+        .row(Metric::CpuWithoutIdle, Target::Times(COST_RATIO_MAX))
+        .latency_rows(),
+        clients("chat over TLS between nodes, saturated, no-store", Scenario::Chat(chat))
+            .row(Metric::Cpu, Target::Times(COST_RATIO_MAX))
+            .row(Metric::Rate, Target::None)
+            .latency_rows(),
+        clients("login over TLS: two session changes each", Scenario::Login(login))
+            .row(Metric::Rate, Target::None)
+            .row(Metric::Cpu, Target::None)
+            .row(Metric::BindP50, Target::None)
+            .row(Metric::BindP99, Target::None)
+            .latency_rows(),
+    ]
+}
+
+fn contacts_case(sizes: &Cluster) -> Case {
+    let contacts = Contacts {
+        logins: sizes.logins,
+        contacts: sizes.contacts,
+    };
+    let name = format!("{} logins with {} contacts each", contacts.logins, contacts.contacts);
+    case(name, Workload::Contacts(contacts))
+        .row(Metric::MaxLatency, Target::None)
+        .row(Metric::Cpu, Target::None)
+}
+
+fn clients(name: impl Into<String>, scenario: Scenario) -> Case {
+    case(name, Workload::Clients(scenario))
+}
+
+fn case(name: impl Into<String>, workload: Workload) -> Case {
+    Case {
+        name: name.into(),
+        rows: Vec::new(),
+        workload,
+    }
+}
+
+impl Case {
+    pub(super) fn section(&self) -> Section<'_> {
+        Section {
+            name: &self.name,
+            rows: &self.rows,
+        }
+    }
+
+    fn row(mut self, metric: Metric, target: Target) -> Self {
+        self.rows.push(Row { metric, target });
+        self
+    }
+
+    fn latency_rows(self) -> Self {
+        self.row(Metric::P50, Target::None).row(Metric::P99, Target::None)
+    }
+
+    fn log_rows(self) -> Self {
+        self.row(Metric::Rate, Target::None)
+            .row(Metric::Cpu, Target::None)
+            .latency_rows()
+    }
+
+    fn failover_rows(self) -> Self {
+        self.row(Metric::SessionCleanup, Target::None)
+            .row(Metric::MaxLatency, Target::None)
+    }
+
+    /// Runs the case. Returns `None` if it needs a cluster and `servers` is a standalone node.
+    pub(super) fn measure(&self, servers: &mut Deployment, keys: &mut KeyCache) -> anyhow::Result<Option<Report>> {
+        let is_standalone = servers.count() == STANDALONE;
+        match &self.workload {
+            Workload::Clients(scenario) => run_scenario(scenario, 1, servers, keys).map(Some),
+            Workload::Pairs(scenario) => run_scenario(scenario, 2, servers, keys).map(Some),
+            Workload::Log { in_flight, seconds } => raft_log::run(servers.count(), *in_flight, *seconds).map(Some),
+            Workload::RemoteSessions(_) | Workload::Killed { .. } | Workload::Herd(_) if is_standalone => Ok(None),
+            Workload::Herd(sessions) => herd::run(servers, *sessions, keys).map(Some),
+            Workload::RemoteSessions(sessions) => directory::run(servers, *sessions, keys).map(Some),
+            Workload::Contacts(contacts) => contacts.run(servers, keys).map(Some),
+            Workload::Killed { sessions, is_leader } => failover::run(servers, *sessions, *is_leader, keys).map(Some),
+        }
+    }
+}
+
+/// Runs a scenario across all nodes, assigning blocks of `block_size` consecutive accounts round-robin.
+fn run_scenario(
+    scenario: &Scenario,
+    block_size: usize,
+    servers: &mut Deployment,
+    keys: &mut KeyCache,
+) -> anyhow::Result<Report> {
+    let count = servers.count();
+    let running = servers.running()?;
+    let turns: Vec<usize> = (0..count * block_size).map(|turn| turn / block_size).collect();
+    let mut context = RunContext {
+        target: &running.target_at(&turns),
+        server: &running.processes(),
+        keys,
+    };
+    scenario.run(&mut context)
+}

@@ -1,0 +1,114 @@
+//! A candidate for third-party servers that are already running.
+
+use super::candidate::{Candidate, Started};
+use super::trials::{Database, Trial};
+use crate::client::{Accounts, SOURCE_ADDRESSES, Security, Target};
+use crate::process::Server;
+use crate::scenario::{self, RunContext, Scenario};
+use crate::scram::client::KeyCache;
+use anyhow::Context as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::str::FromStr;
+
+/// An externally managed server, parsed from `NAME=HOST:PORT,PID[,register]`.
+#[derive(Clone, Debug)]
+pub(super) struct ExternalServer {
+    name: String,
+    address: SocketAddr,
+    pid: i32,
+    /// Number of accounts registered so far; `None` without in-band registration.
+    register: Option<usize>,
+    /// Whether an idle trial has run. The server is never restarted, so a second one would reuse the memory allocated
+    /// by the first and is skipped.
+    has_idled: bool,
+}
+
+impl FromStr for ExternalServer {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, rest) = text.split_once('=').context("expected NAME=HOST:PORT,PID")?;
+        let mut parts = rest.split(',');
+        let address = parts.next().unwrap_or_default();
+        let mut addresses = address
+            .to_socket_addrs()
+            .with_context(|| format!("invalid HOST:PORT {address:?}"))?;
+        let pid = parts.next().context("missing PID")?;
+        let register = match parts.next() {
+            None => None,
+            Some("register") => Some(0),
+            Some(word) => anyhow::bail!("unknown option {word:?}, expected \"register\""),
+        };
+        Ok(Self {
+            name: name.to_owned(),
+            address: addresses.next().context("hostname did not resolve to an IP address")?,
+            pid: pid.parse().with_context(|| format!("invalid PID {pid:?}"))?,
+            register,
+            has_idled: false,
+        })
+    }
+}
+
+impl Candidate for ExternalServer {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn start(&mut self, trial: &Trial, keys: &mut KeyCache) -> anyhow::Result<Option<Started>> {
+        // We know only the direct TLS port, and cannot choose the server's database.
+        if trial.security != Security::Direct || trial.database != Database::Sqlite {
+            return Ok(None);
+        }
+        if matches!(trial.scenario, Scenario::Idle(_)) && std::mem::replace(&mut self.has_idled, true) {
+            return Ok(None);
+        }
+        let target = Target {
+            domain: "localhost".to_owned(),
+            addresses: vec![self.address],
+            security: Security::Direct,
+            accounts: Accounts::default(),
+            sources: SOURCE_ADDRESSES,
+        };
+        let server = Server {
+            pids: vec![self.pid],
+            database: None,
+        };
+        let wanted = trial.scenario.accounts();
+        if self.register.is_some_and(|registered| registered < wanted) {
+            let mut context = RunContext {
+                target: &target,
+                server: &server,
+                keys,
+            };
+            scenario::register(&mut context, wanted)?;
+            self.register = Some(wanted);
+        }
+        Ok(Some(Started {
+            target,
+            server,
+            _child: None,
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_server_argument() {
+        let other: ExternalServer = "prosody=127.0.0.1:5223,42,register".parse().expect("valid argument");
+        assert_eq!(other.name, "prosody");
+        assert_eq!(other.address, SocketAddr::from(([127, 0, 0, 1], 5223)));
+        assert_eq!((other.pid, other.register), (42, Some(0)));
+        for invalid in [
+            "prosody",
+            "p=127.0.0.1:5223",
+            "p=127.0.0.1,1",
+            "p=127.0.0.1:1,x",
+            "p=127.0.0.1:1,1,y",
+        ] {
+            assert!(invalid.parse::<ExternalServer>().is_err(), "{invalid}");
+        }
+    }
+}

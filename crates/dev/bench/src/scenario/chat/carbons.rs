@@ -1,0 +1,73 @@
+//! Tracks the carbons (XEP-0280) expected on the sender's and recipient's second devices.
+
+use super::lane::Lane;
+use super::stanza::Mark;
+
+/// Delivery state for all carbons. Empty if the scenario has no second devices.
+#[derive(Debug)]
+pub(super) struct CarbonTracker {
+    /// Per sender, one lane for the recipient's second device and one for the sender's own.
+    lanes: Vec<[Lane; 2]>,
+    outstanding: u64,
+}
+
+impl CarbonTracker {
+    /// Creates a tracker for the given number of two-device accounts.
+    pub(super) fn new(accounts: usize) -> Self {
+        Self {
+            lanes: (0..accounts).map(|_| <[Lane; 2]>::default()).collect(),
+            outstanding: 0,
+        }
+    }
+
+    /// Returns the number of carbons still in flight.
+    pub(super) fn outstanding(&self) -> u64 {
+        self.outstanding
+    }
+
+    pub(super) fn lanes(&self) -> impl Iterator<Item = &Lane> {
+        self.lanes.iter().flatten()
+    }
+
+    /// Records a message from `sender`, which should produce two carbons.
+    pub(super) fn record_sent(&mut self, sender: usize) {
+        for lane in self.lanes.get_mut(sender).into_iter().flatten() {
+            lane.sent += 1;
+            self.outstanding += 1;
+        }
+    }
+
+    /// Records a carbon received by the second device of `account`.
+    pub(super) fn record_received(&mut self, account: usize, mark: Mark) {
+        let senders = [account ^ 1, account];
+        // Ignore a message that was delivered to the wrong account.
+        let Some(side) = senders.iter().position(|sender| *sender as u64 == mark.lane) else {
+            return;
+        };
+        let lane = &mut self.lanes[senders[side]][side];
+        if mark.seq < lane.sent && lane.record_received(mark.seq) {
+            self.outstanding -= 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn expects_carbon_for_sender_and_recipient() {
+        let mut copies = CarbonTracker::new(4);
+        copies.record_sent(2);
+        let mark = Mark {
+            lane: 2,
+            seq: 0,
+            stamp: 0,
+        };
+        for (account, outstanding) in [(0, 2), (2, 1), (2, 1), (3, 0)] {
+            copies.record_received(account, mark);
+            assert_eq!(copies.outstanding(), outstanding, "{account}");
+        }
+        assert_eq!(copies.lanes().map(|lane| lane.deliveries().duplicated).sum::<u64>(), 1);
+    }
+}

@@ -1,0 +1,220 @@
+//! Divides an account's offline quota into nested partitions, and determines how much of each a sender may use.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use base::limits::{Bound, Limit, Unit};
+use protocol::{Jid, Kind, MessageType, Stanza, sasl::anonymous::is_guest_name};
+use router::{Account, Context, Trust};
+use storage::{LogUsage, StorageError};
+
+use crate::OfflineSettings;
+
+/// The full quota. This and the following constants are measured in twentieths of it.
+const WHOLE: u16 = 20;
+const SENDER: u16 = 10;
+const DOMAIN: u16 = 1;
+const REMOTE_STRANGERS: u16 = 5;
+const LOCAL_STRANGERS: u16 = 11;
+/// This and `RELAYS` are subdivisions of the local stranger partition, and together do not fill it.
+const NEW_ACCOUNTS: u16 = 3;
+const RELAYS: u16 = 5;
+/// Groupchat messages are accepted only while total usage from all senders is below this level, so that busy rooms
+/// cannot crowd out direct messages.
+const ROOMS: u16 = 5;
+/// Trusted senders get a separate allowance of ten times the quota, because a gateway may send a long history in one
+/// burst.
+const TRUSTED: u16 = 10 * WHOLE;
+
+const PROPERTY: &str = "offline.quota_messages";
+
+pub(crate) const STORED: Limit = Limit {
+    name: "offline_messages",
+    subject: "Messages in a user's offline queue",
+    unit: Unit::Count,
+    bounds: &[
+        ("account", Bound::Property(PROPERTY)),
+        (
+            "contact or local sender",
+            Bound::FractionOf(PROPERTY, (WHOLE / SENDER) as usize),
+        ),
+        (
+            "all remote strangers",
+            Bound::FractionOf(PROPERTY, (WHOLE / REMOTE_STRANGERS) as usize),
+        ),
+        (
+            "remote domain or new account",
+            Bound::FractionOf(PROPERTY, (WHOLE / DOMAIN) as usize),
+        ),
+    ],
+    when_exceeded: "The message is bounced, unless offline.policy specifies otherwise. Local strangers may use 55% in total, \
+         and new accounts 15%. Room messages are accepted only while the queue is less than a quarter full. The \
+         last fifth is reserved for contacts. Trusted senders have a separate allowance of ten times the quota. \
+         The same proportions apply to offline.quota_bytes.",
+};
+
+/// A class of messages whose usage is counted together. One message usually belongs to several.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Partition {
+    /// Messages from trusted senders.
+    Trusted,
+    /// All other messages, which count against the regular quota.
+    Quota,
+    RemoteStrangers,
+    LocalStrangers,
+    /// Messages from local strangers with new accounts.
+    NewAccounts,
+    /// Messages relayed by local rooms and services. These are pooled because rooms are free to create.
+    Relays,
+    /// Messages from one sender, identified by the hash of a bare JID or remote domain.
+    Sender(u64),
+}
+
+/// The quota that one message needs.
+pub(super) struct Demand {
+    /// The JID held accountable for the message.
+    pub(super) sender: Jid,
+    pub(super) trust: Trust,
+    /// Whether a local room or service relayed the message, in which case the relay's partition is charged instead of
+    /// the sender's.
+    is_relayed: bool,
+    /// Size in bytes.
+    pub(super) size: u64,
+    /// The partitions to charge, each with the level up to which this sender may fill it.
+    pub(super) partitions: Vec<(Partition, LogUsage)>,
+}
+
+impl Demand {
+    pub(super) fn for_message(cx: &Context, account: &Account, message: &Stanza, settings: &OfflineSettings) -> Self {
+        let sender = cx.trust_policy().sender_of(account, message);
+        let from = message.from.as_ref().unwrap_or(&account.jid);
+        let is_new_account = sender.trust == Trust::LocalStranger && cx.is_new_account_sender(&sender.jid);
+        let (is_relayed, is_low_trust) = (
+            cx.trust_policy().is_relay(from),
+            is_new_account || sender.trust == Trust::RemoteStranger,
+        );
+        let is_groupchat = message.kind == Kind::Message(MessageType::Groupchat);
+
+        let twentieths = |part| match (part, sender.trust.is_stranger()) {
+            (Partition::Trusted, _) => TRUSTED,
+            (Partition::Quota, _) if is_groupchat => ROOMS,
+            (Partition::Quota, true) => REMOTE_STRANGERS + LOCAL_STRANGERS,
+            (Partition::Quota | Partition::LocalStrangers, false) => WHOLE,
+            (Partition::RemoteStrangers, _) => REMOTE_STRANGERS,
+            (Partition::LocalStrangers, true) => LOCAL_STRANGERS,
+            (Partition::NewAccounts, _) => NEW_ACCOUNTS,
+            // The log does not record who sent a relayed invitation, so give more trusted senders headroom above the
+            // level that the others can reach.
+            (Partition::Relays, true) if is_low_trust => NEW_ACCOUNTS,
+            (Partition::Relays, true) => RELAYS,
+            (Partition::Sender(_), true) if is_low_trust => DOMAIN,
+            (Partition::Sender(_), true) if is_relayed => RELAYS - DOMAIN,
+            (Partition::Relays | Partition::Sender(_), _) => SENDER,
+        };
+
+        let parts = partitions_for(cx, account, from, is_new_account).into_iter();
+        Self {
+            partitions: parts
+                .map(|part| (part, quota_fraction(twentieths(part), settings)))
+                .collect(),
+            is_relayed,
+            size: message.size() as u64,
+            trust: sender.trust,
+            sender: sender.jid.into_owned(),
+        }
+    }
+
+    /// Returns whether the message fits in all of its partitions.
+    pub(super) fn fits(&self, usage: impl Fn(Partition) -> LogUsage) -> bool {
+        self.full_partitions(usage).next().is_none()
+    }
+
+    /// Returns whether the message would put a stranger over their own per-sender quota.
+    pub(super) fn exceeds_sender_quota(&self, usage: impl Fn(Partition) -> LogUsage) -> bool {
+        let is_own = |part| matches!(part, Partition::Sender(_));
+        self.trust.is_stranger() && !self.is_relayed && self.full_partitions(usage).any(is_own)
+    }
+
+    /// Returns the partitions that cannot accommodate the message.
+    pub(super) fn full_partitions(&self, usage: impl Fn(Partition) -> LogUsage) -> impl Iterator<Item = Partition> {
+        let is_full = move |(part, max): &&(Partition, LogUsage)| {
+            let used = usage(*part);
+            used.rows >= max.rows || used.bytes.saturating_add(self.size) > max.bytes
+        };
+        self.partitions.iter().filter(is_full).map(|(part, _)| *part)
+    }
+}
+
+fn quota_fraction(twentieths: u16, settings: &OfflineSettings) -> LogUsage {
+    let scale = |whole: u64| whole.saturating_mul(twentieths.into()).div_ceil(WHOLE.into());
+    LogUsage {
+        rows: scale(settings.max_messages),
+        bytes: scale(settings.max_bytes),
+    }
+}
+
+/// Returns whether a stranger is using more than half of their per-sender quota, which legitimate senders rarely do.
+pub(super) fn is_heavy_sender(parts: &[Partition], used: LogUsage, settings: &OfflineSettings) -> bool {
+    let quota = match parts {
+        [
+            ..,
+            Partition::RemoteStrangers | Partition::NewAccounts,
+            Partition::Sender(_),
+        ] => quota_fraction(DOMAIN, settings),
+        [.., Partition::LocalStrangers, Partition::Sender(_)] => quota_fraction(SENDER, settings),
+        _ => return false,
+    };
+    used.rows > quota.rows / 2 || used.bytes > quota.bytes / 2
+}
+
+/// Returns the partitions that stored messages from the bare JID `peer` count against.
+pub(super) async fn stored_partitions(
+    cx: &Context,
+    account: &Account,
+    peer: &Jid,
+) -> Result<Vec<Partition>, StorageError> {
+    if cx.trust_policy().trust(account, peer) != Trust::LocalStranger || cx.trust_policy().is_relay(peer) {
+        return Ok(partitions_for(cx, account, peer, false));
+    }
+    let is_new_account = match cx.find_account(peer).await? {
+        Some(other) => cx.is_new_account(&other).await?,
+        // A guest who has logged out looks like an account, and would otherwise get a fresh quota with every login.
+        None if peer.local().is_some_and(is_guest_name) => {
+            return Ok(vec![
+                Partition::Quota,
+                Partition::RemoteStrangers,
+                sender(peer.domain()),
+            ]);
+        }
+        // Treat deleted accounts as new, or a spammer could delete each account to free up quota for the next.
+        None => true,
+    };
+    Ok(partitions_for(cx, account, peer, is_new_account))
+}
+
+/// Returns the partitions for a message, ending with the per-sender one. Uses only `from`, because that is all the log
+/// records about the sender.
+fn partitions_for(cx: &Context, account: &Account, from: &Jid, is_new_account: bool) -> Vec<Partition> {
+    let own = sender(from.bare_str());
+    match cx.trust_policy().trust(account, from) {
+        Trust::Trusted if from.bare_str() != account.jid.as_str() => vec![Partition::Trusted],
+        Trust::RemoteStranger => vec![
+            Partition::Quota,
+            Partition::RemoteStrangers,
+            sender(cx.trust_policy().origin(from)),
+        ],
+        _ if cx.trust_policy().is_relay(from) => {
+            vec![Partition::Quota, Partition::LocalStrangers, Partition::Relays, own]
+        }
+        Trust::LocalStranger if is_new_account => {
+            vec![Partition::Quota, Partition::LocalStrangers, Partition::NewAccounts, own]
+        }
+        Trust::LocalStranger => vec![Partition::Quota, Partition::LocalStrangers, own],
+        Trust::Trusted | Trust::Contact => vec![Partition::Quota, own],
+    }
+}
+
+fn sender(name: &str) -> Partition {
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    Partition::Sender(hasher.finish())
+}

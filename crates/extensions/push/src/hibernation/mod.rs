@@ -1,0 +1,249 @@
+//! Session hibernation, which keeps a push-enabled (XEP-0357) session alive for days after it loses its connection.
+//!
+//! A hibernating session remains available and stays in its rooms, so that incoming stanzas can wake the device.
+//! Initially it collects a backlog and the client can resume the stream (XEP-0198 §5). The session becomes
+//! *unresumable* when the backlog fills up, when it has to rejoin a room, or when it changes nodes. From then on it
+//! holds no stanzas in memory: the client must log in again and fetch its messages from the account's log and the room
+//! archives. Messages from rooms without an archive are *buffered* in the database.
+//!
+//! Invariant: every resumable session with push has a *record* in the database, even while connected, so that it can
+//! outlive its node:
+//!
+//! - If the node is drained, the session moves to another node in the same way as a resumed stream.
+//! - If the last node stops, the session ends silently and is *adopted* from its record at the next start.
+//! - If the node fails, the session is adopted by a peer, or by the same node when it restarts.
+//!
+//! # Modules
+//!
+//! - `task`: the task that drives a hibernating session
+//! - `backlog`: stanzas held for resumption
+//! - `rooms`: tracking and rejoining a session's rooms
+//! - `room_viewers`: strangers who have seen the session's full JID in a room
+//! - `room_buffer`: messages from rooms without an archive
+//! - `record`: the record format and its writer
+//! - `adoption`: handover and failover
+
+mod adoption;
+mod backlog;
+mod record;
+mod room_buffer;
+mod room_viewers;
+mod rooms;
+mod task;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use base::limits::Budget;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use protocol::Jid;
+use router::{
+    Accounts, ClusterState, Core, Delivery, DeviceState, Directory, JoinedRoom, Router, Session, SessionTable, Tracer,
+};
+use serde::{Deserialize, Serialize};
+use storage::{Clock, Storage, SystemClock};
+use tokio::sync::{Notify, oneshot};
+
+use crate::{Devices, wake::Unconfirmed};
+pub(crate) use backlog::BACKLOG;
+pub use record::Records;
+pub(crate) use record::UNWRITTEN;
+pub(crate) use room_buffer::BUFFERED;
+use room_buffer::Replay;
+pub use room_buffer::mark_replayed;
+pub(crate) use rooms::{JoinedRooms, RoomTracker, is_author_of, is_in_room};
+pub(crate) use task::HibernationTask;
+
+/// Per-session push and hibernation state.
+#[derive(Debug, Default)]
+struct Device {
+    unconfirmed: Unconfirmed,
+    hibernation: Mutex<State>,
+}
+
+impl DeviceState for Device {
+    fn confirm(&self, delivery: &Delivery) {
+        self.unconfirmed.confirm(delivery);
+    }
+
+    fn has_unconfirmed(&self) -> bool {
+        self.unconfirmed.has_unconfirmed()
+    }
+
+    fn reconnected(&self) {
+        self.unconfirmed.reconnect();
+    }
+
+    fn is_resumable(&self) -> bool {
+        self.hibernation.lock().stream.is_some()
+    }
+
+    fn is_hibernating(&self) -> bool {
+        self.hibernation.lock().is_hibernating()
+    }
+
+    fn joined_rooms(&self) -> Vec<JoinedRoom> {
+        self.hibernation.lock().rooms.0.clone()
+    }
+
+    fn is_shown_to(&self, sender: &Jid) -> bool {
+        let state = self.hibernation.lock();
+        state.rooms.viewers().any(|viewer| viewer.as_str() == sender.bare_str())
+    }
+
+    fn room_viewers(&self) -> Vec<String> {
+        self.hibernation.lock().rooms.viewers().map(Jid::to_string).collect()
+    }
+}
+
+pub(crate) fn unconfirmed(session: &Session) -> &Unconfirmed {
+    &session.device_state::<Device>().unconfirmed
+}
+
+fn hibernation_state(session: &Session) -> &Mutex<State> {
+    &session.device_state::<Device>().hibernation
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Set if the stream is resumable and hibernation is enabled.
+    stream: Option<Box<Stream>>,
+    rooms: JoinedRooms,
+    replay: Replay,
+    /// Whether the session has a record, or one is about to be written.
+    is_recorded: bool,
+    /// Whether a write of the record is queued.
+    is_queued: bool,
+    ending: Ending,
+    /// Set to request that the hibernating session leave this node. Dropping the sender signals that it has left.
+    leave: Option<oneshot::Sender<()>>,
+}
+
+/// The fate of a session once it ends on this node.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// The session ends permanently.
+    #[default]
+    Final,
+    /// The node is stopping, and the session will be restored from its record.
+    OutlivesNode,
+    /// A peer adopted the session while this node was partitioned from the cluster.
+    AdoptedElsewhere,
+}
+
+impl State {
+    fn is_hibernating(&self) -> bool {
+        self.stream.as_ref().is_some_and(|stream| stream.lost.is_some())
+    }
+}
+
+/// A session's resumable stream.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Stream {
+    /// The stream management resumption ID.
+    id: String,
+    /// Maximum time that the session may hibernate, in seconds.
+    sleep_secs: u32,
+    /// Set while the session is hibernating.
+    lost: Option<Disconnection>,
+}
+
+/// The stream's state at the moment it lost its connection.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Disconnection {
+    /// When the connection was lost.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    at: Timestamp,
+    /// Number of stanzas handled from the client. `None` if the node failed while the client was connected, or if a
+    /// bounce was in flight.
+    handled: Option<u32>,
+    /// Stored messages that the client may have received, as pairs of stream sequence number and log or buffer ID.
+    unacked: Vec<(u32, i64)>,
+}
+
+/// Hibernates sessions, and adopts those of nodes that stop or fail.
+pub struct Hibernator {
+    storage: Storage,
+    accounts: Arc<Accounts>,
+    directory: Arc<Directory>,
+    cluster_state: Arc<ClusterState>,
+    session_table: Arc<SessionTable>,
+    tracer: Arc<Tracer>,
+    records: Arc<Records>,
+    /// Memory budget shared by all backlogs on this node.
+    backlogs: Budget<()>,
+    /// Memory budget for buffered room messages that have yet to be written.
+    unwritten: Budget<()>,
+    /// Signaled when a cluster membership change may have orphaned sessions.
+    nodes_changed: Notify,
+    is_stopping: AtomicBool,
+    /// When this node started.
+    started_at: Timestamp,
+}
+
+impl Hibernator {
+    pub(crate) fn new(core: &Core, records: &Arc<Records>) -> Self {
+        Self {
+            storage: core.storage.clone(),
+            accounts: core.accounts.clone(),
+            directory: core.directory.clone(),
+            cluster_state: core.cluster_state.clone(),
+            session_table: core.session_table.clone(),
+            tracer: core.tracer.clone(),
+            records: records.clone(),
+            backlogs: Budget::new(&BACKLOG, backlog::NODE_BYTES_MAX, backlog::NODE_BYTES_MAX),
+            unwritten: Budget::new(
+                &BUFFERED,
+                room_buffer::UNWRITTEN_BYTES_MAX,
+                room_buffer::UNWRITTEN_BYTES_MAX,
+            ),
+            nodes_changed: Notify::new(),
+            is_stopping: AtomicBool::new(false),
+            started_at: SystemClock.now(),
+        }
+    }
+
+    /// Marks the session's stream as resumable under `id`. If the device has push enabled, the session hibernates for
+    /// up to `hibernation_secs` after a disconnect. Zero disables hibernation.
+    pub(crate) fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, hibernation_secs: u32) {
+        let stream = Stream {
+            id: id.to_owned(),
+            sleep_secs: hibernation_secs,
+            lost: None,
+        };
+        hibernation_state(session).lock().stream = (hibernation_secs > 0).then(|| Box::new(stream));
+        self.records.update_record(router, session);
+    }
+
+    /// Updates the session after a possible change to [`Session::has_push`].
+    pub(crate) fn on_push_changed(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        if session.can_hibernate() != hibernation_state(session).lock().is_recorded {
+            self.records.update_record(router, session);
+        }
+        if session.has_push() && session.priority().is_some() {
+            let (router, session) = (router.clone(), session.clone());
+            self.cluster_state
+                .spawn(async move { Devices::of(&router).rooms.load_buffered(&router, &session).await });
+        }
+        session.inbox.notify();
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Acquire)
+    }
+
+    /// Triggers a scan for orphaned sessions.
+    pub(crate) fn on_nodes_changed(&self) {
+        self.nodes_changed.notify_one();
+    }
+}
+
+/// Restores the rooms of a session that came from another node, which has already replayed its buffered messages.
+pub(crate) fn restore_rooms(session: &Session, rooms: JoinedRooms) {
+    let mut state = hibernation_state(session).lock();
+    state.rooms = rooms;
+    state.replay = Replay::finished();
+}

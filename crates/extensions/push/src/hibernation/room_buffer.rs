@@ -1,0 +1,356 @@
+//! Buffers messages from rooms that have no archive.
+//!
+//! A client that cannot resume its stream would find only the most recent of these in the room's history. A hibernating
+//! session therefore writes them to the database, and the device's next session receives them when it joins the room.
+//!
+//! Temporary rooms are treated as having no archive, because theirs disappears with the last occupant, which may be the
+//! hibernating session.
+
+use std::{
+    collections::{HashMap, HashSet},
+    hash::{DefaultHasher, Hash, Hasher},
+    mem,
+    sync::Arc,
+};
+
+use base::limits::{Bound, Limit, Unit};
+use protocol::{Child, Element, IqType, Jid, Kind, MessageType, Stanza, ns, xep::stanza_id::StanzaId};
+use router::{Delivery, Router, Session, frame, needs_attention};
+use storage::{HibernationChange, HibernationStore, LogId};
+
+use super::{hibernation_state, rooms::RoomTracker};
+use crate::Devices;
+
+const SESSION_BYTES_MAX: usize = 2 << 20;
+const SOURCE_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
+const ACCOUNT_BYTES_MAX: usize = 4 * SESSION_BYTES_MAX;
+/// Minimum size charged per message. This bounds the message count, so that a login can read them all in one query.
+const MESSAGE_BYTES_MIN: usize = SESSION_BYTES_MAX / HibernationStore::BUFFERED_MAX as usize;
+pub(super) const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of messages held while waiting to learn whether their rooms have an archive. Any more are buffered
+/// unconditionally.
+const UNDECIDED_MAX: usize = 20;
+/// Maximum number of message fingerprints that a new session remembers for deduplication.
+const FINGERPRINTS_MAX: usize = 10_000;
+/// IQ ID for the disco#info queries sent to rooms. Responses with this ID are not forwarded to the client.
+pub(super) const DISCO_ID: &str = "sleep-disco";
+
+pub(crate) const BUFFERED: Limit = Limit {
+    name: "sleep_room_messages",
+    subject: "Messages from temporary or unarchived rooms that are stored for a hibernating session",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("server, awaiting a database write", Bound::Fixed(UNWRITTEN_BYTES_MAX)),
+        ("account", Bound::Fixed(ACCOUNT_BYTES_MAX)),
+        ("session", Bound::Fixed(SESSION_BYTES_MAX)),
+        ("local room or remote domain", Bound::Fixed(SOURCE_BYTES_MAX)),
+    ],
+    when_exceeded: "The device is still woken, but can retrieve further messages only from the room's history. Each message \
+         counts as at least 1 KiB.",
+};
+
+/// Buffers room messages in the database for one hibernating session.
+pub(super) struct RoomBuffer {
+    router: Arc<Router>,
+    session: Arc<Session>,
+    /// IDs of the messages buffered so far.
+    ids: Vec<LogId>,
+    /// Buffered bytes per local room or remote domain.
+    bytes: HashMap<String, usize>,
+    /// Bytes that were already buffered for the account. Loaded when the first message arrives.
+    earlier_bytes: Option<usize>,
+    /// Messages from rooms that have not yet reported whether they have an archive.
+    undecided: Vec<(LogId, Stanza)>,
+}
+
+/// Returns whether `stanza` is part of a room's conversation: either a user-visible message or one that modifies an
+/// earlier message.
+fn is_conversation(stanza: &Stanza) -> bool {
+    let is_change = |child: &Child| [ns::RETRACT, ns::FASTEN, ns::REACTIONS].contains(&child.ns());
+    stanza.kind == Kind::Message(MessageType::Groupchat)
+        && (needs_attention(stanza) || stanza.children.iter().any(is_change))
+}
+
+impl RoomBuffer {
+    pub(super) fn new(router: &Arc<Router>, session: &Arc<Session>) -> Self {
+        Self {
+            router: router.clone(),
+            session: session.clone(),
+            ids: Vec::new(),
+            bytes: HashMap::new(),
+            earlier_bytes: None,
+            undecided: Vec::new(),
+        }
+    }
+
+    /// Buffers a message from one of the session's rooms, unless the room archives it. Returns its ID if it may end up
+    /// in the buffer.
+    pub(super) async fn offer(&mut self, delivery: &Delivery) -> Option<LogId> {
+        if !is_conversation(&delivery.stanza) {
+            return None;
+        }
+        let room = delivery.stanza.from.as_ref()?.to_bare();
+        let has_archive = hibernation_state(&self.session).lock().rooms.find(&room)?.has_archive;
+        // Most servers assign stanza IDs only to archived messages, but Hearth's rooms assign one to every message.
+        let has_id = StanzaId::find(&delivery.stanza, &room).is_some();
+        if has_id && has_archive == Some(true) {
+            return None;
+        }
+
+        let clock = self.router.storage().clock();
+        let mut message = Delivery::storable((*delivery.stanza).clone(), delivery.storable_id(clock));
+        if !message.stanza.has("delay", ns::DELAY) {
+            message.add_delay(clock);
+        }
+        let id = self.router.storage().log().next_id();
+        if !has_id || has_archive.is_some() || self.undecided.len() >= UNDECIDED_MAX {
+            self.load_earlier_usage().await;
+            self.store(id, &message.stanza);
+            return Some(id);
+        }
+
+        let is_query_pending = self.undecided.iter().any(|(_, other)| is_from(other, &room));
+        self.undecided.push((id, *message.stanza));
+        if !is_query_pending {
+            let request = Stanza::iq(IqType::Get).id(DISCO_ID).from(self.session.jid.clone());
+            let query = Element::new("query", ns::DISCO_INFO);
+            self.router.route(request.to(room).child(&query)).await;
+        }
+        Some(id)
+    }
+
+    /// Handles a room's disco#info response. On an error, the undecided messages are buffered and the next message
+    /// triggers another query.
+    pub(super) async fn on_disco_response(&mut self, response: &Stanza) {
+        let Some(room) = response.from.as_ref().filter(|from| from.is_bare()) else {
+            return;
+        };
+        let features = if response.kind.is_error() {
+            None
+        } else {
+            response.find("query", ns::DISCO_INFO)
+        };
+        let has_archive = features.map(Child::to_element).map(|features| {
+            let has = |prefix| (features.elements().filter_map(|it| it.get("var"))).any(|var| var.starts_with(prefix));
+            has(ns::MAM_PREFIX) && !has("muc_temporary")
+        });
+        if let Some(room) = hibernation_state(&self.session).lock().rooms.find(room) {
+            room.has_archive = has_archive;
+        }
+
+        let undecided = mem::take(&mut self.undecided).into_iter();
+        let decided: Vec<_>;
+        (decided, self.undecided) = undecided.partition(|(_, message)| is_from(message, room));
+        if has_archive == Some(true) {
+            return;
+        }
+        for (id, message) in &decided {
+            self.load_earlier_usage().await;
+            self.store(*id, message);
+        }
+    }
+
+    async fn load_earlier_usage(&mut self) {
+        if self.earlier_bytes.is_none() {
+            let usage = self.router.storage().hibernation().usage(self.session.account.id);
+            let (count, bytes) = Devices::of(&self.router)
+                .records
+                .flush_and_read(&self.router, usage)
+                .await
+                .unwrap_or_default();
+            self.earlier_bytes = Some(bytes.max(count * MESSAGE_BYTES_MIN));
+        }
+    }
+
+    fn store(&mut self, id: LogId, message: &Stanza) {
+        let (router, session) = (&self.router, &self.session);
+        let Some(from) = &message.from else { return };
+        let source = match router.trust_policy().is_relay(from) {
+            true => from.bare_str(),
+            false => from.registrable_domain(),
+        };
+        let size = message.size().max(MESSAGE_BYTES_MIN);
+        let source_bytes = self.bytes.get(source).unwrap_or(&0) + size;
+        let session_bytes = self.bytes.values().sum::<usize>() + size;
+        let account_bytes = self.earlier_bytes.unwrap_or(0) + session_bytes;
+        if source_bytes > SOURCE_BYTES_MAX || session_bytes > SESSION_BYTES_MAX || account_bytes > ACCOUNT_BYTES_MAX {
+            router.tracer().trace_session(session, message, router::Step::QuotaFull);
+            return BUFFERED.count_rejection();
+        }
+
+        if let Ok(memory) = Devices::of(router).hibernator.unwritten.try_take((), message.size()) {
+            router.tracer().trace_session(session, message, router::Step::Stored);
+            self.bytes.insert(source.to_owned(), source_bytes);
+            self.ids.push(id);
+            let resource = session.resource().to_owned();
+            let change = HibernationChange::Keep(session.account.id, resource, id, frame::bytes(message));
+            Devices::of(router).records.write_change(router, change, Some(memory));
+        }
+    }
+
+    /// Buffers the messages from rooms that have not responded. Called when the session ends on this node.
+    pub(super) fn finish(&mut self) {
+        for (id, message) in mem::take(&mut self.undecided) {
+            self.store(id, &message);
+        }
+    }
+
+    /// Deletes the buffered messages. Called on resumption, when the client receives them from the backlog instead.
+    pub(super) fn discard(&mut self) {
+        self.undecided.clear();
+        if !self.ids.is_empty() {
+            let change = HibernationChange::Discard(self.session.account.id, mem::take(&mut self.ids));
+            Devices::of(&self.router)
+                .records
+                .write_change(&self.router, change, None);
+        }
+    }
+}
+
+fn is_from(message: &Stanza, room: &Jid) -> bool {
+    (message.from.as_ref()).is_some_and(|from| from.bare_str() == room.bare_str())
+}
+
+/// Tracks the replay of buffered messages to a new session. Ensures that a message in both the buffer and the room's
+/// history is delivered only once, whichever copy comes first.
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    load_state: LoadState,
+    /// Buffered messages from rooms that the client has not joined yet.
+    waiting: Vec<(LogId, Stanza)>,
+    /// Fingerprints of the room history delivered before the buffer was loaded.
+    history: HashSet<u64>,
+    /// Fingerprints of the messages replayed from the database.
+    replayed: HashSet<u64>,
+}
+
+/// Progress in loading a session's buffered messages.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum LoadState {
+    #[default]
+    NotStarted,
+    Loading,
+    Done,
+}
+
+impl Replay {
+    /// Returns the state for a session that will receive no more buffered messages. Undelivered ones stay in the
+    /// database.
+    pub(super) fn finished() -> Self {
+        Self {
+            load_state: LoadState::Done,
+            ..Self::default()
+        }
+    }
+}
+
+/// Hashes a room message's sender, ID and body, consistently across nodes. Returns `None` if the message has no ID.
+pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
+    let room = message.from.as_ref()?.to_bare();
+    let id = message.id.as_deref().map(str::to_owned);
+    let id = id.or_else(|| Some(StanzaId::find(message, &room)?.id))?;
+    let mut hasher = DefaultHasher::new();
+    let text = message.find("body", ns::CLIENT).map(Child::text);
+    (&message.from, id, text).hash(&mut hasher);
+    Some(hasher.finish())
+}
+
+impl RoomTracker {
+    /// Loads the messages buffered for a new session's device. Called once the session is available and has push
+    /// enabled.
+    pub(crate) async fn load_buffered(&self, router: &Arc<Router>, session: &Arc<Session>) {
+        {
+            let replay = &mut hibernation_state(session).lock().replay;
+            if replay.load_state != LoadState::NotStarted {
+                return;
+            }
+            replay.load_state = LoadState::Loading;
+        }
+
+        let buffered = self
+            .storage
+            .hibernation()
+            .buffered(session.account.id, session.resource());
+        // On failure, the messages stay buffered until the next login.
+        let buffered = self
+            .records
+            .flush_and_read(router, buffered)
+            .await
+            .unwrap_or_default()
+            .into_iter();
+        let waiting = buffered.filter_map(|(id, bytes)| Some((id, Stanza::parse(&bytes).ok()?)));
+        let waiting = waiting.collect();
+        {
+            let replay = &mut hibernation_state(session).lock().replay;
+            (replay.load_state, replay.waiting) = (LoadState::Done, waiting);
+        }
+        self.send_buffered(router, session);
+    }
+
+    /// Delivers the buffered messages for the rooms that the session has joined, since clients ignore messages from
+    /// other rooms. They are buffered again if the session hibernates before acking them.
+    pub(crate) fn send_buffered(&self, router: &Arc<Router>, session: &Session) {
+        let (due, history): (Vec<_>, _) = {
+            let state = &mut *hibernation_state(session).lock();
+            if state.replay.load_state != LoadState::Done {
+                return;
+            }
+            let rooms = &state.rooms;
+            let is_due =
+                |(_, message): &mut (LogId, Stanza)| message.from.as_ref().is_some_and(|it| rooms.is_occupant(it));
+            let due = state.replay.waiting.extract_if(.., is_due).collect();
+            state.replay.waiting.shrink_to_fit();
+            (due, mem::take(&mut state.replay.history))
+        };
+
+        // The user may have blocked the sender since. The server-wide blocklist is checked by the stream.
+        let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|it| it.blocked().matches(from));
+        let (mut seen, mut sent): (HashSet<u64>, _) = (history, Vec::new());
+        for (id, message) in due {
+            let is_new = fingerprint(&message).is_none_or(|message| seen.insert(message));
+            if is_new && !message.from.as_ref().is_some_and(is_blocked) {
+                mark_replayed(session, &message);
+                let delivery = Delivery::new(message.to(session.jid.clone()));
+                if !router.admission().admit(session, &delivery.stanza).is_continue()
+                    || session.inbox.push(delivery).is_err()
+                {
+                    break;
+                }
+            }
+            sent.push(id);
+        }
+
+        if !sent.is_empty() {
+            self.records
+                .write_change(router, HibernationChange::Discard(session.account.id, sent), None);
+        }
+    }
+}
+
+/// Deduplicates room history, returning `false` for a message that was already replayed from the database. Each message
+/// is suppressed only once, so a client that rejoins later gets the full history.
+pub(crate) fn admit_history(session: &Session, stanza: &Stanza) -> bool {
+    if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
+        return true;
+    }
+    let Some(message) = fingerprint(stanza) else {
+        return true;
+    };
+    let has_push = session.has_push();
+    let replay = &mut hibernation_state(session).lock().replay;
+    if has_push && replay.load_state != LoadState::Done && replay.history.len() < FINGERPRINTS_MAX {
+        replay.history.insert(message);
+    }
+    !replay.replayed.remove(&message)
+}
+
+/// Records that a stored room message is being replayed, so that its copy in the room's history is suppressed. Other
+/// messages are ignored.
+pub fn mark_replayed(session: &Session, message: &Stanza) {
+    if message.kind == Kind::Message(MessageType::Groupchat) {
+        let replayed = &mut hibernation_state(session).lock().replay.replayed;
+        if replayed.len() < FINGERPRINTS_MAX {
+            replayed.extend(fingerprint(message));
+        }
+    }
+}

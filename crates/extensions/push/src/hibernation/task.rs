@@ -1,0 +1,449 @@
+//! The task behind a hibernating session. `c2s` drives it while the stream is resumable, after which it runs on its
+//! own.
+
+use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use jiff::Timestamp;
+use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StreamCondition, ns};
+use router::{
+    BoxFuture, Delivery, HibernatedSession, HibernationEvent, InboxEvent, LostStream, Router, Session, Step,
+    needs_attention,
+};
+use storage::{Clock, SystemClock, WakeProgress};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    Disconnection, Ending,
+    backlog::Backlog,
+    hibernation_state, is_in_room,
+    room_buffer::{DISCO_ID, Replay, RoomBuffer, fingerprint},
+    rooms::PING_ID,
+};
+use crate::{Devices, Hibernator};
+
+/// Delay before an adopted session rebroadcasts its presence, so that all nodes have finished announcing its loss.
+const PRESENCE_DELAY: Duration = Duration::from_secs(1);
+/// Number of recent room messages remembered for deduplicating history.
+const RECENT_MAX: usize = 16;
+
+/// Processes a hibernating session's inbox and timers on behalf of its client.
+pub(crate) struct HibernationTask {
+    router: Arc<Router>,
+    session: Arc<Session>,
+    /// Whether `c2s` still holds the stream's state.
+    has_stream: bool,
+    /// `None` once the session has become unresumable.
+    backlog: Option<Box<Backlog>>,
+    room_buffer: RoomBuffer,
+    /// Fingerprints of the latest room messages. Only tracked once the session is unresumable.
+    recent: VecDeque<u64>,
+    /// Wake progress of the node that previously owned the session.
+    previous_progress: Option<Arc<WakeProgress>>,
+    /// When the session expires if push stays enabled.
+    expiry: Instant,
+    /// When the session expires if push is disabled.
+    expiry_without_push: Instant,
+    /// When an adopted session rebroadcasts its presence.
+    presence_due: Option<Instant>,
+}
+
+impl Hibernator {
+    /// Starts hibernating an [eligible](Session::can_hibernate) session. Call this after [`Router::on_disconnected`].
+    pub(crate) async fn hibernate(
+        &self,
+        router: &Arc<Router>,
+        session: &Arc<Session>,
+        stream: LostStream<'_>,
+    ) -> HibernationTask {
+        let now = SystemClock.now();
+        let mut task = HibernationTask::new(router, session, now, now);
+        task.has_stream = true;
+        task.backlog = Backlog::try_new(&stream.unacked, &self.backlogs).map(Box::new);
+        task.expiry_without_push += stream.resume_time;
+
+        let mut unacked = Vec::new();
+        for (delivery, count) in stream.unacked.into_iter().zip(1..) {
+            let id = delivery.log_id.or(task.room_buffer.offer(delivery).await);
+            unacked.extend(id.map(|id| (stream.acked.wrapping_add(count), id.raw())));
+        }
+        task.set_lost(Some(Disconnection {
+            at: now,
+            handled: stream.handled,
+            unacked,
+        }));
+        task
+    }
+
+    /// Records in the delivery trace that a stanza was dropped because the session is unresumable.
+    pub(crate) fn trace_discarded(&self, session: &Session, delivery: &Delivery) {
+        let stanza = &delivery.stanza;
+        let is_from_room = stanza.kind == Kind::Message(MessageType::Groupchat)
+            && stanza.from.as_ref().is_some_and(|from| is_in_room(session, from));
+        let step = match delivery.log_id.is_some() || is_from_room && needs_attention(stanza) {
+            true => Step::LeftForLogin,
+            false => Step::NotAcknowledged,
+        };
+        self.tracer.trace_delivery(session, delivery, step);
+    }
+}
+
+impl HibernationTask {
+    /// Creates the task for a session that disconnected at `since` and has all room messages up to `complete_until`.
+    pub(super) fn new(
+        router: &Arc<Router>,
+        session: &Arc<Session>,
+        since: Timestamp,
+        complete_until: Timestamp,
+    ) -> Self {
+        let mut state = hibernation_state(session).lock();
+        state.rooms.watch(complete_until);
+        state.replay = Replay::finished();
+        let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
+        drop(state);
+
+        // Do not let a clock that has jumped ahead expire the session.
+        let now = SystemClock.now().min(router.storage().clock().content_time());
+        let elapsed = Duration::try_from(now.duration_since(since)).unwrap_or_default();
+        session.inbox.set_hibernating(true);
+        base::metrics::SESSIONS_HIBERNATING.increment();
+        Self {
+            router: router.clone(),
+            session: session.clone(),
+            has_stream: false,
+            backlog: None,
+            room_buffer: RoomBuffer::new(router, session),
+            recent: VecDeque::new(),
+            previous_progress: None,
+            expiry: Instant::now() + total.saturating_sub(elapsed),
+            expiry_without_push: Instant::now(),
+            presence_due: None,
+        }
+    }
+
+    /// Schedules room rejoins and a presence broadcast after a period in which the session had no node.
+    pub(super) fn schedule_catch_up(&mut self, was_graceful: bool, progress: &Arc<WakeProgress>) {
+        self.previous_progress = Some(progress.clone());
+        let router = &self.router;
+        // On a standalone node, the local rooms were down for the same period.
+        let is_standalone = router.cluster_state().is_standalone();
+        let local_since = if is_standalone {
+            Devices::of(router).hibernator.started_at
+        } else {
+            Timestamp::UNIX_EPOCH
+        };
+        let mut state = hibernation_state(&self.session).lock();
+        state
+            .rooms
+            .schedule_catch_up(was_graceful, |room| router.trust_policy().is_relay(room), local_since);
+        self.presence_due = Some(Instant::now() + PRESENCE_DELAY);
+    }
+
+    fn set_lost(&self, lost: Option<Disconnection>) {
+        if let Some(stream) = &mut hibernation_state(&self.session).lock().stream {
+            stream.lost = lost;
+        }
+        Devices::of(&self.router)
+            .records
+            .update_record(&self.router, &self.session);
+    }
+
+    /// Waits for the next event and handles it. Not cancel-safe.
+    async fn next(&mut self) -> HibernationEvent {
+        let (must_leave, needs_rejoin, room_due) = {
+            let state = hibernation_state(&self.session).lock();
+            (
+                state.leave.is_some(),
+                state.rooms.needs_rejoin(),
+                state.rooms.next_due(),
+            )
+        };
+        // Rejoining rules out resumption, because the client would not expect the stanzas that a room sends on join.
+        if must_leave || self.has_stream && (needs_rejoin || self.backlog.is_none()) {
+            return HibernationEvent::Unresumable;
+        }
+
+        let expiry = match self.session.has_push() {
+            true => self.expiry.max(self.expiry_without_push),
+            false => self.expiry_without_push,
+        };
+        let due = [room_due, self.presence_due]
+            .into_iter()
+            .flatten()
+            .fold(expiry, Ord::min);
+        let mut taken = VecDeque::new();
+        // Check the deadline first, so that a busy inbox cannot starve the timers.
+        let event = match Instant::now() < due {
+            true => (timeout_at(due, poll_fn(|cx| self.session.inbox.poll(cx, &mut taken))).await).ok(),
+            false => None,
+        };
+
+        // Box the handlers to keep this future small, since the task is idle most of the time.
+        match event {
+            Some(InboxEvent::Stanzas) => Box::pin(self.process_batch(taken)).await,
+            Some(InboxEvent::Rows) => self.router.read_overflow(&self.session),
+            Some(InboxEvent::Close(reason)) => {
+                if reason.condition == StreamCondition::SystemShutdown
+                    && Devices::of(&self.router).hibernator.is_stopping()
+                {
+                    self.outlive_node();
+                }
+                return HibernationEvent::End;
+            }
+            None if Instant::now() >= expiry => return HibernationEvent::End,
+            None => Box::pin(self.send_due()).await,
+        }
+        HibernationEvent::Handled
+    }
+
+    fn take_backlog(&mut self) -> VecDeque<Delivery> {
+        self.backlog
+            .take()
+            .map(|backlog| backlog.into_stanzas())
+            .unwrap_or_default()
+    }
+
+    /// Runs the session as unresumable until it ends or leaves this node. `unacked` holds the stanzas that the stream
+    /// had retained for its client.
+    pub(super) async fn run(mut self, mut unacked: VecDeque<Delivery>) {
+        unacked.append(&mut self.take_backlog());
+        (self.has_stream, self.expiry_without_push) = (false, Instant::now());
+        Box::pin(self.discard(unacked)).await;
+
+        let event = loop {
+            match self.next().await {
+                HibernationEvent::Handled => {}
+                event => break event,
+            }
+        };
+        if event == HibernationEvent::Unresumable {
+            self.outlive_node();
+        }
+
+        let (router, session) = (self.router.clone(), self.session.clone());
+        drop(self);
+        Box::pin(async move {
+            if event == HibernationEvent::End || !Devices::of(&router).hibernator.move_to_peer(&router, &session).await
+            {
+                router.end(&session, VecDeque::new()).await;
+            }
+            let mut state = hibernation_state(&session).lock();
+            (state.stream, state.leave) = (None, None);
+        })
+        .await;
+    }
+
+    /// Processes a batch of stanzas from the inbox.
+    async fn process_batch(&mut self, taken: VecDeque<Delivery>) {
+        let has_rows = taken.iter().any(|delivery| delivery.log_id.is_some());
+        let mut unwanted = VecDeque::new();
+        for mut delivery in taken {
+            if self.handle_own(&delivery.stanza).await || !self.check_and_remember(&delivery.stanza) {
+                continue;
+            }
+            self.router
+                .message_log()
+                .store_delivery(&self.router, &self.session, &mut delivery)
+                .await;
+            self.on_room_message(&delivery.stanza);
+            self.room_buffer.offer(&delivery).await;
+            let rejected = match &mut self.backlog {
+                Some(backlog) => backlog.push(delivery).err(),
+                None => Some(delivery),
+            };
+            if let Some(rejected) = rejected {
+                unwanted.append(&mut self.take_backlog());
+                unwanted.push_back(rejected);
+            }
+        }
+
+        if self.backlog.is_none() {
+            self.discard(unwanted).await;
+        }
+        if has_rows {
+            self.replay_to_other_clients().await;
+        }
+    }
+
+    /// Handles responses to this task's own IQs, and self-pings that a room has forwarded. Returns `false` for any
+    /// other stanza.
+    async fn handle_own(&mut self, stanza: &Stanza) -> bool {
+        match (stanza.kind, stanza.id.as_deref()) {
+            (Kind::Iq(IqType::Result | IqType::Error), Some(PING_ID)) => {
+                hibernation_state(&self.session).lock().rooms.on_ping_response(stanza);
+            }
+            (Kind::Iq(IqType::Result | IqType::Error), Some(DISCO_ID)) => {
+                self.room_buffer.on_disco_response(stanza).await;
+            }
+            // Other clients that share the nickname also self-ping, and would rejoin if they got no response.
+            (Kind::Iq(IqType::Get), _) if stanza.has("ping", ns::PING) && self.is_from_room(stanza) => {
+                if let Some(response) = stanza.bounce(&Condition::ServiceUnavailable.into()) {
+                    self.router.route(response).await;
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn is_from_room(&self, stanza: &Stanza) -> bool {
+        let from = stanza.from.as_ref();
+        from.is_some_and(|from| hibernation_state(&self.session).lock().rooms.find(from).is_some())
+    }
+
+    /// Remembers a room message. Returns `false` if it is history that duplicates a message received just before
+    /// rejoining.
+    fn check_and_remember(&mut self, stanza: &Stanza) -> bool {
+        let is_tracked = stanza.kind == Kind::Message(MessageType::Groupchat) && self.backlog.is_none();
+        let Some(message) = (is_tracked && needs_attention(stanza))
+            .then(|| fingerprint(stanza))
+            .flatten()
+        else {
+            return true;
+        };
+        if self.recent.contains(&message)
+            || self
+                .previous_progress
+                .iter()
+                .any(|progress| progress.recent.contains(&message))
+        {
+            return !stanza.has("delay", ns::DELAY);
+        }
+        self.recent.truncate(RECENT_MAX - 1);
+        self.recent.push_front(message);
+        true
+    }
+
+    /// Advances the session's position in a room's messages, and wakes the device for any that it had missed.
+    fn on_room_message(&self, message: &Stanza) {
+        let (Kind::Message(MessageType::Groupchat), Some(from)) = (message.kind, &message.from) else {
+            return;
+        };
+        let (now, is_readable) = (SystemClock.now(), needs_attention(message));
+        match hibernation_state(&self.session).lock().rooms.find(from) {
+            Some(room) if is_readable => room.complete_until = now,
+            // The room's configuration has changed (XEP-0045 §10.2.1), so check again whether it has an archive.
+            Some(room) if from.is_bare() && message.has("x", ns::MUC_USER) => return room.has_archive = None,
+            _ => return,
+        }
+
+        // Once the session is unresumable, any history must come from this task's own rejoin.
+        if self.backlog.is_none() && message.has("delay", ns::DELAY) {
+            Devices::of(&self.router)
+                .waker
+                .wake_session(&self.router, &self.session, message);
+        }
+        // A standalone node's rooms fail along with it, so the session cannot miss their messages.
+        if !self.router.cluster_state().is_standalone() || !self.router.trust_policy().is_relay(from) {
+            Devices::of(&self.router)
+                .records
+                .record_progress(&self.router, fingerprint(message));
+        }
+    }
+
+    /// Drops stanzas that will never reach this stream. Stored messages stay in the log, and IQ requests are bounced.
+    async fn discard(&self, stanzas: VecDeque<Delivery>) {
+        for delivery in &stanzas {
+            Devices::of(&self.router)
+                .hibernator
+                .trace_discarded(&self.session, delivery);
+        }
+        let (rows, others): (Vec<_>, Vec<_>) = stanzas.into_iter().partition(|delivery| delivery.log_id.is_some());
+        if !rows.is_empty() {
+            self.router.forwarder().release_copies(&self.session);
+        }
+        let is_request = |stanza: &Stanza| matches!(stanza.kind, Kind::Iq(kind) if kind.is_request());
+        let requests = others.into_iter().map(|delivery| *delivery.stanza).filter(is_request);
+        self.router.redirect_all(&self.session, requests.collect()).await;
+    }
+
+    /// Replays this session's stored messages to the account's clients that do not use carbons (XEP-0280). Otherwise
+    /// they would not see them until the session expires, which could take days.
+    async fn replay_to_other_clients(&self) {
+        let (router, account) = (&self.router, &self.session.account);
+        let sessions = router.directory().sessions(account.jid.as_str());
+        let local = sessions.iter().filter(|other| other.stats.is_connected());
+        let on_peers = router.session_table().remote_entries(&account.jid);
+        let mut others = (local.map(|other| (other.priority(), other.has_carbons())))
+            .chain(on_peers.iter().map(|other| (other.priority, other.has_carbons)));
+        if others.any(|(priority, has_carbons)| priority >= Some(0) && !has_carbons) {
+            router.replayer().spawn_replay(router, account.clone());
+        }
+    }
+
+    /// Sends any room pings, rejoins and presence broadcasts that are due.
+    async fn send_due(&mut self) {
+        let (router, session) = (&self.router, &self.session);
+        if !router.is_active() {
+            // The node will soon either shut down or rejoin the cluster.
+            return tokio::time::sleep(PRESENCE_DELAY).await;
+        }
+
+        let is_local = |room: &Jid| router.trust_policy().is_relay(room);
+        let due = hibernation_state(session).lock().rooms.take_due(is_local);
+        for stanza in due {
+            if let (Kind::Presence(_), Some(occupant)) = (stanza.kind, &stanza.to) {
+                session.add_directed(occupant.clone(), stanza.size());
+            }
+            router.route(stanza.from(session.jid.clone())).await;
+        }
+
+        if self.presence_due.take_if(|due| *due <= Instant::now()).is_some()
+            && let Some(presence) = session.presence()
+            && let Some(feature) = router.features().ports().presence_handler(PresenceType::Available)
+        {
+            let cx = router.context_for(Some(session.account.jid.clone()));
+            // This presence has already been accepted once, so the result can be ignored.
+            let _ = feature.presence_sent(&cx, session, (*presence).clone()).await;
+        }
+    }
+}
+
+#[async_trait]
+impl HibernatedSession for HibernationTask {
+    async fn hibernate_until(&mut self, wants_resume: &mut (dyn FnMut() -> bool + Send)) -> HibernationEvent {
+        loop {
+            // Without its backlog, a resumed stream would miss stanzas.
+            if self.backlog.is_some() && wants_resume() {
+                return HibernationEvent::Handled;
+            }
+            match self.next().await {
+                HibernationEvent::Handled => {}
+                event => return event,
+            }
+        }
+    }
+
+    fn outlive_node(&self) {
+        let ending = &mut hibernation_state(&self.session).lock().ending;
+        if *ending == Ending::Final {
+            *ending = Ending::OutlivesNode;
+        }
+    }
+
+    fn wake(mut self: Box<Self>) -> VecDeque<Delivery> {
+        self.room_buffer.discard();
+        self.session.inbox.set_hibernating(false);
+        self.set_lost(None);
+        hibernation_state(&self.session).lock().leave = None;
+        self.into_backlog()
+    }
+
+    fn into_backlog(mut self: Box<Self>) -> VecDeque<Delivery> {
+        self.take_backlog()
+    }
+
+    fn run(self: Box<Self>, unacked: VecDeque<Delivery>) -> BoxFuture<()> {
+        Box::pin(Self::run(*self, unacked))
+    }
+}
+
+impl Drop for HibernationTask {
+    fn drop(&mut self) {
+        base::metrics::SESSIONS_HIBERNATING.decrement();
+        // Writes are impossible once the runtime has shut down.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            self.room_buffer.finish();
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! Tracks the tasks that notify push services. At most one task runs per key, such as a push registration.
+
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    hash::Hash,
+};
+
+use base::limits::{Bound, Budget, Limit, Permit, Unit};
+use parking_lot::Mutex;
+use protocol::xep::push_notifications::Summary;
+use router::Trace;
+use storage::AccountId;
+
+/// Maximum number of tasks per node. Each uses a few kilobytes.
+const TASKS_MAX: usize = 10_000;
+/// Maximum number of tasks per account. An account has at most 16 registrations, but tasks for replaced ones may still
+/// be running.
+const ACCOUNT_TASKS_MAX: usize = 64;
+/// Maximum number of delivery traces in which one service response is recorded.
+const TRACES_MAX: usize = 64;
+
+pub(crate) const TASKS: Limit = Limit {
+    name: "push_tasks",
+    subject: "Push notifications awaiting a response from their service",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(TASKS_MAX)),
+        ("account", Bound::Fixed(ACCOUNT_TASKS_MAX)),
+    ],
+    when_exceeded: "The message is queued without a notification. Strangers trigger no notifications while half of the slots \
+         are in use.",
+};
+
+/// The set of running tasks. Alerts that arrive while a task is busy are coalesced into its next notification.
+pub(super) struct Tasks<K> {
+    running: Mutex<HashMap<(AccountId, K), Task>>,
+    budget: Budget<AccountId>,
+}
+
+struct Task {
+    /// Combined summary of the alerts received since the task started its current notification.
+    pending: Option<Summary>,
+    /// Delivery traces in which to record the service's next response.
+    traces: Vec<Trace>,
+    _permit: Permit<AccountId>,
+}
+
+impl<K> Default for Tasks<K> {
+    fn default() -> Self {
+        Self {
+            running: Mutex::default(),
+            budget: Budget::new(&TASKS, TASKS_MAX, ACCOUNT_TASKS_MAX),
+        }
+    }
+}
+
+impl<K: Eq + Hash + Clone> Tasks<K> {
+    /// Queues `summary` for the running task, or hands it back if the caller must spawn a new one. The summary is
+    /// dropped if the task limit has been reached.
+    pub(super) fn submit(&self, account: AccountId, key: K, summary: Summary) -> Option<Summary> {
+        match self.running.lock().entry((account, key)) {
+            Entry::Occupied(task) => {
+                let pending = &mut task.into_mut().pending;
+                let earlier = pending.as_ref().map_or(0, |earlier| earlier.messages);
+                *pending = Some(Summary {
+                    messages: earlier.saturating_add(summary.messages),
+                    ..summary
+                });
+                None
+            }
+            Entry::Vacant(entry) => {
+                entry.insert(Task {
+                    pending: None,
+                    traces: Vec::new(),
+                    _permit: self.budget.try_take(account, 1).ok()?,
+                });
+                Some(summary)
+            }
+        }
+    }
+
+    /// Takes the pending summary. On `None`, the task has been deregistered and must exit.
+    pub(super) fn next(&self, account: AccountId, key: &K) -> Option<Summary> {
+        let key = (account, key.clone());
+        let mut running = self.running.lock();
+        let next = running.get_mut(&key)?.pending.take();
+        if next.is_none() {
+            running.remove(&key);
+        }
+        next
+    }
+
+    /// Attaches a delivery trace to the task's next notification. Returns `false` if no task is running.
+    pub(super) fn add_trace(&self, account: AccountId, key: K, trace: Trace) -> bool {
+        let mut running = self.running.lock();
+        let Some(task) = running.get_mut(&(account, key)) else {
+            return false;
+        };
+        if trace.is_recorded() && task.traces.len() < TRACES_MAX {
+            task.traces.push(trace);
+        }
+        true
+    }
+
+    /// Moves the task's newly attached traces into `traces`, which holds those still awaiting a response.
+    pub(super) fn take_traces(&self, account: AccountId, key: K, traces: &mut Vec<Trace>) {
+        if let Some(task) = self.running.lock().get_mut(&(account, key)) {
+            traces.append(&mut task.traces);
+        }
+        traces.truncate(TRACES_MAX);
+    }
+
+    /// Returns whether the task has a pending summary.
+    pub(super) fn has_next(&self, account: AccountId, key: &K) -> bool {
+        let running = self.running.lock();
+        let task = running.get(&(account, key.clone()));
+        task.is_some_and(|task| task.pending.is_some())
+    }
+
+    /// Deregisters a task that is exiting early, discarding its pending summary.
+    pub(super) fn stop(&self, account: AccountId, key: &K) {
+        self.running.lock().remove(&(account, key.clone()));
+    }
+
+    /// Returns whether at least half of the task slots are in use.
+    pub(super) fn is_half_full(&self) -> bool {
+        self.budget.used() >= TASKS_MAX / 2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(messages: u32, text: &str) -> Summary {
+        Summary {
+            messages,
+            text: Some(text.to_owned()),
+            ..Summary::default()
+        }
+    }
+
+    #[test]
+    fn alerts_for_running_task_are_coalesced() {
+        let (tasks, juliet) = (Tasks::default(), AccountId::new(1));
+        assert_eq!(tasks.submit(juliet, 1, summary(1, "a")), Some(summary(1, "a")));
+        assert_eq!(tasks.submit(juliet, 1, summary(1, "b")), None);
+        assert_eq!(tasks.submit(juliet, 1, summary(2, "c")), None);
+        assert_eq!(tasks.submit(juliet, 2, summary(1, "d")), Some(summary(1, "d")));
+        assert_eq!(tasks.next(juliet, &1), Some(summary(3, "c")));
+        assert_eq!(
+            tasks.submit(juliet, 1, summary(1, "e")),
+            None,
+            "the task has not ended yet"
+        );
+        assert_eq!(tasks.next(juliet, &1), Some(summary(1, "e")));
+        assert_eq!(tasks.next(juliet, &1), None);
+        assert!(tasks.submit(juliet, 1, summary(1, "f")).is_some(), "the task has ended");
+        tasks.stop(juliet, &1);
+        assert!(tasks.submit(juliet, 1, summary(1, "g")).is_some());
+    }
+
+    #[test]
+    fn tasks_are_limited_per_account_and_in_total() {
+        let tasks = Tasks::default();
+        let begin = |account, job| tasks.submit(AccountId::new(account), job, summary(1, "a")).is_some();
+        let fill = |account| (0..2 * ACCOUNT_TASKS_MAX).filter(|job| begin(account, *job)).count();
+        assert_eq!(fill(0), ACCOUNT_TASKS_MAX);
+        assert_eq!((1..1_000).map(fill).sum::<usize>(), TASKS_MAX - ACCOUNT_TASKS_MAX);
+        tasks.stop(AccountId::new(0), &0);
+        assert_eq!(fill(1_000), 1);
+    }
+}

@@ -1,0 +1,167 @@
+//! Matches a backend's entries with the accounts that it already manages.
+
+use std::collections::{BTreeMap, HashSet};
+
+use futures_util::{StreamExt, stream};
+use i18n::text;
+use protocol::Jid;
+use tokio::task::coop::consume_budget;
+
+use super::{FAILURES_MAX, SYNC_CONCURRENCY, SyncRun, VANISHED_MAX};
+use crate::{
+    BackendError, BackendUser, LookupResult,
+    accounts::known_name,
+    identity::{AccountClaim, IdentityConflict, Link},
+    registry::StoredAccount,
+};
+
+impl SyncRun<'_> {
+    /// Maps users to JIDs. If several entries map to the same JID, including `disabled` ones, only the account's
+    /// existing user keeps it.
+    pub(super) async fn assign_jids(&mut self, users: Vec<BackendUser>, disabled: &HashSet<Jid>) {
+        let mut by_jid: BTreeMap<Jid, Vec<BackendUser>> = BTreeMap::new();
+        for user in users {
+            match self.backend.jid_for(&user.name) {
+                Ok(jid) => match self.conflict(&jid, &user) {
+                    Some(rejection) => self.add_conflict(jid, user.name, rejection),
+                    None => by_jid.entry(jid).or_default().push(user),
+                },
+                Err(why) => self.report.add_skipped(&user.name, why),
+            }
+            consume_budget().await;
+        }
+        for (jid, mut users) in by_jid {
+            if users.len() > 1 || disabled.contains(&jid) {
+                let known = known_name(self.managed_account(&jid));
+                let is_unique = users.iter().filter(|user| user.name == known).count() == 1;
+                for other in users.extract_if(.., |user| !is_unique || user.name != known) {
+                    self.report
+                        .add_skipped(&other.name, text!("multiple entries map to the JID {jid}"));
+                }
+            }
+            self.users.extend(users.pop().map(|user| (jid, user)));
+        }
+    }
+
+    /// Looks up each account that is missing from the listing.
+    pub(super) async fn look_up_missing(&mut self, disabled: &HashSet<Jid>) {
+        let backend = self.backend;
+        let needs_lookup = |jid: &Jid, account: &StoredAccount| match self.chain.holder(Some(account)) {
+            _ if account.belongs_to(backend) => {
+                !account.is_departure_recorded() || !self.report.is_complete || self.conflicts.contains_key(jid)
+            }
+            Some(holder)
+                if self
+                    .chain
+                    .before(backend)
+                    .any(|earlier| earlier.name() == holder.name()) =>
+            {
+                false
+            }
+            _ => disabled.contains(jid) || !self.report.is_complete,
+        };
+        let missing = self
+            .accounts
+            .iter()
+            .filter(|(jid, (account, _))| !self.users.contains_key(*jid) && needs_lookup(jid, account));
+        let missing: Vec<(Jid, String)> = missing
+            .map(|(jid, _)| (jid.clone(), known_name(self.managed_account(jid))))
+            .collect();
+
+        let responses =
+            stream::iter(missing).map(|(jid, name)| async move { (backend.find(&jid, &name, None).await, jid) });
+        let mut responses = responses.buffer_unordered(SYNC_CONCURRENCY);
+        let mut failures = 0;
+        while failures < FAILURES_MAX
+            && let Some((response, jid)) = responses.next().await
+        {
+            failures = if matches!(response, Err(BackendError::Failed(_))) {
+                failures + 1
+            } else {
+                0
+            };
+            match response {
+                Ok(LookupResult::Accepted(user)) => self.add_found(jid, *user),
+                Ok(LookupResult::Disabled(user)) => drop(self.departed.insert(jid, Some(*user))),
+                Err(BackendError::Failed(why)) => self.report.add_problem(why),
+                Ok(LookupResult::Unknown | LookupResult::WrongPassword) | Err(BackendError::Entry(_)) => {
+                    self.add_leaver(jid);
+                }
+            }
+        }
+    }
+
+    /// Reports conflicting entries. If most IDs have changed, the backend was probably rebuilt, so logins are still
+    /// rejected but sessions, groups and roles are preserved.
+    pub(super) fn report_conflicts(&mut self) {
+        let mut replaced = HashSet::new();
+        for (jid, entries) in &self.conflicts {
+            for (name, rejection) in entries {
+                match BackendError::from(*rejection) {
+                    BackendError::Entry(why) => self.report.add_skipped(name, why),
+                    BackendError::Failed(why) => self.report.add_problem(why),
+                }
+                let is_replacement = *rejection == IdentityConflict::OtherId && *name == known_name(self.account(jid));
+                if is_replacement && self.departed.get(jid).is_some_and(Option::is_none) {
+                    replaced.insert(jid);
+                }
+            }
+        }
+
+        let unchanged = self
+            .users
+            .keys()
+            .filter(|jid| self.managed_account(jid).is_some())
+            .count();
+        if replaced.len() > unchanged.max(VANISHED_MAX) {
+            self.departed.retain(|jid, _| !replaced.contains(jid));
+            self.report.add_problem(text!(
+                "most users have new IDs and cannot log in; if the backend was rebuilt, run `hearth auth-backend relink` \
+                 with --all"
+            ));
+        }
+    }
+
+    fn add_found(&mut self, jid: Jid, user: BackendUser) {
+        let Some(rejection) = self.conflict(&jid, &user) else {
+            // The list merely spelled the name differently, or omitted the ID.
+            self.conflicts.remove(&jid);
+            self.users.insert(jid, user);
+            return;
+        };
+        if rejection != IdentityConflict::MissingId {
+            self.add_leaver(jid.clone());
+        }
+        self.add_conflict(jid, user.name, rejection);
+    }
+
+    fn add_leaver(&mut self, jid: Jid) {
+        if self
+            .managed_account(&jid)
+            .is_some_and(|account| !account.is_departure_recorded())
+        {
+            self.departed.insert(jid, None);
+        }
+    }
+
+    fn add_conflict(&mut self, jid: Jid, name: String, rejection: IdentityConflict) {
+        self.conflicts.entry(jid).or_default().insert(name, rejection);
+    }
+
+    /// Returns the conflict, if any, that bars a user from the account at `jid`. Only checks accounts that this backend
+    /// manages.
+    fn conflict(&self, jid: &Jid, user: &BackendUser) -> Option<IdentityConflict> {
+        self.verdict(jid, self.managed_account(jid)?, user).err()
+    }
+
+    /// Evaluates a claim to one of this backend's accounts, for which the account's role is irrelevant.
+    pub(super) fn verdict(
+        &self,
+        jid: &Jid,
+        account: &StoredAccount,
+        user: &BackendUser,
+    ) -> Result<Link, IdentityConflict> {
+        self.registry
+            .verdict(&AccountClaim::new(self.backend, jid, account, user), true)
+    }
+}

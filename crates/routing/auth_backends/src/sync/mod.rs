@@ -1,0 +1,487 @@
+//! Syncs a host's accounts with one backend. A backend test is a dry run that only performs the read phase.
+//!
+//! Invariant: a user is never logged out merely for being absent from a listing. Each missing account is looked up
+//! individually, so a truncated listing neither closes sessions by mistake nor keeps a removed user online.
+
+mod matching;
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    time::Duration,
+};
+
+use i18n::{Text, Translatable, text};
+use protocol::Jid;
+use storage::{Group, Groups, HostId};
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, timeout_at},
+};
+
+use crate::{
+    BackendConfig, BackendError, BackendRegistry, BackendUser, Listing, LookupResult, SourceReport,
+    accounts::UpdateTrigger,
+    backend::{Backend, guarded},
+    groups::Memberships,
+    identity::{AccountClaim, IdentityConflict},
+    logins::verify_bearer_token,
+    registry::{BackendChain, StoredAccount},
+    report::EXAMPLES_MAX,
+    vcard::sanitize,
+};
+
+/// Timeout for listing a backend's users.
+const LIST_TIMEOUT: Duration = Duration::from_mins(10);
+/// Overall timeout for a test, which must fit within the 20 s allowed for a console page.
+const TEST_TIMEOUT: Duration = Duration::from_secs(18);
+/// Time after which a test reports partial results. The listing may use two thirds of it.
+const TEST_READ_TIME: Duration = Duration::from_secs(15);
+/// Number of accounts created per transaction, kept small because it blocks other writers.
+const CREATE_BATCH_SIZE: usize = 25;
+/// Maximum concurrent backend requests during a sync. The remaining slots are left for logins.
+pub(crate) const SYNC_CONCURRENCY: usize = 4;
+/// Number of failed requests after which the backend is considered unavailable.
+const FAILURES_MAX: usize = 8;
+/// If a backend with more than this many users suddenly loses them all, its settings or permissions are probably wrong.
+pub(crate) const VANISHED_MAX: usize = 5;
+
+/// The state of a single sync or test.
+struct SyncRun<'a> {
+    registry: &'a BackendRegistry,
+    chain: &'a BackendChain,
+    backend: &'a Backend,
+    /// All accounts on the host, each with whether its vCard still holds the backend profile.
+    accounts: HashMap<Jid, (StoredAccount, bool)>,
+    /// Users who may log in.
+    users: BTreeMap<Jid, BackendUser>,
+    /// Accounts to deprovision, with the backend record if the user is disabled rather than removed.
+    departed: BTreeMap<Jid, Option<BackendUser>>,
+    /// Entries, by name, that map to one of this backend's accounts but do not match its identity.
+    conflicts: BTreeMap<Jid, BTreeMap<String, IdentityConflict>>,
+    memberships: Memberships,
+    stored_groups: Vec<Group>,
+    report: SourceReport,
+    /// When to stop reading. Only set for tests.
+    deadline: Option<Instant>,
+}
+
+impl BackendRegistry {
+    /// Syncs users, profiles and groups from a backend, and revokes access for users who have left.
+    ///
+    /// Only one node may sync at a time. Other nodes must call [`Self::request_sync`] instead.
+    #[crate::boxed]
+    pub async fn sync(&self, host: &str, name: &str) -> SourceReport {
+        let chain = self.chain(host);
+        let Some(backend) = chain.named(name) else {
+            return SourceReport::default();
+        };
+        let mut run = SyncRun::new(self, &chain, backend);
+        let result = async {
+            backend.request(backend.inner.probe()).await?;
+            let host = self.host_id(host).await?;
+            if let Some(provider) = backend.provider() {
+                self.confirm_sign_ons(&chain, backend, provider, host, &mut run.report)
+                    .await?;
+            } else if backend.checks_passwords {
+                run.read(host).await?;
+                run.write(host).await?;
+            }
+            Ok(())
+        };
+        let result = result.await;
+        run.finish(result)
+    }
+
+    /// Performs a dry run against the backend `name`, as if the host were configured with `configs`.
+    ///
+    /// If `username` is not empty, looks up only that user and verifies `password`, if given. For a token issuer,
+    /// `password` is the token.
+    #[crate::boxed]
+    pub async fn test(
+        &self,
+        configs: &[BackendConfig],
+        name: &str,
+        username: &str,
+        password: Option<&str>,
+    ) -> SourceReport {
+        let chain = self.build_chain(configs);
+        let Some(backend) = chain.named(name) else {
+            return SourceReport::default();
+        };
+        let mut run = SyncRun::new(self, &chain, backend);
+        run.deadline = Some(Instant::now() + TEST_READ_TIME);
+        let result = guarded(TEST_TIMEOUT, async {
+            backend.request(backend.inner.probe()).await?;
+            if let Some(provider) = backend.provider() {
+                provider.check_client().await?;
+            }
+            if !username.is_empty() || password.is_some() {
+                run.test_user(username, password).await?;
+            } else if backend.checks_passwords {
+                run.read(self.host_id(backend.host()).await?).await?;
+            }
+            Ok(())
+        });
+        let result = result.await;
+        run.finish(result)
+    }
+}
+
+impl<'a> SyncRun<'a> {
+    fn new(registry: &'a BackendRegistry, chain: &'a BackendChain, backend: &'a Backend) -> Self {
+        Self {
+            registry,
+            chain,
+            backend,
+            accounts: HashMap::new(),
+            users: BTreeMap::new(),
+            departed: BTreeMap::new(),
+            conflicts: BTreeMap::new(),
+            memberships: Memberships::default(),
+            stored_groups: Vec::new(),
+            report: SourceReport::default(),
+            deadline: None,
+        }
+    }
+
+    fn finish(mut self, result: Result<(), BackendError>) -> SourceReport {
+        if let Err(error) = result {
+            self.report.add_problem(error.text());
+        }
+        SourceReport {
+            at: self.registry.storage.now(),
+            ..self.report
+        }
+    }
+
+    async fn test_user(&mut self, name: &str, password: Option<&str>) -> Result<(), BackendError> {
+        let backend = self.backend;
+        let user = match (backend.token_issuer(), password) {
+            (Some(issuer), Some(token)) => verify_bearer_token(backend, issuer, token).await?.1,
+            _ if !backend.checks_passwords => {
+                return Err(text!(
+                    "this backend cannot look up users; if it has an audience, enter a token as the password"
+                )
+                .into());
+            }
+            _ => match backend.find(&backend.jid_for(name)?, name, password).await? {
+                LookupResult::Accepted(user) => *user,
+                LookupResult::WrongPassword => return Err(text!("wrong password").into()),
+                LookupResult::Disabled(_) => return Err(disabled().into()),
+                LookupResult::Unknown => return Err(text!("user not found in the backend").into()),
+            },
+        };
+
+        let jid = backend.jid_for(&user.name)?;
+        let account = self.registry.account(&jid).await?.map(StoredAccount::from);
+        if backend
+            .issuer()
+            .is_none_or(|issuer| issuer.settings.linked_backends.is_empty())
+        {
+            self.registry
+                .require_precedence(self.chain, backend, &jid, account.as_ref())
+                .await?;
+        }
+        match &account {
+            Some(account) if self.chain.is_shared_with(backend, account) => {
+                self.registry
+                    .identify(&AccountClaim::new(backend, &jid, account, &user).shared())
+                    .await?;
+            }
+            _ => {
+                self.registry
+                    .require_identity(backend, &jid, account.as_ref(), &user)
+                    .await?;
+            }
+        }
+
+        self.report.add_user(&jid, &user);
+        self.report.verdict = Some(match password {
+            Some(_) => text!("login succeeded"),
+            None => text!("user found in the backend; no password was tested"),
+        });
+        let stored = self
+            .registry
+            .storage
+            .groups()
+            .list(self.registry.host_id(backend.host()).await?)
+            .await?;
+        for name in user.groups.iter().flatten().map(|name| sanitize(name)) {
+            match self.registry.check_group(backend, &stored, &name) {
+                Ok(()) => self.report.groups.push(name),
+                Err(why) => self.report.add_skipped(&name, why),
+            }
+        }
+        self.report.group_count = self.report.groups.len() as u64;
+        Ok(())
+    }
+
+    async fn read(&mut self, host: HostId) -> Result<(), BackendError> {
+        // Read accounts first, so that a stale listing cannot overwrite newer changes.
+        self.read_accounts(host).await?;
+        let mut listing = Listing::default();
+        let list = guarded(LIST_TIMEOUT, self.backend.inner.list(&mut listing));
+        match with_deadline(self.deadline.map(|end| end - TEST_READ_TIME / 3), list).await {
+            Some(Ok(())) => {}
+            Some(Err(error)) if listing.is_complete => self.report.add_problem(error.text()),
+            Some(Err(error)) => self
+                .report
+                .add_problem(text!("the backend's user list is incomplete: {error}")),
+            None => self.report.is_sample = true,
+        }
+        self.report.is_complete = listing.is_complete;
+        for entry in listing.skipped {
+            self.report.add_skipped(&entry.name, entry.why);
+        }
+
+        let inactive: HashSet<Jid> = listing
+            .disabled
+            .iter()
+            .filter_map(|name| self.backend.jid_for(name).ok())
+            .collect();
+        self.assign_jids(listing.users, &inactive).await;
+        let looked_up = with_deadline(
+            self.deadline.map(|end| end - TEST_READ_TIME / 6),
+            self.look_up_missing(&inactive),
+        )
+        .await;
+        self.report.is_sample |= looked_up.is_none();
+        self.report_conflicts();
+
+        if self.users.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
+            let no_users =
+                text!("the backend returned no active users; check its settings and its service account's permissions");
+            if self.departed.keys().filter(|jid| self.is_active(jid)).count() > VANISHED_MAX {
+                return Err(no_users.into());
+            } else if listing.is_complete && self.conflicts.is_empty() {
+                self.report.add_problem(no_users);
+            }
+        }
+
+        let kept = with_deadline(self.deadline, self.retain_claimable_users()).await;
+        self.report.is_sample |= kept.is_none();
+        self.stored_groups = self.registry.storage.groups().list(host).await?;
+        self.collect_groups(listing.groups);
+        for name in &listing.disabled {
+            self.report.add_skipped(name, disabled());
+        }
+        Ok(())
+    }
+
+    async fn read_accounts(&mut self, host: HostId) -> Result<(), BackendError> {
+        let mut after = String::new();
+        loop {
+            let page = self.registry.storage.accounts().for_sync(host, &after, 500).await?;
+            let Some(last) = page.last() else { return Ok(()) };
+            after.clone_from(&last.account.localpart);
+            for stored in page {
+                if let Ok(jid) = Jid::from_parts(Some(&stored.account.localpart), self.backend.host(), None) {
+                    self.accounts.insert(jid, (stored.account.into(), stored.has_profile));
+                }
+            }
+        }
+    }
+
+    fn account(&self, jid: &Jid) -> Option<&StoredAccount> {
+        self.accounts.get(jid).map(|(account, _)| account)
+    }
+
+    fn managed_account(&self, jid: &Jid) -> Option<&StoredAccount> {
+        self.account(jid).filter(|account| account.belongs_to(self.backend))
+    }
+
+    fn is_active(&self, jid: &Jid) -> bool {
+        self.account(jid).is_some_and(|account| account.link.left_at.is_none())
+    }
+
+    /// Drops users whose names are reserved or belong to another backend or identity.
+    async fn retain_claimable_users(&mut self) {
+        let mut has_failed = false;
+        for (jid, user) in std::mem::take(&mut self.users) {
+            let (account, is_managed) = (self.account(&jid), self.managed_account(&jid).is_some());
+            if has_failed && !is_managed {
+                continue;
+            }
+            let is_adopted = account.is_some() && !is_managed;
+            let mut allowed = self
+                .registry
+                .require_precedence(self.chain, self.backend, &jid, account)
+                .await;
+            if allowed.is_ok() {
+                allowed = self.registry.require_identity(self.backend, &jid, account, &user).await;
+            }
+            match allowed {
+                Ok(()) => {
+                    self.report.taken_over_count += u64::from(is_adopted);
+                    self.report.add_user(&jid, &user);
+                    self.users.insert(jid, user);
+                }
+                Err(BackendError::Entry(why)) => self.report.add_skipped(&user.name, why),
+                Err(BackendError::Failed(why)) => {
+                    has_failed = true;
+                    self.report.add_problem(why);
+                }
+            }
+            consume_budget().await;
+        }
+    }
+
+    fn collect_groups(&mut self, descriptions: BTreeMap<String, String>) {
+        // A group may be missing only because the backend did not report its users' memberships.
+        self.memberships.is_complete = self.report.is_complete
+            && self.report.problems.is_empty()
+            && self.users.values().any(|user| user.groups.is_some());
+        let (groups, report) = (&mut self.memberships.groups, &mut self.report);
+        for (name, description) in descriptions {
+            groups.entry(sanitize(&name)).or_default().0 = description;
+        }
+        for (jid, user) in &self.users {
+            for name in user.groups.iter().flatten() {
+                groups.entry(sanitize(name)).or_default().1.insert(localpart(jid));
+            }
+        }
+
+        let mut count = self.stored_groups.len();
+        groups.retain(|name, (_, members)| {
+            if let Err(why) = self.registry.check_group(self.backend, &self.stored_groups, name) {
+                report.add_skipped(name, why);
+                return false;
+            }
+            if self.stored_groups.iter().all(|group| group.name != *name) {
+                count += 1;
+                if count > Groups::MAX_PER_HOST {
+                    report.add_problem(text!(
+                        "a host can have at most {max} groups; configure the backend to return fewer",
+                        max = Groups::MAX_PER_HOST
+                    ));
+                    return false;
+                }
+            }
+            if members.len() > Groups::MAX_MEMBERS {
+                report.add_problem(text!(
+                    "only {max} members of the group {name} are imported",
+                    max = Groups::MAX_MEMBERS
+                ));
+            }
+            true
+        });
+
+        report.group_count = groups.len() as u64;
+        report.groups = groups
+            .iter()
+            .take(EXAMPLES_MAX)
+            .map(|(name, (_, members))| format!("{name} ({})", members.len()))
+            .collect();
+    }
+
+    /// Applies the changes, starting with departures because revoking access is the most urgent.
+    async fn write(&mut self, host: HostId) -> Result<(), BackendError> {
+        let (registry, backend) = (self.registry, self.backend);
+        for (jid, entry) in &self.departed {
+            let account = &self.accounts[jid].0;
+            if registry
+                .require_precedence(self.chain, backend, jid, Some(account))
+                .await
+                .is_err()
+            {
+                continue;
+            }
+            match registry.record_departure(backend, jid, account, entry.as_ref()).await {
+                Ok(true) => self.report.add_revoked(jid),
+                Ok(false) => {}
+                Err(error) => self.report.add_problem(error.text()),
+            }
+        }
+
+        self.create_accounts(host).await?;
+        let mut failures = 0;
+        for (jid, (account, has_profile)) in &self.accounts {
+            let user = self.users.get(jid);
+            if failures < FAILURES_MAX
+                && let Some(user) = user
+            {
+                match registry
+                    .update(
+                        backend,
+                        jid,
+                        account,
+                        user,
+                        UpdateTrigger::Sync {
+                            has_profile: *has_profile,
+                        },
+                    )
+                    .await
+                {
+                    Err(BackendError::Entry(why)) => self.report.add_skipped(&user.name, why),
+                    // Keep going, so that a failed photo fetch does not leave departed users in their groups.
+                    Err(BackendError::Failed(why)) => {
+                        failures += 1;
+                        self.report.add_problem(why);
+                    }
+                    Ok(_) => {}
+                }
+            }
+            let is_foreign_or_departed = !account.belongs_to(backend) || account.link.left_at.is_some();
+            if user.map_or(is_foreign_or_departed, |user| user.groups.is_some()) {
+                self.memberships.known.insert(localpart(jid), account.id);
+            }
+            consume_budget().await;
+        }
+
+        self.memberships.known.extend(
+            self.departed
+                .keys()
+                .map(|jid| (localpart(jid), self.accounts[jid].0.id)),
+        );
+        registry
+            .update_groups(backend, host, &self.stored_groups, &self.memberships)
+            .await
+    }
+
+    async fn create_accounts(&mut self, host: HostId) -> Result<(), BackendError> {
+        let new: Vec<(&Jid, &BackendUser)> = self
+            .users
+            .iter()
+            .filter(|(jid, _)| !self.accounts.contains_key(*jid))
+            .collect();
+        for batch in new.chunks(CREATE_BATCH_SIZE) {
+            for ((jid, user), id) in batch.iter().zip(self.registry.create(self.backend, host, batch).await?) {
+                match id {
+                    Ok(id) if user.photo_version.as_ref().is_none_or(String::is_empty) => {
+                        self.memberships.known.insert(localpart(jid), id);
+                    }
+                    // Either the update pass still has to add the photo, or a concurrent login created the account.
+                    created => match self.registry.account(jid).await?.map(StoredAccount::from) {
+                        Some(account)
+                            if account.belongs_to(self.backend) && self.verdict(jid, &account, user).is_ok() =>
+                        {
+                            self.accounts.insert((*jid).clone(), (account, true));
+                        }
+                        Some(_) => {}
+                        None => self.report.add_skipped(&user.name, created.err().unwrap_or_default()),
+                    },
+                }
+            }
+        }
+        if !new.is_empty() {
+            tracing::info!(target: "sources", host = self.backend.host(), source = self.backend.name(), count = new.len(), "found new users in the backend");
+        }
+        Ok(())
+    }
+}
+
+/// Runs `work`, returning `None` if it does not finish by `deadline`.
+async fn with_deadline<T>(deadline: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, work).await.ok(),
+        None => Some(work.await),
+    }
+}
+
+fn localpart(jid: &Jid) -> String {
+    jid.local().unwrap_or_default().to_owned()
+}
+
+fn disabled() -> Text {
+    text!("the account is disabled in its backend")
+}

@@ -1,0 +1,83 @@
+//! Stream state for hibernating sessions.
+//!
+//! When a push-enabled device loses its connection, its session can hibernate for days. This module holds the stream
+//! for as long as it remains resumable.
+
+use std::{sync::Arc, time::Duration};
+
+use router::{HibernatedSession, HibernationEvent, LostStream};
+
+use crate::{
+    Server,
+    bound_stream::{BoundStream, end},
+    stream_management::StreamManagement,
+};
+
+/// Time to wait for commits in progress, which must settle before the handled count is final.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Holds a stream until the client resumes it, the session gives up on resumption or hibernation expires.
+pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
+    let Some(mut hibernated) = Box::pin(hibernate(&server, &mut bound)).await else {
+        return Box::pin(end(&server, bound)).await;
+    };
+    let mut resume_request = None;
+    let management = &mut bound.management;
+    let requested = &mut resume_request;
+    let mut wants_resume = move || {
+        *requested = management.as_ref().and_then(StreamManagement::take_resume_request);
+        requested.is_some()
+    };
+    let event = hibernated.hibernate_until(&mut wants_resume).await;
+    if let Some(resume_request) = resume_request {
+        bound.buffer_all(hibernated.wake());
+        return resume_request.send(bound);
+    }
+    if event == HibernationEvent::End {
+        bound.buffer_all(hibernated.into_backlog());
+        return Box::pin(end(&server, bound)).await;
+    }
+
+    if let Some(management) = &bound.management {
+        server.resumptions.mark_ended(management);
+        // Fail any pending resume request, so that its client starts a new session.
+        drop(management.take_resume_request());
+    }
+    let (_, unacked) = bound.into_parts();
+    tokio::spawn(hibernated.run(unacked));
+}
+
+/// Ends a session that was disconnected by shutdown. If the device has push enabled, the session lives on in the
+/// database.
+pub(crate) async fn end_on_shutdown(server: &Server, mut bound: BoundStream) {
+    if server.stopping.is_cancelled()
+        && bound.session.can_hibernate()
+        && let Some(hibernated) = Box::pin(hibernate(server, &mut bound)).await
+    {
+        hibernated.outlive_node();
+    }
+    end(server, bound).await;
+}
+
+/// Starts hibernation, reporting to the router which stanzas the client may have received. Returns `None` if stream
+/// management is disabled.
+async fn hibernate(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn HibernatedSession>> {
+    let held = bound.client_state.take();
+    bound.buffer_all(held);
+    let (session, outbox) = (&bound.session, &mut bound.management.as_mut()?.outbox);
+    outbox.shrink();
+    let _ = tokio::time::timeout(COMMIT_TIMEOUT, session.pending_acks.all_settled()).await;
+    let stream = LostStream {
+        handled: session.pending_acks.final_count(outbox.received()),
+        acked: outbox.acked(),
+        unacked: outbox.unacked().collect(),
+        resume_time: Duration::from_secs(server.settings().resume_secs.into()),
+    };
+    Some(
+        server
+            .router
+            .hibernation()
+            .hibernate(&server.router, session, stream)
+            .await,
+    )
+}

@@ -1,0 +1,74 @@
+//! Backpressure for clients that send requests faster than they read the responses.
+//!
+//! The session stops processing a client's stanzas while too many responses are queued. The threshold is far below the
+//! inbox limit, so the client is throttled rather than disconnected. Stanzas from other senders are not counted, so a
+//! client with heavy inbound traffic can still send.
+
+/// Total size of queued responses at which processing pauses.
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+
+/// Estimates how much of the inbox consists of responses to the client's own stanzas.
+#[derive(Debug, Default)]
+pub(super) struct QueuedResponses {
+    /// Total size of the queued responses.
+    bytes: usize,
+    /// Byte offset from the front of the inbox to the end of the last response.
+    end_offset: usize,
+}
+
+impl QueuedResponses {
+    /// Attributes any inbox growth to responses, given the inbox size before and after handling a client stanza.
+    pub(super) fn record_handled(&mut self, before: usize, after: usize) {
+        if after > before {
+            self.bytes += after - before;
+            self.end_offset = after;
+        }
+    }
+
+    /// Records that stanzas of these sizes were taken from the inbox.
+    pub(super) fn record_taken(&mut self, sizes: impl Iterator<Item = usize>) {
+        if self.end_offset > 0 {
+            self.end_offset = self.end_offset.saturating_sub(sizes.sum());
+            self.bytes = self.bytes.min(self.end_offset);
+        }
+    }
+
+    /// Returns whether the client must read some responses before its next stanza is handled.
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes >= RESPONSE_BYTES_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_queued_responses_count() {
+        let mut responses = QueuedResponses::default();
+        // The inbox already holds a large backlog from other senders.
+        responses.record_handled(RESPONSE_BYTES_MAX * 3, RESPONSE_BYTES_MAX * 3);
+        assert!(!responses.is_full());
+        responses.record_handled(RESPONSE_BYTES_MAX * 3, RESPONSE_BYTES_MAX * 4);
+        assert!(responses.is_full());
+        // The response is still queued behind that backlog.
+        responses.record_taken([RESPONSE_BYTES_MAX, RESPONSE_BYTES_MAX].into_iter());
+        assert!(responses.is_full());
+        responses.record_taken([RESPONSE_BYTES_MAX, 1].into_iter());
+        assert!(!responses.is_full());
+        // Later stanzas from other senders do not count either.
+        responses.record_taken([usize::MAX].into_iter());
+        responses.record_handled(RESPONSE_BYTES_MAX * 9, RESPONSE_BYTES_MAX * 9 + 1);
+        assert!(!responses.is_full());
+    }
+
+    #[test]
+    fn small_responses_add_up_to_limit() {
+        let mut responses = QueuedResponses::default();
+        for number in 0..256 {
+            assert!(!responses.is_full(), "{number}");
+            responses.record_handled(number * 1024, (number + 1) * 1024);
+        }
+        assert!(responses.is_full());
+    }
+}

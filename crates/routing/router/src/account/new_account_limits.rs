@@ -1,0 +1,80 @@
+//! Limits for new accounts and guests. They are determined at login and enforced by the `antispam` crate.
+
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
+
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use protocol::Jid;
+use storage::StorageError;
+
+use crate::{Account, Context};
+
+/// The rate limit on new recipients for a self-registered account or a guest.
+#[derive(Debug)]
+pub struct NewAccountLimits {
+    /// Expiry time of the limit, possibly in the past.
+    pub(crate) until: Timestamp,
+    /// Maximum number of new recipients per hour.
+    pub recipients_per_hour: u32,
+    /// For a guest, the IP address whose quota it shares. `None` for an account, which has its own quota.
+    pub guest_ip: Option<IpAddr>,
+    /// Recipients already counted. The value is `true` if the recipient was only counted for automatic replies.
+    pub known: Mutex<HashMap<Box<str>, bool>>,
+}
+
+impl NewAccountLimits {
+    /// Creates the limits for an account that counts as new until the given time.
+    #[must_use]
+    pub fn for_account(until: Timestamp, recipients_per_hour: u32) -> Self {
+        Self {
+            until,
+            recipients_per_hour,
+            guest_ip: None,
+            known: Mutex::default(),
+        }
+    }
+
+    /// Creates the limits for a guest, which are shared by all guests from the same IP address or network.
+    #[must_use]
+    pub fn for_guest(client: IpAddr, recipients_per_hour: u32) -> Self {
+        Self {
+            guest_ip: Some(client),
+            ..Self::for_account(Timestamp::MAX, recipients_per_hour)
+        }
+    }
+}
+
+impl Account {
+    /// Sets the limits determined at login. `None` means that an administrator vouches for the account.
+    pub fn set_new_account_limits(&self, limits: Option<NewAccountLimits>) {
+        *self.new_until.lock() = Some(limits.as_ref().map_or(Timestamp::UNIX_EPOCH, |limits| limits.until));
+        self.new_account_limits.store(limits.map(Arc::new));
+    }
+
+    /// Returns whether the account was created without an administrator, by self-registration or as a guest.
+    #[must_use]
+    pub fn is_self_registered(&self) -> bool {
+        self.is_anonymous || self.new_account_limits.load().is_some()
+    }
+}
+
+impl Context {
+    /// Returns whether `sender` is a new local account.
+    #[must_use]
+    pub fn is_new_account_sender(&self, sender: &Jid) -> bool {
+        self.router.accounts.is_new_account_sender(sender)
+    }
+
+    /// Returns whether an account counts as new, even if it has no session. The database is queried at most once while
+    /// the account is cached.
+    ///
+    /// # Errors
+    /// Fails if the database is unavailable.
+    pub async fn is_new_account(&self, account: &Account) -> Result<bool, StorageError> {
+        let cached = *account.new_until.lock();
+        match cached {
+            Some(until) => Ok(self.storage().now() < until),
+            None => self.router.accounts.is_new_account(account).await,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Inbox limits per sender class. The `admission` module assigns senders to classes.
+
+use std::sync::atomic::Ordering;
+
+use base::limits::Full;
+use storage::LogId;
+
+use super::{DeferredQueue, Delivery, INBOX_BYTES_OWN, Inbox, State};
+
+/// Fixed-point fill level of an inbox that has reached its stanza limit or its byte limit.
+const FULL: u64 = 1 << 24;
+/// One 32nd of an inbox: the unit of a [`ClassLimit`], and each sender's quota while the inbox is congested.
+const STEP: u64 = FULL / 32;
+/// Maximum number of senders whose quota usage is tracked.
+const TRACKED_SENDERS_MAX: usize = 256;
+/// Fill level, in 32nds, above which stored messages from strangers spill to the log.
+const STRANGER_SPILL_LEVEL: u64 = 12;
+/// Maximum number of rows tracked as coming from strangers. The storage quota is usually lower.
+const STRANGER_ROWS_MAX: usize = 4096;
+
+/// The fill limits for a class of senders, in 32nds of the inbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClassLimit {
+    /// Fill level up to which senders are unrestricted. Above it, each sender may add one 32nd.
+    pub(crate) soft: u64,
+    /// Fill level above which all senders in the class are rejected.
+    pub(crate) hard: u64,
+}
+
+impl Inbox {
+    /// Returns whether a stanza of size `bytes` can be admitted regardless of its sender. Lock-free.
+    pub fn is_nearly_empty(&self, bytes: usize) -> bool {
+        let stanzas = self.state.stanzas.load(Ordering::Relaxed);
+        let bytes = bytes + self.state.bytes.load(Ordering::Relaxed);
+        stanzas == 0 || stanzas < self.capacity / 8 && bytes < INBOX_BYTES_OWN / 8
+    }
+
+    /// Returns whether a stanza of size `bytes` would exceed a sender class's soft limit.
+    pub(crate) fn is_congested(&self, limit: ClassLimit, bytes: usize) -> bool {
+        self.state.lock().fill_with(bytes, self.capacity) > limit.soft * STEP
+    }
+
+    /// Returns whether the inbox has reached seven eighths of its stanza capacity, not counting messages spilled to the
+    /// log.
+    #[must_use]
+    pub fn is_nearly_full(&self) -> bool {
+        self.state.lock().stanzas() >= self.capacity / 8 * 7
+    }
+
+    /// Returns whether `row` is a queued message from a stranger.
+    pub(crate) fn is_from_stranger(&self, row: LogId) -> bool {
+        self.state.lock().stranger_rows.contains(&row)
+    }
+
+    /// Charges a stanza of size `bytes` to the sender identified by the hash `sender`. The error indicates which limit
+    /// was hit.
+    pub(crate) fn admit(&self, limit: ClassLimit, sender: u64, bytes: usize) -> Result<(), Full> {
+        let mut state = self.state.lock();
+        let fill = state.fill_with(bytes, self.capacity);
+        if fill <= limit.soft * STEP {
+            state.sender_usage.retain(|(other, _), _| *other != limit);
+            return Ok(());
+        }
+        if fill > limit.hard * STEP {
+            return Err(Full::Total);
+        }
+
+        if state.sender_usage.len() >= TRACKED_SENDERS_MAX {
+            state.sender_usage.clear();
+        }
+        let cost = ratio(1, self.capacity).max(ratio(bytes, state.bytes_max()));
+        let used = state.sender_usage.entry((limit, sender)).or_default();
+        let has_room = *used == 0 || *used + cost <= STEP;
+        if has_room {
+            *used += cost;
+        }
+        has_room.then_some(()).ok_or(Full::Quota)
+    }
+}
+
+impl State {
+    /// Returns the number of stanzas in memory, which excludes messages spilled to the log.
+    pub(super) fn stanzas(&self) -> usize {
+        let deferred = [&self.deferred_direct, &self.deferred_remote];
+        let deferred = deferred.into_iter().flatten().map(DeferredQueue::stanzas);
+        self.queue.len() + self.overflow.stanzas() + self.held.queue.stanzas() + deferred.sum::<usize>()
+    }
+
+    /// Returns whether a stored message should spill to the log instead of entering the queue. The last eighth of the
+    /// inbox is reserved for stanzas that cannot spill, and messages from strangers spill much sooner.
+    pub(super) fn should_spill(&self, message: &Delivery, capacity: usize) -> bool {
+        if message.log_id.is_none() || self.queue.is_empty() {
+            return false;
+        }
+        let bytes = message.stanza.size();
+        self.queue.len() >= capacity - capacity / 8
+            || self.bytes() + bytes > self.bytes_max() / 8 * 7
+            || message.is_from_stranger && self.fill_with(bytes, capacity) > STRANGER_SPILL_LEVEL * STEP
+    }
+
+    /// Records the message's row if it comes from a stranger.
+    pub(super) fn note_stranger(&mut self, message: &Delivery) {
+        if message.is_from_stranger {
+            self.stranger_rows.extend(message.log_id);
+        }
+        if self.stranger_rows.len() > STRANGER_ROWS_MAX {
+            self.stranger_rows.pop_first();
+        }
+    }
+
+    /// Returns the fill level after adding a stanza of size `bytes`.
+    fn fill_with(&self, bytes: usize, capacity: usize) -> u64 {
+        ratio(self.stanzas() + 1, capacity).max(ratio(self.bytes() + bytes, self.bytes_max()))
+    }
+}
+
+fn ratio(amount: usize, max: usize) -> u64 {
+    amount as u64 * FULL / max.max(1) as u64
+}

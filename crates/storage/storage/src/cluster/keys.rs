@@ -1,0 +1,39 @@
+//! Cluster keys shared by all nodes on a database: the announcement signing key and, if the nodes have a shared secret,
+//! an encrypted CA. The first node creates them.
+
+use super::{Cluster, with_timeout};
+use crate::db::Db;
+use crate::{Secrets, StorageError};
+
+/// Name of the secret that holds the cluster CA.
+const CA: &str = "cluster.authority";
+/// Name of the secret that signs announcements.
+const ANNOUNCEMENTS: &str = "cluster.announcements";
+
+impl Cluster {
+    /// Returns the stored CA as opaque bytes, inserting `candidate` if there is none. If callers race, they all get the
+    /// first candidate stored.
+    #[crate::boxed]
+    pub async fn ca_or_insert(&self, candidate: &[u8]) -> Result<Vec<u8>, StorageError> {
+        let secrets = self.secrets();
+        with_timeout(&self.db, secrets.get_or_create(CA, || candidate.to_vec())).await
+    }
+
+    /// Reads the stored CA, if any.
+    #[crate::boxed]
+    pub async fn ca(&self) -> Result<Option<Vec<u8>>, StorageError> {
+        with_timeout(&self.db, self.secrets().get(CA)).await
+    }
+
+    /// Returns the key that signs socket address announcements. Inserts `candidate` if there is none, like
+    /// [`Cluster::ca_or_insert`].
+    #[crate::boxed]
+    pub async fn announcement_key(&self, candidate: &[u8]) -> Result<Vec<u8>, StorageError> {
+        let secrets = self.secrets();
+        with_timeout(&self.db, secrets.get_or_create(ANNOUNCEMENTS, || candidate.to_vec())).await
+    }
+
+    fn secrets(&self) -> Secrets {
+        Secrets::new(Db::clone(&self.db))
+    }
+}

@@ -1,0 +1,515 @@
+//! Tests for the web client: its static files and links, and Converse.js in a real browser. `wizard` covers the path
+//! from first start to first chat.
+
+use std::{
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use fantoccini::{Locator, key::Key};
+use protocol::{Element, Jid, ns};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testkit::client::Connect;
+use tests::support::{process::DOMAIN, tools};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    task::block_in_place,
+};
+
+use crate::{
+    bosh::BoshSession,
+    browser::Browser,
+    chat_client::{Chatter, become_contacts, exchange_images, meet_in_room},
+    chromium::{Chromium, https},
+    fixture::{Fixture, OTHER, PASSWORD, eventually, home},
+    invite_page::signup_form,
+};
+
+/// Environment variable for the web client's directory.
+const DIRECTORY: &str = "HEARTH_HTTP__WEB_CLIENT_DIRECTORY";
+/// The `Accept` header that browsers send when navigating.
+const HTML: (&str, &str) = ("Accept", "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8");
+
+/// Writes a stub of the Converse.js package.
+fn write_package(directory: &Path) -> Result<()> {
+    fs::write(
+        directory.join("package.json"),
+        json!({ "version": "99.1.0" }).to_string(),
+    )?;
+    fs::create_dir_all(directory.join("dist/webfonts"))?;
+    fs::write(directory.join("dist/converse.min.js"), "the client")?;
+    fs::write(directory.join("dist/demo.html"), "<script>alert(1)</script>")?;
+    Ok(())
+}
+
+fn server_with(directory: &TempDir) -> Result<Fixture> {
+    Fixture::start_with(DIRECTORY, &directory.path().display().to_string())
+}
+
+#[test]
+fn web_client_is_served_once_its_files_are_installed() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let fixture = server_with(&directory)?;
+    let invitation = fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}"), "--uses", "2"])?;
+    let mut guest = fixture.guest()?;
+    guest.get("/chat").says(404, "cargo xtask web-client");
+    let start = guest.send("GET", "/", &[HTML], "");
+    start.says(200, "This is a chat server").says(200, "Gajim");
+    assert!(!start.header("content-security-policy").is_empty(), "{start:?}");
+    let done = guest.post_raw(&invitation, &signup_form("juliet", PASSWORD));
+    let done = done.says(200, "Your account is ready");
+    assert!(!done.body.contains("/chat"), "{}", done.body);
+    let mut owner = fixture.logged_in("owner");
+    owner.get("/welcome").says(200, "cargo xtask web-client");
+
+    write_package(directory.path())?;
+    guest.send("GET", "/", &[HTML], "").redirects_to("/chat");
+    let page = guest.get("/chat?user=juliet%40localhost");
+    page.says(200, "data-domain=\"localhost\"")
+        .says(200, "src=\"/chat/99.1.0/converse.min.js\"");
+    let (port, policy) = (guest.address.port(), page.header("content-security-policy"));
+    for part in [
+        "default-src 'none'; script-src 'self' 'wasm-unsafe-eval';".to_owned(),
+        format!("connect-src 'self' http://localhost:{port} https://localhost"),
+        format!(" ws://127.0.0.1:{port} "),
+    ] {
+        assert!(policy.contains(&part), "{policy}");
+    }
+    guest
+        .post_raw(&invitation, &signup_form("nurse", PASSWORD))
+        .says(200, "href=\"/chat?user=nurse%40localhost&#38;with=alice%40localhost\"");
+    owner.get("/welcome").says(200, "href=\"/chat\"");
+
+    let script = guest.get("/chat/99.1.0/converse.min.js");
+    script.says(200, "the client");
+    assert_eq!(script.header("content-type"), "text/javascript; charset=utf-8");
+    assert!(script.header("cache-control").contains("immutable"), "{script:?}");
+    for path in [
+        "/chat/99.1.0/../package.json",
+        "/chat/99.1.0/%2e%2e/package.json",
+        "/chat/99.1.0/webfonts",
+        "/chat/99.1.0/none.js",
+        "/chat/99.1.0/demo.html",
+        "/chat/99.0.0/converse.min.js",
+    ] {
+        assert_eq!(guest.get(path).status, 404, "{path}");
+    }
+    Ok(())
+}
+
+/// Returns the password that the web client uses to log this browser in automatically, if any.
+fn chat_password(browser: &mut Browser) -> Option<String> {
+    let page = browser.get("/chat");
+    let (_, rest) = page.body.split_once("data-password=\"")?;
+    rest.split('"').next().map(str::to_owned)
+}
+
+#[test]
+fn console_ticket_is_single_use_and_requires_recent_authentication() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let fixture = server_with(&directory)?;
+    let ticket_of = |console: &mut Browser| {
+        let response = console.get("/chat");
+        let (page, ticket) = response.header("location").split_once("#ticket=").unwrap();
+        assert!(page.ends_with("/chat?user=reader%40localhost"), "{page}");
+        ticket.to_owned()
+    };
+    let mut console = fixture.logged_in("reader");
+    let ticket = ticket_of(&mut console);
+    let (mut browser, mut thief) = (fixture.guest()?, fixture.guest()?);
+    let as_cookie = format!("hearth-user={ticket}");
+    let page = thief.send("GET", "/chat", &[("Cookie", &as_cookie)], "");
+    assert!(
+        !page.body.contains("data-password"),
+        "a ticket must not work as a login cookie"
+    );
+    browser.post_raw("/account/ticket", &[("ticket", &ticket)]);
+    thief.post_raw("/account/ticket", &[("ticket", &ticket)]);
+    assert_eq!(chat_password(&mut thief), None);
+    let password = chat_password(&mut browser).context("the first browser is not logged in")?;
+    browser.post_raw("/account/ticket", &[("ticket", &ticket_of(&mut console))]);
+    assert_eq!(
+        chat_password(&mut browser).as_ref(),
+        Some(&password),
+        "a second ticket must not create another device"
+    );
+
+    let reader = format!("reader@{DOMAIN}");
+    assert_eq!(
+        fixture.anonymous().log_in(&reader, &password).status,
+        401,
+        "the chat password must not work for the admin console"
+    );
+    browser
+        .post("/account", "/account/logout", &[])
+        .redirects_to("/account");
+    assert_eq!(chat_password(&mut browser), None);
+
+    browser.post_raw("/account/ticket", &[("ticket", &ticket_of(&mut console))]);
+    assert!(chat_password(&mut browser).is_some());
+    console.post("/me", "/me/logout-everywhere", &[]);
+    assert_eq!(
+        chat_password(&mut browser),
+        None,
+        "logging out everywhere must also end the chat login"
+    );
+
+    let mut console = fixture.logged_in("reader");
+    fixture.hearth(&["property", "set", "console.reauth_interval_secs", "0"])?;
+    eventually(|| ticket_of(&mut console).is_empty())
+}
+
+#[test]
+fn user_facing_pages_use_host_branding() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let logo = directory.path().join("our logo.svg");
+    fs::write(&logo, "<svg>a rose</svg>")?;
+    let home = home()?
+        .with(DIRECTORY, &directory.path().display().to_string())
+        .with(
+            "HEARTH_PROPERTIES__BRANDING__NAME",
+            &format!("Verona <Chat>\n{OTHER}=Mantua"),
+        )
+        .with("HEARTH_PROPERTIES__BRANDING__COLOR", "#0b57d0")
+        .with("HEARTH_PROPERTIES__BRANDING__LOGO", &logo.display().to_string());
+    let fixture = Fixture::from_home(home, None)?;
+    let invitation = fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}")])?;
+    let mut guest = fixture.guest()?;
+    for path in ["/chat", "/account", "/account/forgot", &invitation] {
+        guest
+            .get(path)
+            .says(200, "Verona &#60;Chat&#62;</title>")
+            .says(200, "href=\"/brand/accent/0b57d0\"")
+            .says(200, "src=\"/brand/logo/localhost\"");
+    }
+    guest
+        .get(&format!("/chat?user=carol@{OTHER}"))
+        .says(200, "<title>Mantua");
+    guest.get("/brand/accent/0b57d0").says(200, "--accent:#0b57d0");
+    guest.get("/brand/logo/localhost").says(200, "a rose");
+    Ok(())
+}
+
+#[test]
+fn web_client_can_be_disabled() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let home = home()?
+        .with(DIRECTORY, &directory.path().display().to_string())
+        .with("HEARTH_PROPERTIES__HTTP__WEB_CLIENT", "false");
+    let fixture = Fixture::from_home(home, None)?;
+    let mut guest = fixture.guest()?;
+    for path in ["/chat", "/chat/99.1.0/converse.min.js"] {
+        assert_eq!(guest.get(path).status, 404, "{path}");
+    }
+    guest.send("GET", "/", &[HTML], "").says(200, "This is a chat server");
+    let welcome = fixture.logged_in("owner").get("/welcome");
+    let welcome = welcome.says(200, "Invite somebody");
+    assert!(
+        !welcome.body.contains("/chat") && !welcome.body.contains("xtask"),
+        "{}",
+        welcome.body
+    );
+    Ok(())
+}
+
+#[test]
+fn not_found_is_html_for_browsers_and_plain_text_otherwise() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let mut guest = fixture.guest()?;
+    guest
+        .send("GET", "/none", &[HTML, ("Accept-Language", "de")], "")
+        .says(404, "<a href=\"/\">Zur Startseite</a>");
+    let response = guest.get("/none");
+    response.says(404, "Chat programs connect to /ws");
+    assert!(!response.body.contains('<'), "{}", response.body);
+    Ok(())
+}
+
+/// Checks that the web client is installed where the server finds it by default.
+pub(crate) fn require_client() -> Result<()> {
+    testenv::Prerequisite::WebClient.require()?;
+    tools::installed("../share/hearth/web-client/package.json").map(drop)
+}
+
+/// A TCP forwarder that exposes the server on another port, like an SSH tunnel, and whose connections a test can cut.
+struct Tunnel {
+    address: SocketAddr,
+    cut: watch::Sender<()>,
+}
+
+impl Tunnel {
+    async fn to(server: SocketAddr) -> Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let address = listener.local_addr()?;
+        let cut = watch::Sender::new(());
+        let cuts = cut.clone();
+        tokio::spawn(async move {
+            while let Ok((browser, _)) = listener.accept().await {
+                tokio::spawn(relay(browser, server, cuts.subscribe()));
+            }
+        });
+        Ok(Self { address, cut })
+    }
+
+    /// Closes all current connections while still accepting new ones.
+    fn cut(&self) {
+        self.cut.send_replace(());
+    }
+}
+
+async fn relay(mut browser: TcpStream, server: SocketAddr, mut cut: watch::Receiver<()>) {
+    let Ok(mut server) = TcpStream::connect(server).await else {
+        return;
+    };
+    tokio::select! {
+        _ = copy_bidirectional(&mut browser, &mut server) => {}
+        _ = cut.changed() => {}
+    }
+}
+
+impl Fixture {
+    /// Returns the full JID and bind time of a user's only session.
+    fn session_of(&self, name: &str) -> Result<(Value, Value)> {
+        let sessions: Value = serde_json::from_str(&self.hearth(&["session", "list", "--json"])?)?;
+        let belongs_to_user = |row: &&Value| {
+            let jid = row["jid"].as_str().unwrap_or_default();
+            jid.starts_with(&format!("{name}@"))
+        };
+        let mut found = sessions
+            .as_array()
+            .context("session list is not an array")?
+            .iter()
+            .filter(belongs_to_user);
+        let session = found.next().with_context(|| format!("{name} has no session"))?;
+        ensure!(found.next().is_none(), "{name} has several sessions: {sessions}");
+        Ok((session["jid"].clone(), session["bound_at"].clone()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
+    require_client()?;
+    let (alice, juliet) = (format!("alice@{DOMAIN}"), format!("juliet@{DOMAIN}"));
+    let fixture = block_in_place(|| {
+        let fixture = Fixture::start()?;
+        let invitation = fixture.link(&["invite", "--contact", &alice])?;
+        let done = fixture.guest()?.post_raw(&invitation, &signup_form("juliet", PASSWORD));
+        done.says(200, "Your account is ready");
+        anyhow::Ok(fixture)
+    })?;
+    let addresses = fixture.server.addresses();
+    let account = alice.parse::<Jid>()?;
+    let stream = Connect::DirectTls(addresses.c2s_tls).log_in(&account, PASSWORD).await;
+    let stream = stream.map_err(|rejection| anyhow!("{rejection:?}"))?;
+    let mut other = stream.bind("x").await.map_err(|rejection| anyhow!("{rejection:?}"))?;
+    other.available().await;
+    let message = |text: &str| format!("<message type='chat' to='{juliet}'><body>{text}</body></message>");
+
+    let tunnel = Tunnel::to(addresses.http.context("no HTTP listener")?).await?;
+    let browser = Chromium::start().await?;
+    let page = format!("http://{}/chat?user={juliet}&with={alice}", tunnel.address);
+    browser.open(&page).await?;
+    browser.log_in_to_chat(&juliet).await?;
+    browser.send_message(&alice, "Good evening").await?;
+    other.message().await;
+    other.send(message("Before the cut")).await;
+    browser.until("Before the cut").await?;
+
+    let before = block_in_place(|| fixture.session_of("juliet"))?;
+    tunnel.cut();
+    other.send(message("During the cut")).await;
+    browser.until("During the cut").await?;
+    browser.page.refresh().await?;
+    other.send(message("After the reload")).await;
+    browser.until("After the reload").await?;
+    browser.send_message(&alice, "Good night").await?;
+    let is_last = |message: &Element| {
+        let body = message.find("body", ns::CLIENT);
+        body.is_some_and(|body| body.own_text() == "Good night")
+    };
+    other.receive(is_last).await;
+    let after = block_in_place(|| fixture.session_of("juliet"))?;
+    ensure!(
+        before == after,
+        "session was replaced instead of resumed: {before:?}, then {after:?}"
+    );
+    browser.close().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_at_different_origins_share_room_and_images() -> Result<()> {
+    require_client()?;
+    let fixture = block_in_place(Fixture::start)?;
+    let addresses = fixture.server.addresses();
+    let tunnel = Tunnel::to(addresses.http.context("no HTTP listener")?).await?;
+    let with_tls = https(addresses.http_tls.context("no HTTPS listener")?);
+    let (alice, bob) = (format!("alice@{DOMAIN}"), format!("bob@{DOMAIN}"));
+
+    // Alice's browser does not trust the certificate, so it cannot open Bob's links directly.
+    let alice_browser = Chromium::start().await?;
+    let rejected = alice_browser.open(&with_tls).await.and(alice_browser.text().await);
+    let rejected = rejected.unwrap_or_else(|error| error.to_string());
+    ensure!(rejected.contains("ERR_CERT_AUTHORITY_INVALID"), "{rejected}");
+    let page = format!("http://{}/chat?user={alice}", tunnel.address);
+    alice_browser.open(&page).await?;
+    alice_browser.log_in_to_chat(&alice).await?;
+    let bob_browser = Chromium::start_trusting(&fixture.server).await?;
+    bob_browser.open(&format!("{with_tls}/chat?user={bob}")).await?;
+    bob_browser.log_in_to_chat(&bob).await?;
+
+    let users: [Chatter<'_>; 2] = [(&alice_browser, &alice), (&bob_browser, &bob)];
+    become_contacts(users).await?;
+    exchange_images(users).await?;
+    meet_in_room(users).await?;
+    for browser in [alice_browser, bob_browser] {
+        browser.check_csp().await?;
+        browser.close().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_rooms_are_persistent_and_as_private_as_their_creator_chooses() -> Result<()> {
+    require_client()?;
+    let fixture = block_in_place(Fixture::start)?;
+    let alice = format!("alice@{DOMAIN}");
+    let bob = format!("bob@{DOMAIN}");
+    let room = |name: &str| format!("{name}@conference.{DOMAIN}");
+    let page = format!("http://{}/chat?user={alice}", fixture.guest()?.address);
+    let browser = Chromium::start().await?;
+    browser.open(&page).await?;
+    browser.log_in_to_chat(&alice).await?;
+
+    browser.type_room_name("Board").await?;
+    browser.join_room().await?;
+    browser.choose_room_access("private").await?;
+    browser.invite_to_room(&bob).await?;
+
+    browser.type_room_name(&room("lobby")).await?;
+    browser.join_room().await?;
+    browser.choose_room_access("public").await?;
+
+    browser
+        .open(&format!("{page}#converse/room?jid={}", room("dismissed")))
+        .await?;
+    browser.until_selector(".room-access").await?;
+    browser.page.active_element().await?.send_keys(&Key::Escape).await?;
+    browser.until_room_access_saved().await?;
+
+    browser
+        .open(&format!("{page}#converse/room?jid={}", room("unanswered")))
+        .await?;
+    browser.until_selector(".room-access").await?;
+    browser.check_csp().await?;
+    browser.close().await?;
+
+    block_in_place(|| {
+        for (name, public, members_only) in [
+            ("board", "0", "1"),
+            ("lobby", "1", "0"),
+            ("dismissed", "0", "1"),
+            ("unanswered", "0", "0"),
+        ] {
+            let settings = fixture.hearth(&["room", "settings", &room(name)])?;
+            let settings = settings.split_whitespace().collect::<Vec<_>>().join(" ");
+            for (field, value) in [
+                ("persistentroom", "1"),
+                ("enablearchiving", "1"),
+                ("publicroom", public),
+                ("membersonly", members_only),
+            ] {
+                ensure!(
+                    settings.contains(&format!("{field} {value}")),
+                    "{field} of {name}: {settings}"
+                );
+            }
+        }
+        let members = fixture.hearth(&["room", "affiliation", "list", &room("board")])?;
+        ensure!(members.contains(&bob), "{members}");
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_roster_needs_no_per_contact_requests_writes_or_rows() -> Result<()> {
+    const CONTACTS: usize = 300;
+    const COUNT: &str = "
+        window.counts = { vcards: 0, writes: 0 };
+        const [{ send }, { put }] = [WebSocket.prototype, IDBObjectStore.prototype];
+        WebSocket.prototype.send = function (text) {
+            counts.vcards += text.includes('<vCard');
+            return send.call(this, text);
+        };
+        IDBObjectStore.prototype.put = function (value, key) {
+            counts.writes += /converse[.](contacts|vcards)-/.test(key);
+            return put.call(this, value, key);
+        }";
+    require_client()?;
+    let fixture = block_in_place(|| {
+        let fixture = Fixture::start()?;
+        let names: Vec<_> = (0..CONTACTS).map(|number| format!("user{number:03}")).collect();
+        let line = |name| json!({ "jid": format!("{name}@{DOMAIN}"), "password": PASSWORD }).to_string();
+        let lines = names.iter().map(line).collect::<Vec<_>>().join("\n");
+        let import = ["account", "import", "--iterations", "4096", "--allow-lookalikes"];
+        fixture.server.home().hearth(&import, &lines)?;
+        fixture.hearth(&["group", "add", "staff", "--host", DOMAIN])?;
+        let mut add = vec!["group", "member", "add", "--host", DOMAIN, "staff", "alice"];
+        add.extend(names.iter().map(String::as_str));
+        fixture.hearth(&add)?;
+        fixture.hearth(&["group", "share", "staff", "--host", DOMAIN, "--with", "members"])?;
+        anyhow::Ok(fixture)
+    })?;
+    let (alice, address) = (format!("alice@{DOMAIN}"), fixture.guest()?.address);
+    let browser = Chromium::start().await?;
+    browser.open(&format!("http://{address}/chat?user={alice}")).await?;
+    browser.page.execute(COUNT, Vec::new()).await?;
+    browser.log_in_to_chat(&alice).await?;
+    browser.until("Search to see more contacts").await?;
+    browser.until("Write to somebody").await?;
+    let rows = browser.page.find_all(Locator::Css("converse-roster-contact")).await?;
+    ensure!(rows.len() < CONTACTS / 3, "{} rows", rows.len());
+
+    let last = format!("user{}@{DOMAIN}", CONTACTS - 1);
+    browser.type_into("converse-roster .items-filter", &last).await?;
+    browser.open_chat(&last).await?;
+    browser.send_message(&last, "Good evening").await?;
+    browser.until("Good evening").await?;
+    let counts = browser.page.execute("return counts", Vec::new()).await?;
+    for name in ["vcards", "writes"] {
+        let count = usize::try_from(counts[name].as_u64().context("counter is not a number")?)?;
+        ensure!(count < CONTACTS / 2, "{counts}");
+    }
+    browser.close().await
+}
+
+#[test]
+fn upload_slot_uses_page_origin_unless_cross_site_or_public_url_is_set() -> Result<()> {
+    const REQUEST: &str = "<iq xmlns='jabber:client' type='get' id='s' to='upload.localhost'>\
+                           <request xmlns='urn:xmpp:http:upload:0' filename='cat.png' size='5'/></iq>";
+    const PUBLIC: &str = "https://chat.example.org";
+    let check = |fixture: &Fixture, origin: &str, expected: &str| {
+        let slot = BoshSession::log_in(fixture.guest()?, origin).send(REQUEST);
+        for part in ["put", "get"] {
+            let url = slot.body.split_once(&format!("<{part} url="));
+            let is_expected = url.is_some_and(|(_, url)| url[1..].starts_with(&format!("{expected}/upload/")));
+            ensure!(is_expected, "{origin}: {}", slot.body);
+        }
+        Ok(())
+    };
+    let own_origin = |fixture: &Fixture| fixture.guest().map(|guest| format!("http://{}", guest.address));
+    let fixture = Fixture::start()?;
+    let own = own_origin(&fixture)?;
+    check(&fixture, &own, &own)?;
+    let with_tls = https(fixture.server.addresses().http_tls.context("no HTTPS listener")?);
+    check(&fixture, "https://evil.example", &with_tls)?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__HTTP__PUBLIC_URL", PUBLIC)?;
+    check(&fixture, &own_origin(&fixture)?, PUBLIC)
+}
